@@ -1,0 +1,147 @@
+//! Two at work on one ledger in PostgreSQL, step by step: what one of them does while the other one waits.
+
+
+use std::sync::Arc;
+
+use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueue, Hold, NewJob, Outcome, Settlement, Wave};
+use acta_core::{Error, Name, Store};
+use acta_store::{PostgresStore, postgres};
+use acta_testkit::desk::{in_lane, json, label, namespace, new_job};
+use acta_testkit::postgres::{Database, Server};
+use crate::common::session::{Session, ledger};
+
+fn open(database: &Database) -> Arc<PostgresStore> {
+    Arc::new(PostgresStore::new(&database.url().parse().unwrap(), postgres::Options::default()).unwrap())
+}
+
+/// Returns when somebody waits for a lock in this database.
+async fn somebody_waits(session: &Session) {
+    let waiting =
+        "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
+    while session.one(waiting).await == "0" {}
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_whose_definition_is_registered_meanwhile_is_handed_out() {
+    let database = ledger();
+    let (store, session, other) =
+        (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
+    // The line of the usual priority is there.
+    store.enqueue(Enqueue { namespace: namespace("q"), jobs: vec![new_job()] }).await.unwrap();
+    session.run("BEGIN; INSERT INTO acta.names (name, is_defined, priority) VALUES ('urgent', true, 70)").await;
+    let adding = Arc::clone(&store);
+    let added = tokio::spawn(async move {
+        let urgent = NewJob { name: Some(Name::new("name", "urgent").unwrap()), ..NewJob::new(json("1")) };
+        adding.enqueue(Enqueue { namespace: namespace("q"), jobs: vec![urgent] }).await
+    });
+    somebody_waits(&other).await;
+    session.run("COMMIT").await;
+    added.await.unwrap().unwrap();
+    let answer = store.claim(Claim { count: 5, ..Claim::one(namespace("q"), label("r")) }).await.unwrap();
+    let ClaimOutcome::Claimed(jobs) = answer.outcome else { panic!("{answer:?}") };
+    assert_eq!(jobs.iter().map(|job| job.standing.priority).collect::<Vec<_>>(), [70, 50]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_that_is_paused_while_a_claim_waits_hands_out_nothing() {
+    let database = ledger();
+    let (store, session, other) =
+        (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
+    let jobs = vec![in_lane("a"), in_lane("a"), new_job()];
+    store.enqueue(Enqueue { namespace: namespace("q"), jobs }).await.unwrap();
+    let claim = |count| Claim { count, ..Claim::one(namespace("q"), label("r")) };
+    let ClaimOutcome::Claimed(head) = store.claim(claim(1)).await.unwrap().outcome else { panic!() };
+    session.run("BEGIN; SELECT 1 FROM acta.lanes FOR UPDATE").await;
+    let exchanging = Arc::clone(&store);
+    let exchanged = tokio::spawn(async move {
+        let (id, claimant) = (head[0].identity.id.clone(), Claimant::fence(head[0].standing.fence));
+        let settlements = vec![Settlement { id, claimant, outcome: Outcome::Succeeded(None) }];
+        exchanging.exchange(Wave { namespace: namespace("q"), settlements }, claim(10)).await
+    });
+    somebody_waits(&other).await;
+    let hold = |paused| Hold { namespace: namespace("q"), lane: None, paused, actor: None, reason: None };
+    store.hold(hold(true)).await.unwrap();
+    session.run("COMMIT").await;
+    let (settled, answer) = exchanged.await.unwrap().unwrap();
+    assert!(settled[0].is_ok(), "{settled:?}");
+    assert!(matches!(answer.outcome, ClaimOutcome::Nothing(_)), "{answer:?}");
+    store.hold(hold(false)).await.unwrap();
+    let ClaimOutcome::Claimed(rest) = store.claim(claim(10)).await.unwrap().outcome else { panic!() };
+    assert_eq!(rest.len(), 2);
+}
+
+/// Whoever holds the first of two rows can have the second, too, while the wave that names them the other way round waits.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wave_takes_hold_of_its_jobs_in_the_order_of_everybody() {
+    let database = ledger();
+    let (store, session, other) =
+        (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
+    store.enqueue(Enqueue { namespace: namespace("q"), jobs: vec![new_job(), new_job()] }).await.unwrap();
+    let claim = Claim { count: 2, ..Claim::one(namespace("q"), label("r")) };
+    let ClaimOutcome::Claimed(jobs) = store.claim(claim).await.unwrap().outcome else { panic!() };
+    let settle = |job: &acta_core::Job| Settlement {
+        id: job.identity.id.clone(),
+        claimant: Claimant::fence(job.standing.fence),
+        outcome: Outcome::Release,
+    };
+    let wave = Wave { namespace: namespace("q"), settlements: jobs.iter().rev().map(settle).collect() };
+    session.run(&format!("BEGIN; SELECT 1 FROM acta.standing WHERE job = {} FOR UPDATE", jobs[0].row)).await;
+    let settled = tokio::spawn(async move { store.settle(wave).await });
+    somebody_waits(&other).await;
+    session.run(&format!("SELECT 1 FROM acta.standing WHERE job = {} FOR UPDATE NOWAIT; COMMIT", jobs[1].row)).await;
+    assert!(settled.await.unwrap().unwrap().iter().all(Result::is_ok));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_has_not_joined_its_lane_is_left_to_whoever_holds_that() {
+    let database = ledger();
+    let (session, other) = (Session::open(&database.url()).await, Session::open(&database.url()).await);
+    session.run("SELECT acta.enqueue('q', '1', lane => 'a')").await;
+    assert_eq!(session.lines("SELECT payload FROM acta.claim('q', 'r')").await, ["1"]);
+    session
+        .run("SELECT acta.enqueue('q', '2', lane => 'a', expires_at => clock_timestamp() + interval '1 millisecond')")
+        .await;
+    while session.one("SELECT count(*) FROM acta.standing WHERE expires_at <= acta._now(NULL)").await == "0" {}
+    session.run("BEGIN; SELECT 1 FROM acta.lanes FOR UPDATE").await;
+    other.run("SELECT acta.claim('q', 'r')").await;
+    assert_eq!(session.one("SELECT count(*) FROM acta.standing WHERE arriving IS NOT NULL").await, "1");
+    session.run("COMMIT").await;
+    other.run("SELECT acta.claim('q', 'r')").await;
+    assert_eq!(session.one("SELECT count(*) FROM acta.standing WHERE state = 7").await, "1");
+}
+
+/// A text that the database can't keep would otherwise be a fault of whatever came with it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_that_can_t_keep_every_text_is_refused() {
+    let database = Database::speaking(Server::shared_url(), "ENCODING 'LATIN1' LC_COLLATE 'C' LC_CTYPE 'C'");
+    let refused = open(&database).create_or_accept().await.unwrap_err();
+    assert!(matches!(&refused, Error::Unreadable { why, .. } if why.contains("LATIN1")), "{refused}");
+}
+
+/// One job that somebody has hold of keeps neither the others of its wave nor later waves back.
+#[tokio::test(flavor = "multi_thread")]
+async fn pruning_goes_on_beside_a_job_that_is_held() {
+    let database = ledger();
+    let (store, session, other) =
+        (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
+    let settle = |job: &acta_core::Job| Settlement {
+        id: job.identity.id.clone(),
+        claimant: Claimant::fence(job.standing.fence),
+        outcome: Outcome::Succeeded(None),
+    };
+    for _ in 0..3 {
+        store.enqueue(Enqueue { namespace: namespace("q"), jobs: vec![new_job(); 120] }).await.unwrap();
+        let claim = Claim { count: 120, ..Claim::one(namespace("q"), label("r")) };
+        let ClaimOutcome::Claimed(jobs) = store.claim(claim).await.unwrap().outcome else { panic!() };
+        store.settle(Wave { namespace: namespace("q"), settlements: jobs.iter().map(settle).collect() }).await.unwrap();
+    }
+    assert_eq!(session.one("SELECT count(*) FROM acta.waves").await, "3");
+    // The first wave names jobs that a later one has ended, too: they are not due yet, and more than a call takes.
+    session.run("UPDATE acta.standing SET prune_at = prune_at + 63072000000 WHERE job <= 110").await;
+    session.run("BEGIN; SELECT 1 FROM acta.standing WHERE job = 111 FOR UPDATE").await;
+    let prune = "SELECT pruned FROM acta._prune('q', 100, acta._now(NULL) + 31536000000)";
+    let pruned = [other.one(prune).await, other.one(prune).await, other.one(prune).await, other.one(prune).await];
+    assert_eq!(pruned.iter().map(|count| count.parse::<u32>().unwrap()).sum::<u32>(), 249, "{pruned:?}");
+    session.run("COMMIT").await;
+    assert_eq!([other.one(prune).await, other.one("SELECT count(*) FROM acta.waves").await], ["1", "0"]);
+}

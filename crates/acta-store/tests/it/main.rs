@@ -1,0 +1,23 @@
+//! The integration tests of this crate, in one binary so that they link once.
+
+mod by_hand;
+mod common;
+mod contention;
+mod encrypted;
+mod file;
+mod files;
+mod interleaved;
+mod migrations;
+mod outbox;
+mod outbox_mysql;
+mod pgbouncer;
+mod places;
+mod plans;
+mod port;
+mod postgres;
+mod power;
+mod processes;
+mod sql;
+mod sql_docs;
+mod sql_settle;
+mod sqlite;

@@ -1,0 +1,19 @@
+//! The integration tests of this crate, in one binary so that they link once.
+
+#[macro_use]
+mod common;
+mod cut_off;
+mod enqueuing;
+mod footprint;
+mod listed;
+mod losing;
+mod observed;
+mod processes;
+mod shutting_down;
+#[cfg(all(feature = "mysql-async", feature = "rusqlite", feature = "sqlx-mysql", feature = "sqlx-postgres", feature = "sqlx-sqlite", feature = "tokio-postgres"))]
+mod staging;
+mod test_ledger;
+#[cfg(all(feature = "rusqlite", feature = "sqlx-postgres", feature = "sqlx-sqlite", feature = "tokio-postgres"))]
+mod transactions;
+mod waiting;
+mod working;
