@@ -15,3 +15,8 @@ pub mod postgres;
 pub mod proxy;
 
 pub use desk::{Desk, block_on};
+
+/// `long` under `./test long`, otherwise `short`.
+pub fn scaled<T>(short: T, long: T) -> T {
+    if std::env::var_os("ACTA_LONG").is_some() { long } else { short }
+}

@@ -1,12 +1,11 @@
 //! Jobs go into the ledger.
 
-
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::common::{Bench, Order, timely};
 use acta::{Context, Job, JobId, State, Worker};
 use acta_core::store::QueueFilter;
-use crate::common::{Bench, Order, timely};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;

@@ -169,12 +169,14 @@ fn stays_flat(url: &str) {
 }
 
 #[test]
+#[ignore = "runs in ./test long"]
 fn memory_stays_flat_under_load_on_postgres() {
     let database = Database::new(Server::shared_url(), None);
     stays_flat(&database.url());
 }
 
 #[test]
+#[ignore = "runs in ./test long"]
 fn memory_stays_flat_under_load_on_sqlite() {
     let folder = tempfile::tempdir().unwrap();
     stays_flat(&format!("sqlite:{}", folder.path().join("acta.db").display()));

@@ -1,13 +1,12 @@
 //! Workers show themselves in the ledger.
 
-
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::common::{Bench, Order, Running, timely};
 use acta::{Context, Worker};
 use acta_core::store::QueueFilter;
 use acta_core::vitals::{Activity, WorkerView};
-use crate::common::{Bench, Order, Running, timely};
 use tokio::sync::{Semaphore, mpsc};
 
 on_every_store! {

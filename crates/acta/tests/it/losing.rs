@@ -1,14 +1,13 @@
 //! Cancels, lost leases, outages.
 
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use crate::common::{Bench, Order, Running, timely};
 use acta::{Context, Job, JobError, State, StopReason};
 use acta_core::store::{Claim, ClaimOutcome, Claimant, Outcome, Settlement, Wave};
 use acta_core::{Json, Label};
-use crate::common::{Bench, Order, Running, timely};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 

@@ -10,7 +10,14 @@ mod losing;
 mod observed;
 mod processes;
 mod shutting_down;
-#[cfg(all(feature = "mysql-async", feature = "rusqlite", feature = "sqlx-mysql", feature = "sqlx-postgres", feature = "sqlx-sqlite", feature = "tokio-postgres"))]
+#[cfg(all(
+    feature = "mysql-async",
+    feature = "rusqlite",
+    feature = "sqlx-mysql",
+    feature = "sqlx-postgres",
+    feature = "sqlx-sqlite",
+    feature = "tokio-postgres"
+))]
 mod staging;
 mod test_ledger;
 #[cfg(all(feature = "rusqlite", feature = "sqlx-postgres", feature = "sqlx-sqlite", feature = "tokio-postgres"))]

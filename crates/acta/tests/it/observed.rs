@@ -5,8 +5,8 @@ use crate::common;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use acta::{Context, JobError, State};
 use crate::common::{Bench, Order, Running};
+use acta::{Context, JobError, State};
 use metrics::{
     Counter, CounterFn, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };

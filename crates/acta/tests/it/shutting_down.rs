@@ -1,10 +1,9 @@
 //! Shutdowns: within the grace, beyond it, beyond everything.
 
-
 use std::time::Duration;
 
-use acta::{Context, JobError, State, StopReason};
 use crate::common::{Bench, Order, Running, timely};
+use acta::{Context, JobError, State, StopReason};
 use tokio::sync::{mpsc, watch};
 
 on_every_store! {

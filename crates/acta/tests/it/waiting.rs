@@ -1,12 +1,11 @@
 //! Durable sleeps, waits and steps: what a handler did before its job waited is not done again.
 
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use acta::{Context, State};
 use crate::common::{Bench, Order, Running, timely};
+use acta::{Context, State};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::common::{Bench, Order, Running, timely};
 use acta::{Context, Definition, Failure, JobError, Note, Outcome, State, Worker};
 use acta_core::job::FailureKind;
 use acta_core::store::{Enqueue, NewJob};
 use acta_core::{Json, Name};
-use crate::common::{Bench, Order, Running, timely};
 use serde_json::json;
 use tokio::sync::{Semaphore, mpsc};
 
@@ -269,7 +269,7 @@ async fn a_payload_that_does_not_decode_fails_once_and_names_field_and_type(benc
     assert_eq!((item.attempts, bench.state(&id).await), (1, State::Failed));
     assert_eq!(exception.code.as_deref(), Some("undecodable"));
     let message = exception.message;
-    for part in ["working::common::Order", "at number:", "expected u32"] {
+    for part in ["it::common::Order", "at number:", "expected u32"] {
         assert!(message.contains(part), "{message}");
     }
 }

@@ -108,7 +108,10 @@ impl Crew {
     pub(crate) fn start(&mut self, count: usize) {
         for _ in 0..count {
             let mut command = Command::new(std::env::current_exe().unwrap());
-            command.args(["processes::worker", "--exact", "--test-threads=1"]).env(LEDGER, &self.url).env(RECORD, self.path());
+            command
+                .args(["processes::worker", "--exact", "--test-threads=1"])
+                .env(LEDGER, &self.url)
+                .env(RECORD, self.path());
             command.env_remove("RUST_BACKTRACE").stdout(Stdio::null());
             self.workers.push(command.spawn().unwrap());
         }
