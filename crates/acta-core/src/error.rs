@@ -105,6 +105,15 @@ pub enum Error {
         /// What somebody else has.
         why: String,
     },
+    /// The database refuses the call until an operator changes its set-up: a privilege, a password, a missing table.
+    #[error("{place}: {why}")]
+    #[non_exhaustive]
+    Misconfigured {
+        /// File or address.
+        place: String,
+        /// The database's message.
+        why: String,
+    },
 }
 
 fn held_by(holder: Option<&str>) -> String {
@@ -132,6 +141,11 @@ impl Error {
         Self::NotFound { what, given: shortened(given) }
     }
 
+    /// The database at `place` is not set up for the call.
+    pub fn misconfigured(place: impl Into<String>, why: impl Into<String>) -> Self {
+        Self::Misconfigured { place: place.into(), why: why.into() }
+    }
+
     /// The same error, said of one element of a batch.
     pub fn at(self, index: usize) -> Self {
         Self::At { index, source: Box::new(self) }
@@ -155,8 +169,12 @@ impl Error {
 
     /// It concerns what was asked of one job, not the substrate: the rest of a batch goes on.
     pub fn is_of_one_job(&self) -> bool {
-        use Error::{Busy, Closed, Unavailable, Unreadable};
-        !matches!(self.root(), Closed { .. } | Unreadable { .. } | Unavailable { .. } | Busy { .. })
+        !self.is_permanent() && !self.is_unavailable()
+    }
+
+    /// The database will keep failing this way until an operator intervenes.
+    pub fn is_permanent(&self) -> bool {
+        matches!(self.root(), Self::Closed { .. } | Self::Unreadable { .. } | Self::Misconfigured { .. })
     }
 
     /// The caller's claim is over: stop the work, do not report its result.
@@ -186,7 +204,7 @@ impl Error {
 
     /// The substrate is out of reach or busy: the same call may succeed later.
     pub fn is_unavailable(&self) -> bool {
-        matches!(self.root(), Self::Unavailable { .. } | Self::Busy { .. })
+        matches!(self.root(), Self::Unavailable { .. } | Self::Busy { .. } | Self::Misconfigured { .. })
     }
 
     /// Somebody else has what the call needs, while others are served.
@@ -208,6 +226,7 @@ impl Error {
             | Self::Refused { .. }
             | Self::Closed { .. }
             | Self::Unreadable { .. }
+            | Self::Misconfigured { .. }
             | Self::At { .. } => None,
         }
     }

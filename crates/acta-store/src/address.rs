@@ -132,6 +132,21 @@ impl Address {
         }
     }
 
+    /// The pending migrations as a complete script, with the transaction and locks that [`Address::migrate`] uses.
+    /// `None` if the ledger is current.
+    pub async fn migration_script(&self) -> Result<Option<String>> {
+        let (begin, end) = match self {
+            #[cfg(feature = "sqlite")]
+            Self::Sqlite(_) => crate::sqlite::MIGRATION_FRAME,
+            #[cfg(feature = "file")]
+            Self::File(_) => ("", ""),
+            #[cfg(feature = "postgres")]
+            Self::Postgres(_) => (crate::postgres::BEGIN_MIGRATION, "COMMIT;\n"),
+        };
+        let script = self.pending().await?.script;
+        Ok((!script.is_empty()).then(|| format!("{begin}{script}{end}")))
+    }
+
     /// Brings it to this release's schema, making it if there is none; the migrations that were applied.
     pub async fn migrate(&self) -> Result<Vec<&'static Migration>> {
         match self {
@@ -149,7 +164,7 @@ impl FromStr for Address {
     type Err = Error;
 
     fn from_str(url: &str) -> Result<Self> {
-        let wrong = |why: &str| Error::invalid("ledger", url, why);
+        let wrong = |why: &str| Error::invalid("ledger", &crate::redacted(url), why);
         let Some((scheme, path)) = url.split_once(':') else {
             return Err(wrong("is no URL like sqlite:FILE, file:FOLDER or postgres://HOST/DATABASE"));
         };

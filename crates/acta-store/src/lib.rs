@@ -11,12 +11,15 @@ pub mod failpoint;
 #[cfg(feature = "file")]
 pub mod file;
 pub mod filesystem;
+#[doc(hidden)]
+pub mod health;
 mod migration;
 #[cfg(any(feature = "sqlite", feature = "postgres", feature = "mysql"))]
 pub mod outbox;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 pub mod random;
+mod redact;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
 #[cfg(any(feature = "sqlite", feature = "file"))]
@@ -31,5 +34,6 @@ pub use file::FileStore;
 pub use migration::{Migration, Pending};
 #[cfg(feature = "postgres")]
 pub use postgres::PostgresStore;
+pub use redact::redacted;
 #[cfg(feature = "sqlite")]
 pub use sqlite::SqliteStore;

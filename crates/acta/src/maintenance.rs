@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use acta_core::{Definition, Random, Seeded};
+use acta_core::{Definition, Namespace, Random, Result, Seeded, Store};
+use acta_store::health::Health;
 use tokio::time::sleep;
 
 use crate::context::Desk;
@@ -29,19 +30,26 @@ impl Pace {
 
 /// Brings in what is due and removes what has been kept long enough, now and then, until it is aborted.
 pub(crate) async fn maintain(desk: Desk, mut pace: Pace) {
+    let mut health = Health::new(format!("maintenance of {}", desk.namespace));
     loop {
         sleep(pace.next()).await;
-        // A queue that is not there yet, or a ledger out of reach: next time.
-        if desk.store.recover(desk.namespace.clone()).await.is_err() {
-            continue;
-        }
-        for _ in 0..MOST_CALLS {
-            match desk.store.prune(desk.namespace.clone(), MOST_PRUNED).await {
-                Ok((jobs, keys)) if jobs.max(keys) >= MOST_PRUNED => {}
-                Ok(_) | Err(_) => break,
-            }
+        health.observe(maintain_once(&*desk.store, &desk.namespace).await);
+    }
+}
+
+/// Recovers due jobs and prunes a bounded number of old ones. A queue that does not exist needs nothing.
+pub(crate) async fn maintain_once(store: &dyn Store, namespace: &Namespace) -> Result<()> {
+    match store.recover(namespace.clone()).await {
+        Err(error) if error.is_not_found() => return Ok(()),
+        recovered => recovered?,
+    };
+    for _ in 0..MOST_CALLS {
+        let (jobs, keys) = store.prune(namespace.clone(), MOST_PRUNED).await?;
+        if jobs.max(keys) < MOST_PRUNED {
+            break;
         }
     }
+    Ok(())
 }
 
 /// Registers definitions, each as often as it takes.
@@ -49,8 +57,8 @@ pub(crate) async fn register(ledger: Ledger, definitions: Vec<Definition>) {
     const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_mins(1));
     for definition in definitions {
         let mut pause = PAUSES.0;
-        while let Err(fault) = ledger.register(definition.clone()).await {
-            tracing::warn!(name = %definition.name, %fault, "the definition could not be registered; trying again");
+        let mut health = Health::new(format!("registration of {}", definition.name));
+        while health.observe(ledger.register(definition.clone()).await).is_none() {
             sleep(pause).await;
             pause = (pause * 2).min(PAUSES.1);
         }

@@ -9,6 +9,7 @@ use acta_core::policy::WORKER_PAUSE;
 use acta_core::store::{Beat, Heartbeats};
 use acta_core::vitals::{Card, Presence};
 use acta_core::{Label, Random, Result};
+use acta_store::health::Health;
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -81,6 +82,7 @@ impl Shown {
     /// Shows it now and then, until this is dropped. A heartbeat of its jobs will do.
     pub(crate) async fn keep(self, desk: Desk) {
         let mut pause = FIRST_PAUSE;
+        let mut health = Health::new(format!("worker heartbeat in {}", desk.namespace));
         loop {
             if let Some(due) = self.due()
                 && due > Instant::now()
@@ -88,11 +90,16 @@ impl Shown {
                 sleep_until(due).await;
                 continue;
             }
-            if self.send(&desk, nothing_but(&desk, self.presence())).await.is_ok() {
-                pause = FIRST_PAUSE;
-                continue;
+            match self.send(&desk, nothing_but(&desk, self.presence())).await {
+                Ok(_) => {
+                    health.succeeded();
+                    pause = FIRST_PAUSE;
+                    continue;
+                }
+                // The first enqueue creates the queue.
+                Err(error) if error.is_not_found() => {}
+                Err(error) => health.failed(&error),
             }
-            // A queue that is not there yet, a ledger out of reach: whoever exchanges jobs with it tells that.
             sleep_until(Instant::now() + pause).await;
             pause = (pause * 2).min(WORKER_PAUSE.to_std());
         }

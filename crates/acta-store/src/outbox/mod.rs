@@ -54,9 +54,7 @@ pub fn open(address: &str, table: &TableName) -> Result<Arc<dyn Source>> {
     if address.starts_with("mysql://") || address.starts_with("mariadb://") {
         return Ok(Arc::new(MysqlOutbox::new(address, table)?));
     }
-    // The text is not repeated, for its password's sake.
-    let scheme = address.split_once(':').map_or("…", |(scheme, _)| scheme);
-    Err(Error::invalid("source", scheme, "is not postgres://…, mysql://… or sqlite:<file>"))
+    Err(Error::invalid("source", &crate::redacted(address), "is not postgres://…, mysql://… or sqlite:<file>"))
 }
 
 /// Which of these things are due now and then.

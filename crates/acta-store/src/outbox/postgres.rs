@@ -48,6 +48,15 @@ impl PostgresOutbox {
             if fault.code() == Some(&tokio_postgres::error::SqlState::UNDEFINED_TABLE) {
                 why.push_str("; `orchestrator outbox ddl --for postgres` prints what makes it");
             }
+            // A table in a publication has no replica identity.
+            if fault.code() == Some(&tokio_postgres::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE) {
+                why.push_str("; run the script that `orchestrator outbox ddl --for postgres --upgrade` prints");
+                return Error::misconfigured(&self.place, why);
+            }
+            // A constraint, a missing schema, table or privilege, or an exception from a trigger.
+            if matches!(fault.code().and_then(|code| code.code().get(..2)), Some("23" | "3F" | "42" | "P0")) {
+                return Error::misconfigured(&self.place, why);
+            }
             Error::Unavailable { place: self.place.clone(), why }
         })
     }
@@ -81,7 +90,10 @@ impl PostgresOutbox {
     }
 
     fn is_empty(&self) -> Error {
-        Error::Unavailable { place: self.place.clone(), why: "its table of sources is empty".into() }
+        Error::misconfigured(
+            self.place.clone(),
+            "its _source table is empty; insert the row that `orchestrator outbox ddl` prints",
+        )
     }
 
     async fn ids(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<i64>> {

@@ -94,6 +94,18 @@ impl SqliteOutbox {
 }
 
 impl Inner {
+    fn translate(&self, error: &rusqlite::Error) -> Error {
+        use rusqlite::ErrorCode::{DatabaseBusy, DatabaseLocked, DiskFull, FileLockingProtocolFailed, SystemIoFailure};
+        let is_transient = matches!(
+            error.sqlite_error_code(),
+            Some(DatabaseBusy | DatabaseLocked | DiskFull | FileLockingProtocolFailed | SystemIoFailure)
+        );
+        match self.unavailable(&error.to_string()) {
+            Error::Unavailable { place, why } if !is_transient => Error::misconfigured(place, why),
+            transient => transient,
+        }
+    }
+
     fn unavailable(&self, why: &str) -> Error {
         let place = format!("the outbox {} in {}", self.table.as_str(), self.path.display());
         let hint = if why.contains("no such table") {
@@ -112,13 +124,13 @@ impl Inner {
             Some(db) => Ok(db),
             None => self.connect(),
         };
-        let mut db = db.map_err(|fault| self.unavailable(&fault.to_string()))?;
+        let mut db = db.map_err(|fault| self.translate(&fault))?;
         let answer = work(&mut db, &self.words, rounds);
         // After an error it is begun anew: the file may be another one by now.
         if answer.is_ok() {
             *connection = Some(db);
         }
-        answer.map_err(|fault| self.unavailable(&fault.to_string()))
+        answer.map_err(|fault| self.translate(&fault))
     }
 
     fn connect(&self) -> rusqlite::Result<Connection> {

@@ -37,9 +37,19 @@ impl TableName {
         self.0.rsplit('.').next().unwrap_or(&self.0)
     }
 
-    /// A text about the table, with its name put in.
-    fn fill(&self, text: &str) -> String {
-        text.replace("{table}", &self.0).replace("{name}", self.bare())
+    fn schema(&self) -> Option<&str> {
+        self.0.split_once('.').map(|(schema, _)| schema)
+    }
+
+    /// Substitutes the names of the tables into `text`, quoted because they may be reserved words.
+    fn fill(&self, dialect: Dialect, text: &str) -> String {
+        let quote = if dialect == Dialect::Mysql { '`' } else { '"' };
+        // SQLite allows no schema after `CREATE INDEX … ON`, and `main` is its default.
+        let schema = self.schema().filter(|schema| (dialect, *schema) != (Dialect::Sqlite, "main"));
+        let schema = schema.map(|schema| format!("{quote}{schema}{quote}.")).unwrap_or_default();
+        ["_source", "_discarded", ""].iter().fold(text.replace("{name}", self.bare()), |text, suffix| {
+            text.replace(&format!("{{table}}{suffix}"), &format!("{schema}{quote}{}{suffix}{quote}", self.bare()))
+        })
     }
 }
 
@@ -63,11 +73,47 @@ pub enum Dialect {
 impl Dialect {
     /// The migration that makes the table, and what names the outbox.
     pub fn ddl(self, table: &TableName) -> String {
-        table.fill(match self {
-            Self::Mysql => include_str!("ddl/mysql.sql"),
-            Self::Postgres => include_str!("ddl/postgres.sql"),
-            Self::Sqlite => include_str!("ddl/sqlite.sql"),
-        })
+        let schema = match (self, table.schema()) {
+            (Self::Mysql, Some(schema)) => format!("CREATE DATABASE IF NOT EXISTS `{schema}`;\n"),
+            // `IF NOT EXISTS` would need the CREATE privilege even where the schema exists.
+            (Self::Postgres, Some(schema)) => format!(
+                "DO $$ BEGIN IF to_regnamespace('{schema}') IS NULL THEN CREATE SCHEMA \"{schema}\"; END IF; END $$;\n"
+            ),
+            _ => String::new(),
+        };
+        schema
+            + &table.fill(
+                self,
+                match self {
+                    Self::Mysql => include_str!("ddl/mysql.sql"),
+                    Self::Postgres => include_str!("ddl/postgres.sql"),
+                    Self::Sqlite => include_str!("ddl/sqlite.sql"),
+                },
+            )
+    }
+
+    /// Refuses a name under which this database cannot create an outbox.
+    pub fn check(self, table: &TableName) -> Result<()> {
+        let why = match (self, table.schema()) {
+            (Self::Sqlite, Some(schema)) if schema != "main" => "has a schema, which SQLite lacks; leave it out",
+            (Self::Sqlite, _) if format!("{}_", table.bare()).starts_with("sqlite_") => {
+                "is reserved by SQLite; choose another name"
+            }
+            (Self::Postgres, _) if table.0.starts_with("pg_") => "is reserved by PostgreSQL; choose another name",
+            _ => return Ok(()),
+        };
+        Err(Error::invalid("table", &table.0, why))
+    }
+
+    /// The script that upgrades an outbox created by an earlier release. It is safe to run more than once.
+    pub fn upgrade(self, table: &TableName) -> String {
+        table.fill(
+            self,
+            match self {
+                Self::Postgres => include_str!("ddl/postgres_upgrade.sql"),
+                Self::Mysql | Self::Sqlite => "-- The outbox tables have not changed for this database.\n",
+            },
+        )
     }
 
     /// The statement that stages a row: namespace, name, payload, lane, deduplication key, options.
@@ -108,8 +154,8 @@ impl Dialect {
             filled = filled.replace(&format!("{{free {number}}}"), &free);
         }
         match self {
-            Self::Mysql | Self::Postgres => table.fill(&filled),
-            Self::Sqlite => table.fill(&filled).replace('$', "?"),
+            Self::Mysql | Self::Postgres => table.fill(self, &filled),
+            Self::Sqlite => table.fill(self, &filled).replace('$', "?"),
         }
     }
 

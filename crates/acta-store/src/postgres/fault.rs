@@ -44,8 +44,17 @@ pub(super) fn translate(place: &str, family: Option<Family>, fault: &tokio_postg
         None if !fault.is_closed() && fault.to_string().contains("deserializing") => {
             Error::Unreadable { place: place.into(), why: with_source(fault) }
         }
+        None if is_misconfigured(fault) => Error::misconfigured(place, with_source(fault)),
         None => unavailable(place, with_source(fault)),
     }
+}
+
+/// The driver exposes these causes only as text.
+fn is_misconfigured(error: &tokio_postgres::Error) -> bool {
+    let text = with_source(error);
+    ["does not support TLS", "invalid peer certificate", "invalid configuration"]
+        .iter()
+        .any(|cause| text.contains(cause))
 }
 
 pub(super) fn unavailable(place: &str, why: String) -> Error {
@@ -74,7 +83,8 @@ pub(super) fn of_database(place: &str, family: Option<Family>, said: &Said<'_>) 
             let why = format!("{message}; is there a ledger of this release? `orchestrator migrate` makes one");
             Error::Unreadable { place, why }
         }
-        SqlState::INSUFFICIENT_PRIVILEGE => Error::Unavailable { place, why: message.into() },
+        // Authentication, an unknown database, privileges and schema mismatches.
+        _ if matches!(class, "28" | "3D" | "42") => Error::misconfigured(place, message),
         SqlState::LOCK_NOT_AVAILABLE => Error::Busy { place, why: message.into() },
         // Constraints repeat the rules: one that is violated means that the ledger would contradict itself.
         _ if class == "23" => {

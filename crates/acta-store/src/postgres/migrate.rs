@@ -7,7 +7,7 @@ use super::codec::get;
 use super::connection::Connections;
 use crate::migration::{Migration, Pending, behind};
 
-static MIGRATIONS: [Migration; 8] = [
+static MIGRATIONS: [Migration; 9] = [
     Migration { version: 1, name: "ledger", sql: include_str!("sql/migrations/0001_ledger.sql") },
     Migration { version: 2, name: "lean_standing", sql: include_str!("sql/migrations/0002_lean_standing.sql") },
     Migration { version: 3, name: "traceparent", sql: include_str!("sql/migrations/0003_traceparent.sql") },
@@ -16,10 +16,12 @@ static MIGRATIONS: [Migration; 8] = [
     Migration { version: 6, name: "room_for_versions", sql: include_str!("sql/migrations/0006_room_for_versions.sql") },
     Migration { version: 7, name: "one_order", sql: include_str!("sql/migrations/0007_one_order.sql") },
     Migration { version: 8, name: "lean_rows", sql: include_str!("sql/migrations/0008_lean_rows.sql") },
+    Migration { version: 9, name: "read_grant", sql: include_str!("sql/migrations/0009_read_grant.sql") },
 ];
 
-/// Takes away the functions of an earlier release.
-const CLEAR: &str = include_str!("sql/functions/clear.sql");
+/// Records the privileges in the schema, then drops the functions of the earlier release.
+const BEFORE_UPGRADE: &str = concat!(include_str!("sql/save_grants.sql"), include_str!("sql/functions/clear.sql"));
+const AFTER_UPGRADE: &str = include_str!("sql/restore_grants.sql");
 
 /// The functions, all of which are made anew behind every migration. A release that changes any has a migration, if only an empty one.
 const FUNCTIONS: [&str; 13] = [
@@ -40,8 +42,12 @@ const FUNCTIONS: [&str; 13] = [
 
 /// How the database keeps its text.
 const UTF8: &str = "UTF8";
-/// Whoever changes the schema holds this lock, and then those that writes share: they take tables in orders of their own.
-const LOCK: &str = concat!("SELECT pg_advisory_xact_lock(1633907809, 0); ", include_str!("sql/close.sql"));
+/// Excludes other migrations, then all writers: they lock tables in their own order and would deadlock with DDL.
+pub(crate) const BEGIN_MIGRATION: &str = concat!(
+    "BEGIN ISOLATION LEVEL READ COMMITTED;\nSELECT pg_advisory_xact_lock(1633907809, 0);\n",
+    include_str!("sql/close.sql"),
+    ";\n"
+);
 
 fn newest() -> i64 {
     MIGRATIONS.last().map_or(0, |migration| migration.version)
@@ -63,9 +69,10 @@ pub fn pending(version: Option<i64>) -> Pending {
     let mut script = String::new();
     if !migrations.is_empty() {
         // The functions may have been what a table depends on.
-        script.push_str(if version.is_some() { CLEAR } else { "" });
+        script.push_str(if version.is_some() { BEFORE_UPGRADE } else { "" });
         script.extend(migrations.iter().map(|migration| script_of(migration)));
         script.extend(FUNCTIONS);
+        script.push_str(if version.is_some() { AFTER_UPGRADE } else { "" });
     }
     Pending { migrations, script }
 }
@@ -138,7 +145,7 @@ pub(super) async fn migrate(db: &Connections) -> Result<Vec<&'static Migration>>
         let client = &client;
         async move { client.batch_execute(&sql).await.map_err(|fault| db.fault(None, &fault)) }
     };
-    run(format!("BEGIN; {LOCK}")).await?;
+    run(BEGIN_MIGRATION.into()).await?;
     // Somebody else may have done it while this one waited.
     let done = async {
         let pending = pending(inspect(db, &client).await?);

@@ -10,6 +10,7 @@ mod calls;
 mod cells;
 mod codec;
 mod connection;
+mod conninfo;
 mod deliver;
 mod drawn;
 #[cfg(any(feature = "sqlx-postgres", feature = "tokio-postgres"))]
@@ -18,6 +19,7 @@ mod fault;
 mod list;
 mod look;
 mod migrate;
+mod passfile;
 mod places;
 mod port;
 mod rows;
@@ -55,6 +57,7 @@ use drawn::{Drawn, Words};
 use places::Places;
 use wake::Wake;
 
+pub(crate) use migrate::BEGIN_MIGRATION;
 pub use migrate::pending;
 pub use url::Url;
 

@@ -1,54 +1,101 @@
-//! Encrypted connections: whom to trust, in the words that every PostgreSQL client knows.
+//! TLS for PostgreSQL connections, configured by the `ssl*` settings of libpq.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use acta_core::{Error, Result};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio_postgres::config::SslMode;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-/// How a connection is encrypted, and whose server is trusted: `sslmode` and `sslrootcert` of the URL.
+use super::conninfo::Conninfo;
+
+/// What is verified of the server's certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verify {
+    Nothing,
+    Issuer,
+    IssuerAndHost,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Tls {
     pub(super) mode: SslMode,
-    /// The server's certificate must hold, and be in its host's name.
-    is_verified: bool,
-    /// Who may have signed it; whoever the system trusts, if nothing is said.
+    verify: Verify,
+    /// The trusted issuers; the system's if absent.
     roots: Option<PathBuf>,
+    /// The client's certificate and key.
+    identity: Option<(PathBuf, PathBuf)>,
+    needs_tls13: bool,
 }
 
 impl Tls {
-    /// What these say: as libpq does, but that nothing is verified by halves.
-    pub(super) fn new(mode: Option<&str>, roots: Option<&str>) -> Result<Self> {
-        let (mode, is_verified) = match mode {
-            Some("disable") => (SslMode::Disable, false),
-            None | Some("prefer") => (SslMode::Prefer, false),
-            Some("require") => (SslMode::Require, roots.is_some()),
-            Some("verify-full") => (SslMode::Require, true),
-            Some(other) => {
-                let why = "is none of disable, prefer, require, verify-full";
-                return Err(Error::invalid("sslmode", other, why));
-            }
+    /// Takes the encryption settings out of `settings`.
+    pub(super) fn new(settings: &mut Conninfo) -> std::result::Result<Self, String> {
+        if !matches!(settings.take("gssencmode").as_deref(), None | Some("disable" | "prefer")) {
+            return Err("GSSAPI encryption is not supported; use gssencmode=disable and sslmode".into());
+        }
+        let named_roots = settings.take("sslrootcert");
+        let is_system = named_roots.as_deref() == Some("system");
+        let roots = named_roots.as_ref().map(PathBuf::from).or_else(|| settings.in_home(".postgresql/root.crt"));
+        let (mode, verify) = match (settings.take("sslmode").as_deref(), is_system) {
+            (Some("verify-full"), _) | (None, true) => (SslMode::Require, Verify::IssuerAndHost),
+            (_, true) => return Err("sslrootcert=system needs sslmode=verify-full".into()),
+            (Some("disable"), _) => (SslMode::Disable, Verify::Nothing),
+            (None | Some("allow" | "prefer"), _) => (SslMode::Prefer, Verify::Nothing),
+            // Stricter than libpq, which skips the host name here. `verify-ca` asks for that explicitly.
+            (Some("require"), _) if named_roots.is_some() => (SslMode::Require, Verify::IssuerAndHost),
+            (Some("require" | "verify-ca"), _) if roots.is_some() => (SslMode::Require, Verify::Issuer),
+            (Some("require"), _) => (SslMode::Require, Verify::Nothing),
+            (Some("verify-ca"), _) => return Err("sslmode=verify-ca needs sslrootcert=FILE".into()),
+            _ => return Err("sslmode must be disable, allow, prefer, require, verify-ca or verify-full".into()),
         };
-        Ok(Self { mode, is_verified, roots: roots.map(PathBuf::from) })
+        let mut file =
+            |keyword, default| settings.take(keyword).map(PathBuf::from).or_else(|| settings.in_home(default));
+        let identity =
+            match (file("sslcert", ".postgresql/postgresql.crt"), file("sslkey", ".postgresql/postgresql.key")) {
+                (Some(_), None) => return Err("a client certificate needs sslkey=FILE".into()),
+                (certificate, key) => certificate.zip(key),
+            };
+        let needs_tls13 = match settings.take("ssl_min_protocol_version").map(|name| name.to_lowercase()).as_deref() {
+            None | Some("tlsv1" | "tlsv1.1" | "tlsv1.2") => false,
+            Some("tlsv1.3") => true,
+            Some(_) => return Err("ssl_min_protocol_version must be TLSv1.2 or TLSv1.3".into()),
+        };
+        // PostgreSQL offers no TLS on Unix sockets, and libpq ignores sslmode there.
+        let is_socket = settings.get("hostaddr").is_none()
+            && settings.get("host").is_some_and(|hosts| hosts.split(',').all(|host| host.starts_with('/')));
+        let mode = if is_socket { SslMode::Disable } else { mode };
+        Ok(Self { mode, verify, roots: roots.filter(|_| !is_system), identity, needs_tls13 })
     }
 
-    /// What opens connections.
     pub(super) fn connector(&self) -> Result<MakeRustlsConnect> {
         let provider = Arc::new(ring::default_provider());
-        let config = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
-        let config = config.map_err(|fault| Error::invalid("TLS", "", fault.to_string()))?;
-        let config = if self.is_verified {
+        let versions = if self.needs_tls13 { &[&rustls::version::TLS13] } else { rustls::DEFAULT_VERSIONS };
+        let config = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(versions);
+        let config = config.map_err(|error| Error::invalid("TLS", "", error.to_string()))?;
+        let config = if self.verify == Verify::IssuerAndHost {
             config.with_root_certificates(self.trusted()?)
         } else {
-            config.dangerous().with_custom_certificate_verifier(Arc::new(Anybody(provider)))
+            let roots = (self.verify == Verify::Issuer).then(|| self.trusted()).transpose()?;
+            config.dangerous().with_custom_certificate_verifier(Arc::new(AnyHost { provider, roots }))
         };
-        Ok(MakeRustlsConnect::new(config.with_no_client_auth()))
+        let mut config = match &self.identity {
+            Some((certificate, path)) if self.mode != SslMode::Disable => {
+                let key = PrivateKeyDer::from_pem_file(path).map_err(|error| unreadable(path, error))?;
+                config.with_client_auth_cert(read(certificate)?, key).map_err(|error| unreadable(certificate, error))?
+            }
+            _ => config.with_no_client_auth(),
+        };
+        // Required by `sslnegotiation=direct`.
+        config.alpn_protocols = vec![b"postgresql".to_vec()];
+        Ok(MakeRustlsConnect::new(config))
     }
 
     fn trusted(&self) -> Result<RootCertStore> {
@@ -81,19 +128,27 @@ fn unreadable(path: &Path, why: impl std::fmt::Display) -> Error {
     Error::Unreadable { place: path.display().to_string(), why: why.to_string() }
 }
 
-/// Trusts whoever answers: the connection is encrypted, but not against somebody in between.
+/// Accepts a certificate for any host name, and without `roots` from any issuer.
 #[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
+struct AnyHost {
+    provider: Arc<CryptoProvider>,
+    roots: Option<RootCertStore>,
+}
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AnyHost {
     fn verify_server_cert(
         &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
-        _: UnixTime,
+        now: UnixTime,
     ) -> std::result::Result<ServerCertVerified, rustls::Error> {
+        if let Some(roots) = &self.roots {
+            let (parsed, algorithms) =
+                (ParsedCertificate::try_from(certificate)?, self.provider.signature_verification_algorithms);
+            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms.all)?;
+        }
         Ok(ServerCertVerified::assertion())
     }
 
@@ -103,7 +158,7 @@ impl ServerCertVerifier for Anybody {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> std::result::Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
+        verify_tls12_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
     }
 
     fn verify_tls13_signature(
@@ -112,10 +167,10 @@ impl ServerCertVerifier for Anybody {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> std::result::Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
+        verify_tls13_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+        self.provider.signature_verification_algorithms.supported_schemes()
     }
 }

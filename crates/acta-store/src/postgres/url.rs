@@ -1,17 +1,20 @@
 //! The URL of a database, which may hold a password.
 
 use std::fmt;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
 use acta_core::{Error, Result};
-use percent_encoding::percent_decode_str;
 use tokio_postgres::Config;
 use tokio_postgres::config::Host;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use super::conninfo::{Conninfo, Environment};
+use super::passfile;
 use super::tls::Tls;
 
+const DEFAULT_PORT: &str = "5432";
 /// How long a connection may take to come about.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the other end may leave what was sent unacknowledged before the connection counts as lost.
@@ -19,7 +22,10 @@ const SILENCE: Duration = Duration::from_secs(30);
 /// What the driver has where the URL says nothing of keepalives.
 const NEVER_SAID: Duration = Duration::from_hours(2);
 
-/// Where a database is, like `postgres://user:password@host:port/database`. Shown, it keeps its password to itself.
+/// Connection settings: a URL such as `postgres://user:password@host:port/database`, or `keyword=value` pairs.
+///
+/// Parsing follows libpq, including the `PG*` variables and the service and password files. `Display` and `Debug`
+/// leave out the credentials.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Url {
     config: Config,
@@ -55,34 +61,69 @@ impl Url {
     }
 }
 
-/// A URL without the options by these names, and their values.
-fn taken<const N: usize>(text: &str, names: [&str; N]) -> (String, [Option<String>; N]) {
-    let mut values = [const { None }; N];
-    let Some((base, query)) = text.split_once('?') else { return (text.to_owned(), values) };
-    let mut rest = Vec::new();
-    for option in query.split('&') {
-        let (name, value) = option.split_once('=').unwrap_or((option, ""));
-        match names.iter().position(|known| *known == name) {
-            Some(index) => values[index] = Some(percent_decode_str(value).decode_utf8_lossy().into_owned()),
-            None => rest.push(option),
+impl Url {
+    fn parse(text: &str, environment: Environment<'_>) -> std::result::Result<Self, String> {
+        let mut settings = Conninfo::parse(text, environment)?;
+        if let Some(address) = settings.get("hostaddr").map(str::to_owned) {
+            settings.set_default("host", address);
         }
+        settings.set_default("host", default_host(settings.get("port").unwrap_or(DEFAULT_PORT)));
+        let tls = Tls::new(&mut settings)?;
+        let file = settings.take("passfile").map(PathBuf::from).or_else(|| settings.in_home(".pgpass"));
+        if let Some(file) = file.filter(|_| settings.get("password").is_none())
+            && let Some(password) = stored_password(&file, &settings, environment)
+        {
+            settings.set_default("password", password);
+        }
+        // The driver has other names or units for these. It always speaks UTF-8.
+        settings.take("client_encoding");
+        for (libpq, driver) in
+            [("keepalives_count", "keepalives_retries"), ("fallback_application_name", "application_name")]
+        {
+            if let Some(value) = settings.take(libpq) {
+                settings.set_default(driver, value);
+            }
+        }
+        if let Some(wanted) = settings.take("target_session_attrs") {
+            settings.set_default("target_session_attrs", wanted.replace("primary", "read-write"));
+        }
+        let user_timeout = settings.take("tcp_user_timeout").map(|ms| ms.parse()).transpose();
+        let mut config: Config = settings.remaining().parse().map_err(|error: tokio_postgres::Error| {
+            std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string)
+        })?;
+        if let Some(ms) = user_timeout.map_err(|_| "tcp_user_timeout must be a number of milliseconds")? {
+            config.tcp_user_timeout(Duration::from_millis(ms));
+        }
+        Ok(Self { config, tls })
     }
-    let rest = if rest.is_empty() { base.to_owned() } else { format!("{base}?{}", rest.join("&")) };
-    (rest, values)
+}
+
+/// The directory of the local server's socket, or else `localhost`.
+fn default_host(port: &str) -> &'static str {
+    let has_socket = |folder: &&str| Path::new(folder).join(format!(".s.PGSQL.{port}")).exists();
+    ["/var/run/postgresql", "/tmp"].into_iter().find(has_socket).unwrap_or("localhost")
+}
+
+/// The password of the first host that has one in the file. The driver uses one password for all hosts.
+fn stored_password(file: &Path, settings: &Conninfo, environment: Environment<'_>) -> Option<String> {
+    let login = environment("USER").unwrap_or_default();
+    let user = settings.get("user").unwrap_or(&login);
+    let database = settings.get("dbname").unwrap_or(user);
+    let ports = settings.get("port").unwrap_or_default().split(',').cycle();
+    settings.get("host")?.split(',').zip(ports).find_map(|(host, port)| {
+        let port = if port.is_empty() { DEFAULT_PORT } else { port };
+        let lookup = |host| passfile::lookup(file, [host, port, database, user]);
+        lookup(host).or_else(|| host.starts_with('/').then(|| lookup("localhost"))?)
+    })
 }
 
 impl FromStr for Url {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let (rest, [mode, roots]) = taken(text, ["sslmode", "sslrootcert"]);
-        let tls = Tls::new(mode.as_deref(), roots.as_deref())?;
-        let config = rest.parse().map_err(|fault: tokio_postgres::Error| {
-            // The text is not repeated, for its password's sake.
-            let why = std::error::Error::source(&fault).map_or_else(|| fault.to_string(), ToString::to_string);
-            Error::invalid("database", "postgres://…", format!("is no URL of a PostgreSQL database: {why}"))
-        })?;
-        Ok(Self { config, tls })
+        Self::parse(text, &|name| std::env::var(name).ok()).map_err(|why| {
+            Error::invalid("database", "postgres://…", format!("is not a valid connection string: {why}"))
+        })
     }
 }
 
@@ -94,9 +135,9 @@ impl fmt::Display for Url {
             Some(Host::Unix(path)) => path.display().to_string(),
             None => "localhost".into(),
         };
-        let port = self.config.get_ports().first().map(|port| format!(":{port}")).unwrap_or_default();
+        let port = self.config.get_ports().first().map_or(DEFAULT_PORT.into(), u16::to_string);
         let database = self.config.get_dbname().or(self.config.get_user()).unwrap_or_default();
-        write!(f, "postgres://{host}{port}/{database}")
+        write!(f, "postgres://{host}:{port}/{database}")
     }
 }
 
@@ -116,7 +157,7 @@ mod tests {
         let silent = config("postgres://db.example/shop");
         assert_eq!(silent.get_tcp_user_timeout(), Some(&SILENCE));
         assert_eq!(silent.get_keepalives_idle(), SILENCE / 2);
-        let patient = config("postgres://db.example/shop?tcp_user_timeout=90&keepalives_idle=60");
+        let patient = config("postgres://db.example/shop?tcp_user_timeout=90000&keepalives_idle=60");
         assert_eq!(patient.get_tcp_user_timeout(), Some(&Duration::from_secs(90)));
         assert_eq!(patient.get_keepalives_idle(), Duration::from_mins(1));
     }
@@ -124,13 +165,46 @@ mod tests {
     #[test]
     fn a_url_says_whom_to_trust() {
         let tls = |text: &str| text.parse::<Url>().map(|url| url.tls);
-        let of = |mode, roots| Ok(Tls::new(mode, roots).unwrap());
-        assert_eq!(tls("postgres://db.example/shop"), of(Some("prefer"), None));
+        assert_eq!(tls("postgres://db.example/shop"), tls("host=db.example sslmode=prefer"));
         let full = "postgres://db.example/shop?sslrootcert=%2Fetc%2Four%20ca.pem&connect_timeout=3&sslmode=verify-full";
-        assert_eq!(tls(full), of(Some("verify-full"), Some("/etc/our ca.pem")));
+        assert_eq!(tls(full), tls("host=db.example sslmode = verify-full sslrootcert='/etc/our ca.pem'"));
         assert_eq!(full.parse::<Url>().unwrap().config().get_connect_timeout(), Some(&Duration::from_secs(3)));
         let fault = tls("postgres://me:secret@db.example/shop?sslmode=verify").unwrap_err().to_string();
         assert!(fault.contains("verify-full") && !fault.contains("secret"), "{fault}");
+    }
+
+    #[test]
+    fn passwords_may_contain_special_characters() {
+        for (text, password) in [
+            ("postgres://u:a?b@h/d", "a?b"),
+            ("postgres://u:a#b/c%40d@h/d?application_name=x@y", "a#b/c@d"),
+            ("postgres://h:5432/d?user=u&password=a@b", "a@b"),
+            (r"host=h dbname=d password='a \'b\\'", r"a 'b\"),
+        ] {
+            let url = Url::parse(text, &|_| None).unwrap();
+            assert_eq!(url.config.get_password(), Some(password.as_bytes()), "{text}");
+            assert_eq!(url.to_string(), "postgres://h:5432/d");
+        }
+    }
+
+    #[test]
+    fn defaults_come_from_the_service_file_then_variables_then_the_password_file() {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::write(home.path().join(".pg_service.conf"), "[other]\nport=1\n[shop]\nhost=no\nport=7\n").unwrap();
+        let passwords = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&passwords, "# note\nh:8:*:*:wrong\nh:7:*:u:a\\:b\n").unwrap();
+        let variables = [
+            ("HOME", home.path().to_str().unwrap()),
+            ("PGPASSFILE", passwords.path().to_str().unwrap()),
+            ("PGSERVICE", "shop"),
+            ("PGPORT", "8"),
+            ("PGUSER", "u"),
+            ("PGDATABASE", "d"),
+        ];
+        let environment = |name: &str| variables.iter().find(|pair| pair.0 == name).map(|pair| pair.1.to_owned());
+        let url = Url::parse("postgres://h", &environment).unwrap();
+        assert_eq!(url.to_string(), "postgres://h:7/d");
+        assert_eq!(url.config.get_password(), Some(&b"a:b"[..]));
     }
 
     #[test]
@@ -139,6 +213,6 @@ mod tests {
         assert_eq!(url.to_string(), "postgres://db.example:5433/shop");
         assert!(!format!("{url:?}").contains("secret"));
         let fault = "postgres://me:secret@db.example:no/shop".parse::<Url>().unwrap_err().to_string();
-        assert!(fault.contains("no URL") && !fault.contains("secret"), "{fault}");
+        assert!(fault.contains("port") && !fault.contains("secret"), "{fault}");
     }
 }

@@ -21,6 +21,7 @@ use tokio_postgres::{AsyncMessage, Client};
 use super::connection::Connections;
 use super::session::{params, statement};
 use super::url::Url;
+use crate::health::Health;
 use crate::random::system_random;
 
 /// At most one NOTIFY in so long a time.
@@ -184,10 +185,21 @@ impl Drop for Turn {
 
 /// Listens until nobody needs it any more, over as many connections as it takes.
 async fn listen_on(wake: Weak<Wake>, url: Url) {
+    let mut health = Health::new(format!("LISTEN on {url}"));
+    let mut is_pooler_reported = false;
     while wake.strong_count() > 0 {
-        let pause = match hear(&wake, &url).await {
-            Heard::Nothing => DEAF,
-            Heard::UntilLost => LOST,
+        let pause = match hear(&wake, &url, &mut health).await {
+            Heard::Nothing => {
+                if !std::mem::replace(&mut is_pooler_reported, true) {
+                    tracing::info!(%url, "notifications do not arrive, probably because of a pooler; polling instead");
+                }
+                DEAF
+            }
+            Heard::UntilLost if wake.strong_count() == 0 => return,
+            Heard::UntilLost => {
+                health.failed(&"no connection; polling for jobs meanwhile");
+                LOST
+            }
         };
         // What was told meanwhile was not heard.
         if let Some(wake) = wake.upgrade() {
@@ -258,12 +270,15 @@ impl Drop for Ear {
     }
 }
 
-async fn hear(wake: &Weak<Wake>, url: &Url) -> Heard {
+async fn hear(wake: &Weak<Wake>, url: &Url, health: &mut Health) -> Heard {
     let Some(mut ear) = Ear::open(url).await else { return Heard::UntilLost };
     let mut was_proved = false;
     loop {
         match ear.is_proved(wake).await {
-            Some(true) => was_proved = true,
+            Some(true) => {
+                was_proved = true;
+                health.succeeded();
+            }
             Some(false) if !was_proved => return Heard::Nothing,
             _ => return Heard::UntilLost,
         }

@@ -4,8 +4,8 @@
 //! all are answered when that transaction has committed: concurrent callers share the price of one commit.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use acta_core::{Changes, Error, Result};
@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 
 use super::connection::{Db, Synchronous};
 use super::session::{Memory, Session, World};
+use super::wal::{self, Wal};
 use crate::failpoint::failpoint;
 use crate::turn::Turn;
 
@@ -76,6 +77,25 @@ impl Work for Nudge {
 pub(super) struct Desk {
     sender: Sender<Box<dyn Work>>,
     place: String,
+    /// Disconnects when the thread has closed its connection.
+    closed: Mutex<Receiver<()>>,
+}
+
+/// How long a drop waits for the thread, which may be waiting for another process's lock.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Drop for Desk {
+    fn drop(&mut self) {
+        // Disconnecting the channel stops the thread.
+        self.sender = channel().0;
+        if self
+            .closed
+            .get_mut()
+            .is_ok_and(|closed| closed.recv_timeout(CLOSE_TIMEOUT) == Err(RecvTimeoutError::Timeout))
+        {
+            tracing::warn!(file = self.place, "the ledger did not close in time; keep its -wal file with it");
+        }
+    }
 }
 
 impl Desk {
@@ -101,11 +121,15 @@ impl Desk {
     fn spawn(path: &Path, name: &str, work: impl FnOnce(Receiver<Box<dyn Work>>) + Send + 'static) -> Result<Self> {
         let place = path.display().to_string();
         let (sender, receiver) = channel();
+        let (running, closed) = channel();
         std::thread::Builder::new()
             .name(name.to_owned())
-            .spawn(move || work(receiver))
+            .spawn(move || {
+                work(receiver);
+                drop(running);
+            })
             .map_err(|fault| Error::Unavailable { place: place.clone(), why: format!("no thread: {fault}") })?;
-        Ok(Self { sender, place })
+        Ok(Self { sender, place, closed: Mutex::new(closed) })
     }
 
     /// Runs an operation and waits until it is durable. An operation that was begun is not undone when the caller
@@ -126,8 +150,9 @@ impl Desk {
 /// it awake, and spares both the price of a wake-up.
 const MOST_LOOKING: Duration = Duration::from_micros(100);
 
-/// The next operation; `None` when nobody can send one any more.
-fn next(receiver: &Receiver<Box<dyn Work>>) -> Option<Box<dyn Work>> {
+/// The next operation; `None` when nobody can send one any more. Calls `maintain` first, and regularly while idle.
+fn next(receiver: &Receiver<Box<dyn Work>>, mut maintain: impl FnMut()) -> Option<Box<dyn Work>> {
+    maintain();
     let start = Instant::now();
     while start.elapsed() < MOST_LOOKING {
         match receiver.try_recv() {
@@ -137,7 +162,12 @@ fn next(receiver: &Receiver<Box<dyn Work>>) -> Option<Box<dyn Work>> {
             Err(TryRecvError::Empty) => std::thread::yield_now(),
         }
     }
-    receiver.recv().ok()
+    loop {
+        match receiver.recv_timeout(wal::CHECK_INTERVAL) {
+            Err(RecvTimeoutError::Timeout) => maintain(),
+            work => return work.ok(),
+        }
+    }
 }
 
 struct Writer {
@@ -150,7 +180,8 @@ struct Writer {
 
 impl Writer {
     fn work(mut self, receiver: &Receiver<Box<dyn Work>>) {
-        while let Some(first) = next(receiver) {
+        let mut wal = Wal::of(&self.db);
+        while let Some(first) = next(receiver, || wal.shrink(&self.db)) {
             let mut group = vec![first];
             let outcome = self.commit(&mut group, receiver);
             if outcome.is_err() {
@@ -164,6 +195,8 @@ impl Writer {
                 work.answer(outcome.clone());
             }
         }
+        // Closing checkpoints only if no other process has the file open.
+        wal.checkpoint(&self.db);
     }
 
     /// One transaction with the first of the group and all that waits, within bounds.

@@ -22,6 +22,7 @@ pub(super) fn of_code(place: &str, code: Option<ErrorCode>, fault: &dyn std::fmt
             place,
             why: format!("another process has held it for {} s ({fault})", crate::turn::PATIENCE.as_secs()),
         },
+        Some(ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => Error::misconfigured(place, fault.to_string()),
         Some(_) => Error::Unavailable { place, why: fault.to_string() },
         None => Error::Unreadable { place, why: fault.to_string() },
     }

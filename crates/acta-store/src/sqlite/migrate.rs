@@ -12,6 +12,12 @@ static MIGRATIONS: [Migration; 4] = [
     Migration { version: 4, name: "lean_jobs", sql: include_str!("sql/migrations/0004_lean_jobs.sql") },
 ];
 
+/// What [`migrate`] does before and after the migrations, for a script that is run by hand.
+pub(crate) const MIGRATION_FRAME: (&str, &str) = (
+    "PRAGMA busy_timeout = 30000;\nPRAGMA foreign_keys = OFF;\nBEGIN IMMEDIATE;\n",
+    "COMMIT;\nPRAGMA foreign_keys = ON;\n",
+);
+
 /// What is in a file.
 enum Schema {
     Absent,

@@ -17,6 +17,7 @@ mod rows;
 mod session;
 mod standings;
 mod vitals;
+mod wal;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -34,6 +35,7 @@ use async_trait::async_trait;
 pub use connection::Synchronous;
 use connection::{Db, statement};
 use desk::Desk;
+pub(crate) use migrate::MIGRATION_FRAME;
 use rows::SqlRows;
 use session::{Session, World};
 
@@ -60,13 +62,14 @@ impl Default for Options {
 /// A ledger in an SQLite file.
 ///
 /// Open it once a process and share it: all writes of one store go through one thread and share commits. Other
-/// processes may have the same file open.
+/// processes may have the same file open. Dropping the store checkpoints and closes the file.
 #[derive(Debug)]
 pub struct SqliteStore {
     path: PathBuf,
     world: Arc<World>,
-    writer: Desk,
+    // Dropped in this order, so that the writer closes last and removes the write-ahead log.
     reader: Desk,
+    writer: Desk,
     changes: Arc<Changes>,
 }
 
@@ -95,7 +98,7 @@ impl SqliteStore {
         let changes = Arc::new(Changes::default());
         let writer = Desk::writer(path, db, turn, Arc::clone(&world), Arc::clone(&changes))?;
         let reader = Desk::reader(path, Arc::new(beside), Arc::clone(&changes))?;
-        Ok(Self { path: path.to_owned(), world, writer, reader, changes })
+        Ok(Self { path: path.to_owned(), world, reader, writer, changes })
     }
 
     /// What the ledger in `path` lacks of this release's schema; all of it where there is no file.

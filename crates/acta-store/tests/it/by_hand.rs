@@ -1,9 +1,9 @@
 //! Files that people read, compare and mend: what a file looks like, what a change by hand does, what a broken one says.
 
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::common::child::{add, claim, label, numbered, queue, settle};
 use acta_core::relay::delivery_key;
 use acta_core::store::{
     Action, Dedup, Deliver, Delivered, Deliveries, Enqueue, Hold, JobFilter, NewJob, Operation, Outcome, QueueFilter,
@@ -15,7 +15,6 @@ use acta_store::file::Options;
 use acta_testkit::block_on;
 use acta_testkit::desk::START;
 use acta_testkit::invariants::violations;
-use crate::common::child::{add, claim, label, numbered, queue, settle};
 
 /// A ledger of files on a standing clock, with the file of the tests' queue.
 struct Ledger {

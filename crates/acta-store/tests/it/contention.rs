@@ -1,6 +1,5 @@
 //! PostgreSQL under everything at once: nobody waits in a circle, no lane is left without a head, nothing ready stays unseen.
 
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -178,10 +177,12 @@ async fn at_once(url: &str, length: Duration) {
     tasks.spawn(tend(client("tend")));
     tasks.spawn(hold(client("hold")));
     let began = Instant::now();
-    while began.elapsed() < length {
+    // On a busy machine, go on until every kind of client has had its share.
+    let is_short = || counts.values().any(|count| count.load(Ordering::Relaxed) <= 20);
+    while began.elapsed() < length || (is_short() && began.elapsed() < length * 12) {
         tokio::select! {
             Some(ended) = tasks.join_next() => panic!("a client gave up: {:?}", ended.unwrap()),
-            () = tokio::time::sleep(length.saturating_sub(began.elapsed())) => {}
+            () = tokio::time::sleep(Duration::from_millis(100)) => {}
         }
     }
     stop.store(true, Ordering::Relaxed);

@@ -62,6 +62,7 @@ fn a_connection_is_as_the_url_says_and_trusts_whom_it_says() {
             assert_eq!(is_encrypted(&server, &name), expected, "{options}");
             drop(store.unwrap());
         }
+        try_open(&format!("{by_number}?sslmode=verify-ca&sslrootcert={ours}")).await.unwrap();
         for (url, expected) in [
             // Nobody whom the system trusts has signed it.
             (format!("{by_name}?sslmode=verify-full"), "certificate"),
@@ -71,7 +72,8 @@ fn a_connection_is_as_the_url_says_and_trusts_whom_it_says() {
             (format!("{by_number}?sslmode=verify-full&sslrootcert={ours}"), "certificate"),
             (format!("{by_name}?sslmode=verify-full&sslrootcert={nothing}"), "holds no certificate"),
             (format!("{by_name}?sslmode=verify-full&sslrootcert={nothing}.not"), "nothing.pem.not"),
-            (format!("{by_name}?sslmode=allow"), "is none of"),
+            (format!("{by_name}?sslmode=maybe"), "sslmode must be"),
+            (format!("{by_name}?sslmode=verify-ca&sslrootcert={another}"), "certificate"),
         ] {
             let fault = try_open(&url).await.unwrap_err().to_string();
             assert!(fault.contains(expected), "{url}: {fault}");

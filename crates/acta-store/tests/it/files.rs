@@ -1,18 +1,17 @@
 //! The ledger's file: damaged, foreign, locked, shared.
 
-
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
+use crate::common::child::{add, claim, label, numbered, open, queue, settle};
 use acta_core::store::{Dedup, NewJob, Outcome};
 use acta_core::{Error, Item, State};
 use acta_store::SqliteStore;
 use acta_store::sqlite::Options;
 use acta_testkit::block_on;
 use acta_testkit::invariants::violations;
-use crate::common::child::{add, claim, label, numbered, open, queue, settle};
 use rusqlite::Connection;
 
 fn try_open(path: &Path) -> Result<SqliteStore, Error> {

@@ -1,14 +1,13 @@
 //! Two at work on one ledger in PostgreSQL, step by step: what one of them does while the other one waits.
 
-
 use std::sync::Arc;
 
+use crate::common::session::{Session, ledger};
 use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueue, Hold, NewJob, Outcome, Settlement, Wave};
 use acta_core::{Error, Name, Store};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::desk::{in_lane, json, label, namespace, new_job};
 use acta_testkit::postgres::{Database, Server};
-use crate::common::session::{Session, ledger};
 
 fn open(database: &Database) -> Arc<PostgresStore> {
     Arc::new(PostgresStore::new(&database.url().parse().unwrap(), postgres::Options::default()).unwrap())

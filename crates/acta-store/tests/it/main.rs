@@ -17,6 +17,7 @@ mod port;
 mod postgres;
 mod power;
 mod processes;
+mod schema_lock;
 mod sql;
 mod sql_docs;
 mod sql_settle;

@@ -53,7 +53,7 @@ fn an_earlier_ledger_is_migrated_when_told_to_and_loses_nothing() {
     let (first, _) = all.script.split_once("-- What PostgreSQL keeps as an expression").unwrap();
     sql(&database.url(), first).unwrap();
     sql(&database.url(), CONTENTS).unwrap();
-    sql(&database.url(), &format!("CREATE ROLE {role}; GRANT USAGE ON SCHEMA acta TO {role}")).unwrap();
+    sql(&database.url(), &format!("CREATE ROLE {role}; GRANT ALL ON ALL TABLES IN SCHEMA acta TO {role}")).unwrap();
     acta_testkit::block_on(async {
         let open = || PostgresStore::new(&database.url().parse().unwrap(), postgres::Options::default()).unwrap();
         let refused = open().create_or_accept().await.unwrap_err();

@@ -1,6 +1,5 @@
 //! The ledger through `PgBouncer` in transaction mode: whatever a call leaves in its session would be another client's.
 
-
 use std::fs;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -8,12 +7,12 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::common::child::{add, label, numbered, queue};
+use crate::common::session::{Session, ledger};
 use acta_core::store::{Action, Claim, ClaimOutcome, Claimant, Heartbeats, Operation, Outcome, Settlement, Wave};
 use acta_core::{Job, State, Store};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::postgres::{Server, free_port, not_root};
-use crate::common::child::{add, label, numbered, queue};
-use crate::common::session::{Session, ledger};
 
 /// How many tasks share the connections, and how many jobs each brings.
 const TASKS: usize = 16;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::common::child::{add, claim, label, numbered, open_at, queue, settle};
 use acta_core::job::FailureKind;
 use acta_core::store::{
     Action, Claimant, Dedup, Define, Enqueue, Failure, Heartbeats, Hold, Mark, NewJob, News, Operation, Outcome,
@@ -18,7 +19,6 @@ use acta_core::{
 use acta_testkit::block_on;
 use acta_testkit::desk::START;
 use acta_testkit::invariants::{all_jobs, violations};
-use crate::common::child::{add, claim, label, numbered, open_at, queue, settle};
 
 /// A folder with ledgers, all on one standing clock.
 struct Desk {

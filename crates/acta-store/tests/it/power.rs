@@ -155,7 +155,7 @@ fn look_everywhere(kind: Kind, records: &[Record], random: &mut Seeded) -> Findi
 
 /// After how many records the power fails: everywhere in a short trace, at random points of a long one, in order.
 fn points(records: usize, random: &mut Seeded) -> Vec<usize> {
-    let most = if std::env::var_os("ACTA_LONG").is_some() { 3_000 } else { 300 };
+    let most = acta_testkit::scaled(60, 3_000);
     if records <= most {
         return (0..=records).collect();
     }

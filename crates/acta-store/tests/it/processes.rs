@@ -1,19 +1,18 @@
 //! Several processes on one ledger, and processes that die.
 
-
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Child;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::common::child::{
+    acknowledge, acknowledgements, add, claim, label, numbered, open, open_at, queue, role, settle, spawn,
+};
 use acta_core::store::{Action, Dedup, NewJob, Operation, Outcome};
 use acta_core::{Clock, JobId, ManualClock, Random, Seeded, State, Store, SystemClock};
 use acta_testkit::block_on;
 use acta_testkit::invariants::{all_jobs, violations};
-use crate::common::child::{
-    acknowledge, acknowledgements, add, claim, label, numbered, open, open_at, queue, role, settle, spawn,
-};
 
 /// What a child does; in the parent nothing.
 #[test]
@@ -39,7 +38,7 @@ fn child_as(role: &str, ledger: &Path) -> Child {
 
 async fn claim_five_hundred(store: &dyn Store) {
     let robot = format!("robot-{}", std::process::id());
-    for _ in 0..500 {
+    for _ in 0..claims_per_process() {
         let jobs = claim(store, &robot, 1).await.unwrap();
         acknowledge(jobs[0].identity.id.as_str());
     }
@@ -181,15 +180,15 @@ fn eight_processes_claim_each_job_once(kind: &str) {
     let folder = tempfile::tempdir().unwrap();
     let ledger = folder.path().join(kind);
     let store = &*open(&ledger);
-    block_on(add(store, (0..4_000).map(numbered).collect())).unwrap();
+    block_on(add(store, (0..8 * claims_per_process()).map(numbered).collect())).unwrap();
     let mut children: Vec<Child> = (0..8).map(|_| child_as("claim", &ledger)).collect();
     let mut claimed = Vec::new();
     for child in &mut children {
         claimed.extend(acknowledgements(child));
         assert!(child.wait().unwrap().success());
     }
-    assert_eq!(claimed.len(), 4_000);
-    assert_eq!(claimed.iter().collect::<BTreeSet<_>>().len(), 4_000, "each once");
+    assert_eq!(claimed.len(), 8 * claims_per_process());
+    assert_eq!(claimed.iter().collect::<BTreeSet<_>>().len(), 8 * claims_per_process(), "each once");
     let jobs = block_on(all_jobs(store)).unwrap();
     assert!(jobs.iter().all(|found| found.job.standing.state == State::Claimed && found.job.standing.fence == 1));
 }
@@ -227,6 +226,7 @@ fn c048_eight_processes_never_meet_a_locked_database() {
 }
 
 #[test]
+#[ignore = "runs in ./test long"]
 fn c048_eight_processes_never_meet_a_locked_file() {
     eight_processes_never_meet_a_locked_ledger(FILES);
 }
@@ -259,6 +259,7 @@ fn c044_two_hundred_kills_lose_nothing_of_a_database() {
 }
 
 #[test]
+#[ignore = "runs in ./test long"]
 fn c044_two_hundred_kills_lose_nothing_of_files() {
     two_hundred_kills_lose_nothing(FILES);
 }
@@ -380,4 +381,8 @@ fn a_change_through_another_store_of_the_ledger_wakes() {
         let number = receiver.recv_timeout(Duration::from_secs(20)).expect(ledger);
         assert_ne!(number.unwrap(), seen, "{ledger}");
     }
+}
+
+fn claims_per_process() -> usize {
+    acta_testkit::scaled(25, 500)
 }

@@ -1,11 +1,10 @@
 //! The ledger as programs of any language see it: functions in the database.
 
-
 use std::fmt::Write as _;
 
+use crate::common::session::{Session, ledger};
 use acta_core::{JobId, Store};
 use acta_store::{PostgresStore, postgres};
-use crate::common::session::{Session, ledger};
 
 /// Runs a test on a ledger of its own, with a connection to it.
 fn with_ledger<F: Future<Output = ()>>(test: impl FnOnce(String, Session) -> F) {
@@ -50,6 +49,7 @@ fn every_function_says_what_it_is_and_runs_as_its_caller() {
             "enqueue",
             "enqueue_many",
             "fail",
+            "grant_read_to",
             "grant_to",
             "heartbeat",
             "job",

@@ -1,13 +1,12 @@
 //! The examples of docs/POSTGRES.md, run as they stand there.
 
-
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use acta_testkit::postgres::{self, Database};
 use crate::common::session::ledger;
+use acta_testkit::postgres::{self, Database};
 
 fn page() -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/POSTGRES.md");

@@ -1,12 +1,11 @@
 //! Settling, heartbeats and rights, from SQL and from Rust at once.
 
-
+use crate::common::child::{add, claim, label, numbered, queue};
+use crate::common::session::{Session, ledger};
 use acta_core::job::FailureKind;
 use acta_core::store::{Action, Claimant, Failure, Operation, Outcome, Settlement, Wave};
 use acta_core::{JobId, Json, Name, Span, Store, Timestamp};
 use acta_store::{PostgresStore, postgres};
-use crate::common::child::{add, claim, label, numbered, queue};
-use crate::common::session::{Session, ledger};
 
 /// The queue of [`queue`], as SQL names it.
 const QUEUE: &str = "transactions/q";

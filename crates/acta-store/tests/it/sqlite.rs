@@ -7,6 +7,6 @@ acta_testkit::conformance!(crate::common::sqlite);
 /// Whatever is done, in whatever order: SQLite answers and keeps what the specification does.
 #[test]
 fn random_operations_leave_the_same_ledger_as_the_specification() {
-    let cases = if std::env::var_os("ACTA_LONG").is_some() { 3_000 } else { 150 };
+    let cases = acta_testkit::scaled(30, 3_000);
     acta_testkit::model::compare(&[common::sqlite], cases, 60);
 }

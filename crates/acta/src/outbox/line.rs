@@ -34,6 +34,7 @@ pub(super) struct Line {
     /// What is left out for a while, and since when that is counted.
     failing: Failing,
     begun: Instant,
+    batches: watch::Sender<Option<Error>>,
 }
 
 impl Line {
@@ -52,7 +53,13 @@ impl Line {
             stands_by: false,
             failing: Failing::default(),
             begun: Instant::now(),
+            batches: watch::Sender::new(None),
         }
+    }
+
+    /// Changes with every batch. Holds the ledger's error while some queues fail and the others are served.
+    pub(super) fn batches(&self) -> watch::Receiver<Option<Error>> {
+        self.batches.subscribe()
     }
 
     /// Delivers what is there, until there is nothing more or something is in the way.
@@ -66,6 +73,9 @@ impl Line {
         let unmoved = Found::Unmoved(u64::try_from(looked_at.elapsed().as_millis()).unwrap_or(u64::MAX));
         let is_empty = !look.has_found && left_out.is_empty();
         self.is_clear |= is_empty;
+        if is_empty {
+            self.batches.send_replace(None);
+        }
         let mut found = match (look.has_found, look.rows.is_empty()) {
             (false, _) if is_empty => Found::Nothing,
             (true, true) => Found::Something,
@@ -126,11 +136,13 @@ impl Line {
         for queue in &queues.served {
             self.failing.went_well(queue);
         }
+        let is_recovered = self.failing.left_out(self.begun.elapsed()).is_empty();
+        self.batches.send_modify(|error| drop(error.take_if(|_| is_recovered)));
         let Failed { what, is_everywhere } = fault?;
         if is_everywhere {
             return Some(what);
         }
-        tracing::warn!(fault = %what, queues = ?queues.failing, "some rows of the outbox wait");
+        self.batches.send_replace(Some(what));
         for queue in &queues.failing {
             self.failing.failed(queue, taken, self.begun.elapsed());
         }

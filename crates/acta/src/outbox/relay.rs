@@ -6,13 +6,17 @@ use std::time::Duration;
 
 use acta_core::relay::{Found, HOLD, IDLE, Pace, Source, check_hold};
 use acta_core::{Result, Span};
+use acta_store::health::Health;
 use acta_store::random::system_random;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::line::Line;
 use crate::ledger::Ledger;
+
+/// How long rows may stay undelivered, or a call unanswered, before that is logged.
+const STALL: Duration = Duration::from_secs(5);
 
 /// Carries rows from outboxes into a ledger.
 ///
@@ -48,6 +52,7 @@ impl Relay {
     }
 
     /// Ends when a look finds nothing that may be delivered now. Another relay's time is waited for.
+    /// [`Relay::run`] then also returns a [permanent](acta_core::Error::is_permanent) error instead of retrying it.
     pub fn until_idle(mut self, until_idle: bool) -> Self {
         self.until_idle = until_idle;
         self
@@ -72,18 +77,20 @@ impl Relay {
         check_hold(self.hold)?;
         let mut set = JoinSet::new();
         let ending = Arc::new(watch::Sender::new(false));
-        for source in &self.sources {
+        for (index, source) in self.sources.iter().enumerate() {
+            let health = Health::new(format!("relay of outbox {}", index + 1));
             let line = Line::new(Arc::clone(source), &self.ledger, self.hold, system_random()?);
             let pace = Pace::of(self.look_every);
-            set.spawn(carry(line, pace, self.until_idle, self.woken.0.subscribe(), ending.subscribe()));
+            set.spawn(carry(line, health, pace, self.until_idle, self.woken.0.subscribe(), ending.subscribe()));
         }
         let mut shutdown = std::pin::pin!(shutdown);
+        let mut result = Ok(());
         let (mut is_told, mut panicked) = (false, None);
         loop {
             tokio::select! {
                 ended = set.join_next() => match ended {
                     None => break,
-                    Some(Ok(())) => {}
+                    Some(Ok(ended)) => result = result.and(ended),
                     Some(Err(fault)) => {
                         panicked = fault.try_into_panic().ok();
                         ending.send_replace(true);
@@ -95,7 +102,7 @@ impl Relay {
                 }
             }
         }
-        panicked.map_or(Ok(()), |panic| std::panic::resume_unwind(panic))
+        panicked.map_or(result, |panic| std::panic::resume_unwind(panic))
     }
 }
 
@@ -113,28 +120,37 @@ impl Waker {
 /// Works on one source until it is told to end.
 async fn carry(
     mut line: Line,
+    mut health: Health,
     mut pace: Pace,
     until_idle: bool,
     mut woken: watch::Receiver<()>,
     mut ending: watch::Receiver<bool>,
-) {
+) -> Result<()> {
+    let (mut result, mut progressed) = (Ok(()), Instant::now());
     while !*ending.borrow_and_update() {
         woken.mark_unchanged();
-        let pause_ms = match line.round(&ending).await {
-            Ok(found) => {
-                if pace.is_failing() {
-                    tracing::info!("the outbox is worked on again");
-                }
-                if until_idle && found == Found::Nothing {
-                    break;
-                }
-                pace.went_well(found)
+        let round = watched_round(&mut line, &mut health, &ending).await;
+        let queue_error = line.batches().borrow().clone();
+        match round.as_ref().err().or(queue_error.as_ref()) {
+            // Other queues are served until only the failing ones have rows left.
+            Some(error) if until_idle && error.is_permanent() && round != Ok(Found::Something) => {
+                result = Err(error.clone());
+                break;
             }
-            Err(fault) => {
-                let pause_ms = pace.failed();
-                tracing::warn!(%fault, pause_ms, "the outbox waits");
-                pause_ms
+            Some(error) => health.failed(error),
+            None if !matches!(round, Ok(Found::Unmoved(_))) => {
+                progressed = Instant::now();
+                health.succeeded();
             }
+            None if progressed.elapsed() >= STALL => {
+                health.failed(&"pending rows are not being removed; check for row locks, triggers and row security");
+            }
+            None => {}
+        }
+        let pause_ms = match round {
+            Ok(Found::Nothing) if until_idle => break,
+            Ok(found) => pace.went_well(found),
+            Err(_) => pace.failed(),
         };
         if pause_ms == 0 {
             continue;
@@ -146,4 +162,24 @@ async fn carry(
         }
     }
     line.end().await;
+    result
+}
+
+/// Runs one round, which lasts as long as rows keep coming, and logs when it hangs.
+async fn watched_round(line: &mut Line, health: &mut Health, ending: &watch::Receiver<bool>) -> Result<Found> {
+    let mut batches = line.batches();
+    let mut round = std::pin::pin!(line.round(ending));
+    loop {
+        if let Ok(found) = timeout(STALL, &mut round).await {
+            return found;
+        }
+        let batch = batches.borrow_and_update();
+        match &*batch {
+            _ if !batch.has_changed() => {
+                health.failed(&"the outbox or the ledger is not answering; check for table locks")
+            }
+            Some(error) => health.failed(error),
+            None => health.succeeded(),
+        }
+    }
 }

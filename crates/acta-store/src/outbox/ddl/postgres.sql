@@ -31,7 +31,7 @@ CREATE INDEX {name}_quarantined ON {table} (id) WHERE status = 3;
 -- Which outbox this is: the ledger knows its deliveries by it. A copy of the table that lives on by itself needs another. And which
 -- relay has it, until when, and since when rows may have arrived that are still here.
 CREATE TABLE {table}_source (
-    id       text NOT NULL DEFAULT right(replace(gen_random_uuid()::text, '-', ''), 16) CHECK (length(id) BETWEEN 1 AND 64),
+    id       text PRIMARY KEY DEFAULT right(replace(gen_random_uuid()::text, '-', ''), 16) CHECK (length(id) BETWEEN 1 AND 64),
     relay    text,
     until_ms bigint,
     since_ms bigint

@@ -183,7 +183,10 @@ impl MysqlOutbox {
     }
 
     fn is_empty(&self) -> Error {
-        Error::Unavailable { place: self.db.place().into(), why: "its table of sources is empty".into() }
+        Error::misconfigured(
+            self.db.place(),
+            "its _source table is empty; insert the row that `orchestrator outbox ddl` prints",
+        )
     }
 }
 

@@ -10,6 +10,7 @@ use mysql_async::{Conn, Opts, OptsBuilder, Params, Row, Value};
 use tokio::time::{sleep, timeout};
 
 use super::bound::{Param, bound};
+use crate::redact::UrlParts;
 
 /// How long a server may take to answer before the connection counts as lost.
 const SILENCE: Duration = Duration::from_secs(30);
@@ -19,6 +20,8 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// What the server says then: a deadlock, and a lock that was not to be had in time.
 const IN_THE_WAY: [u16; 2] = [1213, 1205];
 const NO_SUCH_TABLE: u16 = 1146;
+/// Access denied, an unknown database, table or column, a foreign key or a trigger that forbids a change.
+const PERMANENT: [u16; 9] = [1044, 1045, 1049, 1054, 1142, 1143, NO_SUCH_TABLE, 1451, 1644];
 /// READ COMMITTED: without it a look locks the gaps that the application inserts into.
 const SETUP: [&str; 2] = [
     "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
@@ -97,8 +100,7 @@ impl Connections {
         // The text is not repeated, for its password's sake.
         let wrong = |why: String| Error::invalid("source", "mysql://…", why);
         let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
-        let opts = Opts::from_url(&format!("mysql://{rest}"));
-        let opts = opts.map_err(|fault| wrong(format!("is no URL of a MySQL database: {fault}")))?;
+        let opts = options(rest).map_err(|why| wrong(format!("is not a valid MySQL URL: {why}")))?;
         let database = opts.db_name().ok_or_else(|| wrong("names no database".into()))?;
         let place = format!("{what} in mysql://{}:{}/{database}", opts.ip_or_hostname(), opts.tcp_port());
         let trusting = opts.ssl_opts().cloned().map(|ssl| ssl.with_root_certs(trusted().map(Into::into).collect()));
@@ -160,8 +162,23 @@ impl Connections {
         if fault.code() == Some(NO_SUCH_TABLE) {
             why.push_str("; `orchestrator outbox ddl --for mysql` prints what makes it");
         }
+        if fault.code().is_some_and(|code| PERMANENT.contains(&code)) {
+            return Error::misconfigured(&self.place, why);
+        }
         Error::Unavailable { place: self.place.clone(), why }
     }
+}
+
+/// Parses the part of a URL after `mysql://`.
+fn options(text: &str) -> std::result::Result<Opts, String> {
+    let UrlParts { credentials, location, query } = UrlParts::split(text)?;
+    let credentials = credentials.replace('/', "%2F").replace('?', "%3F").replace('#', "%23");
+    // The driver ignores a request to verify the server unless TLS is also required.
+    let verifies = query.split('&').any(|option| matches!(option, "verify_ca=true" | "verify_identity=true"));
+    let tls = if verifies && !query.contains("require_ssl=") { "&require_ssl=true" } else { "" };
+    Opts::from_url(&format!("mysql://{credentials}@{location}?{query}{tls}")).map_err(|error| {
+        if query.contains("password=") { "write the password before the host".into() } else { error.to_string() }
+    })
 }
 
 /// Whom the system trusts, beside those whom browsers do: what can't be read of it is as good as not trusted.

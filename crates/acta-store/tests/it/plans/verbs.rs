@@ -11,8 +11,8 @@ use acta_store::{PostgresStore, postgres};
 use acta_testkit::postgres::{Database, Server, sql};
 use tokio_postgres::NoTls;
 
-use crate::common::session::ledger;
 use super::told::{self, Verb};
+use crate::common::session::ledger;
 
 const LANES: usize = 2_000;
 /// Jobs whose ids are not the ledger's own, as a copy from elsewhere may have them.

@@ -523,29 +523,3 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acta.job(text)
 IS 'One job, for people and programs; no row if there is none.';
-
-CREATE OR REPLACE FUNCTION acta.grant_to(role name) RETURNS void
-LANGUAGE plpgsql
-SET search_path = acta, pg_temp AS $$
-DECLARE
-    owner oid := (SELECT n.nspowner FROM pg_catalog.pg_namespace n WHERE n.nspname = 'acta');
-    entry name;
-BEGIN
-    -- Others would be told no more than that nothing was granted.
-    IF NOT pg_has_role(owner, 'USAGE') THEN
-        PERFORM _refuse('invalid', format('only the owner of the ledger, %s, grants its use', pg_get_userbyid(owner)),
-                        'role', role::text);
-    END IF;
-    EXECUTE format('GRANT USAGE ON SCHEMA acta TO %I', role);
-    EXECUTE format('GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA acta TO %I', role);
-    EXECUTE format('GRANT USAGE, SELECT ON ALL SEQUENCES IN SCHEMA acta TO %I', role);
-    EXECUTE format('GRANT SELECT ON ALL TABLES IN SCHEMA acta TO %I', role);
-    -- The schema's version, and whether the ledger takes writes, are the owner's.
-    FOR entry IN SELECT c.relname FROM pg_catalog.pg_class c
-                 WHERE c.relnamespace = 'acta'::regnamespace AND c.relkind = 'r' AND c.relname NOT IN ('migrations', 'ledger')
-    LOOP
-        EXECUTE format('GRANT INSERT, UPDATE, DELETE ON acta.%I TO %I', entry, role);
-    END LOOP;
-END $$;
-COMMENT ON FUNCTION acta.grant_to(name)
-IS 'Lets a role use the ledger: everything but to change its schema, to open or to close it.';

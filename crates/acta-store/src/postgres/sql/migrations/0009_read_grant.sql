@@ -1,0 +1,1 @@
+-- Only functions change: acta.grant_read_to is new.
