@@ -4,6 +4,7 @@ mod args;
 mod commands;
 mod exit;
 mod jobdef;
+mod logging;
 mod printer;
 mod robot;
 mod settings;
@@ -11,6 +12,7 @@ mod settings;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, FromArgMatches};
 
 use args::Args;
@@ -24,13 +26,15 @@ fn main() -> ExitCode {
         .and_then(|matches| Args::from_arg_matches(&matches).map(|args| (args, matches)));
     let (args, matches) = match parsed {
         Ok(parsed) => parsed,
-        Err(told) => {
-            let _ = told.print();
-            return if told.use_stderr() { Exit::Usage.into() } else { Exit::Done.into() };
+        Err(mut error) => {
+            redact_arguments(&mut error);
+            let _ = error.print();
+            return if error.use_stderr() { Exit::Usage.into() } else { Exit::Done.into() };
         }
     };
-    let mut printer = Printer::new(args.json);
-    let outcome = Settings::of(&args, &matches).and_then(|settings| run(&settings, args, &mut printer));
+    let mut printer = Printer::new(args.json, args.log_format);
+    logging::install(&args, &printer);
+    let outcome = Settings::of(&args, &matches, &printer).and_then(|settings| run(&settings, args, &mut printer));
     printer.finish();
     match outcome {
         Ok(exit) => exit.into(),
@@ -41,4 +45,15 @@ fn main() -> ExitCode {
 fn run(settings: &Settings, args: Args, printer: &mut Printer) -> Result<Exit> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(commands::run(settings, args.command, printer))
+}
+
+/// A usage error quotes the argument, which may be a database URL in the wrong position.
+fn redact_arguments(error: &mut clap::Error) {
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand] {
+        if let Some(ContextValue::String(text)) = error.get(kind)
+            && (text.contains("://") || text.contains("password="))
+        {
+            error.insert(kind, ContextValue::String(acta_store::redacted(text)));
+        }
+    }
 }

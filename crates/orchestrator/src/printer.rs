@@ -6,13 +6,17 @@ use std::sync::OnceLock;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
+use acta_core::{Clock, SystemClock};
 use anyhow::Result;
 use serde::Serialize;
+
+use crate::args::LogFormat;
 
 /// Where commands print to.
 #[derive(Debug)]
 pub(crate) struct Printer {
     json: bool,
+    log_format: LogFormat,
     to_terminal: bool,
     errors_to_terminal: bool,
     live: OnceLock<Live>,
@@ -53,9 +57,10 @@ impl Live {
 #[expect(clippy::unused_self, reason = "whoever prints has been handed the printer")]
 impl Printer {
     /// A printer to this process's stdout and stderr.
-    pub(crate) fn new(json: bool) -> Self {
+    pub(crate) fn new(json: bool, log_format: LogFormat) -> Self {
         Self {
             json,
+            log_format,
             to_terminal: std::io::stdout().is_terminal(),
             errors_to_terminal: std::io::stderr().is_terminal(),
             live: OnceLock::new(),
@@ -71,6 +76,11 @@ impl Printer {
     pub(crate) fn line(&self, text: &str) -> Result<()> {
         writeln!(std::io::stdout().lock(), "{}", safe(text))?;
         Ok(())
+    }
+
+    /// A script of our own, exactly as it is.
+    pub(crate) fn script(&self, text: &str) -> Result<()> {
+        Ok(std::io::stdout().lock().write_all(text.as_bytes())?)
     }
 
     /// A line of data, for programs.
@@ -138,18 +148,31 @@ impl Printer {
     /// What a job writes while it runs: not data of this command.
     pub(crate) fn live(&self, line: &str) {
         let line = if self.errors_to_terminal { safe(line) } else { Cow::Borrowed(line) };
-        self.soon(Stream::Err, line.into_owned());
+        self.soon(Stream::Err, self.message(&line));
     }
 
     /// A line about jobs that run, for people; it holds nobody up.
     pub(crate) fn news(&self, text: &str) {
-        self.soon(Stream::Err, safe(text).into_owned());
+        self.soon(Stream::Err, self.message(&safe(text)));
     }
 
     /// A line about jobs that run, for programs; it holds nobody up.
     pub(crate) fn json_news(&self, value: &impl Serialize) -> Result<()> {
         self.soon(Stream::Out, self.json_line(value)?);
         Ok(())
+    }
+
+    /// A line for stderr, in the log's format.
+    fn message(&self, text: &str) -> String {
+        if self.log_format == LogFormat::Text {
+            return text.to_owned();
+        }
+        let (level, message) = match text.split_once(": ") {
+            Some(("error", message)) => ("ERROR", message),
+            Some(("warning", message)) => ("WARN", message),
+            _ => ("INFO", text),
+        };
+        serde_json::json!({ "timestamp": SystemClock.now(), "level": level, "message": message, "target": "orchestrator" }).to_string()
     }
 
     fn soon(&self, stream: Stream, line: String) {
@@ -167,7 +190,7 @@ impl Printer {
     /// Something to know, or to complain about.
     pub(crate) fn complain(&self, text: &str) {
         for line in text.lines() {
-            let _ = writeln!(std::io::stderr().lock(), "{}", safe(line));
+            let _ = writeln!(std::io::stderr().lock(), "{}", self.message(&safe(line)));
         }
     }
 }

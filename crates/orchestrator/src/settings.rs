@@ -59,7 +59,7 @@ struct SettingsFile {
 
 impl Settings {
     /// Reads what all commands share.
-    pub(crate) fn of(args: &Args, matches: &ArgMatches) -> Result<Self> {
+    pub(crate) fn of(args: &Args, matches: &ArgMatches, printer: &Printer) -> Result<Self> {
         let file = read_file(Path::new(FILE))?;
         let given = |name| match matches.value_source(name) {
             Some(ValueSource::EnvVariable) => Origin::Environment,
@@ -91,10 +91,20 @@ impl Settings {
                 return Err(Fault::new(Exit::Usage, "no database is named").hint(hint).into());
             }
             (other, _) => {
-                let message = format!("provider {other:?} is not known");
+                let message = format!("provider {:?} is not known", acta_store::redacted(other));
                 return Err(Fault::new(Exit::Usage, message).hint("it is sqlite, file or postgres").into());
             }
         };
+        // An explicit provider overrides a URL from the environment or the file without a warning.
+        if database.is_some()
+            && provider != "postgres"
+            && (provider_from == Origin::Default || database_from == Origin::Flag)
+        {
+            printer.complain(&format!(
+                "warning: ignoring the database URL ({}) and using {address}; add --provider postgres to use the URL",
+                database_from.word()
+            ));
+        }
         let origins = vec![
             ("root", root.display().to_string(), root_from),
             ("provider", provider, provider_from),

@@ -31,23 +31,47 @@ pub(crate) use worker::WorkerArgs;
 #[command(name = "orchestrator", version, disable_help_subcommand = true)]
 pub(crate) struct Args {
     /// The folder of the ledger, its logs and settings [default: .orchestrator]
-    #[arg(long, global = true, env = "ORCHESTRATOR_ROOT", value_name = "FOLDER")]
+    #[arg(long, global = true, help_heading = "Global options", env = "ORCHESTRATOR_ROOT", value_name = "FOLDER")]
     pub(crate) root: Option<PathBuf>,
 
     /// What the ledger is kept in: sqlite, file or postgres [default: sqlite]
-    #[arg(long, global = true, env = "TS_QUEUE_PROVIDER", value_name = "PROVIDER")]
+    #[arg(long, global = true, help_heading = "Global options", env = "TS_QUEUE_PROVIDER", value_name = "PROVIDER")]
     pub(crate) provider: Option<String>,
 
     /// The database of a ledger in PostgreSQL, `postgres://USER:PASSWORD@HOST/DATABASE`
-    #[arg(long, global = true, env = "DATABASE_URL", value_name = "URL", hide_env_values = true)]
+    #[arg(
+        long,
+        global = true,
+        help_heading = "Global options",
+        env = "DATABASE_URL",
+        value_name = "URL",
+        hide_env_values = true
+    )]
     pub(crate) database_url: Option<String>,
 
     /// Print JSON: one item as an object, several as lines
-    #[arg(long, global = true)]
+    #[arg(long, global = true, help_heading = "Global options")]
     pub(crate) json: bool,
+
+    /// Format of the messages on stderr; `RUST_LOG` selects the log level
+    #[arg(
+        long,
+        global = true,
+        help_heading = "Global options",
+        env = "ORCHESTRATOR_LOG_FORMAT",
+        value_name = "FORMAT",
+        default_value = "text"
+    )]
+    pub(crate) log_format: LogFormat,
 
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum LogFormat {
+    Text,
+    Json,
 }
 
 #[derive(Debug, Subcommand)]

@@ -43,6 +43,10 @@ pub(crate) struct DdlArgs {
     #[arg(long = "for", value_name = "DATABASE")]
     pub(crate) kind: Kind,
 
+    /// Print the script that upgrades an existing outbox instead; it is safe to run again
+    #[arg(long)]
+    pub(crate) upgrade: bool,
+
     /// What the table is called, perhaps behind a schema and a dot
     #[arg(long, value_name = "NAME", default_value = "acta_outbox")]
     pub(crate) table: String,
@@ -69,7 +73,7 @@ pub(crate) struct RelayArgs {
     #[arg(long, value_name = "TIME", default_value = "10s")]
     pub(crate) hold: Span,
 
-    /// End when a look finds nothing that may be delivered now; another relay's time is waited for
+    /// Exit when no row is ready for delivery, or with an error that retrying cannot fix
     #[arg(long)]
     pub(crate) until_idle: bool,
 }

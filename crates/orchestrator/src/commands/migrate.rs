@@ -10,9 +10,9 @@ use crate::settings::Settings;
 pub(crate) async fn migrate(settings: &Settings, printer: &Printer, args: &MigrateArgs) -> Result<Exit> {
     let address = settings.address();
     if args.sql {
-        match address.pending().await?.script {
-            script if script.is_empty() => printer.complain(&format!("{address} is current: there is nothing to run")),
-            script => printer.line(&format!("BEGIN;\n{script}COMMIT;"))?,
+        match address.migration_script().await? {
+            Some(script) => printer.script(&script)?,
+            None => printer.complain(&format!("{address} is current: there is nothing to run")),
         }
         return Ok(Exit::Done);
     }

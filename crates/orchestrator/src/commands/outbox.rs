@@ -37,9 +37,9 @@ fn ddl(printer: &Printer, args: &DdlArgs) -> Result<Exit> {
         Kind::Postgres => Dialect::Postgres,
         Kind::Sqlite => Dialect::Sqlite,
     };
-    for line in dialect.ddl(&TableName::new(&args.table)?).lines() {
-        printer.line(line)?;
-    }
+    let table = TableName::new(&args.table)?;
+    dialect.check(&table)?;
+    printer.script(&if args.upgrade { dialect.upgrade(&table) } else { dialect.ddl(&table) })?;
     Ok(Exit::Done)
 }
 
@@ -96,24 +96,10 @@ impl<'s> Status<'s> {
     }
 }
 
-/// An address without what nobody else is to read.
-fn shown(source: &str) -> String {
-    match (source.split_once("://"), source.rsplit_once('@')) {
-        (Some((scheme, _)), Some((_, rest))) => without_query(&format!("{scheme}://{rest}")),
-        (Some(_), None) => without_query(source),
-        (None, _) => source.to_owned(),
-    }
-}
-
-/// A password may stand behind the question mark, too.
-fn without_query(address: &str) -> String {
-    address.split('?').next().unwrap_or_default().to_owned()
-}
-
 async fn status(printer: &Printer, args: &SourceArgs) -> Result<Exit> {
     let mut rows = Vec::new();
     for (source, name) in open(args)?.iter().zip(&args.sources) {
-        let name = shown(name);
+        let name = acta_store::redacted(name);
         let standing = source.standing().await?;
         let status = Status::of(&name, &standing);
         if printer.is_json() {

@@ -1,10 +1,9 @@
 //! Failures that users of other products have reported, tried on the command line of both substrates.
 
-
 use std::fmt::Write;
 
-use acta_testkit::block_on;
 use crate::common::{Desk, Ended};
+use acta_testkit::block_on;
 
 const PROVIDERS: [&str; 2] = ["sqlite", "file"];
 

@@ -1,6 +1,5 @@
 //! The command line: exit code, stdout and stderr together.
 
-
 use crate::common::{Desk, Ended, steady};
 
 fn told(desk: &Desk, arguments: &[&str]) -> String {

@@ -1,6 +1,5 @@
 //! Every command on every substrate: what it says, word for word, and that nobody could tell them apart.
 
-
 use std::fmt::Write;
 
 use crate::common::{Desk, Ended, steady};
@@ -357,9 +356,9 @@ fn a_narrow_terminal_gets_a_block_a_row() {
 /// Killed while it adds a hundred thousand items: all of them are there, or none.
 #[test]
 fn a_command_that_is_killed_while_it_adds_has_added_all_or_none() {
-    const ROWS: usize = 100_000;
+    let total: usize = acta_testkit::scaled(8_000, 100_000);
     let mut rows = String::new();
-    for row in 0..ROWS {
+    for row in 0..total {
         writeln!(rows, r#"{{"payload": {{"n": {row}}}, "lane": "lane {}", "key": "K{row}"}}"#, row % 200).unwrap();
     }
     let mut outcomes = std::collections::BTreeSet::new();
@@ -369,7 +368,7 @@ fn a_command_that_is_killed_while_it_adds_has_added_all_or_none() {
             desk.write("rows.jsonl", &rows);
             let start = std::time::Instant::now();
             let ended = desk.run(&["buildout", "add", "--queue", "big", "--from", "rows.jsonl"]);
-            assert_eq!((ended.code, ended.out.lines().count()), (Some(0), ROWS));
+            assert_eq!((ended.code, ended.out.lines().count()), (Some(0), total));
             start.elapsed()
         };
         for part in 1..=6 {
@@ -382,7 +381,7 @@ fn a_command_that_is_killed_while_it_adds_has_added_all_or_none() {
             let overview =
                 acta_testkit::block_on(desk.store().queues(acta_core::store::QueueFilter::default())).unwrap();
             let count: u64 = overview.queues.iter().flat_map(|(_, tallies)| tallies.values()).sum();
-            assert!(count == 0 || count == ROWS as u64, "{provider}, after {part} of 6 parts: {count}");
+            assert!(count == 0 || count == total as u64, "{provider}, after {part} of 6 parts: {count}");
             outcomes.insert((provider, count));
         }
     }

@@ -1,6 +1,5 @@
 //! The commands in the documents do what the documents say.
 
-
 use std::path::{Path, PathBuf};
 
 use crate::common::Desk;

@@ -1,13 +1,12 @@
 //! A ledger that is out of reach when a job ends.
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
-
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use acta_core::State;
 use crate::common::{Desk, wait};
+use acta_core::State;
 
 /// The disk that can be full, as the ledger's own tests use it.
 fn disk(folder: &Path) -> PathBuf {

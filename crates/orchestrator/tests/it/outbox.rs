@@ -1,48 +1,41 @@
 //! `orchestrator outbox`: real relays, real databases, whatever dies.
 
-
 mod checker;
 mod examples;
 mod grid;
 mod relay;
+mod reporting;
 mod shop;
 mod stalled;
+
+use crate::common::until;
 
 use std::process::Child;
 use std::time::{Duration, Instant};
 
+use crate::common::Desk;
 use acta_core::store::JobFilter;
 use acta_testkit::block_on;
 use acta_testkit::postgres::{Database, Server, sql};
 use checker::{arrived, faults};
-use crate::common::Desk;
 use relay::Relay;
 use shop::{KINDS, Shop};
-
-/// Waits until it holds.
-pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let patience = Instant::now() + Duration::from_mins(1);
-    while !holds() {
-        assert!(Instant::now() < patience, "it never came to this: {what}");
-        std::thread::park_timeout(Duration::from_millis(20));
-    }
-}
 
 /// A relay that dies between the ledger's commit and its own delete, again and again: nothing comes twice, not even what has been
 /// finished and pruned in between.
 #[cfg(feature = "failpoints")]
 #[test]
 fn c109_a_death_between_commit_and_delete_doubles_nothing() {
-    const DEATHS: usize = 200;
+    let deaths: usize = acta_testkit::scaled(36, 200);
     for kind in KINDS {
         let desk = Desk::on("sqlite");
         let shop = Shop::new(&desk, kind);
         let mut pruned = Vec::new();
-        for number in 0..DEATHS.div_ceil(KINDS.len()) {
+        for number in 0..deaths.div_ceil(KINDS.len()) {
             shop.order(number, &format!("lane {number}"), true);
             let mut relay = Relay::start_with(&desk, &shop, "100ms", &[("ACTA_FAILPOINT", "outbox-delivered")]);
             assert!(!relay.child.wait().unwrap().success(), "it died");
-            if number == DEATHS / 4 {
+            if number == deaths / 4 {
                 // Everything so far is worked off, and forgotten but for its deliveries.
                 pruned = work_off(&desk);
             }
@@ -52,7 +45,7 @@ fn c109_a_death_between_commit_and_delete_doubles_nothing() {
         until("all rows are gone", || shop.left() == 0);
         let mut all = pruned.clone();
         all.extend(arrived(&desk));
-        assert!(pruned.len() > DEATHS / 8, "some were pruned");
+        assert!(pruned.len() > deaths / 8, "some were pruned");
         assert_eq!(faults(&shop.orders(), &all), Vec::<String>::new());
     }
 }

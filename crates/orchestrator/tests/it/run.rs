@@ -1,13 +1,12 @@
 //! `orchestrator run`: a job through the queue, whatever becomes of it.
 
-
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command};
 
+use crate::common::{Desk, wait};
 use acta_core::State;
 use acta_core::store::Claim;
 use acta_testkit::block_on;
-use crate::common::{Desk, wait};
 
 fn signal(child: &Child, name: &str) {
     let sent = Command::new("kill").args([name, &child.id().to_string()]).status().unwrap();

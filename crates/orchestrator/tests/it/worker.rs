@@ -6,11 +6,11 @@ use std::io::{BufRead, BufReader, Lines};
 use std::path::PathBuf;
 use std::process::{Child, ChildStderr, Command, ExitStatus};
 
+use crate::common::Desk;
 use acta_core::history::Entry;
 use acta_core::store::{Dedup, Enqueue, NewJob};
 use acta_core::{Job, JobId, Json, Label, Name, Namespace, State};
 use acta_testkit::block_on;
-use crate::common::Desk;
 
 /// A worker that runs, and what it says.
 struct Running {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use acta_core::store::{Enqueue, Found, JobFilter, NewJob};
 use acta_core::{JobId, Json, Namespace, Store, SystemClock};
@@ -92,6 +93,20 @@ impl Desk {
         ended(self.command(arguments).output().unwrap())
     }
 
+    /// Runs a command whose arguments contain no spaces and that must succeed. Returns its stdout.
+    #[track_caller]
+    pub(crate) fn ok(&self, line: &str) -> String {
+        let ended = self.run(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(ended.code, Some(0), "{line} on {}: {ended:?}", self.provider);
+        ended.out
+    }
+
+    /// The same with `--json`. Returns the printed values.
+    #[track_caller]
+    pub(crate) fn json(&self, line: &str) -> Vec<serde_json::Value> {
+        self.ok(&format!("{line} --json")).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
     /// Starts a command and goes on.
     pub(crate) fn start(&self, arguments: &[&str]) -> Child {
         self.command(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
@@ -128,7 +143,7 @@ pub(crate) fn wait(child: Child) -> Ended {
     ended(child.wait_with_output().unwrap())
 }
 
-fn ended(output: Output) -> Ended {
+pub(crate) fn ended(output: Output) -> Ended {
     Ended {
         code: output.status.code(),
         out: String::from_utf8(output.stdout).unwrap(),
@@ -190,4 +205,30 @@ fn steady_word(word: &str) -> String {
         return "job-[id]".into();
     }
     word.to_owned()
+}
+
+/// Polls until a condition holds, for at most a minute.
+pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let patience = Instant::now() + Duration::from_mins(1);
+    while !holds() {
+        assert!(Instant::now() < patience, "it never came to this: {what}");
+        std::thread::park_timeout(Duration::from_millis(20));
+    }
+}
+
+pub(crate) const PROVIDERS: [&str; 3] = ["sqlite", "file", "postgres"];
+
+/// A path in the repository.
+pub(crate) fn repository(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
+}
+
+/// A process that is killed when the test ends.
+pub(crate) struct Running(pub(crate) Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
 }

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use acta_testkit::{mariadb, postgres};
 
 use super::checker::{arrived, faults};
-use crate::common::Desk;
 use super::relay::Relay;
 use super::shop::Shop;
+use crate::common::Desk;
 
 const PRODUCERS: usize = 8;
 
@@ -146,21 +146,25 @@ fn orders_arrive_from_sqlite_in_sqlite() {
 }
 
 #[test]
+#[ignore = "runs in ./test long"]
 fn orders_arrive_from_sqlite_in_files() {
     orders_arrive("sqlite", "file");
 }
 
 #[test]
+#[ignore = "runs in ./test long"]
 fn orders_arrive_from_sqlite_in_postgres() {
     orders_arrive("sqlite", "postgres");
 }
 
 #[test]
+#[ignore = "runs in ./test long"]
 fn orders_arrive_from_postgres_in_sqlite() {
     orders_arrive("postgres", "sqlite");
 }
 
 #[test]
+#[ignore = "runs in ./test long"]
 fn orders_arrive_from_postgres_in_files() {
     orders_arrive("postgres", "file");
 }
@@ -171,16 +175,19 @@ fn orders_arrive_from_postgres_in_postgres() {
 }
 
 #[test]
+#[ignore = "runs in ./test long"]
 fn orders_arrive_from_mysql_in_sqlite() {
     orders_arrive("mysql", "sqlite");
 }
 
 #[test]
+#[ignore = "runs in ./test long"]
 fn orders_arrive_from_mysql_in_files() {
     orders_arrive("mysql", "file");
 }
 
 #[test]
+#[ignore = "runs in ./test long"]
 fn orders_arrive_from_mysql_in_postgres() {
     orders_arrive("mysql", "postgres");
 }

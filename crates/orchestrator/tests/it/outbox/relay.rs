@@ -2,8 +2,8 @@
 
 use std::process::{Child, Command, Stdio};
 
-use crate::common::Desk;
 use super::shop::Shop;
+use crate::common::Desk;
 
 /// A relay that is killed and begun again.
 pub(crate) struct Relay {
@@ -35,6 +35,12 @@ impl Relay {
     pub(crate) fn signal(&self, signal: &str) {
         let status = Command::new("kill").args([signal, &self.child.id().to_string()]).status().unwrap();
         assert!(status.success(), "{signal}");
+        // Threads stop only when they are next scheduled.
+        let is_stopped = |thread: std::fs::DirEntry| {
+            std::fs::read_to_string(thread.path().join("stat")).ok().is_none_or(|stat| stat.contains(") T "))
+        };
+        let threads = || std::fs::read_dir(format!("/proc/{}/task", self.child.id())).into_iter().flatten().flatten();
+        crate::common::until("the relay stops", || signal != "-STOP" || threads().all(is_stopped));
     }
 }
 

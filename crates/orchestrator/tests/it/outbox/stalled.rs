@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::checker::arrived;
-use crate::common::Desk;
 use super::relay::Relay;
 use super::shop::Shop;
 use super::until;
+use crate::common::Desk;
 
 /// It has the rows and is about to write them into the ledger; when it wakes, three were put aside, of which one is still there, one is
 /// gone for good and one was mended and is to be delivered, and one has arrived as it was.

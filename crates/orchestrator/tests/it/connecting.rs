@@ -1,0 +1,74 @@
+//! Connection settings: TLS, passwords and the choice of provider.
+
+use acta_testkit::mariadb;
+
+use crate::common::{Desk, ended};
+
+#[test]
+fn a_request_for_tls_is_never_ignored() {
+    let desk = Desk::on("postgres");
+    let url = desk.database_url().unwrap();
+    let (port, database) = url.rsplit_once(':').unwrap().1.split_once('/').unwrap();
+    let keywords = format!("host=127.0.0.1 port={port} user=postgres dbname={database}");
+    assert_eq!(desk.run(&["migrate", "--database-url", &keywords]).code, Some(0));
+    for (url, variable) in [
+        (format!("{keywords} sslmode=require"), None),
+        (format!("{}?sslmode=require", url.replace('@', ":a?b@")), None),
+        (format!("{url}?sslrootcert=system"), None),
+        (format!("{url}?ssl=true"), None),
+        (format!("{url}?%73slmode=require"), None),
+        (url.clone(), Some(("PGSSLMODE", "require"))),
+        (url.clone(), Some(("PGREQUIRESSL", "1"))),
+        (url.clone(), Some(("PGSSLROOTCERT", "system"))),
+    ] {
+        let ended = ended(desk.command(&["queues", "list", "--database-url", &url]).envs(variable).output().unwrap());
+        assert!(ended.code == Some(7) && ended.err.contains("TLS"), "{url} {variable:?}: {ended:?}");
+        assert!(!ended.err.contains("try again"), "{ended:?}");
+    }
+    let source = format!("{}?verify_ca=true", mariadb::Server::shared_url());
+    let ended = desk.run(&["outbox", "status", "--source", &source]);
+    assert!(ended.err.contains("SSL") || ended.err.contains("certificate"), "{ended:?}");
+}
+
+#[test]
+fn no_output_contains_part_of_a_password() {
+    let desk = Desk::on("postgres");
+    let url = desk.database_url().unwrap();
+    let server = url.split_once('@').unwrap().1;
+    let mysql = mariadb::Server::shared_url().split_once('@').unwrap().1;
+    for url in [
+        format!("postgres://u:zq#zq/zq@zq@{server}"),
+        format!("postgres://u:zq#zq/zq?zq=zq@{server}"),
+        format!("postgresql+psycopg://u:zq@{server}"),
+        format!("postgres://{server}?password=zq@zq&zq=zq"),
+        format!("jdbc:postgresql://{server}?password=zq"),
+        format!("u:zq@{server}?password=zq"),
+        format!("mysql://u:1/zq@{mysql}"),
+        format!("mysql://u:zq@zq/zq@{mysql}"),
+        "postgres://u:zq".into(),
+        "password=zq zq=zq".into(),
+    ] {
+        for command in [
+            "config show --database-url",
+            "queues list --database-url",
+            "copy --to sqlite:x --from",
+            "outbox status --source",
+            "migrate",
+        ] {
+            let ended = desk.run(&command.split(' ').chain([url.as_str()]).collect::<Vec<_>>());
+            let printed = format!("{}{}", ended.out, ended.err).replace(desk.path().to_str().unwrap(), "");
+            assert!(!printed.is_empty() && !printed.contains("zq"), "{command} {url}: {printed}");
+        }
+    }
+}
+
+#[test]
+fn an_ignored_database_url_gets_a_warning() {
+    let desk = Desk::on("postgres");
+    let run = |arguments: &[&str]| ended(desk.command(arguments).env_remove("TS_QUEUE_PROVIDER").output().unwrap());
+    for ended in [run(&["migrate", "--database-url", &desk.database_url().unwrap()]), run(&["migrate"])] {
+        assert!(ended.code == Some(0) && ended.err.contains("add --provider postgres"), "{ended:?}");
+    }
+    assert!(desk.path().join("root/acta.db").exists());
+    assert_eq!(run(&["migrate", "--provider", "sqlite"]).err, "");
+}

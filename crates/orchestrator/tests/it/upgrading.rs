@@ -1,0 +1,105 @@
+//! Ledgers written by released versions, from `tests/releases`.
+
+use std::process::Command;
+
+use acta_testkit::postgres::{program, sql};
+use serde_json::Value;
+
+use crate::common::{Desk, PROVIDERS, repository};
+
+const RELEASE: &str = "tests/releases/2d09d3a";
+
+/// A copy of the released ledger.
+pub(crate) fn released(provider: &'static str) -> Desk {
+    let desk = Desk::on(provider);
+    let script = match provider {
+        // Older versions of psql do not know \restrict.
+        "postgres" => r#"gzip -dc "$0.sql.gz" | grep -Ev '^\\(un)?restrict' | "$1" -qX -v ON_ERROR_STOP=1 "$2""#,
+        _ => r#"mkdir root && tar -xzf "$0.tar.gz" -C root --strip-components 1"#,
+    };
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script]).arg(repository(RELEASE).join(provider)).arg(program("psql")).args(desk.database_url());
+    let output = shell.current_dir(desk.path()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    desk
+}
+
+#[test]
+fn released_ledgers_open_unchanged_and_their_jobs_finish() {
+    for provider in PROVIDERS {
+        let desk = released(provider);
+        desk.ok("migrate");
+        let expected = std::fs::read_to_string(repository(&format!("{RELEASE}/{provider}.expected.jsonl"))).unwrap();
+        assert_eq!(desk.ok("jobs list --json"), expected, "{provider}");
+        for number in 1..=6 {
+            desk.ok(&format!("buildout add --transactions invoices --key INV-{number} --unique --payload 1"));
+        }
+        assert_eq!(desk.jobs().len(), 12, "the keys are still known");
+        let finish = |queue: &str, field: &str| -> Vec<Value> {
+            let items = desk.json(&format!("buildout claim {queue} --robot r --count 9"));
+            for item in &items {
+                desk.ok(&format!("buildout complete {} --fence {}", item["id"].as_str().unwrap(), item["fence"]));
+            }
+            items.iter().map(|item| item[field].clone()).collect()
+        };
+        assert_eq!(finish("--transactions invoices", "key"), ["INV-3", "INV-4"]);
+        assert_eq!(finish("--transactions invoices", "key"), ["INV-5", "INV-6"]);
+        desk.ok("lanes resume held --namespace mail");
+        assert_eq!(finish("--namespace mail", "payload"), [2, 3, 1]);
+        desk.ok("jobs resume --queue later --status ready --yes");
+        assert_eq!(finish("--queue later", "payload"), [2]);
+        desk.ok("doctor");
+    }
+}
+
+#[test]
+fn migrating_gives_no_role_more_than_it_had() {
+    let desk = released("postgres");
+    let url = desk.database_url().unwrap();
+    let roles = ["reader", "writer", "visitor"].map(|role| format!("upgrade_{role}_{}", std::process::id()));
+    let [reader, writer, visitor] = &roles;
+    sql(
+        &url,
+        &format!(
+            "CREATE ROLE {reader} LOGIN; CREATE ROLE {writer} LOGIN; CREATE ROLE {visitor} LOGIN;
+         REVOKE ALL ON ALL FUNCTIONS IN SCHEMA acta FROM PUBLIC; SELECT acta.grant_to('{writer}');
+         GRANT USAGE ON SCHEMA acta TO {reader}, {visitor}; GRANT SELECT ON ALL TABLES IN SCHEMA acta TO {reader}"
+        ),
+    )
+    .unwrap();
+    assert!(desk.ok("migrate").contains("applied"));
+    let privileges = |role: &str| {
+        sql(
+            &url,
+            &format!(
+                "SELECT privilege_type FROM information_schema.table_privileges WHERE grantee = '{role}'
+             UNION SELECT 'EXECUTE' FROM pg_proc
+             WHERE pronamespace = 'acta'::regnamespace AND has_function_privilege('{role}', oid, 'EXECUTE')"
+            ),
+        )
+        .unwrap()
+    };
+    assert_eq!(privileges(reader), ["SELECT"]);
+    assert_eq!(privileges(visitor), [""; 0]);
+
+    sql(&url, &format!("SELECT acta.grant_read_to('{visitor}')")).unwrap();
+    let run = |role: &str, line: &str| {
+        desk.run(&format!("{line} --database-url {url}?user={role}").split(' ').collect::<Vec<_>>())
+    };
+    let id = desk.jobs()[4].job.identity.id.clone();
+    for line in [
+        "jobs list",
+        "queues list",
+        "lanes list --namespace mail",
+        &format!("jobs show {id}"),
+        &format!("jobs explain {id}"),
+    ] {
+        let ended = run(visitor, line);
+        assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
+    }
+    for line in ["buildout add --queue new --payload 1", "buildout claim --queue new --robot r"] {
+        assert!(run(visitor, line).err.contains("permission denied"), "{line}");
+        assert_eq!(run(writer, line).code, Some(0), "{line}");
+    }
+    sql(&url, &format!("DROP OWNED BY {0}; DROP ROLE {0}", roles.join(", "))).unwrap();
+}
