@@ -3,6 +3,12 @@
 //! Every provider implements [`acta_core::Store`] and lets [`acta_core::Rules`] decide; what differs is where the
 //! rows are kept and how a change becomes durable.
 
+/// The text of a named query, such as `"sqlite/find"`. See `build.rs`.
+#[cfg(any(feature = "sqlite", feature = "postgres", feature = "mysql"))]
+macro_rules! query {
+    ($($part:expr),+) => { include_str!(concat!(env!("OUT_DIR"), "/", $($part,)+ ".sql")) };
+}
+
 #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
 mod address;
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]

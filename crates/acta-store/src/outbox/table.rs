@@ -118,7 +118,7 @@ impl Dialect {
 
     /// The statement that stages a row: namespace, name, payload, lane, deduplication key, options.
     pub fn stage(self, table: &TableName) -> String {
-        let statement = self.statement(table, include_str!("sql/stage.sql"));
+        let statement = self.statement(table, query!("outbox/stage"));
         if self == Self::Mysql { statement.replace("$1, $2, $3, $4, $5, $6", "?, ?, ?, ?, ?, ?") } else { statement }
     }
 
@@ -189,7 +189,7 @@ macro_rules! statements {
         impl $type {
             pub(super) fn new(dialect: Dialect, table: &TableName) -> Self {
                 Self {
-                    $($name: dialect.statement(table, include_str!(concat!($folder, stringify!($name), ".sql"))),)*
+                    $($name: dialect.statement(table, query!($folder, stringify!($name))),)*
                 }
             }
         }
@@ -198,7 +198,7 @@ macro_rules! statements {
 
 statements! {
     /// The statements on one table.
-    Statements in "sql/":
+    Statements in "outbox/":
     source_id, hold, let_go, holder, release, park, unpark, defer, quarantine, standing, quarantined, requeue, keep,
     discard, discarded, sweep,
 }
@@ -206,19 +206,19 @@ statements! {
 #[cfg(feature = "postgres")]
 statements! {
     /// Those that PostgreSQL needs its own words for.
-    Postgres in "sql/postgres/": due, look, parked, remove,
+    Postgres in "outbox/postgres/": due, look, parked, remove,
 }
 
 #[cfg(feature = "sqlite")]
 statements! {
     /// Those that SQLite needs its own words for.
-    Sqlite in "sql/sqlite/": due, look, parked, remove,
+    Sqlite in "outbox/sqlite/": due, look, parked, remove,
 }
 
 #[cfg(feature = "mysql")]
 statements! {
     /// Those that MySQL needs other words for.
-    Mysql in "sql/mysql/":
+    Mysql in "outbox/mysql/":
     choose, pending, defer, quarantine, park, due, release, is_parked, parked, unpark, heads, sweep, remove,
 }
 

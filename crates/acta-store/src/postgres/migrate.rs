@@ -45,7 +45,7 @@ const UTF8: &str = "UTF8";
 /// Excludes other migrations, then all writers: they lock tables in their own order and would deadlock with DDL.
 pub(crate) const BEGIN_MIGRATION: &str = concat!(
     "BEGIN ISOLATION LEVEL READ COMMITTED;\nSELECT pg_advisory_xact_lock(1633907809, 0);\n",
-    include_str!("sql/close.sql"),
+    query!("postgres/close"),
     ";\n"
 );
 

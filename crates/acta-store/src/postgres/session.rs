@@ -17,7 +17,7 @@ use super::fault;
 /// A named statement; its text stands in a file of that name.
 macro_rules! statement {
     ($name:literal) => {
-        include_str!(concat!("sql/", $name, ".sql"))
+        query!("postgres/", $name)
     };
 }
 pub(super) use statement;

@@ -32,7 +32,7 @@ pub(super) struct Statement {
 
 macro_rules! statement {
     ($name:literal) => {
-        $crate::sqlite::connection::Statement { name: $name, sql: include_str!(concat!("sql/", $name, ".sql")) }
+        $crate::sqlite::connection::Statement { name: $name, sql: query!("sqlite/", $name) }
     };
 }
 pub(super) use statement;
@@ -79,7 +79,7 @@ fn marks(count: usize) -> String {
 
 /// The statement that finds so many jobs.
 pub(super) fn find_of(jobs: usize) -> String {
-    let one = include_str!("sql/find.sql");
+    let one = query!("sqlite/find");
     one.replace("s.job = ?1 AND s.ns = ?2", &format!("s.ns = ? AND s.job IN ({})", marks(jobs)))
 }
 

@@ -12,7 +12,7 @@ use acta_core::rows::Rows;
 
 /// The columns of a listed job, and the conditions that may be put on them. No text of a caller ever gets in here:
 /// each condition is one of these constants, its value a parameter.
-const SELECT: &str = include_str!("sql/list.sql");
+const SELECT: &str = query!("sqlite/list");
 const IN_NAMESPACE: &str = " AND s.ns = ?";
 const IN_PART: &str = " AND j.job >> 12 = ?";
 const IN_LANE: &str = " AND j.lane = ?";

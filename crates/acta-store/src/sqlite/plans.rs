@@ -3,87 +3,22 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use super::connection::{Db, Statement, Synchronous, find_of, statement, update_of};
+use super::connection::{Db, Synchronous, find_of, update_of};
 use super::migrate;
 
-/// The statements of claims, settles, recover and prune, and whatever else reads or writes jobs.
-const STATEMENTS: [Statement; 72] = [
-    statement!("add_count"),
-    statement!("add_foreign"),
-    statement!("add_lane"),
-    statement!("add_minute"),
-    statement!("add_name"),
-    statement!("add_namespace"),
-    statement!("any_head_named"),
-    statement!("candidate"),
-    statement!("candidate_keys"),
-    statement!("candidates"),
-    statement!("counts"),
-    statement!("delete_detail"),
-    statement!("delete_events"),
-    statement!("delete_foreign"),
-    statement!("delete_job"),
-    statement!("delete_signals"),
-    statement!("delete_standing"),
-    statement!("delete_steps"),
-    statement!("detail"),
-    statement!("due"),
-    statement!("expired"),
-    statement!("find"),
-    statement!("find_foreign"),
-    statement!("first_due"),
-    statement!("first_due_named"),
-    statement!("first_lapse"),
-    statement!("first_lapse_named"),
-    statement!("heads"),
-    statement!("held"),
-    statement!("history"),
-    statement!("hold_last_number"),
-    statement!("identity"),
-    statement!("import_standing"),
-    statement!("insert_job"),
-    statement!("insert_standing"),
-    statement!("key"),
-    statement!("keys_between"),
-    statement!("lane"),
-    statement!("lane_head"),
-    statement!("lane_next"),
-    statement!("lane_numbered"),
-    statement!("lanes"),
-    statement!("lapsed"),
-    statement!("last_before"),
-    statement!("last_hold"),
-    statement!("last_number"),
-    statement!("locate"),
-    statement!("locate_foreign"),
-    statement!("minutes"),
-    statement!("name"),
-    statement!("namespace"),
-    statement!("namespace_numbered"),
-    statement!("next_ready_name"),
-    statement!("pop_signal"),
-    statement!("prunable"),
-    statement!("push_signal"),
-    statement!("record"),
-    statement!("remove_expired_keys"),
-    statement!("remove_key"),
-    statement!("remove_lane"),
-    statement!("remove_minutes"),
-    statement!("remove_worker"),
-    statement!("remove_workers"),
-    statement!("save_key"),
-    statement!("save_lane"),
-    statement!("save_worker"),
-    statement!("standing"),
-    statement!("state"),
-    statement!("steps"),
-    statement!("take_count"),
-    statement!("worker"),
-    statement!("workers"),
-];
+/// The name and text of every query that must use an index.
+fn statements() -> Vec<(String, String)> {
+    let files = std::fs::read_dir(Path::new(env!("OUT_DIR")).join("sqlite")).unwrap().map(|file| file.unwrap().path());
+    let mut all: Vec<_> = files
+        .map(|path| (path.file_stem().unwrap().display().to_string(), std::fs::read_to_string(path).unwrap()))
+        .filter(|(name, _)| !MAY_SCAN.contains(&name.as_str()))
+        .collect();
+    all.sort();
+    all
+}
 
 /// Statements that may look at a whole table, and why: it is small, it is a page of the newest, or all is what is wanted.
-const MAY_SCAN: [&str; 24] = [
+const MAY_SCAN: &[&str] = &[
     "list",       // pages of the newest jobs, by the primary key backwards
     "namespaces", // one row a queue
     "is_used",    // the first row, if there is one
@@ -139,11 +74,11 @@ fn ledger() -> (tempfile::TempDir, Db) {
 fn no_statement_scans_a_table() {
     let (_folder, db) = ledger();
     let mut golden = String::new();
-    for Statement { name, sql } in STATEMENTS {
+    for (name, sql) in &statements() {
         let plan = plan(&db, sql);
         let scans = |line: &str| line.starts_with("SCAN") && !SMALL.iter().any(|small| line.starts_with(small));
         assert!(!plan.lines().any(scans), "{name} scans:\n{plan}");
-        let sorts = plan.contains("TEMP B-TREE") && !MAY_SORT.contains(&name);
+        let sorts = plan.contains("TEMP B-TREE") && !MAY_SORT.contains(&name.as_str());
         assert!(!sorts, "{name} sorts:\n{plan}");
         writeln!(golden, "{name}\n{}", indented(&plan)).unwrap();
     }
@@ -164,7 +99,7 @@ fn indented(text: &str) -> String {
 #[test]
 fn plans_do_not_change_with_what_the_planner_learns() {
     let (_folder, db) = ledger();
-    let before: Vec<String> = STATEMENTS.iter().map(|statement| plan(&db, statement.sql)).collect();
+    let before: Vec<String> = statements().iter().map(|statement| plan(&db, &statement.1)).collect();
     db.raw
         .execute_batch(
             "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 20000)
@@ -173,18 +108,7 @@ fn plans_do_not_change_with_what_the_planner_learns() {
              ANALYZE;",
         )
         .unwrap();
-    for (statement, before) in STATEMENTS.iter().zip(before) {
-        assert_eq!(plan(&db, statement.sql), before, "{}", statement.name);
-    }
-}
-
-#[test]
-fn every_statement_is_known_here() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/sqlite/sql");
-    for entry in std::fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        let Some(name) = path.file_stem().and_then(|stem| stem.to_str()).filter(|_| path.is_file()) else { continue };
-        let is_known = STATEMENTS.iter().any(|statement| statement.name == name) || MAY_SCAN.contains(&name);
-        assert!(is_known, "{name}.sql has no plan");
+    for (statement, before) in statements().iter().zip(before) {
+        assert_eq!(plan(&db, &statement.1), before, "{}", statement.0);
     }
 }

@@ -81,7 +81,7 @@ fn an_earlier_ledger_is_migrated_when_told_to_and_loses_nothing() {
         let next = claimed(store.claim(claim).await.unwrap().outcome);
         assert_eq!(next.iter().map(|job| job.row).collect::<Vec<_>>(), [3]);
     });
-    let drifted = sql(&database.url(), include_str!("../../src/postgres/sql/drifted.sql")).unwrap();
+    let drifted = sql(&database.url(), include_str!(concat!(env!("OUT_DIR"), "/postgres/drifted.sql"))).unwrap();
     assert_eq!(drifted, ["0"]);
     let anew = Database::new(Server::shared_url(), Some(common::template()));
     assert_eq!(sql(&database.url(), SCHEMA).unwrap(), sql(&anew.url(), SCHEMA).unwrap());

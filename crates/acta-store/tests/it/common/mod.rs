@@ -40,7 +40,7 @@ struct Checked(Database);
 impl Drop for Checked {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            let drifted = sql(&self.0.url(), include_str!("../../../src/postgres/sql/drifted.sql"));
+            let drifted = sql(&self.0.url(), include_str!(concat!(env!("OUT_DIR"), "/postgres/drifted.sql")));
             assert_eq!(drifted.unwrap(), ["0"], "jobs that are not found when they are due");
         }
     }

@@ -1,1 +1,0 @@
-{delete} WHERE id {in 1} AND status = 3

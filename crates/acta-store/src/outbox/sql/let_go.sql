@@ -1,1 +1,0 @@
-UPDATE {table}_source SET relay = NULL, until_ms = NULL WHERE relay = $1

@@ -1,4 +1,0 @@
-UPDATE (SELECT id FROM {table} FORCE INDEX (PRIMARY) WHERE id {in 1} LIMIT 1000 FOR UPDATE SKIP LOCKED) free
-STRAIGHT_JOIN {table} c FORCE INDEX (PRIMARY) ON c.id = free.id
-SET c.status = 2
-WHERE c.status = 0 AND c.lane IS NOT NULL

@@ -1,1 +1,0 @@
-DELETE FROM {table} WHERE id = $1 AND message = $2

@@ -1,1 +1,0 @@
-INSERT INTO {table} (namespace, name, payload, lane, dedup_key, options) VALUES ($1, $2, $3, $4, $5, $6)

@@ -1,1 +1,0 @@
-SELECT status, count(*), min(staged_ms) FROM {table} GROUP BY status

@@ -1,1 +1,0 @@
-INSERT INTO acta.changes (ns, at, amounts) VALUES ($1, $2, $3)

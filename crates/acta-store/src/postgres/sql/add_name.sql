@@ -1,1 +1,0 @@
-INSERT INTO acta.names (name) VALUES ($1) ON CONFLICT DO NOTHING

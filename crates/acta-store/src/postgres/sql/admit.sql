@@ -1,1 +1,0 @@
-SELECT acta._admit($1, $2)

@@ -1,1 +1,0 @@
-SELECT acta._begin(true)

@@ -1,1 +1,0 @@
-SELECT acta._bring_in($1, $2, $3)

@@ -1,1 +1,0 @@
-DELETE FROM acta.details WHERE job = $1

@@ -1,1 +1,0 @@
-DELETE FROM acta.signals WHERE job = $1

@@ -1,1 +1,0 @@
-DELETE FROM acta.steps WHERE job = $1

@@ -1,1 +1,0 @@
-SELECT wait, progress, started_at, output, exception FROM acta.details WHERE job = $1

@@ -1,7 +1,0 @@
--- Jobs that contradict themselves: not found at the instant at which time changes something, or with a lease or an end that does not go
--- with their state.
-SELECT count(*) FROM acta.standing s
-WHERE s.due_at IS DISTINCT FROM
-      least(CASE s.state WHEN 2 THEN s.run_at WHEN 5 THEN s.wait_until ELSE s.lease_expires_at END,
-            CASE WHEN s.fence = 0 AND s.state < 6 THEN s.expires_at END)
-   OR (s.lease_expires_at IS NULL) = (s.state IN (3, 4)) OR (s.finished_at IS NULL) = (s.state >= 6)

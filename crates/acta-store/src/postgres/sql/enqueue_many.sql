@@ -1,1 +1,0 @@
-SELECT id, created, state, payload_differs FROM acta.enqueue_many($1, $2::text::json)

@@ -1,5 +1,0 @@
-SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
-       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
-       s.settled, s.settled_run_at, j.id
-FROM acta.standing s JOIN acta.jobs j ON j.job = s.job
-WHERE s.job = $1 AND j.id = $2 AND s.ns = $3

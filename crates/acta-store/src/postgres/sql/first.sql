@@ -1,1 +1,0 @@
-SELECT acta._first($1, $2, $3)

@@ -1,1 +1,0 @@
-SELECT acta._forget(ARRAY[$1::bigint])

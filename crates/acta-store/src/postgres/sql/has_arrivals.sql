@@ -1,1 +1,0 @@
-SELECT acta._arrivals($1) IS NOT NULL

@@ -1,2 +1,0 @@
-SELECT fault, state, fence, holder, lease_expires_at, cancel_requested
-FROM acta._heartbeat($1, $2, $3, $4, $5, $6, $7)

@@ -1,1 +1,0 @@
-SELECT acta._hold_jobs($1, $2, $3, $4, $5)

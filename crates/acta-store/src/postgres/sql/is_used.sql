@@ -1,1 +1,0 @@
-SELECT EXISTS (SELECT 1 FROM acta.namespaces) OR EXISTS (SELECT 1 FROM acta.names)

@@ -1,7 +1,0 @@
-SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
-       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
-       s.settled, s.settled_run_at
-FROM acta.standing s
-WHERE s.lane = $1 AND s.state = 0
-ORDER BY s.place
-LIMIT 1

@@ -1,1 +1,0 @@
-SELECT CASE WHEN is_called THEN last_value ELSE 0 END FROM acta.numbers

@@ -1,1 +1,0 @@
-SELECT acta._let_go($1, $2, $3)

@@ -1,1 +1,0 @@
-SELECT acta._numbers($1)

@@ -1,1 +1,0 @@
-SELECT pruned, freed FROM acta._prune($1, $2, $3)

@@ -1,0 +1,192 @@
+-- Jobs with their details, history, signals and steps.
+
+-- name: begin
+SELECT acta._begin(true)
+
+-- name: delete_detail
+DELETE FROM acta.details WHERE job = $1
+
+-- name: delete_signals
+DELETE FROM acta.signals WHERE job = $1
+
+-- name: delete_steps
+DELETE FROM acta.steps WHERE job = $1
+
+-- name: detail
+SELECT wait, progress, started_at, output, exception FROM acta.details WHERE job = $1
+
+-- name: enqueue
+-- The answers side by side: a thousand rows cost more than what they say.
+SELECT array_agg(e.id), array_agg(e.created), array_agg(e.state), array_agg(e.payload_differs)
+FROM acta._enqueue($1, true, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18) e
+
+-- name: enqueue_alike
+-- $6: the commit sends word and does not wait for the disk; `flush` does, right behind it. Unless so much word waits to be heard that the
+-- commit might fail.
+SELECT acta._enqueue_alike($1, true, $2, $3, $4, $5),
+       CASE WHEN $6 AND pg_notification_queue_usage() < 0.5
+            THEN set_config('synchronous_commit', 'off', true) || pg_notify('acta', $1)::text END
+
+-- name: enqueue_many
+SELECT id, created, state, payload_differs FROM acta.enqueue_many($1, $2::text::json)
+
+-- name: find
+SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
+       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
+       s.settled, s.settled_run_at, j.id
+FROM acta.standing s JOIN acta.jobs j ON j.job = s.job
+WHERE s.job = $1 AND j.id = $2 AND s.ns = $3
+
+-- name: find_foreign
+SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
+       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
+       s.settled, s.settled_run_at, j.id
+FROM acta.jobs j JOIN acta.standing s ON s.job = j.job
+WHERE j.is_foreign AND j.id = $1 AND s.ns = $2
+
+-- name: flush
+-- Changes nothing; but its commit is durable, and with it all that came before. A message in the log would do the same, and go to all who
+-- follow the database.
+INSERT INTO acta.changes (ns, at, amounts) VALUES (0, 0, '{}')
+
+-- name: forget
+SELECT acta._forget(ARRAY[$1::bigint])
+
+-- name: heartbeat
+SELECT fault, state, fence, holder, lease_expires_at, cancel_requested
+FROM acta._heartbeat($1, $2, $3, $4, $5, $6, $7)
+
+-- name: heartbeat_of
+SELECT fault, state, fence, holder, lease_expires_at, cancel_requested
+FROM acta._heartbeat_of($8::text::json, $1, $2, $3, $4, $5, $6, $7)
+
+-- name: history
+SELECT job, at, kind, lane, fence, actor, reason, run_at, exception
+FROM acta.events
+WHERE job = $1
+ORDER BY event
+
+-- name: hold_jobs
+SELECT acta._hold_jobs($1, $2, $3, $4, $5)
+
+-- name: hold_row
+SELECT acta._begin(true),
+       (SELECT s.job
+        FROM acta.standing s
+        WHERE s.job = coalesce((SELECT j.job FROM acta.jobs j WHERE j.job = $1 AND j.id = $2),
+                               (SELECT j.job FROM acta.jobs j WHERE j.is_foreign AND j.id = $2))
+        FOR UPDATE)
+
+-- name: identity
+SELECT j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent
+FROM acta.jobs j
+WHERE j.job = $1
+
+-- name: insert_job
+INSERT INTO acta.jobs (job, ns, id, is_foreign, name, lane, key, dedup_key, payload, created_at, backoff, lease_ms,
+                       traceparent)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)
+
+-- name: insert_standing
+INSERT INTO acta.standing (job, ns, name, state, place, priority, lane, flags, attempts, max_attempts, fence, lost_leases,
+                           run_at, expires_at, wait_until, lease_expires_at, claimed_by, claimed_at, finished_at, retention_ms,
+                           prune_at, settled, settled_run_at, due_at)
+VALUES ($1, $2, coalesce((SELECT n.number FROM acta.names n WHERE n.name = $3), 0), $4, $5, $6, $7, $8, $9, $10, $11, $12,
+        $13, $14, $15, $16, $17, $18, $19, $20, $21, $22, $23, $24)
+
+-- name: last_number
+SELECT CASE WHEN is_called THEN last_value ELSE 0 END FROM acta.numbers
+
+-- name: let_go
+SELECT acta._let_go($1, $2, $3)
+
+-- name: list
+-- The columns of acta.whole. Conditions, order and limit are added behind.
+SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence,
+       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at,
+       j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent,
+       d.wait, d.progress, d.started_at, d.output, d.exception, s.ns
+FROM acta.standing s
+JOIN acta.jobs j ON j.job = s.job
+LEFT JOIN acta.details d ON d.job = s.job AND s.flags & 32 <> 0
+WHERE TRUE
+
+-- name: locate
+SELECT j.ns, j.job FROM acta.jobs j WHERE j.job = $1 AND j.id = $2
+
+-- name: locate_foreign
+SELECT j.ns, j.job FROM acta.jobs j WHERE j.is_foreign AND j.id = $1
+
+-- name: next_number
+SELECT nextval('acta.numbers')
+
+-- name: notify
+-- Word of a change is nothing that has to survive a crash.
+SELECT set_config('synchronous_commit', 'off', true), pg_notify('acta', p) FROM unnest($1::text[]) p
+
+-- name: now
+SELECT acta._now(NULL)
+
+-- name: pop_signal
+DELETE FROM acta.signals
+WHERE signal = (SELECT min(g.signal) FROM acta.signals g WHERE g.job = $1 AND g.name = $2)
+RETURNING payload
+
+-- name: prunable
+SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
+       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
+       s.settled, s.settled_run_at
+FROM acta.standing s
+WHERE s.ns = $1 AND s.prune_at <= $2
+ORDER BY s.prune_at, s.job
+LIMIT $3
+
+-- name: prune
+SELECT pruned, freed FROM acta._prune($1, $2, $3)
+
+-- name: push_signal
+INSERT INTO acta.signals (job, name, payload) VALUES ($1, $2, $3)
+
+-- name: record
+INSERT INTO acta.events (ns, job, at, kind, lane, fence, actor, reason, run_at, exception)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
+
+-- name: save
+-- Whatever the rules have changed by themselves is not fresh any more: the claim scan finds it in the index of late ones.
+UPDATE acta.standing
+SET state = $2, place = $3, priority = $4, lane = $5, flags = $6, attempts = $7, max_attempts = $8, fence = $9,
+    lost_leases = $10, run_at = $11, expires_at = $12, wait_until = $13, lease_expires_at = $14, claimed_by = $15,
+    claimed_at = $16, finished_at = $17, retention_ms = $18, prune_at = $19, settled = $20, settled_run_at = $21, due_at = $22,
+    arriving = CASE WHEN $2 >= 6 THEN NULL ELSE arriving END
+WHERE job = $1
+
+-- name: save_detail
+INSERT INTO acta.details (job, wait, progress, started_at, output, exception)
+VALUES ($1, $2, $3, $4, $5, $6)
+ON CONFLICT (job) DO UPDATE
+SET wait = excluded.wait, progress = excluded.progress, started_at = excluded.started_at, output = excluded.output,
+    exception = excluded.exception
+
+-- name: save_step
+INSERT INTO acta.steps (job, name, value) VALUES ($1, $2, $3)
+
+-- name: settle
+SELECT fault, state, run_at, fence, holder, drew
+FROM acta._settle($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)
+
+-- name: standing
+SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
+       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
+       s.settled, s.settled_run_at
+FROM acta.standing s
+WHERE s.job = $1
+
+-- name: steps
+SELECT name, value FROM acta.steps WHERE job = $1 ORDER BY step
+
+-- name: tend
+SELECT acta._tend($1)
+
+-- name: whole
+SELECT w.* FROM acta.whole w WHERE w.job = $1

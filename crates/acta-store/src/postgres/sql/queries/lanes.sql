@@ -1,0 +1,50 @@
+-- Lanes.
+
+-- name: add_lane
+-- Whoever made it meanwhile has made the same.
+INSERT INTO acta.lanes AS l (ns, name, live) VALUES ($1, $2, 0)
+ON CONFLICT (ns, name) DO UPDATE SET live = l.live
+RETURNING lane, name, live, paused
+
+-- name: admit
+SELECT acta._admit($1, $2)
+
+-- name: has_arrivals
+SELECT acta._arrivals($1) IS NOT NULL
+
+-- name: hold_head
+SELECT 1 FROM acta.standing WHERE state BETWEEN 1 AND 5 AND lane = (SELECT l.lane FROM acta.lanes l WHERE l.ns = $1 AND l.name = $2) FOR UPDATE
+
+-- name: hold_lane
+SELECT 1 FROM acta.lanes WHERE ns = $1 AND name = $2 FOR UPDATE
+
+-- name: lane
+SELECT lane, name, live, paused FROM acta.lanes WHERE ns = $1 AND name = $2
+
+-- name: lane_head
+SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
+       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
+       s.settled, s.settled_run_at
+FROM acta.standing s
+WHERE s.lane = $1 AND s.state BETWEEN 1 AND 5
+
+-- name: lane_next
+SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
+       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
+       s.settled, s.settled_run_at
+FROM acta.standing s
+WHERE s.lane = $1 AND s.state = 0
+ORDER BY s.place
+LIMIT 1
+
+-- name: lane_numbered
+SELECT lane, name, live, paused FROM acta.lanes WHERE lane = $1
+
+-- name: lanes
+SELECT lane, name, live, paused FROM acta.lanes WHERE ns = $1 AND name > $2 AND (live > 0 OR paused) ORDER BY name LIMIT $3
+
+-- name: remove_lane
+DELETE FROM acta.lanes WHERE lane = $1
+
+-- name: save_lane
+UPDATE acta.lanes SET live = $2, paused = $3 WHERE lane = $1

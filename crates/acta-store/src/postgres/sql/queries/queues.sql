@@ -1,0 +1,47 @@
+-- Queues and job definitions.
+
+-- name: add_name
+INSERT INTO acta.names (name) VALUES ($1) ON CONFLICT DO NOTHING
+
+-- name: add_namespace
+SELECT ns, path, lease_ms, retention_ms, paused FROM acta._ensure_namespace($1)
+
+-- name: last_hold
+SELECT job, at, kind, lane, fence, actor, reason, run_at, exception
+FROM acta.events
+WHERE ns = $1 AND lane IS NOT DISTINCT FROM $2 AND job IS NULL
+ORDER BY event DESC
+LIMIT 1
+
+-- name: name
+SELECT name, is_defined, lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms
+FROM acta.names
+WHERE lower(name) = lower($1)
+
+-- name: names
+SELECT name, is_defined, lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms
+FROM acta.names
+ORDER BY number
+
+-- name: namespace
+SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces WHERE lower(path) = lower($1)
+
+-- name: namespaces
+SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces ORDER BY lower(path) COLLATE "C"
+
+-- name: numbers
+SELECT acta._numbers($1)
+
+-- name: save_definition
+-- Every worker that starts says what it knows, and mostly that is nothing new.
+UPDATE acta.names
+SET is_defined = true, lane = $2, priority = $3, max_attempts = $4, retryable = $5, backoff = $6, lease_ms = $7,
+    retention_ms = $8
+WHERE name = $1 AND (NOT is_defined OR (lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms)
+                                       IS DISTINCT FROM ($2, $3, $4, $5, $6, $7, $8))
+
+-- name: save_namespace_paused
+UPDATE acta.namespaces SET paused = $2 WHERE ns = $1
+
+-- name: save_settings
+UPDATE acta.namespaces SET lease_ms = $2, retention_ms = $3 WHERE ns = $1

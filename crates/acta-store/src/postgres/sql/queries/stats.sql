@@ -1,0 +1,54 @@
+-- Counters, throughput per minute and the worker registry.
+
+-- name: add_changes
+INSERT INTO acta.changes (ns, at, amounts) VALUES ($1, $2, $3)
+
+-- name: minutes
+-- What is folded, and what has changed since.
+SELECT t.minute, sum(t.added)::bigint, sum(t.claimed)::bigint, sum(t.succeeded)::bigint, sum(t.failed)::bigint,
+       sum(t.cancelled)::bigint
+FROM (SELECT m.minute, m.added, m.claimed, m.succeeded, m.failed, m.cancelled
+      FROM acta.minutes m WHERE m.ns = $1 AND m.minute >= $2
+      UNION ALL
+      SELECT g.at / 60000, f.added, f.claimed, f.succeeded, f.failed, f.cancelled
+      FROM acta.changes g CROSS JOIN LATERAL acta._flow(g.amounts) f
+      WHERE g.ns = $1 AND g.at >= $2 * 60000) t
+GROUP BY t.minute
+HAVING sum(t.added + t.claimed + t.succeeded + t.failed + t.cancelled) > 0
+ORDER BY t.minute
+
+-- name: remove_minutes
+DELETE FROM acta.minutes m
+WHERE m.ns = $1 AND m.minute IN (SELECT o.minute FROM acta.minutes o WHERE o.ns = $1 AND o.minute < $2 ORDER BY o.minute LIMIT $3)
+
+-- name: remove_worker
+DELETE FROM acta.workers WHERE ns = $1 AND id = $2
+
+-- name: remove_workers
+DELETE FROM acta.workers w
+WHERE w.ns = $1 AND w.id IN (SELECT o.id FROM acta.workers o WHERE o.ns = $1 AND o.seen_at < $2 ORDER BY o.id LIMIT $3)
+
+-- name: save_worker
+INSERT INTO acta.workers (ns, id, robot, host, pid, version, concurrency, running, started_at, seen_at)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
+ON CONFLICT (ns, id) DO UPDATE
+SET robot = excluded.robot, host = excluded.host, pid = excluded.pid, version = excluded.version,
+    concurrency = excluded.concurrency, running = excluded.running, started_at = excluded.started_at, seen_at = excluded.seen_at
+
+-- name: tallies
+-- What is counted, and what has changed since it was.
+SELECT t.counter, sum(t.value)::bigint
+FROM (SELECT c.counter, c.value FROM acta.counts c WHERE c.ns = $1
+      UNION ALL
+      SELECT (a.nth - 1)::smallint, a.amount
+      FROM acta.changes g CROSS JOIN LATERAL unnest(g.amounts) WITH ORDINALITY a (amount, nth)
+      WHERE g.ns = $1 AND a.amount <> 0) t
+GROUP BY t.counter
+HAVING sum(t.value) > 0
+
+-- name: worker
+SELECT id, robot, host, pid, version, concurrency, running, started_at, seen_at FROM acta.workers WHERE ns = $1 AND id = $2
+
+-- name: workers
+SELECT id, robot, host, pid, version, concurrency, running, started_at, seen_at
+FROM acta.workers WHERE ns = $1 ORDER BY seen_at DESC, id LIMIT $2

@@ -1,0 +1,48 @@
+-- Export, import and backup.
+
+-- name: add_foreign
+INSERT INTO acta.foreign_members (ns, job, name, value) VALUES ($1, $2, $3, $4)
+
+-- name: close
+-- Waits for every write that is under way, also for those in other people's transactions.
+SELECT pg_advisory_xact_lock(1633907809, 1), pg_advisory_xact_lock(1633907809, 2)
+
+-- name: export_events
+SELECT job, at, kind, lane, fence, actor, reason, run_at, exception FROM acta.events WHERE ns = $1 ORDER BY event
+
+-- name: export_foreign
+SELECT job, name, value FROM acta.foreign_members WHERE ns = $1 ORDER BY member
+
+-- name: export_jobs
+-- All of a namespace, for a copy: looking at everything is what is wanted here.
+SELECT w.* FROM acta.whole w WHERE w.ns = $1 ORDER BY w.job
+
+-- name: export_keys
+SELECT id, state, digest, expires_at, key FROM acta.keys WHERE ns = $1 AND id <> '' ORDER BY key
+
+-- name: export_lanes
+SELECT lane, name, live, paused FROM acta.lanes WHERE ns = $1 ORDER BY name
+
+-- name: export_signals
+SELECT g.job, g.name, g.payload FROM acta.signals g JOIN acta.standing s ON s.job = g.job WHERE s.ns = $1 ORDER BY g.signal
+
+-- name: export_steps
+SELECT t.job, t.name, t.value FROM acta.steps t JOIN acta.standing s ON s.job = t.job WHERE s.ns = $1 ORDER BY t.step
+
+-- name: held
+SELECT j.id, s.lease_expires_at
+FROM acta.standing s JOIN acta.jobs j ON j.job = s.job
+WHERE s.ns = $1 AND s.due_at > $2 AND s.lease_expires_at > $2
+LIMIT 1
+
+-- name: is_used
+SELECT EXISTS (SELECT 1 FROM acta.namespaces) OR EXISTS (SELECT 1 FROM acta.names)
+
+-- name: openness
+SELECT openness FROM acta.ledger
+
+-- name: raise_last_number
+SELECT setval('acta.numbers', greatest($1, 1), $1 > 0)
+
+-- name: save_openness
+UPDATE acta.ledger SET openness = $1, is_open = $2

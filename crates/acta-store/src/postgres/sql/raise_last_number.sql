@@ -1,1 +1,0 @@
-SELECT setval('acta.numbers', greatest($1, 1), $1 > 0)

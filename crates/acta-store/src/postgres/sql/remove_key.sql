@@ -1,1 +1,0 @@
-DELETE FROM acta.keys WHERE ns = $1 AND key = $2

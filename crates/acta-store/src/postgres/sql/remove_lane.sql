@@ -1,1 +1,0 @@
-DELETE FROM acta.lanes WHERE lane = $1

@@ -1,1 +1,0 @@
-DELETE FROM acta.workers WHERE ns = $1 AND id = $2

@@ -1,1 +1,0 @@
-UPDATE acta.lanes SET live = $2, paused = $3 WHERE lane = $1

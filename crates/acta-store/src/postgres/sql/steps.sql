@@ -1,1 +1,0 @@
-SELECT name, value FROM acta.steps WHERE job = $1 ORDER BY step

@@ -1,1 +1,0 @@
-SELECT acta._tend($1)

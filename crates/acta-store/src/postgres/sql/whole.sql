@@ -1,1 +1,0 @@
-SELECT w.* FROM acta.whole w WHERE w.job = $1

@@ -1,1 +1,0 @@
-INSERT INTO acta_foreign (ns, job, name, value) VALUES (?1, ?2, ?3, ?4)

@@ -1,1 +1,0 @@
-INSERT INTO acta_names (name) VALUES (?1)

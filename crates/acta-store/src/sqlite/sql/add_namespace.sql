@@ -1,1 +1,0 @@
-INSERT INTO acta_namespaces (path, settings) VALUES (?1, '{}')

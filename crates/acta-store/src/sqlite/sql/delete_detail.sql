@@ -1,1 +1,0 @@
-DELETE FROM acta_details WHERE job = ?1

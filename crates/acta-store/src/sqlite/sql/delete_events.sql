@@ -1,1 +1,0 @@
-DELETE FROM acta_events WHERE job = ?1

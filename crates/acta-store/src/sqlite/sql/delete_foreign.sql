@@ -1,1 +1,0 @@
-DELETE FROM acta_foreign WHERE job = ?1

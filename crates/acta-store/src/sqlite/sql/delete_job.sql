@@ -1,1 +1,0 @@
-DELETE FROM acta_jobs WHERE job = ?1

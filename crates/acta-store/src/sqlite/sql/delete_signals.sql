@@ -1,1 +1,0 @@
-DELETE FROM acta_signals WHERE job = ?1

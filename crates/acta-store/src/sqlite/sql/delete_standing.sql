@@ -1,1 +1,0 @@
-DELETE FROM acta_standing WHERE job = ?1

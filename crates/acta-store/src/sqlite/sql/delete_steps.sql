@@ -1,1 +1,0 @@
-DELETE FROM acta_steps WHERE job = ?1

@@ -1,1 +1,0 @@
-SELECT job, name, value FROM acta_foreign WHERE ns = ?1 ORDER BY member

@@ -1,1 +1,0 @@
-SELECT EXISTS (SELECT 1 FROM acta_namespaces) OR EXISTS (SELECT 1 FROM acta_names)

@@ -1,1 +1,0 @@
-SELECT name, live, paused FROM acta_lanes WHERE lane = ?1

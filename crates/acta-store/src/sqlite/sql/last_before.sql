@@ -1,1 +1,0 @@
-SELECT max(job) FROM acta_jobs WHERE job < ?1

@@ -1,1 +1,0 @@
-SELECT value FROM acta_counters WHERE ns = 0 AND counter = 0

@@ -1,1 +1,0 @@
-SELECT number, name, definition FROM acta_names WHERE name = ?1

@@ -1,1 +1,0 @@
-SELECT name FROM acta_names ORDER BY number

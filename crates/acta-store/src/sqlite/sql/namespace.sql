@@ -1,1 +1,0 @@
-SELECT ns, path, settings, paused FROM acta_namespaces WHERE path = ?1

@@ -1,1 +1,0 @@
-SELECT ns, path, settings, paused FROM acta_namespaces ORDER BY path

@@ -1,1 +1,0 @@
-SELECT openness FROM acta_ledger

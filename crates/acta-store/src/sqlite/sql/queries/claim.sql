@@ -1,0 +1,128 @@
+-- Candidates, due jobs and the reasons for an empty claim.
+
+-- name: any_head_named
+-- Every head is ready, aside, leased or due: four short looks.
+SELECT EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_ready
+               WHERE s.ns = ?1 AND s.name = ?2 AND s.ready_place IS NOT NULL)
+    OR EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_aside
+               WHERE s.ns = ?1 AND s.name = ?2 AND s.aside IS NOT NULL)
+    OR EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_leases
+               WHERE s.ns = ?1 AND s.name = ?2 AND s.lease_expires_at IS NOT NULL)
+    OR EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_due
+               WHERE s.ns = ?1 AND s.name = ?2 AND s.due_at IS NOT NULL)
+
+-- name: candidate
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
+       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at,
+       j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent
+FROM acta_standing s JOIN acta_jobs j ON j.job = s.job
+WHERE s.job = ?1
+
+-- name: candidate_keys
+-- The order alone; used where several definitions are merged.
+SELECT s.priority, s.ready_place, s.job
+FROM acta_standing s INDEXED BY acta_ready
+WHERE s.ns = ?1 AND s.name = ?2 AND s.ready_place IS NOT NULL
+  AND (s.expires_by IS NULL OR s.expires_by > ?4)
+ORDER BY s.priority DESC, s.ready_place
+LIMIT ?3
+
+-- name: candidates
+-- Of one definition, in claim order, out of the ready index alone.
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
+       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at,
+       j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent
+FROM acta_standing s INDEXED BY acta_ready JOIN acta_jobs j ON j.job = s.job
+WHERE s.ns = ?1 AND s.name = ?2 AND s.ready_place IS NOT NULL
+  AND (s.expires_by IS NULL OR s.expires_by > ?4)
+ORDER BY s.priority DESC, s.ready_place
+LIMIT ?3
+
+-- name: due
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
+       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+FROM acta_standing s INDEXED BY acta_due
+WHERE s.ns = ?1 AND s.due_at IS NOT NULL AND s.due_at <= ?2
+ORDER BY s.due_at, s.place
+LIMIT ?3
+
+-- name: expired
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
+       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+FROM acta_standing s INDEXED BY acta_expiries
+WHERE s.ns = ?1 AND s.expires_by IS NOT NULL AND s.expires_by <= ?2
+ORDER BY s.expires_by, s.place
+LIMIT ?3
+
+-- name: first_due
+SELECT s.due_at
+FROM acta_standing s INDEXED BY acta_due
+WHERE s.ns = ?1 AND s.due_at IS NOT NULL AND s.aside IS NULL
+ORDER BY s.due_at
+LIMIT 1
+
+-- name: first_due_named
+SELECT s.due_at
+FROM acta_standing s INDEXED BY acta_due
+WHERE s.ns = ?1 AND s.due_at IS NOT NULL AND s.aside IS NULL AND s.name = ?2
+ORDER BY s.due_at
+LIMIT 1
+
+-- name: first_lapse
+-- Flags: 1 paused, 2 lane paused, 4 cancel requested.
+SELECT s.lease_expires_at
+FROM acta_standing s INDEXED BY acta_leases
+WHERE s.ns = ?1 AND s.lease_expires_at IS NOT NULL AND (s.flags & 4 OR NOT s.flags & 3)
+ORDER BY s.lease_expires_at
+LIMIT 1
+
+-- name: first_lapse_named
+-- Flags: 1 paused, 2 lane paused, 4 cancel requested.
+SELECT s.lease_expires_at
+FROM acta_standing s INDEXED BY acta_leases
+WHERE s.ns = ?1 AND s.lease_expires_at IS NOT NULL AND (s.flags & 4 OR NOT s.flags & 3) AND s.name = ?2
+ORDER BY s.lease_expires_at
+LIMIT 1
+
+-- name: heads
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
+       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+FROM acta_standing s
+WHERE s.job IN (
+    SELECT * FROM (SELECT r.job FROM acta_standing r INDEXED BY acta_ready
+                   WHERE r.ns = ?1 AND r.ready_place IS NOT NULL LIMIT ?2)
+    UNION ALL
+    SELECT * FROM (SELECT a.job FROM acta_standing a INDEXED BY acta_aside
+                   WHERE a.ns = ?1 AND a.aside IS NOT NULL LIMIT ?2)
+    UNION ALL
+    SELECT * FROM (SELECT l.job FROM acta_standing l INDEXED BY acta_leases
+                   WHERE l.ns = ?1 AND l.lease_expires_at IS NOT NULL LIMIT ?2)
+    UNION ALL
+    SELECT * FROM (SELECT d.job FROM acta_standing d INDEXED BY acta_due
+                   WHERE d.ns = ?1 AND d.due_at IS NOT NULL LIMIT ?2))
+ORDER BY s.place
+LIMIT ?2
+
+-- name: lapsed
+-- Flags: 2 lane paused, 4 cancel requested. ?4: lapses are reclaimed here; otherwise only requested cancels are carried out.
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
+       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+FROM acta_standing s INDEXED BY acta_leases
+WHERE s.ns = ?1 AND s.lease_expires_at IS NOT NULL AND s.lease_expires_at <= ?2
+  AND (s.flags & 4 OR (?4 AND NOT s.flags & 2))
+ORDER BY s.lease_expires_at, s.place
+LIMIT ?3
+
+-- name: next_ready_name
+-- The next definition that has a candidate: called until there is none, it steps from name to name, not from job to job.
+SELECT s.name
+FROM acta_standing s INDEXED BY acta_ready
+WHERE s.ns = ?1 AND s.name > ?2 AND s.ready_place IS NOT NULL
+ORDER BY s.name
+LIMIT 1

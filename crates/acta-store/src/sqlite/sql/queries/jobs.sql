@@ -1,0 +1,133 @@
+-- Jobs with their details, history, signals and steps.
+
+-- name: delete_detail
+DELETE FROM acta_details WHERE job = ?1
+
+-- name: delete_events
+DELETE FROM acta_events WHERE job = ?1
+
+-- name: delete_foreign
+DELETE FROM acta_foreign WHERE job = ?1
+
+-- name: delete_job
+DELETE FROM acta_jobs WHERE job = ?1
+
+-- name: delete_signals
+DELETE FROM acta_signals WHERE job = ?1
+
+-- name: delete_standing
+DELETE FROM acta_standing WHERE job = ?1
+
+-- name: delete_steps
+DELETE FROM acta_steps WHERE job = ?1
+
+-- name: detail
+SELECT wait, progress, started_at, output, exception FROM acta_details WHERE job = ?1
+
+-- name: find
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
+       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at, j.id
+FROM acta_standing s JOIN acta_jobs j ON j.job = s.job
+WHERE s.job = ?1 AND s.ns = ?2
+
+-- name: find_foreign
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
+       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+FROM acta_jobs j JOIN acta_standing s ON s.job = j.job
+WHERE j.is_foreign = 1 AND j.id = ?1 AND s.ns = ?2
+
+-- name: history
+SELECT job, at, kind, lane, fence, actor, reason, run_at, exception
+FROM acta_events
+WHERE job = ?1
+ORDER BY event
+
+-- name: hold_last_number
+-- Changes nothing, and from then on nobody else writes.
+UPDATE acta_counters SET value = value WHERE ns = 0 AND counter = 0 RETURNING value
+
+-- name: identity
+SELECT j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent
+FROM acta_jobs j
+WHERE j.job = ?1
+
+-- name: insert_job
+INSERT OR FAIL INTO acta_jobs (job, id, name, lane, key, dedup_key, created_at, backoff, lease_ms, traceparent, is_foreign, ns, payload)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13)
+
+-- name: insert_standing
+-- A job that is new: what is not named here has its default.
+INSERT OR FAIL INTO acta_standing (state, place, priority, flags, max_attempts, run_at, expires_at, retention_ms, ready_place,
+                           due_at, expires_by, aside, head_of, blocked_in, job, ns, name)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17)
+
+-- name: last_before
+SELECT max(job) FROM acta_jobs WHERE job < ?1
+
+-- name: last_number
+SELECT value FROM acta_counters WHERE ns = 0 AND counter = 0
+
+-- name: list
+-- Conditions, order and limit are added behind.
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
+       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at,
+       j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, s.ns
+FROM acta_standing s JOIN acta_jobs j ON j.job = s.job
+WHERE TRUE
+
+-- name: locate
+SELECT j.id, j.ns FROM acta_jobs j WHERE j.job = ?1
+
+-- name: locate_foreign
+SELECT j.ns FROM acta_jobs j WHERE j.is_foreign = 1 AND j.id = ?1
+
+-- name: pop_signal
+DELETE FROM acta_signals
+WHERE signal = (SELECT min(signal) FROM acta_signals WHERE job = ?1 AND name = ?2)
+RETURNING payload
+
+-- name: prunable
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
+       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+FROM acta_standing s INDEXED BY acta_prune
+WHERE s.ns = ?1 AND s.prune_at IS NOT NULL AND s.prune_at <= ?2
+ORDER BY s.prune_at, s.job
+LIMIT ?3
+
+-- name: push_signal
+INSERT INTO acta_signals (job, name, payload) VALUES (?1, ?2, ?3)
+
+-- name: record
+INSERT INTO acta_events (ns, job, at, kind, lane, fence, actor, reason, run_at, exception)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)
+
+-- name: save_detail
+INSERT INTO acta_details (job, wait, progress, started_at, output, exception)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6)
+ON CONFLICT (job) DO UPDATE
+SET wait = excluded.wait, progress = excluded.progress, started_at = excluded.started_at, output = excluded.output,
+    exception = excluded.exception
+
+-- name: save_last_number
+UPDATE acta_counters SET value = ?1 WHERE ns = 0 AND counter = 0
+
+-- name: save_step
+INSERT INTO acta_steps (job, name, value) VALUES (?1, ?2, ?3)
+
+-- name: standing
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
+       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+FROM acta_standing s
+WHERE s.job = ?1
+
+-- name: state
+SELECT s.state FROM acta_jobs j JOIN acta_standing s ON s.job = j.job
+WHERE (j.job = ?1 AND j.id = ?2) OR (j.is_foreign = 1 AND j.id = ?2)
+
+-- name: steps
+SELECT name, value FROM acta_steps WHERE job = ?1 ORDER BY step

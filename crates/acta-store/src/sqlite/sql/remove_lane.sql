@@ -1,1 +1,0 @@
-DELETE FROM acta_lanes WHERE lane = ?1

@@ -1,1 +1,0 @@
-UPDATE acta_counters SET value = ?1 WHERE ns = 0 AND counter = 0

@@ -1,1 +1,0 @@
-UPDATE acta_namespaces SET paused = ?2 WHERE ns = ?1

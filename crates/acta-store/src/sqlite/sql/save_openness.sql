@@ -1,1 +1,0 @@
-UPDATE acta_ledger SET openness = ?1

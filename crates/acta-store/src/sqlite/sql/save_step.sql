@@ -1,1 +1,0 @@
-INSERT INTO acta_steps (job, name, value) VALUES (?1, ?2, ?3)
