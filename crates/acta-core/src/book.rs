@@ -1,7 +1,12 @@
 //! The ledger in memory: one namespace, every verb, no I/O.
 
+mod common;
+
+pub use common::Common;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
+use crate::QueuePolicy;
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::history::Entry;
@@ -13,7 +18,6 @@ use crate::name::{Label, Name, Namespace};
 use crate::policy::{Definition, QueueSettings};
 use crate::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use crate::state::State;
-use crate::store::Openness;
 use crate::vitals::{Flow, Minute, Registered, Vitals};
 
 /// One namespace's jobs as plain values: the executable specification that every substrate is held to.
@@ -90,52 +94,6 @@ impl Contents {
             signals: BTreeMap::new(),
             steps: BTreeMap::new(),
             foreign: Foreign::default(),
-        }
-    }
-}
-
-/// What the books of one ledger have in common: a keeper of several swaps it from one to the other.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Common {
-    /// The last number that was given to a row or a place.
-    pub last_number: u64,
-    /// Every definition's name that was used, by its lower-case form.
-    names: BTreeMap<String, Name>,
-    definitions: BTreeMap<Name, Definition>,
-    /// Whether the ledger takes writes.
-    pub openness: Openness,
-}
-
-impl Common {
-    /// Lets the ledger know a job definition.
-    pub fn define(&mut self, definition: Definition) -> Result<()> {
-        self.check_name(&definition.name)?;
-        self.add_name(&definition.name);
-        self.definitions.insert(definition.name.clone(), definition);
-        Ok(())
-    }
-
-    /// Every definition's name that was used.
-    pub fn names(&self) -> impl Iterator<Item = &Name> {
-        self.names.values()
-    }
-
-    /// The definitions that were registered.
-    pub fn definitions(&self) -> impl Iterator<Item = &Definition> {
-        self.definitions.values()
-    }
-
-    /// Takes note of a name that is used.
-    pub fn add_name(&mut self, name: &Name) {
-        self.names.insert(name.as_str().to_ascii_lowercase(), name.clone());
-    }
-
-    fn check_name(&self, name: &Name) -> Result<()> {
-        match self.names.get(&name.as_str().to_ascii_lowercase()) {
-            Some(existing) if existing != name => {
-                Err(Error::CaseDiffers { what: "name", given: name.to_string(), existing: existing.to_string() })
-            }
-            _ => Ok(()),
         }
     }
 }
@@ -256,6 +214,10 @@ fn row_and_standing(job: &Job) -> (u64, Standing) {
 }
 
 impl Rows for Book {
+    fn policy(&mut self) -> Result<QueuePolicy> {
+        Ok(self.common.policies.get(&self.contents.queue.namespace).cloned().unwrap_or_default())
+    }
+
     fn queue(&self) -> &Queue {
         &self.contents.queue
     }

@@ -105,6 +105,13 @@ pub enum Error {
         /// What somebody else has.
         why: String,
     },
+    /// The current state of a queue, lane or other resource does not allow this.
+    #[error("{why}")]
+    #[non_exhaustive]
+    Conflict {
+        /// What is in the way, and what to do.
+        why: String,
+    },
     /// The database refuses the call until an operator changes its set-up: a privilege, a password, a missing table.
     #[error("{place}: {why}")]
     #[non_exhaustive]
@@ -139,6 +146,16 @@ impl Error {
     /// There is no such thing.
     pub fn not_found(what: &'static str, given: &str) -> Self {
         Self::NotFound { what, given: shortened(given) }
+    }
+
+    /// The current state does not allow the call.
+    pub fn conflict(why: impl Into<String>) -> Self {
+        Self::Conflict { why: why.into() }
+    }
+
+    /// The default for methods that a custom store does not implement.
+    pub(crate) fn unsupported(what: &str) -> Self {
+        Self::misconfigured("the store", format!("does not support {what}"))
     }
 
     /// The database at `place` is not set up for the call.
@@ -189,7 +206,7 @@ impl Error {
 
     /// The job's state does not allow it.
     pub fn is_refused(&self) -> bool {
-        matches!(self.root(), Self::Refused { .. })
+        matches!(self.root(), Self::Refused { .. } | Self::Conflict { .. })
     }
 
     /// There is no such job, lane or queue.
@@ -227,6 +244,7 @@ impl Error {
             | Self::Closed { .. }
             | Self::Unreadable { .. }
             | Self::Misconfigured { .. }
+            | Self::Conflict { .. }
             | Self::At { .. } => None,
         }
     }

@@ -11,6 +11,7 @@ use crate::state::State;
 /// What holds a job, since when, until when, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Explanation {
     /// The job.
     pub id: JobId,
@@ -34,6 +35,7 @@ pub struct Explanation {
 /// The reasons.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub enum Reason {
     /// The next claim takes it.
     Next,
@@ -64,6 +66,7 @@ pub enum Reason {
 /// The job that is in the way of another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Blocker {
     /// Its id.
     pub id: JobId,
@@ -86,6 +89,7 @@ pub struct Blocker {
 /// A lane, and what is at its head.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LaneView {
     /// Its name.
     pub name: Label,
@@ -104,6 +108,7 @@ pub struct LaneView {
 /// A pause of a queue or a lane, as the record has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Pause {
     /// Since when.
     pub since: Timestamp,

@@ -9,6 +9,7 @@ use crate::name::Label;
 /// What happened. A success at the first attempt leaves no entry: the row tells it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub enum Happening {
     /// An attempt failed and the job ended.
     Failed,
@@ -47,6 +48,7 @@ pub enum Happening {
 /// One entry of the record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Entry {
     /// When.
     pub at: Timestamp,

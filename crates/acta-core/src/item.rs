@@ -14,6 +14,7 @@ use crate::traceparent::Traceparent;
 /// The JSON of a job: camelCase, the queue contract's fields first and in its order, nothing that has no value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Item {
     /// The public id.
     pub id: JobId,
@@ -109,6 +110,7 @@ pub struct Item {
 /// What a waiting job waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Wait {
     /// The signal's name.
     pub signal: Name,

@@ -17,7 +17,10 @@ pub mod item;
 pub mod job;
 pub mod json;
 pub mod name;
+#[cfg(feature = "openapi")]
+mod openapi;
 pub mod policy;
+mod queue_policy;
 pub mod random;
 pub mod relay;
 pub mod rows;
@@ -40,6 +43,7 @@ pub use job::{Detail, Identity, Job, Standing};
 pub use json::Json;
 pub use name::{Family, Label, Name, Namespace};
 pub use policy::{Backoff, Definition, QueueSettings, Span};
+pub use queue_policy::QueuePolicy;
 pub use random::{Random, Seeded};
 pub use rows::Rows;
 pub use rules::Rules;

@@ -110,14 +110,24 @@ impl FromStr for Span {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let fault = || Error::invalid("duration", text, "is not a number with a unit, like 90s, 10m, 2h, 7d or 250ms");
-        let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-        let (number, unit) = text.split_at(digits);
-        let number: i64 = number.parse().map_err(|_| fault())?;
-        let (_, millis) = Self::UNITS.into_iter().find(|(name, _)| *name == unit).ok_or_else(fault)?;
-        match number.checked_mul(millis) {
-            Some(millis) if millis <= Self::MOST_MS => Ok(Self(millis)),
-            _ => Err(Error::invalid("duration", text, "is longer than 1000 years")),
+        let fault =
+            || Error::invalid("duration", text, "is not a number with a unit, like 90s, 10m, 1h30m, 7d or 250ms");
+        let (mut rest, mut total) = (text, 0_i64);
+        // Each unit may appear once, from the largest to the smallest.
+        let mut units = Self::UNITS.into_iter();
+        loop {
+            let (number, tail) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
+            let (unit, tail) = tail.split_at(tail.bytes().take_while(u8::is_ascii_alphabetic).count());
+            let number: i64 = number.parse().map_err(|_| fault())?;
+            let (_, millis) = units.find(|(name, _)| *name == unit).ok_or_else(fault)?;
+            total = total.saturating_add(number.saturating_mul(millis));
+            if total > Self::MOST_MS {
+                return Err(Error::invalid("duration", text, "is longer than 1000 years"));
+            }
+            if tail.is_empty() {
+                return Ok(Self(total));
+            }
+            rest = tail.strip_prefix(' ').unwrap_or(tail);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! What the rules need of a substrate: the rows of one namespace, and a few indexed looks at them.
 
+use crate::QueuePolicy;
 use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::history::Entry;
@@ -58,6 +59,10 @@ pub type Tallies = std::collections::BTreeMap<Tally, u64>;
 pub trait Rows {
     /// The namespace.
     fn queue(&self) -> &Queue;
+    /// The policy of the queue.
+    fn policy(&mut self) -> Result<QueuePolicy> {
+        Ok(QueuePolicy::default())
+    }
     /// Pauses or resumes the namespace.
     fn set_queue_paused(&mut self, paused: bool) -> Result<()>;
     /// A job definition that the ledger knows.

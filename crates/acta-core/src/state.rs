@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 /// Where a job stands. [`crate::transition`] holds every legal step between two of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub enum State {
     /// Behind the head of its lane; never in the claim scan. The head's end moves it.
     Blocked,

@@ -16,6 +16,7 @@ use crate::state::State;
 /// What a worker process says about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Card {
     /// Drawn when it began; no two have the same.
     pub id: Label,
@@ -45,6 +46,7 @@ pub enum Presence {
 /// A worker as the ledger knows it. The instants are of the ledger's clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Registered {
     /// What it said last.
     #[serde(flatten)]
@@ -65,6 +67,7 @@ impl Registered {
 /// A worker as everybody sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WorkerView {
     /// Who.
     #[serde(flatten)]
@@ -76,6 +79,7 @@ pub struct WorkerView {
 /// How many jobs took which step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Flow {
     /// Enqueued.
     pub added: u64,
@@ -132,6 +136,7 @@ impl AddAssign for Flow {
 /// A minute in which something happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Minute {
     /// When it began.
     pub at: Timestamp,

@@ -26,6 +26,8 @@ pub mod outbox;
 pub mod postgres;
 pub mod random;
 mod redact;
+#[cfg(any(feature = "sqlite", feature = "postgres"))]
+mod search;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
 #[cfg(any(feature = "sqlite", feature = "file"))]

@@ -6,13 +6,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
+use acta_core::QueuePolicy;
 use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::job::FailureKind;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, ClaimOutcome, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats,
-    Hold, JobFilter, LaneFilter, Mark, Operated, Operation, Outcome, Overview, Page, Parcel, QueueFilter, Report,
-    SettleAnswer, Wave,
+    Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Outcome, Overview, Page, Parcel, QueueFilter,
+    Record, Report, SettleAnswer, Wave,
 };
 use acta_core::{JobId, Json, Label, Namespace, Result, Store};
 use async_trait::async_trait;
@@ -234,6 +235,42 @@ impl Store for Observed {
 
     async fn examine(&self) -> Result<Vec<Finding>> {
         call("examine", None, self.store.examine()).await
+    }
+
+    async fn search(&self, query: JobQuery) -> Result<Page> {
+        call("search", None, self.store.search(query)).await
+    }
+
+    async fn policy(&self, namespace: Namespace) -> Result<QueuePolicy> {
+        call("policy", None, self.store.policy(namespace)).await
+    }
+
+    async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
+        call("swap_policy", None, self.store.swap_policy(namespace, expected, policy)).await
+    }
+
+    async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
+        call("delete_queue", None, self.store.delete_queue(namespace, force)).await
+    }
+
+    async fn append_log(&self, id: JobId, text: String) -> Result<()> {
+        call("append_log", None, self.store.append_log(id, text)).await
+    }
+
+    async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
+        call("read_log", None, self.store.read_log(id, offset)).await
+    }
+
+    async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
+        call("logged_jobs", None, self.store.logged_jobs(namespace)).await
+    }
+
+    async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
+        call("records", None, self.store.records(kind, key)).await
+    }
+
+    async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
+        call("swap_record", None, self.store.swap_record(expected, record)).await
     }
 
     fn is_parallel(&self) -> bool {

@@ -108,6 +108,7 @@ impl<R: Rows> Rules<'_, R> {
     /// Adds a job under the key of its delivery. One that has a key of its own may be there already, or end before another that has it:
     /// then the delivery is known by a record that stands for itself.
     fn take(&mut self, key: &Label, job: &NewJob, lanes: &mut Lanes) -> Result<Delivered> {
+        let job = &*self.policy()?.apply(job);
         if job.dedup.is_some() {
             let answer = Delivered::now(self.enqueue_one(job, lanes)?);
             self.keep(key, &answer)?;

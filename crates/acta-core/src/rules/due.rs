@@ -6,12 +6,12 @@ use crate::error::Result;
 use crate::history::Happening;
 use crate::job::{Facts, Standing};
 use crate::json::Json;
-use crate::policy::{MOST_DUE, MOST_LOST_LEASES};
+use crate::policy::MOST_DUE;
 use crate::rows::Rows;
 use crate::transition::Event;
 
 /// What has come due for a job at `now`, if anything has.
-pub(super) fn judge(standing: &Standing, now: Timestamp, queue_paused: bool) -> Option<Event> {
+pub(super) fn judge(standing: &Standing, now: Timestamp, queue_paused: bool, max_lost: u32) -> Option<Event> {
     let has_come = |instant: Option<Timestamp>| instant.is_some_and(|at| at <= now);
     if standing.is_expired(now) {
         return Some(Event::Expire);
@@ -21,7 +21,7 @@ pub(super) fn judge(standing: &Standing, now: Timestamp, queue_paused: bool) -> 
             Some(Event::LapseCancelled)
         } else if queue_paused || standing.lane_paused {
             None
-        } else if standing.lost_leases >= MOST_LOST_LEASES {
+        } else if standing.lost_leases >= max_lost {
             Some(Event::LapseExhausted)
         } else {
             Some(Event::Lapse)
@@ -49,7 +49,7 @@ impl<R: Rows> Rules<'_, R> {
         for (row, _) in self.rows.due(self.now, !paused, MOST_DUE)? {
             // Read again: what an earlier one ended may have promoted this one.
             let mut standing = self.rows.standing(row)?;
-            if let Some(event) = judge(&standing, self.now, paused) {
+            if let Some(event) = judge(&standing, self.now, paused, self.policy()?.lost_lease_limit()) {
                 self.bring_in(row, &mut standing, event)?;
                 changed.push(row);
             }
@@ -70,7 +70,7 @@ impl<R: Rows> Rules<'_, R> {
             }
             Event::LapseExhausted => {
                 self.note(row, Happening::LeaseLost, |entry| lost(entry, standing))?;
-                let message = format!("lease lost {} times", MOST_LOST_LEASES + 1);
+                let message = format!("lease lost {} times", standing.lost_leases + 1);
                 self.end_with(row, standing, event, "lease-lost", message)
             }
             Event::LapseCancelled => {

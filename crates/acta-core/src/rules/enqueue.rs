@@ -24,7 +24,8 @@ impl<R: Rows> Rules<'_, R> {
         check_size(jobs)?;
         self.check_all(jobs.iter().enumerate())?;
         let mut lanes = Lanes::default();
-        let added = jobs.iter().map(|job| self.enqueue_one(job, &mut lanes)).collect();
+        let policy = self.policy()?;
+        let added = jobs.iter().map(|job| self.enqueue_one(&policy.apply(job), &mut lanes)).collect();
         self.save_lanes(&lanes)?;
         added
     }
@@ -34,6 +35,7 @@ impl<R: Rows> Rules<'_, R> {
     pub(super) fn check_all<'j>(&mut self, jobs: impl Iterator<Item = (usize, &'j NewJob)>) -> Result<()> {
         let mut names = BTreeMap::new();
         for (index, job) in jobs {
+            let job = &*self.policy()?.apply(job);
             self.check(job).and_then(|()| check_case(job, &mut names)).map_err(|fault| fault.at(index))?;
         }
         Ok(())
@@ -65,6 +67,7 @@ impl<R: Rows> Rules<'_, R> {
     pub(super) fn add(&mut self, new: &NewJob, dedup: Option<&Dedup>, lanes: &mut Lanes) -> Result<Enqueued> {
         let definition = self.definition_of(new)?;
         let definition = definition.as_ref();
+        let policy = self.policy()?;
         let row = self.rows.next_number()?;
         let queue = self.rows.queue();
         let family = queue.namespace.family();
@@ -82,6 +85,7 @@ impl<R: Rows> Rules<'_, R> {
             max_attempts: new
                 .max_attempts
                 .or(definition.and_then(|of| of.max_attempts))
+                .or(policy.max_attempts)
                 .unwrap_or(family.max_attempts()),
             retryable: new.retryable.or(definition.and_then(|of| of.retryable)).unwrap_or(true),
             fence: 0,
@@ -128,7 +132,7 @@ impl<R: Rows> Rules<'_, R> {
             dedup_key: dedup.map(|dedup| dedup.key.clone()),
             payload: new.payload.clone(),
             created_at: self.now,
-            backoff: new.backoff.or(definition.and_then(|of| of.backoff)),
+            backoff: new.backoff.or(definition.and_then(|of| of.backoff)).or(policy.backoff),
             lease: new.lease,
             traceparent: new.traceparent.clone(),
         };
@@ -212,10 +216,10 @@ impl NewJob {
 }
 
 /// Two names of one batch may not differ by case alone, either.
-fn check_case<'j>(job: &'j NewJob, names: &mut BTreeMap<String, &'j Name>) -> Result<()> {
+fn check_case(job: &NewJob, names: &mut BTreeMap<String, Name>) -> Result<()> {
     let Some(name) = &job.name else { return Ok(()) };
-    match names.insert(name.as_str().to_ascii_lowercase(), name) {
-        Some(other) if other != name => {
+    match names.insert(name.as_str().to_ascii_lowercase(), name.clone()) {
+        Some(other) if other != *name => {
             Err(Error::CaseDiffers { what: "name", given: name.to_string(), existing: other.to_string() })
         }
         _ => Ok(()),

@@ -31,7 +31,10 @@ impl<R: Rows> Rules<'_, R> {
         match standing.state {
             State::Blocked => self.explain_blocked(&standing, &mut told)?,
             State::Ready | State::Scheduled | State::Waiting => self.explain_unclaimed(row, &standing, &mut told)?,
-            State::Claimed | State::Running => self.explain_held(&standing, &mut told),
+            State::Claimed | State::Running => {
+                let max_lost = self.policy()?.lost_lease_limit();
+                self.explain_held(&standing, max_lost, &mut told);
+            }
             State::Succeeded => {
                 told.since = standing.finished_at;
                 told.advice = "it is done".into();
@@ -125,9 +128,10 @@ impl<R: Rows> Rules<'_, R> {
 
     /// The job that the next claim takes: the first of the candidates and of what that claim would bring in.
     fn next_taken(&mut self) -> Result<Option<(u64, Standing)>> {
+        let max_lost = self.policy()?.lost_lease_limit();
         let ready = self.rows.candidates(self.now, None, 1)?.into_iter().map(|(row, standing, _)| (row, standing));
         let due = self.rows.due(self.now, true, MOST_DUE)?.into_iter().filter(|(_, standing)| {
-            let comes = matches!(judge(standing, self.now, false), Some(Event::Due | Event::Lapse));
+            let comes = matches!(judge(standing, self.now, false, max_lost), Some(Event::Due | Event::Lapse));
             comes && !standing.paused && !standing.lane_paused
         });
         Ok(ready.chain(due).min_by_key(|(_, standing)| (Reverse(standing.priority), standing.place)))
@@ -152,14 +156,14 @@ impl<R: Rows> Rules<'_, R> {
         Ok(())
     }
 
-    fn explain_held(&mut self, standing: &Standing, told: &mut Explanation) {
+    fn explain_held(&mut self, standing: &Standing, max_lost: u32, told: &mut Explanation) {
         told.since = standing.claimed_at;
         told.until = standing.lease_expires_at;
         let robot = standing.claimed_by.as_ref().map_or("a robot", |robot| robot.as_str());
         if standing.is_lapsed(self.now) {
             told.reason = Reason::LeaseLapsed;
             let queue_paused = self.rows.queue().paused;
-            let then = match judge(standing, self.now, queue_paused) {
+            let then = match judge(standing, self.now, queue_paused, max_lost) {
                 Some(Event::LapseCancelled) => "the next claim ends the job as cancelled",
                 Some(Event::LapseExhausted) => "the next claim ends the job: it was lost too often",
                 Some(_) if standing.paused => "the next claim puts the job back, paused",

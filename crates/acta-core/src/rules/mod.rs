@@ -20,6 +20,9 @@ mod settle;
 pub use claimancy::Refusal;
 pub use enqueue::digest;
 
+use std::sync::Arc;
+
+use crate::QueuePolicy;
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::history::{Entry, Happening};
@@ -46,12 +49,41 @@ pub struct Rules<'a, R: Rows> {
     rows: &'a mut R,
     now: Timestamp,
     random: &'a mut dyn Random,
+    /// Read on first use.
+    policy: Option<Arc<QueuePolicy>>,
 }
 
 impl<'a, R: Rows> Rules<'a, R> {
     /// The verbs over `rows` at the instant `now`.
     pub fn new(rows: &'a mut R, now: Timestamp, random: &'a mut dyn Random) -> Self {
-        Self { rows, now, random }
+        Self { rows, now, random, policy: None }
+    }
+
+    /// Continues at another time.
+    pub(crate) fn at(&mut self, now: Timestamp) -> &mut Self {
+        self.now = now;
+        self
+    }
+
+    /// The policy of the queue.
+    pub fn policy(&mut self) -> Result<Arc<QueuePolicy>> {
+        match &self.policy {
+            Some(policy) => Ok(Arc::clone(policy)),
+            None => Ok(Arc::clone(self.policy.insert(Arc::new(self.rows.policy()?)))),
+        }
+    }
+
+    /// Refuses to delete a queue that has unfinished jobs, unless `force` is set.
+    pub fn check_deletion(&mut self, force: bool) -> Result<()> {
+        let live: u64 =
+            self.rows.tallies()?.iter().filter(|(tally, _)| !tally.0.is_final()).map(|(_, count)| count).sum();
+        if force || live == 0 {
+            return Ok(());
+        }
+        let queue = &self.rows.queue().namespace;
+        Err(Error::conflict(format!(
+            "{queue} has unfinished jobs ({live}); finish or cancel them, or force the deletion"
+        )))
     }
 
     /// One whole job.

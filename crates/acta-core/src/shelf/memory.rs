@@ -5,13 +5,14 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::{Access, Keeper, Shared, Shelf};
+use crate::JobId;
 use crate::book::{Common, Contents};
 use crate::changes::Changes;
 use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::name::Namespace;
 use crate::random::Random;
-use crate::store::Finding;
+use crate::store::{Finding, log};
 use crate::vitals::Vitals;
 
 /// A ledger in memory: the specification as a store. It ends with its process.
@@ -26,6 +27,7 @@ pub struct MemoryStore {
 pub struct Memory {
     books: BTreeMap<Namespace, Contents>,
     common: Common,
+    logs: BTreeMap<JobId, String>,
     vitals: BTreeMap<Namespace, Vitals>,
 }
 
@@ -75,6 +77,27 @@ impl Keeper for Memory {
 
     fn save_vitals(&mut self, namespace: &Namespace, vitals: Vitals) -> Result<()> {
         self.vitals.insert(namespace.clone(), vitals);
+        Ok(())
+    }
+
+    fn remove(&mut self, namespace: &Namespace) -> Result<()> {
+        self.books.remove(namespace);
+        self.vitals.remove(namespace);
+        Ok(())
+    }
+
+    fn log(&mut self, id: &JobId) -> Result<String> {
+        Ok(self.logs.get(id).cloned().unwrap_or_default())
+    }
+
+    fn append_log(&mut self, id: &JobId, text: &str) -> Result<()> {
+        let kept = self.logs.entry(id.clone()).or_default();
+        kept.push_str(&log::fit(kept.len() as u64, text));
+        Ok(())
+    }
+
+    fn remove_log(&mut self, id: &JobId) -> Result<()> {
+        self.logs.remove(id);
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! A ledger of whole books: every verb of [`crate::Store`], over something that keeps books.
 
+mod admin;
 mod memory;
 mod port;
 mod shared;
@@ -14,7 +15,6 @@ use crate::error::{Error, Result};
 use crate::explain::{Explanation, LaneView};
 use crate::history::Entry;
 use crate::id::JobId;
-use crate::job::Job;
 use crate::json::Json;
 use crate::name::{Label, Namespace};
 use crate::policy::QueueSettings;
@@ -23,7 +23,7 @@ use crate::rows::{Queue, Rows};
 use crate::rules::Rules;
 use crate::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
-    JobFilter, LaneFilter, Operated, Operation, Overview, Page, QueueFilter, Report, SettleAnswer, Wave,
+    JobFilter, JobQuery, LaneFilter, Operated, Operation, Overview, Page, QueueFilter, Report, SettleAnswer, Wave,
 };
 use crate::vitals::Vitals;
 
@@ -58,6 +58,22 @@ pub trait Keeper {
     fn examine(&mut self) -> Result<Vec<Finding>>;
     /// Keeps it; durable when it returns.
     fn save_common(&mut self, common: &Common) -> Result<()>;
+    /// Deletes a queue and its statistics.
+    fn remove(&mut self, _namespace: &Namespace) -> Result<()> {
+        Err(Error::unsupported("deleting queues"))
+    }
+    /// A job's whole log; empty if it has none.
+    fn log(&mut self, _id: &JobId) -> Result<String> {
+        Ok(String::new())
+    }
+    /// Appends as much of `text` as the log has room for.
+    fn append_log(&mut self, _id: &JobId, _text: &str) -> Result<()> {
+        Err(Error::unsupported("logs"))
+    }
+    /// Deletes a job's log, if it has one.
+    fn remove_log(&mut self, _id: &JobId) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// The verbs of a ledger over a [`Keeper`].
@@ -258,8 +274,14 @@ impl<K: Keeper> Shelf<K> {
 
     /// [`crate::Store::prune`].
     pub fn prune(&mut self, namespace: &Namespace, limit: usize) -> Result<(usize, usize)> {
-        let book = self.vital_book(namespace)?;
-        self.run(book, false, |rules| rules.prune(limit))
+        let mut book = self.vital_book(namespace)?;
+        book.common().openness.check(self.keeper.place())?;
+        // Logs go first, so that a crash leaves none without a job.
+        let now = self.clock.now();
+        for (row, _) in book.prunable(now, limit)? {
+            self.keeper.remove_log(&book.identity(row)?.id)?;
+        }
+        self.run(book, false, |rules| rules.at(now).prune(limit))
     }
 
     /// [`crate::Store::define`].
@@ -306,6 +328,11 @@ impl<K: Keeper> Shelf<K> {
 
     /// [`crate::Store::jobs`].
     pub fn jobs(&mut self, filter: &JobFilter) -> Result<Page> {
+        self.search(&filter.clone().into())
+    }
+
+    fn search(&mut self, query: &JobQuery) -> Result<Page> {
+        let filter = &query.filter;
         filter.check()?;
         let mut page = Page { jobs: Vec::new(), next: None, unreadable: Vec::new() };
         let mut books = Vec::new();
@@ -323,15 +350,16 @@ impl<K: Keeper> Shelf<K> {
         }
         for book in books {
             let Contents { queue, jobs, .. } = book.contents();
-            let found = jobs.values().filter(|job| takes(filter, &queue.namespace, job));
+            let found = jobs.values().filter(|job| query.matches(&queue.namespace, job));
             page.jobs.extend(found.map(|job| Found { namespace: queue.namespace.clone(), job: job.clone() }));
             self.keeper.put_back(book.into_contents());
         }
-        page.jobs.sort_by_key(|found| std::cmp::Reverse(found.job.row));
-        let limit = filter.limit.clamp(1, 1_000);
+        let rank = |row: u64| if query.oldest_first { row } else { u64::MAX - row };
+        page.jobs.sort_by_key(|found| rank(found.job.row));
+        let limit = query.page_size();
         // Jobs that share a number, in files that were put together by hand, are not torn apart.
         let last = page.jobs.get(limit - 1).map(|last| last.job.row);
-        page.jobs.retain(|found| last.is_none_or(|last| found.job.row >= last));
+        page.jobs.retain(|found| last.is_none_or(|last| rank(found.job.row) <= rank(last)));
         page.next = last;
         Ok(page)
     }
@@ -383,13 +411,4 @@ impl<K: Keeper> Shelf<K> {
         overview.queues.sort_by_key(|(queue, _)| queue.namespace.to_string().to_ascii_lowercase());
         Ok(overview)
     }
-}
-
-fn takes(filter: &JobFilter, namespace: &Namespace, job: &Job) -> bool {
-    let Job { row, identity, standing, .. } = job;
-    filter.takes_status(namespace, standing.state, standing.business)
-        && filter.lane.as_ref().is_none_or(|lane| identity.lane.as_ref() == Some(lane))
-        && filter.key.as_ref().is_none_or(|key| identity.key.as_ref() == Some(key))
-        && filter.since.is_none_or(|since| identity.created_at >= since)
-        && filter.after_row.is_none_or(|after| *row < after)
 }

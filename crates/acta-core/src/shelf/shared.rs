@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use async_trait::async_trait;
 
 use super::{Keeper, Shelf};
+use crate::QueuePolicy;
 use crate::error::Result;
 use crate::explain::{Explanation, LaneView};
 use crate::history::Entry;
@@ -14,8 +15,8 @@ use crate::json::Json;
 use crate::name::{Label, Namespace};
 use crate::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
-    JobFilter, LaneFilter, Mark, Operated, Operation, Overview, Page, Parcel, QueueFilter, Report, SettleAnswer, Store,
-    Wave,
+    JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, Parcel, QueueFilter, Record, Report,
+    SettleAnswer, Store, Wave,
 };
 
 /// What a verb does to the books.
@@ -146,6 +147,42 @@ impl<S: Shared> Store for S {
 
     async fn examine(&self) -> Result<Vec<Finding>> {
         self.run(Access::Look, Shelf::examine).await
+    }
+
+    async fn search(&self, query: JobQuery) -> Result<Page> {
+        self.run(Access::Look, move |shelf| shelf.search(&query)).await
+    }
+
+    async fn policy(&self, namespace: Namespace) -> Result<QueuePolicy> {
+        self.run(Access::Look, move |shelf| shelf.policy(&namespace)).await
+    }
+
+    async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
+        self.run(Access::Change, move |shelf| shelf.swap_policy(&namespace, &expected, policy)).await
+    }
+
+    async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
+        self.run(Access::Change, move |shelf| shelf.delete_queue(&namespace, force)).await
+    }
+
+    async fn append_log(&self, id: JobId, text: String) -> Result<()> {
+        self.run(Access::Change, move |shelf| shelf.append_log(&id, &text)).await
+    }
+
+    async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
+        self.run(Access::Look, move |shelf| shelf.read_log(&id, offset)).await
+    }
+
+    async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
+        self.run(Access::Look, move |shelf| shelf.logged_jobs(&namespace)).await
+    }
+
+    async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
+        self.run(Access::Look, move |shelf| shelf.records(&kind, key.as_deref())).await
+    }
+
+    async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
+        self.run(Access::Change, move |shelf| shelf.swap_record(expected.as_ref(), record)).await
     }
 
     fn is_parallel(&self) -> bool {

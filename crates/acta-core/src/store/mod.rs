@@ -4,8 +4,12 @@ mod claim;
 mod deliver;
 mod enqueue;
 mod list;
+#[doc(hidden)]
+pub mod log;
 mod operate;
 mod port;
+mod query;
+mod record;
 mod report;
 mod settle;
 
@@ -13,7 +17,8 @@ use std::path::PathBuf;
 
 use async_trait::async_trait;
 
-use crate::error::Result;
+use crate::QueuePolicy;
+use crate::error::{Error, Result};
 use crate::explain::{Explanation, LaneView};
 use crate::history::Entry;
 use crate::id::JobId;
@@ -26,6 +31,8 @@ pub use enqueue::{Dedup, Enqueue, Enqueued, NewJob};
 pub use list::{Found, JobFilter, LaneFilter, Overview, Page, QueueFilter};
 pub use operate::{Action, Define, Hold, Operated, Operation};
 pub use port::{Evidence, Finding, Mark, Openness, Parcel, copy, give_up_copy, may_leave};
+pub use query::JobQuery;
+pub use record::Record;
 pub use report::{Beat, Heartbeats, News, Report};
 pub use settle::{Claimant, Failure, Outcome, SettleAnswer, Settlement, Wave};
 
@@ -94,4 +101,58 @@ pub trait Store: Send + Sync {
     async fn examine(&self) -> Result<Vec<Finding>>;
     /// Whether calls that are made at the same time go on at the same time, rather than one after the other.
     fn is_parallel(&self) -> bool;
+
+    /// Like [`Store::jobs`], with more conditions.
+    async fn search(&self, query: JobQuery) -> Result<Page> {
+        let _ = query;
+        Err(Error::unsupported("search"))
+    }
+
+    /// The policy of a queue; the default if the queue does not exist.
+    async fn policy(&self, namespace: Namespace) -> Result<QueuePolicy> {
+        let _ = namespace;
+        Ok(QueuePolicy::default())
+    }
+
+    /// Replaces the policy of a queue if it still equals `expected`, and returns whether it did. Creates the queue.
+    async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
+        let _ = (namespace, expected, policy);
+        Err(Error::unsupported("swap_policy"))
+    }
+
+    /// Deletes a queue with its jobs, keys and logs. Unfinished jobs prevent that unless `force` is set.
+    async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
+        let _ = (namespace, force);
+        Err(Error::unsupported("delete_queue"))
+    }
+
+    /// Appends to a job's log, up to 16 MiB. The log is pruned with the job.
+    async fn append_log(&self, id: JobId, text: String) -> Result<()> {
+        let _ = (id, text);
+        Err(Error::unsupported("append_log"))
+    }
+
+    /// A job's log from a byte offset on.
+    async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
+        let _ = (id, offset);
+        Ok(String::new())
+    }
+
+    /// The jobs of a queue that have a log.
+    async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
+        let _ = namespace;
+        Ok(Vec::new())
+    }
+
+    /// The records of a kind in key order, or only the one with `key`.
+    async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
+        let _ = (kind, key);
+        Err(Error::unsupported("records"))
+    }
+
+    /// Writes a record if its current value is `expected` (`None`: absent), and returns whether it did.
+    async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
+        let _ = (expected, record);
+        Err(Error::unsupported("swap_record"))
+    }
 }

@@ -57,6 +57,7 @@ pub enum Action {
 /// What an act came to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Operated {
     /// The job's state after it.
     pub state: State,

@@ -204,6 +204,11 @@ pub async fn copy(from: &dyn Store, to: &dyn Store, names: (&str, &str), now: Ti
         to.import(from.export(None).await?).await?;
         for (queue, _) in &overview.queues {
             to.import(from.export(Some(queue.namespace.clone())).await?).await?;
+            for id in from.logged_jobs(queue.namespace.clone()).await? {
+                // An interrupted copy may have brought it already.
+                let copied = to.read_log(id.clone(), 0).await?.len() as u64;
+                to.append_log(id.clone(), from.read_log(id, copied).await?).await?;
+            }
         }
         to.mark(Mark::Arrived).await?;
     }

@@ -26,6 +26,7 @@ pub struct Heartbeats {
 /// The answer to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Beat {
     /// Until when the job is held now.
     pub lease_expires_at: Timestamp,

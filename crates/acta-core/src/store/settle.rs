@@ -99,6 +99,7 @@ impl Failure {
 /// Where a settle led.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SettleAnswer {
     /// The job's state after it.
     pub state: State,

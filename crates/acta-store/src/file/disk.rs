@@ -156,3 +156,13 @@ pub(super) fn make_folder(folder: &Path) -> Result<()> {
         Err(fault) => Err(unavailable(folder, fault)),
     }
 }
+
+/// Deletes a file if it exists.
+pub(super) fn remove(path: &Path) -> Result<()> {
+    match std::fs::remove_file(path) {
+        Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Err(unavailable(path, error))
+        }
+        _ => Ok(()),
+    }
+}

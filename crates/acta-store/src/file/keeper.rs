@@ -8,15 +8,16 @@ use std::time::Duration;
 
 use acta_core::book::{Common, Contents};
 use acta_core::shelf::Keeper;
-use acta_core::store::{Finding, Openness};
+use acta_core::store::{Finding, Openness, Record};
 use acta_core::vitals::Vitals;
-use acta_core::{Clock, Definition, Error, Family, Name, Namespace, Result, Timestamp};
+use acta_core::{Clock, Definition, Error, Family, JobId, Name, Namespace, QueuePolicy, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::aside::MOST_NUMBER;
 use super::backup;
 use super::disk::{self, Stamp, Tick, unavailable};
 use super::document::{self, Read};
+use super::logs;
 use super::text::{self, Flaw};
 use super::vitals;
 use crate::turn::Turn;
@@ -82,6 +83,10 @@ struct CommonText {
     definitions: Vec<Definition>,
     #[serde(skip_serializing_if = "is_open")]
     openness: Openness,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    policies: BTreeMap<Namespace, QueuePolicy>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    records: Vec<Record>,
 }
 
 fn is_open(openness: &Openness) -> bool {
@@ -215,6 +220,10 @@ fn parse_common(path: &Path, bytes: &[u8]) -> Result<Common> {
     let mut common = Common::default();
     common.last_number = told.last_number;
     common.openness = told.openness;
+    common.policies = told.policies;
+    for record in told.records {
+        common.put_record(record);
+    }
     for name in &told.names {
         common.add_name(name);
     }
@@ -239,7 +248,15 @@ fn utf8(bytes: &[u8]) -> Result<&str, Flaw> {
     let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     std::str::from_utf8(bytes).map_err(|fault| {
         let read = String::from_utf8_lossy(&bytes[..fault.valid_up_to()]);
-        Flaw::behind(&read, "this is not UTF-8")
+        let is_utf16 = matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+        Flaw::behind(
+            &read,
+            if is_utf16 {
+                "this is UTF-16; save the file as UTF-8"
+            } else {
+                "this is not UTF-8; save the file as UTF-8"
+            },
+        )
     })
 }
 
@@ -326,6 +343,26 @@ impl Keeper for Files {
         Ok(())
     }
 
+    fn remove(&mut self, namespace: &Namespace) -> Result<()> {
+        self.seen.remove(namespace);
+        let path = self.path(namespace);
+        disk::remove(&self.vitals_path(namespace))?;
+        disk::remove(&path)?;
+        disk::sync_folder(path.parent().unwrap_or(&self.root))
+    }
+
+    fn log(&mut self, id: &JobId) -> Result<String> {
+        logs::read(&self.root, id)
+    }
+
+    fn append_log(&mut self, id: &JobId, text: &str) -> Result<()> {
+        logs::append(&self.root, id, text)
+    }
+
+    fn remove_log(&mut self, id: &JobId) -> Result<()> {
+        disk::remove(&logs::path(&self.root, id))
+    }
+
     fn place(&self) -> String {
         self.root.display().to_string()
     }
@@ -333,6 +370,7 @@ impl Keeper for Files {
     fn backup(&mut self, path: &Path) -> Result<()> {
         let mut files = vec![self.root.join(COMMON)];
         files.extend(self.namespaces()?.iter().map(|namespace| self.path(namespace)));
+        files.extend(logs::all(&self.root)?);
         backup::copy(&self.root, &files, path)
     }
 
@@ -394,6 +432,8 @@ impl Keeper for Files {
             names: common.names().cloned().collect(),
             definitions: common.definitions().cloned().collect(),
             openness: common.openness.clone(),
+            policies: common.policies.clone(),
+            records: common.records().cloned().collect(),
         };
         let path = self.root.join(COMMON);
         let mut bytes = serde_json::to_vec_pretty(&text).map_err(|fault| unavailable(&path, fault))?;

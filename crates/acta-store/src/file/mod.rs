@@ -11,6 +11,7 @@ mod disk;
 mod document;
 mod keeper;
 mod line;
+mod logs;
 mod mend;
 mod text;
 mod vitals;

@@ -174,7 +174,9 @@ impl<'a> Arrivals<'a> {
         if self.jobs.is_empty() {
             return Ok((Known::new(), Vec::new()));
         }
-        let Self { places, keys, mut jobs } = self;
+        let Self { places, keys, jobs } = self;
+        let policy = session.policy(&deliver.namespace)?;
+        let mut jobs: Vec<NewJob> = jobs.iter().map(|job| policy.apply(job).into_owned()).collect();
         let has_own: Vec<bool> = jobs.iter().map(|job| job.dedup.is_some()).collect();
         for (job, key) in jobs.iter_mut().zip(&keys) {
             job.dedup.get_or_insert_with(|| Dedup { key: (*key).clone(), while_live: false });

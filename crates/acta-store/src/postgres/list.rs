@@ -1,95 +1,47 @@
-//! Listing jobs, a page at a time.
+//! The indexes that job search reads.
 
 use std::collections::BTreeMap;
 
-use acta_core::store::{Found, JobFilter, Page};
-use acta_core::{Error, Result, State};
-use tokio_postgres::Row;
+use crate::search::{Index, Searchable, Window};
+use acta_core::{Job, Namespace, Result};
 
 use super::codec::{self, NAMESPACE, get};
 use super::connection::Param;
-use super::session::{NamespaceNumber, Session, params, statement};
+use super::session::{Session, params, statement};
 
-/// The columns of a listed job, and the conditions that may be put on them. No text of a caller ever gets in here: each condition
-/// is one of these constants, its value a parameter.
-const CONDITIONS: [&str; 5] = ["s.ns =", "j.lane =", "j.key =", "j.created_at >=", "s.job <"];
+pub(super) struct Indexes<'s>(pub(super) &'s Session);
 
-/// How many rows are looked at in one go.
-const CHUNK: usize = 500;
-
-/// One page of the jobs that the filter takes, newest first.
-pub(super) fn page(session: &Session, filter: &JobFilter) -> Result<Page> {
-    filter.check()?;
-    let limit = filter.limit.clamp(1, 1_000);
-    let ns = match &filter.namespace {
-        None => None,
-        Some(namespace) => match session.namespace(namespace)? {
-            Some((ns, _)) => Some(ns),
-            None => return Err(Error::not_found("queue", &namespace.to_string())),
-        },
-    };
-    let namespaces: BTreeMap<NamespaceNumber, _> =
-        session.namespaces()?.into_iter().map(|(number, queue)| (number, queue.namespace)).collect();
-    let mut page = Page { jobs: Vec::new(), next: None, unreadable: Vec::new() };
-    let mut before = filter.after_row;
-    loop {
-        let chunk = rows_before(session, filter, ns, before)?;
-        for row in &chunk {
-            let job = codec::job(row, 0)?;
-            before = Some(job.row);
-            let number: NamespaceNumber = get(row, NAMESPACE)?;
-            let namespace = namespaces.get(&number);
-            let namespace = namespace.ok_or_else(|| session.unreadable("namespaces", format!("no number {number}")))?;
-            if !filter.takes_status(namespace, job.standing.state, job.standing.business) {
-                continue;
-            }
-            page.jobs.push(Found { namespace: namespace.clone(), job });
-            if page.jobs.len() == limit {
-                page.next = before;
-                return Ok(page);
-            }
-        }
-        if chunk.len() < CHUNK {
-            return Ok(page);
-        }
+impl Searchable for Indexes<'_> {
+    fn exists(&mut self, namespace: &Namespace) -> Result<bool> {
+        Ok(self.0.namespace(namespace)?.is_some())
     }
-}
 
-fn rows_before(
-    session: &Session,
-    filter: &JobFilter,
-    ns: Option<NamespaceNumber>,
-    before: Option<u64>,
-) -> Result<Vec<Row>> {
-    let lane = filter.lane.as_ref().map(ToString::to_string);
-    let key = filter.key.as_ref().map(ToString::to_string);
-    let since = filter.since.map(acta_core::Timestamp::as_millis);
-    let before = before.map(u64::cast_signed);
-    let chunk = i64::try_from(CHUNK).unwrap_or(i64::MAX);
-    let values: &[Param<'_>] = params![ns => INT4, lane => TEXT, key => TEXT, since => INT8, before => INT8];
-    let is_given = [ns.is_some(), lane.is_some(), key.is_some(), since.is_some(), before.is_some()];
-    let mut sql = String::from(statement!("list").trim_end());
-    let mut given: Vec<Param<'_>> = Vec::new();
-    for (index, condition) in CONDITIONS.into_iter().enumerate().filter(|(index, _)| is_given[*index]) {
-        given.push(values[index].clone());
-        sql.extend([" AND ", condition, " $", &given.len().to_string()]);
+    fn queues(&mut self) -> Result<BTreeMap<i64, Namespace>> {
+        // Stale statistics must not turn an ordered index scan into a scan and a sort.
+        self.0.command("SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL enable_sort = off; SET LOCAL jit = off")?;
+        Ok(self.0.namespaces()?.into_iter().map(|(ns, queue)| (ns.into(), queue.namespace)).collect())
     }
-    if let Some(word) = &filter.status {
-        sql.push_str(states_of(word));
-    }
-    given.push((&chunk, tokio_postgres::types::Type::INT8));
-    sql.extend([" ORDER BY s.job DESC LIMIT $", &given.len().to_string()]);
-    session.all(&sql, &given)
-}
 
-/// A condition that lets the index of failures, or of leases, serve where only they are asked for. Which of them are meant is
-/// decided by the filter.
-fn states_of(word: &str) -> &'static str {
-    match JobFilter::states_of(word)[..] {
-        [State::Failed] => " AND s.state = 7",
-        [State::Cancelled] => " AND s.state = 8",
-        [State::Failed, State::Cancelled] => " AND s.state IN (7, 8)",
-        [State::Claimed | State::Running, ..] => " AND s.lease_expires_at IS NOT NULL AND s.due_at IS NOT NULL",
-        _ => "",
+    fn created_between(&mut self, since: i64, until: i64) -> Result<Option<(i64, i64)>> {
+        let row = self.0.first(statement!("created_between"), params![since => INT8, until => INT8])?;
+        row.map(|row| Ok((get(&row, 0)?, get(&row, 1)?))).transpose()
+    }
+
+    fn rows(&mut self, index: &Index<'_>, window: Window) -> Result<Vec<i64>> {
+        let by = |column| statement!("search_column").replace("{column}", column);
+        let (sql, list, value) = match index {
+            Index::All => (statement!("search_all").into(), None, None),
+            Index::Key { queues, key } => (by("key"), Some(queues), Some(*key)),
+            Index::Lane { queues, lane } => (by("lane"), Some(queues), Some(*lane)),
+            Index::Status { groups, name } => (statement!("search_status").into(), Some(groups), *name),
+        };
+        let params: &[Param<'_>] =
+            params![window.low => INT8, window.high => INT8, window.limit => INT8, list => TEXT, value => TEXT];
+        self.0.all(&window.ordered(&sql), params)?.iter().map(|row| get(row, 0)).collect()
+    }
+
+    fn load(&mut self, rows: &[i64]) -> Result<Vec<(i64, Job)>> {
+        let rows = self.0.all(statement!("load"), params![rows => INT8_ARRAY])?;
+        rows.iter().map(|row| Ok((get::<i32>(row, NAMESPACE)?.into(), codec::job(row, 0)?))).collect()
     }
 }

@@ -7,7 +7,7 @@ use super::codec::get;
 use super::connection::Connections;
 use crate::migration::{Migration, Pending, behind};
 
-static MIGRATIONS: [Migration; 9] = [
+static MIGRATIONS: [Migration; 10] = [
     Migration { version: 1, name: "ledger", sql: include_str!("sql/migrations/0001_ledger.sql") },
     Migration { version: 2, name: "lean_standing", sql: include_str!("sql/migrations/0002_lean_standing.sql") },
     Migration { version: 3, name: "traceparent", sql: include_str!("sql/migrations/0003_traceparent.sql") },
@@ -17,6 +17,7 @@ static MIGRATIONS: [Migration; 9] = [
     Migration { version: 7, name: "one_order", sql: include_str!("sql/migrations/0007_one_order.sql") },
     Migration { version: 8, name: "lean_rows", sql: include_str!("sql/migrations/0008_lean_rows.sql") },
     Migration { version: 9, name: "read_grant", sql: include_str!("sql/migrations/0009_read_grant.sql") },
+    Migration { version: 10, name: "server", sql: include_str!("sql/migrations/0010_server.sql") },
 ];
 
 /// Records the privileges in the schema, then drops the functions of the earlier release.

@@ -4,6 +4,7 @@
 //! them; `calls` calls them. What operators do is carried out by the rules themselves, on the rows of one transaction.
 
 mod act;
+mod admin;
 #[cfg(any(feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
 mod calls;
@@ -17,11 +18,13 @@ mod drawn;
 mod driver;
 mod fault;
 mod list;
+mod logs;
 mod look;
 mod migrate;
 mod passfile;
 mod places;
 mod port;
+mod records;
 mod rows;
 mod session;
 mod tls;
@@ -39,12 +42,14 @@ pub(crate) mod client {
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 
+use acta_core::QueuePolicy;
 use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::random::Random;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
-    JobFilter, LaneFilter, Mark, Operated, Operation, Overview, Page, Parcel, QueueFilter, Report, SettleAnswer, Wave,
+    JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, Parcel, QueueFilter, Record, Report,
+    SettleAnswer, Wave,
 };
 use acta_core::{Clock, Error, JobId, Json, Label, Namespace, Result, Seeded, State, Store, SystemClock};
 use async_trait::async_trait;
@@ -288,7 +293,7 @@ impl Store for PostgresStore {
     }
 
     async fn jobs(&self, filter: JobFilter) -> Result<Page> {
-        self.read(move |session| list::page(session, &filter)).await
+        self.search(filter.into()).await
     }
 
     async fn history(&self, id: JobId) -> Result<Vec<Entry>> {
@@ -334,6 +339,48 @@ impl Store for PostgresStore {
 
     async fn examine(&self) -> Result<Vec<Finding>> {
         self.read(port::examine).await
+    }
+
+    async fn search(&self, query: JobQuery) -> Result<Page> {
+        self.read(move |session| crate::search::page(&mut list::Indexes(session), &query)).await
+    }
+
+    async fn policy(&self, namespace: Namespace) -> Result<QueuePolicy> {
+        self.read(move |session| session.policy(&namespace)).await
+    }
+
+    async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
+        policy.check()?;
+        self.write(move |session| {
+            session.all(session::statement!("begin"), &[])?;
+            admin::swap_policy(session, &namespace, &expected, &policy)
+        })
+        .await
+    }
+
+    async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
+        self.write(move |session| admin::delete_queue(session, &namespace, force)).await
+    }
+
+    async fn append_log(&self, id: JobId, text: String) -> Result<()> {
+        self.write(move |session| logs::append(session, &id, &text)).await
+    }
+
+    async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
+        self.read(move |session| logs::read(session, &id, offset)).await
+    }
+
+    async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
+        self.read(move |session| logs::jobs(session, &namespace)).await
+    }
+
+    async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
+        records::list(&self.db, &kind, key.as_deref(), self.given_now()).await
+    }
+
+    async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
+        let now = self.given_now();
+        self.write(move |session| records::swap(session, expected.as_ref(), &record, now)).await
     }
 
     fn is_parallel(&self) -> bool {

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use acta_core::book::{Common, Contents};
 use acta_core::rows::Rows;
 use acta_core::store::{Evidence, Finding, Mark, Openness, Parcel};
-use acta_core::{Clock, Detail, Error, Job, JobId, Json, Label, Name, Namespace, Result, Timestamp};
+use acta_core::{Clock, Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueuePolicy, Result, Timestamp};
 
 use super::act::now;
 use super::codec::{self, get};
 use super::rows::PgRows;
 use super::session::{NamespaceNumber, Session, params, statement};
+use super::{admin, records};
 
 /// What the ledger keeps of a namespace, or only what all have in common.
 pub(super) fn export(session: &Session, namespace: Option<&Namespace>) -> Result<Parcel> {
@@ -61,6 +62,15 @@ fn common(session: &Session) -> Result<Common> {
             common.define(definition)?;
         }
         common.add_name(&name);
+    }
+    for row in session.all(statement!("export_records"), &[])? {
+        common.put_record(records::decode(&row)?);
+    }
+    for (_, queue) in session.namespaces()? {
+        let policy = session.policy(&queue.namespace)?;
+        if policy != QueuePolicy::default() {
+            common.policies.insert(queue.namespace, policy);
+        }
     }
     Ok(common)
 }
@@ -113,12 +123,17 @@ pub(super) fn import(session: &Session, parcel: &Parcel) -> Result<()> {
     }
     let last = parcel.common.last_number.cast_signed();
     session.all(statement!("raise_last_number"), params![last => INT8])?;
-    let Some(contents) = &parcel.contents else { return Ok(()) };
+    let Some(contents) = &parcel.contents else {
+        return parcel.common.records().try_for_each(|record| records::put(session, record));
+    };
     let namespace = &contents.queue.namespace;
     if session.namespace(namespace)?.is_some() {
         return Ok(());
     }
     let (ns, queue) = session.configure(namespace, &contents.queue.settings)?;
+    if let Some(policy) = parcel.common.policies.get(namespace) {
+        admin::swap_policy(session, namespace, &QueuePolicy::default(), policy)?;
+    }
     // Counted at no instant: what comes with a copy has not happened here.
     let mut rows = PgRows::new(session, ns, queue, Timestamp::MIN);
     if contents.queue.paused {

@@ -7,7 +7,8 @@ use acta_core::job::{LaneNumber, Tally};
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use acta_core::vitals::{Flow, Minute, Registered};
 use acta_core::{
-    Definition, Detail, Identity, Job, JobId, Json, Label, Name, Result, Span, Standing, Timestamp, Traceparent,
+    Definition, Detail, Identity, Job, JobId, Json, Label, Name, QueuePolicy, Result, Span, Standing, Timestamp,
+    Traceparent,
 };
 
 use super::cells::{Cells, millis};
@@ -120,6 +121,10 @@ impl<'s> PgRows<'s> {
 }
 
 impl Rows for PgRows<'_> {
+    fn policy(&mut self) -> Result<QueuePolicy> {
+        self.session.policy(&self.queue.namespace)
+    }
+
     fn queue(&self) -> &Queue {
         &self.queue
     }

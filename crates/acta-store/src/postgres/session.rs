@@ -5,7 +5,9 @@
 
 use acta_core::rows::Queue;
 use acta_core::store::Openness;
-use acta_core::{Backoff, Definition, Error, Family, Label, Name, Namespace, QueueSettings, Result, Span, Timestamp};
+use acta_core::{
+    Backoff, Definition, Error, Family, Label, Name, Namespace, QueuePolicy, QueueSettings, Result, Span, Timestamp,
+};
 use deadpool_postgres::Client;
 use tokio::runtime::Handle;
 use tokio_postgres::Row;
@@ -200,6 +202,12 @@ impl Session {
         let sql = statement!("save_settings");
         self.execute(sql, params![ns => INT4, millis(settings.lease) => INT8, millis(settings.retention) => INT8])?;
         Ok((ns, Queue { settings: settings.clone(), ..queue }))
+    }
+
+    pub(super) fn policy(&self, namespace: &Namespace) -> Result<QueuePolicy> {
+        let row = self.first(statement!("policy"), params![namespace.to_string() => TEXT])?;
+        serde_json::from_str(row.as_ref().map_or(Ok("{}"), |row| get(row, 0))?)
+            .map_err(|error| self.unreadable("policy", error))
     }
 
     /// Whether the ledger takes writes.

@@ -88,10 +88,15 @@ impl Page {
         check_ledger(hand, path).await?;
         let last_number = common.last_number;
         let (ns, queue) = namespace(hand, &enqueue.namespace).await?;
+        let row = one(hand, statement!("policy"), &[Cell::Text(&enqueue.namespace.to_string())]).await?;
+        let policy: acta_core::QueuePolicy =
+            serde_json::from_str(text(&row, 0)?).map_err(|error| unreadable("policy", error))?;
+        let jobs: Vec<NewJob> = enqueue.jobs.iter().map(|job| policy.apply(job).into_owned()).collect();
+        common.policies.insert(enqueue.namespace.clone(), policy);
         let mut contents = Contents::new(queue);
         let mut page_names = BTreeMap::new();
         let mut definitions = BTreeMap::new();
-        for name in distinct(&enqueue.jobs, |job| job.name.as_ref()) {
+        for name in distinct(&jobs, |job| job.name.as_ref()) {
             let Some(row) = first(hand, statement!("name"), &[Cell::Text(name.as_str())]).await? else { continue };
             let existing = Name::trusted(text(&row, 1)?);
             common.add_name(&existing);
@@ -105,7 +110,7 @@ impl Page {
         if let Some(definition) = &definition {
             definitions.insert(definition.name.clone(), definition.clone());
         }
-        for job in &enqueue.jobs {
+        for job in &jobs {
             let of_name = job.name.as_ref().and_then(|name| definitions.get(name)).and_then(|of| of.lane.as_ref());
             let Some(name) = job.lane.as_ref().or(of_name) else { continue };
             if contents.lanes.values().all(|lane| lane.name != *name)
@@ -114,7 +119,7 @@ impl Page {
                 contents.lanes.insert(lane.number, lane);
             }
         }
-        for key in distinct(&enqueue.jobs, |job| job.dedup.as_ref().map(|dedup| &dedup.key)) {
+        for key in distinct(&jobs, |job| job.dedup.as_ref().map(|dedup| &dedup.key)) {
             if let Some(record) = key_record(hand, ns, key).await? {
                 contents.keys.insert(key.clone(), record);
             }

@@ -1,149 +1,94 @@
-//! Listing jobs, a page at a time.
+//! The indexes that job search reads.
 
-use acta_core::store::{Found, JobFilter, Page};
-use acta_core::{Detail, Identity, Job, Namespace, Result, Standing, State};
-use rusqlite::types::Value;
+use std::collections::BTreeMap;
+
+use crate::search::{Index, Searchable, Window};
+use acta_core::{Detail, Job, Namespace, Result, Rows};
+use rusqlite::Params;
 
 use super::codec;
 use super::connection::statement;
 use super::rows::SqlRows;
-use super::session::Session;
-use acta_core::rows::Rows;
+use super::session::{Session, queue_columns};
 
-/// The columns of a listed job, and the conditions that may be put on them. No text of a caller ever gets in here:
-/// each condition is one of these constants, its value a parameter.
-const SELECT: &str = query!("sqlite/list");
-const IN_NAMESPACE: &str = " AND s.ns = ?";
-const IN_PART: &str = " AND j.job >> 12 = ?";
-const IN_LANE: &str = " AND j.lane = ?";
-const WITH_KEY: &str = " AND j.key = ?";
-const SINCE: &str = " AND j.created_at >= ?";
-const BEFORE: &str = " AND s.job < ?";
-const ORDER: &str = " ORDER BY s.job DESC LIMIT ?";
+/// The lane index is divided into blocks of 2^12 rows.
+const BLOCK_BITS: u32 = 12;
 
-/// How many bits of a job's number say where it is in its part of the index of lanes.
-const PART: u32 = 12;
-/// How many rows are looked at in one go.
-const CHUNK: usize = 500;
+pub(super) struct Indexes<'s, 'a>(pub(super) &'s mut Session<'a>);
 
-/// One page of the jobs that the filter takes, newest first.
-pub(super) fn page(session: &mut Session<'_>, filter: &JobFilter) -> Result<Page> {
-    filter.check()?;
-    let limit = filter.limit.clamp(1, 1_000);
-    let ns = match &filter.namespace {
-        None => None,
-        Some(namespace) => match session.namespace(namespace)? {
-            Some((ns, _)) => Some(ns),
-            None => return Err(acta_core::Error::not_found("queue", &namespace.to_string())),
-        },
-    };
-    let mut page = Page { jobs: Vec::new(), next: None, unreadable: Vec::new() };
-    let mut before = filter.after_row;
-    // A key is in few jobs, and has an index of its own.
-    let is_in_parts = filter.lane.is_some() && filter.key.is_none();
-    let mut part = if is_in_parts { part_before(session, before.map_or(i64::MAX, u64::cast_signed))? } else { None };
-    if is_in_parts && part.is_none() {
-        return Ok(page);
+impl Indexes<'_, '_> {
+    fn numbers(&self, sql: &str, params: impl Params) -> Result<Vec<i64>> {
+        let run =
+            || self.0.db.raw.prepare_cached(sql)?.query_map(params, |row| row.get(0))?.collect::<rusqlite::Result<_>>();
+        run().map_err(|error| self.0.db.fault(&error))
     }
-    loop {
-        let chunk = rows_before(session, filter, ns, (part, before))?;
-        let is_last = chunk.len() < CHUNK;
-        for (row, standing, identity, of) in chunk {
-            before = Some(row);
-            let namespace = session.namespace_numbered(of)?.namespace;
-            if !filter.takes_status(&namespace, standing.state, standing.business) {
-                continue;
+
+    fn lane_rows(&self, queues: &str, lane: &str, window: Window) -> Result<Vec<i64>> {
+        let (next, in_block) =
+            (window.ordered(query!("sqlite/search_all")), window.ordered(query!("sqlite/search_lane")));
+        let Window { mut low, mut high, mut limit, ascending } = window;
+        let mut rows = Vec::new();
+        while limit > 0
+            && let Some(row) = self.numbers(&next, (low, high, 1))?.pop()
+        {
+            let block = row >> BLOCK_BITS;
+            for row in self.numbers(&in_block, (low, high, limit, queues, lane, block))? {
+                rows.push(row);
+                limit -= 1;
             }
-            page.jobs.push(whole(session, namespace, row, standing, identity, of)?);
-            if page.jobs.len() == limit {
-                page.next = before;
-                return Ok(page);
+            if ascending {
+                low = (block + 1) << BLOCK_BITS;
+            } else {
+                high = (block << BLOCK_BITS) - 1;
             }
         }
-        if is_last {
-            part = part.map_or(Ok(None), |part| part_before(session, part << PART))?;
-            if part.is_none() {
-                return Ok(page);
-            }
-        }
+        Ok(rows)
     }
 }
 
-/// The part of the index of lanes that the last job before this one is in.
-fn part_before(session: &Session<'_>, job: i64) -> Result<Option<i64>> {
-    let last: Option<Option<i64>> = session.db.first(statement!("last_before"), [job], |row| row.get(0))?;
-    Ok(last.flatten().map(|job| job >> PART))
-}
-
-/// The job in `row` with everything it has.
-pub(super) fn whole(
-    session: &mut Session<'_>,
-    namespace: Namespace,
-    row: u64,
-    standing: Standing,
-    identity: Identity,
-    ns: i64,
-) -> Result<Found> {
-    let detail = if standing.has_detail {
-        let queue = session.namespace_numbered(ns)?;
-        SqlRows::new(session, ns, queue).detail(row)?
-    } else {
-        Detail::default()
-    };
-    Ok(Found { namespace, job: Job { row, identity, standing, detail } })
-}
-
-type Listed = (u64, Standing, Identity, i64);
-
-fn rows_before(
-    session: &mut Session<'_>,
-    filter: &JobFilter,
-    ns: Option<i64>,
-    (part, before): (Option<i64>, Option<u64>),
-) -> Result<Vec<Listed>> {
-    let mut sql = String::from(SELECT.trim_end());
-    let mut values: Vec<Value> = Vec::new();
-    let mut add = |condition: &'static str, value: Option<Value>| {
-        if let Some(value) = value {
-            sql.push_str(condition);
-            values.push(value);
-        }
-    };
-    add(IN_NAMESPACE, ns.map(Value::Integer));
-    add(IN_PART, part.map(Value::Integer));
-    add(IN_LANE, filter.lane.as_ref().map(|lane| Value::Text(lane.to_string())));
-    add(WITH_KEY, filter.key.as_ref().map(|key| Value::Text(key.to_string())));
-    add(SINCE, filter.since.map(|since| Value::Integer(since.as_millis())));
-    add(BEFORE, before.map(|row| Value::Integer(row.cast_signed())));
-    if let Some(word) = &filter.status
-        && part.is_none()
-    {
-        sql.push_str(states_of(word));
+impl Searchable for Indexes<'_, '_> {
+    fn exists(&mut self, namespace: &Namespace) -> Result<bool> {
+        Ok(self.0.namespace(namespace)?.is_some())
     }
-    sql.push_str(ORDER);
-    values.push(Value::Integer(i64::try_from(CHUNK).unwrap_or(i64::MAX)));
 
-    let db = session.db;
-    let run = || -> rusqlite::Result<Vec<_>> {
-        let mut statement = db.raw.prepare_cached(&sql)?;
-        let rows = statement.query_map(codec::bind(values), |row| {
-            let (job, standing, identity) = codec::candidate(row)?;
-            let ns: i64 = row.get(1 + codec::STANDING_WIDTH + codec::IDENTITY_WIDTH)?;
-            Ok((job, standing, identity, ns))
-        })?;
-        rows.collect()
-    };
-    run().map_err(|fault| db.fault(&fault))
-}
+    fn queues(&mut self) -> Result<BTreeMap<i64, Namespace>> {
+        let rows = self.0.db.all(statement!("namespaces"), [], queue_columns)?;
+        rows.into_iter().map(|row| self.0.queue_of(row).map(|(ns, queue)| (ns, queue.namespace))).collect()
+    }
 
-/// A condition that lets the index of failures serve where only they are asked for. Which of them are meant is
-/// decided by the filter.
-fn states_of(word: &str) -> &'static str {
-    match JobFilter::states_of(word)[..] {
-        [State::Failed] => " AND s.unsuccessful = 7",
-        [State::Cancelled] => " AND s.unsuccessful = 8",
-        [State::Failed, State::Cancelled] => " AND s.unsuccessful IS NOT NULL",
-        [State::Claimed | State::Running, ..] => " AND s.lease_expires_at IS NOT NULL",
-        _ => "",
+    fn created_between(&mut self, since: i64, until: i64) -> Result<Option<(i64, i64)>> {
+        self.0.db.first(statement!("created_between"), (since, until), |row| row.try_into())
+    }
+
+    fn rows(&mut self, index: &Index<'_>, window: Window) -> Result<Vec<i64>> {
+        let Window { low, high, limit, .. } = window;
+        match index {
+            Index::All => self.numbers(&window.ordered(query!("sqlite/search_all")), (low, high, limit)),
+            Index::Key { queues, key } => {
+                self.numbers(&window.ordered(query!("sqlite/search_key")), (low, high, limit, queues, key))
+            }
+            Index::Lane { queues, lane } => self.lane_rows(queues, lane, window),
+            Index::Status { groups, name } => {
+                self.numbers(&window.ordered(query!("sqlite/search_status")), (low, high, limit, groups, name))
+            }
+        }
+    }
+
+    fn load(&mut self, rows: &[i64]) -> Result<Vec<(i64, Job)>> {
+        let mut jobs = Vec::with_capacity(rows.len());
+        for number in rows {
+            let found = self.0.db.first(statement!("load"), [number], |row| {
+                Ok((codec::candidate(row)?, row.get(1 + codec::STANDING_WIDTH + codec::IDENTITY_WIDTH)?))
+            })?;
+            let Some(((row, standing, identity), ns)) = found else { continue };
+            let detail = if standing.has_detail {
+                let queue = self.0.namespace_numbered(ns)?;
+                SqlRows::new(self.0, ns, queue).detail(row)?
+            } else {
+                Detail::default()
+            };
+            jobs.push((ns, Job { row, identity, standing, detail }));
+        }
+        Ok(jobs)
     }
 }

@@ -1,5 +1,6 @@
 //! A ledger in an SQLite file, safe among the processes of one machine.
 
+mod admin;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite"))]
 mod caller;
 mod codec;
@@ -9,10 +10,12 @@ mod desk;
 mod driver;
 mod fault;
 mod list;
+mod logs;
 mod migrate;
 #[cfg(test)]
 mod plans;
 mod port;
+mod records;
 mod rows;
 mod session;
 mod standings;
@@ -22,12 +25,14 @@ mod wal;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use acta_core::QueuePolicy;
 use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::random::Random;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
-    JobFilter, LaneFilter, Mark, Operated, Operation, Overview, Page, Parcel, QueueFilter, Report, SettleAnswer, Wave,
+    JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, Parcel, QueueFilter, Record, Report,
+    SettleAnswer, Wave,
 };
 use acta_core::{Changes, Clock, Error, JobId, Json, Label, Namespace, Result, Rules, Seeded, Store, SystemClock};
 use async_trait::async_trait;
@@ -268,7 +273,7 @@ impl Store for SqliteStore {
     }
 
     async fn jobs(&self, filter: JobFilter) -> Result<Page> {
-        self.reader.run(move |session| list::page(session, &filter)).await
+        self.search(filter.into()).await
     }
 
     async fn history(&self, id: JobId) -> Result<Vec<Entry>> {
@@ -350,6 +355,45 @@ impl Store for SqliteStore {
     async fn examine(&self) -> Result<Vec<Finding>> {
         let path = self.path.clone();
         self.reader.run(move |session| port::examine(session, &path)).await
+    }
+
+    async fn search(&self, query: JobQuery) -> Result<Page> {
+        self.reader.run(move |session| crate::search::page(&mut list::Indexes(session), &query)).await
+    }
+
+    async fn policy(&self, namespace: Namespace) -> Result<QueuePolicy> {
+        self.reader.run(move |session| session.policy(&namespace)).await
+    }
+
+    async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
+        policy.check()?;
+        self.write(move |session| admin::swap_policy(session, &namespace, &expected, &policy)).await
+    }
+
+    async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
+        self.write(move |session| admin::delete_queue(session, &namespace, force)).await
+    }
+
+    async fn append_log(&self, id: JobId, text: String) -> Result<()> {
+        self.writer.run(move |session| logs::append(session, &id, &text)).await
+    }
+
+    async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
+        self.reader.run(move |session| logs::read(session, &id, offset)).await
+    }
+
+    async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
+        self.reader.run(move |session| logs::jobs(session, &namespace)).await
+    }
+
+    async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
+        let now = self.world.clock.now();
+        self.reader.run(move |session| records::list(session.db, &kind, key.as_deref(), now)).await
+    }
+
+    async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
+        let now = self.world.clock.now();
+        self.write(move |session| records::swap(session.db, expected.as_ref(), &record, now)).await
     }
 
     fn is_parallel(&self) -> bool {

@@ -19,7 +19,8 @@ fn statements() -> Vec<(String, String)> {
 
 /// Statements that may look at a whole table, and why: it is small, it is a page of the newest, or all is what is wanted.
 const MAY_SCAN: &[&str] = &[
-    "list",       // pages of the newest jobs, by the primary key backwards
+    "logged_jobs",
+    "export_records",
     "namespaces", // one row a queue
     "is_used",    // the first row, if there is one
     "openness",   // one row in all
@@ -47,10 +48,11 @@ const MAY_SCAN: &[&str] = &[
 
 /// Statements that sort what they have found: a bounded number of heads, the steps of one job, the workers of
 /// a queue.
-const MAY_SORT: [&str; 3] = ["heads", "steps", "workers"];
+const MAY_SORT: [&str; 5] = ["search_key", "search_status", "heads", "steps", "workers"];
 
 /// Lines of a plan that scan no table of ours.
-const SMALL: [&str; 2] = ["SCAN CONSTANT ROW", "SCAN (subquery"];
+const SMALL: [&str; 7] =
+    ["SCAN blocks", "SCAN hits", "SCAN g", "SCAN q ", "SCAN json_each", "SCAN CONSTANT ROW", "SCAN (subquery"];
 
 fn plan(db: &Db, sql: &str) -> String {
     let mut explain = db.raw.prepare(&format!("EXPLAIN QUERY PLAN {sql}")).unwrap();

@@ -8,7 +8,7 @@ use acta_core::book::{Common, Contents};
 use acta_core::job::LaneNumber;
 use acta_core::rows::{KeyRecord, Rows};
 use acta_core::store::{Evidence, Finding, Mark, Parcel};
-use acta_core::{Detail, Error, Job, JobId, Json, Label, Name, Namespace, Result, Timestamp};
+use acta_core::{Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueuePolicy, Result, Timestamp};
 use rusqlite::Row;
 
 use super::codec;
@@ -16,6 +16,7 @@ use super::connection::{Db, Synchronous, statement};
 use super::rows::SqlRows;
 use super::session::{NamespaceNumber, Session, queue_columns};
 use super::standings::insert_whole;
+use super::{admin, records};
 use crate::filesystem;
 
 /// What the ledger keeps of a namespace, or only what all have in common.
@@ -77,6 +78,16 @@ fn common(session: &mut Session<'_>) -> Result<Common> {
         }
         common.add_name(&name);
     }
+    for record in records::select(session.db, statement!("export_records"), [])? {
+        common.put_record(record);
+    }
+    for columns in session.db.all(statement!("namespaces"), [], super::session::queue_columns)? {
+        let (_, queue) = session.queue_of(columns)?;
+        let policy = session.policy(&queue.namespace)?;
+        if policy != QueuePolicy::default() {
+            common.policies.insert(queue.namespace, policy);
+        }
+    }
     Ok(common)
 }
 
@@ -111,12 +122,17 @@ pub(super) fn import(session: &mut Session<'_>, parcel: &Parcel) -> Result<()> {
         session.define(definition)?;
     }
     session.raise_last_number(parcel.common.last_number);
-    let Some(contents) = &parcel.contents else { return Ok(()) };
+    let Some(contents) = &parcel.contents else {
+        return parcel.common.records().try_for_each(|record| records::put(session.db, record));
+    };
     let namespace = &contents.queue.namespace;
     if session.namespace(namespace)?.is_some() {
         return Ok(());
     }
     session.configure(namespace, &contents.queue.settings)?;
+    if let Some(policy) = parcel.common.policies.get(namespace) {
+        admin::swap_policy(session, namespace, &QueuePolicy::default(), policy)?;
+    }
     let Some((ns, queue)) = session.namespace(namespace)? else {
         return Err(Error::not_found("queue", &namespace.to_string()));
     };

@@ -6,7 +6,9 @@ use acta_core::history::Entry;
 use acta_core::job::{LaneNumber, Tally};
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use acta_core::vitals::{Flow, Minute, Registered};
-use acta_core::{Definition, Detail, Identity, Job, JobId, Json, Label, Name, Result, Standing, Timestamp};
+use acta_core::{
+    Definition, Detail, Identity, Job, JobId, Json, Label, Name, QueuePolicy, Result, Standing, Timestamp,
+};
 use rusqlite::Row;
 
 use super::codec;
@@ -144,6 +146,10 @@ impl<'s, 'a> SqlRows<'s, 'a> {
 }
 
 impl Rows for SqlRows<'_, '_> {
+    fn policy(&mut self) -> Result<QueuePolicy> {
+        self.session.policy(&self.queue.namespace)
+    }
+
     fn queue(&self) -> &Queue {
         &self.queue
     }
@@ -278,6 +284,7 @@ impl Rows for SqlRows<'_, '_> {
             statement!("delete_signals"),
             statement!("delete_steps"),
             statement!("delete_foreign"),
+            statement!("delete_logs"),
         ];
         for statement in tables {
             self.session.db.execute(statement, [row.cast_signed()])?;

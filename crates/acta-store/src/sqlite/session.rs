@@ -8,7 +8,9 @@ use acta_core::random::Random;
 use acta_core::rows::Queue;
 use acta_core::store::Openness;
 use acta_core::vitals::Flow;
-use acta_core::{Clock, Definition, Error, JobId, Name, Namespace, QueueSettings, Result, Rules, Timestamp};
+use acta_core::{
+    Clock, Definition, Error, JobId, Name, Namespace, QueuePolicy, QueueSettings, Result, Rules, Timestamp,
+};
 use rusqlite::Row;
 
 use super::codec;
@@ -271,6 +273,11 @@ impl<'a> Session<'a> {
     pub(super) fn raise_last_number(&mut self, last: u64) {
         self.pending.last_number = Some(last);
         self.memory.last_number = Some(last);
+    }
+
+    pub(super) fn policy(&self, namespace: &Namespace) -> Result<QueuePolicy> {
+        let text: Option<String> = self.db.first(statement!("policy"), [namespace.to_string()], |row| row.get(0))?;
+        serde_json::from_str(text.as_deref().unwrap_or("{}")).map_err(|error| self.db.unreadable("policy", error))
     }
 
     /// Whether the ledger takes writes.

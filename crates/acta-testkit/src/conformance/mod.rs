@@ -1,5 +1,6 @@
 //! What a ledger must do, a function a rule. A rule that came of a failure in the field is named after it.
 
+pub mod administering;
 pub mod changes;
 pub mod claiming;
 pub mod delivering;
@@ -16,6 +17,13 @@ pub mod watching;
 macro_rules! conformance {
     ($provider:path) => {
         $crate::each_rule! { $provider,
+            administering: [
+                a_policy_applies_to_every_new_job,
+                a_deleted_queue_starts_empty_and_others_stay,
+                a_log_is_bounded_and_pruned_with_its_job,
+                records_are_compared_and_swapped,
+                every_combination_of_filters_pages_through_its_matches,
+            ],
             ordering: [
                 c001_a_retry_keeps_the_place_of_its_lane_s_head,
                 c003_one_of_a_lane_is_active_and_listings_agree,

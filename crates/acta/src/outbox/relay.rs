@@ -176,7 +176,7 @@ async fn watched_round(line: &mut Line, health: &mut Health, ending: &watch::Rec
         let batch = batches.borrow_and_update();
         match &*batch {
             _ if !batch.has_changed() => {
-                health.failed(&"the outbox or the ledger is not answering; check for table locks")
+                health.failed(&"the outbox or the ledger is not answering; check for table locks");
             }
             Some(error) => health.failed(error),
             None => health.succeeded(),

@@ -39,10 +39,10 @@ BEGIN
                     '{"kind":"system","message":"cancelled; its holder''s lease lapsed","code":"cancelled"}', now_ms);
             ELSIF space.paused OR s.flags & 2 <> 0 THEN
                 CONTINUE;
-            ELSIF s.lost_leases >= 5 THEN
+            ELSIF s.lost_leases >= coalesce((space.policy ->> 'maxLostLeases')::bigint, 5) THEN
                 CONTINUE WHEN NOT acta._may_end(s);
                 PERFORM acta._note(s.ns, s.job, now_ms, 'lease-lost', s.fence, s.claimed_by);
-                PERFORM acta._end(s, 7, true, '{"kind":"system","message":"lease lost 6 times","code":"lease-lost"}', now_ms);
+                PERFORM acta._end(s, 7, true, '{"kind":"system","message":"lease lost ' || s.lost_leases + 1 || ' times","code":"lease-lost"}', now_ms);
             ELSE
                 PERFORM acta._note(s.ns, s.job, now_ms, 'lease-lost', s.fence, s.claimed_by);
                 UPDATE acta.standing d SET state = 1, lease_expires_at = NULL, due_at = NULL, lost_leases = d.lost_leases + 1

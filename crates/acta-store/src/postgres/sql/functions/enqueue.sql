@@ -244,7 +244,7 @@ BEGIN
            EXISTS (SELECT 1 FROM acta.lines l WHERE l.ns = n.ns AND l.priority = coalesce(d.priority, 50)) AS has_line
     INTO look
     FROM acta.namespaces n LEFT JOIN acta.names d ON d.name = definition
-    WHERE n.path = queue AND (definition IS NULL OR d.number IS NOT NULL) AND d.lane IS NULL
+    WHERE n.path = queue AND n.policy = '{}' AND (definition IS NULL OR d.number IS NOT NULL) AND d.lane IS NULL
       AND (d.priority IS NULL OR n.path NOT LIKE '%/%');
     IF look.is_open IS NOT TRUE THEN
         -- Whoever looks closer says why, if it is closed.
@@ -325,6 +325,15 @@ BEGIN
     IF space.ns IS NULL THEN
         space := _ensure_namespace(queue);
     END IF;
+    IF space.policy ? 'jobName' AND is_uniform IS NOT TRUE THEN
+        names := ARRAY(SELECT coalesce(i.name, space.policy ->> 'jobName') FROM unnest(payloads, names) i (payload, name));
+        has_names := true;
+    END IF;
+    IF space.policy ? 'uniqueKeys' AND NOT are_free AND keys IS NOT NULL THEN
+        dedup_keys := ARRAY(SELECT coalesce(i.dedup_key, i.key) FROM unnest(dedup_keys, keys) i (dedup_key, key));
+        has_keys := true;
+    END IF;
+    attempts_of := least(coalesce((space.policy ->> 'maxAttempts')::bigint, attempts_of), 2147483647);
     IF only_one.name IS NULL OR num_nonnulls(priorities, budgets, leases, only_one.priority) > 0 THEN
         family := _family(queue);
         IF is_uniform AND num_nonnulls(priorities, budgets, leases) = 0 THEN
@@ -400,7 +409,7 @@ BEGIN
     END IF;
     INSERT INTO jobs (job, created_at, lease_ms, ns, id, name, lane, key, dedup_key, backoff, traceparent, payload)
     SELECT i.job, now_ms, i.lease, space.ns, i.id, i.name, i.lane, i.key, i.dedup_key,
-           coalesce(i.backoff, only_one.backoff), i.traceparent, i.payload
+           coalesce(i.backoff, only_one.backoff, (space.policy -> 'backoff')::text), i.traceparent, i.payload
     FROM unnest(numbers, leases, ids, names, lanes, keys, dedup_keys, backoffs, traceparents, payloads)
          i (job, lease, id, name, lane, key, dedup_key, backoff, traceparent, payload);
     WITH added AS (

@@ -8,6 +8,7 @@ BEGIN
     DELETE FROM acta.events e WHERE e.job = ANY (of_jobs);
     DELETE FROM acta.signals g WHERE g.job = ANY (of_jobs);
     DELETE FROM acta.steps t WHERE t.job = ANY (of_jobs);
+    DELETE FROM acta.logs l WHERE l.job = ANY (of_jobs);
     DELETE FROM acta.foreign_members m WHERE m.job = ANY (of_jobs);
 END $$;
 

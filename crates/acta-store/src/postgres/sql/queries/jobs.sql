@@ -100,18 +100,6 @@ SELECT CASE WHEN is_called THEN last_value ELSE 0 END FROM acta.numbers
 -- name: let_go
 SELECT acta._let_go($1, $2, $3)
 
--- name: list
--- The columns of acta.whole. Conditions, order and limit are added behind.
-SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
-       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at,
-       j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent,
-       d.wait, d.progress, d.started_at, d.output, d.exception, s.ns
-FROM acta.standing s
-JOIN acta.jobs j ON j.job = s.job
-LEFT JOIN acta.details d ON d.job = s.job AND s.flags & 32 <> 0
-WHERE TRUE
-
 -- name: locate
 SELECT j.ns, j.job FROM acta.jobs j WHERE j.job = $1 AND j.id = $2
 

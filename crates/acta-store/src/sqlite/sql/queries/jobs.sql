@@ -63,20 +63,8 @@ INSERT OR FAIL INTO acta_standing (state, place, priority, flags, max_attempts, 
                            due_at, expires_by, aside, head_of, blocked_in, job, ns, name)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17)
 
--- name: last_before
-SELECT max(job) FROM acta_jobs WHERE job < ?1
-
 -- name: last_number
 SELECT value FROM acta_counters WHERE ns = 0 AND counter = 0
-
--- name: list
--- Conditions, order and limit are added behind.
-SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
-       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at,
-       j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, s.ns
-FROM acta_standing s JOIN acta_jobs j ON j.job = s.job
-WHERE TRUE
 
 -- name: locate
 SELECT j.id, j.ns FROM acta_jobs j WHERE j.job = ?1

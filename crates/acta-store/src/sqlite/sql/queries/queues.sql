@@ -36,3 +36,9 @@ UPDATE acta_namespaces SET paused = ?2 WHERE ns = ?1
 
 -- name: save_settings
 UPDATE acta_namespaces SET settings = ?2 WHERE ns = ?1
+
+-- name: policy
+SELECT policy FROM acta_namespaces WHERE path = ?1
+
+-- name: save_policy
+UPDATE acta_namespaces SET policy = ?2 WHERE path = ?1

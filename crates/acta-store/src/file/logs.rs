@@ -1,0 +1,41 @@
+//! Job logs, as `logs/<id>.log`.
+
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use acta_core::store::log;
+use acta_core::{JobId, Result};
+
+use super::disk::{self, unavailable};
+
+const FOLDER: &str = "logs";
+
+pub(super) fn path(root: &Path, id: &JobId) -> PathBuf {
+    root.join(FOLDER).join(format!("{id}.log"))
+}
+
+pub(super) fn read(root: &Path, id: &JobId) -> Result<String> {
+    Ok(String::from_utf8_lossy(&disk::read(&path(root, id))?.unwrap_or_default()).into_owned())
+}
+
+pub(super) fn append(root: &Path, id: &JobId, text: &str) -> Result<()> {
+    let (folder, path) = (root.join(FOLDER), path(root, id));
+    disk::make_folder(&folder)?;
+    let write = || {
+        let mut file = OpenOptions::new().create(true).append(true).open(&path)?;
+        file.write_all(log::fit(file.metadata()?.len(), text).as_bytes())?;
+        file.sync_data()
+    };
+    write().map_err(|error| unavailable(&path, error))?;
+    disk::sync_folder(&folder)
+}
+
+pub(super) fn all(root: &Path) -> Result<Vec<PathBuf>> {
+    let folder = root.join(FOLDER);
+    if !folder.is_dir() {
+        return Ok(Vec::new());
+    }
+    let files = std::fs::read_dir(&folder).and_then(|files| files.map(|file| Ok(file?.path())).collect());
+    files.map_err(|error| unavailable(&folder, error))
+}

@@ -1,0 +1,36 @@
+//! Records.
+
+use acta_core::store::Record;
+use acta_core::{Json, Result, Timestamp};
+use tokio_postgres::Row;
+
+use super::codec::{self, get};
+use super::connection::Connections;
+use super::session::{Session, params, statement};
+
+pub(super) fn decode(row: &Row) -> Result<Record> {
+    Ok(Record::new(get(row, 0)?, get(row, 1)?, &codec::json(row, 2)?)?.expiring(Timestamp::from_millis(get(row, 3)?)))
+}
+
+pub(super) async fn list(db: &Connections, kind: &str, key: Option<&str>, now: Option<i64>) -> Result<Vec<Record>> {
+    let sql = if key.is_some() { statement!("find_record") } else { statement!("records") };
+    db.all(None, sql, params![kind => TEXT, now => INT8, key => TEXT]).await?.iter().map(decode).collect()
+}
+
+pub(super) fn put(session: &Session, record: &Record) -> Result<()> {
+    let (value, expires_at) = (record.value.as_str(), record.expires_at.as_millis());
+    let params = params![record.kind => TEXT, record.key => TEXT, value => TEXT, expires_at => INT8];
+    session.execute(statement!("put_record"), params).map(drop)
+}
+
+pub(super) fn swap(session: &Session, expected: Option<&Json>, record: &Record, now: Option<i64>) -> Result<bool> {
+    session.all(statement!("lock_record"), params![record.key => TEXT])?;
+    let current =
+        session.first(statement!("find_record"), params![record.kind => TEXT, now => INT8, record.key => TEXT])?;
+    if current.map(|row| codec::json(&row, 2)).transpose()?.as_ref() != expected {
+        return Ok(false);
+    }
+    put(session, record)?;
+    session.execute(statement!("remove_expired_records"), params![now => INT8])?;
+    Ok(true)
+}

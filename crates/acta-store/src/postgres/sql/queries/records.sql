@@ -1,0 +1,22 @@
+-- Records.
+
+-- name: records
+SELECT kind, key, value, expires_at FROM acta.records WHERE kind = $1 AND expires_at > acta._now($2) ORDER BY key
+
+-- name: find_record
+SELECT kind, key, value, expires_at FROM acta.records WHERE kind = $1 AND expires_at > acta._now($2) AND key = $3
+
+-- name: export_records
+SELECT kind, key, value, expires_at FROM acta.records
+
+-- name: put_record
+INSERT INTO acta.records (kind, key, value, expires_at) VALUES ($1, $2, $3, $4)
+ON CONFLICT (kind, key) DO UPDATE SET value = excluded.value, expires_at = excluded.expires_at
+
+-- name: remove_expired_records
+DELETE FROM acta.records WHERE ctid = ANY (ARRAY(
+    SELECT ctid FROM acta.records WHERE expires_at <= (SELECT acta._now($1)) ORDER BY expires_at LIMIT 100 FOR UPDATE SKIP LOCKED))
+
+-- name: lock_record
+-- A row lock would not cover a record that does not exist yet.
+SELECT acta._begin(true), pg_advisory_xact_lock(1633907810, hashtext($1))

@@ -1,0 +1,47 @@
+-- Job search. `DESC` is removed for ascending order.
+
+-- name: created_between
+-- Clocks differ, so row order is only roughly time order. Probe each block of 4,096 rows.
+WITH RECURSIVE blocks (block) AS (
+    SELECT min(job) >> 12 FROM acta.jobs
+    UNION ALL
+    SELECT (SELECT min(job) >> 12 FROM acta.jobs WHERE job >= (block + 1) << 12) FROM blocks WHERE block IS NOT NULL
+), hits AS (
+    SELECT min(block) AS low, max(block) AS high FROM blocks
+    WHERE (SELECT min(created_at) FROM acta.jobs WHERE job >> 12 = block AND created_at >= $1) < $2
+)
+SELECT (SELECT min(job) FROM acta.jobs WHERE job >= low << 12 AND created_at >= $1 AND created_at < $2),
+       (SELECT max(job) FROM acta.jobs WHERE job < (high + 1) << 12 AND created_at >= $1 AND created_at < $2)
+FROM hits WHERE low IS NOT NULL
+
+-- name: search_all
+SELECT job FROM acta.jobs WHERE job BETWEEN $1 AND $2 ORDER BY job DESC LIMIT $3
+
+-- name: search_column
+-- By key or lane. The range on the column makes its index the only one that has the order; with an equality the
+-- planner may walk the primary key instead.
+SELECT j.job FROM json_array_elements_text($4::json) q CROSS JOIN LATERAL (
+    SELECT job FROM acta.jobs
+    WHERE ns = q::integer AND {column} BETWEEN $5 AND $5 AND ({column}, job) >= ($5, $1) AND ({column}, job) <= ($5, $2)
+    ORDER BY {column} DESC, job DESC LIMIT $3) j
+ORDER BY j.job DESC LIMIT $3
+
+-- name: search_status
+-- Finds the job names of each group by skipping through the index, then merges the first rows of each.
+WITH RECURSIVE g (ns, counter, name) AS (
+    SELECT (q ->> 0)::integer, (q ->> 1)::integer, -1 FROM json_array_elements($4::json) q
+    UNION ALL
+    SELECT ns, counter, (SELECT name FROM acta.standing WHERE attempts >= 0 AND ns = g.ns AND state + (flags & 16) = g.counter AND name > g.name
+                         ORDER BY name LIMIT 1)
+    FROM g WHERE name IS NOT NULL
+)
+SELECT s.job FROM g CROSS JOIN LATERAL (
+    SELECT job FROM acta.standing
+    WHERE attempts >= 0 AND ns = g.ns AND state + (flags & 16) = g.counter AND name = g.name AND job + 0 BETWEEN $1 AND $2
+    ORDER BY job + 0 DESC LIMIT $3) s
+WHERE g.name >= 0 AND ($5 IS NULL OR g.name = (SELECT number FROM acta.names WHERE name = $5))
+ORDER BY s.job DESC LIMIT $3
+
+-- name: load
+SELECT w.* FROM unnest($1) WITH ORDINALITY i (job, nth)
+CROSS JOIN LATERAL (SELECT * FROM acta.whole WHERE job = i.job LIMIT 1) w ORDER BY i.nth

@@ -1,0 +1,121 @@
+//! Job search for the SQL providers: pick the most selective index, read row numbers from it, then load and check them.
+
+use std::collections::BTreeMap;
+
+use acta_core::store::{Found, JobQuery, Page};
+use acta_core::{Error, Job, Namespace, Result, State, Timestamp};
+
+/// An index, and what to look up in it. Lists are JSON, which both databases can unnest.
+pub(crate) enum Index<'q> {
+    /// The primary key.
+    All,
+    Key {
+        queues: String,
+        key: &'q str,
+    },
+    Lane {
+        queues: String,
+        lane: &'q str,
+    },
+    /// `groups` holds pairs of a queue number and a counter: the state, plus 16 for a business exception.
+    Status {
+        groups: String,
+        name: Option<&'q str>,
+    },
+}
+
+/// The first `limit` rows from `low` to `high`, inclusive.
+#[derive(Clone, Copy)]
+pub(crate) struct Window {
+    pub(crate) low: i64,
+    pub(crate) high: i64,
+    pub(crate) limit: i64,
+    pub(crate) ascending: bool,
+}
+
+impl Window {
+    /// Turns a query that is written for descending order into the window's order.
+    pub(crate) fn ordered(self, sql: &str) -> String {
+        if self.ascending { sql.replace(" DESC", "") } else { sql.to_owned() }
+    }
+}
+
+/// One snapshot of a database.
+pub(crate) trait Searchable {
+    fn exists(&mut self, namespace: &Namespace) -> Result<bool>;
+    fn queues(&mut self) -> Result<BTreeMap<i64, Namespace>>;
+    /// The first and the last row created in a period.
+    fn created_between(&mut self, since: i64, until: i64) -> Result<Option<(i64, i64)>>;
+    fn rows(&mut self, index: &Index<'_>, window: Window) -> Result<Vec<i64>>;
+    /// The jobs in the order of `rows`, each with its queue's number.
+    fn load(&mut self, rows: &[i64]) -> Result<Vec<(i64, Job)>>;
+}
+
+pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
+    query.filter.check()?;
+    if let Some(namespace) = &query.filter.namespace
+        && !db.exists(namespace)?
+    {
+        return Err(Error::not_found("queue", &namespace.to_string()));
+    }
+    let mut queues = db.queues()?;
+    queues.retain(|_, namespace| query.covers(namespace));
+    let index = choose(query, &queues);
+    let mut page = Page { jobs: Vec::new(), next: None, unreadable: Vec::new() };
+    let (low, high) = match (query.filter.since, query.until) {
+        (None, None) => (0, i64::MAX),
+        (since, until) => db
+            .created_between(since.map_or(0, Timestamp::as_millis), until.map_or(i64::MAX, Timestamp::as_millis))?
+            .unwrap_or((1, 0)),
+    };
+    let limit = i64::try_from(query.page_size()).unwrap_or(1);
+    let mut window = Window { low, high, limit, ascending: query.oldest_first };
+    let mut cursor = query.filter.after_row.map(|row| i64::try_from(row).unwrap_or(i64::MAX));
+    loop {
+        match cursor {
+            Some(row) if window.ascending => window.low = window.low.max(row.saturating_add(1)),
+            Some(row) => window.high = window.high.min(row - 1),
+            None => {}
+        }
+        let rows = db.rows(&index, window)?;
+        for (queue, job) in db.load(&rows)? {
+            if let Some(namespace) = queues.get(&queue).filter(|namespace| query.matches(namespace, &job)) {
+                let next = Some(job.row);
+                page.jobs.push(Found { namespace: namespace.clone(), job });
+                if page.jobs.len() == query.page_size() {
+                    return Ok(Page { next, ..page });
+                }
+            }
+        }
+        if i64::try_from(rows.len()).is_ok_and(|count| count < window.limit) {
+            return Ok(page);
+        }
+        // The index does not cover every condition, so read on in larger steps.
+        cursor = rows.last().copied();
+        window.limit = (window.limit * 4).min(1_000);
+    }
+}
+
+fn choose<'q>(query: &'q JobQuery, queues: &BTreeMap<i64, Namespace>) -> Index<'q> {
+    let filter = &query.filter;
+    let numbers = || queues.keys().copied().collect::<serde_json::Value>().to_string();
+    if let Some(key) = &filter.key {
+        return Index::Key { queues: numbers(), key: key.as_str() };
+    }
+    if let Some(lane) = &filter.lane {
+        return Index::Lane { queues: numbers(), lane: lane.as_str() };
+    }
+    if filter.namespace.is_none() && query.within.is_empty() && filter.status.is_none() && query.name.is_none() {
+        return Index::All;
+    }
+    let groups = queues.iter().flat_map(|(number, namespace)| {
+        let counters = State::ALL.into_iter().map(|state| (state, false)).chain([(State::Failed, true)]);
+        counters
+            .filter(|(state, business)| filter.takes_status(namespace, *state, *business))
+            .map(|(state, business)| [*number, i64::from(state.code()) + 16 * i64::from(business)])
+    });
+    Index::Status {
+        groups: groups.collect::<serde_json::Value>().to_string(),
+        name: query.name.as_ref().map(acta_core::Name::as_str),
+    }
+}

@@ -1,0 +1,37 @@
+//! Queue policies and the deletion of queues.
+
+use acta_core::{Error, Namespace, QueuePolicy, Result};
+
+use super::connection::statement;
+use super::session::{Memory, Session};
+
+pub(super) fn swap_policy(
+    session: &mut Session<'_>,
+    namespace: &Namespace,
+    expected: &QueuePolicy,
+    policy: &QueuePolicy,
+) -> Result<bool> {
+    session.ensure_namespace(namespace)?;
+    if session.policy(namespace)? != *expected {
+        return Ok(false);
+    }
+    let text = serde_json::to_string(policy).map_err(|error| session.db.unreadable("policy", error))?;
+    session.db.execute(statement!("save_policy"), (namespace.to_string(), text))?;
+    Ok(true)
+}
+
+pub(super) fn delete_queue(session: &mut Session<'_>, namespace: &Namespace, force: bool) -> Result<()> {
+    let (ns, _) = session.namespace(namespace)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))?;
+    session.rules(namespace, |rules| rules.check_deletion(force))?;
+    // Earlier operations of this transaction may have counts for the queue that are not written yet.
+    session.finish()?;
+    let by_job = ["details", "signals", "steps", "logs", "jobs"]
+        .map(|table| format!("DELETE FROM acta_{table} WHERE job IN (SELECT job FROM acta_standing WHERE ns = ?1)"));
+    let by_queue = ["standing", "events", "foreign", "keys", "lanes", "counters", "minutes", "workers", "namespaces"]
+        .map(|table| format!("DELETE FROM acta_{table} WHERE ns = ?1"));
+    for sql in by_job.iter().chain(&by_queue) {
+        session.db.raw.execute(sql, [ns]).map_err(|error| session.db.fault(&error))?;
+    }
+    *session.memory = Memory::default();
+    Ok(())
+}

@@ -1,0 +1,34 @@
+//! Records.
+
+use acta_core::store::Record;
+use acta_core::{Json, Result, Timestamp};
+
+use super::connection::{Db, Statement, statement};
+
+pub(super) fn select(db: &Db, statement: Statement, params: impl rusqlite::Params) -> Result<Vec<Record>> {
+    let record = |(kind, key, value, expires_at): (String, String, String, i64)| {
+        Ok(Record::new(&kind, &key, &Json::trusted(value))?.expiring(Timestamp::from_millis(expires_at)))
+    };
+    db.all(statement, params, |row| row.try_into())?.into_iter().map(record).collect()
+}
+
+pub(super) fn list(db: &Db, kind: &str, key: Option<&str>, now: Timestamp) -> Result<Vec<Record>> {
+    match key {
+        Some(key) => select(db, statement!("find_record"), (kind, now.as_millis(), key)),
+        None => select(db, statement!("records"), (kind, now.as_millis())),
+    }
+}
+
+pub(super) fn put(db: &Db, record: &Record) -> Result<()> {
+    let params = (&record.kind, &record.key, record.value.as_str(), record.expires_at.as_millis());
+    db.execute(statement!("put_record"), params).map(drop)
+}
+
+pub(super) fn swap(db: &Db, expected: Option<&Json>, record: &Record, now: Timestamp) -> Result<bool> {
+    if list(db, &record.kind, Some(&record.key), now)?.first().map(|current| &current.value) != expected {
+        return Ok(false);
+    }
+    put(db, record)?;
+    db.execute(statement!("remove_expired_records"), [now.as_millis()])?;
+    Ok(true)
+}

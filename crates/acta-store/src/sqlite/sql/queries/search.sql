@@ -1,0 +1,54 @@
+-- Job search. `DESC` is removed for ascending order.
+
+-- name: created_between
+-- Clocks differ, so row order is only roughly time order. Probe each block of 4,096 rows.
+WITH RECURSIVE blocks (block) AS (
+    SELECT min(job) >> 12 FROM acta_jobs
+    UNION ALL
+    SELECT (SELECT min(job) >> 12 FROM acta_jobs WHERE job >= (block + 1) << 12) FROM blocks WHERE block IS NOT NULL
+), hits AS (
+    SELECT min(block) AS low, max(block) AS high FROM blocks
+    WHERE (SELECT min(created_at) FROM acta_jobs WHERE job >> 12 = block AND created_at >= ?1) < ?2
+)
+SELECT (SELECT min(job) FROM acta_jobs WHERE job >= low << 12 AND created_at >= ?1 AND created_at < ?2),
+       (SELECT max(job) FROM acta_jobs WHERE job < (high + 1) << 12 AND created_at >= ?1 AND created_at < ?2)
+FROM hits WHERE low IS NOT NULL
+
+-- name: search_all
+SELECT job FROM acta_jobs WHERE job BETWEEN ?1 AND ?2 ORDER BY job DESC LIMIT ?3
+
+-- name: search_key
+SELECT j.job FROM json_each(?4) q CROSS JOIN acta_jobs j
+WHERE j.job IN (SELECT job FROM acta_jobs k INDEXED BY acta_jobs_key
+                WHERE ns = q.value AND k.key = ?5 AND job BETWEEN ?1 AND ?2 ORDER BY job DESC LIMIT ?3)
+ORDER BY j.job DESC LIMIT ?3
+
+-- name: search_lane
+-- Within one block of 4,096 rows: the index starts with the block, which keeps an enqueue's writes together.
+SELECT job FROM acta_jobs INDEXED BY acta_jobs_lane
+WHERE job >> 12 = ?6 AND lane = ?5 AND job BETWEEN ?1 AND ?2 AND ns IN (SELECT value FROM json_each(?4))
+ORDER BY job DESC LIMIT ?3
+
+-- name: search_status
+-- Finds the job names of each group by skipping through the index, then merges the first rows of each.
+WITH RECURSIVE g (ns, counter, name) AS (
+    SELECT value ->> 0, value ->> 1, -1 FROM json_each(?4) q
+    UNION ALL
+    SELECT ns, counter, (SELECT min(name) FROM acta_standing INDEXED BY acta_status
+                         WHERE ns = g.ns AND state + (flags & 16) = g.counter AND name > g.name)
+    FROM g WHERE name IS NOT NULL
+)
+SELECT s.job FROM g CROSS JOIN acta_standing s
+WHERE g.name >= 0 AND (?5 IS NULL OR g.name = (SELECT number FROM acta_names WHERE name = ?5))
+  AND s.job IN (SELECT job FROM acta_standing INDEXED BY acta_status
+                WHERE ns = g.ns AND state + (flags & 16) = g.counter AND name = g.name AND job BETWEEN ?1 AND ?2
+                ORDER BY job DESC LIMIT ?3)
+ORDER BY s.job DESC LIMIT ?3
+
+-- name: load
+SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
+       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
+       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at,
+       j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, s.ns
+FROM acta_standing s JOIN acta_jobs j ON j.job = s.job
+WHERE s.job = ?1
