@@ -32,6 +32,8 @@ pub mod traceparent;
 pub mod transition;
 pub mod vitals;
 pub mod worker;
+#[doc(hidden)]
+pub mod worker_names;
 
 pub use book::Book;
 pub use changes::Changes;

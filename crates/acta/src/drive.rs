@@ -79,7 +79,7 @@ impl Drive {
         listener: Option<Listener>,
     ) -> Result<Self> {
         let mut random: Box<dyn Random> = Box::new(acta_store::random::system_random()?);
-        let shown = Shown::new(robot.clone(), version, settings.slots, random.as_mut())?;
+        let shown = Shown::new(robot.clone(), version, &handlers.names(), settings.slots, random.as_mut())?;
         Ok(Self {
             shown,
             ledger: ledger.clone(),

@@ -21,6 +21,7 @@ mod observed;
 pub mod outbox;
 mod prepare;
 mod presence;
+mod schedule;
 mod shutdown;
 pub mod testing;
 mod told;
@@ -31,7 +32,8 @@ pub use acta_core::job::FailureKind;
 pub use acta_core::store::{Enqueued, Failure, Found, Outcome};
 pub use acta_core::worker::{Note, Ticket, Word as StopReason};
 pub use acta_core::{
-    Backoff, Clock, Definition, Error, JobId, Json, Result, Span, State, Store, SystemClock, Timestamp, Traceparent,
+    Backoff, Clock, Definition, Error, JobId, Json, Label, Name, Namespace, Result, Span, State, Store, SystemClock,
+    Timestamp, Traceparent,
 };
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 pub use acta_store::Caller;
@@ -43,5 +45,6 @@ pub use job::Job;
 pub use ledger::Ledger;
 pub use observed::Observed;
 pub use prepare::Prepared;
+pub use schedule::{Missed, Overlap, Schedule, ScheduleStatus, Scheduler};
 pub use shutdown::shutdown_signal;
 pub use worker::Worker;

@@ -38,7 +38,7 @@ pub(crate) async fn maintain(desk: Desk, mut pace: Pace) {
 }
 
 /// Recovers due jobs and prunes a bounded number of old ones. A queue that does not exist needs nothing.
-pub(crate) async fn maintain_once(store: &dyn Store, namespace: &Namespace) -> Result<()> {
+async fn maintain_once(store: &dyn Store, namespace: &Namespace) -> Result<()> {
     match store.recover(namespace.clone()).await {
         Err(error) if error.is_not_found() => return Ok(()),
         recovered => recovered?,
@@ -62,5 +62,19 @@ pub(crate) async fn register(ledger: Ledger, definitions: Vec<Definition>) {
             sleep(pause).await;
             pause = (pause * 2).min(PAUSES.1);
         }
+    }
+}
+
+impl Ledger {
+    /// Recovers expired leases, promotes due jobs and prunes some old ones, in every queue.
+    ///
+    /// Workers do this for their own queue. Call it every few seconds for queues that have no [`Worker`](crate::Worker).
+    pub async fn maintain(&self) -> Result<()> {
+        let mut overview = self.store().queues(acta_core::store::QueueFilter::default()).await?;
+        let mut result = overview.unreadable.pop().map_or(Ok(()), Err);
+        for (queue, _) in overview.queues {
+            result = result.and(maintain_once(&**self.store(), &queue.namespace).await);
+        }
+        result
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use acta_core::policy::WORKER_PAUSE;
 use acta_core::store::{Beat, Heartbeats};
 use acta_core::vitals::{Card, Presence};
-use acta_core::{Label, Random, Result};
+use acta_core::{Label, Name, Random, Result, worker_names};
 use acta_store::health::Health;
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -24,6 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Clone)]
 pub(crate) struct Shown {
     card: Card,
+    names: Arc<[Name]>,
     running: Arc<AtomicU32>,
     /// Milliseconds since `start` when it was last taken note of; 0 if it never was.
     heard_ms: Arc<AtomicU64>,
@@ -33,9 +34,15 @@ pub(crate) struct Shown {
 }
 
 impl Shown {
-    pub(crate) fn new(robot: Label, version: Label, concurrency: usize, random: &mut dyn Random) -> Result<Self> {
+    pub(crate) fn new(
+        robot: Label,
+        version: Label,
+        names: &[Name],
+        concurrency: usize,
+        random: &mut dyn Random,
+    ) -> Result<Self> {
         let card = Card {
-            id: Label::new("worker", &format!("{:016x}{:016x}", random.next_u64(), random.next_u64()))?,
+            id: Label::new("worker", &format!("{:016x}{}", random.next_u64(), worker_names::digest(names)))?,
             robot,
             host: Label::new("host", &host())?,
             pid: std::process::id(),
@@ -45,6 +52,7 @@ impl Shown {
         };
         Ok(Self {
             card,
+            names: names.into(),
             running: Arc::default(),
             heard_ms: Arc::default(),
             under_way: Arc::default(),
@@ -83,7 +91,13 @@ impl Shown {
     pub(crate) async fn keep(self, desk: Desk) {
         let mut pause = FIRST_PAUSE;
         let mut health = Health::new(format!("worker heartbeat in {}", desk.namespace));
+        let mut needs_names = true;
         loop {
+            if needs_names {
+                // An outage is reported below. A custom store may have no records.
+                needs_names =
+                    worker_names::register(&*desk.store, &self.names).await.is_err_and(|error| !error.is_permanent());
+            }
             if let Some(due) = self.due()
                 && due > Instant::now()
             {

@@ -9,6 +9,7 @@ mod listed;
 mod losing;
 mod observed;
 mod processes;
+mod scheduling;
 mod shutting_down;
 #[cfg(all(
     feature = "mysql-async",

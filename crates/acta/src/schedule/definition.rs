@@ -1,0 +1,114 @@
+//! What an application or a jobdef declares about a schedule.
+
+use acta_core::store::{Dedup, Enqueue, NewJob};
+use acta_core::{Definition, Error, Json, Label, Name, Namespace, Result, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::timetable::Timetable;
+use crate::job::{Job, definition_of, namespace_of};
+use crate::ledger::unwritable;
+
+/// What to do about ticks that no scheduler saw within a minute.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Missed {
+    /// Count them and go on.
+    #[default]
+    Skip,
+    /// Enqueue one job for all of them.
+    Once,
+}
+
+/// What to do at a tick while the previous job is unfinished.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Overlap {
+    /// Enqueue the job; both may run at once.
+    #[default]
+    Allow,
+    /// Count the tick and enqueue nothing.
+    Skip,
+    /// Enqueue the job in a lane, behind the previous one.
+    Queue,
+}
+
+/// A job to enqueue on a timetable.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Schedule {
+    /// Unique in the ledger.
+    pub name: Name,
+    /// Cron with optional seconds, a nickname such as `@daily`, or `@every 5m`.
+    pub expression: String,
+    /// The IANA time zone of a cron expression.
+    pub timezone: String,
+    /// The policy for missed ticks.
+    pub missed: Missed,
+    /// The policy for overlapping jobs.
+    pub overlap: Overlap,
+    /// Where the jobs go.
+    pub queue: Namespace,
+    pub(super) definition: Definition,
+    payload: Json,
+}
+
+impl Schedule {
+    /// A schedule in UTC that enqueues `job`.
+    pub fn new<J: Job>(name: &str, expression: &str, job: &J) -> Result<Self> {
+        let payload = Json::new(serde_json::to_string(job).map_err(|error| unwritable("payload", &error))?)?;
+        let schedule = Self::raw(definition_of::<J>()?, namespace_of::<J>()?, expression, payload)?;
+        Ok(Self { name: Name::new("schedule", name)?, ..schedule })
+    }
+
+    /// A schedule for a job without a Rust type. It takes the definition's name.
+    pub fn raw(definition: Definition, queue: Namespace, expression: &str, payload: Json) -> Result<Self> {
+        if Timetable::parse(expression, "UTC")?.after(Timestamp::MIN).is_none() {
+            return Err(Error::invalid("schedule", expression, "never fires; check the day and the month"));
+        }
+        let (name, missed, overlap) = (definition.name.clone(), Missed::default(), Overlap::default());
+        Ok(Self {
+            name,
+            expression: expression.into(),
+            timezone: "UTC".into(),
+            missed,
+            overlap,
+            queue,
+            definition,
+            payload,
+        })
+    }
+
+    /// Sets the time zone, such as `Europe/Berlin`.
+    pub fn timezone(self, timezone: &str) -> Result<Self> {
+        Timetable::parse(&self.expression, timezone)?;
+        Ok(Self { timezone: timezone.into(), ..self })
+    }
+
+    /// Sets the policy for missed ticks.
+    pub fn missed(self, missed: Missed) -> Self {
+        Self { missed, ..self }
+    }
+
+    /// Sets the policy for overlapping jobs.
+    pub fn overlap(self, overlap: Overlap) -> Self {
+        Self { overlap, ..self }
+    }
+
+    pub(super) fn timetable(&self) -> Result<Timetable> {
+        Timetable::parse(&self.expression, &self.timezone)
+    }
+
+    /// The job for a tick, or for a manual trigger.
+    pub(super) fn job(&self, tick: Option<Timestamp>) -> Enqueue {
+        let key = Label::trusted(format!("schedule:{}", self.name));
+        let job = NewJob {
+            name: Some(self.definition.name.clone()),
+            dedup: tick.map(|tick| Dedup { key: Label::trusted(format!("{key}:{tick}")), while_live: false }),
+            lane: (self.overlap == Overlap::Queue && self.definition.lane.is_none()).then_some(key),
+            ..NewJob::new(self.payload.clone())
+        };
+        Enqueue { namespace: self.queue.clone(), jobs: vec![job] }
+    }
+}
