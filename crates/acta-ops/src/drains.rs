@@ -1,0 +1,175 @@
+//! Drains: requests to work a queue until nothing is left to try. They are kept in the ledger, so any server that
+//! has the processor can run one or take it over.
+
+use acta::Ledger;
+use acta_core::store::{QueueFilter, Record};
+use acta_core::{Error, Name, Namespace, Result, Timestamp};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::audit::Author;
+
+const KIND: &str = "drain";
+const KEPT_MS: i64 = 7 * 86_400_000;
+const MAX_ROBOTS: u16 = 64;
+const MAX_WAVE: u16 = 10_000;
+
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct DrainRequest {
+    /// The name of one of the server's jobdefs.
+    pub processor: Name,
+    /// How many processes run at once, 1 to 64; 1 by default.
+    pub robots: Option<u16>,
+    /// Items per process, 1 to 10,000. Without it the processor runs once per item, as an ordinary jobdef.
+    pub wave_size: Option<u16>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum DrainState {
+    Running,
+    Finished,
+    Cancelled,
+    /// The processor could not be started.
+    Failed,
+}
+
+/// What a drain has settled.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct DrainCounts {
+    pub successful: u64,
+    pub business_exceptions: u64,
+    pub system_exceptions: u64,
+    /// Failed attempts that were followed by a retry.
+    pub retries: u64,
+}
+
+impl DrainCounts {
+    pub fn done(&self) -> u64 {
+        self.successful + self.business_exceptions + self.system_exceptions
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Drain {
+    pub id: Name,
+    pub queue: Namespace,
+    pub processor: Name,
+    pub robots: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wave_size: Option<u16>,
+    pub state: DrainState,
+    #[serde(flatten)]
+    pub counts: DrainCounts,
+    /// Unfinished items in the queue.
+    pub remaining: u64,
+    pub per_second: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub seconds_left: Option<f64>,
+    pub started_at: Timestamp,
+    /// When its runner last reported progress. Another server takes over a few seconds after that.
+    pub updated_at: Timestamp,
+    /// The process that runs it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub runner: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+impl Drain {
+    /// Checks a request. The drain is not stored.
+    pub async fn new(ledger: &Ledger, queue: Namespace, request: DrainRequest) -> Result<Self> {
+        for (what, value, max) in [("robots", request.robots, MAX_ROBOTS), ("waveSize", request.wave_size, MAX_WAVE)] {
+            if let Some(value) = value.filter(|value| !(1..=max).contains(value)) {
+                return Err(Error::invalid(what, &value.to_string(), format!("is not between 1 and {max}")));
+            }
+        }
+        let now = ledger.clock().now();
+        Ok(Self {
+            id: Name::trusted(format!("drain-{}", crate::random_hex::<6>()?)),
+            remaining: remaining(ledger, &queue).await?,
+            queue,
+            processor: request.processor,
+            robots: request.robots.unwrap_or(1),
+            wave_size: request.wave_size,
+            state: DrainState::Running,
+            counts: DrainCounts::default(),
+            per_second: 0.0,
+            seconds_left: None,
+            started_at: now,
+            updated_at: now,
+            runner: None,
+            error: None,
+        })
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.state == DrainState::Running
+    }
+
+    #[expect(clippy::cast_precision_loss, reason = "a rate is an estimate")]
+    pub fn set_progress(&mut self, counts: DrainCounts, remaining: u64, now: Timestamp) {
+        let rate = counts.done() as f64 * 1_000.0 / now.since_ms(self.started_at).max(1) as f64;
+        (self.counts, self.remaining, self.updated_at) = (counts, remaining, now);
+        self.per_second = (rate * 100.0).round() / 100.0;
+        self.seconds_left = (rate > 0.0 && self.is_running()).then(|| (remaining as f64 / rate).ceil());
+    }
+
+    fn record(&self) -> Result<Record> {
+        let expires_at = if self.is_running() { Timestamp::MAX } else { self.updated_at.plus_ms(KEPT_MS) };
+        Ok(Record::new(KIND, self.id.as_str(), self)?.expiring(expires_at))
+    }
+}
+
+pub async fn remaining(ledger: &Ledger, queue: &Namespace) -> Result<u64> {
+    let filter = QueueFilter { namespace: Some(queue.clone()), activity: None };
+    Ok(crate::queues::summary(&**ledger.store(), filter).await?.count(|state| !state.is_final()))
+}
+
+pub async fn start(ledger: &Ledger, drain: &Drain, author: &Author) -> Result<()> {
+    if let Some(other) = list(ledger).await?.iter().find(|other| other.is_running() && other.queue == drain.queue) {
+        return Err(Error::conflict(format!(
+            "{} is already draining {}; wait for it or cancel it",
+            other.id, other.queue
+        )));
+    }
+    ledger.store().swap_record(None, drain.record()?).await?;
+    author.record(ledger, format!("start {} on {} with {}", drain.id, drain.queue, drain.processor)).await;
+    Ok(())
+}
+
+/// Newest first.
+pub async fn list(ledger: &Ledger) -> Result<Vec<Drain>> {
+    let mut drains: Vec<Drain> =
+        ledger.store().records(KIND.into(), None).await?.iter().map(Record::decode).collect::<Result<_>>()?;
+    drains.sort_by_key(|drain| std::cmp::Reverse(drain.started_at));
+    Ok(drains)
+}
+
+/// Changes a stored drain without losing a concurrent change, and returns it.
+pub async fn update(ledger: &Ledger, id: &Name, change: impl Fn(&mut Drain)) -> Result<Drain> {
+    loop {
+        let record = ledger.store().records(KIND.into(), Some(id.to_string())).await?.pop();
+        let record = record.ok_or_else(|| Error::not_found("drain", id.as_str()))?;
+        let mut drain: Drain = record.decode()?;
+        change(&mut drain);
+        if ledger.store().swap_record(Some(record.value), drain.record()?).await? {
+            return Ok(drain);
+        }
+    }
+}
+
+/// Stops a drain from claiming. Its running processes finish.
+pub async fn cancel(ledger: &Ledger, id: &Name, author: &Author) -> Result<Drain> {
+    let drain = update(ledger, id, |drain| {
+        if drain.is_running() {
+            (drain.state, drain.seconds_left) = (DrainState::Cancelled, None);
+        }
+    })
+    .await?;
+    author.record(ledger, format!("cancel {id}")).await;
+    Ok(drain)
+}

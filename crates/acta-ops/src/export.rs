@@ -1,0 +1,176 @@
+//! Reports: jobs as CSV, a workbook or JSON lines.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader, BufWriter, Seek, Write};
+
+use acta_core::store::{Found, JobQuery};
+use acta_core::{Error, Item, Json, Result, Store};
+use indexmap::{IndexMap, IndexSet};
+use rust_xlsxwriter::{Workbook, XlsxError};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::import::Format;
+
+const FIXED: [&str; 14] = [
+    "id",
+    "queue",
+    "key",
+    "lane",
+    "name",
+    "status",
+    "attempts",
+    "exceptionKind",
+    "exceptionCode",
+    "exception",
+    "createdAt",
+    "claimedAt",
+    "finishedAt",
+    "durationMs",
+];
+const MAX_COLUMNS: usize = 2_000;
+/// Spreadsheets round numbers with more digits.
+const MAX_DIGITS: usize = 15;
+
+#[derive(Default, Serialize, Deserialize)]
+struct Cell {
+    text: String,
+    is_number: bool,
+}
+
+impl Cell {
+    fn of(json: &str) -> Self {
+        match serde_json::from_str::<Option<String>>(json) {
+            Ok(text) => Self { text: text.unwrap_or_default(), is_number: false },
+            Err(_) => Self {
+                text: json.into(),
+                is_number: json.len() <= MAX_DIGITS && json.parse().is_ok_and(f64::is_finite),
+            },
+        }
+    }
+}
+
+type Row = IndexMap<String, Cell>;
+
+fn io(error: impl std::fmt::Display) -> Error {
+    Error::Unavailable { place: "the report's temporary file".into(), why: error.to_string() }
+}
+
+/// Writes the matching jobs, oldest first, to a temporary file and returns it rewound.
+pub async fn export(store: &dyn Store, query: JobQuery, format: Format) -> Result<File> {
+    // The columns are known only after the last job, so the rows are spooled first.
+    let mut spool = BufWriter::new(tempfile::tempfile().map_err(io)?);
+    let mut columns: IndexSet<String> = FIXED.into_iter().map(Into::into).collect();
+    let mut unreadable = crate::jobs::for_each(store, query, |found| {
+        let line = if format == Format::Jsonl {
+            serde_json::to_string(&Item::new(&found.namespace, &found.job))
+        } else {
+            let row = row(&found);
+            columns.extend(row.keys().skip(FIXED.len()).cloned());
+            serde_json::to_string(&row)
+        };
+        if columns.len() > MAX_COLUMNS {
+            return Err(Error::invalid(
+                "format",
+                format.name(),
+                format!("is limited to {MAX_COLUMNS} columns; use jsonl"),
+            ));
+        }
+        writeln!(spool, "{}", line.map_err(io)?.replace(['\n', '\r'], " ")).map_err(io)
+    })
+    .await?;
+    unreadable.pop().map_or(Ok(()), Err)?;
+    let mut spool = spool.into_inner().map_err(io)?;
+    spool.rewind().map_err(io)?;
+    if format == Format::Jsonl {
+        return Ok(spool);
+    }
+    columns.sort_by_key(|column| column.starts_with("output"));
+    let write = move || {
+        let header = columns.iter().map(|column| Cell { text: column.clone(), is_number: false }).collect();
+        let rows = std::iter::once(Ok(header)).chain(BufReader::new(spool).lines().map(|line| {
+            let mut row: Row = serde_json::from_str(&line.map_err(io)?).map_err(io)?;
+            Ok(columns.iter().map(|column| row.swap_remove(column).unwrap_or_default()).collect())
+        }));
+        let mut file = tempfile::tempfile().map_err(io)?;
+        if format == Format::Xlsx { write_xlsx(&mut file, rows) } else { write_csv(&mut file, rows) }?;
+        file.rewind().map_err(io)?;
+        Ok(file)
+    };
+    tokio::task::spawn_blocking(write).await.map_err(io)?
+}
+
+fn row(found: &Found) -> Row {
+    let item = Item::new(&found.namespace, &found.job);
+    let exception = item.exception.as_ref();
+    let fixed = [
+        json!(item.id),
+        json!(found.namespace),
+        json!(item.key),
+        json!(item.lane),
+        json!(item.name),
+        json!(item.status),
+        json!(item.attempts),
+        json!(exception.map(|exception| exception.kind)),
+        json!(exception.map(|exception| &exception.code)),
+        json!(exception.map(|exception| &exception.message)),
+        json!(item.created_at),
+        json!(item.claimed_at),
+        json!(item.finished_at),
+        json!(item.claimed_at.zip(item.finished_at).map(|(start, end)| end.since_ms(start))),
+    ];
+    let mut row: Row =
+        FIXED.into_iter().zip(fixed).map(|(name, value)| (name.into(), Cell::of(&value.to_string()))).collect();
+    for (prefix, value) in [("payload", Some(item.payload)), ("output", item.output)] {
+        let Some(value) = value else { continue };
+        match serde_json::from_str::<IndexMap<String, Json>>(value.as_str()) {
+            Ok(members) => {
+                row.extend(members.iter().map(|(name, value)| (format!("{prefix}.{name}"), Cell::of(value.as_str()))));
+            }
+            Err(_) => row.extend([(prefix.into(), Cell::of(value.as_str().trim()))]),
+        }
+    }
+    row
+}
+
+fn write_csv(file: &mut File, rows: impl Iterator<Item = Result<Vec<Cell>>>) -> Result<()> {
+    // Excel needs the byte order mark to read UTF-8. Quoting keeps a semicolon or a tab from starting a new cell.
+    file.write_all("\u{feff}".as_bytes()).map_err(io)?;
+    let mut writer = csv::WriterBuilder::new().quote_style(csv::QuoteStyle::NonNumeric).from_writer(file);
+    let defused = |Cell { text, .. }| {
+        let is_amount = text
+            .strip_prefix('-')
+            .is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit() || b".,".contains(&byte)));
+        let is_formula = text.trim_start().starts_with(['=', '+', '-', '@']) || text.starts_with(['\t', '\r']);
+        if is_formula && !is_amount { format!("'{text}") } else { text }
+    };
+    for row in rows {
+        writer.write_record(row?.into_iter().map(defused)).map_err(io)?;
+    }
+    writer.flush().map_err(io)
+}
+
+fn write_xlsx(file: &mut File, rows: impl Iterator<Item = Result<Vec<Cell>>>) -> Result<()> {
+    let unfit = |error: XlsxError| {
+        Error::invalid("format", "xlsx", format!("cannot hold this report ({error}); use csv or jsonl"))
+    };
+    let mut workbook = Workbook::new();
+    let sheet = workbook.add_worksheet_with_constant_memory().map_err(io)?;
+    sheet
+        .set_freeze_panes(1, 0)
+        .and_then(|sheet| sheet.set_row_format(0, &rust_xlsxwriter::Format::new().set_bold()))
+        .map_err(unfit)?;
+    for (row, cells) in (0..).zip(rows) {
+        for (column, cell) in (0..).zip(cells?) {
+            if row == 0 {
+                sheet.set_column_width(column, 24).map_err(unfit)?;
+            }
+            match cell.text.parse::<f64>() {
+                Ok(number) if cell.is_number => sheet.write_number(row, column, number),
+                _ => sheet.write_string(row, column, cell.text),
+            }
+            .map_err(unfit)?;
+        }
+    }
+    workbook.save_to_writer(file).map_err(io)
+}

@@ -1,0 +1,196 @@
+//! Which columns become fields of an item, and which its payload.
+
+use std::collections::HashSet;
+
+use acta_core::store::NewJob;
+use acta_core::{Error, Family, Json, Name, Span};
+use serde::Serializer as _;
+
+use super::Options;
+use crate::items::NewItem;
+
+/// Fields that a heading sets in any case or spacing.
+const LOOSE: [&str; 7] = ["key", "lane", "unique", "maxAttempts", "retryable", "runAt", "expiresAt"];
+/// Fields whose names are common business headings too. Only the exact spelling sets them.
+const EXACT: [&str; 4] = ["payload", "name", "lease", "priority"];
+
+pub(super) fn normalized(heading: &str) -> String {
+    let is_spacing = |character: &char| character.is_whitespace() || "_-:\u{feff}\u{200b}".contains(*character);
+    heading.chars().filter(|character| !is_spacing(character)).flat_map(char::to_lowercase).collect()
+}
+
+fn field_like(heading: &str) -> Option<&'static str> {
+    let heading = normalized(heading);
+    LOOSE.into_iter().chain(EXACT).find(|field| field.eq_ignore_ascii_case(&heading))
+}
+
+/// Whether a heading resembles a field or is named in the options.
+pub(super) fn is_known(heading: &str, options: &Options) -> bool {
+    let mapped = options.map.iter().filter_map(|entry| Some(entry.split_once('=')?.1));
+    field_like(heading).is_some()
+        || mapped.chain(options.keep.iter().map(String::as_str)).any(|named| normalized(named) == normalized(heading))
+}
+
+struct Column {
+    heading: String,
+    in_payload: bool,
+}
+
+pub(super) struct Columns {
+    all: Vec<Column>,
+    /// Each field with the index of its column.
+    fields: Vec<(&'static str, usize)>,
+    family: Family,
+}
+
+impl Columns {
+    pub(super) fn new(headings: &[String], options: &Options, family: Family) -> Result<Self, String> {
+        let mut seen = HashSet::new();
+        if let Some(twice) = headings.iter().find(|heading| !heading.trim().is_empty() && !seen.insert(*heading)) {
+            return Err(format!("the column {twice:?} appears twice; rename one"));
+        }
+        let find = |flag: &str, wanted: &str| {
+            let loosely = || headings.iter().position(|heading| normalized(heading) == normalized(wanted));
+            let found = headings.iter().position(|heading| heading == wanted).or_else(loosely);
+            found.ok_or_else(|| format!("{flag} names {wanted:?}, but the columns are {headings:?}"))
+        };
+        let kept = options.keep.iter().map(|column| find("--keep", column)).collect::<Result<Vec<_>, _>>()?;
+        let mut fields = Vec::new();
+        for entry in &options.map {
+            let parsed = entry.split_once('=').and_then(|(field, column)| Some((field_like(field)?, column)));
+            let (field, column) =
+                parsed.filter(|(field, _)| fields.iter().all(|(other, _)| other != field)).ok_or_else(|| {
+                    format!(
+                        "--map {entry:?} must be FIELD=COLUMN, once per field: {}, {}",
+                        LOOSE.join(", "),
+                        EXACT.join(", ")
+                    )
+                })?;
+            fields.push((field, find("--map", column)?));
+        }
+        let free: Vec<usize> = (0..headings.len())
+            .filter(|index| !kept.contains(index) && fields.iter().all(|(_, mapped)| mapped != index))
+            .collect();
+        for field in LOOSE.into_iter().chain(EXACT) {
+            let exact = free.iter().find(|index| headings[**index] == field);
+            let mut loose =
+                free.iter().filter(|index| LOOSE.contains(&field) && field_like(&headings[**index]) == Some(field));
+            match (exact, loose.next(), loose.next()) {
+                _ if fields.iter().any(|(mapped, _)| *mapped == field) => {}
+                (Some(index), ..) | (None, Some(index), None) => fields.push((field, *index)),
+                (None, Some(one), Some(other)) => {
+                    return Err(format!(
+                        "both {:?} and {:?} could be {field}; choose one with --map {field}=COLUMN",
+                        headings[*one], headings[*other]
+                    ));
+                }
+                (None, None, _) => {}
+            }
+        }
+        let has_payload = fields.iter().any(|(field, _)| *field == "payload");
+        let column = |(index, heading): (usize, &String)| {
+            let is_consumed = fields.iter().any(|(field, at)| *at == index && (field == heading || has_payload));
+            Column {
+                heading: heading.clone(),
+                in_payload: kept.contains(&index) || !(is_consumed || heading.trim().is_empty()),
+            }
+        };
+        Ok(Self { all: headings.iter().enumerate().map(column).collect(), fields, family })
+    }
+
+    /// Keeps the only column without a heading if it has values, as the index column of a data frame does.
+    pub(super) fn adopt_unnamed(&mut self, cells: &[String]) {
+        let mut unnamed = self.all.iter_mut().enumerate().filter(|(_, column)| column.heading.trim().is_empty());
+        if let (Some((index, column)), None) = (unnamed.next(), unnamed.next()) {
+            column.in_payload |= cells.get(index).is_some_and(|cell| !cell.trim().is_empty());
+        }
+    }
+
+    pub(super) fn describe(&self) -> String {
+        if self.fields.is_empty() {
+            return "every column is payload; --map key=COLUMN makes one a field".into();
+        }
+        let fields: Vec<_> =
+            self.fields.iter().map(|(field, index)| format!("{field} from {:?}", self.all[*index].heading)).collect();
+        format!("fields: {}", fields.join(", "))
+    }
+
+    pub(super) fn item(&self, cells: &[String]) -> Result<NewItem, String> {
+        let has_no_heading = |index: usize| {
+            self.all.get(index).is_none_or(|column| !column.in_payload && column.heading.trim().is_empty())
+        };
+        if let Some(index) = (0..cells.len()).find(|index| has_no_heading(*index) && !cells[*index].trim().is_empty()) {
+            return Err(format!(
+                "cell {} has no heading; add one, quote cells that contain the delimiter, or set --header-row",
+                index + 1
+            ));
+        }
+        let cell = |index: usize| cells.get(index).map_or("", String::as_str);
+        let mut item = NewItem::default();
+        for (field, index) in &self.fields {
+            self.set(&mut item, field, cell(*index)).map_err(|why| {
+                let heading = &self.all[*index].heading;
+                format!("column {heading:?}: {why}; if the column is business data, add --keep {heading:?}")
+            })?;
+        }
+        let mut members = self
+            .all
+            .iter()
+            .enumerate()
+            .filter(|(_, column)| column.in_payload)
+            .map(|(index, column)| (&column.heading, cell(index)));
+        if item.payload.is_none() {
+            let mut text = Vec::new();
+            serde_json::Serializer::new(&mut text).collect_map(members).map_err(|error| error.to_string())?;
+            item.payload = Some(Json::new(String::from_utf8_lossy(&text)).map_err(|error| error.to_string())?);
+        } else if let Some((other, _)) = members.next() {
+            return Err(format!(
+                "the payload column replaces the whole payload, so {other:?} would be lost; add --keep payload to keep both"
+            ));
+        }
+        Ok(item)
+    }
+
+    fn set(&self, item: &mut NewItem, field: &str, cell: &str) -> Result<(), Error> {
+        let text = cell.trim();
+        let wrong = |expected: &str| Error::invalid("value", cell, format!("is not {expected}"));
+        let boolean = || match text.to_lowercase().as_str() {
+            "true" | "yes" | "y" | "1" => Ok(Some(true)),
+            "false" | "no" | "n" | "0" => Ok(Some(false)),
+            _ => Err(wrong("true or false")),
+        };
+        let whole = text.strip_suffix(".0").unwrap_or(text);
+        match field {
+            "payload" => item.payload = Some(Json::new(cell)?),
+            _ if text.is_empty() => {}
+            "key" => item.key = Some(text.into()),
+            "lane" => item.lane = Some(text.into()),
+            "unique" => item.unique = boolean()?,
+            "retryable" => item.retryable = boolean()?,
+            "maxAttempts" => item.max_attempts = Some(whole.parse().map_err(|_| wrong("a whole number"))?),
+            "runAt" => item.run_at = Some(text.into()),
+            "expiresAt" => item.expires_at = Some(text.into()),
+            "name" => item.name = Some(Name::new("job name", text)?.to_string()),
+            "lease" => item.lease = Some(text.parse::<Span>()?.to_string()),
+            _ => {
+                let priority = whole.parse().map_err(|_| wrong("a number from 0 to 100"))?;
+                acta_core::policy::check_priority(self.family, priority)?;
+                item.priority = Some(priority);
+            }
+        }
+        Ok(())
+    }
+
+    /// A `name` column that overrides the default job name in every row probably holds names of people or things.
+    pub(super) fn check_name_clash(&self, options: &Options, jobs: &[NewJob]) -> Result<(), String> {
+        let Some(default) = &options.defaults.name else { return Ok(()) };
+        let is_confirmed = options.map.iter().any(|entry| entry.starts_with("name="));
+        let is_unused = jobs.iter().all(|job| job.name.as_ref().is_some_and(|name| name.as_str() != default));
+        if self.fields.iter().any(|(field, _)| *field == "name") && is_unused && !is_confirmed && !jobs.is_empty() {
+            return Err(format!(
+                "the column \"name\" overrides --name {default} in every row; add --keep name if it is business data, or --map name=name"
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,60 @@
+//! Times as people type them. The order of day and month and the time zone are never guessed.
+
+use acta_core::{Span, Timestamp};
+use jiff::civil::DateTime;
+use jiff::fmt::strtime;
+use jiff::tz::TimeZone;
+
+use super::{ImportError, Options};
+
+pub(super) struct Dates {
+    formats: Vec<String>,
+    zone: Option<TimeZone>,
+}
+
+impl Dates {
+    pub(super) fn new(options: &Options) -> super::Result<Self> {
+        let separated = |parts: [&str; 3]| ["/", ".", "-"].map(|separator| parts.join(separator)).to_vec();
+        let dates = match options.date_format.as_deref() {
+            None => Vec::new(),
+            Some("dmy") => separated(["%d", "%m", "%Y"]),
+            Some("mdy") => separated(["%m", "%d", "%Y"]),
+            Some(pattern) if pattern.contains('%') => vec![pattern.to_owned()],
+            Some(other) => {
+                return Err(ImportError(format!("--date-format {other:?} is not dmy, mdy or a pattern like %d.%m.%Y")));
+            }
+        };
+        let times = ["", " %H:%M", " %H:%M:%S", " %I:%M %p", " %I:%M:%S %p"];
+        let dates = dates.into_iter().chain(separated(["%Y", "%m", "%d"]));
+        let formats = dates.flat_map(|date| times.map(|time| format!("{date}{time}"))).collect();
+        let zone = |name: &str| {
+            TimeZone::get(name)
+                .map_err(|_| ImportError(format!("--timezone {name:?} is not a zone like Europe/Berlin or UTC")))
+        };
+        Ok(Self { formats, zone: options.timezone.as_deref().map(zone).transpose()? })
+    }
+
+    /// Rewrites a time as RFC 3339. A duration stays as it is.
+    pub(super) fn resolve(&self, text: &str) -> Result<String, &'static str> {
+        let text = text.trim();
+        if text.parse::<Span>().is_ok() || text.parse::<Timestamp>().is_ok() {
+            return Ok(text.into());
+        }
+        // `%Y` also accepts two digits, which would read 03/04/31 as the year 3.
+        let mut parsed = self.formats.iter().filter_map(|format| strtime::parse(format, text).ok());
+        let local = match parsed.find(|time| time.year().is_some_and(|year| year >= 1970)) {
+            Some(time) if time.offset().is_some() => {
+                return time.to_timestamp().map(|time| time.to_string()).map_err(|_| "is not a valid time");
+            }
+            Some(time) => time.to_datetime().ok(),
+            None => text.parse::<DateTime>().ok().filter(|_| text.contains('T')),
+        };
+        let local = local.ok_or(
+            "is not a date like 2031-03-04 09:00; give its form with --date-format dmy, mdy or a pattern like %d.%m.%y",
+        )?;
+        let zone = self.zone.as_ref().ok_or("has no time zone; give one with --timezone, like Europe/Berlin or UTC")?;
+        let time = zone.to_ambiguous_timestamp(local).unambiguous();
+        time.map(|time| time.to_string())
+            .map_err(|_| "is skipped or repeated by a clock change in that zone; add an offset, like +01:00")
+    }
+}

@@ -1,0 +1,154 @@
+//! CSV and its relatives: the delimiter, quoting and line numbers.
+
+use std::io::{BufRead, BufReader, Read};
+
+use csv_core::ReadFieldResult;
+
+use super::encoding::CellDecoder;
+use super::table::{self, Row};
+use super::{Collector, ImportError, MAX_COLUMNS, MAX_ROW_BYTES, Options, Result, at};
+
+const DELIMITERS: [u8; 4] = *b",;\t|";
+
+pub(super) fn read(start: &[u8], input: impl Read, collector: &mut Collector<'_>) -> Result<()> {
+    let options = collector.options;
+    let declared = match start.strip_prefix(b"\"").unwrap_or(start) {
+        [b's' | b'S', b'e' | b'E', b'p' | b'P', b'=', delimiter, b'\r' | b'\n' | b'"', ..] => Some(*delimiter),
+        _ => None,
+    };
+    let delimiter = match (options.delimiter.as_deref().map(str::as_bytes), declared) {
+        (Some(b"tab" | br"\t"), _) => b'\t',
+        (Some(&[delimiter]), _) | (None, Some(delimiter)) if !b"\"\r\n".contains(&delimiter) => delimiter,
+        (Some(_), _) => return Err(ImportError("--delimiter must be one character, like ';', or tab".into())),
+        (None, _) => detect(start, options)?,
+    };
+    let mut rows = Rows::new(BufReader::new(input), delimiter);
+    rows.decoder.is_utf8 = options.encoding.as_ref().map(|_| true);
+    table::read(&mut rows.by_ref().skip(usize::from(declared.is_some())), collector)?;
+    if rows.decoder.is_utf8 == Some(false) {
+        collector.warn("the file is not UTF-8 and was read as Windows-1252; --encoding selects another encoding");
+    }
+    Ok(())
+}
+
+/// Chooses the delimiter under which a header is found and the most rows fit it.
+fn detect(start: &[u8], options: &Options) -> Result<u8> {
+    let score = |delimiter| {
+        let rows = Rows::new(start, delimiter).map_while(Result::ok).filter(|row| table::is_relevant(row, options));
+        let rows: Vec<Row> = rows.take(table::LOOKAHEAD).collect();
+        let (header, body) = rows.get(table::header_index(&rows, options)..)?.split_first()?;
+        let fitting = body.iter().filter(|row| row.cells.len() == header.cells.len()).count();
+        (header.cells.len() > 1).then(|| (table::names_a_field(header, options), fitting, header.cells.len()))
+    };
+    let mut scores = DELIMITERS.map(|delimiter| (score(delimiter), delimiter));
+    scores.sort_by_key(|(score, _)| std::cmp::Reverse(*score));
+    match scores {
+        [(Some(best), one), (Some(second), other), ..] if best == second => Err(ImportError(format!(
+            "both {:?} and {:?} could separate the columns; choose one with --delimiter",
+            char::from(one),
+            char::from(other)
+        ))),
+        [(_, best), ..] => Ok(best),
+    }
+}
+
+/// The parser accepts any input. This wrapper sees each cell's raw bytes too, to refuse broken quotes.
+struct Rows<R> {
+    input: R,
+    parser: csv_core::Reader,
+    delimiter: u8,
+    decoder: CellDecoder,
+    line: u64,
+    /// The last byte that was counted for `line`.
+    previous: u8,
+    raw: Vec<u8>,
+    cell: Vec<u8>,
+}
+
+impl<R: BufRead> Rows<R> {
+    fn new(input: R, delimiter: u8) -> Self {
+        let parser = csv_core::ReaderBuilder::new().delimiter(delimiter).build();
+        Self {
+            input,
+            parser,
+            delimiter,
+            decoder: CellDecoder { is_utf8: None },
+            line: 1,
+            previous: 0,
+            raw: Vec::new(),
+            cell: Vec::new(),
+        }
+    }
+
+    fn count_lines(&mut self, range: std::ops::Range<usize>) {
+        for &byte in &self.raw[range] {
+            self.line += u64::from(byte == b'\r' || (byte == b'\n' && self.previous != b'\r'));
+            self.previous = byte;
+        }
+    }
+
+    /// Fills `raw` and `cell`, but stops early after `budget` bytes.
+    fn read_cell(&mut self, budget: usize) -> Result<ReadFieldResult> {
+        self.raw.clear();
+        self.cell.clear();
+        let mut output = [0; 256];
+        loop {
+            let input = self.input.fill_buf()?;
+            let (result, consumed, written) = self.parser.read_field(input, &mut output);
+            self.raw.extend_from_slice(&input[..consumed]);
+            self.cell.extend_from_slice(&output[..written]);
+            self.input.consume(consumed);
+            if matches!(result, ReadFieldResult::Field { .. } | ReadFieldResult::End) || self.raw.len() > budget {
+                return Ok(result);
+            }
+        }
+    }
+
+    fn read_row(&mut self) -> Result<Option<Row>> {
+        let (mut row, mut budget) = (Row { line: 0, cells: Vec::new(), is_sparse: false }, MAX_ROW_BYTES);
+        loop {
+            let result = self.read_cell(budget)?;
+            let mut start = 0;
+            if row.cells.is_empty() {
+                start = self.raw.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
+                self.count_lines(0..start);
+                row.line = self.line;
+            }
+            let too_long =
+                || at(row.line, "the row has more than 4 MiB or 16,384 cells; check for a quote that is never closed");
+            budget =
+                budget.checked_sub(self.raw.len()).filter(|_| row.cells.len() < MAX_COLUMNS).ok_or_else(too_long)?;
+            let ReadFieldResult::Field { record_end } = result else { return Ok(None) };
+            if !is_well_quoted(&self.raw[start..], self.delimiter) {
+                return Err(at(
+                    self.line,
+                    "the quote opened here is never closed at the end of its cell; close it, and write a quote inside a cell as \"\"",
+                ));
+            }
+            row.cells.push(self.decoder.decode(&self.cell).map_err(|why| at(self.line, why))?);
+            self.count_lines(start..self.raw.len());
+            if record_end {
+                return Ok(Some(row));
+            }
+        }
+    }
+}
+
+impl<R: BufRead> Iterator for Rows<R> {
+    type Item = Result<Row>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.read_row().transpose()
+    }
+}
+
+fn is_well_quoted(raw: &[u8], delimiter: u8) -> bool {
+    let Some(mut rest) = raw.strip_prefix(b"\"") else { return true };
+    while let Some(quote) = rest.iter().position(|byte| *byte == b'"') {
+        match &rest[quote + 1..] {
+            [b'"', inside @ ..] => rest = inside,
+            after => return after.iter().all(|byte| *byte == delimiter || byte.is_ascii_whitespace()),
+        }
+    }
+    false
+}

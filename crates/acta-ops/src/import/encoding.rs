@@ -1,0 +1,41 @@
+//! Character encodings.
+
+use std::io::Read;
+
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs_io::DecodeReaderBytesBuilder;
+
+use super::{ImportError, Result};
+
+/// Converts UTF-16 or a named encoding to UTF-8 and drops a byte order mark. Other bytes pass unchanged.
+pub(super) fn transcoded<R: Read>(start: &[u8], input: R, label: Option<&str>) -> Result<impl Read + use<R>> {
+    let encoding = match (label, start) {
+        (Some(label), _) => Some(Encoding::for_label_no_replacement(label.as_bytes()).ok_or_else(|| {
+            ImportError(format!("--encoding {label:?} is unknown; try utf-8, windows-1250 or shift_jis"))
+        })?),
+        (None, [1..=127, 0, ..]) => Some(UTF_16LE),
+        (None, [0, 1..=127, ..]) => Some(UTF_16BE),
+        (None, _) => None,
+    };
+    // Decoding UTF-8 here would hide damage behind replacement characters.
+    let encoding = encoding.filter(|encoding| *encoding != UTF_8);
+    Ok(DecodeReaderBytesBuilder::new().encoding(encoding).utf8_passthru(true).strip_bom(true).build(input))
+}
+
+/// Decodes cells as UTF-8 or Windows-1252. The first cell that is not ASCII decides.
+pub(super) struct CellDecoder {
+    pub(super) is_utf8: Option<bool>,
+}
+
+impl CellDecoder {
+    pub(super) fn decode(&mut self, bytes: &[u8]) -> std::result::Result<String, &'static str> {
+        if bytes.contains(&0) {
+            return Err("this is binary data, not text; save the file as CSV in UTF-8 or as .xlsx");
+        }
+        let text = std::str::from_utf8(bytes);
+        if !bytes.is_ascii() && *self.is_utf8.get_or_insert(text.is_ok()) != text.is_ok() {
+            return Err("the file mixes UTF-8 with another encoding; save it as UTF-8 or set --encoding");
+        }
+        Ok(text.map_or_else(|_| WINDOWS_1252.decode_without_bom_handling(bytes).0.into_owned(), Into::into))
+    }
+}

@@ -1,0 +1,177 @@
+//! Reads items from CSV, workbooks and JSON. A file is accepted whole or not at all.
+
+mod columns;
+mod dates;
+mod delimited;
+mod encoding;
+mod json;
+mod table;
+mod workbook;
+
+use std::fmt::Display;
+use std::io::{Cursor, Read};
+
+use acta_core::policy::MOST_ENQUEUED;
+use acta_core::store::NewJob;
+use acta_core::{Family, Timestamp};
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use crate::items::NewItem;
+
+/// The longest row or JSON item. A payload has at most 1 MiB, but quoting and escapes add to that.
+const MAX_ROW_BYTES: usize = 4 << 20;
+/// All items are in memory until they are added in one transaction.
+const MAX_TOTAL_BYTES: usize = 512 << 20;
+const MAX_COLUMNS: usize = 16_384;
+const MAX_WARNINGS: usize = 20;
+/// How much of a file is used to detect its format.
+const SAMPLE_BYTES: u64 = 256 << 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Format {
+    Csv,
+    Xlsx,
+    /// JSON lines. An import also accepts a JSON array.
+    Jsonl,
+}
+
+impl Format {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Csv => "csv",
+            Self::Xlsx => "xlsx",
+            Self::Jsonl => "jsonl",
+        }
+    }
+
+    pub fn of_extension(extension: &str) -> Option<Self> {
+        match extension.to_ascii_lowercase().as_str() {
+            "csv" | "tsv" => Some(Self::Csv),
+            "xlsx" | "xlsm" | "xls" | "ods" => Some(Self::Xlsx),
+            "jsonl" | "ndjson" | "json" => Some(Self::Jsonl),
+            _ => None,
+        }
+    }
+}
+
+/// How to read a file. What is not set is detected, or refused if it is ambiguous.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    pub format: Option<Format>,
+    pub sheet: Option<String>,
+    pub delimiter: Option<String>,
+    pub encoding: Option<String>,
+    pub header_row: Option<u64>,
+    /// Entries of the form `field=Column`.
+    pub map: Vec<String>,
+    pub keep: Vec<String>,
+    pub date_format: Option<String>,
+    pub timezone: Option<String>,
+    pub defaults: NewItem,
+}
+
+#[derive(Debug, Default)]
+pub struct Imported {
+    pub jobs: Vec<NewJob>,
+    /// Which columns became fields.
+    pub notes: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+/// The place, the cause and the fix. Options are named as the command line's flags.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct ImportError(String);
+
+type Result<T> = std::result::Result<T, ImportError>;
+
+impl From<std::io::Error> for ImportError {
+    fn from(error: std::io::Error) -> Self {
+        Self(error.to_string())
+    }
+}
+
+fn at(line: u64, why: impl Display) -> ImportError {
+    ImportError(format!("line {line}: {why}"))
+}
+
+/// Checks items and collects them.
+struct Collector<'o> {
+    options: &'o Options,
+    family: Family,
+    now: Timestamp,
+    dates: dates::Dates,
+    bytes: usize,
+    imported: Imported,
+}
+
+impl Collector<'_> {
+    fn push(&mut self, mut item: NewItem) -> std::result::Result<(), String> {
+        if self.imported.jobs.len() == MOST_ENQUEUED {
+            return Err(format!(
+                "item {} is past the limit of {MOST_ENQUEUED} items; split the file",
+                MOST_ENQUEUED + 1
+            ));
+        }
+        for (field, text) in [("runAt", &mut item.run_at), ("expiresAt", &mut item.expires_at)] {
+            if let Some(text) = text {
+                *text =
+                    self.dates.resolve(text).map_err(|why| acta_core::Error::invalid(field, text, why).to_string())?;
+            }
+        }
+        let job = item.or(&self.options.defaults).into_job(self.now).map_err(|error| error.to_string())?;
+        job.check(self.family, None).map_err(|error| error.to_string())?;
+        self.bytes += job.payload.as_str().len();
+        if self.bytes > MAX_TOTAL_BYTES {
+            return Err(format!("the payloads exceed {} MiB in total; split the file", MAX_TOTAL_BYTES >> 20));
+        }
+        self.imported.jobs.push(job);
+        Ok(())
+    }
+
+    fn warn(&mut self, warning: impl Display) {
+        match self.imported.warnings.len() {
+            ..MAX_WARNINGS => self.imported.warnings.push(warning.to_string()),
+            MAX_WARNINGS => self.imported.warnings.push("further warnings are not shown".into()),
+            _ => {}
+        }
+    }
+}
+
+/// The start of the input, and a reader that still yields all of it.
+fn sample<R: Read>(mut input: R) -> Result<(Vec<u8>, impl Read + use<R>)> {
+    let mut start = Vec::new();
+    input.by_ref().take(SAMPLE_BYTES).read_to_end(&mut start)?;
+    Ok((start.clone(), Cursor::new(start).chain(input)))
+}
+
+/// Reads the items for a queue of `family`. Relative times count from `now`.
+pub fn read(input: &mut dyn Read, options: &Options, family: Family, now: Timestamp) -> Result<Imported> {
+    let mut collector =
+        Collector { options, family, now, dates: dates::Dates::new(options)?, bytes: 0, imported: Imported::default() };
+    let (start, input) = sample(input)?;
+    if start.starts_with(&[0xd0, 0xcf, 0x11, 0xe0]) {
+        return Err(ImportError(
+            "this is an .xls or password-protected workbook; save it as .xlsx without a password".into(),
+        ));
+    }
+    if start.starts_with(b"PK\x03\x04") || options.format == Some(Format::Xlsx) {
+        workbook::read(input, &mut collector)?;
+        return Ok(collector.imported);
+    }
+    let (start, input) = sample(encoding::transcoded(&start, input, options.encoding.as_deref())?)?;
+    let first = start.trim_ascii_start().first();
+    let is_json = options.format.map_or(matches!(first, Some(b'{' | b'[')), |format| format == Format::Jsonl);
+    if !is_json {
+        delimited::read(&start, input, &mut collector)?;
+    } else if !options.map.is_empty() || !options.keep.is_empty() {
+        return Err(ImportError("--map and --keep apply to tables; JSON items name their own fields".into()));
+    } else if first == Some(&b'[') {
+        json::read_array(input, &mut collector)?;
+    } else {
+        json::read_lines(input, &mut collector)?;
+    }
+    Ok(collector.imported)
+}

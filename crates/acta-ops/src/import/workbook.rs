@@ -1,0 +1,122 @@
+//! `.xlsx` workbooks.
+
+use std::io::{Cursor, Read};
+
+use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx};
+
+use super::table::{self, Row};
+use super::{Collector, ImportError, MAX_COLUMNS, MAX_ROW_BYTES, Result, at};
+
+const MAX_FILE_BYTES: u64 = 32 << 20;
+const MAX_UNPACKED_BYTES: u64 = 256 << 20;
+
+type Workbook = Xlsx<Cursor<Vec<u8>>>;
+
+fn damaged(error: impl std::fmt::Display) -> ImportError {
+    ImportError(format!("this is not a readable .xlsx workbook ({error}); save it again as .xlsx or CSV"))
+}
+
+pub(super) fn read(input: impl Read, collector: &mut Collector<'_>) -> Result<()> {
+    let mut workbook = open(input)?;
+    let Some(sheet) = choose_sheet(&mut workbook, collector.options.sheet.as_deref())? else { return Ok(()) };
+    let mut reader = workbook.worksheet_cells_reader(&sheet).map_err(damaged)?;
+    let mut next = reader.next_cell().map_err(damaged)?;
+    let mut read_row = || {
+        let Some(index) = next.as_ref().map(|cell| cell.get_position().0) else { return Ok(None) };
+        let (mut row, mut bytes) = (Row { line: u64::from(index) + 1, cells: Vec::new(), is_sparse: true }, 0);
+        while let Some(cell) = next.take_if(|cell| cell.get_position().0 == index) {
+            let column = cell.get_position().1 as usize;
+            let text = text(cell.get_value()).map_err(|error| {
+                at(row.line, format!("cell {} holds the error {error}; correct its formula", column + 1))
+            })?;
+            bytes += text.len();
+            if column >= MAX_COLUMNS || bytes > MAX_ROW_BYTES {
+                return Err(at(row.line, "the row has more than 4 MiB or 16,384 cells"));
+            }
+            if !text.is_empty() {
+                row.cells.resize(row.cells.len().max(column + 1), String::new());
+                row.cells[column] = text;
+            }
+            next = reader.next_cell().map_err(damaged)?;
+        }
+        Ok(Some(row))
+    };
+    table::read(&mut std::iter::from_fn(|| read_row().transpose()), collector)
+}
+
+fn open(input: impl Read) -> Result<Workbook> {
+    let too_large = || ImportError("a workbook may have 32 MiB, and 256 MiB unpacked; save the sheet as CSV".into());
+    let mut bytes = Vec::new();
+    if input.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
+        return Err(too_large());
+    }
+    // The sizes that an archive declares may be false, so unpack it once to count.
+    let mut archive = zip::ZipArchive::new(Cursor::new(&bytes)).map_err(damaged)?;
+    let mut budget = MAX_UNPACKED_BYTES;
+    for index in 0..archive.len() {
+        let mut part = archive.by_index(index).map_err(damaged)?.take(budget + 1);
+        budget = budget
+            .checked_sub(std::io::copy(&mut part, &mut std::io::sink()).map_err(damaged)?)
+            .ok_or_else(too_large)?;
+    }
+    Xlsx::new(Cursor::new(bytes)).map_err(damaged)
+}
+
+/// The named sheet, or the only visible one that has data.
+fn choose_sheet(workbook: &mut Workbook, wanted: Option<&str>) -> Result<Option<String>> {
+    if let Some(wanted) = wanted {
+        let names = workbook.sheet_names();
+        let found = names.iter().find(|name| name.to_lowercase() == wanted.to_lowercase());
+        return found
+            .cloned()
+            .map(Some)
+            .ok_or_else(|| ImportError(format!("--sheet {wanted:?} is not one of {names:?}")));
+    }
+    let mut sheets = workbook.sheets_metadata().to_vec();
+    sheets.retain(|sheet| sheet.visible == SheetVisible::Visible && sheet.typ == SheetType::WorkSheet);
+    let mut filled = Vec::new();
+    for sheet in sheets {
+        let mut reader = workbook.worksheet_cells_reader(&sheet.name).map_err(damaged)?;
+        while let Some(cell) = reader.next_cell().map_err(damaged)? {
+            if *cell.get_value() != DataRef::Empty {
+                filled.push(sheet.name);
+                break;
+            }
+        }
+    }
+    if filled.len() > 1 {
+        return Err(ImportError(format!("the sheets {filled:?} all have data; choose one with --sheet")));
+    }
+    Ok(filled.pop())
+}
+
+/// A cell's value, without its number format. Dates are written as ISO 8601.
+fn text(value: &DataRef<'_>) -> std::result::Result<String, String> {
+    Ok(match value {
+        DataRef::Empty => String::new(),
+        DataRef::String(text) | DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => text.clone(),
+        DataRef::SharedString(text) => (*text).into(),
+        DataRef::Int(number) => number.to_string(),
+        DataRef::Float(number) if number.fract() == 0.0 => number.to_string(),
+        // Spreadsheets show 15 digits: 0.1 + 0.2 is 0.3.
+        DataRef::Float(number) => format!("{number:.14e}").parse().unwrap_or(*number).to_string(),
+        DataRef::Bool(value) => value.to_string().to_uppercase(),
+        DataRef::DateTime(time) if time.is_duration() || time.as_f64() < 1.0 => {
+            let (sign, seconds) =
+                (if time.as_f64() < 0.0 { "-" } else { "" }, (time.as_f64().abs() * 86_400.0).round());
+            format!(
+                "{sign}{:02}:{:02}:{:02}",
+                (seconds / 3_600.0).floor(),
+                (seconds / 60.0).floor() % 60.0,
+                seconds % 60.0
+            )
+        }
+        DataRef::DateTime(time) => match time.to_ymd_hms_milli() {
+            (year, month, day, 0, 0, 0, _) => format!("{year:04}-{month:02}-{day:02}"),
+            (year, month, day, hour, minute, second, _) => {
+                format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}")
+            }
+        },
+        DataRef::Error(error) => return Err(error.to_string()),
+    })
+}

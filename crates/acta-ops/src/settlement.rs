@@ -1,0 +1,64 @@
+//! Settlements as robots write them, over HTTP or on a wave processor's stdout.
+
+use acta_core::job::FailureKind;
+use acta_core::store::{Failure, Outcome};
+use acta_core::{Error, JobId, Json, Name, Result, Span, Timestamp};
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum OutcomeName {
+    Succeeded,
+    Failed,
+    Wait,
+    Snooze,
+    Release,
+    Cancelled,
+}
+
+/// How one claim ended.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct SettlementInput {
+    pub id: JobId,
+    /// The fence of the claim.
+    #[schema(required, value_type = u64)]
+    pub fence: Option<u64>,
+    outcome: OutcomeName,
+    /// The result of a success.
+    output: Option<Json>,
+    /// The kind of a failure; `system` by default.
+    kind: Option<FailureKind>,
+    message: Option<String>,
+    code: Option<String>,
+    details: Option<Json>,
+    /// Replaces the back-off of a failure.
+    retry_after: Option<Span>,
+    /// The end of a snooze, or the deadline of a wait.
+    until: Option<Timestamp>,
+    /// The signal to wait for.
+    signal: Option<Name>,
+}
+
+impl SettlementInput {
+    pub fn into_outcome(self) -> Result<Outcome> {
+        let outcome = match self.outcome {
+            OutcomeName::Succeeded => Outcome::Succeeded(self.output),
+            OutcomeName::Failed => Outcome::Failed(Failure {
+                kind: self.kind.unwrap_or(FailureKind::System),
+                message: self.message.unwrap_or_else(|| "failed".into()),
+                code: self.code,
+                details: self.details,
+                retry_after: self.retry_after,
+            }),
+            OutcomeName::Wait => Outcome::Wait { until: self.until, signal: self.signal },
+            OutcomeName::Snooze => {
+                Outcome::Snooze(self.until.ok_or_else(|| Error::invalid("until", "", "is required for a snooze"))?)
+            }
+            OutcomeName::Release => Outcome::Release,
+            OutcomeName::Cancelled => Outcome::Cancelled,
+        };
+        outcome.check().map(|()| outcome)
+    }
+}

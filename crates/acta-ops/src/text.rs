@@ -1,0 +1,32 @@
+//! Small text files as editors save them.
+
+use std::io::{Error, ErrorKind, Result};
+use std::path::Path;
+
+/// Reads UTF-8 with or without a byte order mark, or UTF-16 with one. Line ends become `\n`.
+pub fn read(path: &Path) -> Result<String> {
+    let bytes = std::fs::read(path)?;
+    let (text, _, is_damaged) = encoding_rs::UTF_8.decode(&bytes);
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    match text.lines().position(|line| line.contains('\0') || (is_damaged && line.contains('\u{fffd}'))) {
+        Some(index) => Err(Error::new(
+            ErrorKind::InvalidData,
+            format!("line {}: this is not UTF-8; save the file as UTF-8", index + 1),
+        )),
+        None => Ok(text),
+    }
+}
+
+/// A JSON error without its position, with the likely cause if `line` shows one.
+pub fn json_error(error: &serde_json::Error, line: &str) -> String {
+    let text = error.to_string();
+    let message = text.rsplit_once(" at line ").map_or(text.as_str(), |(message, _)| message);
+    let cause = match line.get(error.column().saturating_sub(1)..).and_then(|rest| rest.chars().next()) {
+        _ if message == "invalid escape" => r"; write a backslash as \\",
+        Some('“' | '”' | '„' | '‘' | '\'') if error.is_syntax() => "; JSON needs straight double quotes",
+        Some('/' | '#') if error.is_syntax() => "; JSON has no comments",
+        Some('\u{a0}') if error.is_syntax() => "; replace the non-breaking space",
+        _ => "",
+    };
+    format!("{message}{cause}")
+}
