@@ -1,1 +1,124 @@
-//! x
+//! The HTTP API and the dashboard of the Acta job queue, as an axum [`Router`].
+//!
+//! ```no_run
+//! # async fn example() -> acta::Result<()> {
+//! let ledger = acta::Ledger::open("sqlite:acta.db").await?;
+//! let app: axum::Router = axum::Router::new().nest("/acta", acta_server::Server::new(&ledger).router());
+//! # Ok(()) }
+//! ```
+
+mod api;
+mod app;
+mod auth;
+mod extract;
+mod polls;
+mod problem;
+
+use std::sync::Arc;
+
+use acta::outbox::Source;
+use acta::{Ledger, Name};
+use axum::Router;
+use axum::extract::{DefaultBodyLimit, Request};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::middleware::{Next, from_fn};
+use axum::response::{IntoResponse, Response};
+use tokio_util::sync::CancellationToken;
+use tower_http::catch_panic::CatchPanicLayer;
+use tower_http::set_header::SetResponseHeaderLayer;
+
+use app::{App, Config, MAX_BODY_BYTES, REQUEST_TIMEOUT};
+use problem::Problem;
+
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+    connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
+
+/// Builds the router. Every request needs a token, unless [`Server::allow_anonymous`] is set.
+#[must_use]
+pub struct Server {
+    ledger: Ledger,
+    config: Config,
+}
+
+impl std::fmt::Debug for Server {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Server").finish_non_exhaustive()
+    }
+}
+
+impl Server {
+    /// A server for this ledger.
+    pub fn new(ledger: &Ledger) -> Self {
+        Self { ledger: ledger.clone(), config: Config::default() }
+    }
+
+    /// While the ledger has no tokens, treats requests addressed to `localhost` as an operator's.
+    ///
+    /// Set this only on a loopback listener or behind your own authentication: clients choose their `Host` header.
+    pub fn allow_anonymous(mut self, allow: bool) -> Self {
+        self.config.allows_anonymous = allow;
+        self
+    }
+
+    /// Accepts anonymous requests for this host name too.
+    pub fn allow_host(mut self, host: &str) -> Self {
+        self.config.hosts.push(host.to_owned());
+        self
+    }
+
+    /// Shows an outbox and its quarantine. This starts no relay.
+    pub fn outbox(mut self, name: Name, source: Arc<dyn Source>) -> Self {
+        self.config.outboxes.insert(name, source);
+        self
+    }
+
+    /// The jobdefs that a drain may name. An `orchestrator serve` on the same ledger must have them.
+    pub fn processors(mut self, names: impl IntoIterator<Item = Name>) -> Self {
+        self.config.processors.extend(names);
+        self
+    }
+
+    /// Appends text in Prometheus format, such as a recorder's, to `/metrics`.
+    pub fn metrics(mut self, render: impl Fn() -> String + Send + Sync + 'static) -> Self {
+        self.config.metrics = Some(Box::new(render));
+        self
+    }
+
+    /// Ends long polls and event streams once `token` is cancelled, so that a graceful shutdown can finish.
+    pub fn shutdown(mut self, token: CancellationToken) -> Self {
+        self.config.shutdown = token;
+        self
+    }
+
+    /// The router, to serve or to nest under a path.
+    pub fn router<S: Clone + Send + Sync + 'static>(self) -> Router<S> {
+        let app = Arc::new(App::new(self.ledger, self.config));
+        let set = |name, value| SetResponseHeaderLayer::if_not_present(name, HeaderValue::from_static(value));
+        api::router(&app)
+            .fallback(async || Problem::new(StatusCode::NOT_FOUND, "there is no such route; /openapi.json lists them"))
+            .method_not_allowed_fallback(async || {
+                Problem::new(StatusCode::METHOD_NOT_ALLOWED, "use a method from the Allow header")
+            })
+            .layer((
+                set(header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
+                set(header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+                set(header::CACHE_CONTROL, "no-store"),
+                CatchPanicLayer::custom(|_| Problem::internal("a handler panicked").into_response()),
+                from_fn(enforce_limits),
+                DefaultBodyLimit::max(MAX_BODY_BYTES),
+            ))
+            .with_state(app)
+    }
+}
+
+async fn enforce_limits(request: Request, next: Next) -> Result<Response, Problem> {
+    let length = extract::header(request.headers(), "content-length").and_then(|length| length.parse().ok());
+    if length > Some(MAX_BODY_BYTES) {
+        return Err(Problem::too_large());
+    }
+    tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await.map_err(|_| {
+        let detail =
+            format!("the request took more than {} s; a write may still have happened", REQUEST_TIMEOUT.as_secs());
+        Problem::new(StatusCode::REQUEST_TIMEOUT, detail)
+    })
+}

@@ -1,0 +1,66 @@
+//! Drains.
+
+use acta_core::Error;
+use acta_ops::drains::{self, Drain, DrainRequest};
+use axum::Json;
+use axum::extract::State;
+
+use super::route::{Route, route};
+use super::{List, OPERATOR, WithReason, list};
+use crate::app::AppState;
+use crate::auth::{Access, Caller};
+use crate::extract::{Body, Id, Params, Path, Queue};
+use crate::problem::{Problem, Reply};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        route("POST Q/drains", OPERATOR, start, "Work a queue until nothing is left to try")
+            .query::<WithReason>()
+            .body::<DrainRequest>()
+            .returns::<Drain>(),
+        route("GET Q/drains", Access::Read, all, "List a queue's drains, newest first").lists::<Drain>(),
+        route("GET Q/drains/{id}", Access::Read, show, "Get a drain's progress, rate and time left").returns::<Drain>(),
+        route("POST Q/drains/{id}/cancel", OPERATOR, cancel, "Stop a drain; running processes finish")
+            .body::<WithReason>()
+            .returns::<Drain>(),
+    ]
+}
+
+async fn start(
+    State(app): AppState,
+    caller: Caller,
+    Queue(queue): Queue,
+    params: Params,
+    Body(request): Body<DrainRequest>,
+) -> Reply<Drain> {
+    if !app.config.processors.contains(&request.processor) {
+        let known = serde_json::json!(app.config.processors);
+        return Err(Problem::invalid(
+            "processor",
+            format!("{} is not among the server's jobdefs, {known}; see `serve --jobdefs`", request.processor),
+        ));
+    }
+    let drain = Drain::new(&app.ledger, queue, request).await?;
+    drains::start(&app.ledger, &drain, &caller.author(params.parse::<WithReason>()?.reason)?).await?;
+    Ok(Json(drain))
+}
+
+async fn all(State(app): AppState, Queue(queue): Queue) -> Reply<List<Drain>> {
+    Ok(list(drains::list(&app.ledger).await?.into_iter().filter(|drain| drain.queue == queue)))
+}
+
+async fn show(app: AppState, queue: Queue, Path(Id { id }): Path<Id>) -> Reply<Drain> {
+    let found = all(app, queue).await?.0.items.into_iter().find(|drain| drain.id.as_str() == id);
+    Ok(Json(found.ok_or_else(|| Error::not_found("drain", &id))?))
+}
+
+async fn cancel(
+    app: AppState,
+    caller: Caller,
+    queue: Queue,
+    id: Path<Id>,
+    Body(body): Body<WithReason>,
+) -> Reply<Drain> {
+    let drain = show(app.clone(), queue, id).await?;
+    Ok(Json(drains::cancel(&app.ledger, &drain.id, &caller.author(body.reason)?).await?))
+}

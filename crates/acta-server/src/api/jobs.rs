@@ -1,0 +1,170 @@
+//! Reading jobs.
+
+use acta_core::Item;
+use acta_core::history::Entry;
+use acta_core::store::Found;
+use acta_ops::explain::{Diagnosis, diagnose};
+use acta_ops::import::Format;
+use acta_ops::jobs::Filter;
+use axum::Json;
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::route::{Route, route};
+use super::{JSONL, List, XLSX, list};
+use crate::app::{App, AppState};
+use crate::auth::{Access, Caller};
+use crate::extract::{Job, Params, Queue};
+use crate::problem::{Problem, Reply};
+
+pub(super) fn routes() -> Vec<Route> {
+    let listing = |route: Route| route.query::<Filter>().query::<Paging>().returns::<ItemPage>();
+    vec![
+        listing(route("GET /jobs", Access::Read, all, "List jobs, newest first")),
+        listing(route("GET Q/items", Access::Read, of_queue, "List a queue's items, newest first")),
+        route("GET /jobs/export", Access::Read, export, "Download a report of the matching jobs")
+            .query::<Filter>()
+            .query::<ExportParams>()
+            .produces(&["text/csv", XLSX, JSONL]),
+        route("GET /jobs/{id}", Access::Read, show, "Get a job").returns::<Item>(),
+        route("GET /jobs/{id}/history", Access::Read, history, "List a job's failures, waits and operator actions")
+            .lists::<Entry>(),
+        route("GET /jobs/{id}/explanation", Access::Read, explain, "Explain why a job is not running")
+            .returns::<Diagnosis>(),
+        route("GET /jobs/{id}/steps", Access::Read, steps, "List a job's saved steps").lists::<Step>(),
+        route("GET /jobs/{id}/logs", Access::Read, logs, "Read a job's log").query::<LogParams>().returns::<Log>(),
+    ]
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct Paging {
+    /// 1 to 1,000; 50 by default.
+    limit: Option<usize>,
+    /// The `next` of the previous page.
+    pub(crate) cursor: Option<String>,
+}
+
+impl Paging {
+    pub(crate) fn take(params: &mut Params) -> Result<Self, Problem> {
+        params.take(&["limit", "cursor"])
+    }
+
+    pub(super) fn limit(&self) -> Result<usize, Problem> {
+        Some(self.limit.unwrap_or(50))
+            .filter(|limit| (1..=1_000).contains(limit))
+            .ok_or_else(|| Problem::invalid("limit", "limit must be between 1 and 1000"))
+    }
+
+    /// A page of jobs and the cursor of the next. A cursor is valid only with its filter.
+    pub(crate) async fn fetch(
+        &self,
+        app: &App,
+        caller: &Caller,
+        filter: &Filter,
+    ) -> Result<(Vec<Found>, Option<String>), Problem> {
+        let mut query = caller.query(app, filter, self.limit()?)?;
+        let digest = &acta_ops::sha256(serde_json::json!(filter).to_string())[..8];
+        if let Some(cursor) = &self.cursor {
+            let row = cursor.strip_prefix(digest).and_then(|row| u64::from_str_radix(row, 16).ok());
+            query.filter.after_row =
+                Some(row.ok_or_else(|| Problem::invalid("cursor", "use the `next` of a page with the same filters"))?);
+        }
+        let page = app.store().search(query).await?;
+        for error in page.unreadable {
+            tracing::warn!(%error, "a queue is missing from a job list");
+        }
+        Ok((page.jobs, page.next.map(|row| format!("{digest}{row:x}"))))
+    }
+}
+
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct ItemPage {
+    items: Vec<Item>,
+    /// Null on the last page.
+    next: Option<String>,
+}
+
+async fn page(app: &App, caller: &Caller, queue: Option<String>, mut params: Params) -> Reply<ItemPage> {
+    let (paging, filter): (_, Filter) = (Paging::take(&mut params)?, params.parse()?);
+    let (jobs, next) = paging.fetch(app, caller, &Filter { queue: queue.or(filter.queue), ..filter }).await?;
+    Ok(Json(ItemPage { items: jobs.iter().map(|found| Item::new(&found.namespace, &found.job)).collect(), next }))
+}
+
+async fn all(State(app): AppState, caller: Caller, params: Params) -> Reply<ItemPage> {
+    page(&app, &caller, None, params).await
+}
+
+async fn of_queue(State(app): AppState, caller: Caller, Queue(queue): Queue, params: Params) -> Reply<ItemPage> {
+    page(&app, &caller, Some(queue.to_string()), params).await
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct ExportParams {
+    /// `csv` by default.
+    format: Option<Format>,
+}
+
+async fn export(State(app): AppState, caller: Caller, mut params: Params) -> Result<Response, Problem> {
+    let format = params.take::<ExportParams>(&["format"])?.format.unwrap_or(Format::Csv);
+    let query = caller.query(&app, &params.parse()?, 1)?;
+    let name = query.filter.namespace.as_ref().map_or("jobs", |queue| queue.name().as_str());
+    let disposition = format!("attachment; filename=\"{name}.{}\"", format.name());
+    let _permit = app.file_tasks.acquire().await;
+    let file = tokio::fs::File::from_std(acta_ops::export::export(app.store(), query, format).await?);
+    let media_type = match format {
+        Format::Csv => "text/csv; charset=utf-8",
+        Format::Xlsx => XLSX,
+        Format::Jsonl => JSONL,
+    };
+    let body = axum::body::Body::from_stream(tokio_util::io::ReaderStream::with_capacity(file, 64 << 10));
+    Ok(([(header::CONTENT_TYPE, media_type), (header::CONTENT_DISPOSITION, &disposition)], body).into_response())
+}
+
+async fn show(Job(found): Job) -> Json<Item> {
+    Json(Item::new(&found.namespace, &found.job))
+}
+
+async fn history(State(app): AppState, Job(found): Job) -> Reply<List<Entry>> {
+    Ok(list(app.store().history(found.job.identity.id).await?))
+}
+
+async fn explain(State(app): AppState, Job(found): Job) -> Reply<Diagnosis> {
+    Ok(Json(diagnose(&app.ledger, &found).await?))
+}
+
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct Step {
+    name: String,
+    value: acta_core::Json,
+}
+
+async fn steps(State(app): AppState, Job(found): Job) -> Reply<List<Step>> {
+    Ok(list(app.store().steps(found.job.identity.id).await?.into_iter().map(|(name, value)| Step { name, value })))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct LogParams {
+    /// The `next` of an earlier response, to get only what is new.
+    offset: Option<u32>,
+}
+
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct Log {
+    text: String,
+    next: u64,
+}
+
+async fn logs(State(app): AppState, Job(found): Job, params: Params) -> Reply<Log> {
+    let offset = params.parse::<LogParams>()?.offset.unwrap_or(0).into();
+    let text = app.store().read_log(found.job.identity.id, offset).await?;
+    Ok(Json(Log { next: offset + text.len() as u64, text }))
+}

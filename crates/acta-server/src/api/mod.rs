@@ -1,0 +1,79 @@
+//! The JSON API.
+
+mod actions;
+mod adding;
+mod drains;
+pub(crate) mod jobs;
+mod monitoring;
+mod outbox;
+mod queues;
+mod robots;
+pub(crate) mod route;
+mod schedules;
+
+use std::sync::{Arc, LazyLock};
+
+use acta_ops::tokens::Role;
+use axum::{Json, Router};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+
+use crate::app::App;
+use crate::auth::Access;
+use route::Route;
+
+const OPERATOR: Access = Access::Role(Role::Operator);
+const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
+const JSONL: &str = "application/x-ndjson";
+
+fn sections() -> [(&'static str, Vec<Route>); 9] {
+    [
+        ("Adding items", adding::routes()),
+        ("Robots", robots::routes()),
+        ("Jobs", jobs::routes()),
+        ("Job actions", actions::routes()),
+        ("Queues and lanes", queues::routes()),
+        ("Drains", drains::routes()),
+        ("Schedules", schedules::routes()),
+        ("Outbox", outbox::routes()),
+        ("Monitoring", monitoring::routes()),
+    ]
+}
+
+pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
+    sections().into_iter().flat_map(|(_, routes)| routes).fold(Router::new(), |router, route| route.mount(router, app))
+}
+
+pub(crate) static OPENAPI: LazyLock<Value> = LazyLock::new(|| {
+    let sections = sections();
+    let mut document = json!({
+        "openapi": "3.1.0",
+        "info": { "title": "Acta Orchestrator", "version": env!("CARGO_PKG_VERSION") },
+        "servers": [{ "url": "." }],
+        "tags": sections.iter().map(|(name, _)| json!({ "name": name })).collect::<Value>(),
+        "components": { "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } } },
+    });
+    for (tag, routes) in sections {
+        for route in routes {
+            route.describe(tag, &mut document);
+        }
+    }
+    document
+});
+
+#[derive(Serialize)]
+struct List<T> {
+    items: Vec<T>,
+}
+
+fn list<T>(items: impl IntoIterator<Item = T>) -> Json<List<T>> {
+    Json(List { items: items.into_iter().collect() })
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct WithReason {
+    /// Recorded with the action.
+    reason: Option<String>,
+}

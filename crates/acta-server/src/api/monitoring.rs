@@ -1,0 +1,147 @@
+//! Health, metrics, workers and the event stream.
+
+use std::convert::Infallible;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use acta_core::Namespace;
+use acta_core::vitals::WorkerView;
+use acta_ops::audit::{self, AuditEntry};
+use acta_ops::outbox::OutboxStatus;
+use acta_ops::queues::QueueSummary;
+use acta_ops::tokens::Role;
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::sse::{Event, Sse};
+use axum::response::{IntoResponse, Response};
+use futures_util::stream::unfold;
+use serde::Serialize;
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+
+use super::route::{Route, route};
+use super::{List, list};
+use crate::app::{AppState, PROBE_TIMEOUT, SECOND};
+use crate::auth::hidden;
+use crate::auth::{Access, Caller};
+use crate::problem::{Problem, Reply};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        route("GET /workers", Access::Read, workers, "List workers").lists::<QueueWorker>(),
+        route(
+            "GET /audit",
+            Access::Global(Role::Reader),
+            audited,
+            "List operator actions that are in no job's history",
+        )
+        .lists::<AuditEntry>(),
+        route(
+            "GET /events",
+            Access::Read,
+            events,
+            "Stream an event each second: `queues` with the counts if they changed, else `tick`",
+        )
+        .produces(&["text/event-stream"]),
+        route("GET /metrics", Access::Global(Role::Reader), metrics, "Get Prometheus metrics")
+            .produces(&["text/plain"]),
+        route("GET /healthz", Access::Public, async || "ok\n", "Check that the process is alive")
+            .produces(&["text/plain"]),
+        route("GET /readyz", Access::Public, ready, "Check that the ledger answers").produces(&["text/plain"]),
+        route("GET /openapi.json", Access::Public, async || Json(&*super::OPENAPI), "Get this API's description")
+            .produces(&["application/json"]),
+    ]
+}
+
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct QueueWorker {
+    queue: Namespace,
+    #[serde(flatten)]
+    worker: WorkerView,
+}
+
+async fn workers(State(app): AppState, caller: Caller) -> Reply<List<QueueWorker>> {
+    let queues = app.queues(Duration::ZERO).await?;
+    let visible = queues.0.iter().filter(|queue| caller.sees(&queue.namespace));
+    Ok(list(visible.flat_map(|queue| {
+        queue.workers().map(|worker| QueueWorker { queue: queue.namespace.clone(), worker: worker.clone() })
+    })))
+}
+
+async fn audited(State(app): AppState) -> Reply<List<AuditEntry>> {
+    Ok(list(audit::list(&app.ledger).await?))
+}
+
+async fn ready(State(app): AppState) -> Result<&'static str, Problem> {
+    if app.config.shutdown.is_cancelled() {
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the server is shutting down"));
+    }
+    let probe = app.tokens.get(SECOND, acta_ops::tokens::list(&app.ledger));
+    tokio::time::timeout(PROBE_TIMEOUT, probe).await.map_err(hidden)?.map_err(hidden)?;
+    Ok("ok\n")
+}
+
+/// The stream ends on shutdown, when the token is revoked and when the ledger fails. Clients reconnect.
+async fn events(State(app): AppState, request: Parts) -> Result<Response, Problem> {
+    let shared = (app.admit_waiting()?, app, request);
+    let stream = unfold((shared, Value::Null), async |(shared, previous)| {
+        let (_, app, request) = &shared;
+        if !previous.is_null() {
+            app.config.shutdown.run_until_cancelled(tokio::time::sleep(SECOND)).await?;
+        }
+        let caller = Caller::authenticate(app, request).await.ok()?;
+        let queues = app.queues(SECOND).await.map_err(hidden).ok()?;
+        let counts = |queue: &QueueSummary| json!({ "namespace": queue.namespace, "paused": queue.paused, "statuses": queue.statuses, "states": queue.states });
+        let current = json!({ "items": queues.0.iter().filter(|queue| caller.sees(&queue.namespace)).map(counts).collect::<Value>() });
+        let (name, data) = if current == previous { ("tick", "{}".into()) } else { ("queues", current.to_string()) };
+        Some((Ok::<_, Infallible>(Event::default().event(name).data(data)), (shared, current)))
+    });
+    Ok(([("x-accel-buffering", "no")], Sse::new(stream)).into_response())
+}
+
+/// Label values are validated names, so they need no escaping.
+async fn metrics(State(app): AppState) -> Result<Response, Problem> {
+    let (queues, outboxes) = (app.queues(SECOND).await?, app.outboxes(SECOND).await?);
+    let mut text = app.config.metrics.as_ref().map(|render| render()).unwrap_or_default();
+    let mut gauge = |name: &str, help: &str, samples: Vec<(String, u64)>| {
+        let _ = writeln!(text, "# HELP acta_{name} {help}\n# TYPE acta_{name} gauge");
+        for (labels, value) in samples {
+            let _ = writeln!(text, "acta_{name}{{{labels}}} {value}");
+        }
+    };
+    let by_state = queues.0.iter().flat_map(|queue| {
+        acta_core::State::ALL.map(|state| {
+            (format!("namespace=\"{}\",state=\"{state}\"", queue.namespace), queue.count(|other| other == state))
+        })
+    });
+    let by_queue = |value: fn(&QueueSummary) -> u64| {
+        queues.0.iter().map(|queue| (format!("namespace=\"{}\"", queue.namespace), value(queue))).collect()
+    };
+    let by_outbox = |value: fn(&OutboxStatus) -> u64| {
+        outboxes.iter().map(|outbox| (format!("outbox=\"{}\"", outbox.source), value(outbox))).collect()
+    };
+    let age = |queue: &QueueSummary| {
+        queue.activity.as_ref().and_then(|activity| activity.oldest_eligible_age_ms).unwrap_or(0).unsigned_abs() / 1_000
+    };
+    gauge("jobs", "Jobs by state.", by_state.collect());
+    gauge("oldest_eligible_age_seconds", "Age of the oldest job that could be claimed.", by_queue(age));
+    gauge("queue_paused", "1 if the queue is paused.", by_queue(|queue| queue.paused.into()));
+    gauge("workers", "Live workers.", by_queue(|queue| queue.workers().filter(|worker| !worker.lost).count() as u64));
+    gauge("unreadable_queues", "Queue files that cannot be parsed.", vec![(String::new(), queues.1.len() as u64)]);
+    gauge("outbox_up", "1 if the outbox can be read.", by_outbox(|outbox| outbox.error.is_none().into()));
+    gauge(
+        "outbox_waiting_rows",
+        "Rows not yet delivered.",
+        by_outbox(|outbox| outbox.pending + outbox.parked + outbox.deferred),
+    );
+    gauge("outbox_quarantined_rows", "Rows in quarantine.", by_outbox(|outbox| outbox.quarantined));
+    gauge(
+        "outbox_lag_seconds",
+        "Age of the oldest undelivered row.",
+        by_outbox(|outbox| outbox.lag_ms.unsigned_abs() / 1_000),
+    );
+    Ok(([("content-type", "text/plain; version=0.0.4")], text).into_response())
+}

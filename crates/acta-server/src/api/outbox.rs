@@ -1,0 +1,113 @@
+//! Outboxes and their quarantine.
+
+use std::time::Duration;
+
+use acta::outbox::{self, Source, Which, Why};
+use acta_core::{Error, Name};
+use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
+use acta_ops::tokens::Role;
+use axum::Json;
+use axum::extract::State;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::route::{Route, route};
+use super::{List, list};
+use crate::app::{App, AppState};
+use crate::auth::{Access, Caller};
+use crate::extract::{Body, Params, Path};
+use crate::problem::Reply;
+
+const MAX_ROWS: usize = 100;
+
+pub(super) fn routes() -> Vec<Route> {
+    let releasing = |route: Route| route.body::<RowIds>().returns::<Released>();
+    let (reader, operator) = (Access::Global(Role::Reader), Access::Global(Role::Operator));
+    vec![
+        route("GET /outbox", reader, all, "List outboxes with their backlog and lag").lists::<OutboxStatus>(),
+        route("GET /outbox/{name}/quarantine", reader, quarantine, "List up to 100 quarantined rows")
+            .query::<After>()
+            .lists::<QuarantinedRow>(),
+        releasing(route(
+            "POST /outbox/{name}/quarantine/requeue",
+            operator,
+            release::<false>,
+            "Try quarantined rows again",
+        )),
+        releasing(route(
+            "POST /outbox/{name}/quarantine/discard",
+            operator,
+            release::<true>,
+            "Discard quarantined rows",
+        )),
+    ]
+}
+
+#[derive(Deserialize)]
+struct Named {
+    name: Name,
+}
+
+fn source<'a>(app: &'a App, name: &Name) -> Result<&'a dyn Source, Error> {
+    app.config.outboxes.get(name).map(|source| &**source).ok_or_else(|| Error::not_found("outbox", name.as_str()))
+}
+
+async fn all(State(app): AppState) -> Reply<List<OutboxStatus>> {
+    Ok(list(app.outboxes(Duration::ZERO).await?.iter().cloned()))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct After {
+    /// The id of the last row of the previous page.
+    after: Option<i64>,
+}
+
+async fn quarantine(
+    State(app): AppState,
+    Path(Named { name }): Path<Named>,
+    params: Params,
+) -> Reply<List<QuarantinedRow>> {
+    let which = Which { after: params.parse::<After>()?.after.unwrap_or(0), limit: MAX_ROWS, ..Which::default() };
+    Ok(list(source(&app, &name)?.quarantined(&which).await?.iter().map(QuarantinedRow::of)))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct RowIds {
+    #[serde(deserialize_with = "crate::extract::at_most::<MAX_ROWS, _, _>")]
+    ids: Vec<i64>,
+    reason: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct Released {
+    done: u64,
+    /// Rows that turned out to be in the ledger already, and were removed.
+    arrived: u64,
+}
+
+async fn release<const DISCARD: bool>(
+    State(app): AppState,
+    caller: Caller,
+    Path(Named { name }): Path<Named>,
+    Body(body): Body<RowIds>,
+) -> Reply<Released> {
+    let (source, author) = (source(&app, &name)?, caller.author(body.reason)?);
+    let action = format!("{} rows {:?} of outbox {name}", if DISCARD { "discard" } else { "requeue" }, body.ids);
+    let rows = source.quarantined(&Which { ids: Some(body.ids), limit: MAX_ROWS, ..Which::default() }).await?;
+    let released = if DISCARD {
+        outbox::discard(
+            &app.ledger,
+            source,
+            &rows,
+            &Why { actor: Some(caller.name().into()), reason: author.reason.clone() },
+        )
+        .await?
+    } else {
+        outbox::requeue(&app.ledger, source, &rows).await?
+    };
+    author.record(&app.ledger, action).await;
+    Ok(Json(Released { done: released.done, arrived: released.arrived }))
+}

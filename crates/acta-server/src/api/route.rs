@@ -1,0 +1,169 @@
+//! A route is declared once, and gives the handler, the access check and the `OpenAPI` operation.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::handler::Handler;
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
+use axum::routing::{self, MethodRouter};
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+use utoipa::openapi::{RefOr, Schema};
+
+use crate::app::App;
+use crate::auth::{Access, Caller};
+use crate::problem::Problem;
+
+pub(super) struct Route {
+    method: String,
+    path: String,
+    access: Access,
+    handler: MethodRouter<Arc<App>>,
+    operation: Value,
+    parameters: Vec<Value>,
+    schemas: Vec<(String, RefOr<Schema>)>,
+}
+
+/// `line` is a method and a path, in which `Q` stands for a queue's path and `{name:a|b}` lists a parameter's values.
+pub(super) fn route<H: Handler<T, Arc<App>>, T: 'static>(
+    line: &str,
+    access: Access,
+    handler: H,
+    summary: &str,
+) -> Route {
+    let (method, path) = line.split_once(' ').unwrap_or_default();
+    let filter = match method {
+        "GET" => routing::MethodFilter::GET,
+        "PUT" => routing::MethodFilter::PUT,
+        "DELETE" => routing::MethodFilter::DELETE,
+        _ => routing::MethodFilter::POST,
+    };
+    Route::new(method, path, access, routing::on(filter, handler), summary)
+}
+
+impl Route {
+    fn new(method: &str, path: &str, access: Access, handler: MethodRouter<Arc<App>>, summary: &str) -> Self {
+        let mut parameters = Vec::new();
+        let segment = |segment: &str| {
+            let Some(parameter) = segment.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) else {
+                return segment.to_owned();
+            };
+            let (name, schema) = match parameter.split_once(':') {
+                Some((name, values)) => {
+                    (name, json!({ "type": "string", "enum": values.split('|').collect::<Vec<_>>() }))
+                }
+                None => (parameter, json!({ "type": "string" })),
+            };
+            parameters.push(json!({ "name": name, "in": "path", "required": true, "schema": schema }));
+            format!("{{{name}}}")
+        };
+        let path = path
+            .replace('Q', "/queues/{family:transactions|jobs|plain}/{name}")
+            .split('/')
+            .map(segment)
+            .collect::<Vec<_>>()
+            .join("/");
+        let role = match access {
+            Access::Public => "none",
+            Access::Read => "any",
+            Access::Role(role) | Access::Global(role) => role.name(),
+        };
+        let security = if access == Access::Public { json!([]) } else { json!([{ "token": [] }]) };
+        let operation = json!({ "summary": summary, "x-role": role, "security": security });
+        let mut route =
+            Self { method: method.to_lowercase(), path, access, handler, operation, parameters, schemas: Vec::new() };
+        let problem = json!({ "application/problem+json": route.reference::<Problem>() });
+        route.operation["responses"]["default"] = json!({ "description": "An error.", "content": problem });
+        route
+    }
+
+    fn reference<T: ToSchema>(&mut self) -> Value {
+        self.schemas.push((T::name().into(), T::schema()));
+        T::schemas(&mut self.schemas);
+        json!({ "schema": { "$ref": format!("#/components/schemas/{}", T::name()) } })
+    }
+
+    pub(super) fn body<T: ToSchema>(mut self) -> Self {
+        self.operation["requestBody"]["required"] = json!(json!(T::schema())["required"].is_array());
+        self.operation["requestBody"]["content"]["application/json"] = self.reference::<T>();
+        self
+    }
+
+    pub(super) fn accepts(mut self, media_types: &[&str]) -> Self {
+        for media_type in media_types {
+            self.operation["requestBody"]["content"][media_type] =
+                json!({ "schema": { "type": "string", "format": "binary" } });
+        }
+        self
+    }
+
+    /// Documents the fields of `T` as query parameters.
+    pub(super) fn query<T: ToSchema>(mut self) -> Self {
+        T::schemas(&mut self.schemas);
+        for (name, schema) in json!(T::schema())["properties"].as_object().into_iter().flatten() {
+            self.parameters.push(json!({ "name": name, "in": "query", "schema": schema }));
+        }
+        self
+    }
+
+    pub(super) fn header(mut self, name: &str, description: &str) -> Self {
+        self.parameters
+            .push(json!({ "name": name, "in": "header", "schema": { "type": "string", "description": description } }));
+        self
+    }
+
+    pub(super) fn returns<T: ToSchema>(mut self) -> Self {
+        let content = json!({ "application/json": self.reference::<T>() });
+        self.success(&content)
+    }
+
+    /// The response is `{"items": […]}`.
+    pub(super) fn lists<T: ToSchema>(mut self) -> Self {
+        let items = json!({ "type": "array", "items": self.reference::<T>()["schema"] });
+        self.success(&json!({ "application/json": { "schema": { "type": "object", "required": ["items"], "properties": { "items": items } } } }))
+    }
+
+    pub(super) fn produces(self, media_types: &[&str]) -> Self {
+        self.success(&media_types.iter().map(|media_type| (*media_type, json!({}))).collect())
+    }
+
+    fn success(mut self, content: &Value) -> Self {
+        self.operation["responses"]["200"] = json!({ "description": "Success.", "content": content });
+        self
+    }
+
+    pub(super) fn no_content(mut self, description: &str) -> Self {
+        self.operation["responses"]["204"] = json!({ "description": description });
+        self
+    }
+
+    pub(super) fn mount(self, router: Router<Arc<App>>, app: &Arc<App>) -> Router<Arc<App>> {
+        router.route(&self.path, self.handler.route_layer(from_fn_with_state((Arc::clone(app), self.access), guard)))
+    }
+
+    pub(super) fn describe(mut self, tag: &str, document: &mut Value) {
+        self.operation["tags"] = json!([tag]);
+        self.operation["parameters"] = self.parameters.into();
+        document["paths"][self.path][self.method] = self.operation;
+        for (name, schema) in self.schemas {
+            document["components"]["schemas"][name] = json!(schema);
+        }
+    }
+}
+
+/// Runs before the body is read.
+pub(crate) async fn guard(
+    State((app, access)): State<(Arc<App>, Access)>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    let (mut parts, body) = request.into_parts();
+    if access != Access::Public {
+        let caller = Caller::authenticate(&app, &parts).await?;
+        caller.require(access)?;
+        parts.extensions.insert(caller);
+    }
+    Ok(next.run(Request::from_parts(parts, body)).await)
+}

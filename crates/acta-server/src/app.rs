@@ -1,0 +1,126 @@
+//! The state that all handlers share.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use acta::Ledger;
+use acta::outbox::{Source, Standing};
+use acta_core::store::QueueFilter;
+use acta_core::{Error, Name, Result, Store, Timestamp};
+use acta_ops::outbox::OutboxStatus;
+use acta_ops::queues::{self, QueueSummary};
+use acta_ops::tokens::StoredToken;
+use axum::extract::State;
+use axum::http::StatusCode;
+use futures_util::future::join_all;
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::polls::Polls;
+use crate::problem::Problem;
+
+pub(crate) const MAX_BODY_BYTES: usize = 32 << 20;
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_mins(2);
+/// Long polls and event streams together.
+const MAX_WAITING: usize = 2_000;
+/// Imports and exports at once. Others wait their turn.
+const MAX_FILE_TASKS: usize = 2;
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
+
+pub(crate) type AppState = State<Arc<App>>;
+/// The queues, and the errors of those that cannot be read.
+type Queues = (Vec<QueueSummary>, Vec<Error>);
+
+#[derive(Default)]
+pub(crate) struct Config {
+    pub(crate) allows_anonymous: bool,
+    pub(crate) hosts: Vec<String>,
+    pub(crate) outboxes: BTreeMap<Name, Arc<dyn Source>>,
+    pub(crate) processors: BTreeSet<Name>,
+    pub(crate) metrics: Option<Box<dyn Fn() -> String + Send + Sync>>,
+    pub(crate) shutdown: CancellationToken,
+}
+
+pub(crate) struct App {
+    pub(crate) ledger: Ledger,
+    pub(crate) config: Config,
+    pub(crate) tokens: Cached<Vec<StoredToken>>,
+    pub(crate) polls: Polls,
+    pub(crate) file_tasks: Arc<Semaphore>,
+    queues: Cached<Queues>,
+    outboxes: Cached<Vec<OutboxStatus>>,
+    waiting: Arc<Semaphore>,
+}
+
+impl App {
+    pub(crate) fn new(ledger: Ledger, config: Config) -> Self {
+        Self {
+            ledger,
+            config,
+            tokens: Cached::default(),
+            polls: Polls::default(),
+            queues: Cached::default(),
+            outboxes: Cached::default(),
+            file_tasks: Arc::new(Semaphore::new(MAX_FILE_TASKS)),
+            waiting: Arc::new(Semaphore::new(MAX_WAITING)),
+        }
+    }
+
+    pub(crate) fn store(&self) -> &dyn Store {
+        &**self.ledger.store()
+    }
+
+    pub(crate) fn now(&self) -> Timestamp {
+        self.ledger.clock().now()
+    }
+
+    /// All queues with their last hour.
+    pub(crate) async fn queues(&self, max_age: Duration) -> Result<Arc<Queues>> {
+        self.queues
+            .get(max_age, queues::summaries(self.store(), QueueFilter { namespace: None, activity: Some(60) }))
+            .await
+    }
+
+    pub(crate) async fn outboxes(&self, max_age: Duration) -> Result<Arc<Vec<OutboxStatus>>> {
+        let statuses = join_all(self.config.outboxes.iter().map(|(name, source)| outbox_status(name, &**source)));
+        self.outboxes.get(max_age, async { Ok(statuses.await) }).await
+    }
+
+    /// Admits a long poll or an event stream.
+    pub(crate) fn admit_waiting(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        Arc::clone(&self.waiting).try_acquire_owned().map_err(|_| {
+            Problem::new(
+                StatusCode::TOO_MANY_REQUESTS,
+                format!("{MAX_WAITING} long polls and event streams are open; retry later"),
+            )
+        })
+    }
+}
+
+async fn outbox_status(name: &Name, source: &dyn Source) -> OutboxStatus {
+    let error = match timeout(PROBE_TIMEOUT, source.standing()).await {
+        Ok(Ok(stats)) => return OutboxStatus::of(name.as_str(), stats),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "the database is not answering".into(),
+    };
+    OutboxStatus { error: Some(error), ..OutboxStatus::of(name.as_str(), Standing::default()) }
+}
+
+/// A value that concurrent requests load once. An error is shared too, so that they do not time out one by one.
+#[derive(Default)]
+pub(crate) struct Cached<T>(Mutex<Option<(Instant, Result<Arc<T>>)>>);
+
+impl<T> Cached<T> {
+    /// A value whose loading began at most `max_age` before this call.
+    pub(crate) async fn get(&self, max_age: Duration, load: impl Future<Output = Result<T>>) -> Result<Arc<T>> {
+        let asked = Instant::now();
+        let mut slot = self.0.lock().await;
+        match &*slot {
+            Some((loaded, value)) if *loaded + max_age > asked => value.clone(),
+            _ => slot.insert((Instant::now(), load.await.map(Arc::new))).1.clone(),
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Extractors that report errors as problems, and that check access to the queue in the path.
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use acta_core::Namespace;
+use acta_core::store::Found;
+use axum::body::Bytes;
+use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode};
+use serde::de::{DeserializeOwned, Error as _, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+
+use crate::app::App;
+use crate::auth::Caller;
+use crate::problem::Problem;
+
+pub(crate) fn header<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
+    headers.get(name)?.to_str().ok()
+}
+
+/// A request body and its media type.
+pub(crate) struct Upload {
+    pub(crate) media_type: String,
+    pub(crate) bytes: Bytes,
+}
+
+impl<S: Send + Sync> FromRequest<S> for Upload {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+        let media_type = header(request.headers(), "content-type").and_then(|value| value.split(';').next());
+        let media_type = media_type.unwrap_or_default().trim().to_ascii_lowercase();
+        match Bytes::from_request(request, state).await {
+            Ok(bytes) => Ok(Self { media_type, bytes }),
+            Err(error) if error.status() == StatusCode::PAYLOAD_TOO_LARGE => Err(Problem::too_large()),
+            Err(error) => Err(Problem::invalid("body", error.body_text())),
+        }
+    }
+}
+
+impl Upload {
+    /// An empty body counts as `{}`.
+    pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Problem> {
+        if !self.bytes.is_empty() && self.media_type != "application/json" {
+            return Err(Problem::new(
+                StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                "send Content-Type: application/json (curl --json)",
+            ));
+        }
+        let text =
+            if self.bytes.is_empty() { b"{}" } else { self.bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&self.bytes) };
+        // Tracking the path is slow, so do it only to describe an error.
+        serde_json::from_slice(text).map_err(|error| {
+            let tracked = serde_path_to_error::deserialize::<_, T>(&mut serde_json::Deserializer::from_slice(text));
+            located(&tracked.err().map(|error| error.path().to_string()).unwrap_or_default(), error.to_string())
+        })
+    }
+}
+
+fn located(path: &str, detail: String) -> Problem {
+    let missing = detail.strip_prefix("missing field `").and_then(|rest| rest.split('`').next()).unwrap_or_default();
+    match format!("{path}.{missing}").trim_matches(['.', '?']) {
+        "" => Problem::invalid("body", detail),
+        field => Problem::invalid(field, detail),
+    }
+}
+
+pub(crate) struct Body<T>(pub(crate) T);
+
+impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Body<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+        Upload::from_request(request, state).await?.json().map(Self)
+    }
+}
+
+/// Deserializes a list, and stops as soon as it has more than `MAX` elements.
+pub(crate) fn at_most<'de, const MAX: usize, D: Deserializer<'de>, T: Deserialize<'de>>(
+    input: D,
+) -> Result<Vec<T>, D::Error> {
+    struct List<T>(usize, PhantomData<T>);
+    impl<'de, T: Deserialize<'de>> Visitor<'de> for List<T> {
+        type Value = Vec<T>;
+
+        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            f.write_str("an array")
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Vec<T>, A::Error> {
+            let mut list = Vec::new();
+            while let Some(element) = elements.next_element()? {
+                if list.len() == self.0 {
+                    return Err(A::Error::custom(format!("more than the {} elements allowed", self.0)));
+                }
+                list.push(element);
+            }
+            Ok(list)
+        }
+    }
+    input.deserialize_seq(List(MAX, PhantomData))
+}
+
+/// The query string. Empty values count as absent, as forms send them.
+pub(crate) struct Params(Vec<(String, String)>);
+
+impl<S: Sync> FromRequestParts<S> for Params {
+    type Rejection = Problem;
+
+    async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Problem> {
+        let mut pairs: Vec<(String, String)> = serde_urlencoded::from_str(request.uri.query().unwrap_or_default())
+            .map_err(|error| Problem::invalid("query", error.to_string()))?;
+        pairs.retain(|(_, value)| !value.is_empty());
+        Ok(Self(pairs))
+    }
+}
+
+impl Params {
+    /// Removes every value of a parameter.
+    pub(crate) fn take_all(&mut self, name: &str) -> Vec<String> {
+        self.0.extract_if(.., |(key, _)| key == name).map(|(_, value)| value).collect()
+    }
+
+    /// Removes and parses the named parameters.
+    pub(crate) fn take<T: DeserializeOwned>(&mut self, names: &[&str]) -> Result<T, Problem> {
+        Self(self.0.extract_if(.., |(key, _)| names.contains(&key.as_str())).collect()).parse()
+    }
+
+    pub(crate) fn parse<T: DeserializeOwned>(self) -> Result<T, Problem> {
+        let text = serde_urlencoded::to_string(self.0).map_err(Problem::internal)?;
+        serde_path_to_error::deserialize(serde_urlencoded::Deserializer::new(form_urlencoded::parse(text.as_bytes())))
+            .map_err(|error| located(&error.path().to_string(), error.inner().to_string()))
+    }
+}
+
+/// Path parameters, by name: an application may nest the router under parameters of its own.
+pub(crate) struct Path<T>(pub(crate) T);
+
+impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for Path<T> {
+    type Rejection = Problem;
+
+    async fn from_request_parts(request: &mut Parts, state: &S) -> Result<Self, Problem> {
+        let path = axum::extract::Path::from_request_parts(request, state).await;
+        path.map(|path| Self(path.0)).map_err(|error| Problem::invalid("path", error.body_text()))
+    }
+}
+
+/// The queue of `{family}/{name}`.
+pub(crate) struct Queue(pub(crate) Namespace);
+
+impl<S: Send + Sync> FromRequestParts<S> for Queue {
+    type Rejection = Problem;
+
+    async fn from_request_parts(request: &mut Parts, state: &S) -> Result<Self, Problem> {
+        #[derive(Deserialize)]
+        struct Named {
+            family: String,
+            name: String,
+        }
+        let Path(Named { family, name }) = Path::from_request_parts(request, state).await?;
+        if !matches!(family.as_str(), "transactions" | "jobs" | "plain") {
+            return Err(Problem::new(
+                StatusCode::NOT_FOUND,
+                "a queue is under /queues/transactions, /queues/jobs or /queues/plain",
+            ));
+        }
+        let queue = acta_ops::queues::parse(&format!("{family}/{name}"))?;
+        Caller::from_request_parts(request, state).await?.require_queue(&queue)?;
+        Ok(Self(queue))
+    }
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Id {
+    pub(crate) id: String,
+}
+
+/// The job of `{id}`.
+pub(crate) struct Job(pub(crate) Found);
+
+impl FromRequestParts<Arc<App>> for Job {
+    type Rejection = Problem;
+
+    async fn from_request_parts(request: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
+        let Path(Id { id }) = Path::from_request_parts(request, app).await?;
+        let found = acta_ops::jobs::find(app.store(), &id).await?;
+        Caller::from_request_parts(request, app).await?.require_queue(&found.namespace)?;
+        Ok(Self(found))
+    }
+}

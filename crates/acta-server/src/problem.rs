@@ -1,0 +1,106 @@
+//! Errors as `application/problem+json` (RFC 9457).
+
+use acta_core::Error;
+use axum::Json;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::app::MAX_BODY_BYTES;
+
+pub(crate) type Reply<T> = Result<Json<T>, Problem>;
+
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Problem {
+    pub(crate) status: u16,
+    pub(crate) title: &'static str,
+    pub(crate) detail: String,
+    /// For programs, such as `invalid`, `not-found`, `refused`, `lease-lost` or `unavailable`.
+    pub(crate) code: &'static str,
+    /// The field or parameter at fault, such as `items[2].lane`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    field: Option<String>,
+}
+
+impl Problem {
+    pub(crate) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
+        let code = match status {
+            StatusCode::UNAUTHORIZED => "unauthorized",
+            StatusCode::FORBIDDEN => "forbidden",
+            StatusCode::NOT_FOUND => "not-found",
+            StatusCode::CONFLICT => "refused",
+            StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
+                "unavailable"
+            }
+            StatusCode::INTERNAL_SERVER_ERROR => "internal",
+            _ => "invalid",
+        };
+        Self {
+            status: status.as_u16(),
+            title: status.canonical_reason().unwrap_or_default(),
+            detail: detail.into(),
+            code,
+            field: None,
+        }
+    }
+
+    pub(crate) fn invalid(field: impl Into<String>, detail: impl Into<String>) -> Self {
+        Self { field: Some(field.into()), ..Self::new(StatusCode::BAD_REQUEST, detail) }
+    }
+
+    pub(crate) fn forbidden(detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::FORBIDDEN, detail)
+    }
+
+    pub(crate) fn too_large() -> Self {
+        Self::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("the body exceeds {} MiB; send it in parts", MAX_BODY_BYTES >> 20),
+        )
+    }
+
+    pub(crate) fn internal(error: impl std::fmt::Display) -> Self {
+        tracing::error!(%error, "a request failed");
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "the request failed; see the server's log")
+    }
+
+    /// Places the field inside an element of a list.
+    pub(crate) fn within(self, list: &str, index: usize) -> Self {
+        let field = self.field.map(|field| format!(".{field}")).unwrap_or_default();
+        Self { field: Some(format!("{list}[{index}]{field}")), ..self }
+    }
+
+    pub(crate) fn status(&self) -> StatusCode {
+        StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+    }
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        let detail = error.to_string();
+        match error {
+            Error::At { index, source } => Self::from(*source).within("items", index),
+            Error::Invalid { what, .. } | Error::CaseDiffers { what, .. } => Self::invalid(what, detail),
+            _ if error.is_not_found() => Self::new(StatusCode::NOT_FOUND, detail),
+            _ if error.is_lease_lost() => Self { code: "lease-lost", ..Self::new(StatusCode::CONFLICT, detail) },
+            _ if error.is_refused() || error.is_closed() => Self::new(StatusCode::CONFLICT, detail),
+            _ => {
+                tracing::warn!(error = detail, "the ledger failed a request");
+                Self::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+            }
+        }
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let extra = match self.code {
+            "unauthorized" => Some([(header::WWW_AUTHENTICATE, "Bearer")]),
+            "unavailable" => Some([(header::RETRY_AFTER, "1")]),
+            _ => None,
+        };
+        (self.status(), [(header::CONTENT_TYPE, "application/problem+json")], extra, Json(self)).into_response()
+    }
+}
