@@ -8,17 +8,7 @@ use std::path::PathBuf;
 use acta_core::store::Finding;
 use acta_core::{Error, Result};
 
-/// File systems without the locks and shared memory that a ledger on one machine relies on, by their magic numbers
-/// (`statfs(2)`).
-const NETWORK: [(i64, &str); 7] = [
-    (0x6969, "NFS"),
-    (0xff53_4d42, "CIFS"),
-    (0xfe53_4d42, "SMB2"),
-    (0x517b, "SMB"),
-    (0x0102_1997, "9p"),
-    (0x7375_7245, "Coda"),
-    (0x6b41_4653, "AFS"),
-];
+use crate::platform;
 
 /// Makes the folders above `path`.
 pub fn make_parents(path: &Path) -> Result<()> {
@@ -31,8 +21,7 @@ pub fn make_parents(path: &Path) -> Result<()> {
 pub fn refuse_network(path: &Path) -> Result<()> {
     // What is not there yet will be on the file system of what is above it.
     let here = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let Some(told) = here.ancestors().skip(1).find_map(|above| rustix::fs::statfs(above).ok()) else { return Ok(()) };
-    match network_name(told.f_type) {
+    match here.ancestors().skip(1).find(|above| above.exists()).and_then(platform::network_file_system) {
         Some(name) => Err(Error::Unavailable {
             place: path.display().to_string(),
             why: format!(
@@ -46,8 +35,8 @@ pub fn refuse_network(path: &Path) -> Result<()> {
 /// A path that can't be written, if that is so.
 #[cfg(any(feature = "sqlite", feature = "file"))]
 pub(crate) fn unwritable(path: &Path) -> Option<Finding> {
-    let fault = rustix::fs::access(path, rustix::fs::Access::WRITE_OK).err()?;
-    if fault == rustix::io::Errno::NOENT {
+    let fault = platform::check_writable(path).err()?;
+    if fault.kind() == std::io::ErrorKind::NotFound {
         return None;
     }
     let fix = "let the user that runs this write there, or run this as the one who may";
@@ -67,18 +56,9 @@ pub(crate) fn refuse_existing(path: &Path) -> Result<()> {
 /// Gives what was made the name `to`, if there is nothing of that name.
 #[cfg(any(feature = "sqlite", feature = "file"))]
 pub(crate) fn rename_new(from: &Path, to: &Path) -> Result<()> {
-    use rustix::fs::{CWD, RenameFlags, renameat_with};
-    use rustix::io::Errno;
-    match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
-        Err(Errno::EXIST) => refuse_existing(to),
-        // Not every file system can do it in one step.
-        Err(Errno::INVAL | Errno::NOSYS) => {
-            refuse_existing(to)?;
-            std::fs::rename(from, to)
-                .map_err(|fault| Error::Unavailable { place: to.display().to_string(), why: fault.to_string() })
-        }
-        done => done.map_err(|fault| Error::Unavailable { place: to.display().to_string(), why: fault.to_string() }),
-    }
+    refuse_existing(to)?;
+    platform::rename_new(from, to)
+        .map_err(|error| Error::Unavailable { place: to.display().to_string(), why: error.to_string() })
 }
 
 /// Where something is made before it takes the name `path`; by everybody in another place.
@@ -88,22 +68,4 @@ pub(crate) fn beside(path: &Path) -> PathBuf {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let number = NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
     path.with_file_name(format!(".{name}.{}-{number}.partial", std::process::id()))
-}
-
-fn network_name(magic: i64) -> Option<&'static str> {
-    NETWORK.into_iter().find(|(number, _)| *number == magic & 0xffff_ffff).map(|(_, name)| name)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn c145_network_file_systems_are_known_by_their_numbers() {
-        assert_eq!(network_name(0x6969), Some("NFS"));
-        assert_eq!(network_name(0xff53_4d42), Some("CIFS"));
-        // As a 32-bit kernel would sign it.
-        assert_eq!(network_name(i64::from(0xff53_4d42_u32.cast_signed())), Some("CIFS"));
-        assert_eq!(network_name(0xef53), None, "ext4");
-    }
 }

@@ -22,6 +22,7 @@ pub mod health;
 mod migration;
 #[cfg(any(feature = "sqlite", feature = "postgres", feature = "mysql"))]
 pub mod outbox;
+mod platform;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 pub mod random;
@@ -40,6 +41,8 @@ pub use caller::Caller;
 #[cfg(feature = "file")]
 pub use file::FileStore;
 pub use migration::{Migration, Pending};
+#[doc(hidden)]
+pub use platform::host_name;
 #[cfg(feature = "postgres")]
 pub use postgres::PostgresStore;
 pub use redact::redacted;

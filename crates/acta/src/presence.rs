@@ -10,6 +10,7 @@ use acta_core::store::{Beat, Heartbeats};
 use acta_core::vitals::{Card, Presence};
 use acta_core::{Label, Name, Random, Result, worker_names};
 use acta_store::health::Health;
+pub(crate) use acta_store::host_name as host;
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -132,12 +133,4 @@ impl Shown {
 
 fn nothing_but(desk: &Desk, worker: Presence) -> Heartbeats {
     Heartbeats { namespace: desk.namespace.clone(), beats: Vec::new(), lease: None, worker: Some(worker) }
-}
-
-/// This machine's name, as far as it can be shown.
-pub(crate) fn host() -> String {
-    let machine = rustix::system::uname();
-    let name = machine.nodename().to_string_lossy();
-    let printable: String = name.chars().filter(|character| !character.is_control()).take(100).collect();
-    if printable.is_empty() { "unknown".into() } else { printable }
 }

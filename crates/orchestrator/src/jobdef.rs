@@ -33,11 +33,12 @@ pub(crate) struct Jobdef {
     lease: Option<NonZeroSpan>,
     #[serde(default)]
     pub(crate) timeout: Option<NonZeroSpan>,
-    /// When it is to run by itself; read by the scheduler.
-    #[serde(default, rename = "schedule")]
-    _schedule: Option<Text>,
-    #[serde(default, rename = "timezone")]
-    _timezone: Option<Text>,
+    schedule: Option<Text>,
+    timezone: Option<Text>,
+    #[serde(default)]
+    missed: acta::Missed,
+    #[serde(default)]
+    overlap: acta::Overlap,
     #[serde(skip)]
     folder: PathBuf,
 }
@@ -54,16 +55,27 @@ fn one() -> Positive {
 const LEASE_MS: i64 = 600_000;
 
 impl Jobdef {
+    /// The schedule, if it has one. Only `serve` checks it.
+    pub(crate) fn schedule(&self) -> acta::Result<Option<acta::Schedule>> {
+        let Some(Text(expression)) = &self.schedule else { return Ok(None) };
+        let queue = acta::Namespace::job_queue(self.queue().as_str())?;
+        let schedule = acta::Schedule::raw(self.definition(), queue, expression, self.input.clone())?;
+        let timezone = self.timezone.as_ref().map_or("UTC", |zone| &zone.0);
+        Ok(Some(schedule.timezone(timezone)?.missed(self.missed).overlap(self.overlap)))
+    }
+
     /// Reads a definition; what is wrong with it is told with path, line and column, and with what was left
     /// undone because of it.
     pub(crate) fn read(path: &Path, undone: &str) -> Result<Self> {
         let shown = path.display();
-        let text = std::fs::read_to_string(path).map_err(|fault| {
+        let text = acta_ops::text::read(path).map_err(|fault| {
             Fault::new(Exit::Usage, format!("{shown}: {fault}")).hint("name a job definition, a JSON file")
         })?;
         let mut jobdef: Self = serde_json::from_str(&text).map_err(|fault| {
-            let said = fault.to_string();
-            let why = said.split(" at line ").next().unwrap_or(&said);
+            let why = acta_ops::text::json_error(
+                &fault,
+                text.lines().nth(fault.line().saturating_sub(1)).unwrap_or_default(),
+            );
             let message = format!("{shown}: line {}, column {}: {why}", fault.line(), fault.column());
             Fault::new(Exit::Usage, message).hint(format!("{undone}; mend the file and run it again"))
         })?;
@@ -80,7 +92,7 @@ impl Jobdef {
     /// Where its command runs.
     pub(crate) fn cwd(&self) -> PathBuf {
         match &self.cwd {
-            Some(cwd) => self.folder.join(cwd),
+            Some(cwd) => self.folder.join(crate::settings::with_home(cwd)),
             None => self.folder.clone(),
         }
     }

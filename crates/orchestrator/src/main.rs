@@ -5,6 +5,7 @@ mod commands;
 mod exit;
 mod jobdef;
 mod logging;
+mod platform;
 mod printer;
 mod robot;
 mod settings;
@@ -43,7 +44,12 @@ fn main() -> ExitCode {
 }
 
 fn run(settings: &Settings, args: Args, printer: &mut Printer) -> Result<Exit> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut builder = if args.command.is_server() {
+        tokio::runtime::Builder::new_multi_thread()
+    } else {
+        tokio::runtime::Builder::new_current_thread()
+    };
+    let runtime = builder.enable_all().build()?;
     runtime.block_on(commands::run(settings, args.command, printer))
 }
 

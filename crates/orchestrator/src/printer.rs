@@ -11,6 +11,7 @@ use anyhow::Result;
 use serde::Serialize;
 
 use crate::args::LogFormat;
+use crate::exit::Exit;
 
 /// Where commands print to.
 #[derive(Debug)]
@@ -97,6 +98,29 @@ impl Printer {
         Ok(if self.to_terminal { escaped(&text, json_escape) } else { text })
     }
 
+    /// A command's result: `value` with `--json`, otherwise `text`.
+    pub(crate) fn result(&self, value: &impl Serialize, text: &str) -> Result<Exit> {
+        if self.json { self.json(value) } else { self.line(text) }.map(|()| Exit::Done)
+    }
+
+    /// JSON lines with `--json`, otherwise a table, or the message `empty`.
+    pub(crate) fn list<T: Serialize>(
+        &self,
+        items: &[T],
+        empty: &str,
+        headings: &[&str],
+        row: impl Fn(&T) -> Vec<String>,
+    ) -> Result<Exit> {
+        if self.json {
+            items.iter().try_for_each(|item| self.json(item))?;
+        } else if items.is_empty() {
+            self.complain(empty);
+        } else {
+            self.table(headings, &items.iter().map(row).collect::<Vec<_>>())?;
+        }
+        Ok(Exit::Done)
+    }
+
     /// Rows under headings. The cells may hold any text.
     pub(crate) fn table(&self, headings: &[&str], rows: &[Vec<String>]) -> Result<()> {
         let mut table = comfy_table::Table::new();
@@ -131,8 +155,7 @@ impl Printer {
         if !self.to_terminal {
             return None;
         }
-        let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok()?;
-        Some(usize::from(size.ws_col)).filter(|&columns| columns > 0)
+        terminal_size::terminal_size_of(std::io::stdout()).map(|(width, _)| width.0.into())
     }
 
     /// What a job wrote, as data.

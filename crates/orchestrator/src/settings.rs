@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use acta_core::shelf::MemoryStore;
-use acta_core::{Clock, Error, Namespace, Seeded, Span, Store, SystemClock, Timestamp};
+use acta_core::{Clock, Namespace, Seeded, Store, SystemClock, Timestamp};
 use acta_store::Address;
 use anyhow::Result;
 use clap::ArgMatches;
@@ -23,6 +23,7 @@ const FILE: &str = "orchestrator.toml";
 pub(crate) struct Settings {
     root: PathBuf,
     address: Address,
+    pub(crate) outboxes: Vec<OutboxSettings>,
     clock: Arc<dyn Clock>,
     origins: Vec<(&'static str, String, Origin)>,
 }
@@ -55,6 +56,25 @@ struct SettingsFile {
     root: Option<PathBuf>,
     provider: Option<String>,
     database_url: Option<String>,
+    #[serde(default)]
+    outbox: Vec<OutboxSettings>,
+}
+
+/// An outbox that `serve` relays.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct OutboxSettings {
+    pub(crate) name: Option<acta::Name>,
+    pub(crate) source: String,
+    pub(crate) table: Option<String>,
+}
+
+/// Expands a leading `~`, unless a folder of that literal path exists.
+pub(crate) fn with_home(path: &Path) -> PathBuf {
+    match (path.strip_prefix("~"), std::env::home_dir()) {
+        (Ok(rest), Some(home)) if !path.exists() => home.join(rest),
+        _ => path.to_owned(),
+    }
 }
 
 impl Settings {
@@ -66,8 +86,8 @@ impl Settings {
             _ => Origin::Flag,
         };
         let (root, root_from) = match (&args.root, file.root) {
-            (Some(root), _) => (root.clone(), given("root")),
-            (None, Some(root)) => (root, Origin::File),
+            (Some(root), _) => (with_home(root), given("root")),
+            (None, Some(root)) => (with_home(&root), Origin::File),
             (None, None) => (PathBuf::from(".orchestrator"), Origin::Default),
         };
         let told = args.provider.as_ref().filter(|provider| !provider.is_empty());
@@ -110,7 +130,17 @@ impl Settings {
             ("provider", provider, provider_from),
             ("ledger", address.to_string(), ledger_from),
         ];
-        Ok(Self { root, address, clock: Arc::new(SystemClock), origins })
+        Ok(Self { root, address, clock: Arc::new(SystemClock), origins, outboxes: file.outbox })
+    }
+
+    /// Settings for a SQLite ledger in `root`, ignoring flags, the environment and the settings file.
+    pub(crate) fn temporary(root: PathBuf) -> Self {
+        let address = Address::Sqlite(root.join("acta.db"));
+        Self { root, address, outboxes: Vec::new(), clock: Arc::new(SystemClock), origins: Vec::new() }
+    }
+
+    pub(crate) fn ledger(&self, store: Arc<dyn Store>) -> acta::Ledger {
+        acta::Ledger::by_clock(store, Arc::clone(&self.clock))
     }
 
     /// Every setting, its value, and where that comes from.
@@ -168,35 +198,10 @@ impl Settings {
     pub(crate) fn jobdefs(&self) -> PathBuf {
         self.root.join("jobdefs")
     }
-
-    /// The ledger's folder.
-    pub(crate) fn root(&self) -> &Path {
-        &self.root
-    }
-
-    /// An instant, or a while from now.
-    pub(crate) fn instant_to_come(&self, what: &'static str, text: &str) -> Result<Timestamp> {
-        self.instant(what, text, 1)
-    }
-
-    /// An instant, or a while before now.
-    pub(crate) fn instant_gone_by(&self, what: &'static str, text: &str) -> Result<Timestamp> {
-        self.instant(what, text, -1)
-    }
-
-    fn instant(&self, what: &'static str, text: &str, direction: i64) -> Result<Timestamp> {
-        if let Ok(span) = text.parse::<Span>() {
-            return Ok(self.now().plus_ms(direction * span.as_millis()));
-        }
-        text.parse().map_err(|_| {
-            let why = "is neither an instant like 2026-10-03T09:12:00Z nor a while like 2h";
-            Error::invalid(what, text, why).into()
-        })
-    }
 }
 
 fn read_file(path: &Path) -> Result<SettingsFile> {
-    let text = match std::fs::read_to_string(path) {
+    let text = match acta_ops::text::read(path) {
         Ok(text) => text,
         Err(fault) if fault.kind() == std::io::ErrorKind::NotFound => return Ok(SettingsFile::default()),
         Err(fault) => return Err(Fault::new(Exit::Usage, format!("{}: {fault}", path.display())).into()),
@@ -206,7 +211,9 @@ fn read_file(path: &Path) -> Result<SettingsFile> {
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         let message = format!("{}: line {line}, column {column}: {}", path.display(), fault.message());
-        Fault::new(Exit::Usage, message).hint("the settings are root, provider and database_url").into()
+        Fault::new(Exit::Usage, message)
+            .hint("the settings are root, provider, database_url and [[outbox]]; put a Windows path in single quotes")
+            .into()
     })
 }
 
@@ -228,5 +235,14 @@ impl QueueArgs {
             Fault::new(Exit::Usage, "no queue is named").hint(hint)
         };
         Ok(self.namespace()?.ok_or_else(missing)?)
+    }
+}
+
+impl crate::args::WhyArgs {
+    pub(crate) fn author(&self) -> Result<acta_ops::audit::Author> {
+        Ok(acta_ops::audit::Author {
+            reason: self.reason.clone(),
+            ..acta_ops::audit::Author::new(self.actor.as_deref(), None)?
+        })
     }
 }

@@ -58,10 +58,7 @@ pub(super) type Stamp = (Option<SystemTime>, u64, u64);
 /// The stamp of the file at `path`, if there is one.
 pub(super) fn stamp(path: &Path) -> Option<Stamp> {
     let metadata = std::fs::metadata(path).ok()?;
-    #[cfg(unix)]
-    let number = std::os::unix::fs::MetadataExt::ino(&metadata);
-    #[cfg(not(unix))]
-    let number = 0;
+    let (number, _) = crate::platform::inode_and_mode(&metadata);
     Some((metadata.modified().ok(), metadata.len(), number))
 }
 
@@ -140,7 +137,7 @@ fn write_new(beside: &Path, bytes: &[u8], old: &Path) -> std::io::Result<()> {
 
 pub(super) fn sync_folder(folder: &Path) -> Result<()> {
     let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
-    File::open(folder).and_then(|handle| handle.sync_all()).map_err(|fault| unavailable(folder, fault))
+    crate::platform::sync_folder(folder).map_err(|fault| unavailable(folder, fault))
 }
 
 /// Makes a folder and those above it, each of them durably.

@@ -4,8 +4,7 @@ use std::path::Path;
 
 /// The password on the first line that matches host, port, database and user.
 pub(super) fn lookup(file: &Path, wanted: [&str; 4]) -> Option<String> {
-    #[cfg(unix)]
-    if std::os::unix::fs::MetadataExt::mode(&file.metadata().ok()?) & 0o077 != 0 {
+    if crate::platform::inode_and_mode(&file.metadata().ok()?).1 & 0o077 != 0 {
         tracing::warn!(?file, "ignoring a password file that other users can access; run chmod 600 on it");
         return None;
     }

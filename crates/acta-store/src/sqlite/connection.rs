@@ -110,6 +110,8 @@ impl Db {
             // Enough for what a group touches. More would cost: a commit walks the whole table of cached pages.
             db.raw.pragma_update(None, "cache_size", -4_096)?;
             db.raw.pragma_update(None, "temp_store", "memory")?;
+            // On macOS, a plain fsync leaves data in the drive's cache. Other systems ignore this.
+            db.raw.pragma_update(None, "fullfsync", true)?;
             if writes {
                 db.raw.pragma_update_and_check(None, "journal_mode", "wal", |_| Ok(()))?;
                 let word = match synchronous {

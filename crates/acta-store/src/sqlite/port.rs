@@ -204,10 +204,10 @@ pub(super) fn backup(from: &Path, to: &Path) -> Result<()> {
     // A connection of its own: SQLite copies one snapshot, and others go on writing.
     let db = Db::open(from, Synchronous::Full, true)?;
     db.execute(statement!("vacuum_into"), [beside.display().to_string()])?;
-    File::open(&beside).and_then(|file| file.sync_all()).map_err(unavailable)?;
+    File::options().write(true).open(&beside).and_then(|file| file.sync_all()).map_err(unavailable)?;
     filesystem::rename_new(&beside, to)?;
     let folder = to.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(unavailable)
+    crate::platform::sync_folder(folder).map_err(unavailable)
 }
 
 /// What is wrong with the file.

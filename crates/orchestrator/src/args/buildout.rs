@@ -49,6 +49,13 @@ pub(crate) struct AddArgs {
     #[arg(long, value_name = "FORMAT", requires = "from")]
     pub(crate) format: Option<Format>,
 
+    #[command(flatten)]
+    pub(crate) import: super::ImportArgs,
+
+    /// Show the items without adding them
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+
     /// Keep in order with the others of this lane: one at a time
     #[arg(long, value_name = "LANE")]
     pub(crate) lane: Option<String>,
@@ -93,9 +100,12 @@ pub(crate) struct AddArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
     /// An object a line
+    #[value(alias = "json")]
     Jsonl,
     /// Columns with a heading
     Csv,
+    /// An Excel workbook
+    Xlsx,
 }
 
 #[derive(Debug, clap::Args)]

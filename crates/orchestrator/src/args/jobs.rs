@@ -9,6 +9,8 @@ use super::operators::WhyArgs;
 pub(crate) enum JobsCommand {
     /// List jobs, newest first
     List(ListArgs),
+    /// Write a report of the matching jobs, with payload and output as columns
+    Export(super::ExportArgs),
     /// Show one job: outcome, output, timing, history
     Show(IdArgs),
     /// Print what a job wrote to its standard output and error
@@ -37,7 +39,7 @@ pub(crate) struct IdArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct ActArgs {
     /// Items' ids, or the job ids of runs; without one, the filters say which
-    #[arg(value_name = "ID", conflicts_with_all = ["queue", "transactions", "namespace", "status", "lane", "key", "since"])]
+    #[arg(value_name = "ID", conflicts_with_all = ["queue", "transactions", "namespace", "status", "lane", "key", "since", "until", "job_name"])]
     pub(crate) ids: Vec<String>,
 
     #[command(flatten)]
@@ -90,7 +92,7 @@ pub(crate) struct ListArgs {
 }
 
 /// Which jobs.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(crate) struct WhichArgs {
     #[command(flatten)]
     pub(crate) queue: QueueArgs,
@@ -110,4 +112,12 @@ pub(crate) struct WhichArgs {
     /// Only enqueued since an instant (2026-10-03T09:12:00Z), or in the last while (2h)
     #[arg(long, value_name = "WHEN")]
     pub(crate) since: Option<String>,
+
+    /// Only jobs created before this time, or this long ago
+    #[arg(long, value_name = "WHEN")]
+    pub(crate) until: Option<String>,
+
+    /// Only jobs with this name
+    #[arg(long, value_name = "NAME")]
+    pub(crate) job_name: Option<String>,
 }

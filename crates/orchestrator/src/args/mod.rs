@@ -1,9 +1,11 @@
 //! The command line.
 
 mod buildout;
+mod files;
 mod jobs;
 mod operators;
 mod outbox;
+mod server;
 mod worker;
 
 use std::path::PathBuf;
@@ -11,15 +13,17 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 
 pub(crate) use buildout::{AddArgs, BuildoutCommand, ClaimArgs, FailArgs, Format, HeartbeatArgs, HolderArgs};
+pub(crate) use files::{ExportArgs, ImportArgs};
 pub(crate) use jobs::{ActArgs, JobsCommand, ListArgs, WhichArgs};
 pub(crate) use operators::{
-    BackupArgs, ConfigCommand, CopyArgs, LaneArgs, LaneWhyArgs, LanesCommand, LanesListArgs, MigrateArgs, QueueWhyArgs,
-    QueuesCommand, SkipArgs,
+    BackupArgs, ConfigCommand, CopyArgs, LaneArgs, LaneWhyArgs, LanesCommand, LanesListArgs, MigrateArgs, QueueSetArgs,
+    QueueWhyArgs, QueuesCommand, SkipArgs, WhyArgs,
 };
 pub(crate) use outbox::{
     DdlArgs, DiscardArgs, Kind, OutboxCommand, QuarantineArgs, QuarantineCommand, QuarantineListArgs, RelayArgs,
     ReleaseArgs, SourceArgs,
 };
+pub(crate) use server::{DrainArgs, ScheduleArgs, SchedulesCommand, ServeArgs, TokensCommand};
 pub(crate) use worker::WorkerArgs;
 
 /// Job queues on a durable ledger.
@@ -80,6 +84,16 @@ pub(crate) enum Command {
     Run(RunArgs),
     /// Work off a queue: take its jobs and run them here, as long as this process lives
     Worker(WorkerArgs),
+    /// Run the HTTP API, the dashboard, the scheduler, local robots and outbox relays
+    Serve(ServeArgs),
+    /// Work a queue until nothing is left to try, retries included
+    Drain(DrainArgs),
+    /// List, trigger, pause and resume schedules
+    #[command(subcommand)]
+    Schedules(SchedulesCommand),
+    /// Manage the server's access tokens
+    #[command(subcommand)]
+    Tokens(TokensCommand),
     /// Look at jobs, explain them, and act on them
     #[command(subcommand)]
     Jobs(JobsCommand),
@@ -127,10 +141,14 @@ pub(crate) struct RunArgs {
     /// The name to claim under [default: the machine's name and the process's number]
     #[arg(long, value_name = "ID")]
     pub(crate) robot: Option<String>,
+
+    /// Wait for earlier jobs instead of exiting with code 3; if a worker takes the job, wait for its result
+    #[arg(long)]
+    pub(crate) wait: bool,
 }
 
 /// Which namespace; at most one of the three.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 #[group(multiple = false)]
 pub(crate) struct QueueArgs {
     /// A job queue: queues/QUEUE
@@ -144,4 +162,11 @@ pub(crate) struct QueueArgs {
     /// A plain namespace
     #[arg(long, value_name = "NAME")]
     pub(crate) namespace: Option<String>,
+}
+
+impl Command {
+    /// Whether it needs more than one thread.
+    pub(crate) fn is_server(&self) -> bool {
+        matches!(self, Self::Serve(_))
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use acta_core::{Backoff, Name, Span};
 use clap::Subcommand;
 
 use super::QueueArgs;
@@ -83,6 +84,16 @@ pub(crate) enum QueuesCommand {
     Pause(QueueWhyArgs),
     /// Let a paused queue go on
     Resume(QueueWhyArgs),
+    /// Create a queue or change its settings
+    Set(QueueSetArgs),
+    /// Delete a queue with its finished jobs, keys and logs
+    Delete {
+        #[command(flatten)]
+        target: QueueWhyArgs,
+        /// Delete unfinished jobs too
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -130,4 +141,47 @@ pub(crate) struct MigrateArgs {
     /// Print the script instead, for somebody else to run
     #[arg(long)]
     pub(crate) sql: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct QueueSetArgs {
+    #[command(flatten)]
+    pub(crate) target: QueueWhyArgs,
+
+    /// Default lease of a claim
+    #[arg(long, value_name = "DURATION")]
+    pub(crate) lease: Option<Span>,
+
+    /// How long finished jobs are kept
+    #[arg(long, value_name = "DURATION")]
+    pub(crate) retention: Option<Span>,
+
+    /// Attempts for new jobs whose definition sets none
+    #[arg(long, value_name = "N")]
+    pub(crate) max_attempts: Option<u32>,
+
+    /// Delay between attempts: none, a fixed 30s, or 1s..5m to double it
+    #[arg(long, value_name = "DELAY", value_parser = backoff)]
+    pub(crate) backoff: Option<Backoff>,
+
+    /// Add no item whose business key is taken
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub(crate) unique_keys: Option<bool>,
+
+    /// Job name for new items that have none
+    #[arg(long, value_name = "NAME", value_parser = |text: &str| Name::new("name", text))]
+    pub(crate) job_name: Option<Name>,
+
+    /// How often in a row a job runs again after its lease expired; 0 never [default: 5]
+    #[arg(long, value_name = "N")]
+    pub(crate) max_lost_leases: Option<u32>,
+
+    /// Restore the default of every setting that is not given
+    #[arg(long)]
+    pub(crate) reset: bool,
+}
+
+fn backoff(text: &str) -> acta_core::Result<Backoff> {
+    let (initial, max) = text.split_once("..").unwrap_or((text, text));
+    Ok(if text == "none" { Backoff::None } else { Backoff::Doubling { initial: initial.parse()?, max: max.parse()? } })
 }

@@ -3,8 +3,9 @@
 use std::io::{BufRead, IsTerminal, Write};
 use std::sync::Arc;
 
-use acta_core::store::{Action, Operated, Operation};
-use acta_core::{Error, JobId, Label, Namespace, State, Store};
+use acta_core::store::{Action, Operated};
+use acta_core::{Error, JobId, Label, Store};
+use acta_ops::jobs::{self, Filter, Target};
 use anyhow::Result;
 use serde::Serialize;
 
@@ -12,16 +13,6 @@ use crate::args::ActArgs;
 use crate::exit::{Exit, Fault, exit_of};
 use crate::printer::Printer;
 use crate::settings::Settings;
-
-/// How many jobs one page, and one call, has.
-const PAGE: usize = 1_000;
-
-/// A job to act on.
-struct Target {
-    namespace: Namespace,
-    id: JobId,
-    state: State,
-}
 
 #[derive(Serialize)]
 struct Told<'a> {
@@ -31,10 +22,10 @@ struct Told<'a> {
 }
 
 pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActArgs, action: Action) -> Result<Exit> {
-    let actor = actor(args.why.actor.as_deref())?;
+    let author = args.why.author()?;
     let by_filter = args.ids.is_empty();
     let mut unreadable = Vec::new();
-    let (store, mut targets) = if by_filter {
+    let (store, targets) = if by_filter {
         filtered(settings, printer, args, &action, &mut unreadable).await?
     } else {
         named(settings, printer, args).await?
@@ -52,21 +43,14 @@ pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActAr
         printer.complain("nothing was done");
         return Ok(Exit::Done);
     }
-    // One call a queue, and in it the order that they have.
-    targets.sort_by(|one, other| one.namespace.cmp(&other.namespace));
-    while let Some(first) = targets.first() {
-        let namespace = first.namespace.clone();
-        let same = targets.iter().take(PAGE).take_while(|target| target.namespace == namespace).count();
-        let ids: Vec<JobId> = targets.drain(..same).map(|target| target.id).collect();
-        let (actor, reason) = (actor.clone(), args.why.reason.clone());
-        let operation = Operation { namespace, ids: ids.clone(), action: action.clone(), actor, reason };
-        for (id, answer) in ids.iter().zip(store.operate(operation).await?) {
-            match answer {
-                Ok(operated) => tell(printer, &action, id, operated)?,
-                Err(fault) => exit = complain(printer, &fault),
-            }
+    jobs::apply(&*store, targets, &action, &author, |id, result| match result {
+        Ok(operated) => tell(printer, &action, id, operated),
+        Err(error) => {
+            exit = complain(printer, &error);
+            Ok(())
         }
-    }
+    })
+    .await?;
     Ok(exit)
 }
 
@@ -81,7 +65,7 @@ async fn named(settings: &Settings, printer: &Printer, args: &ActArgs) -> Result
     for text in &args.ids {
         let (found_in, found) = super::find(settings, printer, text).await?;
         store.get_or_insert(found_in);
-        let target = Target { namespace: found.namespace, id: found.job.identity.id, state: found.job.standing.state };
+        let target = Target::from(found);
         if !targets.iter().any(|other| other.id == target.id) {
             targets.push(target);
         }
@@ -101,32 +85,14 @@ async fn filtered(
     action: &Action,
     unreadable: &mut Vec<Error>,
 ) -> Result<(Arc<dyn Store>, Vec<Target>)> {
-    if !args.which.says_something() {
+    if args.which.conditions()? == Filter::default() {
         let hint = "name jobs by their ids, or say which with --queue, --status, --lane, --key or --since";
         return Err(Fault::new(Exit::Usage, "no jobs are named").hint(hint).into());
     }
-    let mut filter = args.which.filter(settings, PAGE)?;
+    let query = args.which.filter(settings, 1)?;
     let store = settings.open(printer).await?;
-    let mut targets = Vec::new();
-    loop {
-        let page = store.jobs(filter.clone()).await?;
-        for fault in page.unreadable {
-            if !unreadable.contains(&fault) {
-                unreadable.push(fault);
-            }
-        }
-        let able = page.jobs.into_iter().filter(|found| action.applies_to(found.job.standing.state));
-        targets.extend(able.map(|found| Target {
-            namespace: found.namespace,
-            id: found.job.identity.id,
-            state: found.job.standing.state,
-        }));
-        match page.next {
-            Some(next) => filter.after_row = Some(next),
-            None => break,
-        }
-    }
-    targets.reverse();
+    let (targets, errors) = jobs::select(&*store, query, action, |_| true).await?;
+    unreadable.extend(errors);
     Ok((store, targets))
 }
 
@@ -199,21 +165,14 @@ fn done(action: &Action) -> &'static str {
 }
 
 /// Ends the item at the head of a lane, or says which one it would be.
-pub(super) async fn skip(
-    settings: &Settings,
-    printer: &mut Printer,
-    (namespace, head): (Namespace, (JobId, State)),
-    args: &crate::args::SkipArgs,
-) -> Result<Exit> {
-    let (id, state) = head;
-    let targets = [Target { namespace: namespace.clone(), id: id.clone(), state }];
+pub(super) async fn skip(settings: &Settings, printer: &mut Printer, args: &crate::args::SkipArgs) -> Result<Exit> {
+    let (namespace, lane) = (args.lane.queue.the_namespace()?, Label::new("lane", &args.lane.lane)?);
+    let store = settings.open(printer).await?;
+    let head = jobs::lane_head(&*store, namespace, &lane).await?;
     if args.dry_run {
-        return pretend(printer, &Action::Skip, &targets);
+        return pretend(printer, &Action::Skip, &[head]);
     }
-    let (actor, reason) = (actor(args.why.actor.as_deref())?, args.why.reason.clone());
-    let operation = Operation { namespace, ids: vec![id.clone()], action: Action::Skip, actor, reason };
-    for answer in settings.open(printer).await?.operate(operation).await? {
-        tell(printer, &Action::Skip, &id, answer?)?;
-    }
+    let id = head.id.clone();
+    tell(printer, &Action::Skip, &id, jobs::apply_one(&*store, head, &Action::Skip, &args.why.author()?).await?)?;
     Ok(Exit::Done)
 }

@@ -1,45 +1,14 @@
 //! Who works on a queue, and how much happens there.
 
-use acta_core::vitals::{Activity, Flow, Minute, WorkerView};
-use acta_core::{State, Timestamp};
+use acta_core::State;
+use acta_core::vitals::{Flow, WorkerView};
 use anyhow::Result;
-use serde::Serialize;
 
 use crate::printer::Printer;
 
-/// The same for programs.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Told<'a> {
-    at: Timestamp,
-    rates: Rates,
-    minutes: &'a [Minute],
-    workers: &'a [WorkerView],
-}
-
-/// What happened lately. The last hour is the present minute and those before it.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Rates {
-    this_minute: Flow,
-    last_minute: Flow,
-    last_hour: Flow,
-}
-
-impl Rates {
-    fn of(activity: &Activity) -> Self {
-        Self { this_minute: activity.over(0, 1), last_minute: activity.over(1, 1), last_hour: activity.over(0, 60) }
-    }
-}
-
-pub(super) fn told(activity: &Activity) -> Told<'_> {
-    let Activity { at, workers, minutes } = activity;
-    Told { at: *at, rates: Rates::of(activity), minutes, workers }
-}
-
 /// Prints what there is.
-pub(super) fn print(printer: &Printer, activity: &Activity) -> Result<()> {
-    let rates = Rates::of(activity);
+pub(super) fn print(printer: &Printer, activity: &acta_ops::queues::QueueActivity) -> Result<()> {
+    let rates = &activity.rates;
     if !rates.last_hour.is_nothing() {
         printer.line("")?;
         let rows = [

@@ -9,12 +9,13 @@ use crate::settings::Settings;
 
 pub(crate) async fn explain(settings: &Settings, printer: &mut Printer, id: &str) -> Result<Exit> {
     let (store, found) = super::find(settings, printer, id).await?;
-    let told = store.explain(found.job.identity.id).await?;
+    let diagnosis = acta_ops::explain::diagnose(&settings.ledger(store), &found).await?;
+    let told = &diagnosis.explanation;
     if printer.is_json() {
-        printer.json(&told)?;
+        printer.json(&diagnosis)?;
         return Ok(Exit::Done);
     }
-    printer.line(&format!("{} is {}: {}", told.id, told.state, reason(&told)))?;
+    printer.line(&format!("{} is {}: {}", told.id, told.state, reason(told)))?;
     if let Some(since) = told.since {
         printer.line(&format!("since    {since}"))?;
     }
@@ -32,13 +33,16 @@ pub(crate) async fn explain(settings: &Settings, printer: &mut Printer, id: &str
         add(", paused", blocker.paused.then(String::new));
         printer.line(&text)?;
     }
+    for cause in diagnosis.causes.iter().filter(|_| diagnosis.causes.len() > 1) {
+        printer.line(&format!("cause    {}", cause.message))?;
+    }
     printer.line(&format!("advice   {}", told.advice))?;
     Ok(Exit::Done)
 }
 
 fn reason(told: &Explanation) -> &'static str {
     match told.reason {
-        Reason::Next => "it is the next to be claimed",
+        Reason::Next => "it is first in its queue",
         Reason::BehindOthers => "other candidates come before it",
         Reason::BehindHead => "the head of its lane comes before it",
         Reason::QueuePaused => "its queue is paused",

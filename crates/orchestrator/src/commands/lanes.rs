@@ -2,11 +2,11 @@
 
 use acta_core::explain::LaneView;
 use acta_core::store::{Found, Hold, JobFilter, LaneFilter};
-use acta_core::{Error, Item, JobId, Label, Namespace, State, Store};
+use acta_core::{Error, Item, Label, Namespace, Store};
 use anyhow::Result;
 
 use super::act;
-use crate::args::{LaneArgs, LaneWhyArgs, LanesCommand, LanesListArgs, SkipArgs};
+use crate::args::{LaneArgs, LaneWhyArgs, LanesCommand, LanesListArgs};
 use crate::exit::{Exit, Fault};
 use crate::printer::Printer;
 use crate::settings::Settings;
@@ -17,7 +17,7 @@ pub(crate) async fn lanes(settings: &Settings, printer: &mut Printer, command: L
         LanesCommand::Show(args) => show(settings, printer, &args).await,
         LanesCommand::Pause(args) => hold(settings, printer, &args, true).await,
         LanesCommand::Resume(args) => hold(settings, printer, &args, false).await,
-        LanesCommand::Skip(args) => skip(settings, printer, &args).await,
+        LanesCommand::Skip(args) => act::skip(settings, printer, &args).await,
     }
 }
 
@@ -142,15 +142,4 @@ async fn hold(settings: &Settings, printer: &Printer, args: &LaneWhyArgs, paused
         printer.line(&format!("the lane {:?} is {word}", lane.as_str()))?;
     }
     Ok(Exit::Done)
-}
-
-async fn skip(settings: &Settings, printer: &mut Printer, args: &SkipArgs) -> Result<Exit> {
-    let (namespace, lane) = (args.lane.queue.the_namespace()?, Label::new("lane", &args.lane.lane)?);
-    let view = view(settings.open(printer).await?.as_ref(), &namespace, &lane).await?;
-    let head: Option<(JobId, State)> = view.head.map(|head| (head.id, head.state));
-    let Some(head) = head else {
-        let message = format!("the lane {:?} has no live item", lane.as_str());
-        return Err(Fault::new(Exit::Refused, message).into());
-    };
-    act::skip(settings, printer, (namespace, head), args).await
 }

@@ -13,7 +13,7 @@ pub(crate) async fn list(settings: &Settings, printer: &mut Printer, args: &List
     let limit = usize::from(args.limit);
     // One more than is shown tells whether there are more.
     let filter = args.which.filter(settings, limit + 1)?;
-    let mut page = settings.open(printer).await?.jobs(filter).await?;
+    let mut page = settings.open(printer).await?.search(filter).await?;
     let are_more = page.jobs.len() > limit || (page.jobs.len() == limit && page.next.is_some());
     page.jobs.truncate(limit);
     if printer.is_json() {
@@ -57,11 +57,17 @@ fn row(found: &Found) -> Vec<String> {
         item.id.to_string(),
         item.status.into(),
         state(&item),
-        format!("{}/{}", item.attempts, item.max_attempts),
+        attempts(&item),
         or_none(item.lane),
         or_none(item.key),
         or_none(item.claimed_by),
         item.created_at.to_string(),
         took,
     ]
+}
+
+fn attempts(item: &Item) -> String {
+    let counted = super::show::counted_attempts(item);
+    let lost = item.attempts - counted;
+    format!("{counted}/{}{}", item.max_attempts, if lost > 0 { format!(" +{lost} lost") } else { String::new() })
 }

@@ -1,27 +1,26 @@
-//! `jobs logs`
+//! `jobs logs`.
 
-use std::io::ErrorKind;
-
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::exit::{Exit, Fault};
 use crate::printer::Printer;
-use crate::robot::log_path;
 use crate::settings::Settings;
 
 pub(crate) async fn logs(settings: &Settings, printer: &mut Printer, id: &str) -> Result<Exit> {
-    let (_, found) = super::find(settings, printer, id).await?;
-    let path = log_path(&settings.logs(), &found.job.identity.id);
-    match std::fs::read(&path) {
-        Ok(bytes) => {
-            printer.log(&String::from_utf8_lossy(&bytes))?;
-            Ok(Exit::Done)
-        }
-        Err(fault) if fault.kind() == ErrorKind::NotFound => {
-            let message = format!("there is no log of {} in {}", found.job.identity.id, settings.root().display());
-            let hint = "a log is kept on the machine that ran the job; a job that has not run has none";
-            Err(Fault::new(Exit::NotFound, message).hint(hint).into())
-        }
-        Err(fault) => Err(fault).with_context(|| path.display().to_string()),
+    let (store, found) = super::find(settings, printer, id).await?;
+    let id = &found.job.identity.id;
+    // Earlier releases wrote logs to this folder. The file provider still keeps its logs there.
+    let earlier = match settings.address() {
+        acta_store::Address::File(_) => Vec::new(),
+        _ => std::fs::read(settings.logs().join(format!("{id}.log"))).unwrap_or_default(),
+    };
+    let (earlier, stored) = (String::from_utf8_lossy(&earlier), store.read_log(id.clone(), 0).await?);
+    let text = if stored.starts_with(&*earlier) { stored } else { format!("{earlier}{stored}") };
+    if text.is_empty() && found.job.detail.started_at.is_none() {
+        return Err(Fault::new(Exit::NotFound, format!("{id} has no log"))
+            .hint("no robot has started it or written output")
+            .into());
     }
+    printer.log(&text)?;
+    Ok(Exit::Done)
 }

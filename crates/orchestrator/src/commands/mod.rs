@@ -5,7 +5,9 @@ mod activity;
 mod buildout;
 mod config;
 mod doctor;
+mod drain;
 mod explain;
+mod export;
 mod lanes;
 mod list;
 mod logs;
@@ -13,7 +15,10 @@ mod migrate;
 mod outbox;
 mod queues;
 mod run;
+mod schedules;
+mod serve;
 mod show;
+mod tokens;
 mod which;
 mod whole;
 mod worker;
@@ -21,7 +26,7 @@ mod worker;
 use std::sync::Arc;
 
 use acta_core::store::{Action, Found, News, Outcome};
-use acta_core::{Error, JobId, Json, Label, Name, Namespace, Store};
+use acta_core::{Error, JobId, Json, Name, Store};
 use anyhow::Result;
 
 use crate::args::{BuildoutCommand, Command, ConfigCommand, JobsCommand};
@@ -34,6 +39,10 @@ pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Pri
     match command {
         Command::Run(args) => run::run(settings, printer, &args).await,
         Command::Worker(args) => worker::worker(settings, printer, &args).await,
+        Command::Serve(args) => serve::serve(settings, printer, &args).await,
+        Command::Drain(args) => drain::drain(settings, printer, &args).await,
+        Command::Tokens(command) => tokens::tokens(settings, printer, command).await,
+        Command::Schedules(command) => schedules::schedules(settings, printer, command).await,
         Command::Jobs(command) => jobs(settings, printer, command).await,
         Command::Buildout(command) => buildout(settings, printer, command).await,
         Command::Lanes(command) => lanes::lanes(settings, printer, command).await,
@@ -52,6 +61,7 @@ pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Pri
 async fn jobs(settings: &Settings, printer: &mut Printer, command: JobsCommand) -> Result<Exit> {
     match command {
         JobsCommand::List(args) => list::list(settings, printer, &args).await,
+        JobsCommand::Export(args) => export::export(settings, printer, &args).await,
         JobsCommand::Show(args) => show::show(settings, printer, &args.id).await,
         JobsCommand::Logs(args) => logs::logs(settings, printer, &args.id).await,
         JobsCommand::Explain(args) => explain::explain(settings, printer, &args.id).await,
@@ -101,24 +111,8 @@ fn unreadable(printer: &Printer, faults: &[Error]) -> Exit {
 
 /// The job that a person means, by its id or by the job id of its run, and the ledger that it is in.
 async fn find(settings: &Settings, printer: &Printer, text: &str) -> Result<(Arc<dyn Store>, Found)> {
-    let id = JobId::new(text)?;
+    JobId::new(text)?;
     let store = settings.open(printer).await?;
-    let found = match store.job(id).await {
-        Err(fault) if fault.is_not_found() => find_run(store.as_ref(), text).await?.ok_or(fault)?,
-        answer => answer?,
-    };
+    let found = acta_ops::jobs::find(&*store, text).await?;
     Ok((store, found))
-}
-
-/// A run's job id is the deduplication key of its item, and names its queue: `job-<queue>-<time36>-<rest>`.
-async fn find_run(store: &dyn Store, text: &str) -> Result<Option<Found>> {
-    let Some(inner) = text.strip_prefix("job-") else { return Ok(None) };
-    let mut parts = inner.rsplitn(3, '-');
-    let Some(queue) = parts.nth(2) else { return Ok(None) };
-    let Ok(namespace) = Namespace::job_queue(queue) else { return Ok(None) };
-    let Some(id) = store.key_holder(namespace, Label::new("job id", text)?).await? else { return Ok(None) };
-    match store.job(id).await {
-        Err(Error::NotFound { .. }) => Ok(None),
-        answer => Ok(Some(answer?)),
-    }
 }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use acta::Ledger;
-use acta::outbox::{self, Dialect, Discarded, Quarantined, Relay, Source, Standing, TableName, Which, Why};
+use acta::outbox::{self, Dialect, Discarded, Quarantined, Relay, Source, TableName, Which, Why};
 use acta_core::Timestamp;
+use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
 use anyhow::Result;
 use serde::Serialize;
 
@@ -65,43 +66,12 @@ async fn relay(settings: &Settings, printer: &Printer, args: &RelayArgs) -> Resu
     Ok(Exit::Done)
 }
 
-/// How an outbox stands, for programs.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Status<'s> {
-    source: &'s str,
-    pending: u64,
-    parked: u64,
-    deferred: u64,
-    quarantined: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    oldest: Option<Timestamp>,
-    lag_ms: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    relay: Option<&'s str>,
-}
-
-impl<'s> Status<'s> {
-    fn of(source: &'s str, standing: &'s Standing) -> Self {
-        Self {
-            source,
-            pending: standing.pending,
-            parked: standing.parked,
-            deferred: standing.deferred,
-            quarantined: standing.quarantined,
-            oldest: standing.oldest,
-            lag_ms: standing.oldest.map_or(0, |oldest| standing.now.since_ms(oldest).max(0)),
-            relay: standing.relay.as_ref().map(|(relay, _)| relay.as_str()),
-        }
-    }
-}
-
 async fn status(printer: &Printer, args: &SourceArgs) -> Result<Exit> {
     let mut rows = Vec::new();
     for (source, name) in open(args)?.iter().zip(&args.sources) {
         let name = acta_store::redacted(name);
         let standing = source.standing().await?;
-        let status = Status::of(&name, &standing);
+        let status = OutboxStatus::of(&name, standing);
         if printer.is_json() {
             printer.json(&status)?;
             continue;
@@ -117,7 +87,7 @@ async fn status(printer: &Printer, args: &SourceArgs) -> Result<Exit> {
             status.deferred.to_string(),
             lag,
             status.quarantined.to_string(),
-            or_none(status.relay),
+            or_none(status.relay.as_deref()),
         ]);
     }
     if !printer.is_json() {
@@ -125,26 +95,6 @@ async fn status(printer: &Printer, args: &SourceArgs) -> Result<Exit> {
         printer.table(&headings, &rows)?;
     }
     Ok(Exit::Done)
-}
-
-/// A row in quarantine, for programs.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Row<'r> {
-    id: i64,
-    message: &'r str,
-    namespace: &'r str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    name: Option<&'r str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lane: Option<&'r str>,
-    payload: &'r str,
-    refusals: u32,
-    staged_at: Timestamp,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    quarantined_at: Option<Timestamp>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    reason: Option<&'r str>,
 }
 
 fn which(args: &QuarantineArgs) -> Result<Which> {
@@ -158,29 +108,12 @@ async fn found(args: &QuarantineArgs) -> Result<(Arc<dyn Source>, Vec<Quarantine
     Ok((source, rows))
 }
 
-impl<'r> Row<'r> {
-    fn of(Quarantined { row, quarantined_at, fault }: &'r Quarantined) -> Self {
-        Self {
-            id: row.id,
-            message: &row.message,
-            namespace: &row.namespace,
-            name: row.name.as_deref(),
-            lane: row.lane.as_deref(),
-            payload: &row.payload,
-            refusals: row.refusals,
-            staged_at: row.staged_at,
-            quarantined_at: *quarantined_at,
-            reason: fault.as_deref(),
-        }
-    }
-}
-
 /// A row that was discarded, for programs.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Gone<'r> {
     #[serde(flatten)]
-    row: Row<'r>,
+    row: QuarantinedRow,
     discarded_at: Timestamp,
     #[serde(skip_serializing_if = "Option::is_none")]
     discarded_by: Option<&'r str>,
@@ -194,7 +127,7 @@ fn or_none(text: Option<&str>) -> String {
 
 fn print(printer: &Printer, rows: &[Quarantined]) -> Result<()> {
     if printer.is_json() {
-        return rows.iter().try_for_each(|row| printer.json(&Row::of(row)));
+        return rows.iter().try_for_each(|row| printer.json(&QuarantinedRow::of(row)));
     }
     let row = |of: &Quarantined| {
         vec![
@@ -212,7 +145,7 @@ fn print_discarded(printer: &Printer, rows: &[Discarded]) -> Result<()> {
     if printer.is_json() {
         return rows.iter().try_for_each(|Discarded { quarantined, discarded_at, why }| {
             printer.json(&Gone {
-                row: Row::of(quarantined),
+                row: QuarantinedRow::of(quarantined),
                 discarded_at: *discarded_at,
                 discarded_by: why.actor.as_deref(),
                 discarded_because: why.reason.as_deref(),

@@ -1,18 +1,14 @@
-//! `queues`
+//! `queues`.
 
-use std::collections::BTreeMap;
-
-use acta_core::job::Tally;
-use acta_core::rows::{Queue, Tallies};
-use acta_core::store::{Hold, QueueFilter};
-use acta_core::vitals::Activity;
-use acta_core::{Error, Namespace, QueueSettings, State};
+use acta_core::State;
+use acta_core::store::Hold;
+use acta_core::store::QueueFilter;
+use acta_ops::queues::{self, QueueConfig, QueueSummary};
 use anyhow::Result;
-use serde::Serialize;
 
 use super::{act, activity};
-use crate::args::{QueueArgs, QueueWhyArgs, QueuesCommand};
-use crate::exit::{Exit, Fault};
+use crate::args::{QueueArgs, QueueSetArgs, QueueWhyArgs, QueuesCommand};
+use crate::exit::Exit;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
@@ -22,100 +18,77 @@ pub(crate) async fn queues(settings: &Settings, printer: &mut Printer, command: 
         QueuesCommand::Show(args) => show(settings, printer, &args).await,
         QueuesCommand::Pause(args) => hold(settings, printer, &args, true).await,
         QueuesCommand::Resume(args) => hold(settings, printer, &args, false).await,
+        QueuesCommand::Set(args) => set(settings, printer, args).await,
+        QueuesCommand::Delete { target, force } => {
+            let namespace = target.queue.the_namespace()?;
+            queues::delete(&settings.ledger(settings.open(printer).await?), &namespace, force, &target.why.author()?)
+                .await?;
+            printer.result(
+                &serde_json::json!({ "namespace": namespace, "deleted": true }),
+                &format!("deleted {namespace}"),
+            )
+        }
     }
-}
-
-/// A queue, for programs.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Told<'a> {
-    namespace: &'a Namespace,
-    paused: bool,
-    settings: &'a QueueSettings,
-    /// By the family's words.
-    statuses: BTreeMap<&'static str, u64>,
-    /// By the ledger's states.
-    states: BTreeMap<&'static str, u64>,
-    #[serde(flatten)]
-    activity: Option<activity::Told<'a>>,
-}
-
-fn told<'a>(queue: &'a Queue, tallies: &Tallies, activity: Option<&'a Activity>) -> Told<'a> {
-    let (mut statuses, mut states) = (BTreeMap::new(), BTreeMap::new());
-    for (Tally(state, business), count) in tallies {
-        *statuses.entry(queue.namespace.family().word(*state, *business)).or_default() += count;
-        *states.entry(state.word()).or_default() += count;
-    }
-    let activity = activity.map(activity::told);
-    Told { namespace: &queue.namespace, paused: queue.paused, settings: &queue.settings, statuses, states, activity }
 }
 
 async fn list(settings: &Settings, printer: &Printer) -> Result<Exit> {
-    let overview = settings.open(printer).await?.queues(QueueFilter::default()).await?;
-    if printer.is_json() {
-        for (queue, tallies) in &overview.queues {
-            printer.json(&told(queue, tallies, None))?;
-        }
-    } else if overview.queues.is_empty() && overview.unreadable.is_empty() {
-        printer.complain("no queues");
-    } else {
-        let rows: Vec<_> = overview.queues.iter().map(|(queue, tallies)| row(queue, tallies)).collect();
-        printer.table(&["QUEUE", "PAUSED", "OPEN", "CLAIMED", "SUCCEEDED", "FAILED", "CANCELLED"], &rows)?;
-    }
-    Ok(super::unreadable(printer, &overview.unreadable))
+    let (queues, unreadable) = queues::summaries(&*settings.open(printer).await?, QueueFilter::default()).await?;
+    printer.list(
+        &queues,
+        "no queues",
+        &["QUEUE", "PAUSED", "OPEN", "CLAIMED", "SUCCEEDED", "FAILED", "CANCELLED"],
+        row,
+    )?;
+    Ok(super::unreadable(printer, &unreadable))
 }
 
-fn row(queue: &Queue, tallies: &Tallies) -> Vec<String> {
-    let count = |is_it: fn(State) -> bool| {
-        let counts = tallies.iter().filter(|(Tally(state, _), _)| is_it(*state)).map(|(_, count)| count);
-        counts.sum::<u64>().to_string()
-    };
-    vec![
-        queue.namespace.to_string(),
-        if queue.paused { "yes" } else { "-" }.into(),
-        count(|state| !state.is_final() && !state.is_held()),
-        count(State::is_held),
-        count(|state| state == State::Succeeded),
-        count(|state| state == State::Failed),
-        count(|state| state == State::Cancelled),
-    ]
+fn row(queue: &QueueSummary) -> Vec<String> {
+    let live = [queue.count(|state| !state.is_final() && !state.is_held()), queue.count(State::is_held)];
+    let finished =
+        [State::Succeeded, State::Failed, State::Cancelled].map(|wanted| queue.count(|state| state == wanted));
+    let counts = live.iter().chain(&finished).map(u64::to_string);
+    [queue.namespace.to_string(), if queue.paused { "yes" } else { "-" }.into()].into_iter().chain(counts).collect()
 }
 
 async fn show(settings: &Settings, printer: &Printer, args: &QueueArgs) -> Result<Exit> {
-    let namespace = args.the_namespace()?;
-    let filter = QueueFilter::closely(namespace.clone());
-    let overview = settings.open(printer).await?.queues(filter).await?;
-    let Some((queue, tallies)) = overview.queues.iter().find(|(queue, _)| queue.namespace == namespace) else {
-        let exit = super::unreadable(printer, &overview.unreadable);
-        let message = Error::not_found("queue", &namespace.to_string()).to_string();
-        let exit = if exit == Exit::Done { Exit::NotFound } else { exit };
-        return Err(Fault::new(exit, message).hint("`queues list` shows what is there").into());
-    };
-    let activity = overview.activity.get(&namespace);
-    let told = told(queue, tallies, activity);
+    let filter = QueueFilter::closely(args.the_namespace()?);
+    let queue = queues::summary(&*settings.open(printer).await?, filter).await?;
     if printer.is_json() {
-        printer.json(&told)?;
+        printer.json(&queue)?;
         return Ok(Exit::Done);
     }
-    let line = |name: &str, value: &str| printer.line(&format!("{name:<12} {value}"));
-    line("queue", &namespace.to_string())?;
-    match overview.pauses.get(&namespace) {
-        Some(pause) => line("is", &pause.to_string())?,
-        None => line("is", if queue.paused { "paused" } else { "open" })?,
+    let line = |name: &str, value: &dyn std::fmt::Display| printer.line(&format!("{name:<12} {value}"));
+    line("queue", &queue.namespace)?;
+    match &queue.pause {
+        Some(pause) => line("is", pause)?,
+        None => line("is", &if queue.paused { "paused" } else { "open" })?,
     }
-    if let Some(lease) = queue.settings.lease {
-        line("lease", &lease.to_string())?;
+    for (name, value) in serde_json::json!(queue.settings).as_object().into_iter().flatten() {
+        line(name, &value.to_string().trim_matches('"'))?;
     }
-    if let Some(retention) = queue.settings.retention {
-        line("retention", &retention.to_string())?;
+    for (state, count) in &queue.states {
+        line(state, count)?;
     }
-    for (state, count) in &told.states {
-        line(state, &count.to_string())?;
-    }
-    if let Some(activity) = activity {
-        activity::print(printer, activity)?;
-    }
+    queue.activity.iter().try_for_each(|recent| activity::print(printer, recent))?;
     Ok(Exit::Done)
+}
+
+async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Result<Exit> {
+    let namespace = args.target.queue.the_namespace()?;
+    let ledger = settings.ledger(settings.open_or_make().await?);
+    let (mut existing, _) = queues::summaries(&**ledger.store(), QueueFilter::closely(namespace.clone())).await?;
+    let old = existing.pop().filter(|_| !args.reset).map(|queue| queue.settings).unwrap_or_default();
+    let config = QueueConfig {
+        lease: args.lease.or(old.lease),
+        retention: args.retention.or(old.retention),
+        max_attempts: args.max_attempts.or(old.max_attempts),
+        backoff: args.backoff.or(old.backoff),
+        unique_keys: args.unique_keys.or(old.unique_keys),
+        job_name: args.job_name.or(old.job_name),
+        max_lost_leases: args.max_lost_leases.or(old.max_lost_leases),
+    };
+    queues::configure(&ledger, &namespace, &config, &args.target.why.author()?).await?;
+    show(settings, printer, &args.target.queue).await
 }
 
 async fn hold(settings: &Settings, printer: &Printer, args: &QueueWhyArgs, paused: bool) -> Result<Exit> {

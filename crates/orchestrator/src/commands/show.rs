@@ -48,10 +48,13 @@ fn lines(namespace: &str, item: &Item) -> Vec<(&'static str, String)> {
     add("trace", item.traceparent.as_ref().map(ToString::to_string));
     add("priority", item.priority.map(|priority| priority.to_string()));
     let retry = if item.retryable { "" } else { ", not retryable" };
-    add("attempts", Some(format!("{} of {}{retry}", item.attempts, item.max_attempts)));
+    add("attempts", Some(format!("{} of {}{retry}", counted_attempts(item), item.max_attempts)));
     add("claimed by", item.claimed_by.as_ref().map(ToString::to_string));
     add("fence", item.fence.map(|fence| fence.to_string()));
-    add("lost leases", item.lost_leases.map(|lost| lost.to_string()));
+    add(
+        "lost leases",
+        Some(item.attempts - counted_attempts(item)).filter(|lost| *lost > 0).map(|lost| lost.to_string()),
+    );
     add("created", Some(item.created_at.to_string()));
     add("run at", when(item.run_at));
     add("expires", when(item.expires_at));
@@ -120,4 +123,9 @@ fn words(name: &str) -> String {
 /// A while in seconds, for people.
 pub(crate) fn seconds(millis: i64) -> String {
     format!("{}.{:03} s", millis / 1_000, (millis % 1_000).abs())
+}
+
+/// The attempts without the claims whose lease was lost, which may exceed `maxAttempts`.
+pub(super) fn counted_attempts(item: &Item) -> u32 {
+    item.attempts.saturating_sub(item.lost_leases.unwrap_or(0)).min(item.max_attempts)
 }

@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::Read;
-use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::ExitStatus;
 
@@ -52,7 +51,7 @@ pub(crate) fn outcome_of(ending: &Ending, result_file: &Path, last_words: Option
     // A failure stays the failure that it is, whatever it left in its result file.
     let result = result.unwrap_or_default();
     let told: Told = result.and_then(|result| serde_json::from_str(result.as_str()).ok()).unwrap_or_default();
-    let how = match (status.code(), status.signal()) {
+    let how = match (status.code(), crate::platform::signal_of(status)) {
         (Some(code), _) => format!("exit code {code}"),
         (None, Some(signal)) => format!("killed by signal {signal}"),
         (None, None) => "ended in an unknown way".into(),
@@ -83,8 +82,10 @@ fn read_result(path: &Path) -> Result<Option<Json>, String> {
     Json::new(text).map(Some).map_err(|fault| format!("its result file: {fault}"))
 }
 
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
+    use std::os::unix::process::ExitStatusExt;
+
     use super::*;
 
     fn after(code: i32, result: &str, last_words: Option<&str>) -> Outcome {

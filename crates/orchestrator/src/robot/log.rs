@@ -1,78 +1,71 @@
-//! What a job wrote, kept on the machine that ran it.
+//! Sends a process's output to the ledger, a few times a second.
 
-use std::fs::{File, OpenOptions};
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
-use acta_core::JobId;
-use anyhow::{Context, Result};
+use acta_core::store::log::MAX_BYTES;
+use acta_core::{JobId, Store};
+use acta_store::health::Health;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
-/// How much of one job's output is kept, in bytes.
-const MOST_BYTES: u64 = 16 * 1024 * 1024;
+const FLUSH_INTERVAL: Duration = Duration::from_millis(300);
+/// How long a job's result waits for the end of its log.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The file of a job's output. An id is a safe name: letters, digits, dots, underscores and hyphens, no dot first.
-pub(crate) fn log_path(folder: &Path, id: &JobId) -> PathBuf {
-    folder.join(format!("{id}.log"))
+pub(super) struct JobLog {
+    lines: mpsc::UnboundedSender<String>,
+    bytes: u64,
+    finished: CancellationToken,
+    writer: JoinHandle<()>,
 }
 
-/// A job's output, growing up to a bound; later attempts go on behind the earlier ones.
-#[derive(Debug)]
-pub(crate) struct LogFile {
-    file: File,
-    left: u64,
-}
-
-impl LogFile {
-    /// Makes the folder of the logs.
-    pub(crate) fn prepare(folder: &Path) -> Result<()> {
-        std::fs::create_dir_all(folder).with_context(|| format!("{}: no log can be kept there", folder.display()))
-    }
-
-    /// Opens the log of a job, or makes it.
-    pub(crate) fn open(folder: &Path, id: &JobId) -> Result<Self> {
-        let path = log_path(folder, id);
-        let open = || -> std::io::Result<Self> {
-            let file = OpenOptions::new().create(true).append(true).open(&path)?;
-            let left = MOST_BYTES.saturating_sub(file.metadata()?.len());
-            Ok(Self { file, left })
-        };
-        open().with_context(|| format!("{}: the log can't be written", path.display()))
-    }
-
-    /// Appends a line. A log that can't be written any more does not stop the job.
-    pub(crate) fn line(&mut self, line: &str) {
-        if self.left == 0 {
-            return;
+impl JobLog {
+    pub(super) fn open(store: &Arc<dyn Store>, id: &JobId) -> Self {
+        let ((lines, receiver), finished) = (mpsc::unbounded_channel(), CancellationToken::new());
+        Self {
+            lines,
+            bytes: 0,
+            writer: tokio::spawn(write(Arc::clone(store), id.clone(), receiver, finished.clone())),
+            finished,
         }
-        let size = line.len() as u64 + 1;
-        let text = if size <= self.left {
-            self.left -= size;
-            line
-        } else {
-            self.left = 0;
-            "[the log is full; what came after is not kept]"
-        };
-        let _ = writeln!(self.file, "{text}");
+    }
+
+    pub(super) fn line(&mut self, line: &str) {
+        // The ledger marks the cut. This only bounds memory.
+        if self.bytes <= MAX_BYTES {
+            self.bytes += line.len() as u64 + 1;
+            let _ = self.lines.send(format!("{line}\n"));
+        }
+    }
+
+    /// Waits briefly for the rest to be written. During an outage the writer continues in the background.
+    pub(super) async fn finish(self) {
+        drop(self.lines);
+        self.finished.cancel();
+        let _ = timeout(FINISH_TIMEOUT, self.writer).await;
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_log_is_bounded_and_goes_on_behind_earlier_attempts() {
-        let folder = tempfile::tempdir().unwrap();
-        let id = JobId::new("a-item-1").unwrap();
-        for _ in 0..2 {
-            let mut log = LogFile::open(folder.path(), &id).unwrap();
-            for _ in 0..1_000 {
-                log.line(&"x".repeat(10_000));
+async fn write(
+    store: Arc<dyn Store>,
+    id: JobId,
+    mut lines: mpsc::UnboundedReceiver<String>,
+    finished: CancellationToken,
+) {
+    let mut health = Health::new(format!("writing the log of {id}"));
+    while let Some(mut text) = lines.recv().await {
+        finished.run_until_cancelled(sleep(FLUSH_INTERVAL)).await;
+        text.extend(std::iter::from_fn(|| lines.try_recv().ok()));
+        while let Err(error) = store.append_log(id.clone(), text.clone()).await {
+            if error.is_permanent() || !error.is_unavailable() {
+                return tracing::warn!(%id, %error, "dropping the rest of a log");
             }
+            health.failed(&error);
+            sleep(Duration::from_secs(1)).await;
         }
-        let text = std::fs::read_to_string(log_path(folder.path(), &id)).unwrap();
-        assert!(text.len() as u64 <= MOST_BYTES + 100);
-        assert!(text.ends_with("[the log is full; what came after is not kept]\n"));
-        assert_eq!(text.matches("log is full").count(), 1);
+        health.succeeded();
     }
 }

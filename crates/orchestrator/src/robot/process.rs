@@ -6,18 +6,17 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// What a process keeps of our own environment: where programs are, who and where the user is. No secret of ours.
-const KEPT: [&str; 8] = ["PATH", "HOME", "USER", "LANG", "LC_ALL", "TZ", "TMPDIR", "SHELL"];
+use crate::platform::{Group, INHERITED_VARIABLES};
+
 /// How long a closed process's output may still come from its children.
 const DRAIN: Duration = Duration::from_secs(1);
-/// The longest line that is kept whole, in bytes.
-const MOST_LINE: usize = 64 * 1024;
+/// Longer lines are cut, with a mark. A settlement line with the largest output fits.
+const MOST_LINE: usize = 4 << 20;
 
 /// What to start.
 #[derive(Debug)]
@@ -33,7 +32,7 @@ pub(crate) struct Start {
 #[derive(Debug)]
 pub(crate) struct Process {
     child: Child,
-    group: Option<Pid>,
+    group: Group,
     lines: mpsc::Receiver<Line>,
     is_silent: bool,
 }
@@ -62,17 +61,14 @@ impl Process {
             .args(&start.arguments)
             .current_dir(&start.cwd)
             .env_clear()
-            .envs(KEPT.iter().filter_map(|name| Some((name, std::env::var_os(name)?))))
+            .envs(INHERITED_VARIABLES.iter().filter_map(|name| Some((name, std::env::var_os(name)?))))
             .envs(&start.env)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
-            .process_group(0)
             .kill_on_drop(true);
-        let mut child = command
-            .spawn()
+        let (mut child, group) = Group::spawn(&mut command)
             .with_context(|| format!("{:?} can't be started in {}", start.program, start.cwd.display()))?;
-        let group = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         if let Some(mut stdin) = child.stdin.take() {
             tokio::spawn(async move {
                 // A process that does not read its input is no fault.
@@ -110,7 +106,7 @@ impl Process {
     /// Waits until nobody of the group is left, for so long at the most.
     pub(crate) async fn group_is_gone(&self, within: Duration) {
         let end = Instant::now() + within;
-        while self.group_is_alive() && Instant::now() < end {
+        while self.group.is_alive() && Instant::now() < end {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
@@ -126,18 +122,18 @@ impl Process {
     }
 
     /// Asks the whole group to end.
-    pub(crate) fn terminate(&self) {
-        self.signal(Signal::TERM);
+    pub(crate) fn terminate(&mut self) {
+        self.group.terminate();
     }
 
     /// Ends the whole group at once.
-    pub(crate) fn kill(&self) {
-        self.signal(Signal::KILL);
+    pub(crate) fn kill(&mut self) {
+        self.group.kill();
     }
 
     /// The next line while anybody of the group is alive, at most until `end`.
     pub(crate) async fn line_of_group(&mut self, end: Instant) -> Option<Line> {
-        while self.group_is_alive() && Instant::now() < end {
+        while self.group.is_alive() && Instant::now() < end {
             tokio::select! {
                 line = self.lines.recv(), if !self.is_silent => match line {
                     Some(line) => return Some(line),
@@ -147,17 +143,6 @@ impl Process {
             }
         }
         None
-    }
-
-    fn group_is_alive(&self) -> bool {
-        self.group.is_some_and(|group| test_kill_process_group(group).is_ok())
-    }
-
-    fn signal(&self, signal: Signal) {
-        if let Some(group) = self.group {
-            // It may be gone already.
-            let _ = kill_process_group(group, signal);
-        }
     }
 }
 
@@ -200,6 +185,9 @@ async fn read_line(reader: &mut BufReader<impl AsyncRead + Unpin>, bytes: &mut V
         };
         let room = MOST_LINE.saturating_sub(bytes.len());
         bytes.extend_from_slice(&available[..end.min(room)]);
+        if end > room && bytes.len() == MOST_LINE {
+            bytes.extend_from_slice(b" [line cut at 4 MiB]");
+        }
         reader.consume(end);
         if is_whole {
             return Some(());

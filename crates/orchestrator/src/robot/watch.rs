@@ -6,8 +6,8 @@ use acta_core::Span;
 use anyhow::Result;
 use tokio::time::Instant;
 
-use super::{Ending, Line, LogFile, Next, Process};
-use crate::printer::Printer;
+use super::ending::Ending;
+use super::process::{Line, Next, Process};
 
 /// How long a process group has between TERM and KILL.
 const GRACE: Duration = Duration::from_secs(5);
@@ -59,9 +59,8 @@ pub(super) struct Watched {
 
 /// What watches.
 pub(super) struct Watch<'a, O> {
-    /// Where its output is shown as it comes.
-    pub(super) show: Option<&'a Printer>,
-    pub(super) log: &'a mut LogFile,
+    /// Receives each line of output.
+    pub(super) output: &'a mut (dyn FnMut(&Line) + Send),
     pub(super) orders: &'a mut O,
     pub(super) timeout: Option<Span>,
 }
@@ -69,7 +68,7 @@ pub(super) struct Watch<'a, O> {
 impl<O: Orders> Watch<'_, O> {
     /// Reads what the process writes until it has ended; ends its whole group when there is a reason to, with some grace
     /// in which it is still read and its claim is still kept.
-    pub(super) async fn until_the_end(mut self, mut process: Process) -> Result<Watched> {
+    pub(super) async fn until_the_end(mut self, process: &mut Process) -> Result<Watched> {
         let limit = self.timeout.map(|limit| (Instant::now() + limit.to_std(), limit));
         let mut stop: Option<Stop> = None;
         let mut kill_at: Option<Instant> = None;
@@ -126,8 +125,9 @@ impl<O: Orders> Watch<'_, O> {
             while let Some(line) = process.line_of_group(end).await {
                 self.keep(&line, &mut last_words);
             }
-            process.kill();
-            process.group_is_gone(CLEARING).await;
+        }
+        if stop.is_some() || !status.success() {
+            clear(process).await;
         }
         for line in process.last_lines().await {
             self.keep(&line, &mut last_words);
@@ -140,10 +140,7 @@ impl<O: Orders> Watch<'_, O> {
     }
 
     fn keep(&mut self, line: &Line, last_words: &mut Option<String>) {
-        self.log.line(&line.text);
-        if let Some(printer) = self.show {
-            printer.live(&line.text);
-        }
+        (self.output)(line);
         if line.is_error && !line.text.trim().is_empty() {
             *last_words = Some(line.text.clone());
         }
@@ -167,4 +164,10 @@ async fn expiry(limit: Option<(Instant, Span)>) -> Span {
         }
         None => std::future::pending().await,
     }
+}
+
+/// Kills what is left of a failed attempt, so that it cannot overlap the retry or the lane's next job.
+pub(super) async fn clear(process: &mut Process) {
+    process.kill();
+    process.group_is_gone(CLEARING).await;
 }

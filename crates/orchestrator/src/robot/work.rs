@@ -1,94 +1,120 @@
-//! One attempt: the command of a definition, run for a claimed job.
+//! One attempt of a job, as a process.
 
-use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use acta_core::store::Outcome;
-use acta_core::{Job, JobId, Label, Namespace};
+use acta_core::{Job, Label, Namespace, Store};
+use anyhow::Context;
 use anyhow::Result;
 
-use super::{Ending, Given, LogFile, Orders, Process, Start, Stop, Watch, Watched, outcome_of};
+use super::ending::{Ending, outcome_of};
+use super::given::Given;
+use super::log::JobLog;
+use super::process::{Line, Process, Start};
+use super::watch::{self, Orders, Stop, Watch};
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
 
-/// What an attempt leaves behind besides the job's outcome, made before its process starts.
-pub(crate) struct Bench {
-    log: LogFile,
-    result_file: tempfile::NamedTempFile,
-}
+/// The result file of an attempt. It is created first, so that a full disk costs no attempt.
+pub(crate) struct Scratch(tempfile::TempPath);
 
-impl Bench {
-    /// A log in this folder, behind those of earlier attempts, and an empty result file.
-    pub(crate) fn set_up(logs: &Path, id: &JobId) -> Result<Self> {
-        Ok(Self { log: LogFile::open(logs, id)?, result_file: tempfile::NamedTempFile::new()? })
+impl Scratch {
+    pub(crate) fn create() -> Result<Self> {
+        Ok(Self(tempfile::NamedTempFile::new().context("cannot create a result file")?.into_temp_path()))
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.0
     }
 }
 
-/// What is to be done, and under which claim.
 pub(crate) struct Work<'a> {
+    pub(crate) store: &'a Arc<dyn Store>,
     pub(crate) jobdef: &'a Jobdef,
     pub(crate) namespace: &'a Namespace,
     pub(crate) robot: &'a Label,
-    pub(crate) job: &'a Job,
 }
 
-/// What came of it.
 #[derive(Debug)]
 pub(crate) enum Worked {
-    /// The process ended by itself, took too long, or could not be started.
     Ended(Outcome),
-    /// It was stopped for another reason than itself; its whole group is gone.
+    /// The process was stopped for a reason other than its timeout.
     Stopped(Stop),
 }
 
 impl Work<'_> {
-    /// Runs the command until it has ended or was stopped.
+    /// Runs the process to its end. Its output goes to the job's log, and to `show`.
     pub(crate) async fn run(
         &self,
-        mut bench: Bench,
+        job: &Job,
+        scratch: Scratch,
         orders: &mut impl Orders,
         show: Option<&Printer>,
     ) -> Result<Worked> {
-        let watched = match Process::start(self.start(bench.result_file.path())) {
-            Ok(process) => {
-                let timeout = self.jobdef.timeout.map(|limit| limit.0);
-                Watch { show, log: &mut bench.log, orders, timeout }.until_the_end(process).await?
+        let Given { job_id, input } = Given::of(&job.identity);
+        let variables = [
+            ("ACTA_JOB_ID", job_id),
+            ("ACTA_ITEM_ID", job.identity.id.to_string()),
+            ("ACTA_ATTEMPT", job.standing.attempts.to_string()),
+            ("ACTA_FENCE", job.standing.fence.to_string()),
+            ("ACTA_RESULT_FILE", scratch.path().display().to_string()),
+        ];
+        let trace = job.identity.traceparent.as_ref().map(|parent| ("TRACEPARENT", parent.to_string()));
+        let key = job.identity.key.as_ref().map(|key| ("ACTA_KEY", key.to_string()));
+        let mut process = match self.start(variables.into_iter().chain(trace).chain(key), input.to_string()) {
+            Ok(process) => process,
+            Err(error) => {
+                return Ok(Worked::Ended(outcome_of(&Ending::NotStarted(format!("{error:#}")), scratch.path(), None)));
             }
-            Err(fault) => Watched { ending: Ending::NotStarted(format!("{fault:#}")), stop: None, last_words: None },
         };
+        let mut log = JobLog::open(self.store, &job.identity.id);
+        let mut output = |line: &Line| {
+            log.line(&line.text);
+            if let Some(printer) = show {
+                printer.live(&line.text);
+            }
+        };
+        let worked = self.watch(&mut process, &scratch, orders, &mut output).await?;
+        if matches!(worked, Worked::Ended(Outcome::Failed(_))) {
+            watch::clear(&mut process).await;
+        }
+        log.finish().await;
+        Ok(worked)
+    }
+
+    pub(super) async fn watch(
+        &self,
+        process: &mut Process,
+        scratch: &Scratch,
+        orders: &mut impl Orders,
+        output: &mut (dyn FnMut(&Line) + Send),
+    ) -> Result<Worked> {
+        let timeout = self.jobdef.timeout.map(|limit| limit.0);
+        let watched = Watch { output, orders, timeout }.until_the_end(process).await?;
         Ok(match watched.stop {
             Some(Stop::TimedOut(_)) | None => {
-                let last_words = watched.last_words.as_deref();
-                Worked::Ended(outcome_of(&watched.ending, bench.result_file.path(), last_words))
+                Worked::Ended(outcome_of(&watched.ending, scratch.path(), watched.last_words.as_deref()))
             }
             Some(stop) => Worked::Stopped(stop),
         })
     }
 
-    fn start(&self, result_file: &Path) -> Start {
-        let Given { job_id, input } = Given::of(&self.job.identity);
-        let mut env: BTreeMap<String, String> =
-            self.jobdef.env.iter().map(|(name, value)| (name.0.clone(), value.0.clone())).collect();
-        let standing = &self.job.standing;
-        let ours = [
-            ("ACTA_JOB_ID", job_id),
-            ("ACTA_ITEM_ID", self.job.identity.id.to_string()),
-            ("ACTA_QUEUE", self.namespace.name().to_string()),
-            ("ACTA_ROBOT", self.robot.to_string()),
-            ("ACTA_ATTEMPT", standing.attempts.to_string()),
-            ("ACTA_FENCE", standing.fence.to_string()),
-            ("ACTA_RESULT_FILE", result_file.display().to_string()),
-        ];
-        env.extend(ours.map(|(name, value)| (name.to_owned(), value)));
-        if let Some(parent) = &self.job.identity.traceparent {
-            env.insert("TRACEPARENT".to_owned(), parent.to_string());
-        }
-        Start {
-            program: self.jobdef.command.program.clone(),
-            arguments: self.jobdef.command.arguments.clone(),
+    pub(super) fn start(
+        &self,
+        variables: impl IntoIterator<Item = (&'static str, String)>,
+        stdin: String,
+    ) -> Result<Process> {
+        let shared = [("ACTA_QUEUE", self.namespace.name().to_string()), ("ACTA_ROBOT", self.robot.to_string())];
+        let ours = shared.into_iter().chain(variables).map(|(name, value)| (name.to_owned(), value));
+        let env = self.jobdef.env.iter().map(|(name, value)| (name.0.clone(), value.0.clone())).chain(ours).collect();
+        let command = self.jobdef.command.clone();
+        Process::start(Start {
+            program: command.program,
+            arguments: command.arguments,
             cwd: self.jobdef.cwd(),
             env,
-            stdin: input.to_string(),
-        }
+            stdin,
+        })
     }
 }

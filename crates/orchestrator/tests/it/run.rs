@@ -290,13 +290,11 @@ fn what_the_group_writes_after_its_leader_is_kept() {
 }
 
 #[test]
-fn a_robot_that_can_t_keep_a_log_enqueues_nothing() {
+fn a_robot_without_a_temporary_folder_enqueues_nothing() {
     let desk = Desk::new();
     desk.shell("true", "");
-    std::fs::create_dir(desk.path().join("root")).unwrap();
-    desk.write("root/logs", "in the way");
-    let ended = desk.run(&["run", "job.json"]);
-    assert!(ended.code == Some(7) && ended.err.contains("log"), "{ended:?}");
+    let ended = crate::common::ended(desk.command(&["run", "job.json"]).env("TMPDIR", "missing").output().unwrap());
+    assert!(ended.code == Some(7) && ended.err.contains("result file"), "{ended:?}");
     assert!(desk.jobs().is_empty());
 }
 

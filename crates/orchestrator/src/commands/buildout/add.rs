@@ -1,31 +1,21 @@
 //! `buildout add`
 
 use std::fs::File;
-use std::io::{BufReader, IsTerminal, Read};
+use std::io::{IsTerminal, Read};
 use std::path::Path;
 use std::time::Duration;
 
 use acta_core::store::{Enqueue, Enqueued, NewJob};
 use acta_core::{Error, Json};
+use acta_ops::import::{self, Format, Options};
+use acta_ops::items::{self, Added, NewItem, Preview};
 use anyhow::{Context, Result};
 use indicatif::{ProgressBar, ProgressStyle};
-use serde::Serialize;
 
-use super::lines::{Line, Source};
-use crate::args::{AddArgs, Format};
+use crate::args::{AddArgs, ImportArgs};
 use crate::exit::{Exit, Fault};
 use crate::printer::Printer;
 use crate::settings::Settings;
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Told<'a> {
-    id: &'a str,
-    created: bool,
-    state: acta_core::State,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    payload_differs: bool,
-}
 
 pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddArgs) -> Result<Exit> {
     let namespace = args.queue.the_namespace()?;
@@ -34,23 +24,36 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
         return Err(Fault::new(Exit::Usage, "--unique needs a --key to be unique by").into());
     }
     let (jobs, source) = match &args.from {
-        None => (vec![flags.into_job(settings)?], None),
-        Some(path) => (read(settings, path, args.format, &flags)?, Some(path.display().to_string())),
+        None => (vec![flags.into_job(settings.now())?], None),
+        Some(path) => (read(settings, printer, path, args, flags)?, Some(path.display().to_string())),
     };
     if jobs.is_empty() {
         printer.complain("there are no items in it; nothing was added");
         return Ok(Exit::Done);
     }
+    if args.dry_run {
+        jobs.iter().try_for_each(|job| job.check(namespace.family(), None))?;
+        return preview(printer, jobs);
+    }
+    let keys: Vec<_> = jobs.iter().map(|job| job.dedup.as_ref().map(|dedup| dedup.key.clone())).collect();
+    let ledger = settings.ledger(settings.open_or_make().await?);
     let waiting = spinner(jobs.len());
-    let added = settings.open_or_make().await?.enqueue(Enqueue { namespace, jobs }).await;
+    let added = ledger.store().enqueue(Enqueue { namespace: namespace.clone(), jobs }).await;
     waiting.finish_and_clear();
     let added = added.map_err(|fault| placed(fault, source.as_deref()))?;
     tell(printer, &added).context("all were added, but their ids could not be printed")?;
+    let unique = keys.into_iter().zip(added).filter_map(|(key, added)| Some((key?, added.into())));
+    // The items are added, so a failed check must not fail the command.
+    for warning in
+        items::key_warnings(&ledger, &namespace, unique).await.unwrap_or_else(|error| vec![error.to_string()])
+    {
+        printer.complain(&format!("warning: {warning}"));
+    }
     Ok(Exit::Done)
 }
 
-fn flags(args: &AddArgs) -> Result<Line> {
-    Ok(Line {
+fn flags(args: &AddArgs) -> Result<NewItem> {
+    Ok(NewItem {
         payload: args.payload.as_deref().map(Json::new).transpose()?,
         lane: args.lane.clone(),
         key: args.key.clone(),
@@ -62,7 +65,7 @@ fn flags(args: &AddArgs) -> Result<Line> {
         lease: args.lease.clone(),
         priority: args.priority,
         name: args.name.clone(),
-        traceparent: None,
+        ..NewItem::default()
     })
 }
 
@@ -80,14 +83,9 @@ fn placed(fault: Error, source: Option<&str>) -> anyhow::Error {
 
 fn tell(printer: &Printer, added: &[Enqueued]) -> Result<()> {
     let mut differing = 0;
-    for Enqueued { id, created, state, payload_differs } in added {
-        differing += usize::from(*payload_differs);
-        if printer.is_json() {
-            let told = Told { id: id.as_str(), created: *created, state: *state, payload_differs: *payload_differs };
-            printer.json(&told)?;
-        } else {
-            printer.line(id.as_str())?;
-        }
+    for item in added {
+        differing += usize::from(item.payload_differs);
+        printer.result(&Added::from(item.clone()), item.id.as_str())?;
     }
     let duplicates = added.iter().filter(|added| !added.created).count();
     if duplicates > 0 {
@@ -99,51 +97,65 @@ fn tell(printer: &Printer, added: &[Enqueued]) -> Result<()> {
     Ok(())
 }
 
-fn read(settings: &Settings, path: &Path, format: Option<Format>, open: &Line) -> Result<Vec<NewJob>> {
+fn preview(printer: &Printer, jobs: Vec<NewJob>) -> Result<Exit> {
+    let count = jobs.len();
+    let shown: Vec<Preview> =
+        jobs.into_iter().take(if printer.is_json() { count } else { 20 }).map(Into::into).collect();
+    printer.list(&shown, "", &["KEY", "LANE", "NAME", "RUN AT", "EXPIRES AT", "PAYLOAD"], |item| {
+        let fields = serde_json::json!([item.key, item.lane, item.name, item.run_at, item.expires_at]);
+        let fields = fields.as_array().into_iter().flatten().map(|field| field.as_str().unwrap_or("-"));
+        fields.chain([item.payload.as_str()]).map(Into::into).collect()
+    })?;
+    printer.complain(&format!("dry run: showing {} of {count} items; nothing was added", shown.len()));
+    Ok(Exit::Done)
+}
+
+fn read(settings: &Settings, printer: &Printer, path: &Path, args: &AddArgs, defaults: NewItem) -> Result<Vec<NewJob>> {
     let is_stdin = path == Path::new("-");
     let name = if is_stdin { "standard input".into() } else { path.display().to_string() };
-    if !is_stdin && let Err(fault) = std::fs::metadata(path) {
-        return Err(Fault::new(Exit::Usage, format!("{name}: {fault}")).into());
-    }
-    let format = format.map_or_else(|| format_of(path, is_stdin), Ok)?;
-    let source = Source { name: &name, settings, open };
-    if is_stdin {
-        if std::io::stdin().is_terminal() {
-            let hint = "pipe JSON lines into it, or name a file";
-            return Err(Fault::new(Exit::Usage, "the standard input is a terminal").hint(hint).into());
-        }
-        return parse(&source, format, std::io::stdin().lock());
-    }
-    let missing = |fault: std::io::Error| Fault::new(Exit::Usage, format!("{name}: {fault}"));
-    let file = File::open(path).map_err(missing)?;
-    let size = file.metadata().map_err(missing)?.len();
-    let bar = ProgressBar::new(size).with_style(
-        ProgressStyle::with_template("reading {bar:40} {bytes} of {total_bytes}")
-            .unwrap_or(ProgressStyle::default_bar()),
-    );
-    let jobs = parse(&source, format, bar.wrap_read(file));
+    let refused =
+        |why: &dyn std::fmt::Display| Fault::new(Exit::Usage, format!("{name}: {why}")).hint("nothing was added");
+    let by_name = if is_stdin {
+        Some(Format::Jsonl)
+    } else {
+        path.extension().and_then(|extension| Format::of_extension(extension.to_str()?))
+    };
+    let (input, bar): (Box<dyn Read>, _) = if !is_stdin {
+        let file = File::open(path).map_err(|error| refused(&error))?;
+        let bar = ProgressBar::new(file.metadata()?.len());
+        (Box::new(file), bar.with_style(ProgressStyle::with_template("reading {bar:40} {bytes} of {total_bytes}")?))
+    } else if std::io::stdin().is_terminal() {
+        return Err(refused(&"this is a terminal; pipe the items in, or name a file").into());
+    } else {
+        (Box::new(std::io::stdin().lock()), ProgressBar::hidden())
+    };
+    let format = args
+        .format
+        .map(Into::into)
+        .or(by_name)
+        .ok_or_else(|| refused(&"unknown file type; set --format csv, xlsx or jsonl"))?;
+    let ImportArgs { map, keep, sheet, delimiter, encoding, header_row, date_format, timezone } = args.import.clone();
+    let options = Options {
+        format: Some(format),
+        sheet,
+        delimiter,
+        encoding,
+        header_row,
+        map,
+        keep,
+        date_format,
+        timezone,
+        defaults,
+    };
+    let imported =
+        import::read(&mut bar.wrap_read(input), &options, args.queue.the_namespace()?.family(), settings.now());
     bar.finish_and_clear();
-    jobs
-}
-
-fn parse(source: &Source<'_>, format: Format, reader: impl Read) -> Result<Vec<NewJob>> {
-    match format {
-        Format::Jsonl => source.json_lines(BufReader::new(reader)),
-        Format::Csv => source.csv(reader),
+    let imported = imported.map_err(|error| refused(&error))?;
+    for line in imported.notes.into_iter().chain(imported.warnings.iter().map(|warning| format!("warning: {warning}")))
+    {
+        printer.complain(&line);
     }
-}
-
-fn format_of(path: &Path, is_stdin: bool) -> Result<Format> {
-    let ending = path.extension().map(std::ffi::OsStr::to_ascii_lowercase);
-    match ending.as_ref().and_then(|ending| ending.to_str()) {
-        _ if is_stdin => Ok(Format::Jsonl),
-        Some("jsonl" | "ndjson") => Ok(Format::Jsonl),
-        Some("csv") => Ok(Format::Csv),
-        _ => {
-            let message = format!("{}: neither .jsonl nor .csv", path.display());
-            Err(Fault::new(Exit::Usage, message).hint("say what it is with --format jsonl or --format csv").into())
-        }
-    }
+    Ok(imported.jobs)
 }
 
 /// Turns while many items are written, on a terminal.

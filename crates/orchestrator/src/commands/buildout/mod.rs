@@ -3,7 +3,6 @@
 mod add;
 mod claim;
 mod holder;
-mod lines;
 
 pub(crate) use add::add;
 pub(crate) use claim::claim;

@@ -1,6 +1,5 @@
 //! `run`: enqueue a job, claim exactly that one, run it here, settle it.
 
-mod heartbeat;
 mod orders;
 
 use std::sync::Arc;
@@ -14,13 +13,12 @@ use acta_core::{Error, Item, Job, JobId, Label, Namespace, State, Store, Timesta
 use anyhow::{Context, Result};
 use tokio::time::Instant;
 
-use self::heartbeat::Heart;
 use self::orders::RunOrders;
 use crate::args::RunArgs;
 use crate::exit::{Exit, Fault, is_broken_pipe};
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
-use crate::robot::{Bench, Given, Interrupts, LogFile, Stop, Work, Worked, robot_name};
+use crate::robot::{Given, Heartbeat, Interrupts, Scratch, Stop, Work, Worked, robot_name};
 use crate::settings::Settings;
 
 /// One run of a definition.
@@ -34,6 +32,8 @@ struct Run<'a> {
     job_id: String,
     interrupts: Interrupts,
     is_interrupted: bool,
+    /// Wait for earlier jobs instead of failing the claim.
+    waits: bool,
 }
 
 pub(crate) async fn run(settings: &Settings, printer: &mut Printer, args: &RunArgs) -> Result<Exit> {
@@ -44,7 +44,18 @@ pub(crate) async fn run(settings: &Settings, printer: &mut Printer, args: &RunAr
     let store = settings.open_or_make().await?;
     let mut random = acta_store::random::system_random()?;
     let job_id = id::run_id(jobdef.queue(), settings.now(), &mut random);
-    let mut run = Run { settings, printer, store, jobdef, namespace, robot, job_id, interrupts, is_interrupted: false };
+    let mut run = Run {
+        settings,
+        printer,
+        store,
+        jobdef,
+        namespace,
+        robot,
+        job_id,
+        interrupts,
+        is_interrupted: false,
+        waits: args.wait,
+    };
     run.work_off().await
 }
 
@@ -53,7 +64,7 @@ enum Claimed {
     /// The job is ours.
     Ours(Box<Job>),
     /// It ended meanwhile, by somebody else's hand.
-    Ended,
+    Ended(State),
 }
 
 /// How an attempt went on.
@@ -68,17 +79,19 @@ enum Attempt {
 
 impl Run<'_> {
     async fn work_off(&mut self) -> Result<Exit> {
-        LogFile::prepare(&self.settings.logs())?;
+        Scratch::create()?;
         let id = self.enqueue().await?;
         loop {
             let stays = || format!("{id} stays queued");
             // Made before the claim: what can't be made costs no attempt.
-            let bench = Bench::set_up(&self.settings.logs(), &id).with_context(stays)?;
-            let job = match self.claim(&id).await? {
-                Claimed::Ours(job) => job,
-                Claimed::Ended => return self.tell(&id, Exit::Failed).await,
+            let scratch = Scratch::create().with_context(stays)?;
+            let job = match self.claim_in_turn(&id).await? {
+                None => return self.give_up(&id).await,
+                Some(Claimed::Ours(job)) => job,
+                Some(Claimed::Ended(State::Succeeded)) => return self.tell(&id, Exit::Done).await,
+                Some(Claimed::Ended(_)) => return self.tell(&id, Exit::Failed).await,
             };
-            match self.attempt_or_release(&job, bench).await? {
+            match self.attempt_or_release(&job, scratch).await? {
                 Attempt::Settled(outcome, answer) if answer.state.is_final() => {
                     let is_done = matches!(outcome, Outcome::Succeeded(_));
                     return self.tell(&id, if is_done { Exit::Done } else { Exit::Failed }).await;
@@ -115,6 +128,26 @@ impl Run<'_> {
         first.map(|added| added.id).ok_or_else(|| Fault::new(Exit::Unavailable, "the ledger gave no id").into())
     }
 
+    /// With `--wait`, repeats a failed claim. Returns `None` if interrupted meanwhile.
+    async fn claim_in_turn(&mut self, id: &JobId) -> Result<Option<Claimed>> {
+        let mut is_announced = false;
+        loop {
+            match self.claim(id).await {
+                Err(error)
+                    if self.waits
+                        && error.downcast_ref::<Fault>().is_some_and(|error| error.exit == Exit::ClaimFailure) => {}
+                claimed => return claimed.map(Some),
+            }
+            if !std::mem::replace(&mut is_announced, true) {
+                self.printer
+                    .complain(&format!("waiting for its turn; `orchestrator jobs explain {id}` shows what is ahead"));
+            }
+            if self.wait_until(Some(self.settings.now().plus_ms(200))).await {
+                return Ok(None);
+            }
+        }
+    }
+
     /// Claims the job itself, and nothing else.
     async fn claim(&self, id: &JobId) -> Result<Claimed> {
         let claim = Claim { expect: Some(id.clone()), ..Claim::one(self.namespace.clone(), self.robot.clone()) };
@@ -128,14 +161,15 @@ impl Run<'_> {
         // What has become of our own tells more than what stands before it.
         let told = self.store.explain(id.clone()).await?;
         match found {
-            _ if told.state.is_final() => Ok(Claimed::Ended),
+            _ if told.state.is_final() => Ok(Claimed::Ended(told.state)),
             Some(other) if !told.state.is_held() => {
                 let message = format!(
                     "claim failure: expected {id}, but {other} comes before it in {}; both are unharmed, and {id} stays queued",
                     self.namespace
                 );
                 let hint = format!(
-                    "wait until a robot has worked off {other}, or clear the way with `jobs cancel {other}`; `jobs explain {id}` tells more"
+                    "`orchestrator jobs cancel {} --status queued --yes` cancels every queued job, this one too; to keep them, start a worker and use --wait",
+                    self.namespace.flag()
                 );
                 Err(Fault::new(Exit::ClaimFailure, message).hint(hint).into())
             }
@@ -147,8 +181,8 @@ impl Run<'_> {
     }
 
     /// Whatever goes wrong on this machine, the job does not stay with a robot that has stopped.
-    async fn attempt_or_release(&mut self, job: &Job, bench: Bench) -> Result<Attempt> {
-        match self.attempt(job, bench).await {
+    async fn attempt_or_release(&mut self, job: &Job, scratch: Scratch) -> Result<Attempt> {
+        match self.attempt(job, scratch).await {
             Err(fault) => {
                 if let Err(other) = self.settle_once(job, Outcome::Release).await {
                     let id = &job.identity.id;
@@ -161,10 +195,14 @@ impl Run<'_> {
     }
 
     /// Runs the command under the claim and settles it.
-    async fn attempt(&mut self, job: &Job, bench: Bench) -> Result<Attempt> {
+    async fn attempt(&mut self, job: &Job, scratch: Scratch) -> Result<Attempt> {
         let id = &job.identity.id;
         let standing = &job.standing;
-        self.printer.complain(&format!("{id}: attempt {} of {}", standing.attempts, standing.max_attempts));
+        self.printer.complain(&format!(
+            "{id}: attempt {} of {}",
+            standing.attempts.saturating_sub(standing.lost_leases),
+            standing.max_attempts
+        ));
         let claimant = self.claimant(job);
         let started = Report {
             namespace: self.namespace.clone(),
@@ -175,11 +213,10 @@ impl Run<'_> {
         if let Err(fault) = self.store.report(started).await {
             return lost_or(fault);
         }
-        let lease = self.jobdef.lease();
-        let mut heart = Heart::start(Arc::clone(&self.store), self.namespace.clone(), id.clone(), claimant, lease);
+        let mut heart = Heartbeat::start(Arc::clone(&self.store), self.namespace.clone(), std::slice::from_ref(job));
         let mut orders = RunOrders::new(self.printer, &mut heart, &mut self.interrupts);
-        let work = Work { jobdef: &self.jobdef, namespace: &self.namespace, robot: &self.robot, job };
-        let worked = work.run(bench, &mut orders, Some(self.printer)).await?;
+        let work = Work { jobdef: &self.jobdef, namespace: &self.namespace, robot: &self.robot, store: &self.store };
+        let worked = work.run(job, scratch, &mut orders, Some(self.printer)).await?;
         self.is_interrupted = orders.is_interrupted;
         let is_stopped = matches!(worked, Worked::Stopped(Stop::Interrupted));
         let outcome = match worked {

@@ -2,14 +2,14 @@
 
 use acta_core::{Error, JobId};
 
-use super::heartbeat::{Heart, Word};
 use crate::printer::Printer;
+use crate::robot::{Heartbeat, HeartbeatEvent};
 use crate::robot::{Interrupts, Order, Orders, Stop};
 
 /// Signals to this process, and what heartbeats bring.
 pub(super) struct RunOrders<'a> {
     printer: &'a Printer,
-    heart: &'a mut Heart,
+    heart: &'a mut Heartbeat,
     interrupts: &'a mut Interrupts,
     lost: Option<Error>,
     /// Whether a signal came, for whatever reason the process was ended.
@@ -17,7 +17,7 @@ pub(super) struct RunOrders<'a> {
 }
 
 impl<'a> RunOrders<'a> {
-    pub(super) fn new(printer: &'a Printer, heart: &'a mut Heart, interrupts: &'a mut Interrupts) -> Self {
+    pub(super) fn new(printer: &'a Printer, heart: &'a mut Heartbeat, interrupts: &'a mut Interrupts) -> Self {
         Self { printer, heart, interrupts, lost: None, is_interrupted: false }
     }
 
@@ -31,13 +31,13 @@ impl Orders for RunOrders<'_> {
     async fn next(&mut self) -> Order {
         loop {
             tokio::select! {
-                word = self.heart.word() => match word {
-                    Word::NotHeard(fault) => self.printer.complain(&format!("warning: no heartbeat: {fault}")),
-                    Word::CancelRequested => {
+                event = self.heart.event() => match event {
+                    HeartbeatEvent::Failed(fault) => self.printer.complain(&format!("warning: no heartbeat: {fault}")),
+                    HeartbeatEvent::CancelRequested => {
                         self.printer.complain("its cancel was requested; stopping it");
                         return Order::Stop(Stop::CancelRequested);
                     }
-                    Word::Lost(fault) => {
+                    HeartbeatEvent::Lost(fault) => {
                         self.lost = Some(fault);
                         // Somebody else may be running the job already.
                         return Order::Kill(Stop::Lost);

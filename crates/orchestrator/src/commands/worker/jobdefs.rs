@@ -18,26 +18,8 @@ pub(super) fn load(
     named: &[PathBuf],
     namespace: &Namespace,
 ) -> Result<Vec<Jobdef>> {
-    let folder = settings.jobdefs();
-    let paths = match named {
-        [] if folder.is_dir() => files_of(&folder)?,
-        [] => {
-            let message = format!("{}: there is no such folder", folder.display());
-            return Err(Fault::new(Exit::Usage, message).hint(HINT).into());
-        }
-        named => expand(named)?,
-    };
-    let mut found: BTreeMap<String, (PathBuf, Jobdef)> = BTreeMap::new();
-    for path in paths {
-        let jobdef = Jobdef::read(&path, "nothing was claimed")?;
-        if let Some((other, _)) = found.get(jobdef.name.as_str()) {
-            let message = format!("{} and {} both define {}", other.display(), path.display(), jobdef.name);
-            return Err(Fault::new(Exit::Usage, message).hint("a name has one definition").into());
-        }
-        found.insert(jobdef.name.to_string(), (path, jobdef));
-    }
     let mut ours = Vec::new();
-    for (path, jobdef) in found.into_values() {
+    for (path, jobdef) in all(settings, named)? {
         if jobdef.queue() == namespace.name() {
             ours.push(jobdef);
         } else {
@@ -80,4 +62,27 @@ fn files_of(folder: &Path) -> Result<Vec<PathBuf>> {
         Ok(paths)
     };
     list().map_err(|fault| Fault::new(Exit::Usage, format!("{}: {fault}", folder.display())).hint(HINT).into())
+}
+
+/// The jobdefs in the named files and folders, or else in the default folder.
+pub(crate) fn all(settings: &Settings, named: &[PathBuf]) -> Result<Vec<(PathBuf, Jobdef)>> {
+    let folder = settings.jobdefs();
+    let paths = match named {
+        [] if folder.is_dir() => files_of(&folder)?,
+        [] => {
+            let message = format!("{}: there is no such folder", folder.display());
+            return Err(Fault::new(Exit::Usage, message).hint(HINT).into());
+        }
+        named => expand(named)?,
+    };
+    let mut found: BTreeMap<String, (PathBuf, Jobdef)> = BTreeMap::new();
+    for path in paths {
+        let jobdef = Jobdef::read(&path, "nothing was claimed")?;
+        if let Some((other, _)) = found.get(jobdef.name.as_str()) {
+            let message = format!("{} and {} both define {}", other.display(), path.display(), jobdef.name);
+            return Err(Fault::new(Exit::Usage, message).hint("a name has one definition").into());
+        }
+        found.insert(jobdef.name.to_string(), (path, jobdef));
+    }
+    Ok(found.into_values().collect())
 }

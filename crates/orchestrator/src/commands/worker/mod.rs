@@ -2,9 +2,9 @@
 //!
 //! The library's worker claims, keeps leases and settles; what runs a job here is a process for each.
 
-mod crew;
-mod jobdefs;
+pub(super) mod jobdefs;
 mod news;
+mod runner;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use anyhow::Result;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use self::crew::Crew;
 use self::news::{News, Teller};
+use self::runner::Runner;
 use crate::args::WorkerArgs;
 use crate::exit::Exit;
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
-use crate::robot::{Interrupts, LogFile, STOPPING, robot_name};
+use crate::robot::{Interrupts, STOPPING, robot_name};
 use crate::settings::Settings;
 
 /// How long a job runs without a heartbeat at the most: a cancel reaches it that soon.
@@ -36,7 +36,6 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let robot = robot_name(args.robot.as_deref())?;
     let jobdefs = jobdefs::load(settings, printer, &args.jobdefs, &namespace)?;
     let mut interrupts = Interrupts::listen()?;
-    LogFile::prepare(&settings.logs())?;
     let store = settings.open_or_make().await?;
     for jobdef in &jobdefs {
         // Before the first claim: its lease is what the definition says.
@@ -45,11 +44,14 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let (news, mut hear) = mpsc::unbounded_channel();
     let (kill, is_over) = watch::channel(false);
     let ledger = Ledger::by_clock(store, Arc::clone(settings.clock()));
-    let queue = namespace.to_string();
-    let crew = Crew { namespace, robot: robot.clone(), logs: settings.logs(), is_over, news: news.clone() };
-    let worker = set_up(&ledger, &queue, args, crew, jobdefs)
-        .named(robot.as_str())
+    let runner =
+        Runner { namespace, robot: robot.clone(), store: Arc::clone(ledger.store()), is_over, news: news.clone() };
+    let worker = set_up(&ledger, runner, jobdefs)
+        .concurrency(args.robots.into())
+        .grace(args.grace.to_std())
+        .poll(args.poll.to_std())
         .on_note(move |note| drop(news.send(News::Note(note.clone()))));
+    let worker = if args.once { worker.until_idle() } else { worker };
     let (shut_down, shutting_down) = oneshot::channel();
     let mut running = pin!(worker.run(async { drop(shutting_down.await) }));
     let mut teller = Teller::new(printer, Arc::clone(settings.clock()));
@@ -86,20 +88,32 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     })
 }
 
-fn set_up(ledger: &Ledger, queue: &str, args: &WorkerArgs, crew: Crew, jobdefs: Vec<Jobdef>) -> Worker {
-    let crew = Arc::new(crew);
-    let mut worker = Worker::new(ledger, queue)
-        .concurrency(usize::from(args.robots))
-        .grace(args.grace.to_std())
+fn set_up(ledger: &Ledger, runner: Runner, jobdefs: Vec<Jobdef>) -> Worker {
+    let runner = Arc::new(runner);
+    let mut worker = Worker::new(ledger, &runner.namespace.to_string())
+        .named(runner.robot.as_str())
         .notice(STOPPING)
-        .poll(args.poll.to_std())
         .heartbeat(HEARTBEAT);
     for jobdef in jobdefs {
-        let (crew, definition, jobdef) = (Arc::clone(&crew), jobdef.definition(), Arc::new(jobdef));
+        let (runner, definition, jobdef) = (Arc::clone(&runner), jobdef.definition(), Arc::new(jobdef));
         worker = worker.handle_raw(definition, move |context: Context| {
-            let (crew, jobdef) = (Arc::clone(&crew), Arc::clone(&jobdef));
-            async move { crew.work(&jobdef, context).await }
+            let (runner, jobdef) = (Arc::clone(&runner), Arc::clone(&jobdef));
+            async move { runner.work(&jobdef, context).await }
         });
     }
-    if args.once { worker.until_idle() } else { worker }
+    worker
+}
+
+/// A worker for `serve`. It logs warnings and prints nothing per job.
+pub(super) fn local(ledger: &Ledger, namespace: acta_core::Namespace, jobdefs: Vec<Jobdef>) -> Result<Worker> {
+    let (news, mut events) = mpsc::unbounded_channel();
+    tokio::spawn(async move {
+        while let Some(event) = events.recv().await {
+            if let News::Warning(text) = event {
+                tracing::warn!("{text}");
+            }
+        }
+    });
+    let (store, is_over) = (Arc::clone(ledger.store()), watch::channel(false).1);
+    Ok(set_up(ledger, Runner { namespace, robot: robot_name(None)?, store, is_over, news }, jobdefs))
 }

@@ -19,7 +19,7 @@ const MOST_MESSAGE: usize = 200;
 #[derive(Debug)]
 pub(super) enum News {
     /// Work on a job has begun.
-    Began { ticket: Ticket, name: Name, attempt: u32, of: u32 },
+    Began { ticket: Ticket, name: Name, attempt: u32, lost: u32, of: u32 },
     /// Its process is gone.
     Returned(Ticket),
     /// What the worker noted.
@@ -84,7 +84,7 @@ impl<'a> Teller<'a> {
 
     pub(super) fn tell(&mut self, news: News) -> Result<()> {
         match news {
-            News::Began { ticket, name, attempt, of } => self.begin(ticket, name, attempt, of),
+            News::Began { ticket, name, attempt, lost, of } => self.begin(ticket, name, attempt, lost, of),
             News::Returned(ticket) => match self.running.get_mut(&ticket).and_then(|running| running.lost.take()) {
                 Some(why) => self.end(&ticket, "lost", None, Some(&why)),
                 None => Ok(()),
@@ -106,7 +106,7 @@ impl<'a> Teller<'a> {
         Ok(())
     }
 
-    fn begin(&mut self, ticket: Ticket, name: Name, attempt: u32, of: u32) -> Result<()> {
+    fn begin(&mut self, ticket: Ticket, name: Name, attempt: u32, lost: u32, of: u32) -> Result<()> {
         self.began += 1;
         let at = self.clock.now();
         if self.printer.is_json() {
@@ -114,7 +114,9 @@ impl<'a> Teller<'a> {
             self.printer.json_news(&line)?;
         } else {
             let id = &ticket.id;
-            self.printer.news(&format!("{at} started {id} {name} (attempt {attempt} of {of})"));
+            let attempt = attempt.saturating_sub(lost);
+            let lost = if lost > 0 { format!(", lost leases: {lost}") } else { String::new() };
+            self.printer.news(&format!("{at} started {id} {name} (attempt {attempt} of {of}{lost})"));
         }
         self.running.insert(ticket, Running { name, since: Instant::now(), lost: None });
         Ok(())

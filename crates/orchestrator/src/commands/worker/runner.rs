@@ -1,6 +1,6 @@
 //! What the handlers of a worker share: each runs one process at a time for one job.
 
-use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use acta::{Context, StopReason, Ticket};
@@ -11,29 +11,35 @@ use tokio::sync::{mpsc, watch};
 
 use super::news::News;
 use crate::jobdef::Jobdef;
-use crate::robot::{Bench, Order, Orders, Stop, Work, Worked};
+use crate::robot::{Order, Orders, Scratch, Stop, Work, Worked};
 
 /// How long a job waits that could not be begun on this machine: long enough that it does not come back at once, again
 /// and again.
 const PUT_OFF: Duration = Duration::from_secs(10);
 
 /// Where jobs come from and where their logs and news go.
-pub(super) struct Crew {
+pub(super) struct Runner {
     pub(super) namespace: Namespace,
     pub(super) robot: Label,
-    pub(super) logs: PathBuf,
+    pub(super) store: Arc<dyn acta_core::Store>,
     /// True once everything is to be killed.
     pub(super) is_over: watch::Receiver<bool>,
     pub(super) news: mpsc::UnboundedSender<News>,
 }
 
-impl Crew {
+impl Runner {
     /// Works on one claimed job; what became of it.
     pub(super) async fn work(&self, jobdef: &Jobdef, context: Context) -> Outcome {
         let job = context.job();
         let ticket = Ticket::of(job);
         let (attempt, of) = (job.standing.attempts, job.standing.max_attempts);
-        self.say(News::Began { ticket: ticket.clone(), name: jobdef.name.clone(), attempt, of });
+        self.say(News::Began {
+            ticket: ticket.clone(),
+            name: jobdef.name.clone(),
+            attempt,
+            lost: job.standing.lost_leases,
+            of,
+        });
         let outcome = self.attempt(jobdef, &context).await.unwrap_or_else(|fault| {
             // The machine's fault, not the job's: no attempt is spent, and another machine may do better.
             let until = context.after(PUT_OFF);
@@ -45,8 +51,8 @@ impl Crew {
     }
 
     async fn attempt(&self, jobdef: &Jobdef, context: &Context) -> Result<Outcome> {
-        let bench = Bench::set_up(&self.logs, context.id())?;
-        let mut orders = CrewOrders { context, known: None, is_over: self.is_over.clone(), is_killed: false };
+        let scratch = Scratch::create()?;
+        let mut orders = RunnerOrders { context, known: None, is_over: self.is_over.clone(), is_killed: false };
         tokio::select! {
             biased;
             order = orders.next() => return Ok(instead_of(&order)),
@@ -56,8 +62,8 @@ impl Crew {
                 told => told?,
             },
         }
-        let work = Work { jobdef, namespace: &self.namespace, robot: &self.robot, job: context.job() };
-        Ok(match work.run(bench, &mut orders, None).await? {
+        let work = Work { jobdef, namespace: &self.namespace, robot: &self.robot, store: &self.store };
+        Ok(match work.run(context.job(), scratch, &mut orders, None).await? {
             Worked::Ended(outcome) => outcome,
             Worked::Stopped(stop) => after(&stop),
         })
@@ -86,7 +92,7 @@ fn after(stop: &Stop) -> Outcome {
 }
 
 /// What the worker tells a handler, and the end of all patience.
-struct CrewOrders<'a> {
+struct RunnerOrders<'a> {
     context: &'a Context,
     /// What was told already.
     known: Option<StopReason>,
@@ -94,7 +100,7 @@ struct CrewOrders<'a> {
     is_killed: bool,
 }
 
-impl Orders for CrewOrders<'_> {
+impl Orders for RunnerOrders<'_> {
     async fn next(&mut self) -> Order {
         let is_over = async {
             if self.is_killed || self.is_over.wait_for(|is_over| *is_over).await.is_err() {

@@ -1,0 +1,94 @@
+//! What differs between operating systems.
+#![cfg_attr(not(all(feature = "file", feature = "postgres")), allow(dead_code, reason = "each provider uses a part"))]
+
+use std::fs::Metadata;
+use std::io::Result;
+use std::path::Path;
+
+/// This machine's name, shortened and without control characters.
+pub fn host_name() -> String {
+    #[cfg(unix)]
+    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    #[cfg(not(unix))]
+    let name = std::env::var("COMPUTERNAME").unwrap_or_default();
+    let printable: String = name.chars().filter(|character| !character.is_control()).take(100).collect();
+    if printable.is_empty() { "unknown".into() } else { printable }
+}
+
+pub(crate) fn check_writable(path: &Path) -> Result<()> {
+    #[cfg(unix)]
+    return Ok(rustix::fs::access(path, rustix::fs::Access::WRITE_OK)?);
+    #[cfg(not(unix))]
+    return if path.is_dir() { Ok(()) } else { std::fs::OpenOptions::new().write(true).open(path).map(drop) };
+}
+
+/// Renames without replacing, where the file system can.
+pub(crate) fn rename_new(from: &Path, to: &Path) -> Result<()> {
+    #[cfg(target_os = "linux")]
+    match rustix::fs::renameat_with(rustix::fs::CWD, from, rustix::fs::CWD, to, rustix::fs::RenameFlags::NOREPLACE) {
+        Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOSYS) => {}
+        renamed => return Ok(renamed?),
+    }
+    std::fs::rename(from, to)
+}
+
+/// Makes a folder's entries durable. Windows cannot open a folder for that.
+pub(crate) fn sync_folder(folder: &Path) -> Result<()> {
+    if cfg!(unix) { std::fs::File::open(folder)?.sync_all() } else { Ok(()) }
+}
+
+/// A file's inode number and permission bits; zero on systems without them.
+pub(crate) fn inode_and_mode(file: &Metadata) -> (u64, u32) {
+    #[cfg(unix)]
+    return (std::os::unix::fs::MetadataExt::ino(file), std::os::unix::fs::MetadataExt::mode(file));
+    #[cfg(not(unix))]
+    {
+        let _ = file;
+        (0, 0)
+    }
+}
+
+/// The name of the network file system that a folder is on, if one is recognised.
+pub(crate) fn network_file_system(folder: &Path) -> Option<&'static str> {
+    #[cfg(target_os = "linux")]
+    return network_name(rustix::fs::statfs(folder).ok()?.f_type);
+    #[cfg(target_os = "macos")]
+    return {
+        let name = rustix::fs::statfs(folder).ok()?.f_fstypename.map(i8::cast_unsigned);
+        ["nfs", "smbfs", "afpfs", "webdav"].into_iter().find(|known| name.starts_with(known.as_bytes()))
+    };
+    #[cfg(not(any(target_os = "linux", target_os = "macos")))]
+    return folder.canonicalize().ok()?.to_str()?.starts_with(r"\\?\UNC\").then_some("SMB");
+}
+
+/// File systems without the locks and shared memory that a ledger on one machine relies on, by their magic numbers
+/// (`statfs(2)`).
+#[cfg(target_os = "linux")]
+const NETWORK: [(i64, &str); 7] = [
+    (0x6969, "NFS"),
+    (0xff53_4d42, "CIFS"),
+    (0xfe53_4d42, "SMB2"),
+    (0x517b, "SMB"),
+    (0x0102_1997, "9p"),
+    (0x7375_7245, "Coda"),
+    (0x6b41_4653, "AFS"),
+];
+
+#[cfg(target_os = "linux")]
+fn network_name(magic: impl Into<i128> + Copy) -> Option<&'static str> {
+    NETWORK.into_iter().find(|(number, _)| i128::from(*number) == magic.into() & 0xffff_ffff).map(|(_, name)| name)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn c145_network_file_systems_are_known_by_their_numbers() {
+        assert_eq!(network_name(0x6969), Some("NFS"));
+        assert_eq!(network_name(0xff53_4d42_i64), Some("CIFS"));
+        // As a 32-bit kernel would sign it.
+        assert_eq!(network_name(i64::from(0xff53_4d42_u32.cast_signed())), Some("CIFS"));
+        assert_eq!(network_name(0xef53), None, "ext4");
+    }
+}

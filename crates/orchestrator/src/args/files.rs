@@ -1,0 +1,62 @@
+//! Arguments for importing and exporting files.
+
+use super::{Format, WhichArgs};
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ImportArgs {
+    /// Set a field from a column, such as key=Reference; may be repeated
+    #[arg(long, value_name = "FIELD=COLUMN", requires = "from", help_heading = "Reading files")]
+    pub(crate) map: Vec<String>,
+
+    /// Treat a column as payload even though it is named like a field; may be repeated
+    #[arg(long, value_name = "COLUMN", requires = "from", help_heading = "Reading files")]
+    pub(crate) keep: Vec<String>,
+
+    /// Sheet of a workbook [default: the only one with data]
+    #[arg(long, value_name = "NAME", requires = "from", help_heading = "Reading files")]
+    pub(crate) sheet: Option<String>,
+
+    /// Column separator: one character, or tab [default: detected]
+    #[arg(long, value_name = "CHARACTER", requires = "from", help_heading = "Reading files")]
+    pub(crate) delimiter: Option<String>,
+
+    /// Character encoding [default: UTF-8, UTF-16 or Windows-1252, detected]
+    #[arg(long, value_name = "NAME", requires = "from", help_heading = "Reading files")]
+    pub(crate) encoding: Option<String>,
+
+    /// Line of the header [default: detected]
+    #[arg(long, value_name = "N", requires = "from", help_heading = "Reading files")]
+    pub(crate) header_row: Option<u64>,
+
+    /// Form of dates that do not start with the year: dmy, mdy or a pattern such as %d.%m.%y
+    #[arg(long, value_name = "FORMAT", requires = "from", help_heading = "Reading files")]
+    pub(crate) date_format: Option<String>,
+
+    /// Zone of times that have none, such as Europe/Berlin
+    #[arg(long, value_name = "ZONE", requires = "from", help_heading = "Reading files")]
+    pub(crate) timezone: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ExportArgs {
+    #[command(flatten)]
+    pub(crate) which: WhichArgs,
+
+    /// Format of the report [default: by the file's extension, else csv]
+    #[arg(long)]
+    pub(crate) format: Option<Format>,
+
+    /// Write to this file instead of stdout
+    #[arg(short, long, value_name = "FILE")]
+    pub(crate) output: Option<std::path::PathBuf>,
+}
+
+impl From<Format> for acta_ops::import::Format {
+    fn from(format: Format) -> Self {
+        match format {
+            Format::Jsonl => Self::Jsonl,
+            Format::Csv => Self::Csv,
+            Format::Xlsx => Self::Xlsx,
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Arguments of `serve`, `drain`, `tokens` and `schedules`.
+
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::PathBuf;
+
+use acta_core::{Namespace, Span};
+use acta_ops::tokens::Role;
+use clap::Subcommand;
+
+use super::{QueueArgs, WhyArgs};
+
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent switches")]
+pub(crate) struct ServeArgs {
+    /// Address to listen on; any but a loopback address needs tokens
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7878", value_parser = socket_address)]
+    pub(crate) listen: SocketAddr,
+
+    /// Jobdef files, or folders of them [default: jobdefs in the root]
+    #[arg(long, value_name = "PATH", num_args = 1..)]
+    pub(crate) jobdefs: Vec<PathBuf>,
+
+    /// Jobs to run at once on each jobdef's queue; 0 runs none
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(..=1000))]
+    pub(crate) robots: u16,
+
+    /// Database of an outbox to relay; may be repeated
+    #[arg(long, value_name = "URL")]
+    pub(crate) outbox: Vec<String>,
+
+    /// Certificate chain for HTTPS, as PEM
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    pub(crate) tls_cert: Option<PathBuf>,
+
+    /// Private key for HTTPS, as PEM
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    pub(crate) tls_key: Option<PathBuf>,
+
+    /// Time that running work gets to finish on shutdown
+    #[arg(long, value_name = "DURATION", default_value = "25s")]
+    pub(crate) grace: Span,
+
+    /// Do not serve the API and the dashboard
+    #[arg(long)]
+    pub(crate) no_api: bool,
+
+    /// Do not fire schedules
+    #[arg(long)]
+    pub(crate) no_scheduler: bool,
+
+    /// Leave drains to other servers
+    #[arg(long)]
+    pub(crate) no_drains: bool,
+
+    /// Show outboxes without relaying them
+    #[arg(long)]
+    pub(crate) no_relays: bool,
+
+    /// Do not recover and prune queues that have no worker
+    #[arg(long)]
+    pub(crate) no_maintenance: bool,
+}
+
+fn socket_address(text: &str) -> std::io::Result<SocketAddr> {
+    text.to_socket_addrs()?.min().ok_or_else(|| std::io::Error::other("the host has no address"))
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct DrainArgs {
+    #[command(flatten)]
+    pub(crate) queue: QueueArgs,
+
+    /// Jobdef that processes the items: its file or its name
+    #[arg(long, value_name = "JOBDEF")]
+    pub(crate) processor: PathBuf,
+
+    /// Jobdef files, or folders of them [default: jobdefs in the root]
+    #[arg(long, value_name = "PATH", num_args = 1..)]
+    pub(crate) jobdefs: Vec<PathBuf>,
+
+    /// Processes to run at once
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    pub(crate) robots: u16,
+
+    /// Items per process, as JSON lines on stdin [default: run once per item, as an ordinary jobdef]
+    #[arg(long, value_name = "N")]
+    pub(crate) wave_size: Option<u16>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum TokensCommand {
+    /// Create a token and print it once
+    Create {
+        /// Name, recorded as the actor of what the token does
+        #[arg(value_name = "NAME")]
+        name: String,
+
+        /// One or more of reader, producer, robot and operator
+        #[arg(long, required = true, value_delimiter = ',')]
+        role: Vec<Role>,
+
+        /// Bind it to this job queue; may be repeated
+        #[arg(long, value_name = "QUEUE", value_parser = Namespace::job_queue)]
+        queue: Vec<Namespace>,
+
+        /// Bind it to this transaction queue; may be repeated
+        #[arg(long, value_name = "QUEUE", value_parser = Namespace::transaction_queue)]
+        transactions: Vec<Namespace>,
+
+        /// Bind it to this plain queue; may be repeated
+        #[arg(long, value_name = "NAME", value_parser = Namespace::plain)]
+        namespace: Vec<Namespace>,
+
+        #[command(flatten)]
+        why: WhyArgs,
+    },
+    /// List tokens, without their secrets
+    List,
+    /// Revoke a token; servers refuse it within a second
+    Revoke {
+        /// The token's name
+        name: String,
+        #[command(flatten)]
+        why: WhyArgs,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum SchedulesCommand {
+    /// List schedules with their next firing
+    List,
+    /// Enqueue a schedule's job now
+    Trigger(ScheduleArgs),
+    /// Stop a schedule from firing, on all servers
+    Pause(ScheduleArgs),
+    /// Resume a schedule from its next tick
+    Resume(ScheduleArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ScheduleArgs {
+    /// The schedule's name
+    #[arg(value_name = "NAME")]
+    pub(crate) name: String,
+
+    #[command(flatten)]
+    pub(crate) why: WhyArgs,
+}

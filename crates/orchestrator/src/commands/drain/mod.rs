@@ -1,0 +1,95 @@
+//! `drain`.
+
+use acta_core::Error;
+use acta_core::store::QueueFilter;
+use acta_ops::drains::{self, Drain, DrainCounts, DrainRequest, DrainState};
+use anyhow::Result;
+use indicatif::{ProgressBar, ProgressStyle};
+use tokio_util::sync::CancellationToken;
+
+use super::worker::jobdefs;
+use crate::args::DrainArgs;
+use crate::exit::{Exit, Fault};
+use crate::jobdef::Jobdef;
+use crate::platform::Interrupts;
+use crate::printer::Printer;
+use crate::settings::Settings;
+
+mod robots;
+mod supervisor;
+
+pub(crate) use supervisor::Supervisor;
+
+pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainArgs) -> Result<Exit> {
+    let (queue, jobdef, mut interrupts) =
+        (args.queue.the_namespace()?, processor(settings, args)?, Interrupts::listen()?);
+    let ledger = settings.ledger(settings.open(printer).await?);
+    let request = DrainRequest { processor: jobdef.name.clone(), robots: Some(args.robots), wave_size: args.wave_size };
+    let mut drain = Drain::new(&ledger, queue, request).await?;
+    if !ledger.store().queues(QueueFilter::closely(drain.queue.clone())).await?.pauses.is_empty() {
+        printer.complain(&format!(
+            "waiting: the queue is paused; `orchestrator queues resume {}` resumes it",
+            drain.queue.flag()
+        ));
+    }
+    let (counts, mut progress) = tokio::sync::watch::channel(drain.counts);
+    let (stop, abort) = (CancellationToken::new(), CancellationToken::new());
+    let robots = robots::Robots { ledger: &ledger, drain: &drain, jobdef: &jobdef, counts, stop: stop.clone(), abort };
+    let bar = ProgressBar::new(drain.remaining)
+        .with_style(ProgressStyle::with_template("{bar:30} {pos}/{len}, {eta} left; {msg}")?);
+    let watching = async {
+        loop {
+            tokio::select! {
+                _ = progress.changed() => {
+                    bar.set_message(summary(&progress.borrow()));
+                    bar.set_position(progress.borrow().done());
+                }
+                () = interrupts.next() => if stop.is_cancelled() {
+                    robots.abort.cancel();
+                } else {
+                    bar.suspend(|| printer.complain("finishing the running items; interrupt again to stop them"));
+                    stop.cancel();
+                },
+            }
+        }
+    };
+    let result = tokio::select! {
+        result = robots.run() => result,
+        never = watching => never,
+    };
+    bar.finish_and_clear();
+    result.map_err(
+        |error| if error.is::<Error>() { error } else { Fault::new(Exit::Usage, format!("{error:#}")).into() },
+    )?;
+    let remaining = drains::remaining(&ledger, &drain.queue).await?;
+    drain.state = if stop.is_cancelled() { DrainState::Cancelled } else { DrainState::Finished };
+    drain.set_progress(*progress.borrow(), remaining, settings.now());
+    let took = super::show::seconds(drain.updated_at.since_ms(drain.started_at));
+    printer.result(&drain, &format!("{}: {}, left {remaining}, in {took}", drain.queue, summary(&drain.counts)))?;
+    Ok(match drain.counts.system_exceptions {
+        _ if stop.is_cancelled() => Exit::Interrupted,
+        0 => Exit::Done,
+        _ => Exit::Failed,
+    })
+}
+
+fn summary(counts: &DrainCounts) -> String {
+    let DrainCounts { successful, business_exceptions, system_exceptions, retries } = counts;
+    format!(
+        "successful {successful}, business exceptions {business_exceptions}, system exceptions {system_exceptions}, retries {retries}"
+    )
+}
+
+fn processor(settings: &Settings, args: &DrainArgs) -> Result<Jobdef> {
+    if args.processor.is_file() || args.processor.extension().is_some_and(|extension| extension == "json") {
+        return Jobdef::read(&args.processor, "nothing was claimed");
+    }
+    let name = args.processor.to_string_lossy();
+    let found = jobdefs::all(settings, &args.jobdefs)?.into_iter().find(|(_, jobdef)| jobdef.name.as_str() == name);
+    Ok(found
+        .ok_or_else(|| {
+            Fault::new(Exit::Usage, format!("no jobdef is named {name}"))
+                .hint("give its file, or its folder with --jobdefs")
+        })?
+        .1)
+}

@@ -1,0 +1,189 @@
+//! The robots of a drain: claim, run the processor, settle, until nothing is left to try.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use acta::Ledger;
+use acta_core::job::FailureKind;
+use acta_core::store::{Claim, ClaimOutcome, Claimant, Failure, Outcome, Report, Settlement, Wave};
+use acta_core::store::{News, Nothing, Why};
+use acta_core::{Job, Label, State};
+use acta_ops::drains::{Drain, DrainCounts};
+use acta_store::health::Health;
+use anyhow::Result;
+use futures_util::future::join_all;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use crate::jobdef::Jobdef;
+use crate::robot::{Heartbeat, HeartbeatEvent, Order, Orders, Scratch, Stop, Work, Worked, robot_name, run_wave};
+
+const POLL: Duration = Duration::from_millis(200);
+/// A drain waits for retries, but not for items whose first attempt is further away than this.
+const HORIZON_MS: i64 = 60_000;
+
+pub(super) struct Robots<'a> {
+    pub(super) ledger: &'a Ledger,
+    pub(super) drain: &'a Drain,
+    pub(super) jobdef: &'a Jobdef,
+    pub(super) counts: watch::Sender<DrainCounts>,
+    /// Stops claiming.
+    pub(super) stop: CancellationToken,
+    /// Stops the running processes and releases their items.
+    pub(super) abort: CancellationToken,
+}
+
+impl Robots<'_> {
+    pub(super) async fn run(&self) -> Result<()> {
+        let robot = async |number| self.work(number).await.inspect_err(|_| self.stop.cancel());
+        join_all((1..=self.drain.robots).map(robot)).await.into_iter().collect()
+    }
+
+    async fn work(&self, number: u16) -> Result<()> {
+        let robot = Label::new("robot", &format!("{}-drain-{number}", robot_name(None)?))?;
+        let work =
+            Work { store: self.ledger.store(), jobdef: self.jobdef, namespace: &self.drain.queue, robot: &robot };
+        let mut health = Health::new(format!("drain of {}", self.drain.queue));
+        while !self.stop.is_cancelled() {
+            let claimed = match self.claim(&robot).await {
+                Err(error) if error.is_permanent() || !error.is_unavailable() => return Err(error.into()),
+                claimed => health.observe(claimed),
+            };
+            match claimed {
+                Some(None) => break,
+                Some(Some(jobs)) if !jobs.is_empty() => self.process(&work, &jobs, &mut health).await?,
+                _ => sleep(POLL).await,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `None` when nothing is left to try.
+    async fn claim(&self, robot: &Label) -> acta::Result<Option<Vec<Job>>> {
+        let (count, lease) = (self.drain.wave_size.unwrap_or(1).into(), self.jobdef.definition().lease);
+        let claim = Claim { count, lease, why: true, ..Claim::one(self.drain.queue.clone(), robot.clone()) };
+        Ok(match self.ledger.store().claim(claim).await?.outcome {
+            ClaimOutcome::Claimed(jobs) => Some(jobs),
+            ClaimOutcome::Nothing(Some(empty)) if !self.expects_more(empty).await? => None,
+            _ => Some(Vec::new()),
+        })
+    }
+
+    async fn expects_more(&self, empty: Nothing) -> acta::Result<bool> {
+        match empty.why {
+            Why::NoSuchQueue | Why::Empty | Why::OtherNames | Why::Held => return Ok(false),
+            Why::Deferred if empty.next_at > Some(empty.at.plus_ms(HORIZON_MS)) => {}
+            Why::QueuePaused | Why::Leased | Why::Deferred => return Ok(true),
+        }
+        let mut has_more = false;
+        for state in [State::Scheduled, State::Ready] {
+            acta_ops::jobs::for_each(
+                &**self.ledger.store(),
+                acta_ops::jobs::oldest(&self.drain.queue, state, 1),
+                |found| {
+                    has_more |=
+                        !found.job.standing.is_aside() && (state == State::Ready || found.job.standing.attempts > 0);
+                    Ok(())
+                },
+            )
+            .await?;
+        }
+        if has_more {
+            self.stop.run_until_cancelled(sleep(Duration::from_secs(5))).await;
+        }
+        Ok(has_more)
+    }
+
+    async fn process(&self, work: &Work<'_>, jobs: &[Job], health: &mut Health) -> Result<()> {
+        let heartbeat = Heartbeat::start(Arc::clone(work.store), work.namespace.clone(), jobs);
+        let mut orders = DrainOrders { heartbeat, health, abort: self.abort.clone(), is_single: jobs.len() == 1 };
+        let outcomes = match self.drain.wave_size {
+            Some(_) => run_wave(work, jobs, &mut orders).await,
+            None => run_one(work, &jobs[0], &mut orders).await.map(|outcome| vec![outcome]),
+        };
+        // A processor that cannot start ends the drain instead of failing every item.
+        let released = vec![Outcome::Release; jobs.len()];
+        self.settle(jobs, outcomes.as_ref().unwrap_or(&released), orders.health).await;
+        outcomes.map(drop)
+    }
+
+    async fn settle(&self, jobs: &[Job], outcomes: &[Outcome], health: &mut Health) {
+        let settlement = |(job, outcome): (&Job, &Outcome)| Settlement {
+            id: job.identity.id.clone(),
+            claimant: Claimant::fence(job.standing.fence),
+            outcome: outcome.clone(),
+        };
+        let wave = Wave {
+            namespace: self.drain.queue.clone(),
+            settlements: jobs.iter().zip(outcomes).map(settlement).collect(),
+        };
+        let deadline = Instant::now() + self.jobdef.lease().to_std();
+        let results = loop {
+            match self.ledger.store().settle(wave.clone()).await {
+                Ok(results) => break results,
+                Err(error) if error.is_unavailable() && Instant::now() < deadline && !self.abort.is_cancelled() => {
+                    health.failed(&error);
+                }
+                Err(error) => {
+                    return tracing::error!(%error, "could not settle; the items run again when their leases expire");
+                }
+            }
+            sleep(POLL).await;
+        };
+        self.counts.send_modify(|counts| {
+            for (result, outcome) in results.into_iter().zip(outcomes) {
+                match (result.map(|settled| settled.state), outcome) {
+                    (Ok(State::Succeeded), _) => counts.successful += 1,
+                    (Ok(State::Failed), Outcome::Failed(Failure { kind: FailureKind::Business, .. })) => {
+                        counts.business_exceptions += 1;
+                    }
+                    (Ok(State::Failed | State::Cancelled), _) => counts.system_exceptions += 1,
+                    (Ok(_), outcome) => counts.retries += u64::from(matches!(outcome, Outcome::Failed(_))),
+                    (Err(error), _) => tracing::warn!(%error, "a result was refused"),
+                }
+            }
+        });
+    }
+}
+
+async fn run_one(work: &Work<'_>, job: &Job, orders: &mut DrainOrders<'_>) -> Result<Outcome> {
+    let (id, claimant) = (job.identity.id.clone(), Claimant::fence(job.standing.fence));
+    let started =
+        work.store.report(Report { namespace: work.namespace.clone(), id, claimant, news: News::Started }).await;
+    if orders.health.observe(started).is_none() {
+        return Ok(Outcome::Release);
+    }
+    Ok(match work.run(job, Scratch::create()?, orders, None).await? {
+        Worked::Ended(Outcome::Failed(failure)) if failure.code.as_deref() == Some("not-started") => {
+            anyhow::bail!(failure.message)
+        }
+        Worked::Ended(outcome) => outcome,
+        // The ledger turns this into a cancellation if one was requested.
+        Worked::Stopped(_) => Outcome::Release,
+    })
+}
+
+struct DrainOrders<'a> {
+    heartbeat: Heartbeat,
+    health: &'a mut Health,
+    abort: CancellationToken,
+    /// A cancel request for one item does not stop a larger wave. It takes effect when the wave is settled.
+    is_single: bool,
+}
+
+impl Orders for DrainOrders<'_> {
+    async fn next(&mut self) -> Order {
+        while let Some(event) = self.abort.run_until_cancelled(self.heartbeat.event()).await {
+            match event {
+                HeartbeatEvent::Lost(_) => return Order::Kill(Stop::Lost),
+                HeartbeatEvent::CancelRequested if self.is_single => return Order::Stop(Stop::CancelRequested),
+                HeartbeatEvent::CancelRequested => {}
+                HeartbeatEvent::Failed(error) => self.health.failed(&error),
+            }
+        }
+        // Give the order only once.
+        self.abort = CancellationToken::new();
+        Order::Stop(Stop::ShutDown)
+    }
+}

@@ -1,0 +1,123 @@
+//! Runs the drains that are stored in the ledger, and takes over those whose server has stopped.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use acta::Ledger;
+use acta_core::Name;
+use acta_ops::drains::{self, Drain, DrainState};
+use acta_store::health::Health;
+use anyhow::Result;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::robots::Robots;
+use crate::jobdef::Jobdef;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// A drain without a progress report for this long is taken over. Leases on items keep an overlap safe.
+const TAKEOVER_MS: i64 = 5_000;
+
+pub(crate) struct Supervisor {
+    pub(crate) ledger: Ledger,
+    pub(crate) jobdefs: Vec<Jobdef>,
+    pub(crate) runner: String,
+    pub(crate) stop: CancellationToken,
+    pub(crate) abort: CancellationToken,
+}
+
+impl Supervisor {
+    pub(crate) async fn run(self) -> Result<()> {
+        let this = Arc::new(self);
+        let (mut health, mut tasks, mut running) =
+            (Health::new("the drain supervisor"), FuturesUnordered::new(), HashSet::new());
+        while !this.stop.is_cancelled() {
+            for (drain, jobdef) in health.observe(this.adopt(&running).await).into_iter().flatten() {
+                running.insert(drain.id.clone());
+                let this = Arc::clone(&this);
+                tasks.push(tokio::spawn(async move {
+                    this.work(&drain, &jobdef).await;
+                    drain.id
+                }));
+            }
+            tokio::select! {
+                Some(id) = tasks.next() => { running.remove(&id?); }
+                _ = this.stop.run_until_cancelled(sleep(INTERVAL)) => {}
+            }
+        }
+        while tasks.next().await.transpose()?.is_some() {}
+        Ok(())
+    }
+
+    fn owns(&self, drain: &Drain) -> bool {
+        drain.runner.as_ref() == Some(&self.runner)
+    }
+
+    async fn adopt(&self, running: &HashSet<Name>) -> acta::Result<Vec<(Drain, Jobdef)>> {
+        let now = self.ledger.clock().now();
+        let is_free = |drain: &Drain| {
+            drain.is_running() && (drain.runner.is_none() || now.since_ms(drain.updated_at) > TAKEOVER_MS)
+        };
+        let mut adopted = Vec::new();
+        for drain in drains::list(&self.ledger).await? {
+            let jobdef = self.jobdefs.iter().find(|jobdef| jobdef.name == drain.processor);
+            let Some(jobdef) = jobdef.filter(|_| is_free(&drain) && !running.contains(&drain.id)) else { continue };
+            let drain = drains::update(&self.ledger, &drain.id, |drain| {
+                if is_free(drain) {
+                    (drain.runner, drain.updated_at) = (Some(self.runner.clone()), now);
+                }
+            })
+            .await?;
+            adopted.extend((self.owns(&drain) && drain.is_running()).then(|| (drain, jobdef.clone())));
+        }
+        Ok(adopted)
+    }
+
+    async fn work(&self, drain: &Drain, jobdef: &Jobdef) {
+        let (counts, stop, abort) = (watch::Sender::new(drain.counts), self.stop.child_token(), self.abort.clone());
+        let robots = Robots { ledger: &self.ledger, drain, jobdef, counts, stop, abort };
+        let mut health = Health::new(format!("the progress report of {}", drain.id));
+        let reporting = async {
+            loop {
+                sleep(INTERVAL).await;
+                if health
+                    .observe(self.report(&robots, None).await)
+                    .is_some_and(|drain| !drain.is_running() || !self.owns(&drain))
+                {
+                    robots.stop.cancel();
+                }
+            }
+        };
+        let result = tokio::select! {
+            result = robots.run() => result,
+            never = reporting => never,
+        };
+        if let Err(error) = &result {
+            tracing::error!(drain = %drain.id, error = format!("{error:#}"), "a drain failed");
+        }
+        health.observe(self.report(&robots, Some(&result)).await);
+    }
+
+    /// Stores the progress, and with `result` the end of this server's work on the drain.
+    async fn report(&self, robots: &Robots<'_>, result: Option<&Result<()>>) -> acta::Result<Drain> {
+        let remaining = match drains::remaining(&self.ledger, &robots.drain.queue).await {
+            Err(error) if error.is_not_found() => 0,
+            remaining => remaining?,
+        };
+        drains::update(&self.ledger, &robots.drain.id, |drain| {
+            match result.filter(|_| drain.is_running()) {
+                _ if !self.owns(drain) => return,
+                Some(Err(error)) => (drain.state, drain.error) = (DrainState::Failed, Some(format!("{error:#}"))),
+                Some(Ok(())) if robots.stop.is_cancelled() => drain.runner = None,
+                Some(Ok(())) => drain.state = DrainState::Finished,
+                None => {}
+            }
+            drain.set_progress(*robots.counts.borrow(), remaining, self.ledger.clock().now());
+        })
+        .await
+    }
+}

@@ -1,0 +1,34 @@
+//! `jobs export`.
+
+use std::io::IsTerminal;
+
+use acta_ops::import::Format;
+use anyhow::Result;
+
+use crate::args::ExportArgs;
+use crate::exit::{Exit, Fault};
+use crate::printer::Printer;
+use crate::settings::Settings;
+
+pub(crate) async fn export(settings: &Settings, printer: &Printer, args: &ExportArgs) -> Result<Exit> {
+    let by_name = args.output.as_ref().and_then(|path| Format::of_extension(path.extension()?.to_str()?));
+    let format =
+        args.format.map(Into::into).or(by_name).unwrap_or(if printer.is_json() { Format::Jsonl } else { Format::Csv });
+    let to_terminal = args.output.is_none() && std::io::stdout().is_terminal();
+    if to_terminal && format == Format::Xlsx {
+        return Err(Fault::new(Exit::Usage, "a workbook cannot be printed").hint("add --output report.xlsx").into());
+    }
+    let query = args.which.filter(settings, 1)?;
+    let mut report = acta_ops::export::export(&*settings.open(printer).await?, query, format).await?;
+    if let Some(path) = &args.output {
+        std::fs::File::create(path)
+            .and_then(|mut file| std::io::copy(&mut report, &mut file))
+            .map_err(|error| Fault::new(Exit::Usage, format!("{}: {error}", path.display())))?;
+        printer.complain(&format!("wrote {}", path.display()));
+    } else if to_terminal {
+        printer.log(&std::io::read_to_string(report)?)?;
+    } else {
+        std::io::copy(&mut report, &mut std::io::stdout().lock())?;
+    }
+    Ok(Exit::Done)
+}

@@ -1,0 +1,35 @@
+//! `schedules`.
+
+use acta_core::{JobId, Name};
+use acta_ops::schedules::{self, ScheduleAction};
+use anyhow::Result;
+
+use crate::args::{ScheduleArgs, SchedulesCommand};
+use crate::exit::Exit;
+use crate::printer::Printer;
+use crate::settings::Settings;
+
+pub(crate) async fn schedules(settings: &Settings, printer: &Printer, command: SchedulesCommand) -> Result<Exit> {
+    let ledger = settings.ledger(settings.open(printer).await?);
+    let apply = async |args: ScheduleArgs, action| {
+        anyhow::Ok(vec![
+            schedules::apply(&ledger, &Name::new("schedule", &args.name)?, action, &args.why.author()?).await?,
+        ])
+    };
+    let views = match command {
+        SchedulesCommand::List => schedules::list(&ledger).await?,
+        SchedulesCommand::Trigger(args) => apply(args, ScheduleAction::Trigger).await?,
+        SchedulesCommand::Pause(args) => apply(args, ScheduleAction::Pause).await?,
+        SchedulesCommand::Resume(args) => apply(args, ScheduleAction::Resume).await?,
+    };
+    let empty = "no schedules; `orchestrator serve` registers the jobdefs that have a \"schedule\"";
+    printer.list(&views, empty, &["NAME", "SCHEDULE", "TIME ZONE", "NEXT", "SKIPPED", "LAST JOB"], |view| {
+        let next = match view.next.first() {
+            Some(tick) if settings.now().since_ms(*tick) > 60_000 => format!("{tick} (overdue: no scheduler)"),
+            Some(tick) => tick.to_string(),
+            None => if view.paused { "paused" } else { "never" }.into(),
+        };
+        let last = view.last_job.as_ref().map_or("-", JobId::as_str).into();
+        vec![view.name.to_string(), view.schedule.clone(), view.timezone.clone(), next, view.skipped.to_string(), last]
+    })
+}

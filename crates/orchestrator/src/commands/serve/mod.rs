@@ -1,0 +1,143 @@
+//! `serve`: the API, the scheduler, local robots, drains, relays and maintenance in one process.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use acta::Ledger;
+use acta::outbox::{self, Relay, Source, TableName};
+use acta::{Observed, Scheduler};
+use acta_core::store::Define;
+use acta_core::{Name, Namespace};
+use acta_server::Server;
+use acta_store::health::Health;
+use anyhow::Result;
+use futures_util::TryFutureExt;
+use metrics_exporter_prometheus::PrometheusBuilder;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::drain::Supervisor;
+use super::worker::{self, jobdefs};
+use crate::args::ServeArgs;
+use crate::exit::{Exit, Fault};
+use crate::jobdef::Jobdef;
+use crate::platform::Interrupts;
+use crate::printer::Printer;
+use crate::robot::{STOPPING, robot_name};
+use crate::settings::OutboxSettings;
+use crate::settings::Settings;
+
+mod listener;
+
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+const LATENCY_BUCKETS: [f64; 8] = [0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 5.0, 30.0];
+
+pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeArgs) -> Result<Exit> {
+    let has_jobdefs = !args.jobdefs.is_empty() || settings.jobdefs().is_dir();
+    let files = if has_jobdefs { jobdefs::all(settings, &args.jobdefs)? } else { Vec::new() };
+    let (outboxes, interrupts) = (outboxes(settings, args)?, Interrupts::listen()?);
+    let ledger = settings.ledger(Arc::new(Observed::over(settings.open_or_make().await?)));
+    let (mut scheduler, mut jobdefs) = (Scheduler::new(&ledger), Vec::new());
+    for (path, jobdef) in files {
+        let schedule =
+            jobdef.schedule().map_err(|error| Fault::new(Exit::Usage, format!("{}: {error}", path.display())))?;
+        scheduler = schedule.into_iter().fold(scheduler, Scheduler::schedule);
+        ledger.store().define(Define::Job(jobdef.definition())).await?;
+        jobdefs.push(jobdef);
+    }
+    let (stop, abort, grace) = (CancellationToken::new(), CancellationToken::new(), args.grace.to_std());
+    let stopped = || stop.clone().cancelled_owned();
+    let mut tasks = JoinSet::new();
+    if !args.no_api {
+        let listener = listener::Listener::bind(&ledger, args).await?;
+        let url = listener.url()?;
+        tasks.spawn(listener.run(api(&ledger, &jobdefs, &outboxes)?, stop.clone(), grace));
+        printer.result(&serde_json::json!({ "url": url }), &format!("listening on {url}"))?;
+    }
+    if !args.no_scheduler {
+        tasks.spawn(scheduler.run(stopped()).err_into());
+    }
+    if !args.no_relays && !outboxes.is_empty() {
+        tasks.spawn(outboxes.into_values().fold(Relay::new(&ledger), Relay::source).run(stopped()).err_into());
+    }
+    if !args.no_maintenance {
+        tokio::spawn(stop.clone().run_until_cancelled_owned(maintain(ledger.clone())));
+    }
+    jobdefs.sort_by(|one, other| one.queue().cmp(other.queue()));
+    for of_queue in jobdefs.chunk_by(|one, other| one.queue() == other.queue()).filter(|_| args.robots > 0) {
+        let worker = worker::local(&ledger, Namespace::job_queue(of_queue[0].queue().as_str())?, of_queue.to_vec())?;
+        tasks.spawn(worker.concurrency(args.robots.into()).grace(grace).run(stopped()).err_into());
+    }
+    if !args.no_drains && !jobdefs.is_empty() {
+        let runner = format!("{}-{}", robot_name(None)?, acta_ops::random_hex::<2>()?);
+        tasks.spawn(Supervisor { ledger, jobdefs, runner, stop: stop.clone(), abort: abort.clone() }.run());
+    }
+    tracing::info!(ledger = %settings.address(), "started");
+    supervise(tasks, interrupts, &stop, &abort, grace).await
+}
+
+/// Waits for a signal or for a task to end, then shuts the others down.
+async fn supervise(
+    mut tasks: JoinSet<Result<()>>,
+    mut interrupts: Interrupts,
+    stop: &CancellationToken,
+    abort: &CancellationToken,
+    grace: Duration,
+) -> Result<Exit> {
+    let first = tokio::select! {
+        Some(ended) = tasks.join_next() => ended,
+        () = interrupts.next() => Ok(Ok(())),
+    };
+    tracing::info!("shutting down; running work has {} s to finish", grace.as_secs());
+    stop.cancel();
+    let deadline = async {
+        sleep(grace).await;
+        abort.cancel();
+        sleep(STOPPING * 2).await;
+    };
+    tokio::select! {
+        results = tasks.join_all() => first?.and(results.into_iter().collect::<Result<()>>()).map(|()| Exit::Done),
+        () = interrupts.next() => Ok(Exit::Interrupted),
+        () = deadline => anyhow::bail!("the shutdown timed out; unfinished jobs run again when their leases expire"),
+    }
+}
+
+fn api(ledger: &Ledger, jobdefs: &[Jobdef], outboxes: &BTreeMap<Name, Arc<dyn Source>>) -> Result<Server> {
+    let recorder = PrometheusBuilder::new().set_buckets(&LATENCY_BUCKETS)?.install_recorder()?;
+    // Samples pile up until they are rendered or aggregated.
+    let upkeep = recorder.clone();
+    tokio::spawn(async move {
+        loop {
+            sleep(Duration::from_secs(5)).await;
+            upkeep.run_upkeep();
+        }
+    });
+    let server = Server::new(ledger)
+        .processors(jobdefs.iter().map(|jobdef| jobdef.name.clone()))
+        .metrics(move || recorder.render());
+    Ok(outboxes.iter().fold(server, |server, (name, source)| server.outbox(name.clone(), Arc::clone(source))))
+}
+
+fn outboxes(settings: &Settings, args: &ServeArgs) -> Result<BTreeMap<Name, Arc<dyn Source>>> {
+    let from_flags =
+        args.outbox.iter().map(|source| OutboxSettings { name: None, source: source.clone(), table: None });
+    let mut outboxes = BTreeMap::new();
+    for OutboxSettings { name, source, table } in settings.outboxes.iter().cloned().chain(from_flags) {
+        let name = name.unwrap_or_else(|| Name::trusted(format!("outbox-{}", outboxes.len() + 1)));
+        let source = outbox::open(&source, &TableName::new(table.as_deref().unwrap_or(TableName::USUAL))?)?;
+        if outboxes.insert(name.clone(), source).is_some() {
+            return Err(Fault::new(Exit::Usage, format!("two outboxes are named {name}; rename one")).into());
+        }
+    }
+    Ok(outboxes)
+}
+
+async fn maintain(ledger: Ledger) {
+    let mut health = Health::new("maintenance");
+    loop {
+        health.observe(ledger.maintain().await);
+        sleep(MAINTENANCE_INTERVAL).await;
+    }
+}
