@@ -325,7 +325,8 @@ async fn progress(
     Job(found): Job,
     Body(body): Body<TextReport>,
 ) -> Result<StatusCode, Problem> {
-    report(&app, found, caller.robot(body.robot)?, body.fence, News::Progress(body.text)).await
+    report(&app, found, caller.robot(body.robot)?, body.fence, News::Progress(body.text.replace('\0', "\u{fffd}")))
+        .await
 }
 
 async fn step(

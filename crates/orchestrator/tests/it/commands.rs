@@ -339,7 +339,7 @@ fn a_narrow_terminal_gets_a_block_a_row() {
     let desk = Desk::new();
     let id = desk.put("inv", r#"{"hostile": "\u001b[2J"}"#);
     let binary = env!("CARGO_BIN_EXE_orchestrator");
-    let line = format!("stty cols 40; {binary} --root root --provider {} jobs list", desk.provider());
+    let line = format!("stty rows 24 cols 40; {binary} --root root --provider {} jobs list", desk.provider());
     let mut script = std::process::Command::new("script");
     let output = script.args(["-qec", &line, "/dev/null"]).current_dir(desk.path()).output();
     let text = String::from_utf8_lossy(&output.unwrap().stdout).replace('\r', "");

@@ -100,7 +100,7 @@ fn another_item_at_the_head_is_a_claim_failure_that_harms_neither() {
     let jobs = desk.jobs();
     let ours = &jobs[1].job.identity.id;
     assert!(ended.err.contains(first.as_str()) && ended.err.contains(ours.as_str()), "{ended:?}");
-    assert!(ended.err.contains(&format!("jobs cancel {first}")), "the way out: {ended:?}");
+    assert!(ended.err.contains("jobs cancel --queue work --status queued --yes"), "the way out: {ended:?}");
     for found in &jobs {
         assert_eq!((found.job.standing.state, found.job.standing.attempts), (State::Ready, 0));
     }

@@ -1,0 +1,89 @@
+//! Tables in many dialects give the same items.
+
+use acta_core::{Family, Timestamp};
+use acta_ops::import::{self, Format, Options};
+use proptest::prelude::*;
+use proptest::sample::select;
+use proptest::test_runner::RngSeed;
+use serde_json::{Value, json};
+
+/// Key, start time and payload of each item, or the error.
+fn read(mut bytes: &[u8], options: &Options) -> Value {
+    let options = Options { format: Some(Format::Csv), ..options.clone() };
+    match import::read(&mut bytes, &options, Family::TransactionQueue, Timestamp::MIN) {
+        Ok(imported) => imported.jobs.iter().map(|job| json!([job.key, job.run_at, job.payload])).collect(),
+        Err(error) => error.to_string().into(),
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(std::env::var("ACTA_SEED").map_or(1, |seed| seed.parse().unwrap())),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn random_tables_in_random_dialects_read_back(
+        rows in prop::collection::vec(["[0-9a-cüé ,;|\t\"\r\n=]{0,8}"; 2], 1..40),
+        delimiter in select(&[",", ";", "\t", "|"][..]),
+        newline in select(&["\n", "\r\n", "\r"][..]),
+        encoding in 0..5,
+        [declares, has_title, has_blanks, quotes_all] in any::<[bool; 4]>(),
+    ) {
+        let quoted = |cell: &str| {
+            let needs_quotes = quotes_all || cell.contains(delimiter) || cell.contains(['"', '\r', '\n']);
+            if needs_quotes { format!("\"{}\"", cell.replace('"', "\"\"")) } else { cell.to_owned() }
+        };
+        let line = |cells: [&str; 3]| cells.map(quoted).join(delimiter) + &delimiter.repeat(2 * usize::from(has_blanks));
+        let mut lines = Vec::from_iter(declares.then(|| format!("sep={delimiter}")));
+        lines.extend(has_title.then(|| "Invoices, March".into()));
+        lines.push(line(["a", "key", "b"]));
+        for (index, [a, b]) in rows.iter().enumerate() {
+            lines.push(line([a, &format!("0{index}"), b]));
+            lines.extend(has_blanks.then(|| delimiter.repeat(index % 5)));
+        }
+        let (text, marked) = (lines.join(newline), format!("\u{feff}{}", lines.join(newline)));
+        let bytes: Vec<u8> = match encoding {
+            0 => text.into(),
+            1 => marked.into(),
+            2 => marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            3 => marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            _ => encoding_rs::WINDOWS_1252.encode(&text).0.into(),
+        };
+        let expected = rows.iter().enumerate().map(|(index, [a, b])| json!([format!("0{index}"), null, { "a": a, "b": b }]));
+        prop_assert_eq!(read(&bytes, &Options::default()), expected.collect::<Value>());
+    }
+}
+
+#[test]
+fn doubtful_input_is_read_correctly_or_refused() {
+    let options = Options { timezone: Some("Europe/Berlin".into()), ..Options::default() };
+    for (text, expected) in [
+        ("key,a\n1,\"x\n2,\"y\"\n", "line 2: the quote"),
+        ("key,a\r\n\r\n1,\"x\r\ny\"\r\n2,3,4\r\n", "line 5: cell 3 has no heading"),
+        ("key,a\n1,x\nkey,a\n", r#"[["1",null,{"a":"x"}]]"#),
+        ("a;b,c\n1;2,3\n", "--delimiter"),
+        ("runAt\n03/04/31\n", "--date-format"),
+        ("runAt\n2031-10-26 02:30\n", "clock change"),
+        ("Name,Priority\nAda,High\n", r#"{"Name":"Ada","Priority":"High"}"#),
+    ] {
+        let result = read(text.as_bytes(), &options).to_string();
+        assert!(result.contains(expected), "{text:?}: {result}");
+    }
+    let options = Options { date_format: Some("mdy".into()), ..options };
+    assert_eq!(read(b"runAt\n3/4/2031 2:00 PM", &options)[0][1], "2031-03-04T13:00:00.000Z");
+}
+
+#[test]
+fn a_workbook_with_two_sheets_needs_a_choice() {
+    let mut workbook = rust_xlsxwriter::Workbook::new();
+    workbook.add_worksheet().write(0, 0, "Notes").unwrap();
+    let sheet = workbook.add_worksheet().write(0, 1, "March").unwrap().write_row(2, 1, ["key", "sum", "day"]).unwrap();
+    let date = rust_xlsxwriter::Format::new().set_num_format("dd.mm.yyyy");
+    sheet.write_row(3, 1, [1042.0, 0.1 + 0.2]).unwrap().write_with_format(3, 3, 47_911, &date).unwrap();
+    let bytes = workbook.save_to_buffer().unwrap();
+    assert!(read(&bytes, &Options::default()).to_string().contains("--sheet"));
+    let options = Options { sheet: Some("sheet2".into()), ..Options::default() };
+    assert_eq!(read(&bytes, &options), json!([["1042", null, { "sum": "0.3", "day": "2031-03-04" }]]));
+}

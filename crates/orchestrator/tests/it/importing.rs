@@ -1,0 +1,145 @@
+//! Files as users save them, from `tests/inputs`, and reports.
+
+use std::process::Command;
+
+use crate::common::{Desk, Ended, ended, repository};
+
+fn copy(desk: &Desk, input: &str, name: &str) {
+    std::fs::copy(repository("tests/inputs").join(input), desk.path().join(name)).unwrap();
+}
+
+fn add(desk: &Desk, arguments: &str) -> Ended {
+    let file = arguments.split(' ').next().unwrap();
+    copy(desk, file, file);
+    desk.run(&format!("buildout add --transactions t --from {arguments}").split(' ').collect::<Vec<_>>())
+}
+
+#[test]
+fn ordinary_files_give_their_items() {
+    let fields = r#""lane":"north","runAt":"2031-03-04T09:00:00.000Z","key":"INV-1""#;
+    for (arguments, count, expected) in [
+        ("semicolons.csv", 2, fields),
+        ("headings.csv", 2, fields),
+        ("headings.csv", 2, r#""max_attempts":"1","Amount":"10.50"},"attempts":0,"maxAttempts":1"#),
+        (
+            "reference-postpone.csv --map key=Reference --map runAt=Postpone --map expiresAt=Deadline --timezone UTC",
+            1,
+            r#""runAt":"2031-03-04T09:00:00.000Z","expiresAt":"2031-03-09T00:00:00.000Z","key":"INV-1""#,
+        ),
+        ("name-column.csv --name greet --keep name", 2, r#"{"name":"Miller","city":"Leeds"}"#),
+        ("empty-rows.csv", 1, r#"{"amount":"10.50"}"#),
+        ("empty-columns.csv", 1, r#"{"amount":"10.50"}"#),
+        ("decimal-comma.csv", 2, r#"{"amount":"10,50"}"#),
+        ("priority-column.csv --keep priority", 2, r#""priority":"High""#),
+        ("payload-column.csv --keep payload", 1, r#"{"truck":"T-1","payload":"1200"}"#),
+        ("upper-case-true.csv", 1, r#""dedupKey":"INV-1""#),
+        ("local-time.csv --timezone Europe/Berlin", 1, "2031-03-04T08:00:00.000Z"),
+        ("windows-1252.csv", 1, "Müller"),
+        ("utf-16.csv", 1, r#"{"customer":"Alder Works"}"#),
+        ("bom.jsonl", 1, "pending"),
+        ("rows.xlsx", 2, r#""key":"INV-2""#),
+        ("rows.xlsx --dry-run", 0, ""),
+    ] {
+        let desk = Desk::new();
+        let ended = add(&desk, arguments);
+        let items = desk.ok("jobs list --json");
+        assert!(
+            ended.code == Some(0) && items.lines().count() == count && items.contains(expected),
+            "{arguments}: {ended:?} {items}"
+        );
+        assert!(arguments == "bom.jsonl" || ended.err.contains("field"), "{ended:?}");
+    }
+}
+
+#[test]
+fn ambiguous_and_damaged_files_name_the_line_and_the_fix() {
+    let desk = Desk::new();
+    for (arguments, line, fix) in [
+        ("unclosed-quote.csv", 2, "never closed"),
+        ("name-column.csv --name greet", 1, "--keep name"),
+        ("crlf-line-number.csv", 3, "whole number"),
+        ("priority-column.csv", 2, "--keep \"priority\""),
+        ("payload-column.csv", 2, "--keep payload"),
+        ("local-time.csv", 2, "--timezone"),
+    ] {
+        let ended = add(&desk, arguments);
+        assert!(
+            ended.code == Some(2) && ended.err.contains(&format!("line {line}:")) && ended.err.contains(fix),
+            "{ended:?}"
+        );
+    }
+    assert!(desk.jobs().is_empty());
+}
+
+#[test]
+fn input_past_the_limits_is_refused_in_bounded_memory() {
+    let desk = Desk::new();
+    let line = r"head -c 2000000000 /dev/zero | tr '\0' x";
+    for (source, format, message) in [
+        (line, "csv", "4 MiB"),
+        (line, "jsonl", "4 MiB"),
+        (line, "xlsx", "32 MiB"),
+        (&format!(r#"printf '[{{"payload":"'; {line}"#), "jsonl", "4 MiB"),
+        (r#"yes '{"payload":1}' | head -n 10000000"#, "jsonl", "item 250001"),
+    ] {
+        let script =
+            format!("ulimit -v 1500000; ({source}) | \"$0\" buildout add --queue q --from - --format {format}");
+        let ended = ended(
+            Command::new("sh")
+                .args(["-c", &script, env!("CARGO_BIN_EXE_orchestrator")])
+                .current_dir(desk.path())
+                .output()
+                .unwrap(),
+        );
+        assert!(ended.code == Some(2) && ended.err.contains(message), "{script}: {ended:?}");
+    }
+}
+
+#[test]
+fn settings_jobdefs_and_long_lines_are_read_as_saved() {
+    let desk = Desk::new();
+    copy(&desk, "tilde.toml", "orchestrator.toml");
+    desk.command(&["migrate"]).env_remove("ORCHESTRATOR_ROOT").env("HOME", desk.path().join("home")).output().unwrap();
+    assert!(desk.path().join("home/ledger/acta.db").exists());
+    let jobdef = std::fs::read_to_string(repository("tests/inputs/long-line.json")).unwrap();
+    std::fs::write(
+        desk.path().join("job.json"),
+        format!("\u{feff}{jobdef}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>(),
+    )
+    .unwrap();
+    let id = desk.json("run job.json")[0]["id"].take();
+    assert!(desk.ok(&format!("jobs logs {}", id.as_str().unwrap())).len() >= 168_894);
+}
+
+#[test]
+fn the_invoice_example_reads_ordinary_csv() {
+    let desk = Desk::new();
+    for file in std::fs::read_dir(repository("examples/invoices"))
+        .unwrap()
+        .map(Result::unwrap)
+        .filter(|file| file.path().is_file())
+    {
+        std::fs::copy(file.path(), desk.path().join(file.file_name())).unwrap();
+    }
+    for (input, code, expected) in [("invoices-crlf.csv", 0, "119.00"), ("invoices-total-row.csv", 1, "row 3")] {
+        copy(&desk, input, "invoices.csv");
+        let ended = desk.run(&["run", "job.json"]);
+        assert!(ended.code == Some(code) && ended.out.contains(expected), "{ended:?}");
+    }
+}
+
+#[test]
+fn a_report_keeps_formulas_leading_zeros_and_long_numbers_as_text() {
+    let desk = Desk::new();
+    let id = desk.ok(r#"buildout add --queue q --payload {"f":"=1+1","zip":"007","n":-5,"big":9223372036854775808}"#);
+    desk.ok("buildout claim --queue q --robot r");
+    desk.ok(&format!(r#"buildout complete {} --fence 1 --output {{"ok":true}}"#, id.trim()));
+    for (file, formula) in [("report.csv", "'=1+1"), ("report.xlsx", "=1+1")] {
+        desk.ok(&format!("jobs export --status completed --output {file}"));
+        let row = desk.json(&format!("buildout add --queue q --dry-run --from {file}"))[0]["payload"].take();
+        let cells =
+            ["status", "payload.f", "payload.zip", "payload.n", "payload.big", "output.ok"].map(|column| &row[column]);
+        assert_eq!(cells, ["completed", formula, "007", "-5", "9223372036854775808", "true"]);
+    }
+    assert_eq!(desk.ok("jobs export --format jsonl"), desk.ok("jobs list --json"));
+}

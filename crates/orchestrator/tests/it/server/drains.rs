@@ -1,0 +1,87 @@
+//! Working a whole queue: with the documented curl robot, with a drain on the server and with `drain`.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use super::{Q, Served};
+use crate::common::{Desk, PROVIDERS, repository, until};
+
+fn finished(server: &Served, drain: &Value) -> Value {
+    let line = format!("GET Q/drains/{}", drain["id"].as_str().unwrap());
+    until("the drain ends", || server.ok(&line, "")["state"] != "running");
+    server.ok(&line, "")
+}
+
+#[test]
+fn a_thousand_transactions_are_worked_and_the_counts_agree() {
+    let rows: Vec<_> =
+        (0..1_000).map(|n| format!("INV-{n},{},{}", n % 10 - 1, if n % 20 == 1 { "yes" } else { "no" })).collect();
+    let examples = repository("examples/robots");
+    for (provider, by_curl) in PROVIDERS.into_iter().flat_map(|provider| [(provider, true), (provider, false)]) {
+        let desk = Desk::on(provider);
+        let server = Served::start(&desk, &["--jobdefs", examples.to_str().unwrap()]);
+        server.send("POST Q/items", &[("content-type", "text/csv")], &format!("key,amount,flaky\n{}", rows.join("\n")));
+        if by_curl {
+            let output = Command::new("sh")
+                .arg(examples.join("curl-robot.sh"))
+                .arg(format!("{}{Q}", server.url))
+                .output()
+                .unwrap();
+            assert_eq!(
+                (output.status.code(), String::from_utf8_lossy(&output.stdout).lines().count()),
+                (Some(0), 1_050)
+            );
+        } else {
+            let drain = finished(
+                &server,
+                &server.ok("POST Q/drains", r#"{"processor": "book-wave", "robots": 2, "waveSize": 100}"#),
+            );
+            assert_eq!(
+                ["successful", "businessExceptions", "retries", "remaining"].map(|count| drain[count].clone()),
+                [900, 100, 50, 0]
+            );
+        }
+        assert_eq!(
+            server.ok("GET Q", "")["statuses"],
+            json!({ "successful": 900, "business-exception": 100 }),
+            "{provider}"
+        );
+    }
+}
+
+#[test]
+fn a_drain_survives_a_kill_and_can_be_cancelled() {
+    let desk = Desk::new();
+    desk.shell("touch started; until [ -e go ]; do sleep 0.05; done", r#", "lease": "3s""#);
+    let start = || Served::start(&desk, &["--jobdefs", "job.json"]);
+    let server = start();
+    server.add();
+    let drain = server.ok("POST Q/drains", r#"{"processor": "work"}"#);
+    until("it runs", || desk.path().join("started").exists());
+    drop(server);
+    desk.write("go", "");
+    let server = start();
+    assert_eq!(finished(&server, &drain)["successful"], 1);
+
+    server.ok("POST Q/pause", "");
+    let drain = server.ok("POST Q/drains", r#"{"processor": "work"}"#);
+    assert_eq!(server.send("POST Q/drains", &[], r#"{"processor": "work"}"#).status, 409);
+    server.ok(&format!("POST Q/drains/{}/cancel", drain["id"].as_str().unwrap()), "");
+    assert_eq!(finished(&server, &drain)["state"], "cancelled");
+}
+
+#[test]
+fn an_unanswered_item_fails_and_a_missing_program_costs_no_attempt() {
+    let desk = Desk::new();
+    desk.ok("queues set --transactions t --backoff none");
+    desk.ok("buildout add --transactions t --payload 1");
+    desk.ok("buildout add --transactions t --payload 2 --run-at 1h30m");
+    let drain = || desk.run(&["drain", "--transactions", "t", "--processor", "job.json", "--wave-size", "5"]);
+    desk.write("job.json", r#"{"name": "work", "command": ["no-such-program"]}"#);
+    assert_eq!((drain().code, desk.jobs()[0].job.standing.attempts), (Some(2), 0));
+    desk.shell("echo '{}'", "");
+    let ended = drain();
+    assert!(ended.code == Some(1) && ended.out.contains("system exceptions 1, retries 2, left 1"), "{ended:?}");
+    assert_eq!(desk.json("jobs list --status failed")[0]["exception"]["code"], "unanswered");
+}

@@ -1,0 +1,79 @@
+//! `orchestrator serve`, as a real process.
+
+mod access;
+mod api;
+mod drains;
+mod survival;
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+
+use crate::common::{Desk, Running};
+
+pub(crate) const Q: &str = "/queues/transactions/t";
+
+pub(crate) struct Served {
+    pub(crate) process: Running,
+    pub(crate) url: String,
+}
+
+#[derive(Debug)]
+pub(crate) struct Answer {
+    pub(crate) status: u16,
+    headers: ureq::http::HeaderMap,
+    text: String,
+    pub(crate) json: Value,
+}
+
+impl Served {
+    pub(crate) fn start(desk: &Desk, flags: &[&str]) -> Self {
+        let mut child =
+            desk.command(&["serve", "--listen", "127.0.0.1:0"]).args(flags).stdout(Stdio::piped()).spawn().unwrap();
+        let line = BufReader::new(child.stdout.take().unwrap()).lines().next().expect("the server starts").unwrap();
+        Self { process: Running(child), url: line.strip_prefix("listening on ").unwrap().into() }
+    }
+
+    /// `line` is a method and a path, where `Q` stands for the test's queue.
+    pub(crate) fn try_send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Result<Answer, ureq::Error> {
+        let (method, path) = line.split_once(' ').unwrap();
+        let mut request =
+            ureq::http::Request::builder().method(method).uri(format!("{}{}", self.url, path.replacen('Q', Q, 1)));
+        for (name, value) in headers.iter().chain(&[("content-type", "application/json")]) {
+            request = request.header(*name, *value);
+        }
+        let agent = ureq::Agent::config_builder().http_status_as_error(false).proxy(None).build().new_agent();
+        let (parts, mut body) = agent.run(request.body(body)?)?.into_parts();
+        let text = if path == "/events" {
+            BufReader::new(body.as_reader()).lines().take(2).collect::<Result<_, _>>()?
+        } else {
+            body.read_to_string()?
+        };
+        Ok(Answer {
+            status: parts.status.as_u16(),
+            headers: parts.headers,
+            json: serde_json::from_str(&text).unwrap_or_default(),
+            text,
+        })
+    }
+
+    fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+        self.try_send(line, headers, body).unwrap()
+    }
+
+    #[track_caller]
+    pub(crate) fn ok(&self, line: &str, body: &str) -> Value {
+        let answer = self.send(line, &[], body);
+        assert!(answer.status < 300, "{line}: {answer:?}");
+        answer.json
+    }
+
+    fn add(&self) -> String {
+        self.ok("POST Q/items", r#"{"items": [{"payload": 1}]}"#)["items"][0]["id"].as_str().unwrap().into()
+    }
+
+    fn signal(&self, name: &str) {
+        assert!(Command::new("kill").args([name, &self.process.0.id().to_string()]).status().unwrap().success());
+    }
+}
