@@ -1,4 +1,4 @@
-//! What must be true of a namespace at any time, and what an operator should know of it.
+//! Invariant checks and operator warnings for a namespace.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,12 +11,12 @@ use crate::rows::Tallies;
 use crate::state::State;
 use crate::store::Finding;
 
-/// Clocks of one machine that are set now and then differ by no more than this.
+/// Tolerance for future timestamps, which occasional adjustments of a machine's clock can cause.
 const MOST_AHEAD_MS: i64 = 60_000;
-/// How many findings of one kind are told apart.
+/// Maximum number of findings of one kind that are reported individually.
 const MOST_TOLD: usize = 20;
 
-/// What contradicts itself; `counted` is what the ledger says to have.
+/// Returns the violated invariants. `counted` holds the ledger's stored counters.
 pub fn contradictions(contents: &Contents, counted: &Tallies) -> Vec<Finding> {
     let namespace = &contents.queue.namespace;
     let mut found = Vec::new();
@@ -25,23 +25,23 @@ pub fn contradictions(contents: &Contents, counted: &Tallies) -> Vec<Finding> {
             "this is a fault of the program or of a change by hand: keep a backup, and mend or restore the ledger";
         found.push(Finding::new(place, what, fix));
     };
-    let (mut ids, mut places, mut tallies) = (BTreeSet::new(), BTreeSet::new(), Tallies::new());
+    let (mut ids, mut positions, mut tallies) = (BTreeSet::new(), BTreeSet::new(), Tallies::new());
     let mut lanes: BTreeMap<&str, (usize, u64)> = BTreeMap::new();
     for job in contents.jobs.values() {
         let Job { identity, standing, .. } = job;
         if !ids.insert(&identity.id) {
             add(&identity.id, "is there twice".into());
         }
-        if !places.insert(standing.place) {
+        if !positions.insert(standing.place) {
             add(&identity.id, format!("has the place {} of another job", standing.place));
         }
         if standing.fence < u64::from(standing.attempts) {
             add(&identity.id, "has more attempts than claims".into());
         }
         *tallies.entry(standing.tally()).or_default() += 1;
-        // One that arrived in somebody's transaction is no member of its lane before it has joined it.
-        let is_arriving = standing.state == State::Blocked && standing.lane.is_none();
-        if let (Some(lane), false) = (&identity.lane, standing.state.is_final() || is_arriving) {
+        // A job enqueued in an application transaction counts as a lane member only once it is attached to the lane.
+        let is_unattached = standing.state == State::Blocked && standing.lane.is_none();
+        if let (Some(lane), false) = (&identity.lane, standing.state.is_final() || is_unattached) {
             let entry = lanes.entry(lane.as_str()).or_default();
             entry.0 += usize::from(standing.state.is_head());
             entry.1 += 1;
@@ -55,20 +55,20 @@ pub fn contradictions(contents: &Contents, counted: &Tallies) -> Vec<Finding> {
     for lane in contents.lanes.values() {
         let live = lanes.get(lane.name.as_str()).map_or(0, |(_, live)| *live);
         if live != lane.live {
-            let told = lane.live;
-            add(namespace, format!("the lane {:?} has {live} live members, but counts {told}", lane.name.as_str()));
+            let stored = lane.live;
+            add(namespace, format!("the lane {:?} has {live} live members, but counts {stored}", lane.name.as_str()));
         }
     }
     if tallies != *counted {
-        let told = |tallies: &Tallies| -> Vec<String> {
+        let describe = |tallies: &Tallies| -> Vec<String> {
             tallies.iter().map(|(Tally(state, _), count)| format!("{count} {state}")).collect()
         };
-        add(namespace, format!("it has {}, but counts {}", told(&tallies).join(", "), told(counted).join(", ")));
+        add(namespace, format!("it has {}, but counts {}", describe(&tallies).join(", "), describe(counted).join(", ")));
     }
     found
 }
 
-/// What the namespaces of one ledger must not have in common.
+/// Checks that job ids, row numbers and namespace paths are unique across a ledger.
 #[derive(Debug, Default)]
 pub struct Whole {
     ids: BTreeMap<JobId, Namespace>,
@@ -77,7 +77,7 @@ pub struct Whole {
 }
 
 impl Whole {
-    /// Takes one more namespace in; what contradicts those that were taken in before.
+    /// Adds a namespace and returns its conflicts with the namespaces added earlier.
     pub fn add(&mut self, contents: &Contents) -> Vec<Finding> {
         let namespace = &contents.queue.namespace;
         let mut found = Vec::new();
@@ -102,16 +102,16 @@ impl Whole {
     }
 }
 
-/// What is no contradiction, but waits for somebody or something.
+/// Returns conditions that are valid but need attention: expired leases, future timestamps and pauses.
 pub fn concerns(contents: &Contents, now: Timestamp) -> Vec<Finding> {
     let queue = &contents.queue;
     let mut found = Vec::new();
-    let (mut lapsed, mut ahead) = (0, 0);
+    let (mut expired, mut ahead) = (0, 0);
     for Job { identity, standing, .. } in contents.jobs.values() {
         let id = &identity.id;
         if standing.is_lapsed(now) {
-            lapsed += 1;
-            if lapsed <= MOST_TOLD {
+            expired += 1;
+            if expired <= MOST_TOLD {
                 let holder = standing.claimed_by.as_ref().map_or("a robot", |robot| robot.as_str());
                 let until = standing.lease_expires_at.map(|at| at.to_string()).unwrap_or_default();
                 let fix = if queue.paused || standing.lane_paused {
@@ -122,13 +122,13 @@ pub fn concerns(contents: &Contents, now: Timestamp) -> Vec<Finding> {
                 found.push(Finding::new(id, format!("its lease, of {holder:?}, lapsed at {until}"), fix));
             }
         }
-        let instants = [Some(identity.created_at), standing.claimed_at, standing.finished_at];
-        if instants.into_iter().flatten().any(|at| at.since_ms(now) > MOST_AHEAD_MS) {
+        let timestamps = [Some(identity.created_at), standing.claimed_at, standing.finished_at];
+        if timestamps.into_iter().flatten().any(|at| at.since_ms(now) > MOST_AHEAD_MS) {
             ahead += 1;
         }
     }
-    if lapsed > MOST_TOLD {
-        let what = format!("{} more leases have lapsed", lapsed - MOST_TOLD);
+    if expired > MOST_TOLD {
+        let what = format!("{} more leases have lapsed", expired - MOST_TOLD);
         found.push(Finding::new(&queue.namespace, what, "are workers running?"));
     }
     if ahead > 0 {

@@ -1,4 +1,4 @@
-//! Word of changes: how whoever waits for work in a namespace hears that there may be some.
+//! Notifies waiting workers that a namespace may have claimable jobs.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -8,42 +8,42 @@ use event_listener::Event;
 
 use crate::name::Namespace;
 
-/// Who waits for changes of which namespaces, and how often each has changed.
+/// Tracks the watchers and the change counter of each namespace.
 ///
-/// A store notes a change once it is durable. A namespace that nobody has ever asked about costs nothing.
+/// A store reports a change once it is durable. Namespaces that were never watched use no memory.
 #[derive(Debug, Default)]
 pub struct Changes {
-    places: Mutex<BTreeMap<Namespace, Arc<Place>>>,
+    channels: Mutex<BTreeMap<Namespace, Arc<Channel>>>,
 }
 
 #[derive(Debug, Default)]
-struct Place {
-    /// Stands for how things are; raised by every change.
-    number: AtomicU64,
+struct Channel {
+    /// Incremented by every change.
+    version: AtomicU64,
     event: Event,
     waiting: AtomicUsize,
 }
 
-impl Place {
-    fn raise(&self) {
-        self.number.fetch_add(1, Ordering::SeqCst);
+impl Channel {
+    fn bump(&self) {
+        self.version.fetch_add(1, Ordering::SeqCst);
         self.event.notify(usize::MAX);
     }
 }
 
-/// Somebody who waits for changes of a namespace, until it is dropped.
+/// A subscription to the changes of a namespace. Dropping it unsubscribes.
 #[derive(Debug)]
-pub struct Watch(Arc<Place>);
+pub struct Watch(Arc<Channel>);
 
 impl Watch {
-    /// The number that stands for how things are, once it is another than `seen`.
+    /// Waits until the change counter differs from `seen`, then returns it.
     pub async fn after(&self, seen: Option<u64>) -> u64 {
         loop {
-            // Before looking: what changes in between is heard.
+            // Listen before reading the counter, so that a concurrent change is not missed.
             let listener = self.0.event.listen();
-            let number = self.0.number.load(Ordering::SeqCst);
-            if seen != Some(number) {
-                return number;
+            let version = self.0.version.load(Ordering::SeqCst);
+            if seen != Some(version) {
+                return version;
             }
             listener.await;
         }
@@ -57,40 +57,40 @@ impl Drop for Watch {
 }
 
 impl Changes {
-    /// A claim in the namespace may find something now that it did not find before.
+    /// Wakes the namespace's watchers, because a job may have become claimable.
     pub fn note(&self, namespace: &Namespace) {
-        if let Some(place) = self.lock().get(namespace) {
-            place.raise();
+        if let Some(channel) = self.lock().get(namespace) {
+            channel.bump();
         }
     }
 
-    /// The same, of every namespace: somebody has changed something, and nobody knows what.
+    /// Wakes all watchers. Used when the changed namespace is unknown.
     pub fn note_all(&self) {
-        for place in self.lock().values() {
-            place.raise();
+        for channel in self.lock().values() {
+            channel.bump();
         }
     }
 
-    /// The namespaces that somebody waits for now.
+    /// The namespaces that currently have watchers.
     pub fn awaited(&self) -> Vec<Namespace> {
-        let is_awaited = |(_, place): &(&Namespace, &Arc<Place>)| place.waiting.load(Ordering::SeqCst) > 0;
+        let is_awaited = |(_, channel): &(&Namespace, &Arc<Channel>)| channel.waiting.load(Ordering::SeqCst) > 0;
         self.lock().iter().filter(is_awaited).map(|(namespace, _)| namespace.clone()).collect()
     }
 
-    /// Whether anybody waits for anything.
+    /// Whether any namespace has a watcher.
     pub fn is_awaited(&self) -> bool {
-        self.lock().values().any(|place| place.waiting.load(Ordering::SeqCst) > 0)
+        self.lock().values().any(|channel| channel.waiting.load(Ordering::SeqCst) > 0)
     }
 
-    /// Counts the caller as one who waits for changes of the namespace.
+    /// Subscribes to the changes of a namespace.
     pub fn watch(&self, namespace: &Namespace) -> Watch {
-        let place = Arc::clone(self.lock().entry(namespace.clone()).or_default());
-        place.waiting.fetch_add(1, Ordering::SeqCst);
-        Watch(place)
+        let channel = Arc::clone(self.lock().entry(namespace.clone()).or_default());
+        channel.waiting.fetch_add(1, Ordering::SeqCst);
+        Watch(channel)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<Namespace, Arc<Place>>> {
-        // Nobody panics while holding it.
-        self.places.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<Namespace, Arc<Channel>>> {
+        // No code panics while holding this lock.
+        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! Instants, and the clock that hands them out.
+//! Timestamps and clocks.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,19 +8,19 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::Error;
 
-/// An instant in milliseconds since 1970-01-01T00:00:00Z, between that day and the end of the year 9999.
+/// Milliseconds since 1970-01-01T00:00:00Z, limited to the years 1970 to 9999.
 ///
-/// On the wire it is RFC 3339 in UTC with three decimals: `2026-10-03T09:12:00.000Z`.
+/// Serialised as RFC 3339 in UTC with three decimals: `2026-10-03T09:12:00.000Z`.
 #[derive(Default, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(i64);
 
 impl Timestamp {
     /// 1970-01-01T00:00:00.000Z.
     pub const MIN: Self = Self(0);
-    /// 9999-12-30T00:00:00.000Z, the last day that every library can write.
+    /// 9999-12-30T00:00:00.000Z, the last day that every date library can format.
     pub const MAX: Self = Self(253_402_128_000_000);
 
-    /// The instant `millis` after the epoch; values outside the range are cut to its ends.
+    /// Converts milliseconds since the epoch, clamping to the supported range.
     pub fn from_millis(millis: i64) -> Self {
         Self(millis.clamp(Self::MIN.0, Self::MAX.0))
     }
@@ -30,12 +30,12 @@ impl Timestamp {
         self.0
     }
 
-    /// The instant `millis` later (earlier where negative), cut to the range: a delay can't overflow.
+    /// Adds `millis`, which may be negative. Clamps to the supported range instead of overflowing.
     pub fn plus_ms(self, millis: i64) -> Self {
         Self::from_millis(self.0.saturating_add(millis))
     }
 
-    /// Milliseconds from `earlier` to this instant; negative where `earlier` is the later one.
+    /// Milliseconds elapsed since `earlier`. Negative if `earlier` is after `self`.
     pub fn since_ms(self, earlier: Self) -> i64 {
         self.0 - earlier.0
     }
@@ -53,7 +53,7 @@ impl fmt::Display for Timestamp {
 impl FromStr for Timestamp {
     type Err = Error;
 
-    /// Reads RFC 3339. A text without a zone is refused: it would mean another instant on another machine.
+    /// Parses RFC 3339. The offset is required, because local time differs between machines.
     fn from_str(text: &str) -> Result<Self, Error> {
         let parsed: jiff::Timestamp = text.parse().map_err(|_| {
             Error::invalid("instant", text, "is not RFC 3339 with a zone, like 2026-10-03T09:12:00.000Z")
@@ -79,13 +79,13 @@ impl<'de> Deserialize<'de> for Timestamp {
     }
 }
 
-/// What tells a store the time. A store asks it once per operation.
+/// A time source. A store reads it once per operation.
 pub trait Clock: Send + Sync + fmt::Debug {
-    /// The instant now.
+    /// The current time.
     fn now(&self) -> Timestamp;
 }
 
-/// The machine's clock.
+/// The system clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 
@@ -97,17 +97,17 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that stands still until it is moved; for tests, simulations and the lab.
+/// A clock that advances only on request, for tests and simulations.
 #[derive(Debug)]
 pub struct ManualClock(AtomicI64);
 
 impl ManualClock {
-    /// A clock that shows `start`.
+    /// Creates a clock set to `start`.
     pub fn new(start: Timestamp) -> Self {
         Self(AtomicI64::new(start.as_millis()))
     }
 
-    /// Moves the clock by `millis`.
+    /// Advances the clock by `millis`.
     pub fn advance_ms(&self, millis: i64) {
         self.0.fetch_add(millis, Ordering::SeqCst);
     }
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_instant_is_written_with_three_decimals_and_read_back() {
+    fn timestamp_round_trips_with_three_decimals() {
         let instant = Timestamp::from_millis(1_791_018_720_000);
         assert_eq!(instant.to_string(), "2026-10-03T09:12:00.000Z");
         assert_eq!("2026-10-03T09:12:00.000Z".parse::<Timestamp>().unwrap(), instant);
@@ -133,14 +133,14 @@ mod tests {
     }
 
     #[test]
-    fn c098_an_instant_without_a_zone_is_refused() {
+    fn c098_timestamp_without_offset_is_rejected() {
         for text in ["2026-03-01T10:00:00", "2026-03-01", "1772359200", "", "10:00"] {
             assert!(text.parse::<Timestamp>().is_err(), "{text}");
         }
     }
 
     #[test]
-    fn adding_never_leaves_the_range() {
+    fn addition_saturates() {
         assert_eq!(Timestamp::MAX.plus_ms(i64::MAX), Timestamp::MAX);
         assert_eq!(Timestamp::MIN.plus_ms(i64::MIN), Timestamp::MIN);
     }

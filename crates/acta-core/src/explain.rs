@@ -1,4 +1,4 @@
-//! Why a job is where it is.
+//! Explanations of why a job is in its current state.
 
 use serde::Serialize;
 
@@ -8,114 +8,114 @@ use crate::id::JobId;
 use crate::name::Label;
 use crate::state::State;
 
-/// What holds a job, since when, until when, and what to do about it.
+/// The reason for a job's current state, with its time range and advice for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Explanation {
-    /// The job.
+    /// The job's id.
     pub id: JobId,
-    /// Its state.
+    /// The job's state.
     pub state: State,
-    /// The one reason that holds it now.
+    /// The main reason for the state.
     pub reason: Reason,
-    /// Since when, where that is known.
+    /// When the condition began, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
-    /// Until when, where time will change it.
+    /// When the condition ends, if it ends at a set time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
-    /// The job in its way.
+    /// The job that blocks this one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocker: Option<Blocker>,
-    /// What to do, for people.
+    /// Human-readable advice.
     pub advice: String,
 }
 
-/// The reasons.
+/// The reason for a job's current state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub enum Reason {
-    /// The next claim takes it.
+    /// The next claim will take the job.
     Next,
-    /// Another candidate comes first.
+    /// Another claimable job comes first.
     BehindOthers,
-    /// Its lane's head comes first.
+    /// The job waits for the head of its lane.
     BehindHead,
     /// The namespace is paused.
     QueuePaused,
-    /// Its lane is paused.
+    /// The job's lane is paused.
     LanePaused,
-    /// It is paused itself.
+    /// The job is paused.
     Paused,
-    /// Its instant is still to come.
+    /// The job's `runAt` is in the future.
     Deferred,
-    /// It waits for a signal.
+    /// The job waits for a signal.
     WaitingForSignal,
-    /// Its `expiresAt` has passed; the next claim ends it.
+    /// The job's `expiresAt` has passed. The next claim in the queue will end it.
     Expired,
-    /// A robot has it.
+    /// A worker has claimed the job.
     Held,
-    /// A robot had it, and let its lease lapse; the next claim takes it over.
+    /// The job's lease has expired. The next claim will reclaim it.
     LeaseLapsed,
-    /// It has ended.
+    /// The job has finished.
     Ended,
 }
 
-/// The job that is in the way of another.
+/// A job that blocks another job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Blocker {
-    /// Its id.
+    /// The job's id.
     pub id: JobId,
-    /// Its state.
+    /// The job's state.
     pub state: State,
-    /// Who holds it.
+    /// The worker that holds the lease.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holder: Option<Label>,
-    /// Held since.
+    /// When the job was claimed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
-    /// Held, deferred or waiting until.
+    /// When the job's lease, delay or wait ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
-    /// It is paused.
+    /// Whether the job is paused.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
 }
 
-/// A lane, and what is at its head.
+/// A lane and its head job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LaneView {
-    /// Its name.
+    /// The lane's name.
     pub name: Label,
-    /// How many live members it has, the head among them.
+    /// Number of unfinished jobs, including the head.
     pub live: u64,
-    /// No claims and reclaims.
+    /// Whether the lane is paused, which stops claims and reclaims.
     pub paused: bool,
-    /// Who paused it, if it is paused.
+    /// Details of the pause, if the lane is paused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pause: Option<Pause>,
-    /// Its head: who holds the lane up, if anybody does.
+    /// The first unfinished job, which the others wait for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub head: Option<Blocker>,
 }
 
-/// A pause of a queue or a lane, as the record has it.
+/// A queue or lane pause, as recorded in the history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Pause {
-    /// Since when.
+    /// When the pause began.
     pub since: Timestamp,
-    /// Who.
+    /// Who paused the queue or lane.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub actor: Option<Label>,
-    /// Why.
+    /// The reason given for the pause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }

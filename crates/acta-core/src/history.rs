@@ -1,4 +1,4 @@
-//! What a job's row can't tell: the append-only record of failures, losses, waits and operators' acts.
+//! The append-only history of failures, lost leases, waits and operator actions.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,16 +6,16 @@ use crate::clock::Timestamp;
 use crate::json::Json;
 use crate::name::Label;
 
-/// What happened. A success at the first attempt leaves no entry: the row tells it.
+/// The kind of a history entry. A success on the first attempt creates no entry, because the job itself records it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub enum Happening {
     /// An attempt failed and the job ended.
     Failed,
-    /// An attempt failed and the job went back to the queue.
+    /// An attempt failed and the job was requeued.
     Retried,
-    /// A lease lapsed before a settle.
+    /// The lease expired before the job was settled.
     LeaseLost,
     /// `expiresAt` passed before the first claim.
     Expired,
@@ -23,56 +23,56 @@ pub enum Happening {
     Waited,
     /// A wait's deadline passed.
     WaitTimedOut,
-    /// The holder put it off.
+    /// The worker postponed the job.
     Snoozed,
-    /// The holder gave it back unworked.
+    /// The worker returned the job unprocessed.
     Released,
-    /// It ended as cancelled.
+    /// The job was cancelled.
     Cancelled,
-    /// Its holder was asked to stop.
+    /// The worker was asked to stop.
     CancelRequested,
-    /// Held.
+    /// The job, lane or queue was paused.
     Paused,
-    /// Let go on.
+    /// The job, lane or queue was resumed.
     Resumed,
-    /// Its priority was changed.
+    /// The job's priority was changed.
     Reprioritised,
-    /// Its `runAt` was moved.
+    /// The job's `runAt` was changed.
     Postponed,
-    /// Started anew.
+    /// The job was restarted.
     Restarted,
-    /// A signal came.
+    /// The job received a signal.
     Signalled,
 }
 
-/// One entry of the record.
+/// A history entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Entry {
-    /// When.
+    /// When the event occurred.
     pub at: Timestamp,
-    /// What.
+    /// The kind of event.
     pub event: Happening,
-    /// The job's row; `None` for the namespace or a lane.
+    /// The job's row number, or `None` for a namespace or lane event.
     #[serde(skip)]
     pub row: Option<u64>,
-    /// The lane, where the entry is about one.
+    /// The lane, for a lane event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lane: Option<Label>,
-    /// The claim that it ended or was said under.
+    /// The fencing token of the claim that the event belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence: Option<u64>,
-    /// Who: the claimant, or the operator.
+    /// The worker or operator that caused the event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub actor: Option<Label>,
-    /// Why, in the operator's or the failure's words.
+    /// The operator's reason or the failure message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// From when on the job is a candidate again.
+    /// When the job becomes claimable again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run_at: Option<Timestamp>,
-    /// The exception, as in the item.
+    /// The exception, in the same format as in the item.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exception: Option<Json>,
 }

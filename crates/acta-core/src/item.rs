@@ -1,4 +1,4 @@
-//! A job as the outside sees it.
+//! The external representation of a job.
 
 use serde::Serialize;
 
@@ -11,65 +11,66 @@ use crate::policy::{DEFAULT_PRIORITY, Span};
 use crate::state::State;
 use crate::traceparent::Traceparent;
 
-/// The JSON of a job: camelCase, the queue contract's fields first and in its order, nothing that has no value.
+/// A job as JSON. Keys are camel case, the queue contract's fields come first in their specified order, and fields
+/// without a value are omitted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Item {
     /// The public id.
     pub id: JobId,
-    /// The queue, in the two queue families.
+    /// The queue name, for job queues and transaction queues.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queue: Option<Name>,
-    /// The namespace, in a plain one.
+    /// The namespace name, for plain namespaces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<Name>,
-    /// The family's word for the state.
+    /// The name of the state in this kind of queue.
     pub status: &'static str,
-    /// What the job works on, byte for byte.
+    /// The job's input, preserved byte for byte.
     pub payload: Json,
-    /// Claims that count.
+    /// Number of claims counted towards the attempt limit.
     pub attempts: u32,
-    /// How many may count.
+    /// The attempt limit.
     pub max_attempts: u32,
-    /// Whether a failure may go back to the queue.
+    /// Whether a failed attempt may be retried.
     pub retryable: bool,
-    /// Who claimed it last; stays after a requeue.
+    /// The worker that last claimed the job. Kept after a requeue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claimed_by: Option<Label>,
-    /// When; stays after a requeue.
+    /// When the job was last claimed. Kept after a requeue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claimed_at: Option<Timestamp>,
-    /// When it was enqueued.
+    /// When the job was enqueued.
     pub created_at: Timestamp,
-    /// The ledger's own state, where `status` says less.
+    /// The exact state, if `status` is ambiguous.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<State>,
-    /// The job definition.
+    /// The name of the job definition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<Name>,
     /// The lane.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lane: Option<Label>,
-    /// The priority, where it is not the default.
+    /// The priority, unless it is the default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority: Option<u8>,
-    /// No candidate before.
+    /// The earliest time at which the job can be claimed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run_at: Option<Timestamp>,
-    /// Ended if not claimed by then.
+    /// The deadline for the first claim, after which the job expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Timestamp>,
-    /// The lease asked for.
+    /// The requested lease duration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease: Option<Span>,
-    /// Until when its holder has it.
+    /// When the current lease expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease_expires_at: Option<Timestamp>,
-    /// How often it was ever claimed, once it was.
+    /// The fencing token: the total number of claims. Omitted if zero.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fence: Option<u64>,
-    /// Leases lost in a row, where there are any.
+    /// Number of consecutive lost leases. Omitted if zero.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost_leases: Option<u32>,
     /// The business key.
@@ -78,49 +79,49 @@ pub struct Item {
     /// The deduplication key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dedup_key: Option<Label>,
-    /// The trace that it belongs to.
+    /// The job's W3C trace context.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub traceparent: Option<Traceparent>,
-    /// `true` while held.
+    /// `true` while the job is paused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
-    /// `true` while its holder is asked to stop.
+    /// `true` while a cancellation request is pending.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cancel_requested: Option<bool>,
-    /// What a waiting job waits for.
+    /// The signal that the job waits for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wait: Option<Wait>,
-    /// What its claimant last said.
+    /// The worker's latest progress message.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub progress: Option<String>,
-    /// When its claimant said that it started.
+    /// When the worker reported that it started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Timestamp>,
-    /// When it ended.
+    /// When the job finished.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<Timestamp>,
-    /// Its result.
+    /// The job's result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub output: Option<Json>,
-    /// Its last failure.
+    /// The most recent failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exception: Option<Exception>,
 }
 
-/// What a waiting job waits for.
+/// A job's wait for a signal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Wait {
     /// The signal's name.
     pub signal: Name,
-    /// The deadline, where there is one.
+    /// The deadline, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
 }
 
 impl Item {
-    /// The item of `job` in `namespace`.
+    /// Builds the external representation of `job`.
     pub fn new(namespace: &Namespace, job: &Job) -> Self {
         let Job { identity, standing, detail, .. } = job;
         let family = namespace.family();

@@ -1,4 +1,4 @@
-//! A job: what it is, where it stands, and what is rarely there.
+//! A job's immutable fields, mutable state and optional details.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,181 +11,181 @@ use crate::state::State;
 use crate::traceparent::Traceparent;
 use crate::transition::{Effect, Step};
 
-/// A whole job.
+/// A complete job record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Job {
-    /// Its row number in the ledger.
+    /// The row number in the ledger.
     pub row: u64,
-    /// What never changes.
+    /// The immutable fields.
     pub identity: Identity,
-    /// What every step changes.
+    /// The mutable state.
     pub standing: Standing,
-    /// What few jobs have.
+    /// Optional fields that most jobs lack.
     pub detail: Detail,
 }
 
-/// What a job is; written once, at the enqueue.
+/// The immutable fields of a job, written once at enqueue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The public id.
     pub id: JobId,
-    /// The job definition.
+    /// The name of the job definition.
     pub name: Option<Name>,
-    /// Its lane.
+    /// The lane.
     pub lane: Option<Label>,
     /// The business key.
     pub key: Option<Label>,
     /// The deduplication key.
     pub dedup_key: Option<Label>,
-    /// What the job is to work on.
+    /// The job's input.
     pub payload: Json,
-    /// When it was enqueued.
+    /// When the job was enqueued.
     pub created_at: Timestamp,
-    /// Its own back-off, where it has one.
+    /// Overrides the default back-off.
     pub backoff: Option<Backoff>,
-    /// Its own lease, where it has one.
+    /// Overrides the default lease duration.
     pub lease: Option<Span>,
-    /// The trace that it belongs to.
+    /// The job's W3C trace context.
     pub traceparent: Option<Traceparent>,
 }
 
-/// The number of a lane in its ledger.
+/// The numeric id of a lane within a ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LaneNumber(pub u64);
 
-/// What a count is kept of: a state, with business failures apart.
+/// A counter key: the state, and whether the job failed with a business exception.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Tally(pub State, pub bool);
 
-/// How a job holds its deduplication key.
+/// How long a job reserves its deduplication key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum KeyHold {
-    /// It has none.
+    /// The job has no deduplication key.
     #[default]
     None,
-    /// As long as the job or its tombstone lives.
+    /// As long as the job or its tombstone exists.
     Kept,
-    /// Until the job ends.
+    /// Until the job finishes.
     WhileLive,
 }
 
-/// Where a job stands: the narrow row that every step reads and writes.
-#[expect(clippy::struct_excessive_bools, reason = "each flag is set and cleared apart from the others")]
+/// The mutable state of a job: the narrow row that every transition reads and writes.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standing {
-    /// Its state.
+    /// The lifecycle state.
     pub state: State,
-    /// Its place in the order of its namespace.
+    /// The position in the namespace's queue order.
     pub place: u64,
     /// 0 to 100, higher first.
     pub priority: u8,
-    /// Its lane, while it is alive.
+    /// The lane, until the job finishes.
     pub lane: Option<LaneNumber>,
-    /// A mirror of the lane's pause, kept on its head alone.
+    /// A copy of the lane's pause flag, maintained only on the lane's head.
     pub lane_paused: bool,
-    /// Held by an operator.
+    /// Whether an operator paused the job.
     pub paused: bool,
-    /// The holder is asked to stop.
+    /// Whether the worker has been asked to stop.
     pub cancel_requested: bool,
-    /// Claims that count.
+    /// Number of claims counted towards the attempt limit.
     pub attempts: u32,
-    /// How many may count.
+    /// The attempt limit.
     pub max_attempts: u32,
-    /// Whether a failure may go back to the queue.
+    /// Whether a failed attempt may be retried.
     pub retryable: bool,
-    /// How often it was ever claimed.
+    /// The fencing token: the total number of claims.
     pub fence: u64,
-    /// Leases lost in a row.
+    /// Number of consecutive lost leases.
     pub lost_leases: u32,
-    /// No candidate before.
+    /// The earliest time at which the job can be claimed.
     pub run_at: Option<Timestamp>,
-    /// Ended if not claimed by then.
+    /// The deadline for the first claim, after which the job expires.
     pub expires_at: Option<Timestamp>,
-    /// The deadline of its wait.
+    /// The deadline of the wait for a signal.
     pub wait_until: Option<Timestamp>,
-    /// Until when its holder has it.
+    /// When the current lease expires.
     pub lease_expires_at: Option<Timestamp>,
-    /// Who claimed it last.
+    /// The worker that last claimed the job.
     pub claimed_by: Option<Label>,
-    /// When.
+    /// When the job was last claimed.
     pub claimed_at: Option<Timestamp>,
-    /// When it ended.
+    /// When the job finished.
     pub finished_at: Option<Timestamp>,
-    /// How long it is kept after its end, where its definition says so.
+    /// How long the finished job is kept, if its definition sets a retention.
     pub retention: Option<Span>,
-    /// From when on it may be pruned.
+    /// The earliest time at which the job may be pruned.
     pub prune_at: Option<Timestamp>,
-    /// A failure of this job was a business exception.
+    /// Whether the job's failure was a business exception.
     pub business: bool,
-    /// How its last claim was settled, until the next one.
+    /// The result of the last settle. Cleared by the next claim.
     pub settled: Option<Settled>,
-    /// How it holds its deduplication key.
+    /// How long the deduplication key stays reserved.
     pub key_hold: KeyHold,
-    /// Whether it has a [`Detail`].
+    /// Whether the job has a [`Detail`].
     pub has_detail: bool,
 }
 
-/// The answer to a settle, kept so that the same settle again gets the same answer.
+/// The result of a settle, stored so that repeating the settle returns the same result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settled {
-    /// A digest of the outcome, in 60 bits.
+    /// A 60-bit digest of the outcome.
     pub mark: i64,
-    /// The state that the settle led to.
+    /// The resulting state.
     pub state: State,
-    /// When the job is a candidate again, where the settle set it.
+    /// When the job becomes claimable again, if the settle delayed it.
     pub run_at: Option<Timestamp>,
 }
 
-/// What few jobs have, in a row of its own.
+/// Optional fields, stored in a separate row because most jobs lack them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Detail {
-    /// The signal that it waits for.
+    /// The signal that the job waits for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<Name>,
-    /// What its claimant last said.
+    /// The worker's latest progress message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<String>,
-    /// When its claimant said that it started.
+    /// When the worker reported that it started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Timestamp>,
-    /// Its result.
+    /// The job's result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output: Option<Json>,
-    /// Its last failure.
+    /// The most recent failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exception: Option<Exception>,
 }
 
-/// Which kind of failure it was.
+/// The kind of a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub enum FailureKind {
-    /// An expected rejection by the domain.
+    /// An expected rejection by a business rule.
     Business,
-    /// Trouble with infrastructure or program.
+    /// An infrastructure or program error.
     System,
 }
 
-/// What went wrong.
+/// The description of a failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Exception {
     /// Business or system.
     pub kind: FailureKind,
-    /// For people.
+    /// A human-readable message.
     pub message: String,
-    /// For programs.
+    /// A machine-readable code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<String>,
-    /// More, as JSON.
+    /// Additional data, as JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub details: Option<Json>,
 }
 
-/// What the effects of a step may need to know.
+/// The inputs to a transition's effects.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Facts<'a> {
     pub(crate) now: Timestamp,
@@ -212,7 +212,7 @@ impl Facts<'_> {
 }
 
 impl Standing {
-    /// The instant at which time alone changes something: a lapse, a due `runAt`, a deadline, an expiry.
+    /// The time of the next timed transition: lease expiry, `runAt`, wait deadline or job expiry.
     pub fn due_at(&self) -> Option<Timestamp> {
         match (self.moves_at().or(self.lease_expires_at), self.expires_by()) {
             (Some(one), Some(other)) => Some(one.min(other)),
@@ -220,7 +220,7 @@ impl Standing {
         }
     }
 
-    /// The instant at which time makes a candidate of it: a scheduled job's `runAt`, a wait's deadline.
+    /// When a scheduled or waiting job becomes ready: its `runAt` or its wait deadline.
     pub fn moves_at(&self) -> Option<Timestamp> {
         match self.state {
             State::Scheduled => self.run_at,
@@ -235,22 +235,22 @@ impl Standing {
         }
     }
 
-    /// The instant at which it expires, while it still may.
+    /// The expiry time, if the job can still expire.
     pub fn expires_by(&self) -> Option<Timestamp> {
         self.expires_at.filter(|_| self.may_expire())
     }
 
-    /// Whether it has expired, and waits for a claim or recover to end it.
+    /// Whether the job has expired and will be ended by the next claim or recover.
     pub fn is_expired(&self, now: Timestamp) -> bool {
         self.expires_by().is_some_and(|at| at <= now)
     }
 
-    /// Whether `expiresAt` still ends it: alive and never claimed.
+    /// Whether `expiresAt` still applies: the job is unfinished and was never claimed.
     pub fn may_expire(&self) -> bool {
         self.fence == 0 && !self.state.is_final()
     }
 
-    /// Not blocked and not held, but only somebody's act, not time, can make it a candidate.
+    /// Whether the job is suspended: neither blocked nor claimed, but in need of a resume or a signal.
     pub fn is_aside(&self) -> bool {
         match self.state {
             State::Ready | State::Scheduled => self.paused || self.lane_paused,
@@ -261,41 +261,41 @@ impl Standing {
         }
     }
 
-    /// From when on it may be pruned after an end at `ended`: its own retention, else its queue's, else the default.
+    /// When a job that finished at `ended` may be pruned. Uses the job's retention, then the queue's, then the default.
     pub fn pruned_from(&self, settings: &QueueSettings, ended: Timestamp) -> Timestamp {
         let retention = self.retention.or(settings.retention).unwrap_or(RETENTION);
         ended.plus_ms(retention.as_millis())
     }
 
-    /// What it counts as: its state, with business failures apart.
+    /// The key of the counter that includes this job.
     pub fn tally(&self) -> Tally {
         Tally(self.state, self.business && self.state == State::Failed)
     }
 
-    /// Whether a claim may take it.
+    /// Whether the job is claimable now.
     pub fn is_candidate(&self) -> bool {
         self.state == State::Ready && !self.is_aside()
     }
 
-    /// Whether a claim may take it, now or once an instant has come, without anybody's act.
+    /// Whether the job is claimable now or will become so through time alone.
     pub fn may_be_claimed(&self) -> bool {
         !self.is_aside() && (self.state == State::Ready || self.moves_at().is_some())
     }
 
-    /// Whether its holder's lease has run out.
+    /// Whether the job is claimed and its lease has expired.
     pub fn is_lapsed(&self, now: Timestamp) -> bool {
         self.state.is_held() && self.lease_expires_at.is_some_and(|until| until <= now)
     }
 
-    /// Carries out a step of [`crate::transition`].
+    /// Applies a step from [`crate::transition`].
     pub(crate) fn apply(&mut self, step: Step, facts: &Facts<'_>) {
         self.state = step.to;
         for effect in step.effects {
-            self.carry_out(*effect, facts);
+            self.apply_effect(*effect, facts);
         }
     }
 
-    fn carry_out(&mut self, effect: Effect, facts: &Facts<'_>) {
+    fn apply_effect(&mut self, effect: Effect, facts: &Facts<'_>) {
         match effect {
             Effect::CountAttempt => self.attempts = self.attempts.saturating_add(1),
             Effect::ReturnAttempt => self.attempts = self.attempts.saturating_sub(1),
@@ -307,7 +307,7 @@ impl Standing {
                 self.claimed_by = facts.robot.cloned();
                 self.claimed_at = Some(facts.now);
             }
-            // A lease is never shortened by its own holder.
+            // A renewal never shortens the lease.
             Effect::TakeLease => self.lease_expires_at = self.lease_expires_at.max(facts.lease_expires_at),
             Effect::EndLease => self.lease_expires_at = None,
             Effect::CountLoss => self.lost_leases = self.lost_leases.saturating_add(1),
@@ -320,7 +320,7 @@ impl Standing {
                 self.cancel_requested = false;
                 self.paused = false;
             }
-            // Done by the rules, which know the lane.
+            // Handled by the rules, which have access to the lane.
             Effect::PromoteNext => {}
             Effect::RequestCancel => self.cancel_requested = true,
             Effect::Hold => self.paused = true,

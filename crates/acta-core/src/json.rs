@@ -1,4 +1,4 @@
-//! JSON that is carried, not understood.
+//! Opaque JSON values.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,30 +9,29 @@ use serde_json::value::RawValue;
 
 use crate::error::Error;
 
-/// The text of one JSON value, kept byte for byte: no rounding, no reordering, inner white space as it came.
+/// The text of one JSON value, preserved byte for byte, including number precision, key order and inner whitespace.
 ///
-/// White space around the value is not part of it and is cut off.
+/// Leading and trailing whitespace is trimmed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Json(Arc<str>);
 
 impl Json {
-    /// The longest text that is accepted, in bytes.
+    /// Maximum size in bytes.
     pub const MOST_BYTES: usize = 1024 * 1024;
-    /// How deep arrays and objects may be nested.
+    /// Maximum nesting depth of arrays and objects.
     pub const MOST_DEPTH: usize = 128;
 
-    /// Checks that `text` is one JSON value within the bounds, and keeps it.
+    /// Validates that `text` is a single JSON value within the size and depth limits.
     pub fn new(text: impl AsRef<str>) -> Result<Self, Error> {
         let text = text.as_ref().trim_matches([' ', '\t', '\n', '\r']);
         Self::check_bounds(text)?;
-        // `IgnoredAny` walks the syntax without turning numbers or strings into values, so 1e400, 2^63 and
-        // "\u0000" are as good as any other.
+        // `IgnoredAny` checks the syntax without decoding numbers or strings, so it accepts 1e400, 2^63 and "\u0000".
         serde_json::from_str::<IgnoredAny>(text)
             .map_err(|fault| Error::invalid("JSON", text, format!("does not parse: {fault}")))?;
         Ok(Self(text.into()))
     }
 
-    /// Takes back a text that this type has checked before, from a place that only such texts go into.
+    /// Wraps text from storage that only receives validated JSON, without checking it.
     pub fn trusted(text: impl Into<Arc<str>>) -> Self {
         Self(text.into())
     }
@@ -89,7 +88,7 @@ impl Serialize for Json {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match serde_json::from_str::<&RawValue>(&self.0) {
             Ok(raw) => raw.serialize(serializer),
-            // Damaged where it was kept: shown as a string, so that one such text does not hide all others.
+            // Corrupted in storage. Serialise it as a string, so that one bad value does not fail a whole listing.
             Err(_) => serializer.serialize_str(&self.0),
         }
     }
@@ -107,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn c065_every_byte_of_a_value_is_kept() {
+    fn c065_value_is_preserved_byte_for_byte() {
         for text in [
             "9223372036854775808",
             "1e400",
@@ -129,12 +128,12 @@ mod tests {
     }
 
     #[test]
-    fn white_space_around_a_value_is_not_part_of_it() {
+    fn surrounding_whitespace_is_trimmed() {
         assert_eq!(Json::new(" \n[1, 2]\t").unwrap().as_str(), "[1, 2]");
     }
 
     #[test]
-    fn what_is_not_one_json_value_is_refused() {
+    fn invalid_json_is_rejected() {
         for text in ["", " ", "{", "{a:1}", "1 2", "nul", "\"\u{1}\"", "'x'", "[1,]", "\u{a0}1"] {
             assert!(Json::new(text).unwrap_err().is_invalid(), "{text:?}");
         }

@@ -1,4 +1,4 @@
-//! Names of queues and definitions, namespaces, and the free labels of lanes, keys and robots.
+//! Validated names, labels and namespaces.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,12 +11,12 @@ use crate::state::State;
 
 /// The name of a queue, a plain namespace, a job definition or a signal: `[A-Za-z0-9][A-Za-z0-9._-]{0,99}`.
 ///
-/// Two names that differ only by case can't both exist; the store refuses the second.
+/// A store rejects a name that differs from an existing one only by case.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(Arc<str>);
 
 impl Name {
-    /// Checks `text`; `what` says in the error which name it was.
+    /// Validates `text`. `what` names the field in the error.
     pub fn new(what: &'static str, text: &str) -> Result<Self, Error> {
         let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
         let good =
@@ -28,7 +28,7 @@ impl Name {
         Err(Error::invalid(what, text, why))
     }
 
-    /// Takes back a text that this type has checked before.
+    /// Wraps previously validated text without checking it.
     pub fn trusted(text: impl Into<Arc<str>>) -> Self {
         Self(text.into())
     }
@@ -39,12 +39,12 @@ impl Name {
     }
 }
 
-/// The name of a lane, a key or a robot: 1 to 512 bytes of UTF-8 without control characters, kept literally.
+/// A lane name, key or worker name: 1 to 512 bytes of UTF-8 without control characters, stored verbatim.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Label(Arc<str>);
 
 impl Label {
-    /// Checks `text`; `what` says in the error which label it was.
+    /// Validates `text`. `what` names the field in the error.
     pub fn new(what: &'static str, text: &str) -> Result<Self, Error> {
         if text.is_empty() || text.len() > 512 {
             let why = format!("has {} bytes; 1 to 512 are allowed", text.len());
@@ -56,7 +56,7 @@ impl Label {
         Ok(Self(text.into()))
     }
 
-    /// Takes back a text that this type has checked before.
+    /// Wraps previously validated text without checking it.
     pub fn trusted(text: impl Into<Arc<str>>) -> Self {
         Self(text.into())
     }
@@ -95,19 +95,19 @@ pub(crate) use textual;
 textual!(Name, |text| Name::new("name", text));
 textual!(Label, |text| Label::new("label", text));
 
-/// A vocabulary and a set of defaults over the one ledger.
+/// The kind of a queue, which determines its status names and defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Family {
-    /// `queues/<queue>`: automation work, run by run.
+    /// `queues/<queue>`: one job per automation run.
     JobQueue,
-    /// `transactions/<queue>`: business rows, item by item.
+    /// `transactions/<queue>`: one item per business record.
     TransactionQueue,
-    /// `<name>`: the ledger's own words, with priorities.
+    /// `<name>`: uses the ledger's state names and supports priorities.
     Plain,
 }
 
 impl Family {
-    /// What stands before the name in a namespace's path.
+    /// The prefix of the namespace path.
     pub fn prefix(self) -> &'static str {
         match self {
             Self::JobQueue => "queues/",
@@ -116,7 +116,7 @@ impl Family {
         }
     }
 
-    /// The lease of a claim where nothing else says one, in milliseconds.
+    /// The default lease duration, in milliseconds.
     pub fn lease_ms(self) -> i64 {
         match self {
             Self::JobQueue => 10 * 60_000,
@@ -125,7 +125,7 @@ impl Family {
         }
     }
 
-    /// How many claims a job may use up where nothing else says so.
+    /// The default attempt limit.
     pub fn max_attempts(self) -> u32 {
         match self {
             Self::JobQueue => 1,
@@ -134,17 +134,17 @@ impl Family {
         }
     }
 
-    /// Whether jobs may have a priority. The two queue families are first in, first out.
+    /// Whether jobs may have a priority. Job queues and transaction queues are FIFO.
     pub fn has_priority(self) -> bool {
         matches!(self, Self::Plain)
     }
 
-    /// Whether a business failure ends a job on first sight.
+    /// Whether a business failure ends a job without a retry.
     pub fn business_is_final(self) -> bool {
         matches!(self, Self::TransactionQueue | Self::Plain)
     }
 
-    /// The word for `state` on the wire; `business` says that a failure was a business exception.
+    /// The external status name of `state`. `business` is whether the failure was a business exception.
     pub fn word(self, state: State, business: bool) -> &'static str {
         match self {
             Self::Plain => state.word(),
@@ -165,14 +165,14 @@ impl Family {
         }
     }
 
-    /// Whether [`Family::word`] stands for other states too, so that the state itself must be shown.
+    /// Whether [`Family::word`] gives the same name to other states, so that the exact state must be shown too.
     pub fn word_is_shared(self, state: State, business: bool) -> bool {
         let word = self.word(state, business);
         State::ALL.into_iter().any(|other| other != state && self.word(other, false) == word)
     }
 }
 
-/// A text as one word of a shell: quoted where it has to be, so that a command in an advice does what it says.
+/// Quotes `text` as one shell argument if necessary, so that suggested commands are safe to paste.
 pub fn shell_word(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-' | b'/');
     if !text.is_empty() && !text.starts_with('-') && text.bytes().all(is_plain) {
@@ -181,7 +181,7 @@ pub fn shell_word(text: &str) -> String {
     format!("'{}'", text.replace('\'', "'\\''"))
 }
 
-/// The boundary of a claim, of lanes and of keys: `queues/<queue>`, `transactions/<queue>` or `<name>`.
+/// The scope of claims, lanes and keys: `queues/<queue>`, `transactions/<queue>` or `<name>`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Namespace {
     family: Family,
@@ -189,7 +189,7 @@ pub struct Namespace {
 }
 
 impl Namespace {
-    /// A namespace of `family`.
+    /// Creates a namespace of the given kind.
     pub fn new(family: Family, name: Name) -> Self {
         Self { family, name }
     }
@@ -209,12 +209,12 @@ impl Namespace {
         Ok(Self::new(Family::Plain, Name::new("namespace", name)?))
     }
 
-    /// Its family.
+    /// The kind of queue.
     pub fn family(&self) -> Family {
         self.family
     }
 
-    /// How the command line names it, `--queue a`: names need no quotes.
+    /// The command-line option that selects this namespace, such as `--queue a`. Names never need quoting.
     pub fn flag(&self) -> String {
         let flag = match self.family {
             Family::JobQueue => "queue",
@@ -224,7 +224,7 @@ impl Namespace {
         format!("--{flag} {}", self.name)
     }
 
-    /// Its name without the family's prefix.
+    /// The name without the path prefix.
     pub fn name(&self) -> &Name {
         &self.name
     }
@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn c068_c085_names_follow_one_rule() {
+    fn c068_c085_names_are_validated() {
         let longest = "x".repeat(100);
         for good in ["a", "A1", "a..b", "con", "nul", "process-invoices", "0._-", longest.as_str()] {
             assert!(Name::new("queue", good).is_ok(), "{good}");
@@ -300,7 +300,7 @@ mod tests {
         ] {
             let fault = Name::new("queue", bad).unwrap_err();
             assert!(fault.is_invalid(), "{bad:?}");
-            assert!(fault.to_string().len() < 500, "an error stays readable");
+            assert!(fault.to_string().len() < 500, "the error should be short");
         }
     }
 
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_is_its_path() {
+    fn namespace_round_trips_through_its_path() {
         for (path, family) in [
             ("queues/a", Family::JobQueue),
             ("transactions/a", Family::TransactionQueue),
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_of_a_shell_is_only_that() {
+    fn shell_quoting_prevents_expansion() {
         assert_eq!(shell_word("north"), "north");
         for text in ["$(touch pwned)", "`id`\"; ls", "o'brien", "", "a b", "-rf", "\\"] {
             let output =
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn the_state_is_shown_where_the_word_says_less() {
+    fn ambiguous_status_names_are_detected() {
         assert!(Family::JobQueue.word_is_shared(State::Running, false));
         assert!(!Family::JobQueue.word_is_shared(State::Succeeded, false));
         assert!(!Family::TransactionQueue.word_is_shared(State::Running, false));

@@ -1,19 +1,19 @@
-//! Randomness, handed in like time, so that two substrates can be compared byte for byte.
+//! Injectable randomness, so that the results of two stores can be compared byte for byte.
 
-/// A source of random numbers for ids and jitter. Nothing here guards a secret.
+/// A source of random numbers for ids and jitter. Not for cryptographic use.
 pub trait Random: Send {
     /// The next number, uniform over all of `u64`.
     fn next_u64(&mut self) -> u64;
 }
 
-/// `SplitMix64`: the same numbers for the same seed.
+/// A deterministic `SplitMix64` generator.
 ///
 /// Source: Steele, Lea, Flood, "Fast splittable pseudorandom number generators", 2014.
 #[derive(Clone, Debug)]
 pub struct Seeded(u64);
 
 impl Seeded {
-    /// A source that starts from `seed`.
+    /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }

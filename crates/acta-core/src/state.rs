@@ -4,28 +4,28 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Where a job stands. [`crate::transition`] holds every legal step between two of them.
+/// The lifecycle state of a job. [`crate::transition`] defines the legal transitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub enum State {
-    /// Behind the head of its lane; never in the claim scan. The head's end moves it.
+    /// Waiting for the head of its lane to finish. Claims do not scan blocked jobs.
     Blocked,
-    /// A candidate now, unless paused. A claim moves it.
+    /// Claimable, unless paused.
     Ready,
-    /// A candidate once its `runAt` has come. A claim or recover moves it then.
+    /// Waiting for `runAt`. The first claim or recover after that time makes the job ready.
     Scheduled,
-    /// Handed out under a lease. Its holder moves it, or the claim that meets the lapsed lease.
+    /// Leased to a worker. Another claim can take the job over once the lease expires.
     Claimed,
-    /// Its holder said that it started.
+    /// Leased to a worker that has reported starting.
     Running,
-    /// In a durable wait for a signal, without worker or lease. The signal moves it, or the deadline.
+    /// Waiting durably for a signal or a deadline, without a worker or lease.
     Waiting,
-    /// Done. Nothing moves it.
+    /// Finished successfully. Cannot be restarted.
     Succeeded,
-    /// Ended by a failure. Only a restart moves it.
+    /// Finished with a failure. Can be restarted.
     Failed,
-    /// Ended by somebody's wish. Only a restart moves it.
+    /// Cancelled on request. Can be restarted.
     Cancelled,
 }
 
@@ -43,7 +43,7 @@ impl State {
         Self::Cancelled,
     ];
 
-    /// The ledger's word for it.
+    /// The state's name.
     pub fn word(self) -> &'static str {
         match self {
             Self::Blocked => "blocked",
@@ -58,12 +58,12 @@ impl State {
         }
     }
 
-    /// The state that has this word.
+    /// Parses a state name.
     pub fn from_word(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.word() == word)
     }
 
-    /// The small number that stands for it in a database: its place in [`State::ALL`].
+    /// The code stored in databases: the state's index in [`State::ALL`].
     pub fn code(self) -> u8 {
         match self {
             Self::Blocked => 0,
@@ -78,22 +78,22 @@ impl State {
         }
     }
 
-    /// The state that [`State::code`] stands for.
+    /// The inverse of [`State::code`].
     pub fn from_code(code: i64) -> Option<Self> {
         usize::try_from(code).ok().and_then(|code| Self::ALL.get(code).copied())
     }
 
-    /// Ended: succeeded, failed or cancelled.
+    /// Whether the job has finished: succeeded, failed or cancelled.
     pub fn is_final(self) -> bool {
         matches!(self, Self::Succeeded | Self::Failed | Self::Cancelled)
     }
 
-    /// Under a lease: claimed or running.
+    /// Whether the job is leased: claimed or running.
     pub fn is_held(self) -> bool {
         matches!(self, Self::Claimed | Self::Running)
     }
 
-    /// Alive and not behind another member of its lane.
+    /// Whether the job is unfinished and not blocked by another job in its lane.
     pub fn is_head(self) -> bool {
         match self {
             Self::Ready | Self::Scheduled | Self::Claimed | Self::Running | Self::Waiting => true,

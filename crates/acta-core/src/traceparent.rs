@@ -1,4 +1,4 @@
-//! The trace that a job belongs to.
+//! The distributed trace context of a job.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,13 +8,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::error::Error;
 use crate::name::textual;
 
-/// Where a job belongs in a distributed trace: the value of the header `traceparent`, as the W3C's Trace Context says. Kept with the
-/// job and handed to whoever runs it; the ledger makes nothing of it.
+/// A W3C Trace Context `traceparent` value. The ledger stores it with the job and passes it to the worker unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Traceparent(Arc<str>);
 
 impl Traceparent {
-    /// Checks a text from outside: version, trace, parent and flags in lower-case hexadecimal, neither id all zeros.
+    /// Validates the format: version, trace id, parent id and flags in lower-case hexadecimal, with non-zero ids.
     pub fn new(text: &str) -> Result<Self, Error> {
         let widths = [2, 32, 16, 2];
         let parts: Vec<&str> = text.split('-').collect();
@@ -33,7 +32,7 @@ impl Traceparent {
         Err(Error::invalid("traceparent", text, why))
     }
 
-    /// Takes back a text that this type has checked before.
+    /// Wraps previously validated text without checking it.
     pub fn trusted(text: impl Into<Arc<str>>) -> Self {
         Self(text.into())
     }
@@ -51,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_traceparent_is_that_of_the_header() {
+    fn traceparent_is_validated_against_the_w3c_format() {
         let good = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
         assert_eq!(Traceparent::new(good).unwrap().as_str(), good);
         for bad in [

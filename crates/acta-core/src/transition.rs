@@ -1,77 +1,76 @@
-//! The one function that decides every change of a job's state.
+//! The job state machine.
 //!
-//! What may happen to a job is an [`Event`]; what it then does to the job's row is a list of [`Effect`]s, data that
-//! the rules carry out. Whoever makes an event has judged its conditions before: whether a lease
-//! has lapsed, whether attempts remain.
+//! [`transition`] maps a state and an [`Event`] to a new state and a list of [`Effect`]s, which the rules apply to the
+//! job's row. The caller checks an event's preconditions, such as lease expiry or remaining attempts.
 
 use crate::state::State;
 
-/// Something that happens to a job.
+/// An input to the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// The lane's head has ended and this is the next one; its `runAt` has come.
+    /// The job becomes the head of its lane and is due.
     PromoteNow,
-    /// The same, with `runAt` still to come.
+    /// The job becomes the head of its lane, but its `runAt` is in the future.
     PromoteLater,
-    /// `runAt`, or a wait's deadline, has come.
+    /// `runAt` or the wait deadline has been reached.
     Due,
-    /// A peer takes it.
+    /// A worker claims the job.
     Claim,
-    /// The holder says that it started.
+    /// The worker reports that it started.
     Start,
-    /// The holder extends its lease, or writes progress or a step.
+    /// The worker extends its lease, or records progress or a step.
     Touch,
-    /// The holder is done.
+    /// The attempt succeeded.
     Succeed,
-    /// The holder failed, for good.
+    /// The attempt failed and will not be retried.
     Fail,
-    /// The holder failed; again without delay.
+    /// The attempt failed and will be retried immediately.
     RetryNow,
-    /// The holder failed; again after the back-off.
+    /// The attempt failed and will be retried after the back-off.
     RetryLater,
-    /// The holder waits for a signal.
+    /// The job starts waiting for a signal.
     Wait,
-    /// The holder waits for a signal that has come already.
+    /// The job waits for a signal that has already arrived.
     WaitMet,
-    /// The holder gives it back for now.
+    /// The worker snoozes the job without a delay.
     SnoozeNow,
-    /// The holder gives it back until an instant.
+    /// The worker snoozes the job until a later time.
     SnoozeLater,
-    /// The holder gives it back unworked.
+    /// The worker returns the job unprocessed.
     Release,
-    /// The holder ends it as cancelled.
+    /// The worker settles the job as cancelled.
     Withdraw,
-    /// The lease lapsed; a candidate again.
+    /// The lease expired and the job becomes claimable again.
     Lapse,
-    /// The lease lapsed once too often.
+    /// The lease expired and the job has lost too many leases.
     LapseExhausted,
-    /// The lease lapsed on a job whose cancel was requested.
+    /// The lease expired while a cancellation request was pending.
     LapseCancelled,
     /// `expiresAt` passed before the first claim.
     Expire,
-    /// An operator cancels what nobody works on.
+    /// An operator cancels a job that no worker is running.
     Cancel,
-    /// An operator asks the holder to stop.
+    /// An operator asks the worker to stop.
     RequestCancel,
-    /// An operator ends it at once and fences the holder off.
+    /// An operator cancels the job immediately, invalidating the worker's claim.
     ForceCancel,
-    /// An operator holds it.
+    /// An operator pauses the job.
     Pause,
-    /// An operator lets it go on.
+    /// An operator resumes the job.
     Resume,
-    /// An operator changes its priority.
+    /// An operator changes the priority.
     Reprioritise,
-    /// An operator moves `runAt` to the past or drops it.
+    /// An operator clears `runAt` or moves it to the past.
     PostponeNow,
     /// An operator moves `runAt` to the future.
     PostponeLater,
-    /// The signal of its wait came.
+    /// The awaited signal arrives.
     SignalAwaited,
-    /// A signal came that it does not wait for.
+    /// A signal arrives that the job is not waiting for.
     SignalKept,
-    /// An operator starts it anew; nothing is in front of it in its lane.
+    /// An operator restarts the job, and no other job precedes it in its lane.
     RestartNow,
-    /// The same, behind another member of its lane.
+    /// An operator restarts the job behind another job in its lane.
     RestartBlocked,
 }
 
@@ -113,53 +112,53 @@ impl Event {
     ];
 }
 
-/// What a step does to the job's row, besides its state.
+/// A change that a transition makes to the job's row, in addition to the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Effect {
-    /// One more claim against the budget.
+    /// Increments `attempts`.
     CountAttempt,
-    /// The claim does not count against the budget after all.
+    /// Decrements `attempts`, so that the claim does not count towards the limit.
     ReturnAttempt,
-    /// The fence goes up by one; the last settle is forgotten.
+    /// Increments the fencing token and clears the stored settle result.
     RaiseFence,
-    /// `claimedBy`, `claimedAt`.
+    /// Sets `claimedBy` and `claimedAt`.
     StampClaim,
-    /// `leaseExpiresAt` from the facts.
+    /// Sets or extends `leaseExpiresAt`.
     TakeLease,
-    /// No lease any more.
+    /// Clears `leaseExpiresAt`.
     EndLease,
-    /// `lostLeases` goes up by one.
+    /// Increments `lostLeases`.
     CountLoss,
-    /// `lostLeases` back to 0: a settle was accepted.
+    /// Resets `lostLeases` after an accepted settle.
     ForgetLosses,
-    /// `runAt` from the facts.
+    /// Sets `runAt`.
     SetRunAt,
-    /// The wait's deadline from the facts.
+    /// Sets the wait deadline.
     TakeWait,
-    /// No wait any more.
+    /// Clears the wait deadline.
     EndWait,
-    /// `finishedAt`; the retention starts.
+    /// Sets `finishedAt`, which starts the retention period.
     Finish,
-    /// The lane goes on with its next member.
+    /// Unblocks the next job in the lane.
     PromoteNext,
-    /// `cancelRequested`.
+    /// Sets `cancelRequested`.
     RequestCancel,
-    /// `paused`.
+    /// Sets `paused`.
     Hold,
-    /// Not `paused` any more.
+    /// Clears `paused`.
     Unhold,
-    /// The priority from the facts.
+    /// Sets the priority.
     SetPriority,
-    /// Everything but identity, fence and keys as on the first day; a new place.
+    /// Resets the job for a restart and assigns a new position. Keeps the immutable fields, fencing token and keys.
     Renew,
 }
 
-/// A legal step.
+/// A legal transition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// The state after it.
+    /// The new state.
     pub to: State,
-    /// What else it does, in this order.
+    /// The effects to apply, in order.
     pub effects: &'static [Effect],
 }
 
@@ -168,12 +167,12 @@ fn to(to: State, effects: &'static [Effect]) -> Option<Step> {
     Some(Step { to, effects })
 }
 
-/// The step that `event` makes from `from`, or `None` where it is not legal.
+/// Returns the transition for `event` in state `from`, or `None` if it is illegal.
 pub fn transition(from: State, event: Event) -> Option<Step> {
     match from {
         State::Blocked => blocked(event),
         State::Ready | State::Scheduled => unclaimed(from, event),
-        State::Claimed | State::Running => held(from, event),
+        State::Claimed | State::Running => leased(from, event),
         State::Waiting => waiting(event),
         State::Succeeded => None,
         State::Failed | State::Cancelled => ended(event),
@@ -205,7 +204,7 @@ fn unclaimed(from: State, event: Event) -> Option<Step> {
     }
 }
 
-fn held(from: State, event: Event) -> Option<Step> {
+fn leased(from: State, event: Event) -> Option<Step> {
     use Effect::{
         CountLoss, EndLease, Finish, ForgetLosses, PromoteNext, RequestCancel, ReturnAttempt, SetRunAt, TakeLease,
         TakeWait,
@@ -240,7 +239,7 @@ fn waiting(event: Event) -> Option<Step> {
     }
 }
 
-/// What an operator may do to any live job without moving it.
+/// Operator events that apply to any unfinished job and leave its state unchanged.
 fn in_place(state: State, event: Event) -> Option<Step> {
     match event {
         Event::Pause => to(state, &[Effect::Hold]),
@@ -293,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_pair_of_state_and_event_is_as_written_down() {
+    fn transition_table_matches_snapshot() {
         let mut table = String::new();
         for from in State::ALL {
             for event in Event::ALL {
@@ -316,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_final_state_is_left_by_a_restart_only() {
+    fn only_restart_leaves_a_final_state() {
         for from in State::ALL.into_iter().filter(|state| state.is_final()) {
             for event in Event::ALL {
                 let restart = matches!(event, Event::RestartNow | Event::RestartBlocked);
@@ -327,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_claim_raises_the_fence_and_every_end_of_a_head_promotes() {
+    fn effects_are_consistent_with_state_changes() {
         for from in State::ALL {
             for event in Event::ALL {
                 let Some(step) = transition(from, event) else { continue };
@@ -335,8 +334,8 @@ mod tests {
                 let ends = step.to.is_final();
                 assert_eq!(step.effects.contains(&Effect::Finish), ends, "{from} {event:?}");
                 assert_eq!(step.effects.contains(&Effect::PromoteNext), ends && from.is_head(), "{from} {event:?}");
-                let lets_go = from.is_held() && !step.to.is_held();
-                assert_eq!(step.effects.contains(&Effect::EndLease), lets_go, "{from} {event:?}");
+                let ends_lease = from.is_held() && !step.to.is_held();
+                assert_eq!(step.effects.contains(&Effect::EndLease), ends_lease, "{from} {event:?}");
             }
         }
     }

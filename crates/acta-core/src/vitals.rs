@@ -1,6 +1,6 @@
-//! Who works on a namespace, and how much happens there: kept beside the jobs, and no part of them.
+//! The worker registry and per-minute throughput statistics of a namespace.
 //!
-//! Neither decides anything about a job. A copy of a ledger leaves both behind.
+//! Both are informational. They never affect jobs and are not included in a copy of the ledger.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -13,88 +13,88 @@ use crate::name::Label;
 use crate::policy::{MINUTES_KEPT, WORKER_LOST};
 use crate::state::State;
 
-/// What a worker process says about itself.
+/// The metadata that a worker process reports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Card {
-    /// Drawn when it began; no two have the same.
+    /// A unique random id, generated at startup.
     pub id: Label,
-    /// The name under which it claims.
+    /// The name recorded on the worker's claims.
     pub robot: Label,
-    /// Its machine.
+    /// The host name.
     pub host: Label,
-    /// Its process there.
+    /// The process id.
     pub pid: u32,
-    /// Its program's version.
+    /// The program version.
     pub version: Label,
-    /// How many jobs it runs at once at the most.
+    /// Maximum number of concurrent jobs.
     pub concurrency: u32,
-    /// How many it runs.
+    /// Number of jobs currently running.
     pub running: u32,
 }
 
-/// Whether a worker is there.
+/// An update to the worker registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// It is.
+    /// The worker is running.
     Here(Card),
-    /// It has ended; its id.
+    /// The worker with this id has stopped.
     Gone(Label),
 }
 
-/// A worker as the ledger knows it. The instants are of the ledger's clock.
+/// A registered worker. Timestamps come from the ledger's clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Registered {
-    /// What it said last.
+    /// The latest reported metadata.
     #[serde(flatten)]
     pub card: Card,
-    /// When it was first heard of.
+    /// When the worker first reported.
     pub started_at: Timestamp,
-    /// When it was last heard of.
+    /// When the worker last reported.
     pub seen_at: Timestamp,
 }
 
 impl Registered {
-    /// Whether it has been silent for so long that it is taken for dead.
+    /// Whether the worker has not reported for so long that it is presumed dead.
     pub fn is_lost(&self, now: Timestamp) -> bool {
         now.since_ms(self.seen_at) > WORKER_LOST.as_millis()
     }
 }
 
-/// A worker as everybody sees it.
+/// A registered worker and its liveness.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WorkerView {
-    /// Who.
+    /// The registry entry.
     #[serde(flatten)]
     pub worker: Registered,
-    /// Nothing has been heard of it for [`WORKER_LOST`].
+    /// Whether the worker has not reported for [`WORKER_LOST`].
     pub lost: bool,
 }
 
-/// How many jobs took which step.
+/// Throughput counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Flow {
-    /// Enqueued.
+    /// Jobs enqueued.
     pub added: u64,
-    /// Handed out; a job as often as it was.
+    /// Claims, including repeated claims of the same job.
     pub claimed: u64,
-    /// Ended well.
+    /// Jobs that succeeded.
     pub succeeded: u64,
-    /// Failed for good: of its own, by a lost lease too many, or since it expired. A failure that is tried again is none.
+    /// Jobs that failed permanently, including through lost leases or expiry. Retried failures are not counted.
     pub failed: u64,
-    /// Cancelled.
+    /// Jobs cancelled.
     pub cancelled: u64,
 }
 
 impl Flow {
-    /// What a job's move from one count to another is; `None` is outside.
+    /// The counter increments for one state change. `None` means that the job does not exist.
     pub fn of(from: Option<Tally>, to: Option<Tally>) -> Self {
         let mut flow = Self::default();
         let Some(Tally(to, _)) = to else { return flow };
@@ -117,7 +117,7 @@ impl Flow {
         flow
     }
 
-    /// Whether nothing happened.
+    /// Whether all counters are zero.
     pub fn is_nothing(&self) -> bool {
         *self == Self::default()
     }
@@ -133,43 +133,42 @@ impl AddAssign for Flow {
     }
 }
 
-/// A minute in which something happened.
+/// The throughput of one minute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Minute {
-    /// When it began.
+    /// The start of the minute.
     pub at: Timestamp,
-    /// What happened.
+    /// The counters.
     #[serde(flatten)]
     pub flow: Flow,
 }
 
-/// One minute.
 const MINUTE_MS: i64 = 60_000;
 
-/// When the minute of an instant began, in UTC.
+/// Rounds a timestamp down to the minute.
 pub fn minute_of(instant: Timestamp) -> Timestamp {
     Timestamp::from_millis(instant.as_millis() / MINUTE_MS * MINUTE_MS)
 }
 
-/// When the first of the last `minutes` began, that of `now` among them; none is longer ago than they are kept.
+/// The start of a window of `minutes` that ends with the current minute, limited to the retention period.
 pub fn first_minute(now: Timestamp, minutes: usize) -> Timestamp {
     let minutes = i64::try_from(minutes.clamp(1, MINUTES_KEPT)).unwrap_or(1);
     minute_of(now).plus_ms(-(minutes - 1) * MINUTE_MS)
 }
 
-/// What a keeper of whole books keeps beside a namespace.
+/// The workers and throughput of a namespace, as kept by stores that load and save entire queues.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Vitals {
     /// The workers, by id.
     pub workers: BTreeMap<Label, Registered>,
-    /// What happened, by minute.
+    /// Throughput by minute.
     pub minutes: BTreeMap<Timestamp, Flow>,
 }
 
 impl Vitals {
-    /// Adds what happened in minutes.
+    /// Adds per-minute counters to the totals.
     pub fn add(&mut self, minutes: &BTreeMap<Timestamp, Flow>) {
         for (minute, flow) in minutes {
             *self.minutes.entry(*minute).or_default() += *flow;
@@ -177,19 +176,19 @@ impl Vitals {
     }
 }
 
-/// What goes on in a namespace.
+/// The workers and recent throughput of a namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Activity {
-    /// Now, by the ledger's clock.
+    /// The current time on the ledger's clock.
     pub at: Timestamp,
-    /// Its workers, by when they began; at most 1,000, those that were seen last.
+    /// Up to 1,000 most recently seen workers, ordered by start time.
     pub workers: Vec<WorkerView>,
-    /// The minutes that were asked for in which something happened, oldest first.
+    /// The requested minutes that had activity, oldest first.
     pub minutes: Vec<Minute>,
 }
 
 impl Activity {
-    /// What happened in `count` minutes, the last of which is `back` minutes before the present one.
+    /// Sums a window of `count` minutes that ends `back` minutes before the current one.
     pub fn over(&self, back: usize, count: usize) -> Flow {
         let until = first_minute(self.at, back + 1);
         let from = first_minute(self.at, back + count);
@@ -205,24 +204,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_all_moves_only_these_are_counted() {
+    fn only_enqueue_claim_and_finish_are_counted() {
         let tallies = || State::ALL.into_iter().map(|state| Some(Tally(state, false))).chain([None]);
         for from in tallies() {
             for to in tallies() {
                 let flow = Flow::of(from, to);
                 let sum = flow.added + flow.claimed + flow.succeeded + flow.failed + flow.cancelled;
-                let comes = from.is_none() && to.is_some();
+                let is_added = from.is_none() && to.is_some();
                 let state = |tally: Option<Tally>| tally.map(|Tally(state, _)| state);
                 let ends = state(to).is_some_and(State::is_final) && state(from).is_some_and(|from| !from.is_final());
-                let is_taken = state(to) == Some(State::Claimed) && state(from).is_some_and(|from| !from.is_held());
-                assert_eq!(sum, u64::from(comes || ends || is_taken), "{from:?} to {to:?}");
-                assert_eq!((flow.added, flow.claimed), (u64::from(comes), u64::from(is_taken && !comes)));
+                let is_claimed = state(to) == Some(State::Claimed) && state(from).is_some_and(|from| !from.is_held());
+                assert_eq!(sum, u64::from(is_added || ends || is_claimed), "{from:?} to {to:?}");
+                assert_eq!((flow.added, flow.claimed), (u64::from(is_added), u64::from(is_claimed && !is_added)));
             }
         }
     }
 
     #[test]
-    fn windows_of_minutes_end_where_the_next_begin() {
+    fn minute_windows_have_exact_bounds() {
         let at = Timestamp::from_millis(100 * MINUTE_MS + 59_999);
         let minute = |number: i64, added| Minute {
             at: Timestamp::from_millis(number * MINUTE_MS),

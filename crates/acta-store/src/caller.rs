@@ -1,4 +1,4 @@
-//! Jobs in a transaction of the caller's own.
+//! Enqueueing inside an application's transaction.
 
 use std::future::Future;
 
@@ -7,18 +7,18 @@ use acta_core::{Definition, Result};
 
 use crate::Opened;
 
-/// What only the drivers of this crate are.
+/// Restricts [`Caller`] to the drivers that this crate supports.
 pub trait Sealed {}
 
-/// A connection of the caller's, in whose open transaction jobs are enqueued.
+/// An application's database connection with an open transaction, in which jobs can be enqueued.
 ///
-/// These are `sqlx::SqliteConnection` (with the feature `sqlx-sqlite`), `sqlx::PgConnection` (`sqlx-postgres`), and
-/// `tokio_postgres::Client` and `tokio_postgres::Transaction` (`tokio-postgres`). Whatever derefs to one of them, as a
-/// transaction of sqlx or of deadpool does, is handed in as `&mut *transaction`.
+/// Implemented for `sqlx::SqliteConnection` (feature `sqlx-sqlite`), `sqlx::PgConnection` (`sqlx-postgres`), and
+/// `tokio_postgres::Client` and `tokio_postgres::Transaction` (`tokio-postgres`). Pass a type that dereferences to one
+/// of these, such as an sqlx or deadpool transaction, as `&mut *transaction`.
 pub trait Caller: Sealed + Send {
-    /// Adds jobs, all or none; one answer a job, in order. What every ledger would refuse was refused before.
+    /// Enqueues already validated jobs atomically. Returns one result per job, in order.
     ///
-    /// `definition` is what the type of the jobs says, if the ledger may not know it yet: on SQLite it goes along.
+    /// `definition` is given if the job type may be unregistered. SQLite registers it in the same transaction.
     #[doc(hidden)]
     fn enqueue(
         &mut self,

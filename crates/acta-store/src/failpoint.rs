@@ -1,9 +1,9 @@
-//! Named points between the steps of every write, where a crash test lets the process die.
+//! Named points between the steps of a write, at which crash tests abort the process.
 
-/// Ends the process, without any clean-up, if the environment's `ACTA_FAILPOINT` names this point.
+/// Aborts the process without cleanup if the `ACTA_FAILPOINT` environment variable names this point.
 ///
-/// `ACTA_FAILPOINT=save` dies at the first `save`, `ACTA_FAILPOINT=save:7` at the seventh. Without the feature
-/// `failpoints` this is nothing at all.
+/// `ACTA_FAILPOINT=save` aborts at the first `save`, and `ACTA_FAILPOINT=save:7` at the seventh. Does nothing without
+/// the `failpoints` feature.
 #[inline]
 pub fn failpoint(name: &str) {
     #[cfg(feature = "failpoints")]

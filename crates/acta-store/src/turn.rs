@@ -1,10 +1,11 @@
-//! Whose turn it is to write, among processes.
+//! Fair access to the write lock across processes.
 //!
-//! A lock has no queue, be it SQLite's write lock or that of a folder: whoever asks at the right moment gets it, so a
-//! process that writes without a pause starves the others. Here everybody who wants to write first takes the *turn*, an operating system lock on a
-//! file of its own, and keeps it until the write lock is theirs. A process that has just committed finds the turn with
-//! the next one in line and waits like everybody else. The lock goes with its process. The turn is about fairness
-//! alone: where somebody who has it does not move, as a stopped process does, the others go on without it.
+//! Neither SQLite's write lock nor a directory lock queues its waiters, so a busy writer can starve the others. Each
+//! writer therefore first takes a turnstile, an OS lock on a separate file, and holds it until it has the write lock. A
+//! process that has just committed finds the turnstile taken by the next writer and must wait.
+//!
+//! The OS releases the turnstile when its process exits. It provides only fairness: if its holder stalls, for example
+//! because the process is stopped, other writers bypass it.
 
 use std::cell::Cell;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -13,11 +14,11 @@ use std::time::{Duration, Instant};
 
 use acta_core::{Error, Result};
 
-/// How long a write waits for the write lock before it gives up.
+/// Timeout for acquiring the write lock.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-/// How long it waits for its turn; after that it asks for the write lock out of turn.
-const COURTESY: Duration = Duration::from_secs(1);
-/// How long it sleeps between two looks.
+/// How long a writer waits for the turnstile before bypassing it.
+const TURNSTILE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Delay between lock attempts.
 const PAUSE: Duration = Duration::from_micros(300);
 
 /// The lock that a process holds while it waits for the write lock.
@@ -25,12 +26,12 @@ const PAUSE: Duration = Duration::from_micros(300);
 pub(crate) struct Turn {
     file: File,
     path: PathBuf,
-    /// Somebody has it and does not move: nobody waits for it again until it is found free.
+    /// Whether the holder has stalled. The turnstile is then bypassed until it is found free.
     is_stuck: Cell<bool>,
 }
 
 impl Turn {
-    /// The turn of the ledger in `ledger`: the file beside it that ends in `-turn`.
+    /// Opens the turnstile file, `<ledger>-turn`.
     pub(crate) fn of(ledger: &Path) -> Result<Self> {
         let mut name = ledger.as_os_str().to_owned();
         name.push("-turn");
@@ -44,14 +45,14 @@ impl Turn {
         Ok(Self { file, path, is_stuck: Cell::new(false) })
     }
 
-    /// Waits for the turn and keeps it while `wait` gets the write lock.
+    /// Holds the turnstile while `wait` acquires the write lock.
     pub(crate) fn take<T>(&self, wait: impl FnOnce() -> Result<T>) -> Result<T> {
         let file = &self.file;
         let start = Instant::now();
         loop {
             match file.try_lock() {
                 Ok(()) => break,
-                Err(TryLockError::WouldBlock) if !self.is_stuck.get() && start.elapsed() < COURTESY => {
+                Err(TryLockError::WouldBlock) if !self.is_stuck.get() && start.elapsed() < TURNSTILE_TIMEOUT => {
                     std::thread::park_timeout(PAUSE);
                 }
                 Err(TryLockError::WouldBlock) => {
@@ -72,10 +73,10 @@ impl Turn {
     }
 }
 
-/// Called by SQLite while another connection holds the lock; true to look again.
+/// SQLite's busy handler. Returns `true` to retry.
 #[cfg(feature = "sqlite")]
-pub(crate) fn look_again(looks: i32) -> bool {
+pub(crate) fn look_again(attempts: i32) -> bool {
     std::thread::park_timeout(PAUSE);
-    let most = PATIENCE.as_micros() / PAUSE.as_micros();
-    u128::from(looks.unsigned_abs()) < most
+    let limit = PATIENCE.as_micros() / PAUSE.as_micros();
+    u128::from(attempts.unsigned_abs()) < limit
 }

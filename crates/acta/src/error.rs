@@ -1,4 +1,4 @@
-//! How a handler says that a job was not done.
+//! The error type of handlers.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,32 +10,33 @@ use serde::Serialize;
 
 /// Why a handler did not finish its job.
 ///
-/// `?` on any error makes a system failure of it, which is tried again while attempts remain; its message is the error
-/// with all its sources. Like other catch-all errors it is itself no [`std::error::Error`].
+/// `?` converts any error to a system failure, which is retried while attempts remain. The message includes the error's
+/// source chain. Like other catch-all error types, this type does not implement [`std::error::Error`].
 ///
-/// A durable wait ([`crate::Context::sleep`] and its kin) ends the run of a handler by such a value, too: hand it on
-/// with `?`, or the job will not wait.
+/// Durable waits such as [`crate::Context::sleep`] also return this type to suspend the handler. Propagate it with `?`,
+/// or the job will not wait.
 pub struct JobError(Box<Outcome>);
 
 impl JobError {
-    /// The domain says no: an expected refusal, with a code for programs. It is final, but in a job queue (`queues/…`).
+    /// An expected rejection by a business rule, with a machine-readable code. It is not retried, except in a job queue
+    /// (`queues/…`).
     pub fn business(code: impl Into<String>, message: impl Into<String>) -> Self {
         let failure = Failure { code: Some(code.into()), ..Failure::new(FailureKind::Business, message) };
         Self::failed(failure)
     }
 
-    /// Infrastructure or program failed; tried again while attempts remain.
+    /// An infrastructure or program failure, retried while attempts remain.
     pub fn system(message: impl fmt::Display) -> Self {
         Self::failed(Failure::new(FailureKind::System, message.to_string()))
     }
 
-    /// A system failure that is not tried again before `after` has passed, whatever the back-off says.
+    /// A system failure that is retried no sooner than `after`, regardless of the back-off.
     pub fn retry_after(after: Duration, message: impl fmt::Display) -> Self {
         let failure = Failure::new(FailureKind::System, message.to_string());
         Self::failed(Failure { retry_after: Some(Span::of(after)), ..failure })
     }
 
-    /// The same with a code for programs.
+    /// Sets the machine-readable code.
     pub fn with_code(mut self, code: impl Into<String>) -> Self {
         if let Outcome::Failed(failure) = self.0.as_mut() {
             failure.code = Some(code.into());
@@ -43,7 +44,7 @@ impl JobError {
         self
     }
 
-    /// The same with more, as JSON. What can't be written as JSON is left out.
+    /// Attaches details as JSON. They are omitted if serialisation fails.
     pub fn with_details(mut self, details: &impl Serialize) -> Self {
         if let Outcome::Failed(failure) = self.0.as_mut() {
             failure.details = serde_json::to_string(details).ok().and_then(|text| Json::new(text).ok());
@@ -51,7 +52,7 @@ impl JobError {
         self
     }
 
-    /// Whether this is no failure, but a durable wait on its way to the worker.
+    /// Whether this value represents a durable wait rather than a failure.
     pub fn is_wait(&self) -> bool {
         matches!(*self.0, Outcome::Wait { .. } | Outcome::Snooze(_))
     }
@@ -60,7 +61,7 @@ impl JobError {
         Self(Box::new(Outcome::Failed(failure)))
     }
 
-    /// The handler's run ends here and the job waits.
+    /// Suspends the handler with a durable wait.
     pub(crate) fn wait(outcome: Outcome) -> Self {
         Self(Box::new(outcome))
     }
@@ -82,14 +83,14 @@ impl fmt::Debug for JobError {
     }
 }
 
-/// An error and what caused it, in a line. A source that the error tells itself is not told twice.
+/// Formats an error and its sources on one line, skipping a source that the message already ends with.
 fn with_sources(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(error) = source {
-        let told = error.to_string();
-        if !text.ends_with(&told) {
-            text = format!("{text}: {told}");
+        let cause = error.to_string();
+        if !text.ends_with(&cause) {
+            text = format!("{text}: {cause}");
         }
         source = error.source();
     }

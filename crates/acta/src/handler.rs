@@ -1,4 +1,4 @@
-//! Handlers: from a claimed job to its outcome.
+//! Runs handlers and converts their results to outcomes.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -17,7 +17,7 @@ use crate::job::{Job, definition_of};
 use crate::told::Told;
 use crate::traced;
 
-/// A run of a handler.
+/// The future of one handler invocation.
 pub(crate) type Running = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
 type Run = Arc<dyn Fn(Context) -> Running + Send + Sync>;
@@ -27,7 +27,7 @@ type Run = Arc<dyn Fn(Context) -> Running + Send + Sync>;
 pub(crate) struct Handlers(BTreeMap<Name, (Definition, Run)>);
 
 impl Handlers {
-    /// Adds a handler; a second one of the same name takes its place.
+    /// Adds a handler, replacing any handler with the same name.
     pub(crate) fn add<J, T, F>(&mut self, handler: impl Fn(J, Context) -> F + Send + Sync + 'static) -> Result<()>
     where
         J: Job,
@@ -51,7 +51,7 @@ impl Handlers {
         Ok(())
     }
 
-    /// Adds a handler that reads payloads itself.
+    /// Adds a handler that decodes the payload itself.
     pub(crate) fn add_raw<F>(&mut self, definition: Definition, handler: impl Fn(Context) -> F + Send + Sync + 'static)
     where
         F: Future<Output = Outcome> + Send + 'static,
@@ -69,11 +69,11 @@ impl Handlers {
         self.0.values().map(|(definition, _)| definition)
     }
 
-    /// Begins to run a claimed job, which hears through `told` when it should stop.
-    pub(crate) fn run(&self, desk: Desk, job: acta_core::Job, told: Arc<Told>) -> Running {
+    /// Creates the future that runs a claimed job. `stop` signals when the handler should stop.
+    pub(crate) fn run(&self, desk: Desk, job: acta_core::Job, stop: Arc<Told>) -> Running {
         let handler = job.identity.name.as_ref().and_then(|name| self.0.get(name));
         match handler.map(|(_, run)| Arc::clone(run)) {
-            // Called within the task, so that whatever it does before its first await is the task's, too.
+            // Call the handler inside the future, so that code before its first await also runs in the job's task.
             Some(run) => {
                 let identity = &job.identity;
                 let span = tracing::info_span!(
@@ -85,17 +85,16 @@ impl Handlers {
                     traceparent = identity.traceparent.as_ref().map(tracing::field::display),
                 );
                 let trace = identity.traceparent.clone();
-                let running = async move { run(Context::new(desk, job, told)).await };
+                let running = async move { run(Context::new(desk, job, stop)).await };
                 Box::pin(traced::within(trace, running.instrument(span)))
             }
-            // Only jobs of these names are claimed.
+            // Not expected: a worker claims only jobs that it has handlers for.
             None => Box::pin(std::future::ready(Outcome::Release)),
         }
     }
 }
 
-/// A payload that the type can't be read from. The input is at fault, and trying again does not change it, so the failure
-/// is the domain's, which is final.
+/// Decodes the payload. A retry cannot fix invalid input, so an error is a business failure.
 fn decode<J: Job>(payload: &Json) -> Result<J, Failure> {
     let mut text = serde_json::Deserializer::from_str(payload.as_str());
     serde_path_to_error::deserialize(&mut text).map_err(|fault| {
@@ -105,7 +104,7 @@ fn decode<J: Job>(payload: &Json) -> Result<J, Failure> {
     })
 }
 
-/// What a handler's result is to the ledger. Nothing (`()`, `None`) is no output.
+/// Converts a handler's result. A value that serialises to `null`, such as `()` or `None`, stores no output.
 fn outcome_of<T: Serialize>(result: Result<T, JobError>) -> Outcome {
     let written = match result {
         Ok(output) => serde_json::to_string(&output).map_err(JobError::from),
@@ -124,12 +123,12 @@ fn outcome_of<T: Serialize>(result: Result<T, JobError>) -> Outcome {
     }
 }
 
-/// The outcome of a handler that did not return.
+/// The outcome of a handler that panicked or was aborted.
 pub(crate) fn panicked(panic: tokio::task::JoinError) -> Outcome {
     let message = match panic.try_into_panic() {
-        Ok(said) => {
-            let text = said.downcast_ref::<&str>().map(ToString::to_string);
-            let text = text.or_else(|| said.downcast_ref::<String>().cloned());
+        Ok(cause) => {
+            let text = cause.downcast_ref::<&str>().map(ToString::to_string);
+            let text = text.or_else(|| cause.downcast_ref::<String>().cloned());
             format!("the handler panicked: {}", text.unwrap_or_else(|| "it did not say why".into()))
         }
         Err(_) => "the handler was aborted".into(),
@@ -137,7 +136,7 @@ pub(crate) fn panicked(panic: tokio::task::JoinError) -> Outcome {
     Outcome::Failed(Failure { code: Some("panic".into()), ..Failure::new(FailureKind::System, message) })
 }
 
-/// What a call is answered with whose task has died.
+/// The error for a ledger call whose task panicked or was aborted.
 pub(crate) fn died(task: &tokio::task::JoinError) -> Error {
     Error::Unavailable { place: "the ledger".into(), why: format!("the call died: {task}") }
 }

@@ -1,4 +1,4 @@
-//! Jobs as types.
+//! Typed jobs.
 
 use std::time::Duration;
 
@@ -8,49 +8,49 @@ use serde::de::DeserializeOwned;
 
 /// A type whose values are jobs.
 ///
-/// The constants are its definition. It is registered in the ledger by the first enqueue of a process and by every
-/// worker that handles the type, so that a job that is enqueued by its name from elsewhere gets the same. What is left
-/// open comes from the queue and its family.
+/// The constants form the job definition. A process registers it on its first enqueue, as does every worker that
+/// handles the type, so jobs enqueued by name from elsewhere get the same settings. Unset values default to the queue's
+/// settings, then to the defaults for that kind of queue.
 pub trait Job: Serialize + DeserializeOwned + Send + 'static {
-    /// The definition's name, under which a worker finds the handler: `[A-Za-z0-9][A-Za-z0-9._-]{0,99}`. Never change
-    /// it while such jobs are alive.
+    /// The name by which workers find the handler: `[A-Za-z0-9][A-Za-z0-9._-]{0,99}`. Do not change it while unfinished
+    /// jobs of this type exist.
     const NAME: &'static str;
-    /// The path of the namespace it goes to: `<name>`, `queues/<name>` or `transactions/<name>`.
+    /// The path of the target namespace: `<name>`, `queues/<name>` or `transactions/<name>`.
     const QUEUE: &'static str;
-    /// A line in which all jobs of this type stand, unless [`Job::lane`] says another.
+    /// The default lane. [`Job::lane`] overrides it.
     const LANE: Option<&'static str> = None;
     /// 0 to 100, higher first; only in a plain namespace.
     const PRIORITY: Option<u8> = None;
-    /// How many times it may be tried.
+    /// Maximum number of attempts.
     const MAX_ATTEMPTS: Option<u32> = None;
-    /// Whether a failure may be tried again at all.
+    /// Whether a failed attempt may be retried.
     const RETRYABLE: Option<bool> = None;
     /// The delay between attempts.
     const BACKOFF: Option<Backoff> = None;
-    /// For how long a claim lasts without a heartbeat. A running handler's lease is extended by itself.
+    /// How long a claim lasts without a heartbeat. The worker renews the lease while the handler runs.
     const LEASE: Option<Duration> = None;
     /// How long a finished job is kept.
     const RETENTION: Option<Duration> = None;
     /// Free the deduplication key when the job ends, rather than when its tombstone expires.
     const DEDUP_WHILE_LIVE: bool = false;
 
-    /// The ordered line that this job stands in: of a lane, one runs at a time, in the order of their enqueuing.
+    /// The job's lane. Jobs in a lane run one at a time, in enqueue order.
     fn lane(&self) -> Option<String> {
         None
     }
 
-    /// A business key, to search by; may repeat.
+    /// A business key for searching. It need not be unique.
     fn key(&self) -> Option<String> {
         None
     }
 
-    /// A deduplication key: there is at most one job of it, and a second enqueue is answered with the first's id.
+    /// A deduplication key. Enqueueing the same key again returns the existing job's id.
     fn dedup_key(&self) -> Option<String> {
         None
     }
 }
 
-/// What the constants of a type say.
+/// Builds the definition from the type's constants.
 pub(crate) fn definition_of<J: Job>() -> Result<Definition> {
     Ok(Definition {
         lane: J::LANE.map(|lane| Label::new("lane", lane)).transpose()?,

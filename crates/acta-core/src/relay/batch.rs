@@ -1,34 +1,35 @@
-//! Rows on their way, and what a refusal cuts off.
+//! Groups outbox rows into delivery batches.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::{Arrival, Row};
 
-/// Fewer rows than this go together: what one call costs is more than what two of them at a time would spare.
-const LEAST_PARTED: usize = 100;
+/// Smaller batches are not split, because the extra call would cost more than the parallelism saves.
+const MIN_SPLIT_ROWS: usize = 100;
 
-/// Rows on their way into one namespace of the ledger, in their order.
+/// Rows to deliver to one namespace, in order.
 #[derive(Clone, Debug)]
 pub struct Batch {
-    /// Each with what the ledger is to take.
+    /// Each row with the job parsed from it.
     pub rows: Vec<(Row, Arrival)>,
 }
 
-/// What a refused row takes with it.
+/// The rows removed from a batch after a rejection.
 #[derive(Clone, Debug)]
 pub struct Cut {
-    /// The row that was refused.
+    /// The rejected row.
     pub refused: Row,
-    /// What stands behind it in its line, and waits with it.
+    /// The ids of the later rows in the same lane, which must wait for the rejected row.
     pub behind: Vec<i64>,
 }
 
 impl Batch {
-    /// The rows by namespace, in batches that may go at the same time: no order is kept between one and another.
+    /// Groups rows by namespace into batches that can be delivered concurrently.
     ///
-    /// Where the ledger `is_parallel`, many rows of one namespace go in two, if each names its lane and none has a key that another one
-    /// may have, too: what has no lane is taken in the order in which it was staged, and of one key the first one counts.
+    /// If the ledger `is_parallel`, a large batch is split in two by lane, provided that every row has a lane and none
+    /// has a deduplication key. Rows without a lane must keep their staging order, and the first row with a given key
+    /// must win.
     pub fn of(rows: Vec<(Row, Arrival)>, is_parallel: bool) -> Vec<Self> {
         let mut batches: BTreeMap<String, Vec<(Row, Arrival)>> = BTreeMap::new();
         for (row, arrival) in rows {
@@ -36,7 +37,7 @@ impl Batch {
         }
         let parts = batches.into_values().flat_map(|rows| {
             let is_ordered = |(row, _): &(Row, Arrival)| row.lane.is_none() || row.dedup_key.is_some();
-            if !is_parallel || rows.len() < LEAST_PARTED || rows.iter().any(is_ordered) {
+            if !is_parallel || rows.len() < MIN_SPLIT_ROWS || rows.iter().any(is_ordered) {
                 return [rows, Vec::new()];
             }
             let (one, other) = rows.into_iter().partition(|(row, _)| is_even(row.lane.as_deref()));
@@ -45,8 +46,7 @@ impl Batch {
         parts.filter(|rows| !rows.is_empty()).map(|rows| Self { rows }).collect()
     }
 
-    /// Takes out the row at `index`, which the ledger has refused, and with it the rest of its line: what is left may be tried
-    /// again at once.
+    /// Removes the rejected row at `index` and the later rows of its lane. The rest can be retried immediately.
     pub fn cut(&mut self, index: usize) -> Option<Cut> {
         if index >= self.rows.len() {
             return None;
@@ -67,7 +67,7 @@ impl Batch {
     }
 }
 
-/// Into which half of the lanes one belongs.
+/// Assigns a lane to one half of a split batch.
 fn is_even(lane: Option<&str>) -> bool {
     let mut hasher = DefaultHasher::new();
     lane.hash(&mut hasher);
@@ -82,29 +82,29 @@ mod tests {
     use crate::clock::Timestamp;
     use crate::relay::Held;
 
-    /// Nobody had the outbox before.
-    fn nobody() -> Held {
+    /// The lease on an outbox that no relay has used before.
+    fn first_lease() -> Held {
         Held { since: Timestamp::from_millis(0), now: Timestamp::from_millis(0) }
     }
 
     fn row(id: i64, lane: Option<u8>) -> (Row, Arrival) {
         let row = Row::staged(id, lane.map(|lane| lane.to_string()).as_deref(), "1");
-        let arrival = row.judge("s", nobody()).unwrap();
+        let arrival = row.judge("s", first_lease()).unwrap();
         (row, arrival)
     }
 
     #[test]
-    fn many_rows_in_lanes_go_in_two() {
+    fn large_batch_with_lanes_is_split_in_two() {
         let rows = |count: i64| (0..count).zip((0..20).cycle()).map(|(id, lane)| row(id, Some(lane))).collect();
         assert_eq!(Batch::of(rows(99), true).len(), 1);
-        let [one, other] = &Batch::of(rows(1_000), true)[..] else { panic!("not two") };
+        let [one, other] = &Batch::of(rows(1_000), true)[..] else { panic!("expected two batches") };
         assert!(one.rows.len().min(other.rows.len()) > 200, "{} and {}", one.rows.len(), other.rows.len());
     }
 
     proptest! {
-        /// Each row goes in one batch, and with all of its line; what is in one order stays in it.
+        /// Each row is in exactly one batch, together with every row that it is ordered against.
         #[test]
-        fn batches_keep_what_is_in_order_together(
+        fn ordered_rows_share_a_batch(
             rows in proptest::collection::vec((0..2_u8, prop::option::of(0..40_u8), prop::option::weighted(0.001, 0..3_u8)), 1..300),
             all_in_lanes in any::<bool>(),
             is_parallel in any::<bool>(),
@@ -113,7 +113,7 @@ mod tests {
                 let (mut row, _) = row(id, lane.or(all_in_lanes.then_some(0)));
                 row.namespace = format!("queue{queue}");
                 row.dedup_key = key.map(|key| key.to_string());
-                let arrival = row.judge("s", nobody()).unwrap();
+                let arrival = row.judge("s", first_lease()).unwrap();
                 (row, arrival)
             }).collect();
             let batches = Batch::of(rows.clone(), is_parallel);
@@ -126,21 +126,20 @@ mod tests {
                 }
             }
             prop_assert_eq!(seen.len(), rows.len());
-            let are_one = |one: &Row, other: &Row| one.namespace == other.namespace
+            let are_ordered = |one: &Row, other: &Row| one.namespace == other.namespace
                 && (one.lane == other.lane || one.lane.is_none() || one.dedup_key.is_some());
             for (one, _) in &rows {
-                for (other, _) in rows.iter().filter(|(other, _)| are_one(one, other)) {
+                for (other, _) in rows.iter().filter(|(other, _)| are_ordered(one, other)) {
                     prop_assert_eq!(seen[&one.id], seen[&other.id]);
                 }
             }
             let queues = rows.iter().map(|(row, _)| &row.namespace).collect::<std::collections::BTreeSet<_>>().len();
-            let most = if is_parallel { 2 * queues } else { queues };
-            prop_assert!(batches.len() <= most);
+            let limit = if is_parallel { 2 * queues } else { queues };
+            prop_assert!(batches.len() <= limit);
         }
 
-        /// A cut takes the refused row and the rest of its line, and nothing else.
         #[test]
-        fn a_cut_takes_the_rest_of_its_line(lanes in proptest::collection::vec(prop::option::of(0..3_u8), 1..20), at in any::<prop::sample::Index>()) {
+        fn cut_removes_only_the_rest_of_the_lane(lanes in proptest::collection::vec(prop::option::of(0..3_u8), 1..20), at in any::<prop::sample::Index>()) {
             let rows: Vec<(Row, Arrival)> = lanes.iter().zip(0_i64..).map(|(lane, id)| row(id, *lane)).collect();
             let at = at.index(rows.len());
             let refused = rows[at].0.clone();
@@ -151,8 +150,8 @@ mod tests {
             prop_assert!(left.is_sorted());
             prop_assert_eq!(left.len() + cut.behind.len() + 1, lanes.len());
             for (lane, id) in lanes.iter().zip(0_i64..) {
-                let goes = id > refused.id && lane.is_some() && *lane == lanes[at];
-                prop_assert_eq!(cut.behind.contains(&id), goes);
+                let is_removed = id > refused.id && lane.is_some() && *lane == lanes[at];
+                prop_assert_eq!(cut.behind.contains(&id), is_removed);
             }
         }
     }

@@ -1,18 +1,17 @@
-//! Queues that the ledger takes nothing for at the moment.
+//! Per-queue back-off after failed deliveries.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::pace::{MOST_FAILING_MS, failing_ms};
 
-/// How many times as long as a try has taken a queue is left out after it, so that one which is not answered for leaves the others most
-/// of the time.
-const TIMES_ITS_TRY: u32 = 2;
+/// A queue is skipped for this multiple of the failed attempt's duration, so that an unresponsive queue cannot use up
+/// most of the relay's time.
+const ATTEMPT_TIME_FACTOR: u32 = 2;
 
-/// Queues of an outbox, as its rows spell them, whose rows are left where they are for a while, because the ledger took nothing for them
-/// while it took others.
+/// Queues that the relay skips temporarily, because delivery to them failed while other queues worked.
 ///
-/// Instants are spans since any beginning.
+/// Keyed by the `namespace` text of the outbox rows. Times are durations since an arbitrary origin.
 #[derive(Debug, Default)]
 pub struct Failing(BTreeMap<String, Failed>);
 
@@ -23,20 +22,20 @@ struct Failed {
 }
 
 impl Failing {
-    /// It took nothing for this queue, and said so `now`, after it had `taken` so long.
-    pub fn failed(&mut self, queue: &str, taken: Duration, now: Duration) {
+    /// Records that a delivery to `queue` failed at `now`, after running for `elapsed`.
+    pub fn failed(&mut self, queue: &str, elapsed: Duration, now: Duration) {
         let failed = self.0.entry(queue.to_owned()).or_default();
-        let most = Duration::from_millis(MOST_FAILING_MS);
-        let pause = Duration::from_millis(failing_ms(failed.times)).max(taken.saturating_mul(TIMES_ITS_TRY)).min(most);
+        let limit = Duration::from_millis(MOST_FAILING_MS);
+        let pause = Duration::from_millis(failing_ms(failed.times)).max(elapsed.saturating_mul(ATTEMPT_TIME_FACTOR)).min(limit);
         *failed = Failed { times: failed.times.saturating_add(1), until: now.saturating_add(pause) };
     }
 
-    /// It took what there was for this queue.
+    /// Resets the queue's back-off after a successful delivery.
     pub fn went_well(&mut self, queue: &str) {
         self.0.remove(queue);
     }
 
-    /// The queues that are to be left out now.
+    /// The queues to skip at `now`.
     pub fn left_out(&self, now: Duration) -> Vec<String> {
         self.0.iter().filter(|(_, failed)| now < failed.until).map(|(queue, _)| queue.clone()).collect()
     }
@@ -51,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_is_left_out_ever_longer_until_it_goes_well() {
+    fn backoff_grows_until_a_delivery_succeeds() {
         let (mut failing, mut now) = (Failing::default(), ms(7));
         for pause in [100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 15_000, 15_000] {
             failing.failed("a", ms(3), now);
@@ -65,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_not_answered_for_leaves_the_others_their_time() {
+    fn slow_failure_extends_the_backoff() {
         let mut failing = Failing::default();
         failing.failed("a", ms(7_000), ms(0));
         failing.failed("b", ms(15_000), ms(0));

@@ -1,23 +1,23 @@
-//! Rows of one look, judged.
+//! Validates the rows of one poll.
 
 use std::collections::HashSet;
 
 use super::{Batch, Held, Reason, Row};
 
-/// Rows that were judged.
+/// Polled rows, split into deliverable and undeliverable.
 #[derive(Debug, Default)]
 pub struct Judged {
-    /// What may be delivered.
+    /// The deliverable rows.
     pub batches: Vec<Batch>,
-    /// What never can.
+    /// The rows to quarantine.
     pub bad: Vec<(Row, Reason)>,
-    /// The numbers of all that were looked at.
+    /// The ids of all polled rows.
     pub ids: Vec<i64>,
 }
 
 impl Judged {
-    /// Judges rows of the outbox with this id, in their order, for a ledger that is parallel or not. What stands behind one that can't be
-    /// delivered is left for the look after that was put aside.
+    /// Validates and batches the rows of outbox `id`, in order. Rows that follow an undeliverable row in its lane are
+    /// left for a later poll, after that row has been quarantined.
     pub fn of(rows: Vec<Row>, id: &str, held: Held, is_parallel: bool) -> Self {
         let ids = rows.iter().map(|row| row.id).collect();
         let (mut good, mut bad) = (Vec::with_capacity(rows.len()), Vec::new());
@@ -45,7 +45,7 @@ mod tests {
     use crate::clock::Timestamp;
 
     #[test]
-    fn what_stands_behind_a_malformed_row_is_left() {
+    fn rows_behind_a_malformed_row_are_skipped() {
         let row = Row::staged;
         let (a, b) = (Some("a"), Some("b"));
         let rows = vec![

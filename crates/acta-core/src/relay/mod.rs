@@ -1,6 +1,6 @@
-//! What a relay decides: what becomes of the rows of an outbox, what a refusal does to them, and when it looks again.
+//! Relay policy: validation of outbox rows, handling of rejections, and poll timing.
 //!
-//! The source holds the rows and does what is said here; nothing in this module does I/O or reads a clock.
+//! A [`Source`] stores the rows and applies these decisions. This module does no I/O and reads no clock.
 
 mod batch;
 mod failing;
@@ -23,40 +23,41 @@ pub use row::{Arrival, Row, delivery_key, is_of_delivery, new_message};
 pub use source::{Discarded, Held, Look, Quarantined, Requeue, Source, Standing, Which, Why};
 pub use staged::Staged;
 
-/// How long a relay has an outbox to itself: so long its rows wait where it has died. It says so again in a third of that time.
+/// Default duration of a relay's exclusive lease on an outbox. If the relay crashes, delivery stalls for up to this
+/// long. The lease is renewed after a third of its duration.
 pub const HOLD: Span = Span::of(Duration::from_secs(10));
-/// The shortest time for which it may have one: below, it would do little else than say so.
-const LEAST_HOLD: Span = Span::of(Duration::from_millis(100));
-/// The longest time: a source's clock that was set back keeps others out for no longer than that.
+/// Minimum lease duration. With less, the relay would spend most of its time renewing.
+const MIN_LEASE: Span = Span::of(Duration::from_millis(100));
+/// Maximum lease duration. Also limits how long other relays are locked out if the source's clock is set back.
 pub const MOST_HOLD: Span = Span::of(Duration::from_mins(5));
-/// How long it waits for the ledger's answer.
+/// Timeout for a call to the ledger.
 pub const PATIENCE: Duration = Duration::from_secs(15);
-/// How many rows a relay delivers at once.
+/// Maximum number of rows delivered at once.
 pub const MOST_TAKEN: usize = 1_000;
-/// How many times the ledger may refuse a row before it is put into quarantine.
+/// Number of rejections after which a row is quarantined.
 pub const MOST_REFUSALS: u32 = 5;
-/// How long after a row may have arrived for the first time that is still known to the ledger for certain. Later nobody can tell
-/// whether it has, and it is put into quarantine instead.
+/// How long the ledger is guaranteed to remember a delivery. A row that may have been delivered longer ago cannot be
+/// deduplicated, so it is quarantined.
 pub const KNOWN_FOR: Span = Span::of(Duration::from_hours(89 * 24));
 
-/// Refuses a hold that is too short or too long.
+/// Rejects a lease duration that is out of range.
 pub fn check_hold(hold: Span) -> Result<()> {
-    if (LEAST_HOLD..=MOST_HOLD).contains(&hold) {
+    if (MIN_LEASE..=MOST_HOLD).contains(&hold) {
         return Ok(());
     }
-    Err(Error::invalid("hold", &hold.to_string(), format!("is not between {LEAST_HOLD} and {MOST_HOLD}")))
+    Err(Error::invalid("hold", &hold.to_string(), format!("is not between {MIN_LEASE} and {MOST_HOLD}")))
 }
 
-/// What is wrong with a row that is put into quarantine.
+/// The reason for quarantining a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// It is no job: what is wrong with it.
+    /// The row is not a valid job. Contains the validation error.
     Malformed(String),
-    /// The ledger has refused it as often as it may: what it said last.
+    /// The row reached the rejection limit. Contains the ledger's last error.
     Refused(String),
-    /// Its delivery was closed: somebody else put it aside, or discarded it, and did not come to say so in the outbox.
+    /// Another process closed the delivery in order to quarantine or discard the row, but did not update the outbox.
     Closed,
-    /// Nobody knows whether it was delivered.
+    /// The row is too old to determine whether it was delivered.
     OutcomeUnknown,
 }
 

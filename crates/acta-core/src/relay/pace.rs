@@ -1,4 +1,4 @@
-//! When a relay looks again, and what becomes of a refused row.
+//! Poll intervals and retry delays of the relay.
 
 use std::time::Duration;
 
@@ -6,51 +6,51 @@ use super::MOST_REFUSALS;
 use crate::policy::{Backoff, Span};
 use crate::random::Random;
 
-/// How long a relay that found nothing waits, unless it is woken or told otherwise.
+/// Default delay after an empty poll, unless the relay is woken earlier.
 pub const IDLE: Duration = Duration::from_millis(50);
-/// How long one waits at least and at most that could move nothing of what it found, and how many times as long as its look has
-/// taken: what stays may be much, but a look may also have been slow for another reason.
+/// After a poll that made no progress, the delay is a multiple of the poll's duration, because rereading many stuck
+/// rows is expensive. The delay is bounded, because the poll may have been slow for another reason.
 const UNMOVED_MS: u64 = 50;
 const MOST_UNMOVED_MS: u64 = 2_000;
-const TIMES_ITS_LOOK: u64 = 9;
-/// How long one waits that has seen another one at work.
-const STANDING_BY_MS: u64 = 250;
-/// How long it waits when the ledger or the source does not answer: doubled each time, up to the most.
+const POLL_TIME_FACTOR: u64 = 9;
+/// Poll interval while another relay holds the lease.
+const STANDBY_MS: u64 = 250;
+/// Initial delay after a ledger or source failure. Doubles up to the maximum.
 const FAILING_MS: u64 = 100;
 pub(super) const MOST_FAILING_MS: u64 = 15_000;
-/// The delay behind a refusal, doubled each time.
-const REFUSED: Backoff =
+/// Retry back-off for a rejected row.
+const REJECTION_BACKOFF: Backoff =
     Backoff::Doubling { initial: Span::of(Duration::from_secs(1)), max: Span::of(Duration::from_mins(1)) };
 
-/// What becomes of a row that the ledger has refused.
+/// The action to take for a rejected row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// It is tried again after so many milliseconds.
+    /// Retry after this many milliseconds.
     Later(i64),
-    /// It is put into quarantine.
+    /// Quarantine the row.
     Quarantine,
 }
 
-/// What becomes of a row that was refused so many times before, and now again.
+/// Decides whether to retry or quarantine a row that has just been rejected.
 pub fn after_refusal(refusals_before: u32, random: &mut dyn Random) -> Next {
     let refusals = refusals_before.saturating_add(1);
-    if refusals >= MOST_REFUSALS { Next::Quarantine } else { Next::Later(REFUSED.delay_ms(refusals, random)) }
+    if refusals >= MOST_REFUSALS { Next::Quarantine } else { Next::Later(REJECTION_BACKOFF.delay_ms(refusals, random)) }
 }
 
-/// What a relay has found.
+/// The outcome of a poll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// Nothing that may be delivered now.
+    /// No row is deliverable now.
     Nothing,
-    /// Something, so that another look is due at once.
+    /// Rows were found, so the relay polls again immediately.
     Something,
-    /// Rows of which none has gone: somebody has them locked, or they are to be tried again. And how many milliseconds that look took.
+    /// Rows were found, but all were locked or must be retried. Contains the poll's duration in milliseconds.
     Unmoved(u64),
-    /// Another relay at work.
+    /// Another relay holds the lease.
     Another,
 }
 
-/// When a relay looks again.
+/// Computes the delay before the next poll.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
     failures: u32,
@@ -64,36 +64,36 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// Of a relay that waits so long when it found nothing.
+    /// Uses `idle` as the delay after an empty poll.
     pub fn of(idle: Duration) -> Self {
         Self { failures: 0, idle_ms: u64::try_from(idle.as_millis()).unwrap_or(u64::MAX) }
     }
 
-    /// A look that went well; how long to wait before the next one.
+    /// Records a successful poll and returns the delay in milliseconds.
     pub fn went_well(&mut self, found: Found) -> u64 {
         self.failures = 0;
         match found {
             Found::Nothing => self.idle_ms,
-            Found::Unmoved(look_ms) => look_ms.saturating_mul(TIMES_ITS_LOOK).clamp(UNMOVED_MS, MOST_UNMOVED_MS),
+            Found::Unmoved(poll_ms) => poll_ms.saturating_mul(POLL_TIME_FACTOR).clamp(UNMOVED_MS, MOST_UNMOVED_MS),
             Found::Something => 0,
-            Found::Another => STANDING_BY_MS,
+            Found::Another => STANDBY_MS,
         }
     }
 
-    /// The source or the ledger did not answer; how long to wait.
+    /// Records a source or ledger failure and returns the delay in milliseconds.
     pub fn failed(&mut self) -> u64 {
         let pause = failing_ms(self.failures);
         self.failures = self.failures.saturating_add(1);
         pause
     }
 
-    /// Whether nothing has answered since the last look that went well.
+    /// Whether the latest poll failed.
     pub fn is_failing(&self) -> bool {
         self.failures > 0
     }
 }
 
-/// How long it waits that was not answered so many times before, and now again.
+/// The back-off in milliseconds after a failure that follows `failures_before` others.
 pub(super) fn failing_ms(failures_before: u32) -> u64 {
     FAILING_MS.saturating_mul(1 << failures_before.min(16)).min(MOST_FAILING_MS)
 }
@@ -104,7 +104,7 @@ mod tests {
     use crate::random::Seeded;
 
     #[test]
-    fn the_fifth_refusal_is_the_last() {
+    fn fifth_rejection_quarantines_the_row() {
         let mut random = Seeded::new(1);
         let delays: Vec<Next> = (0..5).map(|before| after_refusal(before, &mut random)).collect();
         assert_eq!(delays[4], Next::Quarantine);
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_is_asked_after_ever_more_seldom() {
+    fn polling_backs_off_during_an_outage() {
         let mut pace = Pace::default();
         assert_eq!((pace.went_well(Found::Nothing), pace.went_well(Found::Something)), (50, 0));
         let pauses: Vec<u64> = (0..10).map(|_| pace.failed()).collect();

@@ -9,68 +9,67 @@ use crate::name::{Label, Name, Namespace};
 use crate::random::Random;
 use crate::store::{Dedup, NewJob};
 
-/// A row, as the application has staged it.
+/// An outbox row staged by the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// Its number, in the order of staging.
+    /// The row id, increasing in staging order.
     pub id: i64,
-    /// What names it and no other row, given at staging.
+    /// The unique message id, assigned at staging.
     pub message: String,
-    /// The queue, as its path.
+    /// The path of the target queue.
     pub namespace: String,
-    /// The job definition.
+    /// The name of the job definition.
     pub name: Option<String>,
-    /// JSON.
+    /// The payload, as JSON.
     pub payload: String,
-    /// The line that it stands in, in the outbox and in the ledger.
+    /// The lane, which orders the row in both the outbox and the ledger.
     pub lane: Option<String>,
     /// The application's own deduplication key.
     pub dedup_key: Option<String>,
-    /// What else is said of the job, as a JSON object.
+    /// Further job options, as a JSON object.
     pub options: Option<String>,
-    /// How often the ledger has refused it.
+    /// Number of times the ledger has rejected the row.
     pub refusals: u32,
-    /// When it was staged, by the source's clock.
+    /// When the row was staged, on the source's clock.
     pub staged_at: Timestamp,
-    /// When it was last let out of quarantine: then it had not arrived.
+    /// When the row was last requeued from quarantine. It had not been delivered at that time.
     pub requeued_at: Option<Timestamp>,
-    /// Whether rows of its line were parked behind it when it was looked at.
+    /// Whether later rows of the same lane were parked when the row was polled.
     pub has_behind: bool,
 }
 
-/// A row as the ledger takes it.
+/// A validated row, ready for delivery to the ledger.
 #[derive(Clone, Debug)]
 pub struct Arrival {
-    /// Where to.
+    /// The target namespace.
     pub namespace: Namespace,
-    /// The key of its delivery.
+    /// The idempotency key of the delivery.
     pub key: Label,
     /// The job.
     pub job: NewJob,
 }
 
-/// What the keys of all deliveries begin with.
-const DELIVERY: &str = "outbox:";
+const DELIVERY_PREFIX: &str = "outbox:";
 
-/// The key of a delivery: of which outbox, and which row of it. Neither is ever given twice, so that two shops never collide and a
-/// table that was restored or truncated repeats nothing.
+/// Builds a delivery's idempotency key from the outbox id and the message id. Neither id is ever reused, so keys stay
+/// unique across applications and after a table is restored or truncated.
 pub fn delivery_key(source: &str, message: &str) -> Result<Label, Error> {
-    Label::new("delivery", &format!("{DELIVERY}{source}:{message}"))
+    Label::new("delivery", &format!("{DELIVERY_PREFIX}{source}:{message}"))
 }
 
-/// Whether a key is that of a delivery.
+/// Whether `key` is a delivery key.
 pub fn is_of_delivery(key: &Label) -> bool {
-    key.as_str().starts_with(DELIVERY)
+    key.as_str().starts_with(DELIVERY_PREFIX)
 }
 
-/// A message that nobody has given yet, as the table itself gives them: the instant and chance.
+/// Generates a message id in the format of the column default: a timestamp followed by random digits.
 pub fn new_message(at: Timestamp, random: &mut dyn Random) -> String {
-    let chance = u128::from(random.next_u64()) << 16 | u128::from(random.next_u64() & 0xffff);
-    format!("{:012x}{chance:020x}", at.as_millis())
+    let suffix = u128::from(random.next_u64()) << 16 | u128::from(random.next_u64() & 0xffff);
+    format!("{:012x}{suffix:020x}", at.as_millis())
 }
 
 impl Row {
-    /// One that has just been staged.
+    /// Creates a newly staged row.
     #[cfg(test)]
     pub(super) fn staged(id: i64, lane: Option<&str>, payload: &str) -> Self {
         Self {
@@ -89,14 +88,14 @@ impl Row {
         }
     }
 
-    /// The line that orders it, if it names one.
+    /// The row's namespace and lane, if it has a lane.
     pub fn line(&self) -> Option<(&str, &str)> {
         self.lane.as_deref().map(|lane| (self.namespace.as_str(), lane))
     }
 
-    /// What the ledger is to take, or why it is put into quarantine.
+    /// Converts the row to a job, or returns the reason to quarantine it.
     pub fn judge(&self, source: &str, held: Held) -> Result<Arrival, Reason> {
-        // At the earliest it has arrived then.
+        // The earliest time at which the row could have been delivered.
         let since = held.since.max(self.requeued_at.unwrap_or(self.staged_at));
         if held.now.since_ms(since) > KNOWN_FOR.as_millis() {
             return Err(Reason::OutcomeUnknown);
@@ -107,14 +106,14 @@ impl Row {
     fn arrival(&self, source: &str) -> Result<Arrival, Error> {
         let options: Options = match &self.options {
             None => Options::default(),
-            // An array would be taken for the fields in their order.
+            // Serde would accept an array as positional fields.
             Some(text) if !text.trim_start().starts_with('{') => {
                 return Err(Error::invalid("options", text, "is no JSON object"));
             }
             Some(text) => {
-                let wrong =
+                let error_of =
                     |fault: serde_json::Error| Error::invalid("options", text, format!("can't be read: {fault}"));
-                serde_json::from_str(text).map_err(wrong)?
+                serde_json::from_str(text).map_err(error_of)?
             }
         };
         let text = |what, text: &Option<String>| text.as_deref().map(|text| Label::new(what, text)).transpose();
@@ -160,12 +159,12 @@ mod tests {
         Held { since: Timestamp::from_millis(since_ms), now: Timestamp::from_millis(now_ms) }
     }
 
-    fn wrong(row: &Row) -> String {
+    fn error_of(row: &Row) -> String {
         row.judge("shop", held(0, 0)).unwrap_err().to_string()
     }
 
     #[test]
-    fn a_row_becomes_the_job_that_it_names() {
+    fn row_converts_to_a_job() {
         let options = r#"{"maxAttempts": 4, "lease": "2m", "key": "INV-1", "whileLive": true, "backoff": "none"}"#;
         let row = Row { options: Some(options.into()), dedup_key: Some("once".into()), ..row() };
         let Arrival { namespace, key, job } = row.judge("shop", held(0, 0)).unwrap();
@@ -177,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_staged_comes_out_as_it_went_in() {
+    fn staged_job_round_trips() {
         let label = |text: &str| Label::new("label", text).ok();
         let job = NewJob {
             name: Name::new("name", "send").ok(),
@@ -202,11 +201,11 @@ mod tests {
             assert_eq!(format!("{:?}", arrival.job), format!("{job:?}"));
         }
         let job = NewJob { priority: Some(7), ..NewJob::new(Json::null()) };
-        assert!(Staged::of(&"queues/mail".parse().unwrap(), &job).is_err(), "refused where it is staged");
+        assert!(Staged::of(&"queues/mail".parse().unwrap(), &job).is_err(), "staging should reject the job");
     }
 
     #[test]
-    fn what_is_no_job_is_told_at_once() {
+    fn malformed_row_reports_the_invalid_field() {
         for (row, what) in [
             (Row { payload: "{".into(), ..row() }, "JSON"),
             (Row { namespace: "../x".into(), ..row() }, "../x"),
@@ -216,13 +215,13 @@ mod tests {
             (Row { options: Some("{\"priority\": 5}".into()), ..row() }, "priority"),
             (Row { options: Some("[]".into()), ..row() }, "options"),
         ] {
-            let told = wrong(&row);
-            assert!(told.starts_with("malformed: ") && told.contains(what), "{what}: {told}");
+            let actual = error_of(&row);
+            assert!(actual.starts_with("malformed: ") && actual.contains(what), "{what}: {actual}");
         }
     }
 
     #[test]
-    fn a_new_message_is_like_those_of_the_table() {
+    fn new_message_id_matches_the_column_format() {
         let mut random = crate::random::Seeded::new(1);
         let mut new = || new_message(Timestamp::from_millis(1_700_000_000_000), &mut random);
         let (one, other) = (new(), new());
@@ -232,13 +231,13 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_may_have_arrived_too_long_ago_is_not_delivered() {
-        assert!(KNOWN_FOR < TOMBSTONE, "a day before the ledger forgets");
+    fn row_older_than_the_dedup_window_is_quarantined() {
+        assert!(KNOWN_FOR < TOMBSTONE, "tombstones must outlast the deduplication window");
         let late = KNOWN_FOR.as_millis();
         assert!(row().judge("shop", held(0, late)).is_ok());
         assert_eq!(row().judge("shop", held(0, late + 1)).unwrap_err(), Reason::OutcomeUnknown);
-        assert!(row().judge("shop", held(1, late + 1)).is_ok(), "nobody has delivered before");
+        assert!(row().judge("shop", held(1, late + 1)).is_ok(), "the window starts at the first possible delivery");
         let requeued = Row { requeued_at: Some(Timestamp::from_millis(1)), ..row() };
-        assert!(requeued.judge("shop", held(0, late + 1)).is_ok(), "it had not arrived by then");
+        assert!(requeued.judge("shop", held(0, late + 1)).is_ok(), "a requeue restarts the window");
     }
 }

@@ -1,4 +1,4 @@
-//! The seam to the application's database.
+//! The interface to the application's database.
 
 use async_trait::async_trait;
 
@@ -7,133 +7,131 @@ use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::policy::Span;
 
-/// What a relay sees.
+/// The result of polling an outbox.
 #[derive(Clone, Debug, Default)]
 pub struct Look {
-    /// What may be delivered, in the order of its numbers.
+    /// The deliverable rows, ordered by id.
     pub rows: Vec<Row>,
-    /// Whether there was anything at all: then another look is due at once.
+    /// Whether the poll saw any rows. If so, the relay polls again immediately.
     pub has_found: bool,
 }
 
-/// An outbox that a relay has to itself.
+/// A relay's exclusive lease on an outbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Held {
-    /// Since when rows may have arrived that are still here.
+    /// The earliest time at which a row still in the outbox could have been delivered.
     pub since: Timestamp,
-    /// The instant of the source's clock.
+    /// The current time on the source's clock.
     pub now: Timestamp,
 }
 
-/// How an outbox stands.
+/// Backlog statistics of an outbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
-    /// To be delivered.
+    /// Rows awaiting delivery.
     pub pending: u64,
-    /// Behind the first of its line.
+    /// Rows waiting for an earlier row of their lane.
     pub parked: u64,
-    /// To be tried again later.
+    /// Rows waiting for a retry.
     pub deferred: u64,
-    /// Refused for good.
+    /// Rows in quarantine.
     pub quarantined: u64,
-    /// When the oldest of those that are still to be delivered was staged.
+    /// When the oldest row awaiting delivery was staged.
     pub oldest: Option<Timestamp>,
-    /// The instant of the source's clock.
+    /// The current time on the source's clock.
     pub now: Timestamp,
-    /// Which relay has it, and until when it has at least.
+    /// The relay that holds the lease, and the lease's expiry time.
     pub relay: Option<(String, Timestamp)>,
 }
 
 /// A row in quarantine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Quarantined {
-    /// As it was staged.
+    /// The row as staged.
     pub row: Row,
-    /// Since when it is there.
+    /// When the row was quarantined.
     pub quarantined_at: Option<Timestamp>,
-    /// Why.
+    /// The reason for the quarantine.
     pub fault: Option<String>,
 }
 
-/// A row that is gone for good.
+/// The archive record of a discarded row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Discarded {
-    /// As it was in quarantine.
+    /// The row as it was in quarantine.
     pub quarantined: Quarantined,
-    /// When it went.
+    /// When the row was discarded.
     pub discarded_at: Timestamp,
-    /// What was said of that.
+    /// Who discarded the row, and why.
     pub why: Why,
 }
 
-/// Who lets rows go for good, and why.
+/// Audit information for a discard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Why {
-    /// Who.
+    /// Who discarded the rows.
     pub actor: Option<String>,
-    /// Why.
+    /// The reason given.
     pub reason: Option<String>,
 }
 
-/// Which rows in quarantine, or of those that went from there for good.
+/// A filter for quarantined or discarded rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Which {
-    /// Of this queue, by its path.
+    /// Only rows for the queue with this path.
     pub namespace: Option<String>,
-    /// Of this lane.
+    /// Only rows in this lane.
     pub lane: Option<String>,
-    /// These.
+    /// Only rows with these ids.
     pub ids: Option<Vec<i64>>,
-    /// Behind this number.
+    /// Only rows with an id greater than this.
     pub after: i64,
-    /// At most so many.
+    /// Maximum number of rows.
     pub limit: usize,
 }
 
-/// A row in quarantine that is to be delivered. As the message that it was it never will: its delivery is closed.
+/// A quarantined row to requeue. It needs a new message id, because the ledger has closed delivery of the old one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Requeue {
-    /// Its number.
+    /// The row id.
     pub id: i64,
-    /// The message that it was.
+    /// The old message id.
     pub message: String,
-    /// The message that it is from now on.
+    /// The new message id.
     pub anew: String,
 }
 
-/// An outbox in the application's own database. Each verb is a transaction of its own, or several; none waits for the ledger.
+/// An outbox in the application's database. Each operation uses its own transactions and never waits for the ledger.
 ///
-/// Instants are the source's own. What a relay has seen may have changed by the time it says what has become of it: a verb changes
-/// nothing then.
+/// Timestamps come from the source's clock. An update has no effect on a row that changed after it was polled.
 #[async_trait]
 pub trait Source: Send + Sync + std::fmt::Debug {
-    /// The id of this outbox, given once when its table was made.
+    /// The outbox id, assigned when the table was created.
     async fn id(&self) -> Result<String>;
-    /// One relay has the outbox to itself for so long a time, so that no two do the same work; none where another one has it.
-    /// `is_clear` if it has seen, since it said so last, that no row was there.
+    /// Acquires or renews the exclusive lease, which prevents duplicate work. Returns `None` if another relay holds it.
+    /// `is_clear` is whether the relay has seen the outbox empty since the last renewal.
     async fn hold(&self, relay: &str, hold: Span, is_clear: bool) -> Result<Option<Held>>;
-    /// The relay has it no longer.
+    /// Releases the lease.
     async fn let_go(&self, relay: &str) -> Result<()>;
-    /// The first rows that may be delivered, at most so many, but for those `in_hand` and those whose `namespace` is `left_out`. Rows
-    /// behind one that waits are parked.
-    async fn look(&self, most: usize, in_hand: &[i64], left_out: &[String]) -> Result<Look>;
-    /// They are delivered: they go, and what was parked behind them comes. How many there were; what somebody else has locked stays.
+    /// Polls for up to `limit` deliverable rows, excluding the ids in `in_flight` and the namespaces in `skipped`.
+    /// Parks rows that follow a waiting row in their lane.
+    async fn look(&self, limit: usize, in_flight: &[i64], skipped: &[String]) -> Result<Look>;
+    /// Deletes delivered rows and unparks their successors. Skips locked rows. Returns the number deleted.
     async fn remove(&self, rows: &[Row]) -> Result<u64>;
-    /// The ledger has refused the row, which is tried again after the delay; what stands behind it waits with it. What somebody else has
-    /// locked stays as it is.
+    /// Schedules a rejected row for a retry after `delay` and parks the rows `behind` it. Skips locked rows.
     async fn defer(&self, row: &Row, behind: &[i64], delay: Span, fault: &str) -> Result<()>;
-    /// The row is put aside, and its line goes on. What somebody else has locked stays as it is.
+    /// Quarantines the row and unblocks its lane. Skips locked rows.
     async fn quarantine(&self, row: &Row, reason: &Reason) -> Result<()>;
-    /// How it stands.
+    /// Returns backlog statistics.
     async fn standing(&self) -> Result<Standing>;
-    /// Rows in quarantine, in the order of their numbers.
-    async fn quarantined(&self, which: &Which) -> Result<Vec<Quarantined>>;
-    /// Rows in quarantine are to be delivered, each as another message; how many there were.
+    /// Lists quarantined rows, ordered by id.
+    async fn quarantined(&self, filter: &Which) -> Result<Vec<Quarantined>>;
+    /// Requeues quarantined rows under new message ids. Returns the number requeued.
     async fn requeue(&self, rows: &[Requeue]) -> Result<u64>;
-    /// Rows in quarantine are kept among the discarded, where they are to be discarded next.
+    /// Archives quarantined rows before they are discarded.
     async fn keep(&self, ids: &[i64], why: &Why) -> Result<()>;
-    /// Rows in quarantine go; how many there were.
+    /// Deletes quarantined rows. Returns the number deleted.
     async fn discard(&self, ids: &[i64]) -> Result<u64>;
-    /// Rows that were kept, in the order of their numbers.
-    async fn discarded(&self, which: &Which) -> Result<Vec<Discarded>>;
+    /// Lists archived rows, ordered by id.
+    async fn discarded(&self, filter: &Which) -> Result<Vec<Discarded>>;
 }

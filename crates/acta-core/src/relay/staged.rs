@@ -1,4 +1,4 @@
-//! What an application stages.
+//! Converts a job to the column values of an outbox row.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ use crate::policy::{Backoff, Span};
 use crate::store::NewJob;
 use crate::traceparent::Traceparent;
 
-/// What else may be said of a job: the words of the ledger's own `enqueue_many`.
+/// The `options` column. Uses the same keys as the ledger's `enqueue_many`.
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct Options {
@@ -35,25 +35,25 @@ pub(super) struct Options {
     pub(super) traceparent: Option<Traceparent>,
 }
 
-/// A row that is about to be staged: what stands in the columns that are the application's.
+/// The values that an application inserts into the outbox.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Staged {
-    /// The queue, as its path.
+    /// The path of the target queue.
     pub namespace: String,
-    /// The job definition.
+    /// The name of the job definition.
     pub name: Option<String>,
-    /// JSON.
+    /// The payload, as JSON.
     pub payload: String,
-    /// The line to stand in.
+    /// The lane.
     pub lane: Option<String>,
     /// The application's own deduplication key.
     pub dedup_key: Option<String>,
-    /// What else is said of the job, as a JSON object.
+    /// Further job options, as a JSON object.
     pub options: Option<String>,
 }
 
 impl Staged {
-    /// The row of a job. What no ledger would take is refused here, while the application can still do something about it.
+    /// Converts a job to a row. Rejects an invalid job now, while the application can still handle the error.
     pub fn of(namespace: &Namespace, job: &NewJob) -> Result<Self> {
         job.check(namespace.family(), None)?;
         let options = Options {

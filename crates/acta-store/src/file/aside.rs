@@ -1,4 +1,4 @@
-//! What stands beside the items of a file, item by item.
+//! Per-job metadata, stored under a queue file's `ledger` key.
 
 use std::collections::VecDeque;
 
@@ -6,10 +6,10 @@ use acta_core::job::{KeyHold, Settled};
 use acta_core::{Backoff, Json, Name, Span, State, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// The highest number that is read: a count goes on from it, far below the end of all numbers.
+/// The largest counter value accepted from a file. Leaves room to increment without overflow.
 pub(super) const MOST_NUMBER: u64 = 1 << 60;
 
-/// What the ledger knows of an item and does not show in it; only what can't be told from the item itself.
+/// Internal job fields that the item does not show. A field is stored only if it cannot be derived from the item.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Aside {
@@ -35,7 +35,7 @@ pub(super) struct Aside {
     pub(super) steps: Vec<(String, Json)>,
 }
 
-/// How a job holds its deduplication key, where that is not until its tombstone expires.
+/// The stored form of [`KeyHold`], written only if it differs from the default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Hold {
@@ -64,7 +64,7 @@ impl From<Hold> for KeyHold {
     }
 }
 
-/// How the last claim was settled.
+/// The stored form of [`Settled`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Mark {

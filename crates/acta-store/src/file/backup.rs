@@ -1,4 +1,4 @@
-//! A copy of a ledger's files.
+//! Backup of a file ledger.
 
 use std::path::{Path, PathBuf};
 
@@ -6,9 +6,9 @@ use acta_core::Result;
 
 use super::disk::{self, unavailable};
 
-/// Copies `files`, all below `root`, to the same places below `to`, where nothing may be yet.
+/// Copies `files` from under `root` to the same relative paths under `to`, which must not exist.
 ///
-/// The copy is made beside, and takes its name when it is whole.
+/// Writes to a temporary sibling directory and renames it when the copy is complete.
 pub(super) fn copy(root: &Path, files: &[PathBuf], to: &Path) -> Result<()> {
     crate::filesystem::refuse_existing(to)?;
     let beside = crate::filesystem::beside(to);

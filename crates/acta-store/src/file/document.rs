@@ -1,4 +1,4 @@
-//! A namespace as a text: the items as everybody sees them, and beside them what else the ledger keeps.
+//! Reads and writes a queue file: the public items, followed by the ledger's metadata.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -26,14 +26,14 @@ struct Key {
     expires_at: Option<Timestamp>,
 }
 
-/// What a file says, and what had to be completed in it, item by item: after a change by hand, or of an unfinished one.
+/// A parsed queue file, with the repairs needed after a manual or incomplete edit.
 #[derive(Debug)]
 pub(super) struct Read {
     pub(super) contents: Contents,
     pub(super) mended: Vec<String>,
 }
 
-/// Reads the file of `namespace`. New numbers, for items that have none, come from `common`.
+/// Parses the file of `namespace`. Items without a row number get one from `common`.
 pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, text: &str) -> Result<Read, Flaw> {
     let mut members: Fields<'_> = text::read(text, text)?;
     let Some(items) = members.take(text, "items")? else {
@@ -49,7 +49,7 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
     let paused = members.read(text, "paused")?.unwrap_or_default();
     let settings: QueueSettings = members.read(text, "settings")?.unwrap_or_default();
     let paused_lanes: BTreeSet<Label> = members.read(text, "pausedLanes")?.unwrap_or_default();
-    let mut asides: BTreeMap<JobId, Aside> = members.read(text, "ledger")?.unwrap_or_default();
+    let mut metadata: BTreeMap<JobId, Aside> = members.read(text, "ledger")?.unwrap_or_default();
     let keys: BTreeMap<Label, Key> = members.read(text, "keys")?.unwrap_or_default();
     let events = members.take(text, "events")?;
     let mut contents = Contents::new(Queue { namespace: namespace.clone(), settings, paused });
@@ -64,7 +64,7 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
         if rows.insert(id.clone(), 0).is_some() {
             return Err(Flaw::at(text, start_of(index), format!("the id {id} is there twice")));
         }
-        let aside = asides.remove(&id).unwrap_or_default();
+        let aside = metadata.remove(&id).unwrap_or_default();
         if [aside.row, aside.place].into_iter().flatten().any(|number| number > MOST_NUMBER) {
             return Err(Flaw::at(
                 text,
@@ -114,7 +114,7 @@ fn history(text: &str, events: Option<&str>, rows: &HashMap<JobId, u64>) -> Resu
             None => None,
             Some(id) => match rows.get(id) {
                 Some(row) => Some(*row),
-                // Of an item that somebody has taken out of the file.
+                // The entry's item was removed from the file.
                 None => continue,
             },
         };
@@ -123,22 +123,22 @@ fn history(text: &str, events: Option<&str>, rows: &HashMap<JobId, u64>) -> Resu
     Ok(history)
 }
 
-fn written(record: &KeyRecord) -> Key {
+fn stored_key(record: &KeyRecord) -> Key {
     let KeyRecord { id, state, digest, expires_at } = record.clone();
     Key { item: id, state, digest, expires_at }
 }
 
-/// The text of a namespace.
+/// Serialises a namespace.
 pub(super) fn write(contents: &Contents) -> serde_json::Result<Vec<u8>> {
-    let mut text = serde_json::to_vec_pretty(&Whole(contents))?;
+    let mut text = serde_json::to_vec_pretty(&Document(contents))?;
     text.push(b'\n');
     Ok(text)
 }
 
-struct Whole<'a>(&'a Contents);
+struct Document<'a>(&'a Contents);
 
 #[derive(Serialize)]
-struct Line<'a> {
+struct ItemRecord<'a> {
     #[serde(flatten)]
     item: Item,
     #[serde(flatten)]
@@ -153,13 +153,13 @@ struct Event<'a> {
     entry: &'a Entry,
 }
 
-impl Serialize for Whole<'_> {
+impl Serialize for Document<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Contents { queue, jobs, lanes, keys, history, signals, steps, foreign } = self.0;
         let mut in_order: Vec<&Job> = jobs.values().collect();
         in_order.sort_by_key(|job| job.standing.place);
         let mut map = serializer.serialize_map(None)?;
-        let line = |job: &&Job| Line {
+        let line = |job: &&Job| ItemRecord {
             item: Item::new(&queue.namespace, job),
             unknown: Members(foreign.of_jobs.get(&job.row).map_or(&[], Vec::as_slice)),
         };
@@ -175,19 +175,19 @@ impl Serialize for Whole<'_> {
         if !paused.is_empty() {
             map.serialize_entry("pausedLanes", &paused)?;
         }
-        let mut asides = BTreeMap::new();
+        let mut metadata = BTreeMap::new();
         for job in in_order {
             let mut aside = line::aside(queue, job);
             aside.signals = signals.get(&job.row).cloned().unwrap_or_default();
             aside.steps = steps.get(&job.row).cloned().unwrap_or_default();
             if aside != Aside::default() {
-                asides.insert(&job.identity.id, aside);
+                metadata.insert(&job.identity.id, aside);
             }
         }
-        if !asides.is_empty() {
-            map.serialize_entry("ledger", &asides)?;
+        if !metadata.is_empty() {
+            map.serialize_entry("ledger", &metadata)?;
         }
-        let keys: BTreeMap<&Label, Key> = keys.iter().map(|(key, record)| (key, written(record))).collect();
+        let keys: BTreeMap<&Label, Key> = keys.iter().map(|(key, record)| (key, stored_key(record))).collect();
         if !keys.is_empty() {
             map.serialize_entry("keys", &keys)?;
         }

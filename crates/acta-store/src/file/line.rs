@@ -1,4 +1,4 @@
-//! An item of a file: from the members that everybody sees to the job, and what has to stand aside.
+//! Converts between a job and its stored form, a public item plus metadata.
 
 use acta_core::job::{Exception, FailureKind, KeyHold, Settled};
 use acta_core::policy::{DEFAULT_PRIORITY, MOST_PRIORITY};
@@ -16,8 +16,8 @@ struct Wait {
     until: Option<Timestamp>,
 }
 
-/// The states, in the order in which a family's word means them where nothing else is said.
-const MEANT: [State; 9] = [
+/// A status name that covers several states resolves to the first match in this list.
+const STATE_PRECEDENCE: [State; 9] = [
     State::Ready,
     State::Claimed,
     State::Running,
@@ -29,7 +29,7 @@ const MEANT: [State; 9] = [
     State::Blocked,
 ];
 
-/// Reads an item. It has no row, no place and no lane number yet: these depend on the others.
+/// Parses an item. The row number, position and lane number depend on the other items and are assigned later.
 pub(super) fn read(
     queue: &Queue,
     text: &str,
@@ -37,10 +37,10 @@ pub(super) fn read(
     fields: &mut Fields<'_>,
     aside: &Aside,
     now: Timestamp,
-    mended: &mut Vec<String>,
+    repairs: &mut Vec<String>,
 ) -> Result<Job, Flaw> {
     let family = queue.namespace.family();
-    // Where it is says whose it is.
+    // The file's path determines the namespace, so these fields are ignored.
     let _: Option<Json> = fields.read(text, "queue")?;
     let _: Option<Json> = fields.read(text, "namespace")?;
     let identity = Identity {
@@ -50,7 +50,7 @@ pub(super) fn read(
             Some(part) => Json::new(part).map_err(|fault| Flaw::at(text, part, fault))?,
         },
         created_at: fields.read(text, "createdAt")?.unwrap_or_else(|| {
-            mended.push(format!("{id}: it had no createdAt"));
+            repairs.push(format!("{id}: it had no createdAt"));
             now
         }),
         name: fields.read(text, "name")?,
@@ -104,11 +104,11 @@ pub(super) fn read(
     let mut job = Job { row: 0, identity, standing, detail };
     job.standing.key_hold = aside.key_hold.map_or_else(|| key_hold(&job.identity), Into::into);
     let mut before = job.standing.clone();
-    agree(queue, &mut job, now);
-    // When a finished job may go is mostly not written, since it can be told.
+    reconcile(queue, &mut job, now);
+    // `prune_at` is usually derived rather than stored, so filling it in is not a repair.
     before.prune_at = job.standing.prune_at;
     if job.standing != before {
-        mended.push(format!("{id}: what belongs to its status was completed"));
+        repairs.push(format!("{id}: what belongs to its status was completed"));
     }
     Ok(job)
 }
@@ -126,11 +126,11 @@ fn max_attempts(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<u
     let Some(part) = fields.take(text, "maxAttempts")? else { return Ok(family.max_attempts()) };
     match text::read(text, part)? {
         0 => Err(Flaw::at(text, part, "maxAttempts 0 leaves no attempt at all")),
-        most => Ok(most),
+        limit => Ok(limit),
     }
 }
 
-/// A number that the ledger counts on from.
+/// Reads a counter, rejecting values that could overflow when incremented.
 fn number(text: &str, fields: &mut Fields<'_>, name: &str) -> Result<u64, Flaw> {
     let Some(part) = fields.take(text, name)? else { return Ok(0) };
     let number = text::read(text, part)?;
@@ -144,21 +144,21 @@ fn checked(text: &str, part: &str) -> Result<Json, Flaw> {
     Json::new(part).map_err(|fault| Flaw::at(text, part, fault))
 }
 
-/// The state that the words say, and whether they say that it is a business failure.
+/// Returns the item's state and whether its status denotes a business failure.
 ///
-/// `status` is what people change; `state` says more only as long as it agrees with it.
+/// Users edit `status`, so `state` applies only if it is consistent with `status`.
 fn state(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<(State, bool), Flaw> {
-    let told: Option<State> = fields.read(text, "state")?;
-    let Some(part) = fields.take(text, "status")? else { return Ok((told.unwrap_or(State::Ready), false)) };
+    let explicit: Option<State> = fields.read(text, "state")?;
+    let Some(part) = fields.take(text, "status")? else { return Ok((explicit.unwrap_or(State::Ready), false)) };
     let word: String = text::read(text, part)?;
     let means = |state: State| family.word(state, false) == word || family.word(state, true) == word;
-    let state = told.filter(|&state| means(state)).or_else(|| MEANT.into_iter().find(|&state| means(state)));
+    let state = explicit.filter(|&state| means(state)).or_else(|| STATE_PRECEDENCE.into_iter().find(|&state| means(state)));
     let Some(state) = state else {
-        let mut words: Vec<&str> =
-            MEANT.iter().flat_map(|&state| [false, true].map(|is| family.word(state, is))).collect();
-        words.sort_unstable();
-        words.dedup();
-        return Err(Flaw::at(text, part, format!("status {word:?} is none of {}", words.join(", "))));
+        let mut statuses: Vec<&str> =
+            STATE_PRECEDENCE.iter().flat_map(|&state| [false, true].map(|is| family.word(state, is))).collect();
+        statuses.sort_unstable();
+        statuses.dedup();
+        return Err(Flaw::at(text, part, format!("status {word:?} is none of {}", statuses.join(", "))));
     };
     Ok((state, family.word(state, false) != word))
 }
@@ -175,10 +175,10 @@ fn priority(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<u8, F
     Ok(priority)
 }
 
-/// Lets what belongs to the state agree with it, as after a change by hand.
-fn agree(queue: &Queue, job: &mut Job, now: Timestamp) {
+/// Makes the other fields consistent with the state, which may have been edited manually.
+fn reconcile(queue: &Queue, job: &mut Job, now: Timestamp) {
     let Job { identity, standing, detail, .. } = job;
-    // Each attempt was a claim, and so was whatever left these.
+    // Each attempt was a claim, and each of these fields implies at least one claim.
     let was_claimed = standing.claimed_by.is_some()
         || standing.claimed_at.is_some()
         || standing.lost_leases > 0
@@ -215,22 +215,22 @@ fn agree(queue: &Queue, job: &mut Job, now: Timestamp) {
     }
 }
 
-/// When a finished job may go, if nothing else was said at its end.
+/// The default prune time of a finished job.
 fn prune_at(queue: &Queue, standing: &Standing) -> Option<Timestamp> {
     standing.finished_at.map(|at| standing.pruned_from(&queue.settings, at))
 }
 
-/// How its last claim was settled, if nothing else is said: a success without a result.
+/// The default settle result: a success without output.
 fn settled(state: State) -> Option<Settled> {
     (state == State::Succeeded).then_some(Settled { mark: 0, state, run_at: None })
 }
 
-/// How a job holds its key, if nothing else is said.
+/// The default scope of the deduplication key.
 fn key_hold(identity: &Identity) -> KeyHold {
     if identity.dedup_key.is_some() { KeyHold::Kept } else { KeyHold::None }
 }
 
-/// What of a job has to stand aside.
+/// Extracts the fields that cannot be derived from the public item.
 pub(super) fn aside(queue: &Queue, job: &Job) -> Aside {
     let Job { row, identity, standing, detail } = job;
     Aside {

@@ -1,4 +1,4 @@
-//! What the items of a file are to each other: their order, their lanes, their keys, also after a change by hand.
+//! Reconciles the order, lanes and keys of a file's items, which may have been edited manually.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -12,35 +12,34 @@ use acta_core::{Job, JobId, Label, Namespace, State, Timestamp};
 
 use super::aside::Aside;
 
-/// Above this, a number in a foreign id is taken for chance.
+/// A larger row number parsed from an id is assumed to be a coincidence in an external id.
 const MOST_ROW: u64 = 1 << 48;
 
-/// The row that an id speaks of, if this queue has made it.
+/// The row number encoded in `id`, if this queue generated the id.
 pub(super) fn row_of(namespace: &Namespace, id: &JobId) -> Option<u64> {
     let is_own = id.as_str().strip_prefix(namespace.name().as_str()).is_some_and(|rest| rest.starts_with("-item-"));
     id.row().filter(|row| is_own && (1..MOST_ROW).contains(row))
 }
 
-/// Gives every item its row and its place: the one that it had, or a new one. The order of the items in the file is the
-/// order of their places, whoever made it.
+/// Assigns row numbers and positions, keeping existing ones where possible. Positions follow the order in the file.
 pub(super) fn number<'a>(
     namespace: &Namespace,
     common: &mut Common,
     items: impl Iterator<Item = (&'a mut Job, &'a Aside)>,
 ) -> Vec<String> {
-    let mut mended = Vec::new();
+    let mut repairs = Vec::new();
     let mut taken = HashSet::new();
-    let mut places = Vec::new();
+    let mut positions = Vec::new();
     let mut jobs: Vec<&mut Job> = Vec::new();
     for (job, aside) in items {
-        let had = aside.row.or_else(|| row_of(namespace, &job.identity.id)).filter(|row| !taken.contains(row));
-        job.row = had.unwrap_or_default();
-        taken.extend(had);
-        job.standing.place = aside.place.or(had).unwrap_or_default();
-        places.extend(Some(job.standing.place).filter(|&place| place > 0));
+        let previous = aside.row.or_else(|| row_of(namespace, &job.identity.id)).filter(|row| !taken.contains(row));
+        job.row = previous.unwrap_or_default();
+        taken.extend(previous);
+        job.standing.place = aside.place.or(previous).unwrap_or_default();
+        positions.extend(Some(job.standing.place).filter(|&place| place > 0));
         jobs.push(job);
     }
-    let last = taken.iter().chain(&places).max().copied().unwrap_or_default();
+    let last = taken.iter().chain(&positions).max().copied().unwrap_or_default();
     common.last_number = common.last_number.max(last);
     let mut next = || {
         common.last_number += 1;
@@ -49,33 +48,33 @@ pub(super) fn number<'a>(
     for job in &mut jobs {
         if job.row == 0 {
             job.row = next();
-            mended.push(format!("{}: it had no number", job.identity.id));
+            repairs.push(format!("{}: it had no number", job.identity.id));
         }
         if job.standing.place == 0 {
-            // A new item shares its number between row and place, as one that was enqueued does.
-            places.push(job.row);
+            // As in an enqueue, a new item's position equals its row number.
+            positions.push(job.row);
         }
     }
-    places.sort_unstable();
-    for index in 1..places.len() {
-        if places[index] <= places[index - 1] {
-            places[index] = places[index - 1] + 1;
+    positions.sort_unstable();
+    for index in 1..positions.len() {
+        if positions[index] <= positions[index - 1] {
+            positions[index] = positions[index - 1] + 1;
         }
     }
-    common.last_number = common.last_number.max(places.last().copied().unwrap_or_default());
-    for (job, place) in jobs.into_iter().zip(places) {
-        let had = std::mem::replace(&mut job.standing.place, place);
-        if had != place && had > 0 {
-            mended.push(format!("{}: it was moved in the order", job.identity.id));
+    common.last_number = common.last_number.max(positions.last().copied().unwrap_or_default());
+    for (job, place) in jobs.into_iter().zip(positions) {
+        let previous = std::mem::replace(&mut job.standing.place, place);
+        if previous != place && previous > 0 {
+            repairs.push(format!("{}: it was moved in the order", job.identity.id));
         }
     }
-    mended
+    repairs
 }
 
-/// Lets keys and items agree: no key of an item that is gone, none missing of one that is there. That of a delivery stays as long as if
-/// the item had been pruned, since its outbox may still deliver it again.
+/// Removes the keys of deleted items and adds missing keys. A delivery key becomes a tombstone instead, as if the item
+/// had been pruned, because the outbox may deliver the row again.
 pub(super) fn keys(contents: &mut Contents, rows: &HashMap<JobId, u64>, now: Timestamp) -> Vec<String> {
-    let mut mended = Vec::new();
+    let mut repairs = Vec::new();
     let Contents { jobs, keys, .. } = contents;
     keys.retain(|key, record| {
         let holder = rows.get(&record.id).and_then(|row| jobs.get(row));
@@ -85,14 +84,14 @@ pub(super) fn keys(contents: &mut Contents, rows: &HashMap<JobId, u64>, now: Tim
             return true;
         }
         if !is_held {
-            mended.push(format!("{}: it holds the key {:?} no more", record.id, key.as_str()));
+            repairs.push(format!("{}: it holds the key {:?} no more", record.id, key.as_str()));
         }
         is_held
     });
     for job in contents.jobs.values() {
         let Some(key) = &job.identity.dedup_key else { continue };
         if holds(job) && !contents.keys.contains_key(key) {
-            mended.push(format!("{}: it holds the key {:?}", job.identity.id, key.as_str()));
+            repairs.push(format!("{}: it holds the key {:?}", job.identity.id, key.as_str()));
             let record = KeyRecord {
                 id: job.identity.id.clone(),
                 state: job.standing.state,
@@ -102,7 +101,7 @@ pub(super) fn keys(contents: &mut Contents, rows: &HashMap<JobId, u64>, now: Tim
             contents.keys.insert(key.clone(), record);
         }
     }
-    mended
+    repairs
 }
 
 /// Whether a job still holds its deduplication key.
@@ -114,16 +113,16 @@ fn holds(job: &Job) -> bool {
     }
 }
 
-/// Lays out the lanes: of the live members of each, one is the head, and the others wait behind it.
+/// Rebuilds the lanes, so that each has one head and its other unfinished jobs are blocked.
 pub(super) fn lanes(contents: &mut Contents, paused: &BTreeSet<Label>, now: Timestamp) -> Vec<String> {
-    let mut mended = Vec::new();
+    let mut repairs = Vec::new();
     let mut members: BTreeMap<Label, Vec<u64>> = paused.iter().map(|lane| (lane.clone(), Vec::new())).collect();
     for job in contents.jobs.values_mut().filter(|job| !job.standing.state.is_final()) {
         match &job.identity.lane {
             Some(lane) => members.entry(lane.clone()).or_default().push(job.row),
             None if job.standing.state == State::Blocked => {
-                free(job, now);
-                mended.push(format!("{}: nothing is before it any more", job.identity.id));
+                unblock(job, now);
+                repairs.push(format!("{}: nothing is before it any more", job.identity.id));
             }
             None => {}
         }
@@ -132,34 +131,33 @@ pub(super) fn lanes(contents: &mut Contents, paused: &BTreeSet<Label>, now: Time
         let number = LaneNumber(number);
         let is_paused = paused.contains(&name);
         rows.sort_by_key(|row| contents.jobs[row].standing.place);
-        // Whoever is at it stays at it; else the first in the order is next.
-        let is_at_it = |row: &&u64| {
+        // A job in progress remains the head. Otherwise the first job by position becomes the head.
+        let is_in_progress = |row: &&u64| {
             let state = contents.jobs[row].standing.state;
             state.is_held() || state == State::Waiting
         };
-        let head = rows.iter().find(is_at_it).or(rows.first()).copied();
+        let head = rows.iter().find(is_in_progress).or(rows.first()).copied();
         for row in &rows {
             let Some(job) = contents.jobs.get_mut(row) else { continue };
             job.standing.lane = Some(number);
             job.standing.lane_paused = is_paused && head == Some(*row);
             let before = job.standing.state;
             match before {
-                State::Blocked if head == Some(*row) => free(job, now),
+                State::Blocked if head == Some(*row) => unblock(job, now),
                 State::Ready | State::Scheduled if head != Some(*row) => job.standing.state = State::Blocked,
                 _ => {}
             }
             if job.standing.state != before {
-                mended.push(format!("{}: its lane goes on in another order", job.identity.id));
+                repairs.push(format!("{}: its lane goes on in another order", job.identity.id));
             }
         }
         let live = u64::try_from(rows.len()).unwrap_or(u64::MAX);
         contents.lanes.insert(number, Lane { number, name, live, paused: is_paused });
     }
-    mended
+    repairs
 }
 
-/// Nothing is before it any more.
-fn free(job: &mut Job, now: Timestamp) {
+fn unblock(job: &mut Job, now: Timestamp) {
     let later = job.standing.run_at.is_some_and(|at| at > now);
     job.standing.state = if later { State::Scheduled } else { State::Ready };
 }

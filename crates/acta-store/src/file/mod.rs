@@ -1,9 +1,8 @@
-//! A ledger in plain JSON files that people read, compare and mend, safe among the processes of one machine.
+//! A ledger in human-editable JSON files, safe to share between processes on one machine.
 //!
-//! Each namespace is one file: `queues/<queue>.json`, `transactions/<queue>.json`, `<name>.json`, with `items` as
-//! everybody sees them and, beside them, what else the ledger keeps. A change takes the lock of the root, reads the
-//! file, writes it anew beside the old one and lets it take its place. It is for small queues: every call reads its whole
-//! file.
+//! Each namespace is one file (`queues/<queue>.json`, `transactions/<queue>.json` or `<name>.json`) that contains the
+//! public `items` and the ledger's metadata. A write locks the root directory, reads the file and replaces it
+//! atomically. Every call reads a whole file, so this store suits small queues.
 
 mod aside;
 mod backup;
@@ -30,11 +29,11 @@ pub use keeper::{Files, Traffic};
 
 use crate::filesystem;
 
-/// How a ledger is opened.
+/// Options for opening a file ledger.
 pub struct Options {
-    /// What tells the time.
+    /// The time source.
     pub clock: Arc<dyn Clock>,
-    /// Where ids and jitter come from; the operating system, if nothing is said.
+    /// The source of randomness for ids and jitter. Defaults to the operating system.
     pub random: Option<Box<dyn Random>>,
 }
 
@@ -46,13 +45,12 @@ impl Default for Options {
 
 type Work = Box<dyn FnOnce(&mut Shelf<Files>) + Send>;
 
-/// How long the lock is kept for the next call of a caller that has just been answered: a file that nobody else has
-/// changed need not be read anew.
+/// How long the lock is kept after a call, so that an immediately following call need not reread the file.
 const LINGER: Duration = Duration::from_millis(2);
-/// How long it is kept at the most, so that other processes get their turn.
+/// Maximum time for which the lock is kept, so that other processes are not starved.
 const MOST_TIME: Duration = Duration::from_millis(100);
 
-/// A ledger in the files of a folder.
+/// A ledger stored as files in a directory.
 #[derive(Debug)]
 pub struct FileStore {
     root: PathBuf,
@@ -61,9 +59,9 @@ pub struct FileStore {
 }
 
 impl FileStore {
-    /// Opens the ledger in the folder `root`, which need not be there: it is made by the first change.
+    /// Opens the ledger in the directory `root`. The first write creates the directory if necessary.
     ///
-    /// Refuses a network file system.
+    /// Rejects network file systems.
     pub fn open(root: impl AsRef<Path>, options: Options) -> Result<Self> {
         let root = root.as_ref().to_owned();
         if root.exists() && !root.is_dir() {
@@ -84,27 +82,27 @@ impl FileStore {
         Ok(Self { root, changes, sender })
     }
 
-    /// The ledger's folder.
+    /// The ledger's directory.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// How often files of namespaces were read and written through this store.
+    /// Counts this store's reads and writes of queue files.
     pub async fn traffic(&self) -> Result<Traffic> {
         self.run(Access::Look, |shelf| Ok(shelf.keeper.traffic)).await
     }
 
-    fn gone(&self) -> Error {
+    fn thread_ended(&self) -> Error {
         disk::unavailable(&self.root, "its thread has ended")
     }
 }
 
-/// How often the files are looked at while somebody waits for work in them.
-const LOOK: Duration = Duration::from_millis(25);
+/// How often files are checked for changes while a worker is waiting.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 fn work(mut shelf: Shelf<Files>, receiver: &Receiver<Work>) {
     let changes = Arc::clone(shelf.changes());
-    let mut looked = Instant::now();
+    let mut polled_at = Instant::now();
     loop {
         let lingers = shelf.keeper.locked_for().is_some_and(|since| since < MOST_TIME);
         let next = if lingers {
@@ -112,7 +110,7 @@ fn work(mut shelf: Shelf<Files>, receiver: &Receiver<Work>) {
         } else {
             shelf.keeper.unlock();
             if changes.is_awaited() {
-                receiver.recv_timeout(LOOK)
+                receiver.recv_timeout(POLL_INTERVAL)
             } else {
                 receiver.recv().map_err(|_| RecvTimeoutError::Disconnected)
             }
@@ -122,15 +120,15 @@ fn work(mut shelf: Shelf<Files>, receiver: &Receiver<Work>) {
             Err(RecvTimeoutError::Timeout) => shelf.keeper.unlock(),
             Err(RecvTimeoutError::Disconnected) => return,
         }
-        if looked.elapsed() >= LOOK {
-            changes.awaited().iter().for_each(|namespace| look(&mut shelf, namespace));
-            looked = Instant::now();
+        if polled_at.elapsed() >= POLL_INTERVAL {
+            changes.awaited().iter().for_each(|namespace| poll(&mut shelf, namespace));
+            polled_at = Instant::now();
         }
     }
 }
 
-/// Tells whoever waits for work in the namespace that its file is not the one that was there at the last look.
-fn look(shelf: &mut Shelf<Files>, namespace: &Namespace) {
+/// Wakes the namespace's watchers if its file was replaced since the last poll.
+fn poll(shelf: &mut Shelf<Files>, namespace: &Namespace) {
     if shelf.keeper.is_replaced(namespace) {
         shelf.changes().note(namespace);
     }
@@ -142,25 +140,25 @@ impl Shared for FileStore {
     async fn run<T: Send + 'static>(
         &self,
         access: Access,
-        verb: impl FnOnce(&mut Shelf<Files>) -> Result<T> + Send + 'static,
+        operation: impl FnOnce(&mut Shelf<Files>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let (sender, receiver) = oneshot::channel();
         let work = move |shelf: &mut Shelf<Files>| {
-            // Who only looks needs no lock: a file is replaced as a whole.
+            // Readers need no lock, because files are replaced atomically.
             let is_ready = if access == Access::Change { shelf.keeper.lock() } else { Ok(()) };
-            let answer = is_ready.and_then(|()| verb(shelf));
+            let result = is_ready.and_then(|()| operation(shelf));
             // The caller may have stopped waiting.
-            let _ = sender.send(answer);
+            let _ = sender.send(result);
         };
-        self.sender.send(Box::new(work)).map_err(|_| self.gone())?;
-        receiver.await.map_err(|_| self.gone())?
+        self.sender.send(Box::new(work)).map_err(|_| self.thread_ended())?;
+        receiver.await.map_err(|_| self.thread_ended())?
     }
 
     async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64> {
         let watch = self.changes.watch(&namespace);
-        // Also lets the thread see that somebody waits.
+        // This call also wakes the store's thread, which then starts polling for the new watcher.
         self.run(Access::Look, move |shelf| {
-            look(shelf, &namespace);
+            poll(shelf, &namespace);
             Ok(())
         })
         .await?;

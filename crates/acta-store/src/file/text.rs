@@ -1,4 +1,4 @@
-//! JSON as a text with places in it: what is not understood is kept, what is wrong is named by line and column.
+//! JSON parsing that preserves unknown fields and reports errors by line and column.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -9,16 +9,16 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-/// The members of an object in their order, each as the text that it is.
+/// The fields of an object, in order, as raw JSON.
 #[derive(Debug, Default)]
 pub(super) struct Fields<'t> {
     members: Vec<(Cow<'t, str>, Option<&'t RawValue>)>,
-    /// Where the next one is looked for first: they are mostly taken in the order in which they stand.
+    /// Where the next search starts. Fields are usually taken in file order.
     next: usize,
     first: Option<&'t str>,
 }
 
-/// What is wrong with a text, and where.
+/// A parse error and its location.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Flaw {
     pub(super) line: usize,
@@ -27,25 +27,25 @@ pub(super) struct Flaw {
 }
 
 impl Flaw {
-    /// What is wrong with `part`, a piece of `text`.
+    /// An error at the start of `part`, which must be a slice of `text`.
     pub(super) fn at(text: &str, part: &str, why: impl fmt::Display) -> Self {
         let offset = part.as_ptr().addr().saturating_sub(text.as_ptr().addr());
         Self::behind(text.get(..offset).unwrap_or(text), why)
     }
 
-    /// What is wrong right behind `read`.
+    /// An error immediately after the prefix `read`.
     pub(super) fn behind(read: &str, why: impl fmt::Display) -> Self {
         let line = read.matches('\n').count() + 1;
         let column = read.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         Self { line, column, why: why.to_string() }
     }
 
-    /// What a parser of `part`, a piece of `text`, has to say.
+    /// Converts an error from parsing `part` to a location in the enclosing `text`.
     fn of(text: &str, part: &str, fault: &serde_json::Error) -> Self {
         let start = Self::at(text, part, "");
-        let said = fault.to_string();
-        let why = said.split(" at line ").next().unwrap_or(&said);
-        // The parser counts bytes, people count characters.
+        let message = fault.to_string();
+        let why = message.split(" at line ").next().unwrap_or(&message);
+        // The parser counts bytes, but columns are reported in characters.
         let line = part.split('\n').nth(fault.line().saturating_sub(1)).unwrap_or_default();
         let bytes = fault.column().saturating_sub(1).min(line.len());
         let column = line.as_bytes()[..bytes].iter().filter(|byte| !matches!(byte, 0x80..=0xbf)).count();
@@ -56,27 +56,27 @@ impl Flaw {
     }
 }
 
-/// Reads `part`, a piece of `text`.
+/// Parses `part`, which must be a slice of `text`.
 pub(super) fn read<'t, T: Deserialize<'t>>(text: &str, part: &'t str) -> Result<T, Flaw> {
     serde_json::from_str(part).map_err(|fault| Flaw::of(text, part, &fault))
 }
 
 impl<'t> Fields<'t> {
-    /// Takes a member out; `None` where it is not there.
+    /// Removes a field and returns its raw JSON, or `None` if it is missing.
     pub(super) fn take(&mut self, text: &str, name: &str) -> Result<Option<&'t str>, Flaw> {
         let count = self.members.len();
-        let is_it = |index: &usize| self.members[*index].0 == name;
-        let Some(index) = (self.next..count).chain(0..self.next).find(is_it) else { return Ok(None) };
+        let has_name = |index: &usize| self.members[*index].0 == name;
+        let Some(index) = (self.next..count).chain(0..self.next).find(has_name) else { return Ok(None) };
         self.next = (index + 1) % count;
         let found = self.members[index].1.take();
-        let is_other = |(member, raw): &&(Cow<'_, str>, Option<&RawValue>)| raw.is_some() && member == name;
-        match self.members.iter().find(is_other) {
+        let is_duplicate = |(member, raw): &&(Cow<'_, str>, Option<&RawValue>)| raw.is_some() && member == name;
+        match self.members.iter().find(is_duplicate) {
             Some((_, Some(second))) => Err(Flaw::at(text, second.get(), format!("\"{name}\" is there twice"))),
             _ => Ok(found.map(RawValue::get)),
         }
     }
 
-    /// Takes a member out and reads it; `None` where it is not there or `null`.
+    /// Removes and parses a field. Returns `None` if it is missing or `null`.
     pub(super) fn read<T: DeserializeOwned>(&mut self, text: &str, name: &str) -> Result<Option<T>, Flaw> {
         match self.take(text, name)? {
             None | Some("null") => Ok(None),
@@ -86,12 +86,12 @@ impl<'t> Fields<'t> {
         }
     }
 
-    /// What is wrong with the object: named where its first member is.
+    /// An error about the whole object, located at its first field.
     pub(super) fn flaw(&self, text: &str, why: impl fmt::Display) -> Flaw {
         Flaw::at(text, self.first.unwrap_or(text), why)
     }
 
-    /// What is left.
+    /// The fields that were not taken.
     pub(super) fn into_unknown(self) -> Vec<(String, Json)> {
         let left =
             |(name, raw): (Cow<'_, str>, Option<&RawValue>)| Some((name.into_owned(), Json::trusted(raw?.get())));
@@ -122,11 +122,11 @@ impl<'de> Deserialize<'de> for Fields<'de> {
     }
 }
 
-/// A member's name, borrowed where it can be.
+/// A field name, borrowed if possible.
 #[derive(Deserialize)]
 struct Name<'t>(#[serde(borrow)] Cow<'t, str>);
 
-/// Members, to be written into an object among others.
+/// Fields to flatten into an enclosing object.
 pub(super) struct Members<'a>(pub(super) &'a [(String, Json)]);
 
 impl Serialize for Members<'_> {
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flaw_is_named_by_line_and_column() {
+    fn error_reports_line_and_column() {
         let text = "{\n  \"a\": {\"b\": tru},\n  \"c\": 1\n}";
         let flaw = read::<Fields<'_>>(text, text).unwrap_err();
         assert_eq!((flaw.line, flaw.column), (2, 17), "{}", flaw.why);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flaw_in_a_part_is_named_where_it_is_in_the_whole() {
+    fn error_in_a_slice_is_located_in_the_full_text() {
         let text = "{\"n\": 1,\n   \"s\": [1,\n 2x]}";
         let part = &text[text.find('[').unwrap()..text.len() - 1];
         let flaw = read::<Vec<i64>>(text, part).unwrap_err();

@@ -1,7 +1,7 @@
-//! Workers and minutes of a namespace, in a file of their own beside that of its items, which people read.
+//! Stores a namespace's workers and throughput in a separate file, which keeps the queue file readable.
 //!
-//! It is written without waiting for the disk: what it loses with the machine is a count of what happened in a minute, or a
-//! worker that shows itself again. One that can't be read is begun anew.
+//! The file is not synced: a power failure loses only statistics, and workers register again. An unreadable file is
+//! treated as empty.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,9 @@ use acta_core::Timestamp;
 use acta_core::vitals::{Flow, Registered, Vitals};
 use serde::{Deserialize, Serialize};
 
-/// One minute.
 const MINUTE_MS: i64 = 60_000;
 
-/// A minute's number since 1970, then what was added, claimed, succeeded, failed and cancelled in it.
+/// Minutes since the epoch, followed by the added, claimed, succeeded, failed and cancelled counts.
 type Row = (i64, u64, u64, u64, u64, u64);
 
 #[derive(Default, Serialize, Deserialize)]
@@ -22,7 +21,6 @@ struct Text {
     minutes: Vec<Row>,
 }
 
-/// What a file says.
 pub(super) fn read(text: &[u8]) -> Vitals {
     let Text { workers, minutes } = serde_json::from_slice(text).unwrap_or_default();
     let minute = |(number, added, claimed, succeeded, failed, cancelled): Row| {
@@ -35,7 +33,6 @@ pub(super) fn read(text: &[u8]) -> Vitals {
     }
 }
 
-/// What a file is to say.
 pub(super) fn write(vitals: &Vitals) -> serde_json::Result<Vec<u8>> {
     let row = |(at, flow): (&Timestamp, &Flow)| {
         let Flow { added, claimed, succeeded, failed, cancelled } = *flow;

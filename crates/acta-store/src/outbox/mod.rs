@@ -1,7 +1,7 @@
-//! Outboxes in applications' own databases: the rows that a relay carries into the ledger.
+//! Outbox tables in application databases, from which a relay delivers jobs to the ledger.
 //!
-//! What a relay does with rows is decided in [`acta_core::relay`]; here they are found and let go. Rows are found by their status
-//! and never by a cursor, so that one whose transaction commits late is late, and not lost.
+//! [`acta_core::relay`] defines the policy, and this module runs the queries. Rows are selected by status, never by a
+//! cursor, so a row whose transaction commits late is not skipped.
 
 #[cfg(feature = "mysql")]
 mod mysql;
@@ -31,16 +31,17 @@ pub use stage::stage_blocking;
 pub use stage::{Sealed, Stager};
 pub use table::{Dialect, TableName};
 
-/// How many deferred rows are let go at once.
+/// Maximum number of deferred rows made pending at once.
 #[cfg(any(feature = "postgres", feature = "sqlite"))]
 const RELEASED: i64 = 5_000;
-/// How often deferred rows are looked for, and how often lines whose first row was deleted by hand.
+/// How often to check for due deferred rows, and for lanes stranded by the manual deletion of their first row.
 const RELEASE_EVERY: std::time::Duration = std::time::Duration::from_millis(250);
 const SWEEP_EVERY: std::time::Duration = std::time::Duration::from_secs(5);
-/// How many lines one sweep looks at.
+/// Number of lanes checked per sweep.
 const SWEPT: u16 = 500;
 
-/// The outbox in the database at `address`: `postgres://…`, `mysql://…`, `mariadb://…`, or `sqlite:<file>`, which must be there.
+/// Opens the outbox at `address`: `postgres://…`, `mysql://…`, `mariadb://…` or `sqlite:<file>`. The database must
+/// exist.
 pub fn open(address: &str, table: &TableName) -> Result<Arc<dyn Source>> {
     #[cfg(feature = "sqlite")]
     if let Some(path) = address.strip_prefix("sqlite:") {
@@ -57,14 +58,14 @@ pub fn open(address: &str, table: &TableName) -> Result<Arc<dyn Source>> {
     Err(Error::invalid("source", &crate::redacted(address), "is not postgres://…, mysql://… or sqlite:<file>"))
 }
 
-/// Which of these things are due now and then.
+/// The schedule of periodic maintenance.
 #[derive(Debug, Default)]
 struct Rounds {
     released: Option<tokio::time::Instant>,
     swept: Option<tokio::time::Instant>,
-    /// The line at which the last sweep ended.
+    /// The namespace and lane at which the last sweep ended.
     cursor: (String, String),
-    /// All lines were swept once.
+    /// Whether every lane has been swept at least once.
     was_around: bool,
 }
 
@@ -73,12 +74,12 @@ impl Rounds {
         is_due(&mut self.released, RELEASE_EVERY)
     }
 
-    /// At first one sweep follows upon the other, until all lines have been looked at.
+    /// At startup, sweeps run back to back until every lane has been checked.
     fn is_sweep_due(&mut self) -> bool {
         is_due(&mut self.swept, SWEEP_EVERY) || !self.was_around
     }
 
-    /// So many lines were swept, the last of which is this one.
+    /// Records a sweep of `count` lanes that ended at `last`.
     fn has_swept(&mut self, count: usize, last: Option<(String, String)>) {
         let last = last.filter(|_| count >= usize::from(SWEPT));
         self.was_around |= last.is_none();
@@ -95,17 +96,17 @@ fn is_due(last: &mut Option<tokio::time::Instant>, pause: std::time::Duration) -
     true
 }
 
-/// Rows that were looked at.
+/// The rows of one poll.
 #[derive(Debug, Default)]
 struct Seen {
-    /// What may be delivered.
+    /// Deliverable rows.
     free: Vec<Row>,
-    /// What stands behind a row that waits.
+    /// Rows that follow a deferred or parked row in their lane.
     behind: Vec<Row>,
 }
 
 impl Seen {
-    /// Each row with the number of the first one of its line that is held.
+    /// Classifies rows, each paired with the id of the first deferred or parked row in its lane.
     fn of(rows: impl IntoIterator<Item = (Row, Option<i64>)>) -> Self {
         let mut seen = Self::default();
         for (mut row, first_held) in rows {
@@ -124,30 +125,30 @@ fn ids(rows: &[Row]) -> Vec<i64> {
     rows.iter().map(|row| row.id).collect()
 }
 
-/// The lines of these rows, each once.
+/// The distinct lanes of `rows`.
 fn lines<'r>(rows: impl IntoIterator<Item = &'r Row>) -> Vec<(&'r str, &'r str)> {
     let lines: BTreeSet<_> = rows.into_iter().filter_map(Row::line).collect();
     lines.into_iter().collect()
 }
 
-/// The lines that go on when these rows are gone.
+/// The lanes to unpark once `rows` are deleted.
 fn lines_behind(rows: &[Row]) -> Vec<(&str, &str)> {
     lines(rows.iter().filter(|row| row.has_behind))
 }
 
-/// How many rows of each line come when what was before them is gone: together no more than one look can take.
+/// The number of rows to unpark per lane, chosen so that the total fits in one poll.
 fn coming(lines: usize) -> i64 {
     i64::try_from((MOST_TAKEN / lines.max(1)).max(1)).unwrap_or(1)
 }
 
-/// What the source says of who has it, if that is this relay.
+/// The lease, if `relay` holds it.
 fn held(holder: &Holder, relay: &str) -> Option<Held> {
     let is_ours = holder.relay.as_deref() == Some(relay);
     let since = holder.since_ms.filter(|_| is_ours)?;
     Some(Held { since: Timestamp::from_millis(since), now: Timestamp::from_millis(holder.now_ms) })
 }
 
-/// Who has a source.
+/// The lease columns of the `_source` table.
 #[derive(Debug)]
 struct Holder {
     relay: Option<String>,
@@ -157,14 +158,14 @@ struct Holder {
 }
 
 impl Holder {
-    /// Another relay, whose time is not over.
+    /// Whether another relay holds an unexpired lease.
     #[cfg(feature = "sqlite")]
     fn is_another(&self, relay: &str) -> bool {
         self.relay.as_deref().is_some_and(|holder| holder != relay)
             && self.until_ms.is_some_and(|until| until > self.now_ms && until <= self.now_ms + MOST_HOLD.as_millis())
     }
 
-    /// How the outbox stands, before its rows are counted.
+    /// Statistics with the lease filled in and all counts zero.
     fn standing(self) -> Standing {
         let now = Timestamp::from_millis(self.now_ms);
         let until = self.until_ms.map(Timestamp::from_millis).filter(|until| *until > now);
@@ -172,7 +173,7 @@ impl Holder {
     }
 }
 
-/// Adds what is known of one status to how an outbox stands.
+/// Adds the count and oldest timestamp of one status to the statistics.
 fn tell(standing: &mut Standing, status: i64, count: i64, oldest_ms: Option<i64>) {
     let count = count.unsigned_abs();
     let counter = match status {

@@ -1,4 +1,4 @@
-//! An outbox in a PostgreSQL database of the application's.
+//! The outbox for PostgreSQL.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -12,7 +12,7 @@ use super::table::{Postgres, Statements};
 use super::{Dialect, Holder, RELEASED, Rounds, SWEPT, Seen, TableName, coming, held, ids, lines, lines_behind};
 use crate::postgres::client::{Connections, Param, get, params};
 
-/// How many connections a relay needs: one that looks while another one defers or puts aside.
+/// One connection polls while the other defers or quarantines rows.
 const CONNECTIONS: usize = 2;
 
 /// An outbox in a PostgreSQL database.
@@ -21,13 +21,13 @@ pub struct PostgresOutbox {
     db: Connections,
     place: String,
     statements: Statements,
-    /// In the words of PostgreSQL.
+    /// PostgreSQL-specific statements.
     own: Postgres,
     rounds: Mutex<Rounds>,
 }
 
 impl PostgresOutbox {
-    /// The outbox in the database at `url`, to which nothing is connected yet.
+    /// Creates the outbox for the database at `url`. Connects on first use.
     pub fn new(url: &str, table: &TableName) -> Result<Self> {
         let db = Connections::new(&url.parse()?, CONNECTIONS)?;
         let place = format!("the outbox {} in {}", table.as_str(), db.place());
@@ -37,14 +37,14 @@ impl PostgresOutbox {
     }
 
     fn rounds(&self) -> MutexGuard<'_, Rounds> {
-        // Nobody panics while holding it.
+        // No code panics while holding this lock.
         self.rounds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn all(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<tokio_postgres::Row>> {
         let client = self.db.get().await?;
         client.query_typed(sql, params).await.map_err(|fault| {
-            let mut why = fault.as_db_error().map_or_else(|| fault.to_string(), |said| said.message().to_owned());
+            let mut why = fault.as_db_error().map_or_else(|| fault.to_string(), |db_error| db_error.message().to_owned());
             if fault.code() == Some(&tokio_postgres::error::SqlState::UNDEFINED_TABLE) {
                 why.push_str("; `orchestrator outbox ddl --for postgres` prints what makes it");
             }
@@ -76,7 +76,7 @@ impl PostgresOutbox {
         self.all(sql, params).await
     }
 
-    /// A statement whose answer is how many rows it changed.
+    /// Runs a statement and returns the number of rows changed.
     async fn count(&self, sql: &str, params: &[Param<'_>]) -> Result<u64> {
         let sql = format!("WITH changed AS ({sql} RETURNING 1) SELECT count(*) FROM changed");
         let rows = self.all(&sql, params).await?;
@@ -108,7 +108,7 @@ impl PostgresOutbox {
         Ok(())
     }
 
-    /// Finds lines that were left behind, and lets them go on; whether there are more lines to be looked at, or some have come.
+    /// Unparks stranded lanes. Returns whether any rows were unparked or the first full pass is incomplete.
     async fn sweep(&self) -> Result<bool> {
         let (namespace, lane) = self.rounds().cursor.clone();
         let params = params![namespace => TEXT, lane => TEXT, i64::from(SWEPT) => INT8];
@@ -129,13 +129,13 @@ impl PostgresOutbox {
         Ok(())
     }
 
-    /// So many rows of each of these lines come, if its first held one is parked.
-    async fn let_on(&self, lines: &[(&str, &str)], most: i64) -> Result<()> {
+    /// Unparks up to `max_rows` rows of each lane, unless a deferred row precedes them.
+    async fn let_on(&self, lines: &[(&str, &str)], max_rows: i64) -> Result<()> {
         if lines.is_empty() {
             return Ok(());
         }
         let (queues, names): (Vec<&str>, Vec<&str>) = lines.iter().copied().unzip();
-        let params = params![queues => TEXT_ARRAY, names => TEXT_ARRAY, most => INT8];
+        let params = params![queues => TEXT_ARRAY, names => TEXT_ARRAY, max_rows => INT8];
         let parked = self.ids(&self.own.parked, params).await?;
         self.unpark(&parked).await
     }
@@ -180,22 +180,22 @@ impl Source for PostgresOutbox {
         self.all(&self.statements.let_go, params![relay => TEXT]).await.map(|_| ())
     }
 
-    async fn look(&self, most: usize, in_hand: &[i64], left_out: &[String]) -> Result<Look> {
+    async fn look(&self, max_rows: usize, in_hand: &[i64], left_out: &[String]) -> Result<Look> {
         let is_release_due = self.rounds().is_release_due();
         if is_release_due {
             self.release().await?;
         }
         let is_sweep_due = self.rounds().is_sweep_due();
         let has_swept = is_sweep_due && self.sweep().await?;
-        let most = i64::try_from(most).unwrap_or(i64::MAX);
-        let params = params![most => INT8, in_hand => INT8_ARRAY, left_out => TEXT_ARRAY];
+        let max_rows = i64::try_from(max_rows).unwrap_or(i64::MAX);
+        let params = params![max_rows => INT8, in_hand => INT8_ARRAY, left_out => TEXT_ARRAY];
         let seen = self.all(&self.own.look, params).await?;
         let seen = seen.iter().map(|from| Ok((row(from)?, get(from, 11)?))).collect::<Result<Vec<_>>>()?;
         let Seen { free, behind } = Seen::of(seen);
         let mut has_found = has_swept || !free.is_empty();
         if !behind.is_empty() {
             has_found |= self.count(&self.statements.park, params![ids(&behind) => INT8_ARRAY]).await? > 0;
-            // What they stood behind may have gone since the look; whoever lets it go from now on sees them parked.
+            // The blocking row may have been deleted since the poll. Any later deletion will see these rows parked.
             self.let_on(&lines(&behind), 1).await?;
         }
         Ok(Look { rows: free, has_found })
@@ -203,11 +203,11 @@ impl Source for PostgresOutbox {
 
     async fn remove(&self, rows: &[Row]) -> Result<u64> {
         let messages: Vec<&str> = rows.iter().map(|row| row.message.as_str()).collect();
-        let gone = self.count(&self.own.remove, params![ids(rows) => INT8_ARRAY, messages => TEXT_ARRAY]).await?;
-        // Two steps, so that whoever parks a row in between looks again behind it.
+        let deleted = self.count(&self.own.remove, params![ids(rows) => INT8_ARRAY, messages => TEXT_ARRAY]).await?;
+        // Commit the deletion first, so that a relay that parks a row concurrently sees it when it rechecks the lane.
         let lines = lines_behind(rows);
         self.let_on(&lines, coming(lines.len())).await?;
-        Ok(gone)
+        Ok(deleted)
     }
 
     async fn defer(&self, row: &Row, behind: &[i64], delay: Span, fault: &str) -> Result<()> {

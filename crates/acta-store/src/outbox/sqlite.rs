@@ -1,4 +1,4 @@
-//! An outbox in an SQLite file of the application's.
+//! The outbox for SQLite.
 
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -16,9 +16,9 @@ use rusqlite::{Connection, OpenFlags, Params, TransactionBehavior, params};
 use super::table::{Sqlite, Statements};
 use super::{Dialect, Holder, RELEASED, Rounds, SWEPT, Seen, TableName, coming, held, lines, lines_behind};
 
-/// How long a writer of the application is waited for.
-const BUSY: Duration = Duration::from_secs(5);
-/// How much of the file is kept in memory: negative numbers are KiB.
+/// How long to wait for the application's write lock.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Page cache size. SQLite interprets negative values as KiB.
 const CACHE_KIB: i64 = -16_384;
 
 /// An outbox in an SQLite file.
@@ -27,9 +27,8 @@ pub struct SqliteOutbox {
     inner: Arc<Inner>,
 }
 
-/// The statements.
 #[derive(Debug)]
-struct Words {
+struct Queries {
     common: Statements,
     own: Sqlite,
 }
@@ -38,21 +37,21 @@ struct Words {
 struct Inner {
     path: PathBuf,
     table: TableName,
-    words: Words,
+    queries: Queries,
     open: Mutex<(Option<Connection>, Rounds)>,
 }
 
 impl SqliteOutbox {
-    /// The outbox in this file, which is opened when it is needed.
+    /// Creates the outbox for the file at `path`. Opens the file on first use.
     pub fn new(path: PathBuf, table: &TableName) -> Self {
-        let words = Words { common: Statements::new(Dialect::Sqlite, table), own: Sqlite::new(Dialect::Sqlite, table) };
-        Self { inner: Arc::new(Inner { path, table: table.clone(), words, open: Mutex::default() }) }
+        let queries = Queries { common: Statements::new(Dialect::Sqlite, table), own: Sqlite::new(Dialect::Sqlite, table) };
+        Self { inner: Arc::new(Inner { path, table: table.clone(), queries, open: Mutex::default() }) }
     }
 
     /// Runs `work` on the connection, on a thread that may block.
     async fn run<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Connection, &Words, &mut Rounds) -> rusqlite::Result<T> + Send + 'static,
+        work: impl FnOnce(&mut Connection, &Queries, &mut Rounds) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<T> {
         let inner = Arc::clone(&self.inner);
         let gone = |fault: tokio::task::JoinError| inner.unavailable(&fault.to_string());
@@ -67,25 +66,25 @@ impl SqliteOutbox {
         of: fn(&rusqlite::Row<'_>) -> rusqlite::Result<T>,
     ) -> Result<Vec<T>> {
         let which = which.clone();
-        self.run(move |db, words, _| {
+        self.run(move |db, queries, _| {
             let limit = i64::try_from(which.limit).unwrap_or(i64::MAX);
             let (is_some, ids) = (i64::from(which.ids.is_some()), list(which.ids.as_deref().unwrap_or_default()));
-            db.prepare_cached(what(&words.common))?
+            db.prepare_cached(what(&queries.common))?
                 .query_map(params![which.after, which.namespace, which.lane, is_some, ids, limit], of)?
                 .collect()
         })
         .await
     }
 
-    /// What an operator does is durable before it is answered.
+    /// Runs an operator action and syncs it to disk before returning.
     async fn change(
         &self,
         work: impl FnOnce(&Connection, &Statements) -> rusqlite::Result<u64> + Send + 'static,
     ) -> Result<u64> {
-        self.run(move |db, words, _| {
+        self.run(move |db, queries, _| {
             db.pragma_update(None, "synchronous", "FULL")?;
             let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
-            let changed = work(&db, &words.common)?;
+            let changed = work(&db, &queries.common)?;
             db.commit()?;
             Ok(changed)
         })
@@ -116,8 +115,8 @@ impl Inner {
         Error::Unavailable { place, why: format!("{why}{hint}") }
     }
 
-    fn work<T>(&self, work: impl FnOnce(&mut Connection, &Words, &mut Rounds) -> rusqlite::Result<T>) -> Result<T> {
-        // Whoever panicked has left its transaction, which goes with its connection.
+    fn work<T>(&self, work: impl FnOnce(&mut Connection, &Queries, &mut Rounds) -> rusqlite::Result<T>) -> Result<T> {
+        // A panic drops the connection, which rolls back its transaction, so a poisoned lock is safe to use.
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let (connection, rounds) = &mut *open;
         let db = match connection.take() {
@@ -125,12 +124,12 @@ impl Inner {
             None => self.connect(),
         };
         let mut db = db.map_err(|fault| self.translate(&fault))?;
-        let answer = work(&mut db, &self.words, rounds);
-        // After an error it is begun anew: the file may be another one by now.
-        if answer.is_ok() {
+        let result = work(&mut db, &self.queries, rounds);
+        // Reconnect after an error, because the file may have been replaced.
+        if result.is_ok() {
             *connection = Some(db);
         }
-        answer.map_err(|fault| self.translate(&fault))
+        result.map_err(|fault| self.translate(&fault))
     }
 
     fn connect(&self) -> rusqlite::Result<Connection> {
@@ -138,11 +137,11 @@ impl Inner {
             &self.path,
             OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX,
         )?;
-        db.busy_timeout(BUSY)?;
+        db.busy_timeout(BUSY_TIMEOUT)?;
         db.pragma_update(None, "cache_size", CACHE_KIB)?;
         let journal: String = db.pragma_query_value(None, "journal_mode", |row| row.get(0))?;
         if journal == "wal" {
-            // What a relay has written may be lost with the machine's power: the ledger knows what has arrived.
+            // Losing the relay's writes in a power failure is safe, because the ledger deduplicates deliveries.
             db.pragma_update(None, "synchronous", "NORMAL")?;
         }
         Ok(db)
@@ -164,7 +163,8 @@ fn holder(db: &Connection, statements: &Statements) -> rusqlite::Result<Holder> 
     db.prepare_cached(&statements.holder)?.query_row([], of)
 }
 
-/// A text, however it was written. What is no UTF-8 shows where it is not: no JSON begins so, and one such row stops no other.
+/// Reads a text or blob column. Invalid UTF-8 gets a U+FFFD prefix, which is never valid JSON, so the row fails
+/// validation without failing the whole poll.
 fn text(from: &rusqlite::Row<'_>, column: usize) -> rusqlite::Result<Option<String>> {
     Ok(match from.get_ref(column)? {
         ValueRef::Text(bytes) | ValueRef::Blob(bytes) => Some(match std::str::from_utf8(bytes) {
@@ -192,42 +192,42 @@ fn row(from: &rusqlite::Row<'_>) -> rusqlite::Result<Row> {
     })
 }
 
-/// What is to be written before rows are looked at.
+/// Maintenance to apply before a poll.
 #[derive(Default)]
 struct Due {
     deferred: Vec<i64>,
-    /// Parked rows whose lines were left behind.
+    /// Parked rows whose blocking row no longer exists.
     stranded: Vec<i64>,
-    /// There are more lines to be looked at.
-    goes_on: bool,
+    /// Whether the first full sweep is incomplete.
+    has_more_lanes: bool,
 }
 
-fn due(db: &Connection, words: &Words, rounds: &mut Rounds) -> rusqlite::Result<Due> {
+fn due(db: &Connection, queries: &Queries, rounds: &mut Rounds) -> rusqlite::Result<Due> {
     let mut due = Due::default();
     if rounds.is_release_due() {
-        due.deferred = ids(db, &words.own.due, params![RELEASED])?;
+        due.deferred = ids(db, &queries.own.due, params![RELEASED])?;
     }
     if rounds.is_sweep_due() {
         let (namespace, lane) = &rounds.cursor;
-        let mut lines = db.prepare_cached(&words.common.sweep)?;
+        let mut lines = db.prepare_cached(&queries.common.sweep)?;
         let found = lines
             .query_map(params![namespace, lane, i64::from(SWEPT)], |row| Ok((row.get(0)?, row.get(1)?, row.get(2)?)))?
             .collect::<rusqlite::Result<Vec<(String, String, Option<i64>)>>>()?;
         let last = found.last().map(|(namespace, lane, _)| (namespace.clone(), lane.clone()));
         rounds.has_swept(found.len(), last);
         due.stranded = found.into_iter().filter_map(|(.., parked)| parked).collect();
-        due.goes_on = !rounds.was_around;
+        due.has_more_lanes = !rounds.was_around;
     }
     Ok(due)
 }
 
-fn seen(db: &Connection, words: &Words, most: usize, in_hand: &[i64], left_out: &str) -> rusqlite::Result<Seen> {
-    let more = i64::try_from(most.saturating_add(in_hand.len())).unwrap_or(i64::MAX);
+fn seen(db: &Connection, queries: &Queries, max_rows: usize, in_hand: &[i64], left_out: &str) -> rusqlite::Result<Seen> {
+    let more = i64::try_from(max_rows.saturating_add(in_hand.len())).unwrap_or(i64::MAX);
     let in_hand: HashSet<i64> = in_hand.iter().copied().collect();
-    let mut look = db.prepare_cached(&words.own.look)?;
+    let mut look = db.prepare_cached(&queries.own.look)?;
     let mut rows = look.query(params![more, left_out])?;
     let mut seen = Vec::new();
-    while seen.len() < most
+    while seen.len() < max_rows
         && let Some(from) = rows.next()?
     {
         if !in_hand.contains(&from.get(0)?) {
@@ -241,12 +241,12 @@ fn ids(db: &Connection, sql: &str, params: impl Params) -> rusqlite::Result<Vec<
     db.prepare_cached(sql)?.query_map(params, |row| row.get(0))?.collect()
 }
 
-/// So many rows of each of these lines come, if its first held one is parked.
-fn let_on(db: &Connection, words: &Words, lines: &[(&str, &str)], most: i64) -> rusqlite::Result<()> {
+/// Unparks up to `max_rows` rows of each lane, unless a deferred row precedes them.
+fn let_on(db: &Connection, queries: &Queries, lines: &[(&str, &str)], max_rows: i64) -> rusqlite::Result<()> {
     for (namespace, lane) in lines {
-        let parked = ids(db, &words.own.parked, params![namespace, lane, most])?;
+        let parked = ids(db, &queries.own.parked, params![namespace, lane, max_rows])?;
         if !parked.is_empty() {
-            execute(db, &words.common.unpark, params![list(&parked)])?;
+            execute(db, &queries.common.unpark, params![list(&parked)])?;
         }
     }
     Ok(())
@@ -255,62 +255,62 @@ fn let_on(db: &Connection, words: &Words, lines: &[(&str, &str)], most: i64) -> 
 #[async_trait]
 impl Source for SqliteOutbox {
     async fn id(&self) -> Result<String> {
-        self.run(|db, words, _| db.query_row(&words.common.source_id, [], |row| row.get(0))).await
+        self.run(|db, queries, _| db.query_row(&queries.common.source_id, [], |row| row.get(0))).await
     }
 
     async fn hold(&self, relay: &str, hold: Span, is_clear: bool) -> Result<Option<Held>> {
         let (relay, hold_ms) = (relay.to_owned(), hold.as_millis());
-        self.run(move |db, words, _| {
-            // A look first, which waits for nobody, and for which nobody waits.
-            if holder(db, &words.common)?.is_another(&relay) {
+        self.run(move |db, queries, _| {
+            // Read first, so that a standby relay does not take the write lock.
+            if holder(db, &queries.common)?.is_another(&relay) {
                 return Ok(None);
             }
-            execute(db, &words.common.hold, params![relay, hold_ms, i64::from(is_clear), MOST_HOLD.as_millis()])?;
-            Ok(held(&holder(db, &words.common)?, &relay))
+            execute(db, &queries.common.hold, params![relay, hold_ms, i64::from(is_clear), MOST_HOLD.as_millis()])?;
+            Ok(held(&holder(db, &queries.common)?, &relay))
         })
         .await
     }
 
     async fn let_go(&self, relay: &str) -> Result<()> {
         let relay = relay.to_owned();
-        self.run(move |db, words, _| execute(db, &words.common.let_go, params![relay]).map(|_| ())).await
+        self.run(move |db, queries, _| execute(db, &queries.common.let_go, params![relay]).map(|_| ())).await
     }
 
-    async fn look(&self, most: usize, in_hand: &[i64], left_out: &[String]) -> Result<Look> {
+    async fn look(&self, max_rows: usize, in_hand: &[i64], left_out: &[String]) -> Result<Look> {
         let (in_hand, left_out) = (in_hand.to_vec(), serde_json::Value::from(left_out).to_string());
-        self.run(move |db, words, rounds| {
-            // Whoever finds nothing writes nothing.
-            let Due { deferred, stranded, goes_on } = due(db, words, rounds)?;
+        self.run(move |db, queries, rounds| {
+            // An idle poll writes nothing.
+            let Due { deferred, stranded, has_more_lanes } = due(db, queries, rounds)?;
             if !deferred.is_empty() {
-                execute(db, &words.common.release, params![list(&deferred)])?;
+                execute(db, &queries.common.release, params![list(&deferred)])?;
             }
             if !stranded.is_empty() {
-                execute(db, &words.common.unpark, params![list(&stranded)])?;
+                execute(db, &queries.common.unpark, params![list(&stranded)])?;
             }
-            let Seen { free, behind } = seen(db, words, most, &in_hand, &left_out)?;
+            let Seen { free, behind } = seen(db, queries, max_rows, &in_hand, &left_out)?;
             if !behind.is_empty() {
                 let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
-                execute(&db, &words.common.park, params![list(&super::ids(&behind))])?;
-                // What they stood behind may have gone since the look.
-                let_on(&db, words, &lines(&behind), 1)?;
+                execute(&db, &queries.common.park, params![list(&super::ids(&behind))])?;
+                // The blocking row may have been deleted since the poll.
+                let_on(&db, queries, &lines(&behind), 1)?;
                 db.commit()?;
             }
-            Ok(Look { has_found: goes_on || !free.is_empty() || !behind.is_empty(), rows: free })
+            Ok(Look { has_found: has_more_lanes || !free.is_empty() || !behind.is_empty(), rows: free })
         })
         .await
     }
 
     async fn remove(&self, rows: &[Row]) -> Result<u64> {
         let rows = rows.to_vec();
-        self.run(move |db, words, _| {
+        self.run(move |db, queries, _| {
             let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
             let mut gone = 0;
             for row in &rows {
-                // By its message, too: a table that was emptied meanwhile may have given its number to another row.
-                gone += execute(&db, &words.own.remove, params![row.id, row.message])?;
+                // Also match the message id, because a truncated table may have reused the row id.
+                gone += execute(&db, &queries.own.remove, params![row.id, row.message])?;
             }
             let lines = lines_behind(&rows);
-            let_on(&db, words, &lines, coming(lines.len()))?;
+            let_on(&db, queries, &lines, coming(lines.len()))?;
             db.commit()?;
             Ok(gone)
         })
@@ -319,10 +319,10 @@ impl Source for SqliteOutbox {
 
     async fn defer(&self, row: &Row, behind: &[i64], delay: Span, fault: &str) -> Result<()> {
         let (id, message, behind, fault) = (list(&[row.id]), row.message.clone(), list(behind), fault.to_owned());
-        self.run(move |db, words, _| {
+        self.run(move |db, queries, _| {
             let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
-            execute(&db, &words.common.defer, params![id, message, delay.as_millis(), fault])?;
-            execute(&db, &words.common.park, params![behind])?;
+            execute(&db, &queries.common.defer, params![id, message, delay.as_millis(), fault])?;
+            execute(&db, &queries.common.park, params![behind])?;
             db.commit()
         })
         .await
@@ -330,19 +330,19 @@ impl Source for SqliteOutbox {
 
     async fn quarantine(&self, row: &Row, reason: &Reason) -> Result<()> {
         let (row, reason) = (row.clone(), reason.to_string());
-        self.run(move |db, words, _| {
+        self.run(move |db, queries, _| {
             let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
-            execute(&db, &words.common.quarantine, params![list(&[row.id]), row.message, reason])?;
-            let_on(&db, words, &lines([&row]), coming(1))?;
+            execute(&db, &queries.common.quarantine, params![list(&[row.id]), row.message, reason])?;
+            let_on(&db, queries, &lines([&row]), coming(1))?;
             db.commit()
         })
         .await
     }
 
     async fn standing(&self) -> Result<Standing> {
-        self.run(|db, words, _| {
-            let mut standing = holder(db, &words.common)?.standing();
-            let mut look = db.prepare_cached(&words.common.standing)?;
+        self.run(|db, queries, _| {
+            let mut standing = holder(db, &queries.common)?.standing();
+            let mut look = db.prepare_cached(&queries.common.standing)?;
             let mut rows = look.query([])?;
             while let Some(row) = rows.next()? {
                 super::tell(&mut standing, row.get(0)?, row.get(1)?, row.get(2)?);
@@ -353,15 +353,15 @@ impl Source for SqliteOutbox {
     }
 
     async fn quarantined(&self, which: &Which) -> Result<Vec<Quarantined>> {
-        self.listed(|words| &words.quarantined, which, quarantined).await
+        self.listed(|queries| &queries.quarantined, which, quarantined).await
     }
 
     async fn requeue(&self, rows: &[Requeue]) -> Result<u64> {
         let rows = rows.to_vec();
-        self.change(move |db, words| {
+        self.change(move |db, queries| {
             let mut done = 0;
             for Requeue { id, message, anew } in &rows {
-                done += execute(db, &words.requeue, params![id, message, anew])?;
+                done += execute(db, &queries.requeue, params![id, message, anew])?;
             }
             Ok(done)
         })
@@ -370,12 +370,12 @@ impl Source for SqliteOutbox {
 
     async fn discard(&self, ids: &[i64]) -> Result<u64> {
         let ids = list(ids);
-        self.change(move |db, words| execute(db, &words.discard, params![ids])).await
+        self.change(move |db, queries| execute(db, &queries.discard, params![ids])).await
     }
 
     async fn keep(&self, ids: &[i64], why: &Why) -> Result<()> {
         let (ids, why) = (list(ids), why.clone());
-        self.change(move |db, words| execute(db, &words.keep, params![ids, why.actor, why.reason])).await.map(|_| ())
+        self.change(move |db, queries| execute(db, &queries.keep, params![ids, why.actor, why.reason])).await.map(|_| ())
     }
 
     async fn discarded(&self, which: &Which) -> Result<Vec<Discarded>> {
@@ -386,7 +386,7 @@ impl Source for SqliteOutbox {
                 why: Why { actor: from.get(14)?, reason: from.get(15)? },
             })
         };
-        self.listed(|words| &words.discarded, which, of).await
+        self.listed(|queries| &queries.discarded, which, of).await
     }
 }
 

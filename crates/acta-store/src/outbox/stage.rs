@@ -1,4 +1,4 @@
-//! Rows that an application stages, in its own open transaction.
+//! Inserts outbox rows inside an application's transaction.
 
 use std::future::Future;
 
@@ -25,17 +25,17 @@ use acta_core::relay::Staged;
 use super::Dialect;
 use super::TableName;
 
-/// What only the drivers of this crate are.
+/// Restricts [`Stager`] to the drivers that this crate supports.
 pub trait Sealed {}
 
-/// A connection of the application's, in whose open transaction rows are staged.
+/// An application's database connection with an open transaction, in which outbox rows can be staged.
 ///
-/// These are `sqlx::SqliteConnection` (with the feature `sqlx-sqlite`), `sqlx::PgConnection` (`sqlx-postgres`),
-/// `sqlx::MySqlConnection` (`sqlx-mysql`), `tokio_postgres::Client` and `tokio_postgres::Transaction` (`tokio-postgres`), and
-/// `mysql_async::Conn` and `mysql_async::Transaction` (`mysql-async`). Whatever derefs to one of them, as a transaction of sqlx or
-/// of deadpool does, is handed in as `&mut *transaction`.
+/// Implemented for `sqlx::SqliteConnection` (feature `sqlx-sqlite`), `sqlx::PgConnection` (`sqlx-postgres`),
+/// `sqlx::MySqlConnection` (`sqlx-mysql`), `tokio_postgres::Client` and `tokio_postgres::Transaction`
+/// (`tokio-postgres`), and `mysql_async::Conn` and `mysql_async::Transaction` (`mysql-async`). Pass a type that
+/// dereferences to one of these, such as an sqlx or deadpool transaction, as `&mut *transaction`.
 pub trait Stager: Sealed + Send {
-    /// Inserts rows, one behind another.
+    /// Inserts the rows in order.
     #[doc(hidden)]
     fn stage(&mut self, table: &TableName, rows: &[Staged]) -> impl Future<Output = Result<()>> + Send;
 }
@@ -48,17 +48,17 @@ pub trait Stager: Sealed + Send {
     feature = "sqlx-postgres",
     feature = "tokio-postgres"
 ))]
-fn refused(table: &TableName, why: impl std::fmt::Display) -> Error {
+fn stage_error(table: &TableName, why: impl std::fmt::Display) -> Error {
     Error::Unavailable { place: format!("the outbox {}", table.as_str()), why: why.to_string() }
 }
 
-/// Stages rows on a connection of rusqlite, on the thread of the caller.
+/// Stages rows on a rusqlite connection, blocking the calling thread.
 #[cfg(feature = "rusqlite")]
 pub fn stage_blocking(connection: &rusqlite::Connection, table: &TableName, rows: &[Staged]) -> Result<()> {
-    let mut insert = connection.prepare_cached(&Dialect::Sqlite.stage(table)).map_err(|fault| refused(table, fault))?;
+    let mut insert = connection.prepare_cached(&Dialect::Sqlite.stage(table)).map_err(|fault| stage_error(table, fault))?;
     for row in rows {
         let values = (&row.namespace, &row.name, &row.payload, &row.lane, &row.dedup_key, &row.options);
-        insert.execute(values).map_err(|fault| refused(table, fault))?;
+        insert.execute(values).map_err(|fault| stage_error(table, fault))?;
     }
     Ok(())
 }
@@ -67,7 +67,7 @@ pub fn stage_blocking(connection: &rusqlite::Connection, table: &TableName, rows
 mod by_sqlx_on_sqlite {
     use sqlx::SqliteConnection;
 
-    use super::{Dialect, Result, Sealed, Staged, Stager, TableName, refused};
+    use super::{Dialect, Result, Sealed, Staged, Stager, TableName, stage_error};
 
     impl Sealed for SqliteConnection {}
 
@@ -78,7 +78,7 @@ mod by_sqlx_on_sqlite {
                 let query = sqlx::query(sqlx::AssertSqlSafe(insert.clone()));
                 let query = query.bind(row.namespace).bind(row.name).bind(row.payload);
                 let query = query.bind(row.lane).bind(row.dedup_key).bind(row.options);
-                query.execute(&mut *self).await.map_err(|fault| refused(table, fault))?;
+                query.execute(&mut *self).await.map_err(|fault| stage_error(table, fault))?;
             }
             Ok(())
         }
@@ -89,7 +89,7 @@ mod by_sqlx_on_sqlite {
 mod by_sqlx_on_postgres {
     use sqlx::PgConnection;
 
-    use super::{Dialect, Result, Sealed, Staged, Stager, TableName, refused};
+    use super::{Dialect, Result, Sealed, Staged, Stager, TableName, stage_error};
 
     impl Sealed for PgConnection {}
 
@@ -100,7 +100,7 @@ mod by_sqlx_on_postgres {
                 let query = sqlx::query(sqlx::AssertSqlSafe(insert.clone())).persistent(false);
                 let query = query.bind(row.namespace).bind(row.name).bind(row.payload);
                 let query = query.bind(row.lane).bind(row.dedup_key).bind(row.options);
-                query.execute(&mut *self).await.map_err(|fault| refused(table, fault))?;
+                query.execute(&mut *self).await.map_err(|fault| stage_error(table, fault))?;
             }
             Ok(())
         }
@@ -112,7 +112,7 @@ mod by_tokio_postgres {
     use tokio_postgres::types::Type;
     use tokio_postgres::{Client, GenericClient, Transaction};
 
-    use super::{Dialect, Result, Sealed, Staged, Stager, TableName, refused};
+    use super::{Dialect, Result, Sealed, Staged, Stager, TableName, stage_error};
 
     impl Sealed for Client {}
     impl Sealed for Transaction<'_> {}
@@ -141,8 +141,8 @@ mod by_tokio_postgres {
                 (&row.options, Type::TEXT),
             ];
             client.query_typed(&insert, &values).await.map_err(|fault| {
-                let why = fault.as_db_error().map_or_else(|| fault.to_string(), |said| said.message().to_owned());
-                refused(table, why)
+                let why = fault.as_db_error().map_or_else(|| fault.to_string(), |db_error| db_error.message().to_owned());
+                stage_error(table, why)
             })?;
         }
         Ok(())
@@ -153,7 +153,7 @@ mod by_tokio_postgres {
 mod by_sqlx_on_mysql {
     use sqlx::MySqlConnection;
 
-    use super::{Dialect, Result, Sealed, Staged, Stager, TableName, refused};
+    use super::{Dialect, Result, Sealed, Staged, Stager, TableName, stage_error};
 
     impl Sealed for MySqlConnection {}
 
@@ -164,7 +164,7 @@ mod by_sqlx_on_mysql {
                 let query = sqlx::query(sqlx::AssertSqlSafe(insert.clone()));
                 let query = query.bind(row.namespace).bind(row.name).bind(row.payload);
                 let query = query.bind(row.lane).bind(row.dedup_key).bind(row.options);
-                query.execute(&mut *self).await.map_err(|fault| refused(table, fault))?;
+                query.execute(&mut *self).await.map_err(|fault| stage_error(table, fault))?;
             }
             Ok(())
         }
@@ -176,7 +176,7 @@ mod by_mysql_async {
     use mysql_async::prelude::Queryable;
     use mysql_async::{Conn, Transaction};
 
-    use super::{Dialect, Result, Sealed, Staged, Stager, TableName, refused};
+    use super::{Dialect, Result, Sealed, Staged, Stager, TableName, stage_error};
 
     impl Sealed for Conn {}
     impl Sealed for Transaction<'_> {}
@@ -197,7 +197,7 @@ mod by_mysql_async {
         let insert = Dialect::Mysql.stage(table);
         for row in rows {
             let values = (&row.namespace, &row.name, &row.payload, &row.lane, &row.dedup_key, &row.options);
-            session.exec_drop(insert.as_str(), values).await.map_err(|fault| refused(table, fault))?;
+            session.exec_drop(insert.as_str(), values).await.map_err(|fault| stage_error(table, fault))?;
         }
         Ok(())
     }

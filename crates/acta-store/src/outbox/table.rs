@@ -1,25 +1,25 @@
-//! The table, whose name is the application's choice, and the statements on it.
+//! The configurable outbox table name and the SQL generated for it.
 
 use acta_core::{Error, Result};
 
-/// A name that may stand in a statement as it is: letters, digits and underscores, perhaps behind a schema.
+/// A table name that is safe to interpolate into SQL: letters, digits and underscores, with an optional schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableName(String);
 
 impl TableName {
-    /// What the table is called unless the application says otherwise.
+    /// The default table name.
     pub const USUAL: &'static str = "acta_outbox";
 
-    /// Refuses anything that is not such a name.
+    /// Validates a table name.
     pub fn new(text: &str) -> Result<Self> {
-        let is_word = |part: &str| {
+        let is_identifier = |part: &str| {
             let mut letters = part.bytes();
             letters.next().is_some_and(|first| first.is_ascii_lowercase() || first == b'_')
                 && letters.all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == b'_')
                 && part.len() <= 48
         };
         let parts: Vec<&str> = text.split('.').collect();
-        if parts.len() <= 2 && parts.iter().all(|part| is_word(part)) {
+        if parts.len() <= 2 && parts.iter().all(|part| is_identifier(part)) {
             return Ok(Self(text.to_owned()));
         }
         let why = "is not 1 to 48 lower-case letters, digits and underscores, the first no digit, perhaps behind a schema of such \
@@ -27,12 +27,12 @@ impl TableName {
         Err(Error::invalid("table", text, why))
     }
 
-    /// As it is written in a statement.
+    /// The name, including any schema.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Without its schema.
+    /// The name without the schema.
     fn bare(&self) -> &str {
         self.0.rsplit('.').next().unwrap_or(&self.0)
     }
@@ -59,7 +59,7 @@ impl Default for TableName {
     }
 }
 
-/// A database that an application may have its outbox in.
+/// A supported outbox database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     /// MySQL and MariaDB.
@@ -71,7 +71,7 @@ pub enum Dialect {
 }
 
 impl Dialect {
-    /// The migration that makes the table, and what names the outbox.
+    /// The script that creates the outbox tables and assigns the outbox id.
     pub fn ddl(self, table: &TableName) -> String {
         let schema = match (self, table.schema()) {
             (Self::Mysql, Some(schema)) => format!("CREATE DATABASE IF NOT EXISTS `{schema}`;\n"),
@@ -122,24 +122,24 @@ impl Dialect {
         if self == Self::Mysql { statement.replace("$1, $2, $3, $4, $5, $6", "?, ?, ?, ?, ?, ?") } else { statement }
     }
 
-    /// The instant of the database, in milliseconds.
+    /// The SQL expression for the current time, in milliseconds since the epoch.
     fn now(self) -> &'static str {
         match self {
-            // As it would be read in no time zone at all.
+            // Independent of the session's time zone.
             Self::Mysql => "(timestampdiff(MICROSECOND, '1970-01-01', utc_timestamp(3)) DIV 1000)",
             Self::Postgres => "(extract(epoch FROM clock_timestamp()) * 1000)::bigint",
             Self::Sqlite => "CAST(unixepoch('subsec') * 1000 AS INTEGER)",
         }
     }
 
-    /// A statement in this database's words. `{in 1}` is one of a list of numbers; `{free 1}` says so of a row which is to be changed,
-    /// and in PostgreSQL leaves alone what somebody else has locked.
+    /// Expands a statement template for this database. `{in 1}` tests membership in the list parameter `$1`. `{free 1}`
+    /// selects the rows with those ids for an update, skipping locked rows on PostgreSQL.
     fn statement(self, table: &TableName, text: &str) -> String {
         let mut filled = text.replace("{now}", self.now());
         filled = filled.replace("{by id}", self.by_id()).replace("{delete}", self.delete());
         for number in 1..=9 {
             let given = match self {
-                // As many question marks as there are numbers, when there are.
+                // Expanded to one `?` per value when the list is bound.
                 Self::Mysql => format!("IN (${number})"),
                 Self::Postgres => format!("= ANY (${number}::bigint[])"),
                 Self::Sqlite => format!("IN (SELECT value FROM json_each(${number}))"),
@@ -159,8 +159,7 @@ impl Dialect {
         }
     }
 
-    /// What stands behind the table of a change that names rows by their numbers: MySQL locks whatever it looks at, and is not to
-    /// look at any other row.
+    /// The index hint for an update by id. MySQL locks every row it scans, so it must not scan other rows.
     fn by_id(self) -> &'static str {
         match self {
             Self::Mysql => "FORCE INDEX (PRIMARY)",
@@ -168,7 +167,7 @@ impl Dialect {
         }
     }
 
-    /// The beginning of a deletion that names rows by their numbers, likewise.
+    /// The start of a delete by id, with the same index hint.
     fn delete(self) -> &'static str {
         match self {
             Self::Mysql => "DELETE {table} FROM {table} FORCE INDEX (PRIMARY)",
@@ -181,7 +180,7 @@ macro_rules! statements {
     ($(#[$about:meta])* $type:ident in $folder:literal: $($name:ident),* $(,)?) => {
         $(#[$about])*
         #[derive(Debug)]
-        #[allow(dead_code, reason = "one database needs other words than another for some")]
+        #[allow(dead_code, reason = "some databases replace shared statements with their own")]
         pub(super) struct $type {
             $(pub(super) $name: String,)*
         }
@@ -197,7 +196,7 @@ macro_rules! statements {
 }
 
 statements! {
-    /// The statements on one table.
+    /// The statements that all databases share.
     Statements in "outbox/":
     source_id, hold, let_go, holder, release, park, unpark, defer, quarantine, standing, quarantined, requeue, keep,
     discard, discarded, sweep,
@@ -205,19 +204,19 @@ statements! {
 
 #[cfg(feature = "postgres")]
 statements! {
-    /// Those that PostgreSQL needs its own words for.
+    /// PostgreSQL-specific statements.
     Postgres in "outbox/postgres/": due, look, parked, remove,
 }
 
 #[cfg(feature = "sqlite")]
 statements! {
-    /// Those that SQLite needs its own words for.
+    /// SQLite-specific statements.
     Sqlite in "outbox/sqlite/": due, look, parked, remove,
 }
 
 #[cfg(feature = "mysql")]
 statements! {
-    /// Those that MySQL needs other words for.
+    /// MySQL-specific statements.
     Mysql in "outbox/mysql/":
     choose, pending, defer, quarantine, park, due, release, is_parked, parked, unpark, heads, sweep, remove,
 }
@@ -227,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_plain_names_stand_in_a_statement() {
+    fn unsafe_table_names_are_rejected() {
         for good in ["acta_outbox", "shop.acta_outbox", "_x1"] {
             assert_eq!(TableName::new(good).unwrap().as_str(), good);
         }
@@ -237,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn no_placeholder_is_left_over() {
+    fn all_placeholders_are_expanded() {
         let table = TableName::default();
         for dialect in [Dialect::Mysql, Dialect::Postgres, Dialect::Sqlite] {
             let all = format!("{:?}{}", Statements::new(dialect, &table), dialect.ddl(&table));

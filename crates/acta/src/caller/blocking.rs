@@ -1,4 +1,4 @@
-//! rusqlite, whose calls block.
+//! Transactional enqueue with rusqlite.
 
 use acta_core::store::{Enqueued, NewJob};
 use acta_core::{Error, Result};
@@ -11,21 +11,20 @@ use crate::ledger::Ledger;
 use crate::prepare::{Prepared, new_jobs};
 
 impl Ledger {
-    /// Enqueues a job in this open transaction, which must be on the ledger's own file: it is there when that commits, and
-    /// never was if it rolls back. No handler starts before.
+    /// Enqueues a job in an open transaction on the ledger's SQLite file. Workers see the job only after the commit,
+    /// and a rollback discards it.
     ///
-    /// It blocks as every call of rusqlite does, and belongs where those are made. Begin the transaction as
-    /// `TransactionBehavior::Immediate` where anybody else may write. A second job of the same deduplication key is not added;
-    /// the answer is the first one's.
+    /// This call blocks, like all rusqlite calls. Use `TransactionBehavior::Immediate` if there are other writers. If
+    /// the deduplication key is taken, no job is added and the existing job's id is returned.
     ///
     /// # Errors
-    /// What any enqueue refuses, a connection to another file, and ledgers that are in no SQLite file. Whatever is refused
-    /// leaves the transaction as it was.
+    /// Fails if the job is invalid, the connection is to another file, or the ledger does not use SQLite. An error
+    /// leaves the transaction unchanged.
     pub fn blocking_enqueue_in<J: Job>(&self, transaction: &Transaction<'_>, job: &J) -> Result<(Enqueued, Wake)> {
         self.prepare(job).blocking_enqueue_in(transaction)
     }
 
-    /// The same with several jobs, all or none; one answer each, in order.
+    /// Like [`Ledger::blocking_enqueue_in`], but enqueues several jobs atomically. Returns their results in order.
     pub fn blocking_enqueue_many_in<'j, J: Job>(
         &self,
         transaction: &Transaction<'_>,
@@ -44,7 +43,7 @@ impl Ledger {
         let added = match call.ledger {
             Opened::Sqlite(_) if call.enqueue.jobs.is_empty() => Vec::new(),
             Opened::Sqlite(store) => store.enqueue_on(transaction, &call.enqueue, definition)?,
-            #[allow(unreachable_patterns, reason = "with other features there are others")]
+            #[allow(unreachable_patterns, reason = "other features add variants")]
             _ => return Err(Opened::is_elsewhere("SQLite")),
         };
         Ok((added, call.wake()))
@@ -52,7 +51,7 @@ impl Ledger {
 }
 
 impl<J: Job> Prepared<'_, J> {
-    /// Enqueues it in this open transaction, as [`Ledger::blocking_enqueue_in`] does.
+    /// Enqueues the job in an open transaction. See [`Ledger::blocking_enqueue_in`].
     pub fn blocking_enqueue_in(self, transaction: &Transaction<'_>) -> Result<(Enqueued, Wake)> {
         let (ledger, job) = self.into_parts();
         let added = ledger.blocking_add_in::<J>(transaction, vec![job?]).map_err(Error::alone)?;

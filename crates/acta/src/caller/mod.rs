@@ -1,4 +1,4 @@
-//! Jobs in a transaction of the application's own: they are there when it commits, and never were if it does not.
+//! Transactional enqueue: jobs commit or roll back with the application's transaction.
 
 #[cfg(feature = "rusqlite")]
 mod blocking;
@@ -12,20 +12,20 @@ use acta_store::Opened;
 use crate::job::{Job, definition_of, namespace_of};
 use crate::ledger::Ledger;
 
-/// Word for the workers that wait, to be sent behind the commit.
+/// A notification for idle workers, to be sent after the commit.
 ///
-/// It only saves time. Where it is forgotten, or sent too early, workers find the jobs when they next look by themselves: on
-/// SQLite after 25 ms, on PostgreSQL after their [`crate::Worker::poll`].
+/// It only reduces latency. If it is dropped or sent too early, workers find the jobs at their next poll: within 25 ms
+/// on SQLite, or within [`crate::Worker::poll`] on PostgreSQL.
 #[derive(Clone, Debug)]
-#[must_use = "waiting workers start at once if it is sent after the commit; without it, when they next look"]
+#[must_use = "send this after the commit, or idle workers will not see the jobs until their next poll"]
 pub struct Wake {
     ledger: Opened,
     namespace: Namespace,
 }
 
 impl Wake {
-    /// Tells waiting workers, in this process and in others, that there are jobs.
-    #[cfg_attr(not(feature = "postgres"), expect(clippy::unused_async, reason = "a database is told by a call"))]
+    /// Wakes idle workers in this and other processes.
+    #[cfg_attr(not(feature = "postgres"), expect(clippy::unused_async, reason = "only PostgreSQL needs to await"))]
     pub async fn send(self) {
         match self.ledger {
             #[cfg(feature = "sqlite")]
@@ -38,7 +38,7 @@ impl Wake {
     }
 }
 
-/// What is about to be enqueued in a transaction.
+/// A validated transactional enqueue.
 struct Call<'l> {
     ledger: &'l Opened,
     enqueue: Enqueue,
@@ -55,7 +55,7 @@ impl<'l> Call<'l> {
             return Err(Error::invalid("ledger", "file:", why));
         }
         let (enqueue, definition) = (Enqueue { namespace: namespace_of::<J>()?, jobs }, definition_of::<J>()?);
-        // What can be refused is refused here: on PostgreSQL an error costs the caller its transaction.
+        // Validate here, because on PostgreSQL a database error would abort the caller's transaction.
         enqueue.check()?;
         for (index, job) in enqueue.jobs.iter().enumerate() {
             job.check(enqueue.namespace.family(), Some(&definition)).map_err(|fault| fault.at(index))?;
@@ -68,8 +68,8 @@ impl<'l> Call<'l> {
     }
 }
 
-/// The only answer of a call for one job, whose fault knows of no batch.
-fn only((answers, wake): (Vec<Enqueued>, Wake)) -> Result<(Enqueued, Wake)> {
-    let gone = || Error::Unreadable { place: "the ledger".into(), why: "has answered for no job".into() };
-    answers.into_iter().next().map(|added| (added, wake)).ok_or_else(gone)
+/// Extracts the result of a single-job enqueue.
+fn only((results, wake): (Vec<Enqueued>, Wake)) -> Result<(Enqueued, Wake)> {
+    let missing = || Error::Unreadable { place: "the ledger".into(), why: "has answered for no job".into() };
+    results.into_iter().next().map(|added| (added, wake)).ok_or_else(missing)
 }

@@ -1,4 +1,4 @@
-//! Drivers whose calls are awaited.
+//! Transactional enqueue with async drivers.
 
 use acta_core::store::{Enqueued, NewJob};
 use acta_core::{Error, Result};
@@ -10,21 +10,22 @@ use crate::ledger::Ledger;
 use crate::prepare::{Prepared, new_jobs};
 
 impl Ledger {
-    /// Enqueues a job in the caller's open transaction: it is there when that commits, and never was if it rolls back. No
-    /// handler starts before.
+    /// Enqueues a job in the caller's open transaction. Workers see the job only after the commit, and a rollback
+    /// discards it.
     ///
-    /// The connection leads to the ledger's own database: `&mut *transaction` of sqlx, `&mut transaction` of tokio-postgres.
-    /// See [`Caller`]. A second job of the same deduplication key is not added; the answer is the first one's.
+    /// The connection must be to the ledger's database. Pass `&mut *transaction` for sqlx or `&mut transaction` for
+    /// tokio-postgres; see [`Caller`]. If the deduplication key is taken, no job is added and the existing job's id is
+    /// returned.
     ///
     /// # Errors
-    /// What any enqueue refuses, a connection that leads elsewhere, and ledgers that no transaction reaches: those in files and
-    /// those over a store of the application's own. On SQLite whatever is refused leaves the transaction as it was; on
-    /// PostgreSQL what only the database refuses ends it, like any failed statement.
+    /// Fails if the job is invalid, the connection is to another database, or the ledger uses files or a custom store.
+    /// On SQLite an error leaves the transaction unchanged. On PostgreSQL an error raised by the database aborts the
+    /// transaction, like any failed statement.
     pub async fn enqueue_in<J: Job, C: Caller>(&self, caller: &mut C, job: &J) -> Result<(Enqueued, Wake)> {
         self.prepare(job).enqueue_in(caller).await
     }
 
-    /// The same with several jobs, all or none; one answer each, in order.
+    /// Like [`Ledger::enqueue_in`], but enqueues several jobs atomically. Returns their results in order.
     pub async fn enqueue_many_in<'j, J: Job, C: Caller>(
         &self,
         caller: &mut C,
@@ -35,7 +36,7 @@ impl Ledger {
 
     async fn add_in<J: Job, C: Caller>(&self, caller: &mut C, jobs: Vec<NewJob>) -> Result<(Vec<Enqueued>, Wake)> {
         let call = Call::new::<J>(self, jobs)?;
-        self.define_beside::<J>(call.ledger).await?;
+        self.define_separately::<J>(call.ledger).await?;
         if call.enqueue.jobs.is_empty() {
             return Ok((Vec::new(), call.wake()));
         }
@@ -44,29 +45,29 @@ impl Ledger {
         Ok((added, call.wake()))
     }
 
-    /// On PostgreSQL, registers the definition on a connection of the ledger's own, so that nobody has to wait for the caller's
-    /// commit to register it, too. Only a transaction that has used the very name for the first time, by SQL, is in its way.
+    /// On PostgreSQL, registers the definition on the ledger's connection, so that other registrations need not wait
+    /// for the caller's commit. This blocks only on an open transaction that introduced the same name through SQL.
     ///
-    /// On SQLite the caller may be the one who writes: there the definition goes along in its transaction.
-    async fn define_beside<J: Job>(&self, ledger: &Opened) -> Result<()> {
+    /// On SQLite the caller may hold the write lock, so the definition is registered in its transaction instead.
+    async fn define_separately<J: Job>(&self, ledger: &Opened) -> Result<()> {
         match ledger {
             #[cfg(feature = "postgres")]
             Opened::Postgres(_) => {
-                let patience = std::time::Duration::from_secs(5);
-                tokio::time::timeout(patience, self.define::<J>()).await.unwrap_or_else(|_| {
+                let limit = std::time::Duration::from_secs(5);
+                tokio::time::timeout(limit, self.define::<J>()).await.unwrap_or_else(|_| {
                     let why = "its definition can't be registered: somebody's open transaction, perhaps this one, has used the \
                                name for the first time; call `Ledger::define` before it begins";
                     Err(Error::Unavailable { place: J::NAME.into(), why: why.into() })
                 })
             }
-            #[allow(unreachable_patterns, reason = "with other features there are others")]
+            #[allow(unreachable_patterns, reason = "other features add variants")]
             _ => Ok(()),
         }
     }
 }
 
 impl<J: Job> Prepared<'_, J> {
-    /// Enqueues it in the caller's open transaction, as [`Ledger::enqueue_in`] does.
+    /// Enqueues the job in the caller's open transaction. See [`Ledger::enqueue_in`].
     pub async fn enqueue_in<C: Caller>(self, caller: &mut C) -> Result<(Enqueued, Wake)> {
         let (ledger, job) = self.into_parts();
         let added = ledger.add_in::<J, C>(caller, vec![job?]).await.map_err(Error::alone)?;

@@ -1,8 +1,8 @@
-//! One outbox, as a relay works on it.
+//! Relays the rows of one outbox.
 //!
-//! While one batch is on its way into the ledger, what has arrived before is removed and the next one is looked for. Nothing is written
-//! in the outbox before it has arrived: a relay that dies leaves its rows as they were, and whoever takes over finds them in the same
-//! order. So it is the ledger alone, by the keys of deliveries, that sees to it that none arrives twice.
+//! While a batch is being delivered, the relay deletes the previous batch and polls for the next. It does not modify
+//! rows before delivery, so after a crash the next relay finds them in the same order. The ledger alone prevents
+//! duplicates, using the delivery keys.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,22 +16,22 @@ use super::round::{Carried, Failed, Queues, Round};
 use crate::ledger::Ledger;
 use crate::presence::host;
 
-/// An outbox, its way into the ledger, and what is known of it.
+/// The relay's state for one outbox.
 pub(super) struct Line {
     source: Arc<dyn Source>,
     ledger: Ledger,
     hold: Span,
     random: Seeded,
-    /// This relay, as others see it.
+    /// The relay's name, as stored in the lease.
     relay: String,
-    /// Which outbox it is.
+    /// The cached outbox id.
     id: Option<String>,
-    /// What the source said when it was last held, when that was asked, and since when it is held without a gap.
+    /// The lease, the time of its last renewal, and the time since which it has been held continuously.
     held: Option<(Held, Instant, Instant)>,
-    /// No row was there since the outbox was last held.
+    /// Whether the outbox was seen empty since the last renewal.
     is_clear: bool,
-    stands_by: bool,
-    /// What is left out for a while, and since when that is counted.
+    is_standby: bool,
+    /// The queues in back-off. Their times are relative to `begun`.
     failing: Failing,
     begun: Instant,
     batches: watch::Sender<Option<Error>>,
@@ -50,7 +50,7 @@ impl Line {
             id: None,
             held: None,
             is_clear: false,
-            stands_by: false,
+            is_standby: false,
             failing: Failing::default(),
             begun: Instant::now(),
             batches: watch::Sender::new(None),
@@ -62,15 +62,15 @@ impl Line {
         self.batches.subscribe()
     }
 
-    /// Delivers what is there, until there is nothing more or something is in the way.
+    /// Delivers rows until the outbox is empty or delivery is blocked.
     pub(super) async fn round(&mut self, ending: &watch::Receiver<bool>) -> Result<Found> {
-        if self.stands_by && self.hold().await?.is_none() {
+        if self.is_standby && self.hold().await?.is_none() {
             return Ok(Found::Another);
         }
-        let mut looked_at = Instant::now();
+        let mut polled_at = Instant::now();
         let left_out = self.failing.left_out(self.begun.elapsed());
         let look = self.source.look(MOST_TAKEN, &[], &left_out).await?;
-        let unmoved = Found::Unmoved(u64::try_from(looked_at.elapsed().as_millis()).unwrap_or(u64::MAX));
+        let unmoved = Found::Unmoved(u64::try_from(polled_at.elapsed().as_millis()).unwrap_or(u64::MAX));
         let is_empty = !look.has_found && left_out.is_empty();
         self.is_clear |= is_empty;
         if is_empty {
@@ -97,31 +97,31 @@ impl Line {
                 found = Found::Another;
                 break;
             };
-            // While nobody held it, others may have decided about what was looked at.
-            if looked_at < begun && looked_at.elapsed() > self.hold.to_std() / 3 {
+            // Another relay may have changed the polled rows while this one had no lease.
+            if polled_at < begun && polled_at.elapsed() > self.hold.to_std() / 3 {
                 found = Found::Something;
                 break;
             }
             let (source, id, in_hand) = (Arc::clone(&self.source), self.id().await?, rows.ids.clone());
-            // Asked anew for each look: a round lasts as long as rows come, and a queue rests for seconds.
+            // Recompute for each poll: a round lasts as long as rows keep coming, but a back-off lasts only seconds.
             let left_out = self.failing.left_out(self.begun.elapsed());
             let arrived = std::mem::take(&mut gone);
-            let ahead = async {
+            let prefetch = async {
                 let removed = remove(&*source, &arrived).await?;
                 let at = Instant::now();
                 let look = source.look(MOST_TAKEN, &in_hand, &left_out).await?;
                 Ok::<_, Error>((removed, at, Judged::of(look.rows, &id, held, is_parallel)))
             };
-            let carried_from = Instant::now();
-            let (carried, next) = tokio::join!(self.carry(rows, &id), ahead);
+            let started_at = Instant::now();
+            let (carried, next) = tokio::join!(self.deliver(rows, &id), prefetch);
             gone = carried.gone;
-            fault = self.learn(&carried.queues, carried.fault, carried_from.elapsed());
+            fault = self.update_backoff(&carried.queues, carried.fault, started_at.elapsed());
             let (before, at, next) = next?;
             removed += before;
-            // What was looked at meanwhile may stand behind what was held up. Where nothing could be removed, somebody has it locked.
+            // Drop the prefetched rows if they may follow an undelivered row, or if locks prevented all deletions.
             let is_stuck = before == 0 && !arrived.is_empty();
             rows = if carried.is_smooth && !is_stuck { next } else { Judged::default() };
-            looked_at = at;
+            polled_at = at;
         }
         removed += remove(&*self.source, &gone).await?;
         match fault {
@@ -131,8 +131,9 @@ impl Line {
         }
     }
 
-    /// Which queues the ledger takes rows for just now; the fault, if it takes none for any. It was asked `taken` ago.
-    fn learn(&mut self, queues: &Queues, fault: Option<Failed>, taken: Duration) -> Option<Error> {
+    /// Updates the per-queue back-off after a delivery that lasted `duration`. Returns the error if it affects all
+    /// queues.
+    fn update_backoff(&mut self, queues: &Queues, fault: Option<Failed>, duration: Duration) -> Option<Error> {
         for queue in &queues.served {
             self.failing.went_well(queue);
         }
@@ -144,12 +145,11 @@ impl Line {
         }
         self.batches.send_replace(Some(what));
         for queue in &queues.failing {
-            self.failing.failed(queue, taken, self.begun.elapsed());
+            self.failing.failed(queue, duration, self.begun.elapsed());
         }
         None
     }
 
-    /// Which outbox it is.
     async fn id(&mut self) -> Result<String> {
         if self.id.is_none() {
             self.id = Some(self.source.id().await?);
@@ -157,13 +157,13 @@ impl Line {
         Ok(self.id.clone().unwrap_or_default())
     }
 
-    async fn carry(&mut self, rows: Judged, id: &str) -> Carried {
+    async fn deliver(&mut self, rows: Judged, id: &str) -> Carried {
         let round =
             Round { source: &*self.source, ledger: &**self.ledger.store(), id, until: Instant::now() + PATIENCE };
         round.run(rows, &mut self.random).await
     }
 
-    /// Has the outbox, for two thirds of its time at least, and since when; none where another relay has it.
+    /// Renews the lease unless two thirds of it remain. Returns `None` if another relay holds it.
     async fn hold(&mut self) -> Result<Option<(Held, Instant, Instant)>> {
         if let Some(held) = self.held.filter(|(_, at, _)| at.elapsed() < self.hold.to_std() / 3) {
             return Ok(Some(held));
@@ -173,23 +173,23 @@ impl Line {
         let begun = unbroken.map_or(at, |(.., begun)| begun);
         let held = self.source.hold(&self.relay, self.hold, self.is_clear).await?;
         self.is_clear &= held.is_none();
-        self.stands_by = held.is_none();
+        self.is_standby = held.is_none();
         self.held = held.map(|held| (held, at, begun));
         Ok(self.held)
     }
 
-    /// Lets go of the outbox, if that can be said.
+    /// Releases the lease, on a best-effort basis.
     pub(super) async fn end(self) {
         if self.held.is_some() {
-            let said = timeout(PATIENCE, self.source.let_go(&self.relay)).await;
-            if let Err(fault) = said.unwrap_or_else(|_| Err(silent())) {
+            let released = timeout(PATIENCE, self.source.let_go(&self.relay)).await;
+            if let Err(fault) = released.unwrap_or_else(|_| Err(timed_out())) {
                 tracing::warn!(%fault, "the outbox waits until this relay's time is over");
             }
         }
     }
 }
 
-fn silent() -> Error {
+fn timed_out() -> Error {
     Error::Unavailable { place: "the outbox".into(), why: "did not answer".into() }
 }
 

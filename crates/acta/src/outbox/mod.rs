@@ -1,7 +1,7 @@
-//! From the application's transaction into the ledger.
+//! The transactional outbox.
 //!
-//! An application inserts rows into a table of its own database, in the transaction that saves what they are about. A [`Relay`] carries
-//! them into the ledger once that has committed, in order where they name a lane, each once, and deletes them.
+//! An application inserts rows into a table in its own database, in the same transaction as the related data. After the
+//! commit, a [`Relay`] delivers each row to the ledger once, in order within a lane, and deletes it.
 
 mod closing;
 mod line;

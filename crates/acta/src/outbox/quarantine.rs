@@ -1,4 +1,4 @@
-//! What operators do with rows in quarantine.
+//! Operator actions on quarantined rows.
 
 use acta_core::Result;
 use acta_core::relay::{Quarantined, Requeue, Source, Why, new_message};
@@ -7,17 +7,17 @@ use acta_store::random::system_random;
 use super::closing::{Closed, Closing};
 use crate::ledger::Ledger;
 
-/// What became of rows in quarantine.
+/// The result of requeueing or discarding quarantined rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Released {
-    /// So many go to the ledger again, or are gone for good.
+    /// Number of rows requeued or discarded.
     pub done: u64,
-    /// So many had arrived after all, and are gone.
+    /// Number of rows deleted because they had already been delivered.
     pub arrived: u64,
 }
 
-/// Lets rows be delivered after all, before what is not delivered yet. Each is another message from then on: as what it was its delivery
-/// is closed first, so that no relay that still has it in hand delivers it as it was before somebody mended it.
+/// Requeues quarantined rows ahead of later undelivered rows. Each row's old delivery is closed and the row gets a new
+/// message id, so that a relay cannot deliver a stale copy read before the row was corrected.
 pub async fn requeue(ledger: &Ledger, source: &dyn Source, rows: &[Quarantined]) -> Result<Released> {
     let Closed { closed, arrived } = close(ledger, source, rows).await?;
     let (mut random, now) = (system_random()?, ledger.clock().now());
@@ -30,8 +30,8 @@ pub async fn requeue(ledger: &Ledger, source: &dyn Source, rows: &[Quarantined])
     Ok(Released { arrived: source.discard(&ids(&arrived)).await?, done: source.requeue(&anew).await? })
 }
 
-/// Removes rows for good: their deliveries are closed first, so that no relay that has one in hand delivers it. They are kept among the
-/// discarded, with what is said of it.
+/// Discards quarantined rows and archives them with `why`. Their deliveries are closed first, so that a relay cannot
+/// deliver a stale copy.
 pub async fn discard(ledger: &Ledger, source: &dyn Source, rows: &[Quarantined], why: &Why) -> Result<Released> {
     let Closed { closed, arrived } = close(ledger, source, rows).await?;
     let closed = ids(&closed);
@@ -46,8 +46,8 @@ fn ids(rows: &[&Quarantined]) -> Vec<i64> {
 /// Closes the deliveries of the rows.
 async fn close<'r>(ledger: &Ledger, source: &dyn Source, rows: &'r [Quarantined]) -> Result<Closed<&'r Quarantined>> {
     let id = source.id().await?;
-    let (closings, nowhere) = Closing::of(&id, rows.iter().collect(), |row| &row.row);
-    let mut all = Closed { closed: nowhere, arrived: Vec::new() };
+    let (closings, invalid) = Closing::of(&id, rows.iter().collect(), |row| &row.row);
+    let mut all = Closed { closed: invalid, arrived: Vec::new() };
     for closing in closings {
         let Closed { closed, arrived } = closing.close(&**ledger.store()).await?;
         all.closed.extend(closed);

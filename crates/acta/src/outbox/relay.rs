@@ -1,4 +1,4 @@
-//! The relay: look after look.
+//! The relay's polling loop.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use crate::ledger::Ledger;
 /// How long rows may stay undelivered, or a call unanswered, before that is logged.
 const STALL: Duration = Duration::from_secs(5);
 
-/// Carries rows from outboxes into a ledger.
+/// Delivers rows from outboxes to a ledger.
 ///
-/// Relays are peers: any number of them may work on one outbox. One has it to itself while it finds rows, the others stand by. Where it
-/// dies, another one takes over in ten seconds, and what had arrived is not delivered again.
+/// Any number of relays may serve one outbox. One holds an exclusive lease while it finds rows, and the others stand
+/// by. If it crashes, another takes over within ten seconds without duplicating jobs.
 #[derive(Debug)]
 pub struct Relay {
     ledger: Ledger,
@@ -33,46 +33,48 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// A relay into this ledger, which has no source yet.
+    /// Creates a relay to `ledger`, with no sources.
     pub fn new(ledger: &Ledger) -> Self {
         let woken = Waker::default();
         Self { ledger: ledger.clone(), sources: Vec::new(), hold: HOLD, until_idle: false, look_every: IDLE, woken }
     }
 
-    /// One source more.
+    /// Adds a source.
     pub fn source(mut self, source: Arc<dyn Source>) -> Self {
         self.sources.push(source);
         self
     }
 
-    /// For how long a relay has an outbox to itself, instead of 10 s: so long its rows wait where it has died. 100 ms to 5 minutes.
+    /// Sets the duration of the exclusive lease, from 100 ms to 5 minutes (default 10 s). If the relay crashes,
+    /// delivery stalls for up to this long.
     pub fn hold(mut self, hold: Span) -> Self {
         self.hold = hold;
         self
     }
 
-    /// Ends when a look finds nothing that may be delivered now. Another relay's time is waited for.
-    /// [`Relay::run`] then also returns a [permanent](acta_core::Error::is_permanent) error instead of retrying it.
+    /// Stops when a poll finds no deliverable rows, after waiting out any other relay's lease. [`Relay::run`] then also
+    /// returns a [permanent](acta_core::Error::is_permanent) error instead of retrying it.
     pub fn until_idle(mut self, until_idle: bool) -> Self {
         self.until_idle = until_idle;
         self
     }
 
-    /// How often it looks where nobody wakes it, instead of every 50 ms: for a process that stages all rows itself.
+    /// Sets the poll interval (default 50 ms). A process that stages all rows itself can use a long interval and a
+    /// [`Waker`].
     pub fn look_every(mut self, pause: Duration) -> Self {
         self.look_every = pause;
         self
     }
 
-    /// What wakes it, for a process that stages rows itself.
+    /// Returns a handle that wakes the relay, for a process that stages rows itself.
     pub fn waker(&self) -> Waker {
         self.woken.clone()
     }
 
-    /// Works until `shutdown` is ready, and then until what it has in hand is delivered.
+    /// Runs until `shutdown` completes, then finishes the deliveries in flight.
     ///
     /// # Panics
-    /// If the work on a source did: then that on the others is brought to its end first.
+    /// If the task of a source panics, stops the other sources gracefully and then resumes the panic.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<()> {
         check_hold(self.hold)?;
         let mut set = JoinSet::new();
@@ -81,11 +83,11 @@ impl Relay {
             let health = Health::new(format!("relay of outbox {}", index + 1));
             let line = Line::new(Arc::clone(source), &self.ledger, self.hold, system_random()?);
             let pace = Pace::of(self.look_every);
-            set.spawn(carry(line, health, pace, self.until_idle, self.woken.0.subscribe(), ending.subscribe()));
+            set.spawn(run_source(line, health, pace, self.until_idle, self.woken.0.subscribe(), ending.subscribe()));
         }
         let mut shutdown = std::pin::pin!(shutdown);
         let mut result = Ok(());
-        let (mut is_told, mut panicked) = (false, None);
+        let (mut is_stopping, mut panicked) = (false, None);
         loop {
             tokio::select! {
                 ended = set.join_next() => match ended {
@@ -96,8 +98,8 @@ impl Relay {
                         ending.send_replace(true);
                     }
                 },
-                () = &mut shutdown, if !is_told => {
-                    is_told = true;
+                () = &mut shutdown, if !is_stopping => {
+                    is_stopping = true;
                     ending.send_replace(true);
                 }
             }
@@ -106,19 +108,19 @@ impl Relay {
     }
 }
 
-/// Wakes a relay of the same process, once what it is to find has committed.
+/// Wakes a relay in the same process. Use it after committing staged rows.
 #[derive(Clone, Debug, Default)]
 pub struct Waker(watch::Sender<()>);
 
 impl Waker {
-    /// Has it look at once at all of its sources; one that waits for a source or a ledger that does not answer is left to that.
+    /// Makes the relay poll all its sources now. Does not shorten the back-off after a failure.
     pub fn wake(&self) {
         self.0.send_replace(());
     }
 }
 
-/// Works on one source until it is told to end.
-async fn carry(
+/// Relays one source until shutdown.
+async fn run_source(
     mut line: Line,
     mut health: Health,
     mut pace: Pace,

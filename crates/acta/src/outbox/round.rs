@@ -1,4 +1,4 @@
-//! One batch of rows on its way into the ledger.
+//! Delivers the rows of one poll to the ledger.
 
 use std::future::Future;
 
@@ -11,38 +11,38 @@ use tokio::time::{Instant, timeout_at};
 
 use super::closing::{Closed, Closing};
 
-/// What a round works with.
+/// The context of one delivery round.
 #[derive(Clone, Copy)]
 pub(super) struct Round<'l> {
     pub(super) source: &'l dyn Source,
     pub(super) ledger: &'l dyn Store,
-    /// Which outbox it is.
+    /// The outbox id.
     pub(super) id: &'l str,
-    /// Until when the ledger is waited for.
+    /// The deadline for ledger calls.
     pub(super) until: Instant,
 }
 
-/// What became of rows.
+/// The result of a delivery round.
 pub(super) struct Carried {
-    /// These have arrived, and are to be removed.
+    /// Delivered rows, to be deleted from the outbox.
     pub(super) gone: Vec<Row>,
-    /// All have; what was looked at meanwhile may follow.
+    /// Whether every row was delivered, so that the prefetched rows may follow.
     pub(super) is_smooth: bool,
     pub(super) queues: Queues,
     pub(super) fault: Option<Failed>,
 }
 
-/// Queues, as their rows spell them.
+/// Queues by delivery result, identified by the `namespace` text of their rows.
 #[derive(Default)]
 pub(super) struct Queues {
-    /// The ledger answered for these.
+    /// Queues whose ledger calls succeeded.
     pub(super) served: Vec<String>,
-    /// For these it did not.
+    /// Queues whose ledger calls failed.
     pub(super) failing: Vec<String>,
 }
 
 impl Carried {
-    fn nothing() -> Self {
+    fn empty() -> Self {
         Self { gone: Vec::new(), is_smooth: true, queues: Queues::default(), fault: None }
     }
 
@@ -59,46 +59,45 @@ impl Carried {
         };
     }
 
-    /// Something was held up by a fault; whatever was not answered by `until` may concern one queue alone.
+    /// Records an error. A timeout at `until` is not treated as an outage, because it may affect only one queue.
     fn failed(&mut self, done: Result<()>, until: Instant) {
         if let Err(what) = done {
-            let is_out_of_reach = what.is_unavailable() && !what.is_busy() && Instant::now() < until;
-            let is_everywhere = is_out_of_reach || what.is_closed();
-            self.add(Self { fault: Some(Failed { what, is_everywhere }), is_smooth: false, ..Self::nothing() });
+            let is_unreachable = what.is_unavailable() && !what.is_busy() && Instant::now() < until;
+            let is_everywhere = is_unreachable || what.is_closed();
+            self.add(Self { fault: Some(Failed { what, is_everywhere }), is_smooth: false, ..Self::empty() });
         }
     }
 }
 
 impl Round<'_> {
-    /// Delivers what can be delivered, and puts aside what never can. What can't go now stays as it is.
+    /// Delivers valid rows and quarantines invalid ones. Rows affected by a transient error stay unchanged.
     pub(super) async fn run(mut self, rows: Judged, random: &mut Seeded) -> Carried {
         let Judged { batches, bad, .. } = rows;
         let mut queues = batches.iter().filter_map(|batch| batch.rows.first()).map(|(_, arrival)| &arrival.namespace);
         let first = queues.next();
         if queues.any(|queue| Some(queue) != first) {
-            // A queue that does not answer holds the others up for no longer than it has to.
+            // Halve the timeout, to limit how long an unresponsive queue delays the others.
             self.until -= self.until.saturating_duration_since(Instant::now()) / 2;
         }
-        let mut carried = Carried::nothing();
+        let mut carried = Carried::empty();
         let each = batches.into_iter().map(|batch| self.deliver(batch, Seeded::new(random.next_u64())));
-        let aside = async {
-            let mut carried = Carried::nothing();
+        let quarantined = async {
+            let mut carried = Carried::empty();
             if !bad.is_empty() {
-                let done = self.put_aside(bad, &mut carried).await;
+                let done = self.close_and_quarantine(bad, &mut carried).await;
                 carried.failed(done, self.until);
             }
             carried
         };
-        let (delivered, aside) = tokio::join!(join_all(each), aside);
-        for one in delivered.into_iter().chain([aside]) {
+        let (delivered, quarantined) = tokio::join!(join_all(each), quarantined);
+        for one in delivered.into_iter().chain([quarantined]) {
             carried.add(one);
         }
         carried
     }
 
-    /// Delivers the rows of a batch.
     async fn deliver(self, batch: Batch, random: Seeded) -> Carried {
-        let mut carried = Carried::nothing();
+        let mut carried = Carried::empty();
         let queues = queues(&batch.rows);
         let done = self.deliver_all(batch, random, &mut carried).await;
         let Queues { served, failing } = &mut carried.queues;
@@ -111,13 +110,13 @@ impl Round<'_> {
         while let Some((_, Arrival { namespace, .. })) = batch.rows.first() {
             let arrivals = batch.rows.iter().map(|(_, arrival)| (arrival.key.clone(), arrival.job.clone())).collect();
             let deliver = Deliver { namespace: namespace.clone(), deliveries: Deliveries::Arrive(arrivals) };
-            match self.in_time(self.ledger.deliver(deliver)).await {
-                Ok(answers) => return self.settle(batch, answers, carried).await,
+            match self.with_deadline(self.ledger.deliver(deliver)).await {
+                Ok(results) => return self.settle(batch, results, carried).await,
                 Err(Error::At { index, source }) if source.is_of_one_job() => {
                     let Some(cut) = batch.cut(index) else { return Err(*source) };
                     self.refused(cut, &source, &mut random, carried).await?;
                 }
-                // It concerns the queue, and so each of them.
+                // The rejection applies to the queue, and therefore to every row.
                 Err(fault) if fault.is_of_one_job() => {
                     while let Some(cut) = batch.cut(0) {
                         self.refused(cut, &fault, &mut random, carried).await?;
@@ -129,10 +128,9 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// The ledger's answer, if it comes in time.
-    async fn in_time<T>(&self, answer: impl Future<Output = Result<T>>) -> Result<T> {
+    async fn with_deadline<T>(&self, result: impl Future<Output = Result<T>>) -> Result<T> {
         let late = || Error::Unavailable { place: "the ledger".into(), why: "did not answer in time".into() };
-        timeout_at(self.until, answer).await.unwrap_or_else(|_| Err(late()))
+        timeout_at(self.until, result).await.unwrap_or_else(|_| Err(late()))
     }
 
     async fn refused(&self, cut: Cut, fault: &Error, random: &mut Seeded, carried: &mut Carried) -> Result<()> {
@@ -143,14 +141,14 @@ impl Round<'_> {
                 let delay = Span::from_millis(delay_ms);
                 self.source.defer(&refused, &behind, delay, &fault.to_string()).await
             }
-            Next::Quarantine => self.put_aside(vec![(refused, Reason::Refused(fault.to_string()))], carried).await,
+            Next::Quarantine => self.close_and_quarantine(vec![(refused, Reason::Refused(fault.to_string()))], carried).await,
         }
     }
 
-    async fn settle(&self, batch: Batch, answers: Vec<Delivered>, carried: &mut Carried) -> Result<()> {
+    async fn settle(&self, batch: Batch, results: Vec<Delivered>, carried: &mut Carried) -> Result<()> {
         let (mut closed, before) = (Vec::new(), carried.gone.len() as u64);
-        for ((row, _), answer) in batch.rows.into_iter().zip(answers) {
-            match answer {
+        for ((row, _), result) in batch.rows.into_iter().zip(results) {
+            match result {
                 Delivered::Now { .. } | Delivered::Before(_) => carried.gone.push(row),
                 Delivered::Closed => closed.push(row),
             }
@@ -163,24 +161,24 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Puts rows into quarantine. Their deliveries are closed first, so that a relay that still has one in hand delivers nothing either.
-    async fn put_aside(&self, rows: Vec<(Row, Reason)>, carried: &mut Carried) -> Result<()> {
+    /// Quarantines rows. Closes their deliveries first, so that another relay cannot deliver a stale copy.
+    async fn close_and_quarantine(&self, rows: Vec<(Row, Reason)>, carried: &mut Carried) -> Result<()> {
         carried.is_smooth = false;
-        let (closings, nowhere) = Closing::of(self.id, rows, |(row, _)| row);
-        for (row, reason) in nowhere {
+        let (closings, invalid) = Closing::of(self.id, rows, |(row, _)| row);
+        for (row, reason) in invalid {
             self.quarantine(&row, &reason, carried).await?;
         }
         let mut done = Ok(());
         for closing in closings {
             let queue = closing.queue.clone();
-            match self.in_time(closing.close(self.ledger)).await {
+            match self.with_deadline(closing.close(self.ledger)).await {
                 Ok(Closed { closed, arrived }) => {
                     carried.gone.extend(arrived.into_iter().map(|(row, _)| row));
                     for (row, reason) in closed {
                         self.quarantine(&row, &reason, carried).await?;
                     }
                 }
-                // Another queue may answer.
+                // Continue, because other queues may still work.
                 Err(fault) => {
                     carried.queues.failing.push(queue);
                     done = done.and(Err(fault));
@@ -198,7 +196,7 @@ impl Round<'_> {
     }
 }
 
-/// The queues of these rows, as they spell them.
+/// The distinct `namespace` values of `rows`.
 fn queues(rows: &[(Row, Arrival)]) -> Vec<String> {
     let mut queues: Vec<String> = Vec::new();
     for (row, _) in rows {
@@ -209,9 +207,9 @@ fn queues(rows: &[(Row, Arrival)]) -> Vec<String> {
     queues
 }
 
-/// What went wrong at first.
+/// The first error of a round.
 pub(super) struct Failed {
     pub(super) what: Error,
-    /// The ledger does not answer at all, so that no other queue need be tried.
+    /// Whether the whole ledger is unavailable, so that trying other queues is pointless.
     pub(super) is_everywhere: bool,
 }

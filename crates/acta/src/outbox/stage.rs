@@ -1,4 +1,4 @@
-//! Staging typed jobs in an open transaction of the application's.
+//! Stages typed jobs inside an application's transaction.
 
 use acta_core::Result;
 use acta_core::relay::Staged;
@@ -7,15 +7,15 @@ use acta_store::outbox::TableName;
 use crate::job::{Job, namespace_of};
 use crate::prepare::new_jobs;
 
-/// The outbox in the application's own database, from the side of the application: what is staged in its transaction arrives in the
-/// ledger once that has committed, and never if it rolls back.
+/// The application's handle to its outbox table. A staged job reaches the ledger after the transaction commits, and a
+/// rollback discards it.
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
     table: TableName,
 }
 
 impl Outbox {
-    /// The outbox in the table of this name; [`Outbox::default`] is the usual one.
+    /// Uses the given table. [`Outbox::default`] uses `acta_outbox`.
     pub fn new(table: TableName) -> Self {
         Self { table }
     }
@@ -32,7 +32,7 @@ impl Outbox {
         connection.stage(&self.table, &staged([job])?).await
     }
 
-    /// Stages jobs, one behind another, in the transaction that is open on this connection.
+    /// Stages jobs, in order, in the transaction that is open on this connection.
     #[cfg(any(
         feature = "mysql-async",
         feature = "sqlx-mysql",
@@ -48,14 +48,14 @@ impl Outbox {
         connection.stage(&self.table, &staged(jobs)?).await
     }
 
-    /// Stages jobs, one behind another, in a transaction of rusqlite.
+    /// Stages jobs, in order, in a rusqlite transaction.
     #[cfg(feature = "rusqlite")]
     pub fn blocking_stage_in<J: Job>(&self, transaction: &rusqlite::Transaction<'_>, jobs: &[J]) -> Result<()> {
         acta_store::outbox::stage_blocking(transaction, &self.table, &staged(jobs)?)
     }
 }
 
-/// The rows of typed jobs; what is wrong with one is told with its place.
+/// Converts typed jobs to rows. An error includes the index of the invalid job.
 fn staged<'j, J: Job>(jobs: impl IntoIterator<Item = &'j J>) -> Result<Vec<Staged>> {
     let namespace = namespace_of::<J>()?;
     let jobs = new_jobs(crate::traced::of_job().as_ref(), jobs)?;

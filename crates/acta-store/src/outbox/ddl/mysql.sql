@@ -1,8 +1,8 @@
--- Rows say "please run this job". The application inserts them in the transaction that saves what they are about; a relay carries
--- them into the ledger once that has committed, and deletes them.
+-- Each row requests a job. The application inserts it in the same transaction as the related data. After the commit, a
+-- relay delivers the row to the ledger and deletes it.
 CREATE TABLE {table} (
     id             bigint NOT NULL AUTO_INCREMENT PRIMARY KEY,
-    -- The instant and chance: what is staged together lies together in the ledger.
+    -- A timestamp plus random digits, so that rows staged together have adjacent keys in the ledger.
     message        varchar(64) CHARACTER SET ascii COLLATE ascii_bin NOT NULL
                    DEFAULT (concat(lpad(lower(hex(timestampdiff(MICROSECOND, '1970-01-01', utc_timestamp(3)) DIV 1000)), 12, '0'),
                                    left(sha2(uuid(), 256), 20))) CHECK (char_length(message) >= 1),
@@ -12,10 +12,10 @@ CREATE TABLE {table} (
     payload        longtext NOT NULL,
     lane           varchar(512) CHECK (char_length(lane) >= 1),
     dedup_key      varchar(512) CHECK (char_length(dedup_key) >= 1),
-    -- What else is said of the job, as a JSON object.
+    -- Further job options, as a JSON object.
     options        text,
     staged_ms      bigint NOT NULL DEFAULT (timestampdiff(MICROSECOND, '1970-01-01', utc_timestamp(3)) DIV 1000),
-    -- The relay's: 0 pending, 1 deferred, 2 parked behind the first of its lane, 3 quarantined.
+    -- Set by the relay: 0 pending, 1 deferred, 2 parked behind an earlier row of its lane, 3 quarantined.
     status         tinyint NOT NULL DEFAULT 0 CHECK (status BETWEEN 0 AND 3),
     refusals       int NOT NULL DEFAULT 0,
     until_ms       bigint,
@@ -28,8 +28,8 @@ CREATE TABLE {table} (
     INDEX {name}_lane (namespace, lane, status, id),
     INDEX {name}_due (until_ms)
 ) ENGINE = InnoDB ROW_FORMAT = DYNAMIC DEFAULT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin;
--- Which outbox this is: the ledger knows its deliveries by it. A copy of the table that lives on by itself needs another. And which
--- relay has it, until when, and since when rows may have arrived that are still here.
+-- The outbox id, which the ledger uses to deduplicate deliveries. An independent copy of the outbox needs a new id.
+-- Also holds the relay lease and the earliest time at which a remaining row could have been delivered.
 CREATE TABLE {table}_source (
     one      tinyint NOT NULL PRIMARY KEY CHECK (one = 1),
     id       varchar(64) CHARACTER SET ascii COLLATE ascii_bin NOT NULL DEFAULT (left(sha2(uuid(), 256), 16)) CHECK (char_length(id) >= 1),
@@ -38,7 +38,7 @@ CREATE TABLE {table}_source (
     since_ms bigint
 ) ENGINE = InnoDB;
 INSERT INTO {table}_source (one) VALUES (1);
--- What operators have removed from quarantine for good, who and why. The application may delete from it what it likes.
+-- Archive of rows discarded from quarantine, with the operator and reason. The application may delete from it freely.
 CREATE TABLE {table}_discarded (
     id             bigint NOT NULL,
     message        varchar(64) CHARACTER SET ascii COLLATE ascii_bin NOT NULL PRIMARY KEY,

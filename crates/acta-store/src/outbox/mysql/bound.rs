@@ -1,18 +1,17 @@
-//! Statements with lists: MySQL takes none for a question mark.
+//! Expands list parameters, which MySQL cannot bind to a single placeholder.
 
 use mysql_async::Value;
 
-/// How many values a list may have in a statement. Shorter ones are filled up with their last value, so that few statements are
-/// prepared.
+/// Lists are padded to one of these lengths by repeating the last value, to limit the number of prepared statements.
 const LENGTHS: [usize; 4] = [1, 10, 100, MOST];
-/// How many at most: of a thousand and more MariaDB may make a table of its own, and look at all rows for it.
+/// Maximum list length. From 1,000 values on, MariaDB may convert the list to a temporary table and scan all rows.
 pub(super) const MOST: usize = 900;
 
-/// What stands for a `$1`.
+/// The value of a numbered placeholder such as `$1`.
 #[derive(Clone, Debug)]
 pub(super) enum Param {
     One(Value),
-    /// Up to [`MOST`] of them.
+    /// A list of up to [`MOST`] values.
     Many(Vec<Value>),
 }
 
@@ -28,7 +27,7 @@ pub(super) fn texts<'t>(texts: impl Iterator<Item = &'t str>) -> Param {
     Param::Many(texts.map(Value::from).collect())
 }
 
-/// The statement with question marks, and what they stand for, in their order.
+/// Rewrites numbered placeholders to `?` and returns the statement with its positional values.
 pub(super) fn bound(sql: &str, params: &[Param]) -> (String, Vec<Value>) {
     let (mut text, mut values) = (String::new(), Vec::new());
     for (index, part) in sql.split('$').enumerate() {
@@ -40,7 +39,7 @@ pub(super) fn bound(sql: &str, params: &[Param]) -> (String, Vec<Value>) {
                 values.push(value.clone());
             }
             Some(Param::Many(list)) => {
-                let all = filled(list);
+                let all = padded(list);
                 text.push_str(&vec!["?"; all.len()].join(", "));
                 values.extend(all);
             }
@@ -51,8 +50,8 @@ pub(super) fn bound(sql: &str, params: &[Param]) -> (String, Vec<Value>) {
     (text, values)
 }
 
-fn filled(values: &[Value]) -> Vec<Value> {
-    // Nothing is in a list of NULL.
+fn padded(values: &[Value]) -> Vec<Value> {
+    // `IN (NULL)` matches nothing, like an empty list.
     let last = values.last().cloned().unwrap_or(Value::NULL);
     let length = LENGTHS.into_iter().find(|length| *length >= values.len()).unwrap_or(values.len());
     let more = std::iter::repeat_n(last, length - values.len());
@@ -64,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_place_gets_its_value_and_lists_are_filled_up() {
+    fn placeholders_are_bound_and_lists_are_padded() {
         let params = [one("text"), many(&[7, 8]), one(3)];
         let (text, values) = bound("a = $3 AND id IN ($2) AND text = $1 AND b = $3", &params);
         assert_eq!(text, "a = ? AND id IN (?, ?, ?, ?, ?, ?, ?, ?, ?, ?) AND text = ? AND b = ?");

@@ -1,7 +1,7 @@
-//! An outbox in a MySQL or MariaDB database of the application's.
+//! The outbox for MySQL and MariaDB.
 //!
-//! Rows are found by plain looks, which lock nothing, and changed by their numbers, each time in one statement. A change of rows that
-//! nobody holds leaves alone what somebody else has locked: it is there at the next look.
+//! Rows are selected with non-locking reads and updated by id in single statements. The relay's updates skip locked
+//! rows, which the next poll finds again.
 
 mod bound;
 mod session;
@@ -20,21 +20,21 @@ use super::{Dialect, Holder, Rounds, SWEPT, Seen, TableName, coming, held, ids, 
 use bound::{MOST, Param, bound, many, one, texts};
 use session::{Attempt, Connections, get};
 
-/// How many lines one statement asks for. Fewer are filled up with the last one, so that few statements are prepared.
-const LINES: [usize; 3] = [1, 8, 64];
+/// Lane lists are padded to one of these lengths, to limit the number of prepared statements.
+const LANE_LIST_LENGTHS: [usize; 3] = [1, 8, 64];
 
 /// An outbox in a MySQL or MariaDB database.
 #[derive(Debug)]
 pub struct MysqlOutbox {
     db: Connections,
     statements: Statements,
-    /// In the words of MySQL.
+    /// MySQL-specific statements.
     mysql: Mysql,
     rounds: Mutex<Rounds>,
 }
 
 impl MysqlOutbox {
-    /// The outbox in the database at `url`, to which nothing is connected yet.
+    /// Creates the outbox for the database at `url`. Connects on first use.
     pub fn new(url: &str, table: &TableName) -> Result<Self> {
         let db = Connections::new(url, &format!("the outbox {}", table.as_str()))?;
         let statements = Statements::new(Dialect::Mysql, table);
@@ -42,7 +42,7 @@ impl MysqlOutbox {
     }
 
     fn rounds(&self) -> MutexGuard<'_, Rounds> {
-        // Nobody panics while holding it.
+        // No code panics while holding this lock.
         self.rounds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -57,7 +57,7 @@ impl MysqlOutbox {
         Ok(rows)
     }
 
-    /// A statement on the rows of these numbers, as many at once as may be; how many it changed.
+    /// Runs a statement over `ids` in chunks. Returns the number of rows changed.
     async fn change(&self, sql: &str, ids: &[i64], params: impl Fn(&[i64]) -> Vec<Param> + Send + Sync) -> Result<u64> {
         let mut changed = 0;
         for ids in ids.chunks(MOST) {
@@ -75,12 +75,12 @@ impl MysqlOutbox {
         Ok(changed)
     }
 
-    /// A statement on the rows of these numbers alone.
+    /// Runs a statement whose only parameter is the id list.
     async fn change_ids(&self, sql: &str, ids: &[i64]) -> Result<u64> {
         self.change(sql, ids, |ids| vec![many(ids)]).await
     }
 
-    /// Rows of these numbers, or of any, in their order.
+    /// Lists the rows that match the filter, ordered by id.
     async fn listed(&self, sql: &str, which: &Which) -> Result<Vec<mysql_async::Row>> {
         let mut ids = which.ids.clone().unwrap_or_else(|| vec![0]);
         ids.sort_unstable();
@@ -99,7 +99,7 @@ impl MysqlOutbox {
         Ok(found)
     }
 
-    async fn numbers(&self, sql: &str, params: &[Param]) -> Result<Vec<i64>> {
+    async fn read_ids(&self, sql: &str, params: &[Param]) -> Result<Vec<i64>> {
         self.read(&self.all(sql, params).await?, |row| get(row, 0))
     }
 
@@ -108,11 +108,11 @@ impl MysqlOutbox {
     }
 
     async fn release(&self) -> Result<()> {
-        let due = self.numbers(&self.mysql.due, &[one(MOST)]).await?;
+        let due = self.read_ids(&self.mysql.due, &[one(MOST)]).await?;
         self.change_ids(&self.mysql.release, &due).await.map(|_| ())
     }
 
-    /// Finds lines that were left behind, and lets them go on; whether there are more lines to be looked at, or some have come.
+    /// Unparks stranded lanes. Returns whether any rows were unparked or the first full pass is incomplete.
     async fn sweep(&self) -> Result<bool> {
         let (namespace, lane) = self.rounds().cursor.clone();
         let found = self.all(&self.mysql.sweep, &[one(namespace), one(lane), one(SWEPT)]).await?;
@@ -121,54 +121,54 @@ impl MysqlOutbox {
         let last = found.last().map(|(namespace, lane, _)| (namespace.clone(), lane.clone()));
         let count = found.len();
         let parked: Vec<i64> = found.into_iter().filter_map(|(.., parked)| parked).collect();
-        let come = self.unpark_heads(&parked).await?;
+        let unparked = self.unpark_heads(&parked).await?;
         let mut rounds = self.rounds();
         rounds.has_swept(count, last);
-        Ok(come > 0 || !rounds.was_around)
+        Ok(unparked > 0 || !rounds.was_around)
     }
 
-    /// Of these parked rows those come that are the first of their lines now.
+    /// Unparks those of `ids` that are now first in their lane.
     async fn unpark_heads(&self, ids: &[i64]) -> Result<u64> {
-        let mut come = 0;
+        let mut unparked = 0;
         for ids in ids.chunks(MOST) {
-            let heads = self.numbers(&self.mysql.heads, &[many(ids)]).await?;
-            come += self.change_ids(&self.mysql.unpark, &heads).await?;
+            let heads = self.read_ids(&self.mysql.heads, &[many(ids)]).await?;
+            unparked += self.change_ids(&self.mysql.unpark, &heads).await?;
         }
-        Ok(come)
+        Ok(unparked)
     }
 
-    /// So many parked rows of each of these lines.
-    async fn parked(&self, lines: &[(&str, &str)], most: i64) -> Result<Vec<i64>> {
+    /// The ids of the first `max_rows` parked rows of each lane.
+    async fn parked(&self, lines: &[(&str, &str)], max_rows: i64) -> Result<Vec<i64>> {
         let mut parked = Vec::new();
-        for lines in lines.chunks(LINES[LINES.len() - 1]) {
-            parked.extend(self.db.attempts(|| self.parked_once(lines, most)).await?);
+        for lines in lines.chunks(LANE_LIST_LENGTHS[LANE_LIST_LENGTHS.len() - 1]) {
+            parked.extend(self.db.attempts(|| self.parked_once(lines, max_rows)).await?);
         }
         Ok(parked)
     }
 
-    /// So many rows of each of these lines come.
-    async fn let_on(&self, lines: &[(&str, &str)], most: i64) -> Result<()> {
+    /// Unparks up to `max_rows` rows of each lane.
+    async fn let_on(&self, lines: &[(&str, &str)], max_rows: i64) -> Result<()> {
         if lines.is_empty() || self.all(&self.mysql.is_parked, &[]).await?.is_empty() {
             return Ok(());
         }
-        let parked = self.parked(lines, most).await?;
+        let parked = self.parked(lines, max_rows).await?;
         self.change_ids(&self.mysql.unpark, &parked).await.map(|_| ())
     }
 
-    /// The first parked rows of each of these lines.
-    async fn parked_once(&self, lines: &[(&str, &str)], most: i64) -> Attempt<Vec<i64>> {
-        let length = LINES.into_iter().find(|length| *length >= lines.len()).unwrap_or(lines.len());
+    /// Queries the first parked rows of one chunk of lanes, without retrying.
+    async fn parked_once(&self, lines: &[(&str, &str)], max_rows: i64) -> Attempt<Vec<i64>> {
+        let length = LANE_LIST_LENGTHS.into_iter().find(|length| *length >= lines.len()).unwrap_or(lines.len());
         let filled = lines.iter().chain(lines.last().into_iter().cycle()).take(length);
-        let (mut looks, mut values) = (Vec::new(), Vec::new());
+        let (mut selects, mut values) = (Vec::new(), Vec::new());
         for (namespace, lane) in filled {
-            let (look, of_it) = bound(&self.mysql.parked, &[one(*namespace), one(*lane), one(most)]);
-            looks.push(look);
-            values.extend(of_it);
+            let (look, lane_values) = bound(&self.mysql.parked, &[one(*namespace), one(*lane), one(max_rows)]);
+            selects.push(look);
+            values.extend(lane_values);
         }
         let mut session = self.db.get().await?;
-        let rows = session.run_as_it_is(looks.join(" UNION ALL "), values).await?;
+        let rows = session.run_as_it_is(selects.join(" UNION ALL "), values).await?;
         self.db.put(session);
-        let mut ids = numbers(&rows)?;
+        let mut ids = read_ids(&rows)?;
         ids.sort_unstable();
         ids.dedup();
         Ok(ids)
@@ -190,11 +190,11 @@ impl MysqlOutbox {
     }
 }
 
-/// The first deferred and the first parked row of a row's line, and the line.
+/// The ids of the first deferred and first parked row in a row's lane, and the lane itself.
 type Chosen = ([Option<i64>; 2], Option<(String, String)>);
 
-/// Of the rows that were chosen, those that are still pending, each with the first held one of its line. Where one is pending no more,
-/// somebody has decided about its line in between, and the rest of that is left for the next look.
+/// Keeps the chosen rows that are still pending, each with the first deferred or parked id in its lane. If a row is no
+/// longer pending, its lane changed concurrently, so the rest of that lane is left for the next poll.
 fn still_first(chosen: BTreeMap<i64, Chosen>, pending: Vec<Row>) -> Vec<(Row, Option<i64>)> {
     let mut pending: BTreeMap<i64, Row> = pending.into_iter().map(|row| (row.id, row)).collect();
     let (mut seen, mut moved) = (Vec::new(), HashSet::new());
@@ -210,7 +210,7 @@ fn still_first(chosen: BTreeMap<i64, Chosen>, pending: Vec<Row>) -> Vec<(Row, Op
     seen
 }
 
-fn numbers(rows: &[mysql_async::Row]) -> Attempt<Vec<i64>> {
+fn read_ids(rows: &[mysql_async::Row]) -> Attempt<Vec<i64>> {
     rows.iter().map(|row| get(row, 0)).collect()
 }
 
@@ -251,23 +251,23 @@ impl Source for MysqlOutbox {
         self.all(&self.statements.let_go, &[one(relay)]).await.map(|_| ())
     }
 
-    async fn look(&self, most: usize, in_hand: &[i64], left_out: &[String]) -> Result<Look> {
+    async fn look(&self, max_rows: usize, in_hand: &[i64], left_out: &[String]) -> Result<Look> {
         let is_release_due = self.rounds().is_release_due();
         if is_release_due {
             self.release().await?;
         }
         let is_sweep_due = self.rounds().is_sweep_due();
         let has_swept = is_sweep_due && self.sweep().await?;
-        let most = most.min(MOST);
+        let max_rows = max_rows.min(MOST);
         let left_out = [one(left_out.is_empty()), texts(left_out.iter().map(String::as_str).take(MOST))];
-        let chosen = self.all(&self.mysql.choose, &[&[one(most + in_hand.len())], &left_out[..]].concat()).await?;
+        let chosen = self.all(&self.mysql.choose, &[&[one(max_rows + in_hand.len())], &left_out[..]].concat()).await?;
         let of = |row: &mysql_async::Row| {
             let line: (Option<String>, Option<String>) = (get(row, 3)?, get(row, 4)?);
             Ok((get(row, 0)?, ([get(row, 1)?, get(row, 2)?], line.0.zip(line.1))))
         };
         let chosen: Vec<(i64, Chosen)> = self.read(&chosen, of)?;
         let in_hand: HashSet<i64> = in_hand.iter().copied().collect();
-        let new = chosen.into_iter().filter(|(id, _)| !in_hand.contains(id)).take(most);
+        let new = chosen.into_iter().filter(|(id, _)| !in_hand.contains(id)).take(max_rows);
         let chosen: BTreeMap<i64, Chosen> = new.collect();
         let mut pending = Vec::new();
         if !chosen.is_empty() {
@@ -278,7 +278,7 @@ impl Source for MysqlOutbox {
         let mut has_found = has_swept || !free.is_empty();
         if !behind.is_empty() {
             has_found |= self.change_ids(&self.mysql.park, &ids(&behind)).await? > 0;
-            // What they stood behind may have gone since the look; whoever lets it go from now on sees them parked.
+            // The blocking row may have been deleted since the poll. Any later deletion will see these rows parked.
             let first = self.parked(&lines(&behind), 1).await?;
             self.unpark_heads(&first).await?;
         }
@@ -286,14 +286,14 @@ impl Source for MysqlOutbox {
     }
 
     async fn remove(&self, rows: &[Row]) -> Result<u64> {
-        let mut gone = 0;
+        let mut deleted = 0;
         for some in rows.chunks(MOST) {
             let messages = some.iter().map(|row| row.message.as_str());
-            gone += self.change(&self.mysql.remove, &ids(some), |ids| vec![many(ids), texts(messages.clone())]).await?;
+            deleted += self.change(&self.mysql.remove, &ids(some), |ids| vec![many(ids), texts(messages.clone())]).await?;
         }
         let lines = lines_behind(rows);
         self.let_on(&lines, coming(lines.len())).await?;
-        Ok(gone)
+        Ok(deleted)
     }
 
     async fn defer(&self, row: &Row, behind: &[i64], delay: Span, fault: &str) -> Result<()> {
@@ -337,8 +337,8 @@ impl Source for MysqlOutbox {
     }
 
     async fn keep(&self, ids: &[i64], why: &Why) -> Result<()> {
-        let said = |ids: &[i64]| vec![many(ids), one(why.actor.as_deref()), one(why.reason.as_deref())];
-        self.change(&self.statements.keep, ids, said).await.map(|_| ())
+        let audit_params = |ids: &[i64]| vec![many(ids), one(why.actor.as_deref()), one(why.reason.as_deref())];
+        self.change(&self.statements.keep, ids, audit_params).await.map(|_| ())
     }
 
     async fn discarded(&self, which: &Which) -> Result<Vec<Discarded>> {

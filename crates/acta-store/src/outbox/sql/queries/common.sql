@@ -17,8 +17,8 @@ ORDER BY id
 LIMIT $6
 
 -- name: hold
--- Rows that are there may have arrived since the first relay came, or since the one that has it saw that none was left. One that
--- is held for longer than anybody may was held before the clock was set back.
+-- since_ms is the earliest time at which a remaining row could have been delivered: the first lease, or the last time
+-- the lease holder saw an empty outbox. A lease longer than the maximum means that the clock was set back.
 UPDATE {table}_source
 SET since_ms = CASE WHEN since_ms IS NULL OR ($3 = 1 AND relay = $1) THEN {now} ELSE since_ms END,
     relay = $1, until_ms = {now} + $2
@@ -58,7 +58,7 @@ LIMIT $6
 UPDATE {table} SET status = 0, until_ms = NULL WHERE {free 1} AND status = 1 AND until_ms <= {now}
 
 -- name: requeue
--- As another message: what it was may be on its way still, and is closed.
+-- Assigns a new message id, because the old one is closed and may still be in flight.
 UPDATE {table} {by id}
 SET message = $3, status = 0, refusals = 0, requeued_ms = {now}, quarantined_ms = NULL
 WHERE id = $1 AND message = $2 AND status = 3
@@ -73,8 +73,8 @@ INSERT INTO {table} (namespace, name, payload, lane, dedup_key, options) VALUES 
 SELECT status, count(*), min(staged_ms) FROM {table} GROUP BY status
 
 -- name: sweep
--- The first held row of each line; a line whose first one is parked has been left behind. Nothing is joined to a text as its bound,
--- so that it is a value, and no column.
+-- Finds the first deferred or parked row of each lane. If that row is parked, the lane is stranded. Appending an empty
+-- string makes the planner treat the bound as a value rather than a column.
 WITH RECURSIVE l (id, nth) AS (
     SELECT f.id, 1
     FROM (SELECT o.id FROM {table} o

@@ -1,7 +1,7 @@
 -- Queries for PostgreSQL.
 
 -- name: postgres/due
--- An instant that the planner may look at, and a limit that it may not: it follows the index, whatever there is.
+-- A stable timestamp and a limit hidden from the planner force an index scan, regardless of statistics.
 SELECT id
 FROM {table}
 WHERE until_ms IS NOT NULL AND until_ms <= (extract(epoch FROM statement_timestamp()) * 1000)::bigint
@@ -9,9 +9,9 @@ ORDER BY until_ms
 LIMIT (SELECT $1::bigint)
 
 -- name: postgres/look
--- Estimates of how many rows there are may be old, and lead nowhere else: a limit that the planner does not know makes it follow the
--- index, instead of sorting all that is there; and the first held row of a line is asked for once a row, by a range of lanes that is
--- one lane, whose order only one index has.
+-- Written so that stale statistics cannot change the plan. Hiding the limit from the planner forces an index scan
+-- instead of a full sort. The first deferred or parked row of a lane is looked up once per row, using a one-lane range
+-- whose order only one index provides.
 WITH c AS MATERIALIZED (
     SELECT id, message, namespace, name, payload, lane, dedup_key, options, refusals, staged_ms, requeued_ms
     FROM {table}
@@ -28,7 +28,7 @@ FROM c
 ORDER BY c.id
 
 -- name: postgres/parked
--- As `look` finds the held rows of a line.
+-- Uses the same one-lane range as the query above.
 SELECT q.id
 FROM unnest($1::text[], $2::text[]) l (namespace, lane)
 CROSS JOIN LATERAL (
@@ -40,5 +40,5 @@ CROSS JOIN LATERAL (
 WHERE q.status = 2 AND q.head = 2
 
 -- name: postgres/remove
--- By its message, too: a table that was emptied meanwhile may have given its number to another row.
+-- Also matches the message id, because a truncated table may have reused the row id.
 DELETE FROM {table} WHERE {free 1} AND message = ANY ($2::text[])
