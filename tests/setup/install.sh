@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Installs packages of Debian's or Ubuntu's, where that may be done; starts no service, and leaves alone what is there.
+# Installs Debian or Ubuntu packages if permitted, without starting services or changing existing configuration.
 
 # Whether this process may install packages.
 may_install() {
@@ -9,13 +9,13 @@ may_install() {
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo -n "$@"; fi; }
 
 install_quietly() {
-    local refuser=/usr/sbin/policy-rc.d clusters=/etc/postgresql-common/createcluster.conf made=() status=0
-    # Debian asks this program before it starts a service.
-    if [ ! -e "$refuser" ]; then
-        printf '#!/bin/sh\nexit 101\n' | as_root tee "$refuser" >/dev/null && as_root chmod 755 "$refuser"
-        made+=("$refuser")
+    local policy=/usr/sbin/policy-rc.d clusters=/etc/postgresql-common/createcluster.conf made=() status=0
+    # Debian consults policy-rc.d before starting a service. Exit status 101 forbids the start.
+    if [ ! -e "$policy" ]; then
+        printf '#!/bin/sh\nexit 101\n' | as_root tee "$policy" >/dev/null && as_root chmod 755 "$policy"
+        made+=("$policy")
     fi
-    # A server's package makes a cluster of its own unless it is told not to.
+    # Stop the PostgreSQL package from creating a default cluster.
     if [ ! -e "$clusters" ]; then
         as_root mkdir -p "$(dirname "$clusters")"
         echo 'create_main_cluster = false' | as_root tee "$clusters" >/dev/null
@@ -27,7 +27,7 @@ install_quietly() {
     return "$status"
 }
 
-# Demands a program, or installs the packages that bring it: `require "<what>" "<packages>" <command that succeeds with it>`.
+# Installs packages unless a check succeeds: `require "<description>" "<packages>" <check command>`.
 require() {
     local what=$1 packages=$2
     shift 2

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What the examples of docs/POSTGRES.md and docs/OUTBOX.md need: psycopg for Python, pg for Node.js; kept under the target folder.
+# Installs the drivers for the documentation's examples under the target directory: psycopg (Python) and pg (Node.js).
 
 has_node() { npm --version && node -e 'process.exit(parseInt(process.versions.node) < 18 ? 1 : 0)'; }
 
@@ -11,7 +11,7 @@ ensure_languages() {
         require "Python, version 3.9 or later" python3-venv \
             python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 9))'
         say "preparing Python"
-        # Anew, should an older one have lost its Python.
+        # Recreate the environment, because its interpreter may no longer exist.
         python3 -m venv --clear "$tools/python"
         "$tools/python/bin/pip" install --quiet --disable-pip-version-check 'psycopg[binary]>=3.1,<4'
     fi

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# One MariaDB server for all test binaries, to throw away.
+# A disposable MariaDB server shared by all test binaries.
 
 # The path of one of the server's programs.
 mariadb_program() { PATH=$PATH:/usr/sbin:/usr/libexec:/usr/local/sbin command -v "$1"; }
@@ -26,20 +26,20 @@ start_mariadb() {
     mariadb=$(mktemp -d "$place/acta-test-XXXXXX")
     chmod 755 "$mariadb"
     [ "$(id -u)" != 0 ] || chown "$(id -u mysql 2>/dev/null || id -u nobody)" "$mariadb"
-    # Other servers that start just now have their own.
+    # A private TMPDIR avoids collisions with servers that start concurrently.
     TMPDIR=$mariadb as_mysql "$(mariadb_program mariadb-install-db)" --no-defaults --auth-root-authentication-method=normal --skip-test-db \
         --datadir="$mariadb/data" >"$mariadb/install.log" 2>&1
     watch_mariadb
     for attempt in 1 2 3 4 5; do
         port=$((20000 + RANDOM % 12000))
-        # The pipe that is watched is not the server's to hold.
+        # The server must not inherit the watchdog's pipe.
         TMPDIR=$mariadb as_mysql "$(mariadb_program mariadbd)" --no-defaults --datadir="$mariadb/data" --port=$port --bind-address=127.0.0.1 \
             --socket="$mariadb/socket" --pid-file="$mariadb/pid" --log-error="$mariadb/log.err" --skip-name-resolve \
             --performance-schema=OFF --innodb-buffer-pool-size=64M --innodb-flush-log-at-trx-commit=2 \
             --max-connections=300 --skip-log-bin </dev/null >/dev/null 2>&1 {watched_mariadb}>&- &
         pid=$!
         for waited in $(seq 600); do
-            # Somebody may have that port; then the server ends, and it is tried with another.
+            # If the port is taken, the server exits and the loop tries another.
             kill -0 "$pid" 2>/dev/null || break
             if [ -S "$mariadb/socket" ] && grep -q "ready for connections" "$mariadb/log.err" 2>/dev/null; then
                 export ACTA_TEST_MYSQL=mysql://root@127.0.0.1:$port/mysql
@@ -53,7 +53,8 @@ start_mariadb() {
     exit 2
 }
 
-# Stops the server also if this shell is killed: a pipe that it holds is closed then. The server must not have inherited it.
+# Starts a watchdog that stops the server when this shell's pipe closes, even if the shell is killed. The server must
+# not inherit the pipe.
 watch_mariadb() {
     exec {watched_mariadb}> >(
         trap '' INT TERM HUP

@@ -1,9 +1,9 @@
 # shellcheck shell=bash
-# One PostgreSQL server for all test binaries, to throw away.
+# A disposable PostgreSQL server shared by all test binaries.
 
 oldest=14
 
-# The folder of the newest server's programs that will do.
+# Prints the binary directory of the newest supported PostgreSQL installation.
 postgres_binaries() {
     local folder version
     for folder in $(ls -d /usr/lib/postgresql/*/bin 2>/dev/null | sort -t/ -k5 -n -r) $(tr ':' ' ' <<<"$PATH"); do
@@ -16,7 +16,7 @@ postgres_binaries() {
 
 ensure_postgres() { require "PostgreSQL server, version $oldest or later" postgresql postgres_binaries; }
 
-# PgBouncer, if it can be had; one test goes through it.
+# Installs PgBouncer if possible. One test needs it.
 ensure_pgbouncer() {
     local found
     if ! PATH=$PATH:/usr/sbin command -v pgbouncer >/dev/null && may_install; then
@@ -53,7 +53,7 @@ start_postgres() {
         -D "$server/data" >"$server/initdb.log"
     for attempt in 1 2 3 4 5; do
         port=$((20000 + RANDOM % 12000))
-        # Somebody may have that port; then it is tried with another.
+        # If the port is taken, the loop tries another.
         if as_postgres "$binaries/pg_ctl" -D "$server/data" -l "$server/data/log" -w -s start -o "-p $port \
             -c listen_addresses=127.0.0.1 -c unix_socket_directories=$server -c max_connections=300" </dev/null; then
             export ACTA_TEST_POSTGRES=postgres://postgres@127.0.0.1:$port/postgres
@@ -66,7 +66,8 @@ start_postgres() {
     exit 2
 }
 
-# Stops the server also if this shell is killed: a pipe that it holds is closed then. The server must not have inherited it.
+# Starts a watchdog that stops the server when this shell's pipe closes, even if the shell is killed. The server must
+# not inherit the pipe.
 watch_postgres() {
     exec {watched}> >(
         trap '' INT TERM HUP

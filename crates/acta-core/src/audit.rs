@@ -63,7 +63,10 @@ pub fn contradictions(contents: &Contents, counted: &Tallies) -> Vec<Finding> {
         let describe = |tallies: &Tallies| -> Vec<String> {
             tallies.iter().map(|(Tally(state, _), count)| format!("{count} {state}")).collect()
         };
-        add(namespace, format!("it has {}, but counts {}", describe(&tallies).join(", "), describe(counted).join(", ")));
+        add(
+            namespace,
+            format!("it has {}, but counts {}", describe(&tallies).join(", "), describe(counted).join(", ")),
+        );
     }
     found
 }

@@ -1,4 +1,4 @@
-//! A ledger on the test's desk: opened on a standing clock, with short words for what tests say often.
+//! The test fixture: a store with a manual clock, and helpers for common operations.
 
 use std::any::Any;
 use std::future::Future;
@@ -11,52 +11,52 @@ use acta_core::store::{
 use acta_core::vitals::Activity;
 use acta_core::{Item, Job, JobId, Json, Label, ManualClock, Namespace, Result, Seeded, Span, State, Store, Timestamp};
 
-/// When every test begins: 2026-10-03T09:12:00Z.
+/// The start time of every test: 2026-10-03T09:12:00Z.
 pub const START: i64 = 1_791_018_720_000;
 
 /// A store under test.
 pub struct Desk {
     /// The ledger.
     pub store: Arc<dyn Store>,
-    /// Its clock.
+    /// The ledger's clock.
     pub clock: Arc<ManualClock>,
-    /// What must live as long as the ledger: its folder.
+    /// Resources that must outlive the ledger, such as its directory.
     _keep: Box<dyn Any + Send + Sync>,
 }
 
-/// What a provider gets to open a ledger with.
+/// The inputs that a provider needs to open a ledger.
 pub struct Given {
     /// The clock.
     pub clock: Arc<ManualClock>,
-    /// The random numbers.
+    /// The seeded random generator.
     pub random: Box<Seeded>,
 }
 
-/// Opens an empty ledger; also returns what must outlive it.
+/// Opens an empty ledger and returns it with the resources that must outlive it.
 pub type Provider = fn(Given) -> (Arc<dyn Store>, Box<dyn Any + Send + Sync>);
 
-/// Runs a future to its end on this thread.
+/// Runs a future to completion on this thread.
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.unwrap_or_else(|fault| panic!("no runtime: {fault}")).block_on(future)
 }
 
-/// The ledger that is the specification itself.
+/// The provider for the in-memory reference store.
 pub fn book(given: Given) -> (Arc<dyn Store>, Box<dyn Any + Send + Sync>) {
     (Arc::new(acta_core::shelf::MemoryStore::new(given.clock, given.random)), Box::new(()))
 }
 
-/// A JSON text.
+/// Parses JSON, panicking if it is invalid.
 pub fn json(text: &str) -> Json {
     Json::new(text).unwrap_or_else(|fault| panic!("{fault}"))
 }
 
-/// A label.
+/// Parses a label, panicking if it is invalid.
 pub fn label(text: &str) -> Label {
     Label::new("label", text).unwrap_or_else(|fault| panic!("{fault}"))
 }
 
-/// A namespace by its path.
+/// Parses a namespace path, panicking if it is invalid.
 pub fn namespace(path: &str) -> Namespace {
     path.parse().unwrap_or_else(|fault| panic!("{fault}"))
 }
@@ -77,29 +77,29 @@ pub fn with_key(key: &str) -> NewJob {
 }
 
 impl Desk {
-    /// An empty ledger of a provider.
+    /// Opens an empty ledger with `provider`.
     pub fn open(provider: Provider) -> Self {
         let clock = Arc::new(ManualClock::new(Timestamp::from_millis(START)));
         let (store, keep) = provider(Given { clock: Arc::clone(&clock), random: Box::new(Seeded::new(1)) });
         Self { store, clock, _keep: keep }
     }
 
-    /// The instant `seconds` from the beginning of the test.
+    /// The timestamp `seconds` after the start of the test.
     pub fn at(seconds: i64) -> Timestamp {
         Timestamp::from_millis(START + seconds * 1_000)
     }
 
-    /// Moves the clock.
+    /// Advances the clock.
     pub fn pass(&self, seconds: i64) {
         self.clock.advance_ms(seconds * 1_000);
     }
 
-    /// How many seconds have passed.
+    /// Seconds since the start of the test.
     pub fn clock_at(&self) -> i64 {
         acta_core::Clock::now(self.clock.as_ref()).since_ms(Self::at(0)) / 1_000
     }
 
-    /// What goes on in a queue that is there, and so many of its last minutes.
+    /// The workers and the last `minutes` of throughput of an existing queue.
     pub async fn activity(&self, path: &str, minutes: usize) -> Activity {
         let filter = QueueFilter { namespace: Some(namespace(path)), activity: Some(minutes) };
         let overview = self.store.queues(filter).await.unwrap_or_else(|fault| panic!("{fault}"));
@@ -126,12 +126,12 @@ impl Desk {
         self.store.enqueue(Enqueue { namespace: namespace(path), jobs }).await
     }
 
-    /// Claims up to `count` under the name `robot`.
+    /// Claims up to `count` jobs as `robot`.
     pub async fn claim(&self, path: &str, robot: &str, count: usize) -> Vec<Job> {
         self.claim_with(Claim { count, ..Claim::one(namespace(path), label(robot)) }).await
     }
 
-    /// Claims as asked; nothing is an empty answer.
+    /// Runs `claim` and returns the claimed jobs, if any.
     pub async fn claim_with(&self, claim: Claim) -> Vec<Job> {
         match self.store.claim(claim).await.unwrap_or_else(|fault| panic!("{fault}")).outcome {
             ClaimOutcome::Claimed(jobs) => jobs,
@@ -140,7 +140,7 @@ impl Desk {
         }
     }
 
-    /// Claims one job under a lease of so many seconds.
+    /// Claims one job with a lease of `seconds`.
     pub async fn claim_for(&self, path: &str, robot: &str, seconds: i64) -> Job {
         let lease = Some(Span::from_millis(seconds * 1_000));
         self.claim_with(Claim { lease, ..Claim::one(namespace(path), label(robot)) }).await.remove(0)
@@ -149,7 +149,7 @@ impl Desk {
     /// Claims one job; the test fails if there is none.
     pub async fn claim_one(&self, path: &str, robot: &str) -> Job {
         let mut jobs = self.claim(path, robot, 1).await;
-        assert_eq!(jobs.len(), 1, "a job to claim in {path}");
+        assert_eq!(jobs.len(), 1, "expected a claimable job in {path}");
         jobs.remove(0)
     }
 
@@ -162,12 +162,12 @@ impl Desk {
         }
     }
 
-    /// Settles one claim by its fence.
+    /// Settles a job using its fencing token.
     pub async fn settle(&self, path: &str, job: &Job, outcome: Outcome) -> Result<SettleAnswer> {
         self.settle_as(path, &job.identity.id, Claimant::fence(job.standing.fence), outcome).await
     }
 
-    /// Settles one job as a certain claimant.
+    /// Settles a job as `claimant`.
     pub async fn settle_as(
         &self,
         path: &str,
@@ -179,19 +179,19 @@ impl Desk {
         self.store.settle(Wave { namespace: namespace(path), settlements }).await?.remove(0)
     }
 
-    /// Settles as done.
+    /// Settles a job as succeeded.
     pub async fn done(&self, path: &str, job: &Job) {
         let answer = self.settle(path, job, Outcome::Succeeded(None)).await;
         assert_eq!(answer.map(|answer| answer.state), Ok(State::Succeeded));
     }
 
-    /// Says something about a held job.
+    /// Reports an update for a claimed job.
     pub async fn report(&self, path: &str, job: &Job, news: News) -> Result<()> {
         let claimant = Claimant::fence(job.standing.fence);
         self.store.report(Report { namespace: namespace(path), id: job.identity.id.clone(), claimant, news }).await
     }
 
-    /// Extends a lease by so many seconds; whether a cancel was requested.
+    /// Renews a lease for `seconds`. Returns whether cancellation was requested.
     pub async fn heartbeat(&self, path: &str, job: &Job, seconds: i64) -> Result<bool> {
         let beats = vec![(job.identity.id.clone(), Claimant::fence(job.standing.fence))];
         let lease = Some(Span::from_millis(seconds * 1_000));
@@ -200,7 +200,7 @@ impl Desk {
         answers.remove(0).map(|beat| beat.cancel_requested)
     }
 
-    /// An operator's act on one job.
+    /// Applies an operator action to one job.
     pub async fn act(&self, path: &str, id: &JobId, action: Action) -> Result<Operated> {
         let operation = Operation {
             namespace: namespace(path),
@@ -212,7 +212,7 @@ impl Desk {
         self.store.operate(operation).await?.remove(0)
     }
 
-    /// One job.
+    /// Looks up a job.
     pub async fn found(&self, id: &JobId) -> Found {
         self.store.job(id.clone()).await.unwrap_or_else(|fault| panic!("{fault}"))
     }

@@ -1,21 +1,21 @@
-//! What must be true of any ledger at any time.
+//! Invariant checks for any ledger.
 
 use acta_core::store::{Finding, Found, JobFilter, QueueFilter};
 use acta_core::{Error, Store, audit};
 
-/// Looks at the whole ledger; what is wrong, in words.
+/// Audits the whole ledger and describes each violation.
 pub async fn violations(store: &dyn Store) -> Result<Vec<String>, Error> {
     let overview = store.queues(QueueFilter::default()).await?;
-    let mut wrong: Vec<Finding> = store.examine().await?;
+    let mut findings: Vec<Finding> = store.examine().await?;
     let mut whole = audit::Whole::default();
     for (queue, tallies) in &overview.queues {
         if let Some(contents) = store.export(Some(queue.namespace.clone())).await?.contents {
-            wrong.extend(audit::contradictions(&contents, tallies));
-            wrong.extend(whole.add(&contents));
+            findings.extend(audit::contradictions(&contents, tallies));
+            findings.extend(whole.add(&contents));
         }
     }
-    let told = wrong.into_iter().map(|Finding { place, what, .. }| format!("{place}: {what}"));
-    Ok(overview.unreadable.iter().map(ToString::to_string).chain(told).collect())
+    let messages = findings.into_iter().map(|Finding { place, what, .. }| format!("{place}: {what}"));
+    Ok(overview.unreadable.iter().map(ToString::to_string).chain(messages).collect())
 }
 
 /// Every job of the ledger.

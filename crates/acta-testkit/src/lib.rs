@@ -1,10 +1,10 @@
-//! What every substrate of the ledger is tested with.
+//! Shared test support for all stores.
 //!
-//! - [mod@conformance]: what a ledger must do, a function a rule; [`conformance!`] runs all of it on a provider.
-//! - [`model`]: random operations through the specification and a provider, compared after every step.
-//! - [`invariants`]: what must be true of any ledger at any time.
+//! - [mod@conformance]: the required behaviour, one function per rule. [`conformance!`] runs it against a provider.
+//! - [`model`]: runs random operations against the reference store and a provider, comparing them after each step.
+//! - [`invariants`]: checks that must hold for any ledger at any time.
 
-#![allow(clippy::missing_panics_doc, reason = "a broken rule panics: that is how a test says no")]
+#![allow(clippy::missing_panics_doc, reason = "test helpers report failure by panicking")]
 
 pub mod conformance;
 pub mod desk;

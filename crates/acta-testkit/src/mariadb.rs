@@ -1,6 +1,6 @@
-//! A MariaDB server to throw away: started from the installed binaries, in a folder of its own, and gone with the test.
+//! A disposable MariaDB server, run from the installed binaries in a temporary directory.
 
-#![expect(clippy::disallowed_methods, reason = "a process that starts or stops tells nobody when it is ready")]
+#![expect(clippy::disallowed_methods, reason = "server readiness can only be polled")]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,9 +13,8 @@ use mysql_async::{Conn, Opts, Row, from_value_opt};
 
 use crate::postgres::{free_port, in_memory, is_root, next};
 
-/// How long a server may take to start.
-const PATIENCE: Duration = Duration::from_mins(1);
-/// A server for tests is small. What is committed survives the server, and need not survive the machine.
+const START_TIMEOUT: Duration = Duration::from_mins(1);
+/// Settings for a small server. Commits survive a server crash but not a power failure.
 const SETTINGS: [&str; 8] = [
     "bind-address=127.0.0.1",
     "skip-name-resolve",
@@ -29,18 +28,17 @@ const SETTINGS: [&str; 8] = [
 
 /// A running server, or one that a test has stopped.
 ///
-/// A shell of its own watches it: when the test's process is gone, however it went, the server is stopped and its folder
-/// removed.
+/// A supervising shell stops the server and removes its directory when the test process exits, even abnormally.
 #[derive(Debug)]
 pub struct Server {
     folder: PathBuf,
     port: u16,
     settings: Vec<String>,
-    watched: Mutex<Option<(Child, ChildStdin)>>,
+    supervisor: Mutex<Option<(Child, ChildStdin)>>,
 }
 
 impl Server {
-    /// The server that the tests of this process share: that of the environment's `ACTA_TEST_MYSQL`, else one of its own.
+    /// The URL of the server shared by this process: `ACTA_TEST_MYSQL` if set, otherwise one started on first use.
     pub fn shared_url() -> &'static str {
         static URL: OnceLock<String> = OnceLock::new();
         static SERVER: OnceLock<Server> = OnceLock::new();
@@ -50,12 +48,13 @@ impl Server {
         })
     }
 
-    /// Starts a server with these settings, each `name=value`, over its defaults.
+    /// Starts a server with `name=value` settings that override the defaults.
     pub fn start(settings: &[&str]) -> Self {
         Self::start_beside(settings, &[])
     }
 
-    /// The same with files of these names in its folder, for settings that name them.
+    /// Like [`Server::start`], but first writes `files` to the server's directory, which settings can name as
+    /// `{folder}`.
     pub fn start_beside(settings: &[&str], files: &[(&str, &str)]) -> Self {
         let folder = in_memory().join(format!("acta-mariadb-{}-{}", std::process::id(), next()));
         fs::create_dir_all(&folder).unwrap_or_else(|fault| panic!("{}: {fault}", folder.display()));
@@ -64,7 +63,7 @@ impl Server {
         }
         let settings =
             settings.iter().map(|setting| setting.replace("{folder}", &folder.display().to_string())).collect();
-        let server = Self { folder, port: free_port(), settings, watched: Mutex::new(None) };
+        let server = Self { folder, port: free_port(), settings, supervisor: Mutex::new(None) };
         if is_root() {
             let owned = Command::new("chown").arg("-R").arg(user()).arg(&server.folder).status();
             assert!(owned.is_ok_and(|status| status.success()), "chown {}", server.folder.display());
@@ -72,7 +71,7 @@ impl Server {
         let made = not_root(&program("mariadb-install-db"))
             .args(["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db"])
             .arg(format!("--datadir={}", server.data().display()))
-            // Two at once would meet in the usual one.
+            // Concurrent installations would collide in the default temporary directory.
             .env("TMPDIR", &server.folder)
             .output();
         let made = made.unwrap_or_else(|fault| panic!("mariadb-install-db: {fault}"));
@@ -86,7 +85,7 @@ impl Server {
         format!("mysql://root@127.0.0.1:{}/{database}", self.port)
     }
 
-    /// Starts it again after a stop; returns when it takes connections.
+    /// Restarts a stopped server and waits until it accepts connections.
     pub fn resume(&self) {
         let script = r#""$@" & cat > /dev/null; [ -f "$ACTA_FOLDER/pid" ] && kill -KILL "$(cat "$ACTA_FOLDER/pid")"; wait; [ -f "$ACTA_FOLDER/keep" ] || rm -rf "$ACTA_FOLDER""#;
         let _ = fs::remove_file(self.folder.join("keep"));
@@ -111,20 +110,20 @@ impl Server {
             .spawn()
             .unwrap_or_else(|fault| panic!("sh: {fault}"));
         let stdin = child.stdin.take().unwrap_or_else(|| panic!("sh has no stdin"));
-        *self.watched.lock().unwrap_or_else(PoisonError::into_inner) = Some((child, stdin));
+        *self.supervisor.lock().unwrap_or_else(PoisonError::into_inner) = Some((child, stdin));
         let began = Instant::now();
         while let Err(fault) = sql(&self.url("mysql"), "SELECT 1") {
             let log = || fs::read_to_string(self.folder.join("log.err")).unwrap_or_default();
-            assert!(began.elapsed() < PATIENCE, "the server does not start: {fault}\n{}", log());
+            assert!(began.elapsed() < START_TIMEOUT, "the server does not start: {fault}\n{}", log());
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
-    /// Stops it as if it had crashed; returns when it is gone.
+    /// Kills the server to simulate a crash, and waits for it to exit.
     pub fn kill(&self) {
         let _ = fs::write(self.folder.join("keep"), "");
-        // The shell does it when nobody holds its pipe any more.
-        if let Some((mut child, stdin)) = self.watched.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        // The shell kills the server when its stdin closes.
+        if let Some((mut child, stdin)) = self.supervisor.lock().unwrap_or_else(PoisonError::into_inner).take() {
             drop(stdin);
             let _ = child.wait();
         }
@@ -150,14 +149,14 @@ pub struct Database {
 }
 
 impl Database {
-    /// A new database of the server whose URL, of any of its databases, is given.
+    /// Creates a database. `server` is the URL of any existing database on the server.
     pub fn new(server: &str) -> Self {
         let name = format!("acta_{}_{}", std::process::id(), next());
         sql(server, &format!("CREATE DATABASE {name}")).unwrap_or_else(|fault| panic!("{name}: {fault}"));
         Self { server: server.to_owned(), name }
     }
 
-    /// Its URL.
+    /// The database's URL.
     pub fn url(&self) -> String {
         let base = self.server.rsplit_once('/').map_or(self.server.as_str(), |(base, _)| base);
         format!("{base}/{}", self.name)
@@ -170,10 +169,10 @@ impl Drop for Database {
     }
 }
 
-/// Runs a script on a connection of its own; the first column of its rows, as text.
+/// Runs a script on a new connection and returns the first column of each row as text.
 pub fn sql(url: &str, script: &str) -> Result<Vec<String>, String> {
     let (url, script) = (url.to_owned(), script.to_owned());
-    // On a thread of its own: the caller may be on a runtime already.
+    // Use a separate thread, because the caller may already be inside a runtime.
     let run = move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.map_err(|fault| fault.to_string())?.block_on(async {
@@ -198,7 +197,7 @@ fn first(row: Row) -> String {
     from_value_opt(value).unwrap_or_default()
 }
 
-/// One of the server's programs: MySQL's own names for them are left out, which may be another product.
+/// Locates a MariaDB program. The `mysql*` aliases are not tried, because they may belong to MySQL.
 fn program(name: &str) -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut folders =
@@ -207,7 +206,7 @@ fn program(name: &str) -> PathBuf {
     found.unwrap_or_else(|| panic!("{name} is missing: on Debian: apt-get install mariadb-server"))
 }
 
-/// MariaDB refuses to run as root: then it runs as the user that Debian's packages make, or as nobody.
+/// MariaDB refuses to run as root, so root runs it as Debian's `mysql` user or as `nobody`.
 fn not_root(program: &Path) -> Command {
     if !is_root() {
         return Command::new(program);
@@ -218,6 +217,6 @@ fn not_root(program: &Path) -> Command {
 }
 
 fn user() -> &'static str {
-    let exists = Command::new("id").args(["-u", "mysql"]).output().is_ok_and(|said| said.status.success());
+    let exists = Command::new("id").args(["-u", "mysql"]).output().is_ok_and(|result| result.status.success());
     if exists { "mysql" } else { "nobody" }
 }

@@ -1,4 +1,4 @@
-//! A network that a test cuts: a relay of connections that falls silent without a word to either side.
+//! A TCP proxy that simulates network partitions.
 
 use std::net::SocketAddr;
 
@@ -7,80 +7,81 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-/// How the network is.
+/// The state of the simulated network.
 #[derive(Clone, Copy, Debug)]
-struct Line {
-    /// Bytes are held back: the ends see a peer that says nothing, and can't tell why.
+struct Link {
+    /// Whether traffic is withheld. Each side sees an unresponsive peer, but no error.
     is_silent: bool,
-    /// How often all connections were torn.
-    torn: u64,
+    /// Number of times that all connections were dropped.
+    resets: u64,
 }
 
-/// A relay to a server. Connections made through it live in the runtime that it was started in.
+/// A proxy to a local server. Its connections run on the runtime that started it.
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
-    line: watch::Sender<Line>,
+    link: watch::Sender<Link>,
 }
 
 impl Proxy {
-    /// Starts one to the server at a port of this machine.
+    /// Starts a proxy to the local `port`.
     pub async fn start(port: u16) -> Self {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap_or_else(|fault| panic!("a port: {fault}"));
-        let address = listener.local_addr().unwrap_or_else(|fault| panic!("its address: {fault}"));
-        let (line, seen) = watch::channel(Line { is_silent: false, torn: 0 });
+        let listener =
+            TcpListener::bind(("127.0.0.1", 0)).await.unwrap_or_else(|fault| panic!("cannot bind the proxy: {fault}"));
+        let address = listener.local_addr().unwrap_or_else(|fault| panic!("cannot read the proxy address: {fault}"));
+        let (link, seen) = watch::channel(Link { is_silent: false, resets: 0 });
         tokio::spawn(async move {
-            while let Ok((near, _)) = listener.accept().await {
+            while let Ok((client, _)) = listener.accept().await {
                 let seen = seen.clone();
                 tokio::spawn(async move {
-                    let (from_near, to_near) = near.into_split();
-                    // While the line is silent, a connection is accepted by the system and then hears nothing.
-                    let mut line = seen.clone();
-                    if line.wait_for(|line| !line.is_silent).await.is_err() {
+                    let (from_client, to_client) = client.into_split();
+                    // During a partition, new connections are accepted but get no response.
+                    let mut link = seen.clone();
+                    if link.wait_for(|link| !link.is_silent).await.is_err() {
                         return;
                     }
-                    let Ok(far) = TcpStream::connect(("127.0.0.1", port)).await else { return };
-                    let (from_far, to_far) = far.into_split();
-                    tokio::join!(pass(from_near, to_far, line.clone()), pass(from_far, to_near, line));
+                    let Ok(server) = TcpStream::connect(("127.0.0.1", port)).await else { return };
+                    let (from_server, to_server) = server.into_split();
+                    tokio::join!(forward(from_client, to_server, link.clone()), forward(from_server, to_client, link));
                 });
             }
         });
-        Self { address, line }
+        Self { address, link }
     }
 
-    /// The port that leads to the server.
+    /// The port that the proxy listens on.
     pub fn port(&self) -> u16 {
         self.address.port()
     }
 
-    /// Nothing passes any more, and nobody is told.
+    /// Stops forwarding without closing any connection.
     pub fn silence(&self) {
-        self.line.send_modify(|line| line.is_silent = true);
+        self.link.send_modify(|link| link.is_silent = true);
     }
 
-    /// All passes again, what was held back first.
+    /// Resumes forwarding, starting with the withheld bytes.
     pub fn resume(&self) {
-        self.line.send_modify(|line| line.is_silent = false);
+        self.link.send_modify(|link| link.is_silent = false);
     }
 
-    /// All passes again, but for the connections there were: those are gone.
+    /// Drops all existing connections and resumes forwarding for new ones.
     pub fn tear(&self) {
-        self.line.send_modify(|line| *line = Line { is_silent: false, torn: line.torn + 1 });
+        self.link.send_modify(|link| *link = Link { is_silent: false, resets: link.resets + 1 });
     }
 }
 
-/// Passes bytes one way while the line is open, until either end closes or the line is torn.
-async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut line: watch::Receiver<Line>) {
+/// Forwards bytes in one direction until either side closes or the link is reset.
+async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut link: watch::Receiver<Link>) {
     let mut buffer = vec![0; 16 * 1024];
-    let begun = line.borrow().torn;
+    let begun = link.borrow().resets;
     loop {
         let count = tokio::select! {
             count = from.read(&mut buffer) => count.unwrap_or(0),
-            _ = line.wait_for(|line| line.torn != begun) => return,
+            _ = link.wait_for(|link| link.resets != begun) => return,
         };
-        let waited = line.wait_for(|line| !line.is_silent || line.torn != begun).await;
-        let is_torn = waited.map_or(true, |line| line.torn != begun);
-        if count == 0 || is_torn || to.write_all(&buffer[..count]).await.is_err() {
+        let waited = link.wait_for(|link| !link.is_silent || link.resets != begun).await;
+        let is_reset = waited.map_or(true, |link| link.resets != begun);
+        if count == 0 || is_reset || to.write_all(&buffer[..count]).await.is_err() {
             return;
         }
     }

@@ -1,4 +1,4 @@
-//! A job on its way into the ledger.
+//! A builder for per-job enqueue options.
 
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -9,17 +9,17 @@ use acta_core::{Backoff, Json, Label, Result, Span, Timestamp, Traceparent};
 use crate::job::{Job, name_of, namespace_of};
 use crate::ledger::{Ledger, unwritable};
 
-/// A job that is about to be enqueued. What is said here goes before what the job and its type say.
+/// A job to be enqueued. Options set here override those of the job and its type.
 #[must_use = "nothing is enqueued before `enqueue` is called"]
 #[derive(Debug)]
 pub struct Prepared<'l, J> {
     ledger: &'l Ledger,
-    /// Whatever was wrong is told when it is enqueued.
+    /// Validation errors are deferred until the enqueue.
     job: Result<NewJob>,
     of: PhantomData<fn(&J)>,
 }
 
-/// The job of a value, as its type says.
+/// Serialises a typed job.
 fn new_job<J: Job>(traceparent: Option<Traceparent>, job: &J) -> Result<NewJob> {
     let text = serde_json::to_string(job).map_err(|fault| unwritable("payload", &fault))?;
     let label = |what, text: Option<String>| text.map(|text| Label::new(what, &text)).transpose();
@@ -34,7 +34,7 @@ fn new_job<J: Job>(traceparent: Option<Traceparent>, job: &J) -> Result<NewJob> 
     })
 }
 
-/// The jobs of values of one type, in order.
+/// Serialises typed jobs, in order.
 pub(crate) fn new_jobs<'j, J: Job>(
     traceparent: Option<&Traceparent>,
     jobs: impl IntoIterator<Item = &'j J>,
@@ -57,17 +57,17 @@ impl<'l, J: Job> Prepared<'l, J> {
         self.ledger.clock().now().plus_ms(Span::of(duration).as_millis())
     }
 
-    /// The line to stand in.
+    /// Sets the lane.
     pub fn lane(self, lane: &str) -> Self {
         self.with(|job| Label::new("lane", lane).map(|lane| job.lane = Some(lane)))
     }
 
-    /// The business key.
+    /// Sets the business key.
     pub fn key(self, key: &str) -> Self {
         self.with(|job| Label::new("key", key).map(|key| job.key = Some(key)))
     }
 
-    /// The deduplication key.
+    /// Sets the deduplication key.
     pub fn dedup_key(self, key: &str) -> Self {
         let dedup = |key| Dedup { key, while_live: J::DEDUP_WHILE_LIVE };
         self.with(|job| Label::new("dedup key", key).map(|key| job.dedup = Some(dedup(key))))
@@ -81,7 +81,7 @@ impl<'l, J: Job> Prepared<'l, J> {
         })
     }
 
-    /// Not to be run before.
+    /// Sets the earliest time at which the job may run.
     pub fn run_at(self, instant: Timestamp) -> Self {
         self.with(|job| {
             job.run_at = Some(instant);
@@ -89,13 +89,13 @@ impl<'l, J: Job> Prepared<'l, J> {
         })
     }
 
-    /// Not to be run before so long has passed.
+    /// Delays the job by `duration`.
     pub fn delay(self, duration: Duration) -> Self {
         let instant = self.after(duration);
         self.run_at(instant)
     }
 
-    /// To be given up if nobody has begun it by then.
+    /// Fails the job if it has not been claimed by `instant`.
     pub fn expires_at(self, instant: Timestamp) -> Self {
         self.with(|job| {
             job.expires_at = Some(instant);
@@ -103,13 +103,13 @@ impl<'l, J: Job> Prepared<'l, J> {
         })
     }
 
-    /// To be given up if nobody has begun it after so long.
+    /// Fails the job if it has not been claimed within `duration`.
     pub fn expires_in(self, duration: Duration) -> Self {
         let instant = self.after(duration);
         self.expires_at(instant)
     }
 
-    /// For how long a claim lasts without a heartbeat.
+    /// Sets how long a claim lasts without a heartbeat.
     pub fn lease(self, duration: Duration) -> Self {
         self.with(|job| {
             job.lease = Some(Span::of(duration));
@@ -117,7 +117,7 @@ impl<'l, J: Job> Prepared<'l, J> {
         })
     }
 
-    /// How many times it may be tried.
+    /// Sets the maximum number of attempts.
     pub fn max_attempts(self, attempts: u32) -> Self {
         self.with(|job| {
             job.max_attempts = Some(attempts);
@@ -125,7 +125,7 @@ impl<'l, J: Job> Prepared<'l, J> {
         })
     }
 
-    /// The delay between attempts.
+    /// Sets the delay between attempts.
     pub fn backoff(self, backoff: Backoff) -> Self {
         self.with(|job| {
             job.backoff = Some(backoff);
@@ -133,18 +133,17 @@ impl<'l, J: Job> Prepared<'l, J> {
         })
     }
 
-    /// The trace that the job belongs to: the value of a header `traceparent`. Without it, what [`Ledger::traced_by`] says.
+    /// Sets the W3C `traceparent` value. Defaults to the one from [`Ledger::traced_by`].
     pub fn traceparent(self, header: &str) -> Self {
         self.with(|job| Traceparent::new(header).map(|parent| job.traceparent = Some(parent)))
     }
 
-    /// The ledger, and the job as it is by now.
     #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
     pub(crate) fn into_parts(self) -> (&'l Ledger, Result<NewJob>) {
         (self.ledger, self.job)
     }
 
-    /// Enqueues it. It is durable when this answers.
+    /// Enqueues the job. It is durable when this returns.
     pub async fn enqueue(self) -> Result<Enqueued> {
         let job = self.job?;
         self.ledger.define::<J>().await?;

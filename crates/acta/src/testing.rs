@@ -1,7 +1,6 @@
-//! For tests of applications: a ledger in memory whose time is moved by hand.
+//! An in-memory ledger with a manual clock, for testing applications.
 //!
-//! Nothing runs by itself here. A test enqueues, lets a worker's handlers run what can be claimed, moves the time, and
-//! looks at what came of it, all in its own order.
+//! Nothing runs in the background. The test decides when to enqueue jobs, run handlers and advance the clock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +15,12 @@ use crate::job::{Job, name_of, namespace_of};
 use crate::ledger::Ledger;
 use crate::worker::Worker;
 
-/// When the time of a test begins: 2026-01-01T00:00:00Z.
+/// The initial time: 2026-01-01T00:00:00Z.
 const START_MS: i64 = 1_767_225_600_000;
-/// No test runs more jobs in one go; a queue that is not empty by then fills itself.
+/// Maximum jobs per run, to detect handlers that enqueue jobs endlessly.
 const MOST_JOBS: usize = 10_000;
 
-/// A ledger in memory, and its time.
+/// An in-memory ledger and its clock.
 #[derive(Debug)]
 pub struct TestLedger {
     ledger: Ledger,
@@ -44,26 +43,26 @@ impl TestLedger {
         Self { ledger, clock }
     }
 
-    /// The ledger, to be given to the application.
+    /// The ledger to pass to the application.
     pub fn ledger(&self) -> &Ledger {
         &self.ledger
     }
 
-    /// The instant now.
+    /// The current time on the test clock.
     pub fn now(&self) -> Timestamp {
         self.clock.now()
     }
 
-    /// Moves the time.
+    /// Advances the test clock.
     pub fn advance(&self, duration: Duration) {
         self.clock.advance_ms(Span::of(duration).as_millis());
     }
 
-    /// Runs what can be claimed now by the handlers of `worker`, one job after the other, until there is nothing; the
-    /// jobs and their outcomes, in order. What waits, or is put off, runs after the time was moved.
+    /// Runs claimable jobs one at a time with the handlers of `worker`, until none is left. Returns their ids and
+    /// outcomes in order. Advance the clock to run delayed jobs.
     ///
     /// # Panics
-    /// If it has run 10,000 jobs and there are more.
+    /// If jobs remain after 10,000 have run.
     pub async fn run(&self, worker: &Worker) -> Result<Vec<(JobId, Outcome)>> {
         let (handlers, namespace) = worker.set_up()?;
         for definition in handlers.definitions() {
@@ -91,17 +90,17 @@ impl TestLedger {
         }
     }
 
-    /// All live jobs of a type, in the order in which they were enqueued.
+    /// All unfinished jobs of type `J`, in enqueue order.
     ///
     /// # Panics
-    /// If a payload of that name is none of the type.
+    /// If a job named `J::NAME` has a payload that does not deserialise to `J`.
     pub async fn enqueued<J: Job>(&self) -> Result<Vec<J>> {
         let (namespace, name) = (namespace_of::<J>()?, name_of::<J>()?);
         let mut filter = JobFilter { namespace: Some(namespace), limit: 1_000, ..JobFilter::default() };
         let mut found = Vec::new();
         loop {
             let page = match self.ledger.store().jobs(filter.clone()).await {
-                // Nothing was ever enqueued there.
+                // The queue does not exist until the first enqueue.
                 Err(fault) if fault.is_not_found() => return Ok(Vec::new()),
                 page => page?,
             };
@@ -125,7 +124,7 @@ impl TestLedger {
         Ok(self.ledger.job(id).await?.job.standing.state)
     }
 
-    /// A job with all its fields, as everybody sees it.
+    /// A job's external representation.
     pub async fn item(&self, id: &JobId) -> Result<Item> {
         let found = self.ledger.job(id).await?;
         Ok(Item::new(&found.namespace, &found.job))

@@ -1,12 +1,11 @@
-//! What a running handler is told by its worker.
+//! The stop signal from a worker to a running handler.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use acta_core::worker::Word;
 use tokio::sync::Notify;
 
-/// The last word that a running handler was told. A `watch` channel could do the same; every job needs one of these, and a
-/// channel is ten times as large.
+/// The latest stop reason sent to a handler. Every job needs one, and a `watch` channel would be ten times as large.
 #[derive(Debug, Default)]
 pub(crate) struct Told {
     word: Mutex<Option<Word>>,
@@ -15,7 +14,7 @@ pub(crate) struct Told {
 
 impl Told {
     fn lock(&self) -> MutexGuard<'_, Option<Word>> {
-        // Nobody panics while holding it.
+        // No code panics while holding this lock.
         self.word.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -28,10 +27,10 @@ impl Told {
         *self.lock()
     }
 
-    /// Resolves once there is a word, and another one than the one that is `known`.
+    /// Waits for a stop reason that differs from `known`.
     pub(crate) async fn other_than(&self, known: Option<Word>) -> Word {
         loop {
-            // Made before the look, so that a word which comes behind it is heard of.
+            // Subscribe before reading, so that a concurrent update is not missed.
             let changed = self.changed.notified();
             match self.word() {
                 Some(word) if Some(word) != known => return word,
@@ -51,21 +50,21 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_waits_hears_each_new_word_and_no_old_one() {
-        let told = Arc::new(Told::default());
-        let listener = Arc::clone(&told);
-        let heard = tokio::spawn(async move {
+    async fn waiter_sees_only_new_stop_reasons() {
+        let signal = Arc::new(Told::default());
+        let listener = Arc::clone(&signal);
+        let received = tokio::spawn(async move {
             let first = listener.other_than(None).await;
             (first, listener.other_than(Some(first)).await)
         });
         tokio::task::yield_now().await;
-        told.tell(Word::Cancel);
+        signal.tell(Word::Cancel);
         tokio::task::yield_now().await;
-        told.tell(Word::Cancel);
-        let second = timeout(Duration::from_secs(1), told.other_than(Some(Word::Cancel)));
-        assert!(second.await.is_err(), "the same word is no news");
-        told.tell(Word::Lost);
-        assert_eq!(heard.await.unwrap(), (Word::Cancel, Word::Lost));
-        assert_eq!(told.other_than(None).await, Word::Lost, "one that comes late hears what was said");
+        signal.tell(Word::Cancel);
+        let second = timeout(Duration::from_secs(1), signal.other_than(Some(Word::Cancel)));
+        assert!(second.await.is_err(), "a repeated reason should not wake the waiter");
+        signal.tell(Word::Lost);
+        assert_eq!(received.await.unwrap(), (Word::Cancel, Word::Lost));
+        assert_eq!(signal.other_than(None).await, Word::Lost, "a late waiter should see the latest reason");
     }
 }

@@ -1,4 +1,4 @@
-//! The trace that a job belongs to, from whoever enqueues it to whoever runs it.
+//! Propagates trace context from the enqueuer to the handler.
 
 use std::future::Future;
 use std::sync::OnceLock;
@@ -10,33 +10,33 @@ tokio::task_local! {
     static OF_JOB: Option<Traceparent>;
 }
 
-/// What tells the trace that the caller is in.
+/// A callback that returns the caller's current trace context.
 type Source = Box<dyn Fn() -> Option<Traceparent> + Send + Sync>;
 
-/// Where the traces of enqueued jobs come from.
+/// Supplies the trace context for enqueued jobs.
 #[derive(Default)]
 pub(crate) struct Traces(OnceLock<Source>);
 
 impl Traces {
-    /// Asks this one from now on; the first that is set stays.
+    /// Sets the callback. Only the first call has an effect.
     pub(crate) fn ask(&self, source: impl Fn() -> Option<Traceparent> + Send + Sync + 'static) {
-        // A second one would change what others rely on.
+        // Other users of the ledger may already rely on the first callback.
         let _ = self.0.set(Box::new(source));
     }
 
-    /// The trace of the caller, else that of the job whose handler calls.
+    /// The callback's trace context, falling back to that of the running job.
     pub(crate) fn current(&self) -> Option<Traceparent> {
         let of_caller = self.0.get().and_then(|source| source());
         of_caller.or_else(of_job)
     }
 }
 
-/// The trace of the job whose handler calls.
+/// The trace context of the job running in this task.
 pub(crate) fn of_job() -> Option<Traceparent> {
     OF_JOB.try_with(Clone::clone).ok().flatten()
 }
 
-/// Runs a job's handler, so that what it enqueues belongs to the same trace.
+/// Runs a handler so that the jobs it enqueues inherit `traceparent`.
 pub(crate) fn within<F: Future>(traceparent: Option<Traceparent>, handler: F) -> impl Future<Output = F::Output> {
     OF_JOB.scope(traceparent, handler)
 }

@@ -1,13 +1,13 @@
-//! A shop that invoices its orders: of each customer one after the other, of different customers at once.
+//! A shop that invoices orders sequentially for each customer and concurrently across customers.
 
 use acta::{Context, Enqueued, Job, JobError, Ledger, Wake, Worker};
 use rusqlite::{Connection, TransactionBehavior};
 use serde::{Deserialize, Serialize};
 
-/// The shop's database, in which the ledger is, too.
+/// The shop's database, which also contains the ledger.
 const FILE: &str = ".orchestrator/acta.db";
 
-/// Make out an invoice for an order.
+/// The job that invoices one order.
 #[derive(Serialize, Deserialize)]
 struct Invoice {
     customer: String,
@@ -29,7 +29,7 @@ impl Job for Invoice {
     }
 }
 
-/// Makes out an invoice; its number is the job's output.
+/// Issues an invoice and returns its number as the job's output.
 async fn invoice(invoice: Invoice, context: Context) -> Result<String, JobError> {
     if invoice.cents == 0 {
         return Err(JobError::business("nothing-to-pay", format!("order {} is for free", invoice.order)));
@@ -41,8 +41,8 @@ async fn invoice(invoice: Invoice, context: Context) -> Result<String, JobError>
 
 type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
 
-/// Takes an order: its row and the job of its invoice, both or neither.
-fn take(shop: &mut Connection, ledger: &Ledger, invoice: &Invoice) -> Result<(Enqueued, Wake)> {
+/// Saves an order and enqueues its invoice job in one transaction.
+fn place_order(shop: &mut Connection, ledger: &Ledger, invoice: &Invoice) -> Result<(Enqueued, Wake)> {
     let transaction = shop.transaction_with_behavior(TransactionBehavior::Immediate)?;
     transaction.execute(
         "INSERT INTO orders (number, customer) VALUES (?1, ?2) ON CONFLICT DO NOTHING",
@@ -57,13 +57,13 @@ fn take(shop: &mut Connection, ledger: &Ledger, invoice: &Invoice) -> Result<(En
 async fn main() -> Result<()> {
     let ledger = Ledger::open(&format!("sqlite:{FILE}")).await?;
     if std::env::args().nth(1).as_deref() == Some("work") {
-        // Until Ctrl-C or SIGTERM; start as many as you like.
+        // Runs until Ctrl-C or SIGTERM. Any number of workers can run at once.
         return Ok(Worker::new(&ledger, "shop").concurrency(4).handle(invoice).run(acta::shutdown_signal()).await?);
     }
     let mut shop = Connection::open(FILE)?;
     shop.execute_batch("CREATE TABLE IF NOT EXISTS orders (number INTEGER PRIMARY KEY, customer TEXT NOT NULL)")?;
     for (customer, order, cents) in [("ada", 1, 1_250), ("bob", 2, 0), ("ada", 3, 990)] {
-        let (added, wake) = take(&mut shop, &ledger, &Invoice { customer: customer.into(), order, cents })?;
+        let (added, wake) = place_order(&mut shop, &ledger, &Invoice { customer: customer.into(), order, cents })?;
         wake.send().await;
         println!("order {order} {} {}", if added.created { "is queued as" } else { "was there already as" }, added.id);
     }

@@ -26,7 +26,8 @@ impl Failing {
     pub fn failed(&mut self, queue: &str, elapsed: Duration, now: Duration) {
         let failed = self.0.entry(queue.to_owned()).or_default();
         let limit = Duration::from_millis(MOST_FAILING_MS);
-        let pause = Duration::from_millis(failing_ms(failed.times)).max(elapsed.saturating_mul(ATTEMPT_TIME_FACTOR)).min(limit);
+        let pause =
+            Duration::from_millis(failing_ms(failed.times)).max(elapsed.saturating_mul(ATTEMPT_TIME_FACTOR)).min(limit);
         *failed = Failed { times: failed.times.saturating_add(1), until: now.saturating_add(pause) };
     }
 

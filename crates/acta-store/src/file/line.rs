@@ -152,7 +152,8 @@ fn state(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<(State, 
     let Some(part) = fields.take(text, "status")? else { return Ok((explicit.unwrap_or(State::Ready), false)) };
     let word: String = text::read(text, part)?;
     let means = |state: State| family.word(state, false) == word || family.word(state, true) == word;
-    let state = explicit.filter(|&state| means(state)).or_else(|| STATE_PRECEDENCE.into_iter().find(|&state| means(state)));
+    let state =
+        explicit.filter(|&state| means(state)).or_else(|| STATE_PRECEDENCE.into_iter().find(|&state| means(state)));
     let Some(state) = state else {
         let mut statuses: Vec<&str> =
             STATE_PRECEDENCE.iter().flat_map(|&state| [false, true].map(|is| family.word(state, is))).collect();

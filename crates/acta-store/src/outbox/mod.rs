@@ -33,12 +33,12 @@ pub use table::{Dialect, TableName};
 
 /// Maximum number of deferred rows made pending at once.
 #[cfg(any(feature = "postgres", feature = "sqlite"))]
-const RELEASED: i64 = 5_000;
+const RELEASE_BATCH: i64 = 5_000;
 /// How often to check for due deferred rows, and for lanes stranded by the manual deletion of their first row.
 const RELEASE_EVERY: std::time::Duration = std::time::Duration::from_millis(250);
 const SWEEP_EVERY: std::time::Duration = std::time::Duration::from_secs(5);
 /// Number of lanes checked per sweep.
-const SWEPT: u16 = 500;
+const SWEEP_BATCH: u16 = 500;
 
 /// Opens the outbox at `address`: `postgres://…`, `mysql://…`, `mariadb://…` or `sqlite:<file>`. The database must
 /// exist.
@@ -60,29 +60,29 @@ pub fn open(address: &str, table: &TableName) -> Result<Arc<dyn Source>> {
 
 /// The schedule of periodic maintenance.
 #[derive(Debug, Default)]
-struct Rounds {
+struct Maintenance {
     released: Option<tokio::time::Instant>,
     swept: Option<tokio::time::Instant>,
     /// The namespace and lane at which the last sweep ended.
     cursor: (String, String),
     /// Whether every lane has been swept at least once.
-    was_around: bool,
+    has_full_sweep: bool,
 }
 
-impl Rounds {
+impl Maintenance {
     fn is_release_due(&mut self) -> bool {
         is_due(&mut self.released, RELEASE_EVERY)
     }
 
     /// At startup, sweeps run back to back until every lane has been checked.
     fn is_sweep_due(&mut self) -> bool {
-        is_due(&mut self.swept, SWEEP_EVERY) || !self.was_around
+        is_due(&mut self.swept, SWEEP_EVERY) || !self.has_full_sweep
     }
 
     /// Records a sweep of `count` lanes that ended at `last`.
     fn has_swept(&mut self, count: usize, last: Option<(String, String)>) {
-        let last = last.filter(|_| count >= usize::from(SWEPT));
-        self.was_around |= last.is_none();
+        let last = last.filter(|_| count >= usize::from(SWEEP_BATCH));
+        self.has_full_sweep |= last.is_none();
         self.cursor = last.unwrap_or_default();
     }
 }
@@ -98,14 +98,14 @@ fn is_due(last: &mut Option<tokio::time::Instant>, pause: std::time::Duration) -
 
 /// The rows of one poll.
 #[derive(Debug, Default)]
-struct Seen {
+struct Polled {
     /// Deliverable rows.
-    free: Vec<Row>,
+    deliverable: Vec<Row>,
     /// Rows that follow a deferred or parked row in their lane.
     behind: Vec<Row>,
 }
 
-impl Seen {
+impl Polled {
     /// Classifies rows, each paired with the id of the first deferred or parked row in its lane.
     fn of(rows: impl IntoIterator<Item = (Row, Option<i64>)>) -> Self {
         let mut seen = Self::default();
@@ -114,7 +114,7 @@ impl Seen {
                 seen.behind.push(row);
             } else {
                 row.has_behind = first_held.is_some();
-                seen.free.push(row);
+                seen.deliverable.push(row);
             }
         }
         seen
@@ -126,19 +126,19 @@ fn ids(rows: &[Row]) -> Vec<i64> {
 }
 
 /// The distinct lanes of `rows`.
-fn lines<'r>(rows: impl IntoIterator<Item = &'r Row>) -> Vec<(&'r str, &'r str)> {
-    let lines: BTreeSet<_> = rows.into_iter().filter_map(Row::line).collect();
-    lines.into_iter().collect()
+fn lanes<'r>(rows: impl IntoIterator<Item = &'r Row>) -> Vec<(&'r str, &'r str)> {
+    let lanes: BTreeSet<_> = rows.into_iter().filter_map(Row::line).collect();
+    lanes.into_iter().collect()
 }
 
 /// The lanes to unpark once `rows` are deleted.
-fn lines_behind(rows: &[Row]) -> Vec<(&str, &str)> {
-    lines(rows.iter().filter(|row| row.has_behind))
+fn lanes_to_unpark(rows: &[Row]) -> Vec<(&str, &str)> {
+    lanes(rows.iter().filter(|row| row.has_behind))
 }
 
 /// The number of rows to unpark per lane, chosen so that the total fits in one poll.
-fn coming(lines: usize) -> i64 {
-    i64::try_from((MOST_TAKEN / lines.max(1)).max(1)).unwrap_or(1)
+fn unpark_limit(lanes: usize) -> i64 {
+    i64::try_from((MOST_TAKEN / lanes.max(1)).max(1)).unwrap_or(1)
 }
 
 /// The lease, if `relay` holds it.
@@ -174,7 +174,7 @@ impl Holder {
 }
 
 /// Adds the count and oldest timestamp of one status to the statistics.
-fn tell(standing: &mut Standing, status: i64, count: i64, oldest_ms: Option<i64>) {
+fn add_status(standing: &mut Standing, status: i64, count: i64, oldest_ms: Option<i64>) {
     let count = count.unsigned_abs();
     let counter = match status {
         0 => &mut standing.pending,

@@ -9,7 +9,10 @@ use acta_core::{Error, Result, Span, Timestamp};
 use async_trait::async_trait;
 
 use super::table::{Postgres, Statements};
-use super::{Dialect, Holder, RELEASED, Rounds, SWEPT, Seen, TableName, coming, held, ids, lines, lines_behind};
+use super::{
+    Dialect, Holder, Maintenance, Polled, RELEASE_BATCH, SWEEP_BATCH, TableName, held, ids, lanes, lanes_to_unpark,
+    unpark_limit,
+};
 use crate::postgres::client::{Connections, Param, get, params};
 
 /// One connection polls while the other defers or quarantines rows.
@@ -23,7 +26,7 @@ pub struct PostgresOutbox {
     statements: Statements,
     /// PostgreSQL-specific statements.
     own: Postgres,
-    rounds: Mutex<Rounds>,
+    maintenance: Mutex<Maintenance>,
 }
 
 impl PostgresOutbox {
@@ -33,18 +36,19 @@ impl PostgresOutbox {
         let place = format!("the outbox {} in {}", table.as_str(), db.place());
         let statements = Statements::new(Dialect::Postgres, table);
         let own = Postgres::new(Dialect::Postgres, table);
-        Ok(Self { db, place, statements, own, rounds: Mutex::default() })
+        Ok(Self { db, place, statements, own, maintenance: Mutex::default() })
     }
 
-    fn rounds(&self) -> MutexGuard<'_, Rounds> {
+    fn maintenance(&self) -> MutexGuard<'_, Maintenance> {
         // No code panics while holding this lock.
-        self.rounds.lock().unwrap_or_else(PoisonError::into_inner)
+        self.maintenance.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn all(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<tokio_postgres::Row>> {
         let client = self.db.get().await?;
         client.query_typed(sql, params).await.map_err(|fault| {
-            let mut why = fault.as_db_error().map_or_else(|| fault.to_string(), |db_error| db_error.message().to_owned());
+            let mut why =
+                fault.as_db_error().map_or_else(|| fault.to_string(), |db_error| db_error.message().to_owned());
             if fault.code() == Some(&tokio_postgres::error::SqlState::UNDEFINED_TABLE) {
                 why.push_str("; `orchestrator outbox ddl --for postgres` prints what makes it");
             }
@@ -101,7 +105,7 @@ impl PostgresOutbox {
     }
 
     async fn release(&self) -> Result<()> {
-        let due = self.ids(&self.own.due, params![RELEASED => INT8]).await?;
+        let due = self.ids(&self.own.due, params![RELEASE_BATCH => INT8]).await?;
         if !due.is_empty() {
             self.all(&self.statements.release, params![due => INT8_ARRAY]).await?;
         }
@@ -110,16 +114,16 @@ impl PostgresOutbox {
 
     /// Unparks stranded lanes. Returns whether any rows were unparked or the first full pass is incomplete.
     async fn sweep(&self) -> Result<bool> {
-        let (namespace, lane) = self.rounds().cursor.clone();
-        let params = params![namespace => TEXT, lane => TEXT, i64::from(SWEPT) => INT8];
+        let (namespace, lane) = self.maintenance().cursor.clone();
+        let params = params![namespace => TEXT, lane => TEXT, i64::from(SWEEP_BATCH) => INT8];
         let found = self.all(&self.statements.sweep, params).await?;
         let last = found.last().map(|row| Ok::<_, Error>((get(row, 0)?, get(row, 1)?))).transpose()?;
         let parked = found.iter().map(|row| get(row, 2)).collect::<Result<Vec<Option<i64>>>>()?;
         let parked: Vec<i64> = parked.into_iter().flatten().collect();
         self.unpark(&parked).await?;
-        let mut rounds = self.rounds();
-        rounds.has_swept(found.len(), last);
-        Ok(!parked.is_empty() || !rounds.was_around)
+        let mut maintenance = self.maintenance();
+        maintenance.has_swept(found.len(), last);
+        Ok(!parked.is_empty() || !maintenance.has_full_sweep)
     }
 
     async fn unpark(&self, ids: &[i64]) -> Result<()> {
@@ -130,11 +134,11 @@ impl PostgresOutbox {
     }
 
     /// Unparks up to `max_rows` rows of each lane, unless a deferred row precedes them.
-    async fn let_on(&self, lines: &[(&str, &str)], max_rows: i64) -> Result<()> {
-        if lines.is_empty() {
+    async fn unpark_lanes(&self, lanes: &[(&str, &str)], max_rows: i64) -> Result<()> {
+        if lanes.is_empty() {
             return Ok(());
         }
-        let (queues, names): (Vec<&str>, Vec<&str>) = lines.iter().copied().unzip();
+        let (queues, names): (Vec<&str>, Vec<&str>) = lanes.iter().copied().unzip();
         let params = params![queues => TEXT_ARRAY, names => TEXT_ARRAY, max_rows => INT8];
         let parked = self.ids(&self.own.parked, params).await?;
         self.unpark(&parked).await
@@ -180,33 +184,33 @@ impl Source for PostgresOutbox {
         self.all(&self.statements.let_go, params![relay => TEXT]).await.map(|_| ())
     }
 
-    async fn look(&self, max_rows: usize, in_hand: &[i64], left_out: &[String]) -> Result<Look> {
-        let is_release_due = self.rounds().is_release_due();
+    async fn look(&self, max_rows: usize, in_flight: &[i64], skipped: &[String]) -> Result<Look> {
+        let is_release_due = self.maintenance().is_release_due();
         if is_release_due {
             self.release().await?;
         }
-        let is_sweep_due = self.rounds().is_sweep_due();
+        let is_sweep_due = self.maintenance().is_sweep_due();
         let has_swept = is_sweep_due && self.sweep().await?;
         let max_rows = i64::try_from(max_rows).unwrap_or(i64::MAX);
-        let params = params![max_rows => INT8, in_hand => INT8_ARRAY, left_out => TEXT_ARRAY];
+        let params = params![max_rows => INT8, in_flight => INT8_ARRAY, skipped => TEXT_ARRAY];
         let seen = self.all(&self.own.look, params).await?;
         let seen = seen.iter().map(|from| Ok((row(from)?, get(from, 11)?))).collect::<Result<Vec<_>>>()?;
-        let Seen { free, behind } = Seen::of(seen);
-        let mut has_found = has_swept || !free.is_empty();
+        let Polled { deliverable, behind } = Polled::of(seen);
+        let mut has_found = has_swept || !deliverable.is_empty();
         if !behind.is_empty() {
             has_found |= self.count(&self.statements.park, params![ids(&behind) => INT8_ARRAY]).await? > 0;
             // The blocking row may have been deleted since the poll. Any later deletion will see these rows parked.
-            self.let_on(&lines(&behind), 1).await?;
+            self.unpark_lanes(&lanes(&behind), 1).await?;
         }
-        Ok(Look { rows: free, has_found })
+        Ok(Look { rows: deliverable, has_found })
     }
 
     async fn remove(&self, rows: &[Row]) -> Result<u64> {
         let messages: Vec<&str> = rows.iter().map(|row| row.message.as_str()).collect();
         let deleted = self.count(&self.own.remove, params![ids(rows) => INT8_ARRAY, messages => TEXT_ARRAY]).await?;
         // Commit the deletion first, so that a relay that parks a row concurrently sees it when it rechecks the lane.
-        let lines = lines_behind(rows);
-        self.let_on(&lines, coming(lines.len())).await?;
+        let lanes = lanes_to_unpark(rows);
+        self.unpark_lanes(&lanes, unpark_limit(lanes.len())).await?;
         Ok(deleted)
     }
 
@@ -222,13 +226,13 @@ impl Source for PostgresOutbox {
     async fn quarantine(&self, row: &Row, reason: &Reason) -> Result<()> {
         let params = params![vec![row.id] => INT8_ARRAY, row.message => TEXT, reason.to_string() => TEXT];
         self.all(&self.statements.quarantine, params).await?;
-        self.let_on(&lines([row]), coming(1)).await
+        self.unpark_lanes(&lanes([row]), unpark_limit(1)).await
     }
 
     async fn standing(&self) -> Result<Standing> {
         let mut standing = self.holder().await?.standing();
         for row in &self.all(&self.statements.standing, &[]).await? {
-            super::tell(&mut standing, get::<i16>(row, 0)?.into(), get(row, 1)?, get(row, 2)?);
+            super::add_status(&mut standing, get::<i16>(row, 0)?.into(), get(row, 1)?, get(row, 2)?);
         }
         Ok(standing)
     }

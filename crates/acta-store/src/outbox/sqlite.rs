@@ -14,7 +14,10 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OpenFlags, Params, TransactionBehavior, params};
 
 use super::table::{Sqlite, Statements};
-use super::{Dialect, Holder, RELEASED, Rounds, SWEPT, Seen, TableName, coming, held, lines, lines_behind};
+use super::{
+    Dialect, Holder, Maintenance, Polled, RELEASE_BATCH, SWEEP_BATCH, TableName, held, lanes, lanes_to_unpark,
+    unpark_limit,
+};
 
 /// How long to wait for the application's write lock.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,20 +41,21 @@ struct Inner {
     path: PathBuf,
     table: TableName,
     queries: Queries,
-    open: Mutex<(Option<Connection>, Rounds)>,
+    open: Mutex<(Option<Connection>, Maintenance)>,
 }
 
 impl SqliteOutbox {
     /// Creates the outbox for the file at `path`. Opens the file on first use.
     pub fn new(path: PathBuf, table: &TableName) -> Self {
-        let queries = Queries { common: Statements::new(Dialect::Sqlite, table), own: Sqlite::new(Dialect::Sqlite, table) };
+        let queries =
+            Queries { common: Statements::new(Dialect::Sqlite, table), own: Sqlite::new(Dialect::Sqlite, table) };
         Self { inner: Arc::new(Inner { path, table: table.clone(), queries, open: Mutex::default() }) }
     }
 
     /// Runs `work` on the connection, on a thread that may block.
     async fn run<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Connection, &Queries, &mut Rounds) -> rusqlite::Result<T> + Send + 'static,
+        work: impl FnOnce(&mut Connection, &Queries, &mut Maintenance) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<T> {
         let inner = Arc::clone(&self.inner);
         let gone = |fault: tokio::task::JoinError| inner.unavailable(&fault.to_string());
@@ -115,16 +119,19 @@ impl Inner {
         Error::Unavailable { place, why: format!("{why}{hint}") }
     }
 
-    fn work<T>(&self, work: impl FnOnce(&mut Connection, &Queries, &mut Rounds) -> rusqlite::Result<T>) -> Result<T> {
+    fn work<T>(
+        &self,
+        work: impl FnOnce(&mut Connection, &Queries, &mut Maintenance) -> rusqlite::Result<T>,
+    ) -> Result<T> {
         // A panic drops the connection, which rolls back its transaction, so a poisoned lock is safe to use.
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let (connection, rounds) = &mut *open;
+        let (connection, maintenance) = &mut *open;
         let db = match connection.take() {
             Some(db) => Ok(db),
             None => self.connect(),
         };
         let mut db = db.map_err(|fault| self.translate(&fault))?;
-        let result = work(&mut db, &self.queries, rounds);
+        let result = work(&mut db, &self.queries, maintenance);
         // Reconnect after an error, because the file may have been replaced.
         if result.is_ok() {
             *connection = Some(db);
@@ -202,39 +209,47 @@ struct Due {
     has_more_lanes: bool,
 }
 
-fn due(db: &Connection, queries: &Queries, rounds: &mut Rounds) -> rusqlite::Result<Due> {
+fn due(db: &Connection, queries: &Queries, maintenance: &mut Maintenance) -> rusqlite::Result<Due> {
     let mut due = Due::default();
-    if rounds.is_release_due() {
-        due.deferred = ids(db, &queries.own.due, params![RELEASED])?;
+    if maintenance.is_release_due() {
+        due.deferred = ids(db, &queries.own.due, params![RELEASE_BATCH])?;
     }
-    if rounds.is_sweep_due() {
-        let (namespace, lane) = &rounds.cursor;
-        let mut lines = db.prepare_cached(&queries.common.sweep)?;
-        let found = lines
-            .query_map(params![namespace, lane, i64::from(SWEPT)], |row| Ok((row.get(0)?, row.get(1)?, row.get(2)?)))?
+    if maintenance.is_sweep_due() {
+        let (namespace, lane) = &maintenance.cursor;
+        let mut lanes = db.prepare_cached(&queries.common.sweep)?;
+        let found = lanes
+            .query_map(params![namespace, lane, i64::from(SWEEP_BATCH)], |row| {
+                Ok((row.get(0)?, row.get(1)?, row.get(2)?))
+            })?
             .collect::<rusqlite::Result<Vec<(String, String, Option<i64>)>>>()?;
         let last = found.last().map(|(namespace, lane, _)| (namespace.clone(), lane.clone()));
-        rounds.has_swept(found.len(), last);
+        maintenance.has_swept(found.len(), last);
         due.stranded = found.into_iter().filter_map(|(.., parked)| parked).collect();
-        due.has_more_lanes = !rounds.was_around;
+        due.has_more_lanes = !maintenance.has_full_sweep;
     }
     Ok(due)
 }
 
-fn seen(db: &Connection, queries: &Queries, max_rows: usize, in_hand: &[i64], left_out: &str) -> rusqlite::Result<Seen> {
-    let more = i64::try_from(max_rows.saturating_add(in_hand.len())).unwrap_or(i64::MAX);
-    let in_hand: HashSet<i64> = in_hand.iter().copied().collect();
+fn seen(
+    db: &Connection,
+    queries: &Queries,
+    max_rows: usize,
+    in_flight: &[i64],
+    skipped: &str,
+) -> rusqlite::Result<Polled> {
+    let more = i64::try_from(max_rows.saturating_add(in_flight.len())).unwrap_or(i64::MAX);
+    let in_flight: HashSet<i64> = in_flight.iter().copied().collect();
     let mut look = db.prepare_cached(&queries.own.look)?;
-    let mut rows = look.query(params![more, left_out])?;
+    let mut rows = look.query(params![more, skipped])?;
     let mut seen = Vec::new();
     while seen.len() < max_rows
         && let Some(from) = rows.next()?
     {
-        if !in_hand.contains(&from.get(0)?) {
+        if !in_flight.contains(&from.get(0)?) {
             seen.push((row(from)?, from.get(11)?));
         }
     }
-    Ok(Seen::of(seen))
+    Ok(Polled::of(seen))
 }
 
 fn ids(db: &Connection, sql: &str, params: impl Params) -> rusqlite::Result<Vec<i64>> {
@@ -242,8 +257,8 @@ fn ids(db: &Connection, sql: &str, params: impl Params) -> rusqlite::Result<Vec<
 }
 
 /// Unparks up to `max_rows` rows of each lane, unless a deferred row precedes them.
-fn let_on(db: &Connection, queries: &Queries, lines: &[(&str, &str)], max_rows: i64) -> rusqlite::Result<()> {
-    for (namespace, lane) in lines {
+fn unpark_lanes(db: &Connection, queries: &Queries, lanes: &[(&str, &str)], max_rows: i64) -> rusqlite::Result<()> {
+    for (namespace, lane) in lanes {
         let parked = ids(db, &queries.own.parked, params![namespace, lane, max_rows])?;
         if !parked.is_empty() {
             execute(db, &queries.common.unpark, params![list(&parked)])?;
@@ -276,26 +291,26 @@ impl Source for SqliteOutbox {
         self.run(move |db, queries, _| execute(db, &queries.common.let_go, params![relay]).map(|_| ())).await
     }
 
-    async fn look(&self, max_rows: usize, in_hand: &[i64], left_out: &[String]) -> Result<Look> {
-        let (in_hand, left_out) = (in_hand.to_vec(), serde_json::Value::from(left_out).to_string());
-        self.run(move |db, queries, rounds| {
+    async fn look(&self, max_rows: usize, in_flight: &[i64], skipped: &[String]) -> Result<Look> {
+        let (in_flight, skipped) = (in_flight.to_vec(), serde_json::Value::from(skipped).to_string());
+        self.run(move |db, queries, maintenance| {
             // An idle poll writes nothing.
-            let Due { deferred, stranded, has_more_lanes } = due(db, queries, rounds)?;
+            let Due { deferred, stranded, has_more_lanes } = due(db, queries, maintenance)?;
             if !deferred.is_empty() {
                 execute(db, &queries.common.release, params![list(&deferred)])?;
             }
             if !stranded.is_empty() {
                 execute(db, &queries.common.unpark, params![list(&stranded)])?;
             }
-            let Seen { free, behind } = seen(db, queries, max_rows, &in_hand, &left_out)?;
+            let Polled { deliverable, behind } = seen(db, queries, max_rows, &in_flight, &skipped)?;
             if !behind.is_empty() {
                 let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
                 execute(&db, &queries.common.park, params![list(&super::ids(&behind))])?;
                 // The blocking row may have been deleted since the poll.
-                let_on(&db, queries, &lines(&behind), 1)?;
+                unpark_lanes(&db, queries, &lanes(&behind), 1)?;
                 db.commit()?;
             }
-            Ok(Look { has_found: has_more_lanes || !free.is_empty() || !behind.is_empty(), rows: free })
+            Ok(Look { has_found: has_more_lanes || !deliverable.is_empty() || !behind.is_empty(), rows: deliverable })
         })
         .await
     }
@@ -309,8 +324,8 @@ impl Source for SqliteOutbox {
                 // Also match the message id, because a truncated table may have reused the row id.
                 gone += execute(&db, &queries.own.remove, params![row.id, row.message])?;
             }
-            let lines = lines_behind(&rows);
-            let_on(&db, queries, &lines, coming(lines.len()))?;
+            let lanes = lanes_to_unpark(&rows);
+            unpark_lanes(&db, queries, &lanes, unpark_limit(lanes.len()))?;
             db.commit()?;
             Ok(gone)
         })
@@ -333,7 +348,7 @@ impl Source for SqliteOutbox {
         self.run(move |db, queries, _| {
             let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
             execute(&db, &queries.common.quarantine, params![list(&[row.id]), row.message, reason])?;
-            let_on(&db, queries, &lines([&row]), coming(1))?;
+            unpark_lanes(&db, queries, &lanes([&row]), unpark_limit(1))?;
             db.commit()
         })
         .await
@@ -345,7 +360,7 @@ impl Source for SqliteOutbox {
             let mut look = db.prepare_cached(&queries.common.standing)?;
             let mut rows = look.query([])?;
             while let Some(row) = rows.next()? {
-                super::tell(&mut standing, row.get(0)?, row.get(1)?, row.get(2)?);
+                super::add_status(&mut standing, row.get(0)?, row.get(1)?, row.get(2)?);
             }
             Ok(standing)
         })
@@ -375,7 +390,9 @@ impl Source for SqliteOutbox {
 
     async fn keep(&self, ids: &[i64], why: &Why) -> Result<()> {
         let (ids, why) = (list(ids), why.clone());
-        self.change(move |db, queries| execute(db, &queries.keep, params![ids, why.actor, why.reason])).await.map(|_| ())
+        self.change(move |db, queries| execute(db, &queries.keep, params![ids, why.actor, why.reason]))
+            .await
+            .map(|_| ())
     }
 
     async fn discarded(&self, which: &Which) -> Result<Vec<Discarded>> {

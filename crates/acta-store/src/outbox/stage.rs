@@ -55,7 +55,8 @@ fn stage_error(table: &TableName, why: impl std::fmt::Display) -> Error {
 /// Stages rows on a rusqlite connection, blocking the calling thread.
 #[cfg(feature = "rusqlite")]
 pub fn stage_blocking(connection: &rusqlite::Connection, table: &TableName, rows: &[Staged]) -> Result<()> {
-    let mut insert = connection.prepare_cached(&Dialect::Sqlite.stage(table)).map_err(|fault| stage_error(table, fault))?;
+    let mut insert =
+        connection.prepare_cached(&Dialect::Sqlite.stage(table)).map_err(|fault| stage_error(table, fault))?;
     for row in rows {
         let values = (&row.namespace, &row.name, &row.payload, &row.lane, &row.dedup_key, &row.options);
         insert.execute(values).map_err(|fault| stage_error(table, fault))?;
@@ -141,7 +142,8 @@ mod by_tokio_postgres {
                 (&row.options, Type::TEXT),
             ];
             client.query_typed(&insert, &values).await.map_err(|fault| {
-                let why = fault.as_db_error().map_or_else(|| fault.to_string(), |db_error| db_error.message().to_owned());
+                let why =
+                    fault.as_db_error().map_or_else(|| fault.to_string(), |db_error| db_error.message().to_owned());
                 stage_error(table, why)
             })?;
         }

@@ -1,4 +1,4 @@
-//! Files that people read, compare and mend: what a file looks like, what a change by hand does, what a broken one says.
+//! The file store's format, manual edits, and errors for malformed files.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use acta_testkit::block_on;
 use acta_testkit::desk::START;
 use acta_testkit::invariants::violations;
 
-/// A ledger of files on a standing clock, with the file of the tests' queue.
+/// A file ledger with a manual clock, and access to the test queue's file.
 struct Ledger {
     folder: tempfile::TempDir,
     clock: Arc<ManualClock>,
@@ -40,7 +40,7 @@ impl Ledger {
         std::fs::read_to_string(self.path()).unwrap()
     }
 
-    /// As an editor does it: the file is written anew in its place.
+    /// Rewrites the queue file in place, as an editor would.
     fn edit(&self, change: impl FnOnce(String) -> String) {
         let text = self.text();
         let changed = change(text.clone());
@@ -67,7 +67,7 @@ impl Ledger {
         serde_json::to_string(&Item::new(&found.namespace, &found.job)).unwrap()
     }
 
-    fn is_sound(&self) {
+    fn assert_consistent(&self) {
         assert_eq!(block_on(violations(&self.store)).unwrap(), Vec::<String>::new());
     }
 }
@@ -97,7 +97,7 @@ fn a_file_reads_like_the_contract_says() {
 }
 
 #[test]
-fn what_is_written_is_read_as_the_same_and_written_as_the_same() {
+fn items_round_trip_unchanged() {
     let ledger = Ledger::new();
     ledger.add(vec![NewJob { lane: Some(label("a")), ..numbered(1) }, numbered(2)]);
     let jobs = ledger.claim(2);
@@ -112,10 +112,10 @@ fn what_is_written_is_read_as_the_same_and_written_as_the_same() {
 }
 
 #[test]
-fn an_item_that_was_moved_is_where_it_was_moved_to() {
+fn reordering_items_changes_claim_order() {
     let ledger = Ledger::new();
     let ids = ledger.add((0..3).map(numbered).collect());
-    // The last item to the front.
+    // Move the last item to the front.
     ledger.edit(|text| {
         let (head, rest) = text.split_once('[').unwrap();
         let (items, tail) = rest.rsplit_once(']').unwrap();
@@ -126,11 +126,11 @@ fn an_item_that_was_moved_is_where_it_was_moved_to() {
     });
     let order: Vec<JobId> = ledger.claim(3).into_iter().map(|job| job.identity.id).collect();
     assert_eq!(order, [ids[2].clone(), ids[0].clone(), ids[1].clone()]);
-    ledger.is_sound();
+    ledger.assert_consistent();
 }
 
 #[test]
-fn an_item_that_was_moved_to_another_queue_belongs_to_that_one() {
+fn item_can_be_moved_to_another_queue_file() {
     let ledger = Ledger::new();
     let ids = ledger.add((0..2).map(numbered).collect());
     let second = ids[1].as_str().to_owned();
@@ -152,7 +152,7 @@ fn an_item_that_was_moved_to_another_queue_belongs_to_that_one() {
 }
 
 #[test]
-fn a_payload_and_fields_that_were_changed_or_added_are_kept_to_the_byte() {
+fn edited_payloads_and_unknown_fields_are_preserved() {
     let ledger = Ledger::new();
     let ids = ledger.add(vec![numbered(7), numbered(8)]);
     ledger.edit(|text| {
@@ -170,33 +170,33 @@ fn a_payload_and_fields_that_were_changed_or_added_are_kept_to_the_byte() {
     let text = ledger.text();
     for kept in ["{\"b\":1e400,  \"b\": 9223372036854775808}", "\"note\": \"ask\\u0041 Ann\"", "\"$comment\": [ 1,2 ]"]
     {
-        assert!(text.contains(kept), "{kept} is gone:\n{text}");
+        assert!(text.contains(kept), "{kept} is missing:\n{text}");
     }
     assert!(ledger.item(&ids[0]).contains("\"status\":\"successful\""));
-    ledger.is_sound();
+    ledger.assert_consistent();
 }
 
 #[test]
-fn a_status_that_was_changed_is_where_the_item_stands() {
+fn editing_the_status_changes_the_state() {
     let ledger = Ledger::new();
     let ids = ledger
         .add(vec![NewJob { lane: Some(label("a")), ..numbered(1) }, NewJob { lane: Some(label("a")), ..numbered(2) }]);
     let job = ledger.claim(1).remove(0);
     block_on(settle(&ledger.store, &job, Outcome::Cancelled)).unwrap();
-    assert_eq!(ledger.claim(5).len(), 1, "the second one had its turn");
-    // The cancelled one is to be done after all; the claimed one is to be taken back.
+    assert_eq!(ledger.claim(5).len(), 1, "the second job should be claimable");
+    // Reset both the cancelled and the claimed job to pending.
     ledger.edit(|text| {
         text.replace("\"system-exception\"", "\"pending\"")
             .replace("\"status\": \"claimed\"", "\"status\": \"pending\"")
     });
     let again = ledger.claim(5);
     assert_eq!(again.iter().map(|job| &job.identity.id).collect::<Vec<_>>(), [&ids[0]], "one lane, in order");
-    assert_eq!(again[0].standing.fence, 2, "an older claim stays fenced off");
-    ledger.is_sound();
+    assert_eq!(again[0].standing.fence, 2, "the fencing token should keep increasing");
+    ledger.assert_consistent();
 }
 
 #[test]
-fn items_that_were_written_or_taken_out_by_hand_are_taken_as_they_are() {
+fn items_can_be_added_and_removed_manually() {
     let ledger = Ledger::new();
     let items = r#"{"items": [{"id": "first", "payload": {"n": 1}},
         {"id": "q-item-m2x9-4f1c", "queue": "elsewhere", "status": "pending", "payload": null, "attempts": 1, "dedupKey": "k"},
@@ -206,9 +206,9 @@ fn items_that_were_written_or_taken_out_by_hand_are_taken_as_they_are() {
     let seen: Vec<(&str, u32, u32)> =
         jobs.iter().map(|job| (job.identity.id.as_str(), job.standing.attempts, job.standing.max_attempts)).collect();
     assert_eq!(seen, [("first", 1, 3), ("q-item-m2x9-4f1c", 2, 3)]);
-    let twin = NewJob { dedup: Some(Dedup { key: label("k"), while_live: false }), ..numbered(1) };
-    let told = block_on(ledger.store.enqueue(Enqueue { namespace: queue(), jobs: vec![twin] })).unwrap();
-    assert_eq!((told[0].id.as_str(), told[0].created), ("q-item-m2x9-4f1c", false));
+    let duplicate = NewJob { dedup: Some(Dedup { key: label("k"), while_live: false }), ..numbered(1) };
+    let enqueued = block_on(ledger.store.enqueue(Enqueue { namespace: queue(), jobs: vec![duplicate] })).unwrap();
+    assert_eq!((enqueued[0].id.as_str(), enqueued[0].created), ("q-item-m2x9-4f1c", false));
     let later = JobId::new("later").unwrap();
     assert!(ledger.item(&later).contains("\"state\":\"scheduled\""));
     ledger.edit(|text| {
@@ -221,20 +221,20 @@ fn items_that_were_written_or_taken_out_by_hand_are_taken_as_they_are() {
         let end = start + text[start..].find("\n    },").unwrap() + 7;
         format!("{}{}", &text[..start], text[end..].trim_start())
     });
-    let twin = NewJob { dedup: Some(Dedup { key: label("k"), while_live: false }), ..numbered(1) };
-    let told = block_on(ledger.store.enqueue(Enqueue { namespace: queue(), jobs: vec![twin] })).unwrap();
-    assert!(told[0].created, "its key went with it");
+    let duplicate = NewJob { dedup: Some(Dedup { key: label("k"), while_live: false }), ..numbered(1) };
+    let enqueued = block_on(ledger.store.enqueue(Enqueue { namespace: queue(), jobs: vec![duplicate] })).unwrap();
+    assert!(enqueued[0].created, "removing the item should release its key");
     let first = JobId::new("first").unwrap();
     assert!(block_on(ledger.store.job(first)).unwrap_err().is_not_found());
     ledger.clock.advance_ms(3_600_000);
     let claimed: Vec<JobId> = ledger.claim(5).into_iter().map(|job| job.identity.id).collect();
-    assert_eq!(claimed, [later, told[0].id.clone()]);
-    ledger.is_sound();
+    assert_eq!(claimed, [later, enqueued[0].id.clone()]);
+    ledger.assert_consistent();
 }
 
-/// What is wrong with a file is named by line and column, the file keeps its bytes, and other queues go on.
+/// The error gives the line and column, and the file is left unchanged.
 #[test]
-fn c038_c064_a_broken_file_stops_its_own_queue_and_keeps_its_bytes() {
+fn c038_c064_malformed_file_affects_only_its_queue() {
     let broken: [(&[u8], &str); 15] = [
         (b"", "line 1, column 1"),
         (b"{\"items\": [\n  {\"id\": \"a\", \"payl", "line 2, column 19"),
@@ -269,17 +269,17 @@ fn c038_c064_a_broken_file_stops_its_own_queue_and_keeps_its_bytes() {
         let what = String::from_utf8_lossy(bytes);
         let fault = block_on(claim(&ledger.store, "r", 1)).unwrap_err();
         assert!(matches!(fault, Error::Unreadable { .. }), "{what}: {fault}");
-        let said = fault.to_string();
+        let message = fault.to_string();
         assert!(
-            said.starts_with(&format!("{}: line ", ledger.path().display())) && said.contains(expected),
-            "{what}: {said}"
+            message.starts_with(&format!("{}: line ", ledger.path().display())) && message.contains(expected),
+            "{what}: {message}"
         );
         assert!(block_on(add(&ledger.store, vec![numbered(2)])).is_err());
         assert_eq!(std::fs::read(ledger.path()).unwrap(), bytes, "{what}");
 
         let page = block_on(ledger.store.jobs(JobFilter { limit: 10, ..JobFilter::default() })).unwrap();
         assert_eq!(page.jobs.len(), 1, "the other queue is listed");
-        assert_eq!(page.unreadable, [fault], "and this one is named");
+        assert_eq!(page.unreadable, [fault], "the malformed queue is reported");
         let overview = block_on(ledger.store.queues(QueueFilter::default())).unwrap();
         assert_eq!((overview.queues.len(), overview.unreadable.len()), (1, 1));
         let good = block_on(ledger.store.job(JobId::new("good").unwrap())).unwrap();
@@ -287,9 +287,9 @@ fn c038_c064_a_broken_file_stops_its_own_queue_and_keeps_its_bytes() {
     }
 }
 
-/// Nothing of a new file is in place before all of it is on the disk, and what was left half is not taken for anything.
+/// A crash can leave a partially written temporary file, which must not be read as a queue.
 #[test]
-fn what_a_death_has_left_beside_a_file_is_no_queue() {
+fn temporary_and_unrelated_files_are_ignored() {
     let ledger = Ledger::new();
     ledger.add(vec![numbered(1)]);
     ledger.put("transactions/.q.json.new", "{\"items\": [{\"id\": \"half");
@@ -300,24 +300,23 @@ fn what_a_death_has_left_beside_a_file_is_no_queue() {
     assert_eq!((overview.queues.len(), overview.unreadable.len()), (1, 0));
 }
 
-/// The common file may be lost: numbers go on after the highest that is in use.
+/// Without `.ledger.json`, numbering continues after the highest row in use.
 #[test]
-fn numbers_go_on_where_the_file_that_counts_them_is_gone() {
+fn row_numbers_survive_loss_of_the_counter_file() {
     let ledger = Ledger::new();
     let first = ledger.add((0..3).map(numbered).collect());
     std::fs::remove_file(ledger.folder.path().join(".ledger.json")).unwrap();
     let more = ledger.add(vec![numbered(4)]);
     assert!(more[0].row() > first[2].row());
-    ledger.is_sound();
+    ledger.assert_consistent();
 }
 
-/// However many items a wave has, its file is read once and written once.
 #[test]
-fn a_wave_is_one_read_and_one_write() {
+fn batch_reads_and_writes_the_file_once() {
     let ledger = Ledger::new();
     ledger.add((0..600).map(numbered).collect());
     let counted = |work: &dyn Fn(&FileStore)| {
-        // Another process's store has not seen the file yet.
+        // A new store has nothing cached, like another process.
         let store = FileStore::open(ledger.folder.path(), Options::default()).unwrap();
         work(&store);
         let traffic = block_on(store.traffic()).unwrap();
@@ -340,10 +339,9 @@ fn a_wave_is_one_read_and_one_write() {
     };
     assert_eq!(counted(&settles), (1, 1));
     let nothing = |store: &FileStore| assert_eq!(block_on(store.recover(queue())).unwrap(), 0);
-    assert_eq!(counted(&nothing), (1, 0), "what changes nothing writes nothing");
+    assert_eq!(counted(&nothing), (1, 0), "a no-op should not write");
 }
 
-/// A file keeps its permissions; one that can't be written says so and loses nothing.
 #[test]
 fn a_file_keeps_its_permissions() {
     use std::os::unix::fs::PermissionsExt;
@@ -355,7 +353,7 @@ fn a_file_keeps_its_permissions() {
 }
 
 #[test]
-fn a_folder_where_none_can_be_is_refused() {
+fn invalid_directory_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("file");
     std::fs::write(&file, "").unwrap();
@@ -364,12 +362,11 @@ fn a_folder_where_none_can_be_is_refused() {
     let below = open(&file.join("ledger")).unwrap();
     let fault = block_on(add(&below, vec![numbered(1)])).unwrap_err();
     assert!(fault.is_unavailable() && fault.to_string().contains("file"), "{fault}");
-    assert!(block_on(below.queues(QueueFilter::default())).unwrap().queues.is_empty(), "what is not there is empty");
+    assert!(block_on(below.queues(QueueFilter::default())).unwrap().queues.is_empty(), "a missing ledger is empty");
 }
 
-/// An operator's act on an item in a lane that was reordered by hand: the lane goes on from where it is now.
 #[test]
-fn a_lane_whose_order_was_changed_goes_on_in_the_new_order() {
+fn reordered_lane_runs_in_the_new_order() {
     let ledger = Ledger::new();
     let in_lane = |number| NewJob { lane: Some(label("a")), ..numbered(number) };
     let ids = ledger.add((0..3).map(in_lane).collect());
@@ -392,28 +389,28 @@ fn a_lane_whose_order_was_changed_goes_on_in_the_new_order() {
         assert_eq!(&job.identity.id, expected);
         block_on(settle(&ledger.store, &job, Outcome::Succeeded(None))).unwrap();
     }
-    ledger.is_sound();
+    ledger.assert_consistent();
 }
 
-/// Two processes number hand-written items at the same time: no number is given twice.
+/// One store numbers a manually added item while another enqueues.
 #[test]
-fn numbers_that_nobody_has_written_down_are_given_to_nobody_else() {
+fn unsaved_row_numbers_do_not_collide() {
     let ledger = Ledger::new();
     ledger.add(vec![numbered(1)]);
     ledger.put("transactions/hand.json", r#"{"items": [{"id": "by-hand", "payload": 1}]}"#);
     let by_hand = JobId::new("by-hand").unwrap();
-    // This one looks, and gives a number in its mind; the other one gives numbers in earnest.
+    // The read assigns a row number only in memory. The other store then saves new row numbers.
     assert!(ledger.item(&by_hand).contains("\"id\":\"by-hand\""));
     let other = FileStore::open(ledger.folder.path(), Options::default()).unwrap();
     block_on(add(&other, vec![numbered(2), numbered(3)])).unwrap();
     let hand = Namespace::transaction_queue("hand").unwrap();
     block_on(ledger.store.claim(acta_core::store::Claim::one(hand, label("r")))).unwrap();
-    ledger.is_sound();
+    ledger.assert_consistent();
 }
 
-/// An item that was set to claimed by hand lapses like any other, whoever looks how often.
+/// Rereading the file must not restart the lease of an item that was manually set to claimed.
 #[test]
-fn a_claim_by_hand_lapses() {
+fn manual_claim_expires() {
     let ledger = Ledger::new();
     ledger.put("transactions/q.json", r#"{"items": [{"id": "h", "payload": 1, "status": "claimed"}]}"#);
     for minute in 0..5 {
@@ -428,19 +425,19 @@ fn a_claim_by_hand_lapses() {
 }
 
 #[test]
-fn a_key_that_was_held_while_live_is_free_after_an_end_by_hand() {
+fn manual_completion_releases_a_while_live_key() {
     let ledger = Ledger::new();
     let keyed = || NewJob { dedup: Some(Dedup { key: label("k"), while_live: true }), ..numbered(1) };
     ledger.add(vec![keyed()]);
     ledger.edit(|text| text.replace("\"pending\"", "\"successful\""));
-    let told = block_on(ledger.store.enqueue(Enqueue { namespace: queue(), jobs: vec![keyed()] })).unwrap();
-    assert!(told[0].created);
-    ledger.is_sound();
+    let enqueued = block_on(ledger.store.enqueue(Enqueue { namespace: queue(), jobs: vec![keyed()] })).unwrap();
+    assert!(enqueued[0].created);
+    ledger.assert_consistent();
 }
 
-/// Its outbox may not know yet that it has arrived.
+/// The outbox may still contain the row and deliver it again.
 #[test]
-fn a_delivered_item_that_was_taken_out_by_hand_does_not_come_again() {
+fn manually_removed_delivery_is_still_deduplicated() {
     let ledger = Ledger::new();
     let deliver = || {
         let deliveries = Deliveries::Arrive(vec![(delivery_key("shop", "m").unwrap(), numbered(1))]);
@@ -455,16 +452,16 @@ fn a_delivered_item_that_was_taken_out_by_hand_does_not_come_again() {
     assert_eq!(deliver(), Delivered::Before(id));
 }
 
-/// A clock that lets something happen while a verb is at work: the file is changed after it was read.
+/// A clock that edits the file during an operation, after the store has read it.
 #[derive(Debug)]
-struct Meanwhile {
+struct EditingClock {
     path: PathBuf,
     asked: std::sync::atomic::AtomicUsize,
 }
 
-impl acta_core::Clock for Meanwhile {
+impl acta_core::Clock for EditingClock {
     fn now(&self) -> Timestamp {
-        // Once for the file, once for the verb.
+        // The first call comes from loading the file, the second from the operation.
         if self.asked.fetch_add(1, std::sync::atomic::Ordering::SeqCst) == 1 {
             let text = std::fs::read_to_string(&self.path).unwrap();
             std::fs::write(&self.path, text.replace("\"payload\": 1", "\"payload\": \"edited\"")).unwrap();
@@ -474,10 +471,10 @@ impl acta_core::Clock for Meanwhile {
 }
 
 #[test]
-fn an_edit_that_comes_in_the_midst_of_a_change_is_not_written_over() {
+fn concurrent_manual_edit_is_not_overwritten() {
     let ledger = Ledger::new();
     ledger.add(vec![numbered(1)]);
-    let clock = Meanwhile { path: ledger.path(), asked: 0.into() };
+    let clock = EditingClock { path: ledger.path(), asked: 0.into() };
     let options = Options { clock: Arc::new(clock), random: Some(Box::new(Seeded::new(1))) };
     let store = FileStore::open(ledger.folder.path(), options).unwrap();
     let fault = block_on(claim(&store, "r", 1)).unwrap_err();
@@ -487,9 +484,8 @@ fn an_edit_that_comes_in_the_midst_of_a_change_is_not_written_over() {
     assert_eq!((job.identity.payload.as_str(), job.standing.fence), ("\"edited\"", 1));
 }
 
-/// What can't be written leaves the file as it was.
 #[test]
-fn a_change_that_can_t_be_written_is_not_done() {
+fn failed_write_leaves_the_file_unchanged() {
     let ledger = Ledger::new();
     ledger.add(vec![numbered(1)]);
     let before = ledger.text();
@@ -503,7 +499,7 @@ fn a_change_that_can_t_be_written_is_not_done() {
 }
 
 #[test]
-fn a_linked_file_stays_a_link() {
+fn symbolic_link_is_preserved() {
     let ledger = Ledger::new();
     ledger.add(vec![numbered(1)]);
     let elsewhere = ledger.folder.path().join("elsewhere.txt");
@@ -515,7 +511,7 @@ fn a_linked_file_stays_a_link() {
 }
 
 #[test]
-fn numbers_out_of_all_bounds_are_refused() {
+fn out_of_range_numbers_are_rejected() {
     let ledger = Ledger::new();
     ledger.add(vec![numbered(1)]);
     ledger.put(".ledger.json", "{\"lastNumber\": 18446744073709551615}");

@@ -1,4 +1,4 @@
-//! The ledger's file: damaged, foreign, locked, shared.
+//! SQLite files that are corrupt, locked, shared or from another product.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ fn try_open(path: &Path) -> Result<SqliteStore, Error> {
     SqliteStore::open(path, Options::default())
 }
 
-/// A ledger with jobs, closed.
+/// Creates a ledger with jobs, closes it and returns its path.
 fn ledger(folder: &Path, jobs: usize) -> std::path::PathBuf {
     let path = folder.join("acta.db");
     let store = &*open(&path);
@@ -26,9 +26,9 @@ fn ledger(folder: &Path, jobs: usize) -> std::path::PathBuf {
     path
 }
 
-/// What can't be read is not taken for empty, and is not written over.
+/// A corrupt file must not be treated as empty or overwritten.
 #[test]
-fn c038_a_damaged_file_is_refused_and_keeps_its_bytes() {
+fn c038_corrupt_file_is_rejected_and_left_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let whole = {
         let path = ledger(folder.path(), 20);
@@ -55,9 +55,9 @@ fn c038_a_damaged_file_is_refused_and_keeps_its_bytes() {
     }
 }
 
-/// One payload that somebody broke stops none of the others, and shows itself; a back-off that can't be read is as good as none.
+/// A corrupt payload is shown as a string, and a corrupt back-off is ignored.
 #[test]
-fn c041_a_damaged_row_stops_no_other() {
+fn c041_corrupt_row_does_not_block_other_jobs() {
     let folder = tempfile::tempdir().unwrap();
     let path = ledger(folder.path(), 11);
     let broken = Connection::open(&path).unwrap().execute("UPDATE acta_jobs SET payload = '{oops' WHERE job = 1", []);
@@ -65,7 +65,7 @@ fn c041_a_damaged_row_stops_no_other() {
     let back_off = Connection::open(&path).unwrap().execute("UPDATE acta_jobs SET backoff = '{oops' WHERE job = 1", []);
     assert_eq!(back_off, Ok(1));
     let by_hand = Connection::open(&path).unwrap().execute("UPDATE acta_standing SET state = 'x' WHERE job = 2", []);
-    assert!(by_hand.is_err(), "a wrong type does not get in");
+    assert!(by_hand.is_err(), "the schema should reject a value of the wrong type");
     let store = &*open(&path);
     block_on(async {
         let jobs = claim(store, "r", 20).await.unwrap();
@@ -79,9 +79,8 @@ fn c041_a_damaged_row_stops_no_other() {
     });
 }
 
-/// Somebody holds the file: a write waits, and a read does not.
 #[test]
-fn c049_a_lock_held_by_somebody_else_is_waited_out() {
+fn c049_external_lock_delays_writes_but_not_reads() {
     let folder = tempfile::tempdir().unwrap();
     let path = ledger(folder.path(), 1);
     let store = &*open(&path);
@@ -105,12 +104,12 @@ fn c049_a_lock_held_by_somebody_else_is_waited_out() {
     holder.join().unwrap();
 }
 
-/// Fifty at once with the same key: one is created, all others are told its id.
+/// Of fifty concurrent enqueues with one key, one creates the job and the rest return its id.
 #[test]
-fn c053_c056_of_concurrent_duplicates_one_is_created() {
+fn c053_c056_concurrent_duplicates_create_one_job() {
     let folder = tempfile::tempdir().unwrap();
     let path = ledger(folder.path(), 0);
-    // Two stores in one process stand for two processes: each has a writer of its own.
+    // Each store has its own writer, so two stores simulate two processes.
     let stores = [open(&path), open(&path)];
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(4).build().unwrap();
     runtime.block_on(async {
@@ -133,9 +132,9 @@ fn c053_c056_of_concurrent_duplicates_one_is_created() {
     });
 }
 
-/// A schema that is newer, foreign or half there is refused, with what to do, and nothing is changed.
+/// A newer, unrelated or incomplete schema is rejected with an explanation.
 #[test]
-fn a_schema_that_is_not_ours_is_refused() {
+fn incompatible_schema_is_rejected() {
     let cases = [
         ("INSERT INTO acta_migrations VALUES (99, 'later', 0)", "use a newer release"),
         ("UPDATE acta_migrations SET name = 'other'", "another product's"),
@@ -151,7 +150,6 @@ fn a_schema_that_is_not_ours_is_refused() {
     }
 }
 
-/// A ledger lives in an application's own file, beside its tables.
 #[test]
 fn a_ledger_can_share_a_file_with_other_tables() {
     let folder = tempfile::tempdir().unwrap();
@@ -167,9 +165,8 @@ fn a_ledger_can_share_a_file_with_other_tables() {
     });
 }
 
-/// What can't be opened says where and why.
 #[test]
-fn a_place_where_no_file_can_be_is_refused() {
+fn invalid_path_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("file");
     std::fs::write(&file, "").unwrap();

@@ -1,4 +1,4 @@
-//! What an outbox costs its database and the application, in PostgreSQL and SQLite. MariaDB is in `outbox_mysql`.
+//! Outbox behaviour and query cost on PostgreSQL and SQLite. See `outbox_mysql` for MariaDB.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use acta_store::postgres::Options;
 use acta_testkit::postgres::{Database, Server, sql};
 use rusqlite::Connection;
 
-const HOLD: Span = Span::of(Duration::from_secs(30));
+const LEASE: Span = Span::of(Duration::from_secs(30));
 
 /// An application's database with an outbox in it.
 enum Shop {
@@ -28,7 +28,7 @@ impl Shop {
     fn postgres() -> Self {
         let shop = Self::Postgres(Database::new(Server::shared_url(), None));
         shop.run(&Dialect::Postgres.ddl(&TableName::default()));
-        // As if a burst has just come: the planner knows of an empty table.
+        // Simulate a sudden burst: the planner's statistics describe an empty table.
         shop.run("ALTER TABLE acta_outbox SET (autovacuum_enabled = false); ANALYZE acta_outbox");
         shop
     }
@@ -68,7 +68,7 @@ impl Shop {
         }
     }
 
-    /// Stages so many rows with these further columns; `n` counts them.
+    /// Stages `count` rows with extra columns. `values` may use the row counter `n`.
     fn stage(&self, columns: &str, values: &str, count: u32) {
         let numbers = match self {
             Self::Postgres(_) => format!("generate_series(1, {count}) s (n)"),
@@ -84,14 +84,14 @@ impl Shop {
         self.run(&script);
     }
 
-    fn looks(&self) -> i64 {
+    fn rows_read(&self) -> i64 {
         let Self::Postgres(database) = self else { panic!("no PostgreSQL") };
-        looks(database, "acta_outbox")
+        rows_read(database, "acta_outbox")
     }
 }
 
-/// How many rows and entries of indexes of a table PostgreSQL has looked at so far; what a connection has done is told when it ends.
-fn looks(database: &Database, table: &str) -> i64 {
+/// Total rows and index entries read from `table`. Waits for a stable value, because connections report on exit.
+fn rows_read(database: &Database, table: &str) -> i64 {
     let all = format!(
         "SELECT (SELECT sum(seq_tup_read) FROM pg_stat_user_tables WHERE relname = '{table}')
               + (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE relname = '{table}')"
@@ -107,7 +107,7 @@ fn looks(database: &Database, table: &str) -> i64 {
     }
 }
 
-/// All that may be delivered now.
+/// Polls until all deliverable rows have been returned.
 async fn all(source: &dyn Source) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
     for _ in 0..200 {
@@ -118,11 +118,11 @@ async fn all(source: &dyn Source) -> Vec<Row> {
         }
         rows.extend(look.rows);
     }
-    panic!("there is always something more");
+    panic!("polling did not finish");
 }
 
-/// A head that waits, with a long line behind it, many short lines that wait, and rows in quarantine.
-fn crowd(shop: &Shop, count: u32) {
+/// Stages one long blocked lane, many short blocked lanes, quarantined rows, and 200 deliverable rows.
+fn stage_stuck_rows(shop: &Shop, count: u32) {
     shop.stage("lane, status, until_ms", "'stuck', 1, 99999999999999", 1);
     shop.stage("lane, status", "'stuck', 2", count);
     shop.stage("lane, status, until_ms", "'lane ' || (n % 200), 1, 99999999999999", 200);
@@ -132,43 +132,43 @@ fn crowd(shop: &Shop, count: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_that_stay_are_not_looked_at() {
+async fn poll_does_not_scan_stuck_rows() {
     let shop = Shop::postgres();
-    crowd(&shop, 60_000);
-    let before = shop.looks();
+    stage_stuck_rows(&shop, 60_000);
+    let before = shop.rows_read();
     let source = shop.source();
     let rows = all(&*source).await;
     assert_eq!(rows.len(), 200);
     assert_eq!(source.remove(&rows).await.unwrap(), rows.len() as u64);
     drop(source);
-    let used = shop.looks() - before;
-    assert!((200..12_000).contains(&used), "a look at {used} rows for 200");
+    let used = shop.rows_read() - before;
+    assert!((200..12_000).contains(&used), "read {used} rows to deliver 200");
     assert_eq!(shop.count("status = 2"), 120_000);
 }
 
-/// What the planner knows of the table may be as old as it likes: whoever looks at a long backlog sees no more of it than it takes.
+/// The cost of a poll depends on the rows returned, not on the backlog.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_look_costs_what_it_takes_whatever_the_planner_knows() {
-    // Nothing was there when the table was analysed; or a crowd that stays, and nothing else.
-    for (is_crowded, analyse) in [(false, ""), (true, "DELETE FROM acta_outbox WHERE status = 0; VACUUM ANALYZE")] {
+async fn poll_cost_is_bounded_with_stale_statistics() {
+    // The table is analysed either while empty or while it contains only stuck rows.
+    for (has_stuck_rows, analyse) in [(false, ""), (true, "DELETE FROM acta_outbox WHERE status = 0; VACUUM ANALYZE")] {
         let shop = Shop::postgres();
-        if is_crowded {
-            crowd(&shop, 20_000);
+        if has_stuck_rows {
+            stage_stuck_rows(&shop, 20_000);
         }
         analyse.split(';').for_each(|script| shop.run(script));
         shop.stage("lane", "'free ' || (n % 200)", 20_000);
-        let before = shop.looks();
+        let before = shop.rows_read();
         let source = shop.source();
         assert_eq!(source.look(1_000, &[], &[]).await.unwrap().rows.len(), 1_000);
         drop(source);
-        let used = shop.looks() - before;
-        assert!((1_000..4_000).contains(&used), "crowded: {is_crowded}; a look at {used} rows for 1,000");
+        let used = shop.rows_read() - before;
+        assert!((1_000..4_000).contains(&used), "stuck rows: {has_stuck_rows}; read {used} rows to return 1,000");
     }
 }
 
-/// The planner knows nothing yet of a ledger that has just begun: a delivery is looked up by its key all the same, and so is a job's.
+/// A new ledger has no planner statistics, but delivery and job keys must still be looked up by index.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_young_ledger_looks_at_no_other_key() {
+async fn key_lookups_use_the_index_without_statistics() {
     let database = Database::new(Server::shared_url(), None);
     let store = PostgresStore::new(&database.url().parse().unwrap(), Options::default()).unwrap();
     let key = |text: String| Label::new("key", &text).unwrap();
@@ -185,14 +185,14 @@ async fn a_young_ledger_looks_at_no_other_key() {
         assert!(answers.iter().all(|answer| matches!(answer, Delivered::Now { created: true, .. })));
     }
     drop(store);
-    let used = looks(&database, "keys");
-    assert!((10_000..100_000).contains(&used), "a look at {used} keys for 20,000");
+    let used = rows_read(&database, "keys");
+    assert!((10_000..100_000).contains(&used), "read {used} keys for 20,000 lookups");
 }
 
 #[tokio::test]
-async fn an_application_on_sqlite_hardly_waits_for_what_stays() {
+async fn stuck_rows_do_not_slow_down_sqlite() {
     let shop = Shop::sqlite();
-    crowd(&shop, 100_000);
+    stage_stuck_rows(&shop, 100_000);
     let source = shop.source();
     let begun = Instant::now();
     let rows = all(&*source).await;
@@ -201,7 +201,7 @@ async fn an_application_on_sqlite_hardly_waits_for_what_stays() {
     assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
 }
 
-/// The writes of an application that waits for nobody never meet a relay that has nothing to do.
+/// An application without a busy timeout never finds the database locked by an idle relay.
 #[tokio::test]
 async fn an_idle_relay_writes_nothing() {
     let shop = Shop::sqlite();
@@ -224,9 +224,9 @@ async fn an_idle_relay_writes_nothing() {
     assert!(count > 100, "{count}");
 }
 
-/// Rows that nobody has let go on, since whoever was to do it has died: all of them come, in as many lanes as there are.
+/// A relay can crash before unparking rows. All of them must be recovered, however many lanes there are.
 #[tokio::test]
-async fn lines_that_were_left_behind_come() {
+async fn sweep_recovers_stranded_lanes() {
     for shop in Shop::all() {
         shop.stage("lane, status", "'lane ' || (n % 1200), 2", 2_400);
         let source = shop.source();
@@ -243,9 +243,9 @@ async fn lines_that_were_left_behind_come() {
     }
 }
 
-/// An open transaction of the application's holds up nothing but the end of the rows that it has changed.
+/// An open application transaction delays only the deletion of the rows that it has locked.
 #[tokio::test]
-async fn a_row_that_the_application_has_locked_is_removed_later() {
+async fn locked_row_is_removed_later() {
     let shop = Shop::postgres();
     shop.stage("lane", "'lane ' || (n % 3)", 9);
     let Shop::Postgres(database) = &shop else { panic!("no PostgreSQL") };
@@ -261,46 +261,45 @@ async fn a_row_that_the_application_has_locked_is_removed_later() {
     let rows = all(&*source).await;
     assert_eq!(rows.iter().map(|row| row.id).collect::<Vec<_>>(), [1, 2, 3, 4, 5, 6, 7, 8, 9]);
     assert_eq!(source.remove(&rows).await.unwrap(), 8);
-    assert!(!locker.is_finished(), "nobody has waited for it");
+    assert!(!locker.is_finished(), "the relay should not wait for the lock");
     locker.join().unwrap();
     let left = all(&*source).await;
     assert_eq!(left.iter().map(|row| row.id).collect::<Vec<_>>(), [5]);
     assert_eq!(source.remove(&left).await.unwrap(), 1);
 }
 
-/// One relay has an outbox, as long as it says so; rows may have arrived since another one was at work.
+/// The lease lasts while it is renewed, and a new holder inherits the earliest possible delivery time.
 #[tokio::test]
-async fn one_relay_has_an_outbox_to_itself() {
+async fn relay_lease_is_exclusive() {
     for shop in Shop::all() {
         let [source, other] = [shop.source(), shop.source()];
         let short = Span::of(Duration::from_millis(400));
         let first = source.hold("first", short, false).await.unwrap().unwrap();
-        assert!(first.now.since_ms(first.since) < 100, "nobody was here before");
-        assert_eq!(other.hold("second", HOLD, false).await.unwrap(), None);
+        assert!(first.now.since_ms(first.since) < 100, "the first lease sets `since`");
+        assert_eq!(other.hold("second", LEASE, false).await.unwrap(), None);
         assert_eq!(source.standing().await.unwrap().relay.unwrap().0, "first");
         tokio::time::sleep(Duration::from_millis(200)).await;
         let again = source.hold("first", short, false).await.unwrap().unwrap();
         assert_eq!(again.since, first.since);
         let clear = source.hold("first", short, true).await.unwrap().unwrap();
-        assert!(clear.since > first.since, "all that had arrived is gone");
-        assert_eq!(other.hold("second", HOLD, true).await.unwrap(), None, "its time has begun anew");
+        assert!(clear.since > first.since, "an empty outbox advances `since`");
+        assert_eq!(other.hold("second", LEASE, true).await.unwrap(), None, "the lease was renewed");
         tokio::time::sleep(Duration::from_millis(450)).await;
         assert_eq!(source.standing().await.unwrap().relay, None);
-        let second = other.hold("second", HOLD, true).await.unwrap().unwrap();
-        assert_eq!(second.since, clear.since, "what the first one has left may have arrived");
+        let second = other.hold("second", LEASE, true).await.unwrap().unwrap();
+        assert_eq!(second.since, clear.since, "a takeover keeps `since`");
         assert_eq!(source.hold("first", short, true).await.unwrap(), None);
         source.let_go("first").await.unwrap();
-        assert_eq!(source.hold("first", short, true).await.unwrap(), None, "that was not its own");
+        assert_eq!(source.hold("first", short, true).await.unwrap(), None, "only the holder can release the lease");
         other.let_go("second").await.unwrap();
         assert_eq!(source.hold("first", short, true).await.unwrap().unwrap().since, clear.since);
         shop.run("UPDATE acta_outbox_source SET until_ms = until_ms + 3600000");
-        assert!(other.hold("second", HOLD, false).await.unwrap().is_some(), "the clock was set back by an hour");
+        assert!(other.hold("second", LEASE, false).await.unwrap().is_some(), "the clock was set back by an hour");
     }
 }
 
-/// A number that was given again is another row.
 #[tokio::test]
-async fn what_has_taken_the_place_of_a_row_stays() {
+async fn row_with_a_reused_id_is_not_removed() {
     for shop in Shop::all() {
         shop.stage("lane", "'a'", 2);
         let source = shop.source();
@@ -311,9 +310,9 @@ async fn what_has_taken_the_place_of_a_row_stays() {
     }
 }
 
-/// What was let out of quarantine is another message: whoever still has it as it was changes nothing of it.
+/// A requeued row has a new message id, so updates based on the old one have no effect.
 #[tokio::test]
-async fn what_was_requeued_is_another_message() {
+async fn requeued_row_ignores_stale_updates() {
     for shop in Shop::all() {
         shop.stage("lane", "'a'", 1);
         let source = shop.source();
@@ -322,7 +321,7 @@ async fn what_was_requeued_is_another_message() {
         assert_eq!(shop.count("status = 3"), 1);
         let requeue = Requeue { id: row.id, message: row.message.clone(), anew: "anew".into() };
         assert_eq!(source.requeue(std::slice::from_ref(&requeue)).await.unwrap(), 1);
-        assert_eq!(source.requeue(&[requeue]).await.unwrap(), 0, "it is there no more as what it was");
+        assert_eq!(source.requeue(&[requeue]).await.unwrap(), 0, "the old message id should not match");
         source.defer(&row, &[], Span::of(Duration::from_secs(1)), "no").await.unwrap();
         source.quarantine(&row, &Reason::Closed).await.unwrap();
         assert_eq!(source.remove(std::slice::from_ref(&row)).await.unwrap(), 0);
@@ -330,16 +329,16 @@ async fn what_was_requeued_is_another_message() {
     }
 }
 
-/// What stands behind a row that waits is seen once, and comes when that goes; what is seen to stand before it waits for nobody.
+/// Rows behind a deferred row are read once and parked until that row is removed.
 #[tokio::test]
-async fn what_stands_behind_a_row_comes_when_it_goes() {
+async fn removing_a_row_unparks_its_successors() {
     for shop in Shop::all() {
         shop.stage("lane", "'a'", 3);
         let source = shop.source();
         let rows = all(&*source).await;
         source.defer(&rows[0], &[rows[1].id], Span::of(Duration::from_millis(300)), "no").await.unwrap();
         let (first, again) = (source.look(10, &[], &[]).await.unwrap(), source.look(10, &[], &[]).await.unwrap());
-        assert!(first.rows.is_empty() && first.has_found && !again.has_found, "they are parked, and cost nothing then");
+        assert!(first.rows.is_empty() && first.has_found && !again.has_found, "parked rows should not be polled");
         assert_eq!((shop.count("status = 1"), shop.count("status = 2")), (1, 2));
         tokio::time::sleep(Duration::from_millis(700)).await;
         let head = source.look(10, &[], &[]).await.unwrap().rows;
@@ -349,9 +348,8 @@ async fn what_stands_behind_a_row_comes_when_it_goes() {
     }
 }
 
-/// What one look has in hand the next one leaves out, and nothing else.
 #[tokio::test]
-async fn what_is_in_hand_is_not_seen_again() {
+async fn poll_skips_only_rows_in_flight() {
     for shop in Shop::all() {
         shop.stage("lane", "'lane ' || (n % 3)", 50);
         let source = shop.source();
@@ -364,9 +362,9 @@ async fn what_is_in_hand_is_not_seen_again() {
     }
 }
 
-/// Rows of queues that are left out hide no others, and are there again when they are not.
+/// Rows of skipped queues do not count towards the limit, and are returned once the queue is no longer skipped.
 #[tokio::test]
-async fn a_queue_that_is_left_out_hides_no_other() {
+async fn skipped_queue_does_not_hide_others() {
     for shop in Shop::all() {
         shop.stage("lane", "'lane'", 30);
         shop.run("UPDATE acta_outbox SET namespace = CASE WHEN id < 20 THEN 'a''b' WHEN id < 25 THEN 'c' ELSE 'd' END");
@@ -378,9 +376,9 @@ async fn a_queue_that_is_left_out_hides_no_other() {
     }
 }
 
-/// Some drivers write bytes where they are given JSON, and nothing keeps text in SQLite from being none.
+/// Some drivers bind JSON as a blob, and SQLite does not validate the encoding of text.
 #[tokio::test]
-async fn a_payload_in_bytes_is_read_as_text_and_stops_no_other() {
+async fn blob_payload_is_read_as_text() {
     let shop = Shop::sqlite();
     for payload in ["X'7B2261223A317D'", "X'FF31'", "CAST(X'FE' AS TEXT)", "'2'"] {
         shop.run(&format!("INSERT INTO acta_outbox (namespace, payload) VALUES ('plain', {payload})"));

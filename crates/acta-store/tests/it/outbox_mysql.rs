@@ -1,4 +1,4 @@
-//! What an outbox in MariaDB costs its server, and how it is reached.
+//! Outbox behaviour, query cost and connections on MariaDB.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use acta_core::relay::{Look, Reason, Requeue, Source};
 use acta_store::outbox::{Dialect, TableName, open};
 use acta_testkit::mariadb::{Database, Server, sql};
 
-const HOLD: Span = Span::of(std::time::Duration::from_secs(30));
+const LEASE: Span = Span::of(std::time::Duration::from_secs(30));
 
 fn shop(server: &Server) -> (Database, Arc<dyn Source>) {
     let shop = Database::new(&server.url("mysql"));
@@ -16,16 +16,15 @@ fn shop(server: &Server) -> (Database, Arc<dyn Source>) {
     (shop, source)
 }
 
-/// How many rows and entries of indexes the server has looked at so far.
-fn looks(shop: &Database) -> u64 {
+/// Total rows and index entries that the server has read.
+fn rows_read(shop: &Database) -> u64 {
     let all = "SELECT CAST(sum(variable_value) AS CHAR) FROM information_schema.global_status WHERE variable_name LIKE 'HANDLER_READ%'";
-    let told = sql(&shop.url(), all).unwrap().remove(0);
-    told.split('.').next().unwrap().parse().unwrap()
+    let text = sql(&shop.url(), all).unwrap().remove(0);
+    text.split('.').next().unwrap().parse().unwrap()
 }
 
-/// Rows that can't go cost those that can next to nothing, however many they are.
 #[tokio::test]
-async fn rows_that_stay_are_not_looked_at() {
+async fn poll_does_not_scan_stuck_rows() {
     let server = Server::start(&[]);
     let (shop, source) = shop(&server);
     let many = |columns: &str, values: &str, count: u32| {
@@ -34,7 +33,7 @@ async fn rows_that_stay_are_not_looked_at() {
         )
     };
     let script = [
-        // A head that waits for its next try, and a long line behind it; and rows in quarantine, in as many lanes.
+        // A deferred head with a long lane behind it, and quarantined rows in many lanes.
         many("lane, status, until_ms", "'stuck', 1, 99999999999999", 1),
         many("lane, status", "'stuck', 2", 60_000),
         many("lane, status, quarantined_ms", "concat('lane ', seq % 20000), 3, 1", 60_000),
@@ -43,26 +42,26 @@ async fn rows_that_stay_are_not_looked_at() {
         "ANALYZE TABLE acta_outbox".into(),
     ];
     sql(&shop.url(), &script.concat()).unwrap();
-    // It finds its lanes to sweep, too.
-    let before = looks(&shop);
+    // The first poll includes a sweep.
+    let before = rows_read(&shop);
     let Look { rows, .. } = source.look(100, &[], &[]).await.unwrap();
     assert_eq!(rows.len(), 100);
     assert_eq!(source.remove(&rows).await.unwrap(), 100);
-    let used = looks(&shop) - before;
-    assert!(used < 6_000, "a look at {used} rows for 100");
-    // The rest, with the last of the long line.
-    let before = looks(&shop);
+    let used = rows_read(&shop) - before;
+    assert!(used < 6_000, "read {used} rows to deliver 100");
+    // Poll the remaining rows, including the last one in the blocked lane.
+    let before = rows_read(&shop);
     let look = source.look(900, &[], &[]).await.unwrap();
     assert_eq!(look.rows.len(), 100);
-    let used = looks(&shop) - before;
-    assert!(used < 6_000, "a look at {used} rows for 100");
+    let used = rows_read(&shop) - before;
+    assert!(used < 6_000, "read {used} rows to return 100");
     let parked = sql(&shop.url(), "SELECT count(*) FROM acta_outbox WHERE status = 2").unwrap();
     assert_eq!(parked, ["60001"]);
 }
 
-/// No sweep is waited for.
+/// The rows are unparked immediately, without waiting for a sweep.
 #[tokio::test]
-async fn what_stands_behind_a_row_comes_when_it_goes() {
+async fn removing_a_row_unparks_its_successors() {
     let shop = Database::new(Server::shared_url());
     sql(&shop.url(), &Dialect::Mysql.ddl(&TableName::default())).unwrap();
     let rows = "('plain', '1', 'a'), ('plain', '2', 'a'), ('plain', '3', 'a')";
@@ -71,7 +70,7 @@ async fn what_stands_behind_a_row_comes_when_it_goes() {
     let rows = source.look(1, &[], &[]).await.unwrap().rows;
     source.defer(&rows[0], &[2], Span::of(std::time::Duration::from_millis(300)), "no").await.unwrap();
     let (first, again) = (source.look(10, &[], &[]).await.unwrap(), source.look(10, &[], &[]).await.unwrap());
-    assert!(first.rows.is_empty() && first.has_found && !again.has_found, "they are parked, and cost nothing then");
+    assert!(first.rows.is_empty() && first.has_found && !again.has_found, "parked rows should not be polled");
     tokio::time::sleep(std::time::Duration::from_millis(700)).await;
     let head = source.look(10, &[], &[]).await.unwrap().rows;
     assert_eq!((head.len(), head[0].id, head[0].has_behind), (1, 1, true));
@@ -80,9 +79,9 @@ async fn what_stands_behind_a_row_comes_when_it_goes() {
     assert_eq!((standing.pending, standing.parked), (2, 0));
 }
 
-/// A row that the application has locked stays as it is until it lets go, and nobody waits for that.
+/// The relay skips a row that the application has locked instead of waiting for it.
 #[tokio::test]
-async fn a_row_that_the_application_has_locked_is_removed_later() {
+async fn locked_row_is_removed_later() {
     let server = Server::start(&[]);
     let (shop, source) = shop(&server);
     sql(&shop.url(), "INSERT INTO acta_outbox (namespace, payload) VALUES ('plain', '1'), ('plain', '2')").unwrap();
@@ -96,26 +95,25 @@ async fn a_row_that_the_application_has_locked_is_removed_later() {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
     assert_eq!(source.remove(&rows).await.unwrap(), 1);
-    source.defer(&rows[0], &[], HOLD, "no").await.unwrap();
+    source.defer(&rows[0], &[], LEASE, "no").await.unwrap();
     source.quarantine(&rows[0], &Reason::Closed).await.unwrap();
     assert!(!locked.is_finished());
     assert_eq!(sql(&shop.url(), "SELECT status FROM acta_outbox").unwrap(), ["0"]);
     assert!(locked.join().unwrap().is_empty());
     source.quarantine(&rows[0], &Reason::Closed).await.unwrap();
     assert_eq!(sql(&shop.url(), "SELECT status FROM acta_outbox").unwrap(), ["3"]);
-    // As another message it is no longer the row that somebody may have in hand.
+    // The new message id makes updates based on the old one ineffective.
     let requeue = Requeue { id: 1, message: rows[0].message.clone(), anew: "anew".into() };
     assert_eq!(source.requeue(std::slice::from_ref(&requeue)).await.unwrap(), 1);
     assert_eq!(source.requeue(&[requeue]).await.unwrap(), 0);
-    source.defer(&rows[0], &[], HOLD, "no").await.unwrap();
+    source.defer(&rows[0], &[], LEASE, "no").await.unwrap();
     source.quarantine(&rows[0], &Reason::Closed).await.unwrap();
     let is_as_new = "status = 0 AND refusals = 0 AND message = 'anew'";
     assert_eq!(sql(&shop.url(), &format!("SELECT count(*) FROM acta_outbox WHERE {is_as_new}")).unwrap(), ["1"]);
 }
 
-/// One relay has an outbox, as long as it says so.
 #[tokio::test]
-async fn one_relay_has_an_outbox_to_itself() {
+async fn relay_lease_is_exclusive() {
     let shop = Database::new(Server::shared_url());
     sql(&shop.url(), &Dialect::Mysql.ddl(&TableName::default())).unwrap();
     let source = open(&shop.url(), &TableName::default()).unwrap();
@@ -123,22 +121,22 @@ async fn one_relay_has_an_outbox_to_itself() {
     let short = Span::of(std::time::Duration::from_millis(300));
     let first = source.hold("first", short, false).await.unwrap().unwrap();
     assert!(first.now.since_ms(first.since) < 100);
-    assert_eq!(other.hold("second", HOLD, false).await.unwrap(), None);
+    assert_eq!(other.hold("second", LEASE, false).await.unwrap(), None);
     tokio::time::sleep(std::time::Duration::from_millis(400)).await;
-    assert_eq!(other.hold("second", HOLD, true).await.unwrap().unwrap().since, first.since);
-    let again = other.hold("second", HOLD, true).await.unwrap().unwrap();
-    assert!(again.since > first.since, "all that had arrived is gone");
+    assert_eq!(other.hold("second", LEASE, true).await.unwrap().unwrap().since, first.since);
+    let again = other.hold("second", LEASE, true).await.unwrap().unwrap();
+    assert!(again.since > first.since, "an empty outbox advances `since`");
     assert_eq!(source.standing().await.unwrap().relay.unwrap().0, "second");
     other.let_go("second").await.unwrap();
-    assert_eq!(source.hold("first", HOLD, false).await.unwrap().unwrap().since, again.since);
-    assert_eq!(other.hold("second", HOLD, false).await.unwrap(), None);
+    assert_eq!(source.hold("first", LEASE, false).await.unwrap().unwrap().since, again.since);
+    assert_eq!(other.hold("second", LEASE, false).await.unwrap(), None);
     sql(&shop.url(), "UPDATE acta_outbox_source SET until_ms = until_ms + 3600000").unwrap();
-    assert!(other.hold("second", HOLD, false).await.unwrap().is_some(), "the clock was set back by an hour");
+    assert!(other.hold("second", LEASE, false).await.unwrap().is_some(), "the clock was set back by an hour");
 }
 
-/// What one look has in hand the next one leaves out; and a number that was given again is another row.
+/// A poll skips rows in flight, and a row with a reused id is not removed.
 #[tokio::test]
-async fn rows_in_hand_are_known_by_number_and_message() {
+async fn rows_are_identified_by_id_and_message() {
     let shop = Database::new(Server::shared_url());
     sql(&shop.url(), &Dialect::Mysql.ddl(&TableName::default())).unwrap();
     let source = open(&shop.url(), &TableName::default()).unwrap();
@@ -158,9 +156,9 @@ async fn rows_in_hand_are_known_by_number_and_message() {
     assert_eq!(source.remove(&first).await.unwrap(), 19);
 }
 
-/// Each row has a message of its own, also where several are staged by one statement.
+/// Includes rows that are staged by a single statement.
 #[tokio::test]
-async fn no_two_rows_have_the_same_message() {
+async fn message_ids_are_unique() {
     let shop = Database::new(Server::shared_url());
     sql(&shop.url(), &Dialect::Mysql.ddl(&TableName::new("our_outbox").unwrap())).unwrap();
     sql(
@@ -171,7 +169,7 @@ async fn no_two_rows_have_the_same_message() {
     let count =
         |what: &str| sql(&shop.url(), &format!("SELECT count(*) FROM our_outbox WHERE {what}")).unwrap().remove(0);
     assert_eq!(sql(&shop.url(), "SELECT count(DISTINCT message) FROM our_outbox").unwrap(), ["3"]);
-    assert_eq!((count("lane = 'a'"), count("lane = 'A'")), ("2".into(), "1".into()), "case counts");
+    assert_eq!((count("lane = 'a'"), count("lane = 'A'")), ("2".into(), "1".into()), "lanes are case-sensitive");
     for wrong in ["namespace = ''", "lane = ''", "status = 4", "status = 1", "until_ms = 1", "status = 2, lane = NULL"]
     {
         assert!(sql(&shop.url(), &format!("UPDATE our_outbox SET {wrong}")).is_err(), "{wrong}");
@@ -179,7 +177,7 @@ async fn no_two_rows_have_the_same_message() {
 }
 
 #[tokio::test]
-async fn a_connection_is_encrypted_where_the_address_says_so() {
+async fn url_options_enable_tls() {
     let signed = rcgen::generate_simple_self_signed(vec!["localhost".into()]).unwrap();
     let settings = ["ssl-cert={folder}/server.crt", "ssl-key={folder}/server.key"];
     let files = [("server.crt", &*signed.cert.pem()), ("server.key", &*signed.signing_key.serialize_pem())];
@@ -196,14 +194,14 @@ async fn a_connection_is_encrypted_where_the_address_says_so() {
 }
 
 #[test]
-fn what_is_no_address_is_told_without_its_password() {
+fn invalid_url_error_omits_the_password() {
     for address in [
         "mysql://shop:secret@host",
         "mysql://shop:secret@host:port/db",
         "mariadb://shop:secret@h/db?colour=1",
         "mysqll://shop:secret@host/db",
     ] {
-        let told = open(address, &TableName::default()).unwrap_err().to_string();
-        assert!(!told.contains("secret"), "{told}");
+        let text = open(address, &TableName::default()).unwrap_err().to_string();
+        assert!(!text.contains("secret"), "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! Whole ledgers: copied from one substrate to another, backed up, marked.
+//! Copying ledgers between stores, and backups.
 
 use crate::common;
 
@@ -20,7 +20,7 @@ use acta_testkit::block_on;
 use acta_testkit::desk::START;
 use acta_testkit::invariants::{all_jobs, violations};
 
-/// A folder with ledgers, all on one standing clock.
+/// A directory of ledgers that share one manual clock.
 struct Desk {
     folder: tempfile::TempDir,
     clock: Arc<ManualClock>,
@@ -44,10 +44,10 @@ impl Desk {
         block_on(copy(&*self.open(from), &*self.open(to), (from, to), self.clock.now()))
     }
 
-    /// The files of namespaces, by their paths in the ledger.
+    /// The contents of the queue files, by relative path.
     fn files(&self, name: &str) -> BTreeMap<PathBuf, String> {
-        // What all have in common, and what is no part of the jobs.
-        fn is_aside(path: &Path) -> bool {
+        // Hidden files hold ledger-wide data and statistics rather than jobs.
+        fn is_metadata(path: &Path) -> bool {
             path.file_name().unwrap().to_str().unwrap().starts_with('.')
         }
         fn walk(folder: &Path, root: &Path, files: &mut BTreeMap<PathBuf, String>) {
@@ -56,7 +56,7 @@ impl Desk {
                 let below = path.strip_prefix(root).unwrap().to_owned();
                 if path.is_dir() {
                     walk(&path, root, files);
-                } else if below.extension().is_some_and(|ending| ending == "json") && !is_aside(&below) {
+                } else if below.extension().is_some_and(|ending| ending == "json") && !is_metadata(&below) {
                     files.insert(below, std::fs::read_to_string(&path).unwrap());
                 }
             }
@@ -71,8 +71,8 @@ fn json(text: &str) -> Json {
     Json::new(text).unwrap()
 }
 
-/// Something of everything that a ledger can hold, and no live lease.
-async fn everything(store: &dyn Store, clock: &ManualClock) -> Vec<JobId> {
+/// Fills a ledger with every kind of data except an active lease.
+async fn populate(store: &dyn Store, clock: &ManualClock) -> Vec<JobId> {
     let name = Name::new("name", "report").unwrap();
     let definition = Definition { retention: Some(Span::from_millis(7_000)), ..Definition::new(name.clone()) };
     store.define(Define::Job(definition)).await.unwrap();
@@ -148,14 +148,14 @@ async fn everything(store: &dyn Store, clock: &ManualClock) -> Vec<JobId> {
 }
 
 #[test]
-fn from_file_to_sqlite_and_back_are_the_same_bytes() {
+fn file_to_sqlite_round_trip_is_byte_identical() {
     let desk = Desk::new();
-    block_on(everything(&*desk.open("first"), &desk.clock));
+    block_on(populate(&*desk.open("first"), &desk.clock));
     let path = desk.path("first/transactions/q.json");
     let text = std::fs::read_to_string(&path).unwrap();
     let text = text.replacen("\"attempts\"", "\"note\": [1,  2],\n      \"attempts\"", 1);
     std::fs::write(&path, text.replacen("  \"items\"", "  \"$comment\": \"mine\",\n  \"items\"", 1)).unwrap();
-    // What was added by hand goes behind what is known; one write brings it there.
+    // A write moves manually added fields after the known ones, so normalise the file first.
     let resume = Hold { namespace: queue(), lane: Some(label("north")), paused: false, actor: None, reason: None };
     block_on(desk.open("first").hold(resume)).unwrap();
     let before = desk.files("first");
@@ -173,7 +173,7 @@ fn from_file_to_sqlite_and_back_are_the_same_bytes() {
         }
         assert_eq!(block_on(violations(&*desk.open(name))).unwrap(), Vec::<String>::new());
     }
-    // The same numbers go on, and the definitions are there.
+    // The row counter and the definitions are copied too.
     let (old, new) =
         (block_on(desk.open("first").export(None)).unwrap(), block_on(desk.open("fourth").export(None)).unwrap());
     assert_eq!(old.common.last_number, new.common.last_number);
@@ -181,9 +181,8 @@ fn from_file_to_sqlite_and_back_are_the_same_bytes() {
     assert_eq!(old.common.names().collect::<Vec<_>>(), new.common.names().collect::<Vec<_>>());
 }
 
-/// What happened, and who works, is of the ledger where it happened.
 #[test]
-fn workers_and_minutes_stay_behind() {
+fn workers_and_throughput_are_not_copied() {
     let providers = [common::files, common::sqlite, common::postgres];
     for (from, to) in [(0, 1), (1, 2), (2, 0)] {
         let (source, target) = (acta_testkit::Desk::open(providers[from]), acta_testkit::Desk::open(providers[to]));
@@ -202,7 +201,7 @@ fn workers_and_minutes_stay_behind() {
             let beats = Heartbeats { namespace: queue(), beats: Vec::new(), lease: None, worker };
             source.store.heartbeat(beats).await.unwrap();
             copy(&*source.store, &*target.store, ("one", "other"), Desk::new().clock.now()).await.unwrap();
-            // What has come is folded, where that is done.
+            // Trigger counter aggregation in stores that defer it.
             target.store.recover(queue()).await.unwrap();
             for (desk, count) in [(&source, 1), (&target, 0)] {
                 let Activity { workers, minutes, .. } = desk.activity(&queue().to_string(), 1_440).await;
@@ -214,12 +213,11 @@ fn workers_and_minutes_stay_behind() {
     }
 }
 
-/// A copied ledger goes on where the other one was: the same jobs come in the same order.
 #[test]
-fn a_copied_ledger_goes_on_where_the_other_one_was() {
+fn copy_preserves_order_fences_and_keys() {
     for (from, to) in [("a", "b.db"), ("c.db", "d"), ("e.db", "f.db")] {
         let desk = Desk::new();
-        let ids = block_on(everything(&*desk.open(from), &desk.clock));
+        let ids = block_on(populate(&*desk.open(from), &desk.clock));
         desk.copy(from, to).unwrap();
         let store = desk.open(to);
         block_on(async {
@@ -232,17 +230,18 @@ fn a_copied_ledger_goes_on_where_the_other_one_was() {
             let claimed = claim(&*store, "r", 10).await.unwrap();
             let order: Vec<&JobId> = claimed.iter().map(|job| &job.identity.id).collect();
             assert_eq!(order, [&ids[1], &ids[3], &added[0]], "{from} to {to}");
-            assert_eq!(claimed[1].standing.fence, 2, "fences came along");
-            let twin = NewJob { dedup: Some(Dedup { key: label("c"), while_live: false }), ..numbered(2) };
-            let told = store.enqueue(Enqueue { namespace: queue(), jobs: vec![twin] }).await.unwrap().remove(0);
-            assert!(!told.created && told.id == ids[2], "keys came along");
+            assert_eq!(claimed[1].standing.fence, 2, "fencing tokens should be copied");
+            let duplicate = NewJob { dedup: Some(Dedup { key: label("c"), while_live: false }), ..numbered(2) };
+            let enqueued =
+                store.enqueue(Enqueue { namespace: queue(), jobs: vec![duplicate] }).await.unwrap().remove(0);
+            assert!(!enqueued.created && enqueued.id == ids[2], "keys should be copied");
             assert_eq!(violations(&*store).await.unwrap(), Vec::<String>::new());
         });
     }
 }
 
 #[test]
-fn a_copy_is_refused_where_it_would_lose_something() {
+fn copy_is_refused_with_active_leases_or_a_nonempty_target() {
     for (from, to) in [("a", "b.db"), ("c.db", "d")] {
         let desk = Desk::new();
         block_on(add(&*desk.open(from), vec![numbered(1)])).unwrap();
@@ -252,16 +251,16 @@ fn a_copy_is_refused_where_it_would_lose_something() {
         for part in ["while a robot has a job", job.identity.id.as_str(), "settle or cancel it, or wait"] {
             assert!(fault.to_string().contains(part), "{fault}");
         }
-        assert!(block_on(add(&*desk.open(to), vec![numbered(1)])).is_ok(), "the target is as it was");
+        assert!(block_on(add(&*desk.open(to), vec![numbered(1)])).is_ok(), "the target should stay writable");
         block_on(settle(&*desk.open(from), &job, Outcome::Release)).unwrap();
         let fault = desk.copy(from, to).unwrap_err();
         assert!(fault.is_closed() && fault.to_string().contains("is not empty"), "{fault}");
-        assert!(block_on(add(&*desk.open(from), vec![numbered(2)])).is_ok(), "the source is as it was");
+        assert!(block_on(add(&*desk.open(from), vec![numbered(2)])).is_ok(), "the source should stay writable");
     }
 }
 
 #[test]
-fn a_copied_ledger_takes_no_more_writes_and_says_where_to_go() {
+fn copied_source_rejects_writes_and_names_the_target() {
     for (from, to) in [("a", "b.db"), ("c.db", "d")] {
         let desk = Desk::new();
         let store = desk.open(from);
@@ -300,21 +299,21 @@ fn a_copied_ledger_takes_no_more_writes_and_says_where_to_go() {
                 let fault = refusal.unwrap_err();
                 assert!(fault.is_closed() && fault.to_string().contains(&format!("moved to {to}")), "{index}: {fault}");
             }
-            assert_eq!(all_jobs(&*store).await.unwrap().len(), 1, "it can be read");
+            assert_eq!(all_jobs(&*store).await.unwrap().len(), 1, "the source should stay readable");
         });
-        // Another store, and another process, is told the same.
+        // A newly opened store rejects writes too.
         assert!(block_on(add(&*desk.open(from), vec![numbered(1)])).unwrap_err().is_closed());
         assert!(desk.copy(from, "elsewhere").unwrap_err().is_closed());
     }
 }
 
-/// Interrupted anywhere, and done again: the copy is whole. Until then nobody works in either ledger.
+/// Repeating a copy completes it from any point of interruption. Until then the target rejects writes.
 #[test]
-fn an_interrupted_copy_is_resumed_by_doing_it_again() {
+fn interrupted_copy_can_be_resumed() {
     for (from, to) in [("a", "b.db"), ("c.db", "d")] {
         for steps in 0..5_usize {
             let desk = Desk::new();
-            block_on(everything(&*desk.open(from), &desk.clock));
+            block_on(populate(&*desk.open(from), &desk.clock));
             let (source, target) = (desk.open(from), desk.open(to));
             block_on(async {
                 let overview = source.queues(QueueFilter::default()).await.unwrap();
@@ -332,7 +331,7 @@ fn an_interrupted_copy_is_resumed_by_doing_it_again() {
                 assert!(fault.is_closed() && fault.to_string().contains("run the same command again"), "{fault}");
             });
             let other = desk.copy("nobody", to).unwrap_err();
-            assert!(other.is_closed(), "another copy does not mix with it: {other}");
+            assert!(other.is_closed(), "a copy from another source should be refused: {other}");
             assert_eq!(desk.copy(from, to), Ok((3, 10)), "after {steps} steps");
             let whole = block_on(all_jobs(&*desk.open(to))).unwrap();
             assert_eq!(whole.len(), 10);
@@ -342,7 +341,7 @@ fn an_interrupted_copy_is_resumed_by_doing_it_again() {
 }
 
 #[test]
-fn a_backup_is_a_ledger_as_it_was_while_others_worked_with_it() {
+fn backup_is_consistent_under_concurrent_writes() {
     for (name, backup) in [("a", "backup"), ("b.db", "backup.db")] {
         let desk = Desk::new();
         let store = desk.open(name);
@@ -367,18 +366,18 @@ fn a_backup_is_a_ledger_as_it_was_while_others_worked_with_it() {
         let copy = desk.open(backup);
         assert_eq!(block_on(violations(&*copy)).unwrap(), Vec::<String>::new());
         assert_eq!(block_on(all_jobs(&*copy)).unwrap().len(), 500);
-        assert!(block_on(add(&*copy, vec![numbered(1)])).is_ok(), "it can be worked with");
+        assert!(block_on(add(&*copy, vec![numbered(1)])).is_ok(), "the backup should be writable");
         let fault = block_on(store.backup(desk.path(backup))).unwrap_err();
         assert!(fault.is_invalid() && fault.to_string().contains("writes over nothing"), "{fault}");
         let nowhere =
             block_on(store.backup(desk.path("no/such/folder/x"))).map(|()| desk.path("no/such/folder/x").exists());
-        assert_eq!(nowhere, Ok(true), "folders are made");
+        assert_eq!(nowhere, Ok(true), "parent directories should be created");
     }
 }
 
-/// What a target could not take is told before the source is closed, and by whom.
+/// Inconsistencies are reported before the source is closed.
 #[test]
-fn a_ledger_that_contradicts_itself_is_not_copied() {
+fn inconsistent_ledger_is_not_copied() {
     let cases = [
         ("{\"items\": [{\"id\": \"x\", \"payload\": 1}]}", "queues/Q.json", "differs from"),
         ("{\"items\": [{\"id\": \"q-item-abc-00001\", \"payload\": 1}]}", "queues/r.json", "the number 1 of a job"),
@@ -395,14 +394,14 @@ fn a_ledger_that_contradicts_itself_is_not_copied() {
         std::fs::write(desk.path("a").join(path), text).unwrap();
         let fault = desk.copy("a", "b.db").unwrap_err();
         assert!(fault.is_closed() && fault.to_string().contains(expected), "{fault}");
-        assert!(block_on(add(&*source, vec![numbered(2)])).is_ok(), "the source is as it was");
-        assert!(block_on(add(&*desk.open("b.db"), vec![numbered(2)])).is_ok(), "the target, too");
+        assert!(block_on(add(&*source, vec![numbered(2)])).is_ok(), "the source should stay writable");
+        assert!(block_on(add(&*desk.open("b.db"), vec![numbered(2)])).is_ok(), "the target should stay writable");
     }
 }
 
-/// A copy that is given up lets the source go on; one that was finished can't be given up.
+/// Abandoning a copy reopens the source. A finished copy cannot be abandoned.
 #[test]
-fn an_unfinished_copy_can_be_given_up() {
+fn unfinished_copy_can_be_abandoned() {
     use acta_core::store::give_up_copy;
     for (from, to) in [("a", "b.db"), ("c.db", "d")] {
         let desk = Desk::new();
@@ -413,7 +412,7 @@ fn an_unfinished_copy_can_be_given_up() {
             source.mark(Mark::Leaving { to: to.into() }).await.unwrap();
             target.import(source.export(None).await.unwrap()).await.unwrap();
             target.import(source.export(Some(queue())).await.unwrap()).await.unwrap();
-            // Nobody opens a half copy by taking its mark back.
+            // Withdrawing the mark must not open a partial copy for writes.
             target.mark(Mark::Withdrawn).await.unwrap();
             assert!(add(&*target, vec![numbered(2)]).await.unwrap_err().is_closed());
             give_up_copy(&*source, Some(&*target), (from, to)).await.unwrap();
@@ -423,7 +422,7 @@ fn an_unfinished_copy_can_be_given_up() {
         let fault = block_on(give_up_copy(&*source, None, (from, to))).unwrap_err();
         assert!(fault.is_closed() && fault.to_string().contains("nothing to give up"), "{fault}");
         desk.copy(from, "whole").unwrap();
-        // Neither while the jobs are there, nor when they have gone on from there.
+        // A finished copy cannot be abandoned, even after its target has been copied elsewhere.
         for _ in 0..2 {
             let fault = block_on(give_up_copy(&*source, Some(&*desk.open("whole")), (from, "whole"))).unwrap_err();
             assert!(fault.is_closed() && fault.to_string().contains("is no unfinished copy"), "{fault}");
@@ -433,9 +432,9 @@ fn an_unfinished_copy_can_be_given_up() {
     }
 }
 
-/// What only files can say of an item is said by every substrate after a copy.
+/// Field combinations that only manual edits can produce must survive a copy.
 #[test]
-fn an_item_that_was_written_by_hand_is_the_same_after_a_copy() {
+fn manually_written_items_survive_a_copy() {
     let desk = Desk::new();
     let items = r#"{"items": [
         {"id": "a", "payload": 1, "status": "pending", "claimedBy": "r", "claimedAt": "2026-01-01T00:00:00Z", "lostLeases": 2},
@@ -454,9 +453,9 @@ fn an_item_that_was_written_by_hand_is_the_same_after_a_copy() {
     assert_eq!(seen("b.db"), before);
 }
 
-/// Two backups to the same place: one is there, whole, and the other is told so.
+/// One backup succeeds and is complete. The other may fail only because the path exists.
 #[test]
-fn of_two_backups_to_one_place_one_is_refused() {
+fn concurrent_backups_to_one_path_leave_a_complete_backup() {
     for (name, backup) in [("a", "backup"), ("b.db", "backup.db")] {
         let desk = Desk::new();
         block_on(add(&*desk.open(name), (0..2_000).map(numbered).collect())).unwrap();

@@ -1,8 +1,8 @@
-//! A ledger whose power fails, or whose disk is full, keeps what it has acknowledged.
+//! Acknowledged writes survive a power failure or a full disk.
 //!
-//! The test runs itself once more as a child, with `power/disk.c` preloaded: a disk that records what is done to it, or
-//! that has an end. From the record of the child's work it builds what the disk may hold after a power failure at any
-//! point, opens the ledger there, and compares it with what the child was told before that point.
+//! The test binary runs as a child with `power/disk.c` preloaded, which traces file operations or limits disk space.
+//! From the trace, the test reconstructs possible disk contents after a power failure at any point, opens the ledger on
+//! them, and compares it with the writes acknowledged before that point.
 
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
@@ -23,14 +23,14 @@ use promises::Promises;
 use stage::{Stage, files_in, open_again};
 use trace::{Act, Record};
 
-/// The ledger's file, below its folder.
+/// The SQLite ledger's file name.
 const LEDGER: &str = "acta.db";
-/// The folder of a ledger in files, likewise.
+/// The file ledger's directory name.
 const FILES: &str = "ledger";
-/// The file of what was acknowledged; where the disk is traced it lies beside the ledger, to be in the trace.
+/// The acknowledgement log. When tracing, it is placed next to the ledger so that its writes appear in the trace.
 const NOTES: &str = "acknowledged";
 
-/// Not a test: what the child does.
+/// The entry point of the child process. Does nothing in a normal test run.
 #[test]
 fn child_workload() {
     match std::env::var("ACTA_POWER_CHILD").as_deref() {
@@ -39,72 +39,72 @@ fn child_workload() {
         Ok("files") => child::work(Kind::Files),
         Ok("fill") => child::fill(Kind::Sqlite(Synchronous::Full)),
         Ok("fill files") => child::fill(Kind::Files),
-        Ok(other) => panic!("there is no child {other:?}"),
+        Ok(other) => panic!("unknown child role {other:?}"),
         Err(_) => {}
     }
 }
 
 #[test]
-fn a_power_failure_loses_nothing_acknowledged() {
+fn power_failure_keeps_acknowledged_writes_on_sqlite() {
     fail_power("full", Kind::Sqlite(Synchronous::Normal), |losses| losses == 0);
 }
 
 #[test]
-fn a_power_failure_loses_nothing_acknowledged_of_files() {
+fn power_failure_keeps_acknowledged_writes_on_files() {
     fail_power("files", Kind::Files, |losses| losses == 0);
 }
 
-/// The negative control: the same eye sees the losses of a ledger that does not wait for the disk. What is left of that
-/// one is sound, and lacks only the last commits.
+/// The negative control: without a sync per commit, the checker must detect losses. The ledger must still be consistent
+/// and lack only the latest commits.
 #[test]
-fn a_power_failure_loses_the_last_commits_of_a_ledger_that_does_not_wait_for_the_disk() {
+fn power_failure_loses_unsynced_commits() {
     fail_power("normal", Kind::Sqlite(Synchronous::Normal), |losses| losses > 0);
 }
 
 #[test]
-fn c050_a_full_disk_fails_whole_groups_and_recovers() {
-    // The first disk ends within the write-ahead log; the second while that log is brought into the database.
+fn c050_full_disk_fails_whole_commit_groups_and_recovers() {
+    // The first limit is reached while writing the WAL, the second during a checkpoint.
     for space in [1_000_000, 5_500_000] {
         fill_disk("fill", Kind::Sqlite(Synchronous::Normal), space);
     }
 }
 
 #[test]
-fn c050_a_full_disk_leaves_files_as_they_were_and_they_recover() {
+fn c050_full_disk_leaves_files_intact_and_recovers() {
     fill_disk("fill files", Kind::Files, 1_000_000);
 }
 
-/// Lets the power of a child fail at many points; `is_expected` judges after how many of them something was lost.
+/// Simulates power failures at many points. `is_expected` checks how many of them lost data.
 fn fail_power(role: &str, kind: Kind, is_expected: fn(usize) -> bool) {
     let stage = Stage::new();
-    let told = std::env::var_os("ACTA_POWER_TRACE").map(PathBuf::from);
-    let trace = told.clone().unwrap_or_else(|| stage.path("trace"));
-    if told.is_none() {
+    let replay = std::env::var_os("ACTA_POWER_TRACE").map(PathBuf::from);
+    let trace = replay.clone().unwrap_or_else(|| stage.path("trace"));
+    if replay.is_none() {
         let notes = stage.ledgers().join(NOTES);
         stage.start(role, &[("DISK_TRACE", trace.clone()), ("ACTA_POWER_NOTES", notes)]).finish();
     }
     let records = trace::read(&trace);
-    if told.is_none() {
-        assert_nothing_slipped_by(&records, &stage.ledgers());
+    if replay.is_none() {
+        assert_trace_is_complete(&records, &stage.ledgers());
     }
     let seed = std::env::var("ACTA_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed: u64 = seed.unwrap_or_else(|| u64::from(std::process::id()) ^ 0x5eed);
-    println!("seed {seed}: ACTA_SEED={seed} lets the power fail as often and as badly again");
-    let Findings { points, losses, wrong } = look_everywhere(kind, &records, &mut Seeded::new(seed));
+    println!("seed {seed}: ACTA_SEED={seed} repeats the same random choices");
+    let Findings { points, losses, violations } = check_crash_points(kind, &records, &mut Seeded::new(seed));
     println!("{role}: {} records, {points} power failures, {} with losses", records.len(), losses.len());
-    if !wrong.is_empty() || !is_expected(losses.len()) {
+    if !violations.is_empty() || !is_expected(losses.len()) {
         stage.keep();
         panic!(
-            "ACTA_POWER_TRACE={} ACTA_SEED={seed} shows it again, with {role:?}: of {points} power failures, {} lost something: \
-             {losses:#?}; wrong are {wrong:#?}",
+            "ACTA_POWER_TRACE={} ACTA_SEED={seed} reproduces this for {role:?}: of {points} power failures, {} lost data: \
+             {losses:#?}; violations: {violations:#?}",
             trace.display(),
             losses.len(),
         );
     }
 }
 
-/// A trace that lacks something would prove nothing: played to its end, it makes the files that are really there.
-fn assert_nothing_slipped_by(records: &[Record], folder: &Path) {
+/// Replaying the whole trace must reproduce the real files. An incomplete trace would prove nothing.
+fn assert_trace_is_complete(records: &[Record], folder: &Path) {
     let mut disk = Disk::default();
     for record in records {
         disk.play(record);
@@ -112,21 +112,21 @@ fn assert_nothing_slipped_by(records: &[Record], folder: &Path) {
     let (played, real) = (disk.as_seen(), files_in(folder));
     assert!(played.keys().eq(real.keys()), "{:?} are not {:?}", played.keys(), real.keys());
     for (name, content) in &played {
-        assert!(*content == real[name], "{name} is not what its trace says");
+        assert!(*content == real[name], "{name} differs from its replayed trace");
     }
 }
 
-/// What was found after the power failures.
+/// The results of the simulated power failures.
 #[derive(Default)]
 struct Findings {
     points: usize,
-    /// A line for each failure that lost something acknowledged.
+    /// One entry per power failure that lost an acknowledged write.
     losses: Vec<String>,
-    /// What may never be, whatever a ledger promises.
-    wrong: Vec<String>,
+    /// Inconsistencies, which no durability setting permits.
+    violations: Vec<String>,
 }
 
-fn look_everywhere(kind: Kind, records: &[Record], random: &mut Seeded) -> Findings {
+fn check_crash_points(kind: Kind, records: &[Record], random: &mut Seeded) -> Findings {
     let mut findings = Findings::default();
     let (mut disk, mut promises, mut played) = (Disk::default(), Promises::default(), 0);
     for point in points(records.len(), random) {
@@ -139,32 +139,32 @@ fn look_everywhere(kind: Kind, records: &[Record], random: &mut Seeded) -> Findi
         played = point;
         findings.points += 1;
         match open_again(kind, &disk.after_power_failure(random)) {
-            Ok((jobs, wrong)) => {
-                let wrong = wrong.into_iter().chain(promises.out_of_order(&jobs));
-                findings.wrong.extend(wrong.map(|what| format!("after {point} records: {what}")));
+            Ok((jobs, violations)) => {
+                let violations = violations.into_iter().chain(promises.out_of_order(&jobs));
+                findings.violations.extend(violations.map(|what| format!("after {point} records: {what}")));
                 let lost = promises.lost(&jobs);
                 if let Some(first) = lost.first() {
                     findings.losses.push(format!("after {point} records {}, like: {first}", lost.len()));
                 }
             }
-            Err(fault) => findings.wrong.push(format!("after {point} records it does not open: {fault}")),
+            Err(fault) => findings.violations.push(format!("cannot open the ledger after {point} records: {fault}")),
         }
     }
     findings
 }
 
-/// After how many records the power fails: everywhere in a short trace, at random points of a long one, in order.
+/// The sorted trace offsets at which power fails: all of a short trace, or a random sample of a long one.
 fn points(records: usize, random: &mut Seeded) -> Vec<usize> {
-    let most = acta_testkit::scaled(60, 3_000);
-    if records <= most {
+    let limit = acta_testkit::scaled(60, 3_000);
+    if records <= limit {
         return (0..=records).collect();
     }
-    let mut points: Vec<usize> = (0..most).map(|_| below(random, records + 1)).collect();
+    let mut points: Vec<usize> = (0..limit).map(|_| below(random, records + 1)).collect();
     points.sort_unstable();
     points
 }
 
-/// Lets a child fill a disk of so many bytes, looks at its ledger, makes room, and looks again.
+/// Has a child fill a disk of `space` bytes, and checks the ledger before and after freeing space.
 fn fill_disk(role: &str, kind: Kind, space: u64) {
     let stage = Stage::new();
     let (freed, notes) = (stage.path("freed"), stage.path(NOTES));
@@ -175,7 +175,7 @@ fn fill_disk(role: &str, kind: Kind, space: u64) {
     ];
     let mut child = stage.start(role, &environment);
     child.wait_for(child::FULL);
-    // What a new process would find, had this one been killed now.
+    // Check the state that a new process would find if the child were killed now.
     let before = assert_exact(kind, &stage.ledgers(), &notes);
     File::create(freed).unwrap();
     child.go_on();
@@ -185,12 +185,12 @@ fn fill_disk(role: &str, kind: Kind, space: u64) {
     assert!(before > 0 && after > before, "{before} jobs, then {after}");
 }
 
-/// All that was acknowledged is there, and nothing that was refused; how many jobs that is.
+/// Asserts that the ledger contains exactly the acknowledged writes. Returns the number of jobs.
 fn assert_exact(kind: Kind, folder: &Path, notes: &Path) -> usize {
     let promises = Promises::read(&std::fs::read_to_string(notes).unwrap());
-    let (jobs, mut wrong) = open_again(kind, &files_in(folder)).unwrap();
-    wrong.extend(promises.lost(&jobs));
-    wrong.extend(promises.surplus(&jobs));
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    let (jobs, mut violations) = open_again(kind, &files_in(folder)).unwrap();
+    violations.extend(promises.lost(&jobs));
+    violations.extend(promises.surplus(&jobs));
+    assert!(violations.is_empty(), "{violations:#?}");
     jobs.len()
 }

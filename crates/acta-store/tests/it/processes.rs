@@ -1,4 +1,4 @@
-//! Several processes on one ledger, and processes that die.
+//! Concurrent access and crashes, with several processes on one ledger.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -14,7 +14,7 @@ use acta_core::{Clock, JobId, ManualClock, Random, Seeded, State, Store, SystemC
 use acta_testkit::block_on;
 use acta_testkit::invariants::{all_jobs, violations};
 
-/// What a child does; in the parent nothing.
+/// The entry point of child processes. Does nothing in a normal test run.
 #[test]
 fn child() {
     let Some((role, ledger)) = role() else { return };
@@ -24,9 +24,9 @@ fn child() {
     let store = open(Path::new(&ledger));
     block_on(async {
         match role.as_str() {
-            "claim" => claim_five_hundred(store.as_ref()).await,
+            "claim" => claim_repeatedly(store.as_ref()).await,
             "mix" => mix(store.as_ref()).await,
-            "toil" => toil(store).await,
+            "toil" => work_forever(store).await,
             other => panic!("no role {other}"),
         }
     });
@@ -36,7 +36,7 @@ fn child_as(role: &str, ledger: &Path) -> Child {
     spawn("processes::child", role, ledger, None)
 }
 
-async fn claim_five_hundred(store: &dyn Store) {
+async fn claim_repeatedly(store: &dyn Store) {
     let robot = format!("robot-{}", std::process::id());
     for _ in 0..claims_per_process() {
         let jobs = claim(store, &robot, 1).await.unwrap();
@@ -54,21 +54,21 @@ async fn mix(store: &dyn Store) {
     acknowledge("mixed");
 }
 
-/// Works without end, from several tasks at once, and tells what was acknowledged.
-async fn toil(store: Arc<dyn Store>) {
+/// Runs random operations from several tasks until killed, reporting each acknowledgement.
+async fn work_forever(store: Arc<dyn Store>) {
     let work = |task: u64| {
         let store = Arc::clone(&store);
         async move {
             let mut random = Seeded::new(task + 100 * u64::from(std::process::id()));
             loop {
-                toil_once(store.as_ref(), &mut random).await;
+                work_once(store.as_ref(), &mut random).await;
             }
         }
     };
     let ((), (), (), ()) = tokio::join!(work(0), work(1), work(2), work(3));
 }
 
-async fn toil_once(store: &dyn Store, random: &mut Seeded) {
+async fn work_once(store: &dyn Store, random: &mut Seeded) {
     let number = random.next_u64();
     let lane = (!number.is_multiple_of(3)).then(|| label(&format!("lane {}", number % 7)));
     let job = |lane| NewJob { lane, ..numbered(usize::try_from(number % 256).unwrap_or_default()) };
@@ -87,7 +87,7 @@ async fn toil_once(store: &dyn Store, random: &mut Seeded) {
     }
 }
 
-/// Every kind of write once, so that every failpoint is passed.
+/// Performs every kind of write, so that every failpoint is reached.
 async fn everything(ledger: &Path) {
     use acta_core::store::{Define, Hold, News, Report};
     let clock = Arc::new(ManualClock::new(SystemClock.now()));
@@ -140,7 +140,7 @@ async fn everything(ledger: &Path) {
         }
     }
     act(&ids[1], Action::Cancel { force: false }).await;
-    // From here on it may be gone.
+    // Report before pruning, because the job may be missing from this point on.
     acknowledge(&format!("pruned {}", ids[2]));
     assert_eq!(store.prune(queue(), 10).await.unwrap().0, 1);
     clock.advance_ms(91 * 86_400_000);
@@ -150,7 +150,7 @@ async fn everything(ledger: &Path) {
     assert_eq!(store.prune(queue(), 10).await.unwrap(), (2, 2));
 }
 
-/// What was acknowledged is there, and nothing contradicts itself.
+/// Asserts that the ledger is consistent and contains all acknowledged writes.
 fn check(ledger: &Path, acknowledged: &[String]) {
     let store = &*open(ledger);
     block_on(async {
@@ -171,11 +171,11 @@ fn check(ledger: &Path, acknowledged: &[String]) {
     });
 }
 
-/// A ledger of each kind that processes share, by the name of its file or folder.
+/// The path names that select each store.
 const SQLITE: &str = "acta.db";
 const FILES: &str = "ledger";
 
-/// Eight processes, five hundred claims each: every job is handed out once, none is left.
+/// Eight processes claim concurrently, and every job is claimed exactly once.
 fn eight_processes_claim_each_job_once(kind: &str) {
     let folder = tempfile::tempdir().unwrap();
     let ledger = folder.path().join(kind);
@@ -188,26 +188,26 @@ fn eight_processes_claim_each_job_once(kind: &str) {
         assert!(child.wait().unwrap().success());
     }
     assert_eq!(claimed.len(), 8 * claims_per_process());
-    assert_eq!(claimed.iter().collect::<BTreeSet<_>>().len(), 8 * claims_per_process(), "each once");
+    assert_eq!(claimed.iter().collect::<BTreeSet<_>>().len(), 8 * claims_per_process(), "duplicate claims");
     let jobs = block_on(all_jobs(store)).unwrap();
     assert!(jobs.iter().all(|found| found.job.standing.state == State::Claimed && found.job.standing.fence == 1));
 }
 
 #[test]
-fn c037_eight_processes_claim_each_job_of_a_database_once() {
+fn c037_concurrent_processes_claim_each_job_once_on_sqlite() {
     eight_processes_claim_each_job_once(SQLITE);
 }
 
 #[test]
-fn c037_eight_processes_claim_each_job_of_a_file_once() {
+fn c037_concurrent_processes_claim_each_job_once_on_files() {
     eight_processes_claim_each_job_once(FILES);
 }
 
-/// Claims, enqueues and settles from eight processes: nobody is told that the ledger is locked.
-fn eight_processes_never_meet_a_locked_ledger(kind: &str) {
+/// Eight processes enqueue, claim and settle concurrently.
+fn concurrent_processes_get_no_lock_errors(kind: &str) {
     let folder = tempfile::tempdir().unwrap();
     let ledger = folder.path().join(kind);
-    // Each child opens the ledger that does not exist yet.
+    // The children also race to create the ledger.
     let mut children: Vec<Child> = (0..8).map(|_| child_as("mix", &ledger)).collect();
     for child in &mut children {
         assert_eq!(acknowledgements(child).collect::<Vec<_>>(), ["mixed"]);
@@ -221,17 +221,17 @@ fn eight_processes_never_meet_a_locked_ledger(kind: &str) {
 }
 
 #[test]
-fn c048_eight_processes_never_meet_a_locked_database() {
-    eight_processes_never_meet_a_locked_ledger(SQLITE);
+fn c048_concurrent_processes_get_no_lock_errors_on_sqlite() {
+    concurrent_processes_get_no_lock_errors(SQLITE);
 }
 
 #[test]
 #[ignore = "runs in ./test long"]
-fn c048_eight_processes_never_meet_a_locked_file() {
-    eight_processes_never_meet_a_locked_ledger(FILES);
+fn c048_concurrent_processes_get_no_lock_errors_on_files() {
+    concurrent_processes_get_no_lock_errors(FILES);
 }
 
-/// Killed at random points, with operations in flight: nothing acknowledged is missing, nothing is twice.
+/// Kills processes at random points with operations in flight. No acknowledged write may be lost or duplicated.
 fn two_hundred_kills_lose_nothing(kind: &str) {
     let mut random = Seeded::new(u64::from(std::process::id()));
     for round in 0..10 {
@@ -240,12 +240,12 @@ fn two_hundred_kills_lose_nothing(kind: &str) {
         let mut all = Vec::new();
         for kill in 0..20 {
             let mut child = child_as("toil", &ledger);
-            let mut told = acknowledgements(&mut child);
-            let most = usize::try_from(random.next_u64() % 60).unwrap();
-            all.extend(told.by_ref().take(most));
+            let mut acks = acknowledgements(&mut child);
+            let limit = usize::try_from(random.next_u64() % 60).unwrap();
+            all.extend(acks.by_ref().take(limit));
             child.kill().unwrap();
-            // What it said before it died was acknowledged, too.
-            all.extend(told);
+            // Include the acknowledgements still in the pipe.
+            all.extend(acks);
             child.wait().unwrap();
             assert!(ledger.exists() || kill == 0, "round {round}");
         }
@@ -254,24 +254,24 @@ fn two_hundred_kills_lose_nothing(kind: &str) {
 }
 
 #[test]
-fn c044_two_hundred_kills_lose_nothing_of_a_database() {
+fn c044_kills_lose_no_acknowledged_write_on_sqlite() {
     two_hundred_kills_lose_nothing(SQLITE);
 }
 
 #[test]
 #[ignore = "runs in ./test long"]
-fn c044_two_hundred_kills_lose_nothing_of_files() {
+fn c044_kills_lose_no_acknowledged_write_on_files() {
     two_hundred_kills_lose_nothing(FILES);
 }
 
-/// The lock of whoever died is nobody's, and one that is held by whoever does not move delays the others once.
+/// A killed process releases its locks, and a stalled holder of the turnstile delays a writer only once.
 #[test]
-fn c042_a_lock_that_was_left_behind_holds_nobody_up() {
+fn c042_stale_lock_does_not_block_sqlite() {
     let folder = tempfile::tempdir().unwrap();
     let ledger = folder.path().join("acta.db");
     let mut child = child_as("toil", &ledger);
-    let mut told = acknowledgements(&mut child);
-    told.next();
+    let mut acks = acknowledgements(&mut child);
+    acks.next();
     child.kill().unwrap();
     child.wait().unwrap();
     let store = &*open(&ledger);
@@ -281,36 +281,36 @@ fn c042_a_lock_that_was_left_behind_holds_nobody_up() {
     for number in 0..20 {
         block_on(add(store, vec![numbered(number)])).unwrap();
     }
-    assert!(start.elapsed() < std::time::Duration::from_secs(5), "once, not at every commit");
+    assert!(start.elapsed() < std::time::Duration::from_secs(5), "only the first commit should wait");
 }
 
-/// The lock of a killed process goes with it; nobody waits for it.
+/// A killed process releases its lock immediately.
 #[test]
-fn c042_a_lock_of_files_that_was_left_behind_holds_nobody_up() {
+fn c042_stale_lock_does_not_block_files() {
     let folder = tempfile::tempdir().unwrap();
     let ledger = folder.path().join(FILES);
     let mut child = child_as("toil", &ledger);
-    let mut told = acknowledgements(&mut child);
-    told.next();
+    let mut acks = acknowledgements(&mut child);
+    acks.next();
     child.kill().unwrap();
     child.wait().unwrap();
-    assert!(ledger.join(".lock").exists(), "the file stays; it is no lock by itself");
+    assert!(ledger.join(".lock").exists(), "the lock file should remain");
     let start = std::time::Instant::now();
     block_on(add(&*open(&ledger), vec![numbered(1)])).unwrap();
     assert!(start.elapsed() < std::time::Duration::from_secs(2));
 }
 
-/// Dead between any two steps of any write: the store opens, and what was acknowledged is there.
+/// After a crash at any failpoint, the store opens and contains all acknowledged writes.
 #[cfg(feature = "failpoints")]
-fn a_death_between_the_steps_of_a_write_leaves_all_or_nothing_of_it(kind: &str, points: &[&str], most: usize) {
+fn writes_are_atomic_at_failpoints(kind: &str, points: &[&str], limit: usize) {
     for point in points {
-        for count in 1..=most {
+        for count in 1..=limit {
             let folder = tempfile::tempdir().unwrap();
             let ledger = folder.path().join(kind);
             let mut child = spawn("processes::child", "everything", &ledger, Some(&format!("{point}:{count}")));
             let acknowledged: Vec<String> = acknowledgements(&mut child).collect();
             let survived = child.wait().unwrap().success();
-            assert!(!survived || count > 1, "{point} was never passed");
+            assert!(!survived || count > 1, "{point} was never reached");
             check(&ledger, &acknowledged);
             if survived {
                 break;
@@ -321,14 +321,14 @@ fn a_death_between_the_steps_of_a_write_leaves_all_or_nothing_of_it(kind: &str, 
 
 #[cfg(feature = "failpoints")]
 #[test]
-fn a_death_between_the_steps_of_a_write_leaves_all_or_nothing_of_it_in_a_file() {
+fn crash_during_a_write_is_atomic_on_files() {
     let points = ["write", "fsync", "rename", "folder"];
-    a_death_between_the_steps_of_a_write_leaves_all_or_nothing_of_it(FILES, &points, 60);
+    writes_are_atomic_at_failpoints(FILES, &points, 60);
 }
 
 #[cfg(feature = "failpoints")]
 #[test]
-fn a_death_between_the_steps_of_a_write_leaves_all_or_nothing_of_it_in_a_database() {
+fn crash_during_a_write_is_atomic_on_sqlite() {
     let points = [
         "migrate",
         "begin",
@@ -363,12 +363,12 @@ fn a_death_between_the_steps_of_a_write_leaves_all_or_nothing_of_it_in_a_databas
         "pop_signal",
         "remove_expired_keys",
     ];
-    a_death_between_the_steps_of_a_write_leaves_all_or_nothing_of_it(SQLITE, &points, 9);
+    writes_are_atomic_at_failpoints(SQLITE, &points, 9);
 }
 
-/// Whoever waits for work hears of what another process puts in, though nothing of this one tells it.
+/// The two stores share no memory, like two processes.
 #[test]
-fn a_change_through_another_store_of_the_ledger_wakes() {
+fn change_by_another_store_wakes_watchers() {
     let folder = tempfile::tempdir().unwrap();
     for ledger in ["acta.db", "files"] {
         let path = folder.path().join(ledger);

@@ -1,4 +1,4 @@
-//! Word of changes to whoever waits for work.
+//! Change notifications for idle workers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,86 +12,85 @@ use tokio::time::timeout;
 use crate::desk::{Desk, in_lane, json, namespace, new_job};
 
 const Q: &str = "transactions/q";
-/// Nothing in these tests takes longer; whoever is not told by then is not told at all.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// A notification that takes longer than this counts as lost.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Somebody who waits, on the runtime of the test: a store's connections live no longer than the runtime that opened them.
+/// A task waiting for a change. It uses the test's runtime, because connections do not outlive their runtime.
 struct Waiter(JoinHandle<()>);
 
 impl Waiter {
-    /// Waits for another number than the present one.
-    async fn begin(store: &Arc<dyn Store>, place: Namespace) -> Self {
-        let seen = store.changed(place.clone(), None).await.unwrap();
-        let waiter = Self::begin_after(store, place, seen);
-        // It has asked before anything happens.
+    /// Starts waiting for the next change.
+    async fn begin(store: &Arc<dyn Store>, queue: Namespace) -> Self {
+        let seen = store.changed(queue.clone(), None).await.unwrap();
+        let waiter = Self::begin_after(store, queue, seen);
+        // Let the task subscribe before the test changes anything.
         tokio::task::yield_now().await;
         waiter
     }
 
-    /// Waits for another number than the one seen.
-    fn begin_after(store: &Arc<dyn Store>, place: Namespace, seen: u64) -> Self {
+    /// Starts waiting for the change counter to differ from `seen`.
+    fn begin_after(store: &Arc<dyn Store>, queue: Namespace, seen: u64) -> Self {
         let store = Arc::clone(store);
         Self(tokio::spawn(async move {
-            assert_ne!(store.changed(place, Some(seen)).await.unwrap(), seen, "another number");
+            assert_ne!(store.changed(queue, Some(seen)).await.unwrap(), seen, "the counter should change");
         }))
     }
 
-    /// Fails the test if it is not told.
-    async fn must_be_told(self, why: &str) {
-        let told = timeout(PATIENCE, self.0).await;
-        told.unwrap_or_else(|_| panic!("{why} wakes")).unwrap();
+    async fn assert_woken(self, why: &str) {
+        let woken = timeout(TIMEOUT, self.0).await;
+        woken.unwrap_or_else(|_| panic!("{why} should wake the waiter")).unwrap();
     }
 }
 
-/// Who waits is told of a job that a claim would find, and of one that it will find later.
-pub async fn a_job_that_can_be_claimed_wakes_whoever_waits(desk: Desk) {
+/// Enqueueing a ready or scheduled job notifies watchers.
+pub async fn enqueue_wakes_watchers(desk: Desk) {
     let waiter = Waiter::begin(&desk.store, namespace(Q)).await;
     desk.add_one(Q, new_job()).await;
-    waiter.must_be_told("the first job of a namespace").await;
+    waiter.assert_woken("the first job of a namespace").await;
     let waiter = Waiter::begin(&desk.store, namespace(Q)).await;
     desk.add_one(Q, NewJob { run_at: Some(Desk::at(60)), ..new_job() }).await;
-    waiter.must_be_told("a job that is for later").await;
+    waiter.assert_woken("a job that is for later").await;
 }
 
-/// The end of a head is the beginning of the next.
-pub async fn a_settle_that_promotes_the_lane_s_next_wakes(desk: Desk) {
+/// Finishing a lane's head notifies watchers about the next job.
+pub async fn lane_promotion_wakes_watchers(desk: Desk) {
     desk.add(Q, vec![in_lane("L"), in_lane("L")]).await;
     let head = desk.claim_one(Q, "r").await;
     let waiter = Waiter::begin(&desk.store, namespace(Q)).await;
     desk.done(Q, &head).await;
-    waiter.must_be_told("a promotion").await;
+    waiter.assert_woken("a promotion").await;
 }
 
-/// What changes between a look and the wait is not missed.
-pub async fn whoever_saw_an_old_number_is_answered_at_once(desk: Desk) {
+/// A change between reading the counter and waiting is not missed.
+pub async fn stale_change_counter_returns_immediately(desk: Desk) {
     let old = desk.store.changed(namespace(Q), None).await.unwrap();
     desk.add_one(Q, new_job()).await;
-    Waiter::begin_after(&desk.store, namespace(Q), old).must_be_told("what happened before the wait").await;
+    Waiter::begin_after(&desk.store, namespace(Q), old).assert_woken("what happened before the wait").await;
 }
 
-/// Whatever makes a candidate tells.
-pub async fn a_retry_a_resume_and_a_signal_wake(desk: Desk) {
+/// Every operation that makes a job claimable notifies watchers.
+pub async fn retry_resume_and_signal_wake_watchers(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     let job = desk.claim_one(Q, "r").await;
     let waiter = Waiter::begin(&desk.store, namespace(Q)).await;
     desk.settle(Q, &job, Outcome::Failed(Failure::new(FailureKind::System, "no"))).await.unwrap();
-    waiter.must_be_told("a retry").await;
+    waiter.assert_woken("a retry").await;
     desk.pass(60);
     let job = desk.claim_one(Q, "r").await;
     let go = Name::new("signal", "go").unwrap();
     desk.settle(Q, &job, Outcome::Wait { until: None, signal: Some(go.clone()) }).await.unwrap();
     let waiter = Waiter::begin(&desk.store, namespace(Q)).await;
     desk.act(Q, &id, Action::Signal { name: go, payload: json("1") }).await.unwrap();
-    waiter.must_be_told("a signal").await;
+    waiter.assert_woken("a signal").await;
     let hold = |paused| Hold { namespace: namespace(Q), lane: None, paused, actor: None, reason: None };
     desk.store.hold(hold(true)).await.unwrap();
     let waiter = Waiter::begin(&desk.store, namespace(Q)).await;
     desk.store.hold(hold(false)).await.unwrap();
-    waiter.must_be_told("a resume").await;
+    waiter.assert_woken("a resume").await;
 }
 
-/// A claim that finds nothing changes nothing: workers that wait do not wake each other.
-pub async fn nothing_new_wakes_nobody(desk: Desk) {
+/// Claims and changes to other queues send no notification, so idle workers do not wake each other.
+pub async fn claims_and_other_queues_do_not_wake_watchers(desk: Desk) {
     desk.add_one("transactions/other", new_job()).await;
     desk.add_one(Q, new_job()).await;
     let before = desk.store.changed(namespace(Q), None).await.unwrap();

@@ -1,4 +1,4 @@
-//! What a claim hands out, and what it says when it hands out nothing.
+//! Which jobs a claim returns, and the reasons for an empty claim.
 
 use acta_core::store::{Action, Claim, ClaimOutcome, Hold, LeftOut, NewJob, Outcome, Why};
 use acta_core::{Name, Namespace, State};
@@ -15,8 +15,8 @@ fn hold(path: &str, lane: Option<&str>, paused: bool) -> Hold {
     Hold { namespace: namespace(path), lane: lane.map(label), paused, actor: Some(label("operator")), reason: None }
 }
 
-/// As many are leased as are handed out, never more than asked for.
-pub async fn c033_a_claim_hands_out_what_it_returns_and_no_more(desk: Desk) {
+/// A claim leases exactly the jobs it returns, up to the requested count.
+pub async fn c033_claim_leases_only_the_returned_jobs(desk: Desk) {
     desk.add(Q, (0..50).map(|_| new_job()).collect()).await;
     let mut handed_out = 0;
     for count in [1, 7, 2, 30, 30] {
@@ -29,8 +29,8 @@ pub async fn c033_a_claim_hands_out_what_it_returns_and_no_more(desk: Desk) {
     assert_eq!(handed_out, 50);
 }
 
-/// A claim says who and when; both stay after a requeue, and the next claim says them anew.
-pub async fn a_claim_stamps_who_and_when(desk: Desk) {
+/// `claimedBy` and `claimedAt` survive a requeue and are overwritten by the next claim.
+pub async fn claim_records_worker_and_time(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     for (robot, second) in [("first", 0), ("second", 7)] {
         let job = desk.claim_one(Q, robot).await;
@@ -41,8 +41,8 @@ pub async fn a_claim_stamps_who_and_when(desk: Desk) {
     }
 }
 
-/// A worker that does not know a definition does not touch its jobs, and is told so.
-pub async fn c147_names_leave_other_definitions_alone(desk: Desk) {
+/// A claim filtered by name skips other jobs and reports them as the reason for an empty result.
+pub async fn c147_name_filter_skips_other_definitions(desk: Desk) {
     let of = |text: &str| NewJob { name: Some(name(text)), ..new_job() };
     let jobs = desk.add(Q, vec![of("b"), new_job(), of("a"), of("c"), of("a")]).await;
     let claim = |names: &[&str], count| Claim {
@@ -65,8 +65,8 @@ pub async fn c147_names_leave_other_definitions_alone(desk: Desk) {
     assert_eq!(ids(&desk.claim(Q, "r", 9).await), jobs[..2]);
 }
 
-/// The guard of a dispatcher: exactly that job, or nothing is touched and both are named.
-pub async fn an_expected_job_is_claimed_or_nothing_is(desk: Desk) {
+/// If the next job is not the expected one, the claim changes nothing and reports both ids.
+pub async fn claim_requires_the_expected_job(desk: Desk) {
     let jobs = desk.add(Q, vec![new_job(), new_job()]).await;
     let expecting =
         |index: usize| Claim { expect: Some(jobs[index].clone()), count: 2, ..Claim::one(namespace(Q), label("r")) };
@@ -82,8 +82,8 @@ pub async fn an_expected_job_is_claimed_or_nothing_is(desk: Desk) {
     assert_eq!(outcome, ClaimOutcome::Mismatch { expected: jobs[0].clone(), found: None });
 }
 
-/// In their precedence: no such queue, paused, empty, leased, deferred, held.
-pub async fn nothing_has_a_reason(desk: Desk) {
+/// The reasons, by precedence: no such queue, queue paused, empty, leased, deferred, job or lane paused.
+pub async fn empty_claim_reports_a_reason(desk: Desk) {
     let why = async |desk: &Desk| {
         let nothing = desk.why(Q).await;
         (nothing.why, nothing.next_at)
@@ -95,7 +95,7 @@ pub async fn nothing_has_a_reason(desk: Desk) {
     desk.store.hold(hold(Q, None, false)).await.unwrap();
     let job = desk.claim_for(Q, "r", 100).await;
     let later = desk.add_one(Q, NewJob { run_at: Some(Desk::at(50)), ..new_job() }).await;
-    assert_eq!(why(&desk).await, (Why::Leased, Some(Desk::at(50))), "the earliest instant of all");
+    assert_eq!(why(&desk).await, (Why::Leased, Some(Desk::at(50))), "expected the earliest due time");
     desk.done(Q, &job).await;
     assert_eq!(why(&desk).await, (Why::Deferred, Some(Desk::at(50))));
     desk.act(Q, &later, Action::Pause).await.unwrap();
@@ -108,15 +108,15 @@ pub async fn nothing_has_a_reason(desk: Desk) {
     desk.claim_for(path, "r", 5).await;
     desk.store.hold(hold(path, Some("L"), true)).await.unwrap();
     let nothing = desk.why(path).await;
-    assert_eq!((nothing.why, nothing.next_at), (Why::Held, None), "time alone gives nothing back of a paused lane");
+    assert_eq!((nothing.why, nothing.next_at), (Why::Held, None), "leases in a paused lane are not reclaimed");
     desk.act(path, &head, Action::Cancel { force: false }).await.unwrap();
-    assert_eq!(desk.why(path).await.why, Why::Leased, "but a requested cancel it carries out");
+    assert_eq!(desk.why(path).await.why, Why::Leased, "a pending cancellation still takes effect");
     let unasked = desk.store.claim(Claim::one(namespace(Q), label("r"))).await.unwrap();
-    assert_eq!(unasked.outcome, ClaimOutcome::Nothing(None), "worked out only when asked for");
+    assert_eq!(unasked.outcome, ClaimOutcome::Nothing(None), "the reason is computed only on request");
 }
 
-/// No claims and no reclaims; settles, heartbeats and promotions go on, and a pause outlives its jobs.
-pub async fn a_paused_queue_or_lane_gives_nothing_but_settles_go_on(desk: Desk) {
+/// A pause stops claims and reclaims but not settles, heartbeats or promotions. An empty lane can be paused.
+pub async fn pause_stops_claims_but_not_settles(desk: Desk) {
     for lane in [None, Some("L")] {
         let path = if lane.is_some() { "transactions/by-lane" } else { Q };
         let jobs = desk.add(path, vec![in_lane("L"), in_lane("L"), in_lane("L")]).await;
@@ -134,7 +134,7 @@ pub async fn a_paused_queue_or_lane_gives_nothing_but_settles_go_on(desk: Desk) 
         desk.pass(100);
         assert!(desk.claim(path, "s", 5).await.is_empty(), "no reclaim");
         assert_eq!(desk.state(&jobs[1]).await, State::Claimed);
-        assert_eq!(desk.heartbeat(path, &job, 20).await, Ok(false), "still its holder's");
+        assert_eq!(desk.heartbeat(path, &job, 20).await, Ok(false), "the worker should keep its lease");
         desk.done(path, &job).await;
         desk.store.hold(hold(path, lane, false)).await.unwrap();
         assert_eq!(desk.claim_one(path, "s").await.identity.id, jobs[2]);
@@ -147,8 +147,9 @@ pub async fn a_paused_queue_or_lane_gives_nothing_but_settles_go_on(desk: Desk) 
     assert!(desk.store.hold(hold("transactions/none", None, true)).await.unwrap_err().is_not_found());
 }
 
-/// Individually paused jobs that lapse are put back paused; under a queue's or lane's pause only cancels are.
-pub async fn under_a_pause_only_requested_cancels_are_carried_out(desk: Desk) {
+/// When its lease expires, a paused job is requeued, still paused. In a paused queue or lane, an expired lease only
+/// completes a pending cancellation.
+pub async fn paused_queue_or_lane_recovers_only_cancellations(desk: Desk) {
     let jobs = desk.add(Q, vec![in_lane("L"), in_lane("M"), new_job(), new_job()]).await;
     for _ in &jobs {
         desk.claim_for(Q, "gone", 1).await;
@@ -180,8 +181,8 @@ pub async fn under_a_pause_only_requested_cancels_are_carried_out(desk: Desk) {
     }
 }
 
-/// What was brought in, taken, left out and why.
-pub async fn a_trace_tells_what_was_looked_at(desk: Desk) {
+/// A claim trace lists the promoted, claimed and skipped jobs, with reasons.
+pub async fn claim_trace_lists_considered_jobs(desk: Desk) {
     let due = NewJob { run_at: Some(Desk::at(5)), ..new_job() };
     let later = NewJob { run_at: Some(Desk::at(500)), ..new_job() };
     let jobs = desk.add(Q, vec![in_lane("L"), in_lane("L"), due, later, new_job(), new_job(), new_job()]).await;
@@ -203,8 +204,8 @@ pub async fn a_trace_tells_what_was_looked_at(desk: Desk) {
     assert_eq!(trace.left_out, expected);
 }
 
-/// Counts and leases that mean nothing are refused before anything is touched.
-pub async fn counts_beyond_the_bounds_are_refused(desk: Desk) {
+/// Invalid counts and leases are rejected without side effects.
+pub async fn out_of_range_counts_are_rejected(desk: Desk) {
     desk.add(Q, vec![new_job()]).await;
     let claim = |count| Claim { count, ..Claim::one(namespace(Q), label("r")) };
     for count in [0, 10_001, usize::MAX] {

@@ -1,4 +1,4 @@
-//! What comes in: kept literally, or refused with its place.
+//! Input is stored verbatim, or rejected with the location of the error.
 
 use acta_core::store::{Define, JobFilter, NewJob, QueueFilter};
 use acta_core::{Backoff, Definition, Item, Json, Label, Name, Namespace, Span, State};
@@ -7,8 +7,8 @@ use crate::desk::{Desk, json, label, namespace, new_job, with_key};
 
 const Q: &str = "queues/q";
 
-/// Numbers, duplicates, escapes, white space: what was put in comes out.
-pub async fn c062_c065_payloads_keep_every_byte(desk: Desk) {
+/// Large numbers, duplicate keys, escapes and whitespace are preserved.
+pub async fn c062_c065_payloads_are_preserved_byte_for_byte(desk: Desk) {
     let deep = format!("{}{}", "[".repeat(Json::MOST_DEPTH), "]".repeat(Json::MOST_DEPTH));
     let large = format!("\"{}\"", "x".repeat(Json::MOST_BYTES - 2));
     for text in [
@@ -36,7 +36,7 @@ pub async fn c062_c065_payloads_keep_every_byte(desk: Desk) {
     }
 }
 
-/// Quotes, comments, wildcards, paths: a label is a label.
+/// Quotes, SQL comments, wildcards and paths have no special meaning in a label.
 pub async fn c067_c083_labels_are_literal(desk: Desk) {
     let hostile = [
         "o'brien",
@@ -80,8 +80,8 @@ pub async fn c067_c083_labels_are_literal(desk: Desk) {
     assert_eq!(desk.all(Q).await.len(), hostile.len());
 }
 
-/// The trace of whoever enqueued is there for whoever claims.
-pub async fn a_trace_is_kept_with_the_job(desk: Desk) {
+/// A claim returns the trace context given at enqueue.
+pub async fn traceparent_is_stored_with_the_job(desk: Desk) {
     let parent = acta_core::Traceparent::new("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01").unwrap();
     let traced = NewJob { traceparent: Some(parent.clone()), ..new_job() };
     let ids =
@@ -95,7 +95,7 @@ pub async fn a_trace_is_kept_with_the_job(desk: Desk) {
     assert_eq!(desk.item(&plain).await.traceparent, None);
 }
 
-/// Two names that differ only by case can't both be there, and the answer says how to write it.
+/// A name that differs from an existing one only by case is rejected, with the existing spelling as a hint.
 pub async fn c070_names_that_differ_by_case_are_refused(desk: Desk) {
     desk.add_one("queues/Mail", new_job()).await;
     for path in ["queues/mail", "queues/MAIL"] {
@@ -107,7 +107,7 @@ pub async fn c070_names_that_differ_by_case_are_refused(desk: Desk) {
         let filter = JobFilter { namespace: Some(namespace(path)), ..JobFilter::default() };
         assert!(desk.store.jobs(filter).await.unwrap_err().is_invalid());
     }
-    assert!(desk.try_add("transactions/mail", vec![new_job()]).await.is_ok(), "another family is another namespace");
+    assert!(desk.try_add("transactions/mail", vec![new_job()]).await.is_ok(), "queue kinds have separate names");
     let named = |name: &str| NewJob { name: Some(Name::new("name", name).unwrap()), ..new_job() };
     desk.add_one("plain", named("Report")).await;
     assert!(desk.try_add("plain", vec![named("report")]).await.unwrap_err().is_invalid());
@@ -119,8 +119,8 @@ pub async fn c070_names_that_differ_by_case_are_refused(desk: Desk) {
     assert!(Label::new("robot", "a\0b").is_err());
 }
 
-/// Read back as written, acted on neither early nor a millisecond late.
-pub async fn c099_instants_are_kept_to_the_millisecond(desk: Desk) {
+/// Timestamps round-trip exactly, and a job becomes due at the exact millisecond.
+pub async fn c099_timestamps_have_millisecond_precision(desk: Desk) {
     for delay in [1, 250, 500, 999, 1_500] {
         let run_at = acta_core::Clock::now(desk.clock.as_ref()).plus_ms(delay);
         let id = desk.add_one(Q, NewJob { run_at: Some(run_at), ..new_job() }).await;
@@ -136,8 +136,8 @@ pub async fn c099_instants_are_kept_to_the_millisecond(desk: Desk) {
     assert_eq!(desk.state(&id).await, State::Scheduled);
 }
 
-/// All or none, and the answer says which one.
-pub async fn c129_a_batch_with_a_bad_job_adds_nothing_and_names_it(desk: Desk) {
+/// A batch is atomic, and the error contains the index of the invalid job.
+pub async fn c129_invalid_job_fails_the_batch(desk: Desk) {
     let bad = [
         NewJob { priority: Some(1), ..new_job() },
         NewJob { max_attempts: Some(0), ..new_job() },
@@ -150,12 +150,12 @@ pub async fn c129_a_batch_with_a_bad_job_adds_nothing_and_names_it(desk: Desk) {
     let named = |name: &str| NewJob { name: Some(Name::new("name", name).unwrap()), ..new_job() };
     let refusal = desk.try_add(Q, vec![named("Foo"), named("foo")]).await.unwrap_err();
     assert!(refusal.is_invalid() && refusal.to_string().contains("element 1"), "{refusal}");
-    assert!(desk.store.queues(QueueFilter::default()).await.unwrap().queues.is_empty(), "not even the queue was made");
+    assert!(desk.store.queues(QueueFilter::default()).await.unwrap().queues.is_empty(), "no queue should exist");
     assert!(desk.try_add(Q, vec![with_key("k")]).await.unwrap()[0].created);
 }
 
-/// In the two queue families order is insertion order, whatever way a priority comes.
-pub async fn a_priority_is_refused_in_the_queue_families(desk: Desk) {
+/// Job queues and transaction queues reject a priority from either the job or its definition.
+pub async fn fifo_queues_reject_priorities(desk: Desk) {
     let name = Name::new("name", "urgent").unwrap();
     let definition = Definition { priority: Some(90), ..Definition::new(name.clone()) };
     desk.store.define(Define::Job(definition)).await.unwrap();
@@ -171,8 +171,8 @@ pub async fn a_priority_is_refused_in_the_queue_families(desk: Desk) {
     assert!(desk.try_add("plain", vec![beyond]).await.unwrap_err().is_invalid());
 }
 
-/// The queue contract's fields, in its order and formats, before all that the ledger adds.
-pub async fn an_item_has_the_contract_s_fields_first(desk: Desk) {
+/// The queue contract's fields come first, in the specified order and format.
+pub async fn item_lists_contract_fields_first(desk: Desk) {
     let payload = r#"{ "jobId": "job-process-invoices-m2x9-3a11" }"#;
     let id = desk.add_one("queues/process-invoices", NewJob::new(json(payload))).await;
     let job = desk.claim_one("queues/process-invoices", "robot-01").await;
@@ -191,8 +191,8 @@ pub async fn an_item_has_the_contract_s_fields_first(desk: Desk) {
     assert!(text.contains(r#""namespace":"plain","status":"ready""#) && !text.contains("\"state\""), "{text}");
 }
 
-/// A definition says what a job leaves open, and a job what it wants otherwise.
-pub async fn definitions_fill_what_a_job_leaves_open(desk: Desk) {
+/// A definition supplies defaults, which a job can override.
+pub async fn definition_supplies_defaults(desk: Desk) {
     let name = Name::new("name", "report").unwrap();
     let definition = Definition {
         lane: Some(label("L")),

@@ -9,8 +9,8 @@ use crate::desk::{Desk, json, label, namespace, new_job, with_key};
 const Q: &str = "transactions/q";
 const DAY: i64 = 86_400;
 
-/// No error, no second job: the holder's id and state, and whether the payload is another.
-pub async fn c053_c130_a_duplicate_is_told_the_holder_and_whether_the_payload_differs(desk: Desk) {
+/// Enqueueing a duplicate returns the existing job's id and state, and whether the payloads differ.
+pub async fn c053_c130_duplicate_returns_the_existing_job(desk: Desk) {
     let first = desk.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
     assert!(first.created);
     let same = desk.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
@@ -26,8 +26,8 @@ pub async fn c053_c130_a_duplicate_is_told_the_holder_and_whether_the_payload_di
     assert_eq!(desk.store.key_holder(namespace(Q), label("other")).await, Ok(None));
 }
 
-/// Within a batch and against what is there, in the order of the batch.
-pub async fn c054_a_batch_is_like_single_calls(desk: Desk) {
+/// Jobs are deduplicated in order, both within the batch and against existing jobs.
+pub async fn c054_batch_deduplicates_like_single_enqueues(desk: Desk) {
     let before = desk.add_one(Q, with_key("b")).await;
     let keys = ["a", "b", "a", "c"];
     let mut jobs: Vec<NewJob> = keys.iter().map(|key| with_key(key)).collect();
@@ -39,8 +39,8 @@ pub async fn c054_a_batch_is_like_single_calls(desk: Desk) {
     assert_eq!(desk.all(Q).await.len(), 4);
 }
 
-/// A job that was not made leaves nothing behind, nor the spelling of its name.
-pub async fn a_duplicate_s_name_stays_unknown(desk: Desk) {
+/// A skipped duplicate does not reserve the spelling of its job name.
+pub async fn duplicate_does_not_register_its_name(desk: Desk) {
     let named = |name: &str| Some(Name::new("name", name).unwrap());
     desk.add_one(Q, with_key("k")).await;
     let jobs =
@@ -51,8 +51,8 @@ pub async fn a_duplicate_s_name_stays_unknown(desk: Desk) {
     assert_eq!(refused.hint().as_deref(), Some("write \"Report\""));
 }
 
-/// A key holds as long as its job or its tombstone: 90 days after the end, however the job ended.
-pub async fn c055_a_key_lives_as_long_as_is_written_down(desk: Desk) {
+/// A key stays reserved for 90 days after its job finishes, in any final state.
+pub async fn c055_key_expires_with_the_tombstone(desk: Desk) {
     let ends = ["done", "failed", "cancelled", "expired"];
     for key in ends {
         let job =
@@ -83,19 +83,19 @@ pub async fn c055_a_key_lives_as_long_as_is_written_down(desk: Desk) {
     };
     let states = [State::Succeeded, State::Failed, State::Cancelled, State::Failed];
     for (key, state) in ends.into_iter().zip(states) {
-        let told = add(key).await;
-        assert_eq!((told.created, told.state), (false, state), "finished: {key}");
+        let enqueued = add(key).await;
+        assert_eq!((enqueued.created, enqueued.state), (false, state), "finished: {key}");
     }
     desk.pass(31 * DAY);
     for (key, state) in ends.into_iter().zip(states) {
         let path = namespace(&format!("transactions/{key}"));
         assert_eq!(desk.store.prune(path, 10).await, Ok((1, 0)));
-        let told = add(key).await;
-        assert_eq!((told.created, told.state), (false, state), "pruned: {key}");
+        let enqueued = add(key).await;
+        assert_eq!((enqueued.created, enqueued.state), (false, state), "pruned: {key}");
     }
     desk.pass(60 * DAY);
     for key in ends {
-        assert!(add(key).await.created, "the tombstone is over: {key}");
+        assert!(add(key).await.created, "the tombstone should have expired: {key}");
     }
     let path = namespace("transactions/other");
     let id = desk.add_one("transactions/other", with_key("k")).await;
@@ -106,8 +106,8 @@ pub async fn c055_a_key_lives_as_long_as_is_written_down(desk: Desk) {
     assert_eq!(desk.store.prune(path, 10).await, Ok((0, 1)), "expired tombstones are pruned");
 }
 
-/// Where the enqueue says so, the end frees the key.
-pub async fn a_key_held_while_live_is_free_after_the_end(desk: Desk) {
+/// With `while_live`, the key is released when the job finishes.
+pub async fn while_live_key_is_released_on_finish(desk: Desk) {
     let while_live = || NewJob { dedup: Some(Dedup { key: label("k"), while_live: true }), ..new_job() };
     let first = desk.try_add(Q, vec![while_live()]).await.unwrap().remove(0);
     assert!(!desk.try_add(Q, vec![while_live()]).await.unwrap()[0].created);
@@ -121,8 +121,8 @@ pub async fn a_key_held_while_live_is_free_after_the_end(desk: Desk) {
     assert!(third.created);
 }
 
-/// The namespace bounds a key.
-pub async fn keys_of_two_namespaces_are_two_keys(desk: Desk) {
+/// The same key can be used in different namespaces.
+pub async fn keys_are_scoped_to_a_namespace(desk: Desk) {
     for path in [Q, "queues/q", "plain"] {
         assert!(desk.try_add(path, vec![with_key("k")]).await.unwrap()[0].created, "{path}");
     }

@@ -1,4 +1,4 @@
-//! Leases, heartbeats, losses, expiries.
+//! Leases, heartbeats, lost leases and job expiry.
 
 use acta_core::explain::Reason;
 use acta_core::history::Happening;
@@ -11,13 +11,13 @@ use crate::invariants::violations;
 
 const Q: &str = "transactions/q";
 
-#[expect(clippy::unnecessary_wraps, reason = "it is always given as a field that may be left out")]
+#[expect(clippy::unnecessary_wraps, reason = "always assigned to an optional field")]
 fn seconds(seconds: i64) -> Option<Span> {
     Some(Span::from_millis(seconds * 1_000))
 }
 
-/// As long as the holder renews, nobody else of the lane starts.
-pub async fn c009_a_lane_is_held_as_long_as_its_head_s_holder_renews(desk: Desk) {
+/// No other job in a lane starts while the head's lease is being renewed.
+pub async fn c009_renewed_lease_keeps_the_lane_blocked(desk: Desk) {
     let jobs = desk.add(Q, vec![in_lane("L"), in_lane("L")]).await;
     let head = desk.claim_for(Q, "r", 2).await;
     for _ in 0..10 {
@@ -29,8 +29,8 @@ pub async fn c009_a_lane_is_held_as_long_as_its_head_s_holder_renews(desk: Desk)
     assert_eq!(ids(&desk.claim(Q, "s", 5).await), jobs[1..]);
 }
 
-/// Whatever a holder says under an old fence is refused as lease lost and changes nothing.
-pub async fn c013_a_zombie_changes_nothing(desk: Desk) {
+/// Every call with a stale fencing token fails with a lost lease and changes nothing.
+pub async fn c013_stale_fence_changes_nothing(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     let zombie = desk.claim_for(Q, "zombie", 2).await;
     desk.pass(5);
@@ -66,14 +66,14 @@ pub async fn c013_a_zombie_changes_nothing(desk: Desk) {
     assert_eq!(desk.item(&id).await.output, Some(json("2")));
 }
 
-/// Expiry changes no row: until the next claim or recover the holder may go on, and its fence stays.
-pub async fn c014_a_lapsed_lease_is_its_holder_s_until_somebody_takes_over(desk: Desk) {
+/// An expired lease stays usable, with the same fencing token, until the next claim or recover.
+pub async fn c014_expired_lease_is_valid_until_reclaimed(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     let job = desk.claim_for(Q, "r", 1).await;
     desk.pass(60);
     assert_eq!(desk.state(&id).await, State::Claimed);
     assert_eq!(desk.heartbeat(Q, &job, 1).await, Ok(false));
-    assert!(desk.claim(Q, "s", 1).await.is_empty(), "renewed late, but in time");
+    assert!(desk.claim(Q, "s", 1).await.is_empty(), "a late renewal should prevent the reclaim");
     desk.pass(60);
     let taken = desk.claim_one(Q, "s").await;
     assert_eq!(taken.standing.fence, 2);
@@ -82,8 +82,8 @@ pub async fn c014_a_lapsed_lease_is_its_holder_s_until_somebody_takes_over(desk:
     desk.done(Q, &taken).await;
 }
 
-/// A delayed or waiting job is nobody's: it is handed out once, when its time has come.
-pub async fn c022_what_is_delayed_or_waits_holds_no_lease(desk: Desk) {
+/// A delayed or snoozed job has no lease and is claimed once, when it is due.
+pub async fn c022_delayed_job_holds_no_lease(desk: Desk) {
     let delayed = NewJob { run_at: Some(Desk::at(15)), lease: seconds(2), ..new_job() };
     let id = desk.add_one(Q, delayed).await;
     for _ in 0..14 {
@@ -102,8 +102,8 @@ pub async fn c022_what_is_delayed_or_waits_holds_no_lease(desk: Desk) {
     assert_eq!(desk.claim_one(Q, "r").await.standing.fence, 2);
 }
 
-/// An input that kills its robot can't do so for ever, and good jobs get through meanwhile.
-pub async fn c024_c026_a_job_that_kills_its_robots_ends_after_six_losses(desk: Desk) {
+/// A job that crashes its workers eventually fails, and other jobs run in the meantime.
+pub async fn c024_c026_poison_job_fails_after_six_lost_leases(desk: Desk) {
     let killers = desk.add(Q, (0..3).map(|_| NewJob { max_attempts: Some(1), ..new_job() }).collect()).await;
     let good = desk.add(Q, (0..10).map(|_| new_job()).collect()).await;
     let mut done = Vec::new();
@@ -125,8 +125,8 @@ pub async fn c024_c026_a_job_that_kills_its_robots_ends_after_six_losses(desk: D
     }
 }
 
-/// No enqueue, no restart: the next claim takes over what lapsed, and the reason for nothing names the instant.
-pub async fn c028_a_lapsed_lease_needs_no_event_but_the_next_claim(desk: Desk) {
+/// A claim alone reclaims an expired lease. An empty claim reports when the lease will expire.
+pub async fn c028_next_claim_reclaims_an_expired_lease(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     desk.claim_for(Q, "gone", 10).await;
     let nothing = desk.why(Q).await;
@@ -136,14 +136,14 @@ pub async fn c028_a_lapsed_lease_needs_no_event_but_the_next_claim(desk: Desk) {
     desk.pass(1);
     let again = desk.claim_for(Q, "r", 10).await;
     assert_eq!(again.identity.id, id);
-    // One that said that it started is lost like any other.
+    // A running job is reclaimed in the same way.
     desk.report(Q, &again, News::Started).await.unwrap();
     desk.pass(10);
     assert_eq!(desk.claim_one(Q, "s").await.identity.id, id);
 }
 
-/// A short lease lapses soon, a long one late, whatever the queue says.
-pub async fn c035_each_job_has_the_lease_it_asks_for(desk: Desk) {
+/// Jobs claimed together expire according to their own lease durations.
+pub async fn c035_lease_duration_is_per_job(desk: Desk) {
     let with = |lease| NewJob { lease: seconds(lease), ..new_job() };
     let jobs = desk.add(Q, vec![with(2), with(60)]).await;
     assert_eq!(desk.claim(Q, "r", 2).await.len(), 2);
@@ -153,8 +153,8 @@ pub async fn c035_each_job_has_the_lease_it_asks_for(desk: Desk) {
     assert_eq!(ids(&desk.claim(Q, "s", 2).await), jobs[..1]);
 }
 
-/// A lost job is never nowhere.
-pub async fn c045_a_lost_job_is_in_one_state_at_all_times(desk: Desk) {
+/// A job with a lost lease is always counted in exactly one state.
+pub async fn c045_lost_leases_keep_counts_consistent(desk: Desk) {
     desk.add(Q, (0..5).map(|_| new_job()).collect()).await;
     let count = async || {
         let queues = desk.store.queues(QueueFilter::default()).await.unwrap().queues;
@@ -169,8 +169,8 @@ pub async fn c045_a_lost_job_is_in_one_state_at_all_times(desk: Desk) {
     }
 }
 
-/// The claim's own, the job's, the definition's, the queue's, the family's; in this order.
-pub async fn a_lease_comes_from_the_claim_the_job_the_definition_the_queue_the_family(desk: Desk) {
+/// The lease duration comes from the claim, job, definition, queue or queue kind, in that order.
+pub async fn lease_duration_follows_precedence(desk: Desk) {
     let name = Name::new("name", "report").unwrap();
     let lease_of = async |desk: &Desk, job: NewJob, asked: Option<Span>| {
         let id = desk.add_one("plain", job).await;
@@ -181,16 +181,16 @@ pub async fn a_lease_comes_from_the_claim_the_job_the_definition_the_queue_the_f
         job.standing.lease_expires_at.unwrap().since_ms(Desk::at(0)) / 1_000
     };
     let named = NewJob { name: Some(name.clone()), ..new_job() };
-    assert_eq!(lease_of(&desk, named.clone(), None).await, 180, "the family's");
+    assert_eq!(lease_of(&desk, named.clone(), None).await, 180, "default for the queue kind");
     let settings = QueueSettings { lease: seconds(40), ..QueueSettings::default() };
     desk.store.define(Define::Queue(namespace("plain"), settings)).await.unwrap();
-    assert_eq!(lease_of(&desk, named.clone(), None).await, 40, "the queue's");
+    assert_eq!(lease_of(&desk, named.clone(), None).await, 40, "queue setting");
     let definition = Definition { lease: seconds(30), ..Definition::new(name) };
     desk.store.define(Define::Job(definition)).await.unwrap();
-    assert_eq!(lease_of(&desk, named.clone(), None).await, 30, "the definition's");
+    assert_eq!(lease_of(&desk, named.clone(), None).await, 30, "definition setting");
     let own = NewJob { lease: seconds(20), ..named };
-    assert_eq!(lease_of(&desk, own.clone(), None).await, 20, "the job's");
-    assert_eq!(lease_of(&desk, own, seconds(10)).await, 10, "the claim's");
+    assert_eq!(lease_of(&desk, own.clone(), None).await, 20, "job setting");
+    assert_eq!(lease_of(&desk, own, seconds(10)).await, 10, "claim setting");
     for (path, expected) in [("queues/q", 600), ("transactions/q", 300)] {
         desk.add_one(path, new_job()).await;
         let job = desk.claim_one(path, "r").await;
@@ -198,8 +198,8 @@ pub async fn a_lease_comes_from_the_claim_the_job_the_definition_the_queue_the_f
     }
 }
 
-/// A heartbeat extends, never shortens, and brings the word of a cancel.
-pub async fn a_heartbeat_never_shortens_and_tells_a_cancel(desk: Desk) {
+/// A heartbeat only extends the lease, and reports a pending cancellation request.
+pub async fn heartbeat_extends_lease_and_reports_cancellation(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     let job = desk.claim_for(Q, "r", 100).await;
     assert_eq!(desk.heartbeat(Q, &job, 5).await, Ok(false));
@@ -209,8 +209,8 @@ pub async fn a_heartbeat_never_shortens_and_tells_a_cancel(desk: Desk) {
     assert_eq!(desk.item(&id).await.lease_expires_at, Some(Desk::at(200)));
 }
 
-/// Recover puts lapsed jobs back; the claim that follows does not count the loss again.
-pub async fn recover_does_what_a_claim_does_but_claims_nothing(desk: Desk) {
+/// Recover requeues jobs with expired leases. The next claim does not count the loss again.
+pub async fn recover_requeues_without_claiming(desk: Desk) {
     let lapsed = desk.add_one(Q, new_job()).await;
     let job = desk.claim_for(Q, "r", 1).await;
     let due = desk.add_one(Q, NewJob { run_at: Some(Desk::at(2)), ..new_job() }).await;
@@ -220,14 +220,14 @@ pub async fn recover_does_what_a_claim_does_but_claims_nothing(desk: Desk) {
     assert_eq!((desk.state(&lapsed).await, desk.state(&due).await), (State::Ready, State::Ready));
     let item = desk.item(&lapsed).await;
     assert_eq!((item.lost_leases, item.attempts, item.fence), (Some(1), 1, Some(1)));
-    assert!(desk.heartbeat(Q, &job, 1).await.unwrap_err().is_lease_lost(), "recover has taken it");
+    assert!(desk.heartbeat(Q, &job, 1).await.unwrap_err().is_lease_lost(), "recover should end the lease");
     let again = desk.claim(Q, "s", 5).await;
     assert_eq!(ids(&again), vec![lapsed, due]);
     assert_eq!((again[0].standing.lost_leases, again[0].standing.attempts), (1, 2));
 }
 
-/// Losses count in a row; an accepted settle begins anew.
-pub async fn a_settle_forgets_losses(desk: Desk) {
+/// Only consecutive lost leases count.
+pub async fn settle_resets_lost_leases(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     for _ in 0..3 {
         desk.claim_for(Q, "gone", 1).await;
@@ -239,8 +239,8 @@ pub async fn a_settle_forgets_losses(desk: Desk) {
     assert_eq!(desk.item(&id).await.lost_leases, None);
 }
 
-/// What was never claimed and has expired fails, in any live state, and lets its lane go on.
-pub async fn expiry_ends_what_was_never_claimed(desk: Desk) {
+/// An expired job that was never claimed fails from any unfinished state and unblocks its lane.
+pub async fn expiry_fails_unclaimed_jobs(desk: Desk) {
     let expiring = |lane: Option<&str>| NewJob { expires_at: Some(Desk::at(10)), lane: lane.map(label), ..new_job() };
     let late = NewJob { run_at: Some(Desk::at(60)), ..expiring(None) };
     let jobs = vec![expiring(None), expiring(None), expiring(Some("L")), expiring(Some("L")), in_lane("L"), late];
@@ -250,7 +250,7 @@ pub async fn expiry_ends_what_was_never_claimed(desk: Desk) {
     desk.act(Q, &jobs[1], Action::Pause).await.unwrap();
     desk.pass(10);
     let rest = desk.claim(Q, "r", 10).await;
-    assert_eq!(ids(&rest), vec![jobs[4].clone()], "the lane goes on behind its expired members");
+    assert_eq!(ids(&rest), vec![jobs[4].clone()], "expired jobs should not block the lane");
     for index in [1, 2, 3, 5] {
         let item = desk.item(&jobs[index]).await;
         assert_eq!(item.exception.unwrap().code.as_deref(), Some("expired"), "{index}");
@@ -261,8 +261,8 @@ pub async fn expiry_ends_what_was_never_claimed(desk: Desk) {
     assert_eq!(history[0].event, Happening::Expired);
 }
 
-/// What has expired is not handed out, even where the cap keeps a claim from ending it.
-pub async fn an_expired_job_is_never_handed_out(desk: Desk) {
+/// An expired job is not claimed, even if the per-call limit prevents the claim from failing it.
+pub async fn expired_job_is_never_claimed(desk: Desk) {
     let expiring = NewJob { expires_at: Some(Desk::at(1)), ..new_job() };
     let mut jobs = vec![expiring; 1_005];
     jobs.push(new_job());
@@ -273,16 +273,16 @@ pub async fn an_expired_job_is_never_handed_out(desk: Desk) {
     assert_eq!(desk.store.recover(namespace(Q)).await, Ok(5));
 }
 
-/// The cap is part of the rule: by instant, then place, and what an end promotes counts in the same claim.
-pub async fn a_claim_brings_in_at_most_a_thousand_due_jobs(desk: Desk) {
+/// One call promotes at most 1,000 due jobs, ordered by due time and then position.
+pub async fn promotion_is_limited_to_a_thousand_due_jobs(desk: Desk) {
     let due = |seconds| NewJob { run_at: Some(Desk::at(seconds)), ..new_job() };
     let mut jobs: Vec<NewJob> = (0..1_005).map(|_| due(20)).collect();
     jobs.push(due(10));
     let jobs = desk.add(Q, jobs).await;
     desk.pass(30);
     assert_eq!(desk.store.recover(namespace(Q)).await, Ok(1_000));
-    assert_eq!(desk.state(&jobs[1_005]).await, State::Ready, "the earliest instant first");
-    assert_eq!(desk.state(&jobs[998]).await, State::Ready, "then by place");
+    assert_eq!(desk.state(&jobs[1_005]).await, State::Ready, "the earliest due time comes first");
+    assert_eq!(desk.state(&jobs[998]).await, State::Ready, "position breaks ties");
     assert_eq!(desk.state(&jobs[999]).await, State::Scheduled);
     assert_eq!(desk.store.recover(namespace(Q)).await, Ok(6));
 }

@@ -1,4 +1,4 @@
-//! What operators do: cancel, pause, restart, postpone, prune, look.
+//! Operator actions: cancel, pause, restart, postpone, prune and list.
 
 use acta_core::explain::Reason;
 use acta_core::job::FailureKind;
@@ -13,8 +13,8 @@ use crate::desk::{Desk, ids, in_lane, json, label, namespace, new_job, with_key}
 const Q: &str = "transactions/q";
 const CANCEL: Action = Action::Cancel { force: false };
 
-/// A success under a valid fence wins; a failure, wait, snooze or release ends as cancelled.
-pub async fn c032_a_success_beats_a_requested_cancel_and_nothing_else_does(desk: Desk) {
+/// After a cancellation request, a success still counts. Any other outcome cancels the job.
+pub async fn c032_only_success_overrides_a_cancel_request(desk: Desk) {
     let outcomes = [
         (Outcome::Succeeded(None), State::Succeeded),
         (Outcome::Failed(Failure::new(FailureKind::System, "boom")), State::Cancelled),
@@ -29,15 +29,15 @@ pub async fn c032_a_success_beats_a_requested_cancel_and_nothing_else_does(desk:
         let job = desk.claim_one(Q, "r").await;
         let asked = desk.act(Q, &jobs[0], CANCEL).await.unwrap();
         assert!(asked.cancel_requested && asked.changed);
-        assert!(!desk.act(Q, &jobs[0], CANCEL).await.unwrap().changed, "asked already");
+        assert!(!desk.act(Q, &jobs[0], CANCEL).await.unwrap().changed, "already requested");
         assert_eq!(desk.settle(Q, &job, outcome.clone()).await.unwrap().state, state, "{outcome:?}");
         let item = desk.item(&jobs[0]).await;
         assert_eq!(item.cancel_requested, None, "{outcome:?}");
         let next = desk.claim_one(Q, "r").await;
-        assert_eq!(next.identity.id, jobs[1], "the lane goes on after {outcome:?}");
+        assert_eq!(next.identity.id, jobs[1], "the lane should advance after {outcome:?}");
         desk.done(Q, &next).await;
     }
-    // With its lease over there is nobody to ask.
+    // A job with an expired lease is cancelled immediately.
     let id = desk.add_one(Q, new_job()).await;
     let job = desk.claim_for(Q, "r", 1).await;
     desk.pass(2);
@@ -45,8 +45,8 @@ pub async fn c032_a_success_beats_a_requested_cancel_and_nothing_else_does(desk:
     assert!(desk.settle(Q, &job, Outcome::Succeeded(None)).await.unwrap_err().is_lease_lost());
 }
 
-/// A job held by whoever is gone is visible as held, and can be ended at once: its holder is fenced off.
-pub async fn c139_a_held_job_can_be_cancelled_by_force(desk: Desk) {
+/// A forced cancellation ends a claimed job immediately and invalidates the worker's claim.
+pub async fn c139_claimed_job_can_be_force_cancelled(desk: Desk) {
     let jobs = desk.add(Q, vec![in_lane("L"), in_lane("L")]).await;
     let job = desk.claim_for(Q, "gone", 3_600).await;
     let item = desk.item(&jobs[0]).await;
@@ -59,8 +59,8 @@ pub async fn c139_a_held_job_can_be_cancelled_by_force(desk: Desk) {
     assert_eq!(ids(&desk.claim(Q, "r", 5).await), jobs[1..]);
 }
 
-/// Blocked, ready, scheduled and waiting jobs end at once; ended ones are left as they are.
-pub async fn cancelling_ends_at_once_what_nobody_works_on(desk: Desk) {
+/// Blocked, ready, scheduled and waiting jobs are cancelled immediately. Finished jobs are unchanged.
+pub async fn unclaimed_jobs_are_cancelled_immediately(desk: Desk) {
     let later = NewJob { run_at: Some(Desk::at(60)), ..new_job() };
     let jobs = desk.add(Q, vec![new_job(), in_lane("L"), in_lane("L"), later]).await;
     let waiting = desk.claim_one(Q, "r").await;
@@ -81,8 +81,8 @@ pub async fn cancelling_ends_at_once_what_nobody_works_on(desk: Desk) {
     assert!(desk.act(Q, &nobody, CANCEL).await.unwrap_err().is_not_found());
 }
 
-/// A pause is a flag: state and place stay; on a claimed job it takes effect when it comes back.
-pub async fn a_paused_job_is_no_candidate_and_keeps_state_and_place(desk: Desk) {
+/// A paused job is not claimable. Pausing a claimed job takes effect when it is requeued.
+pub async fn paused_job_keeps_state_and_position(desk: Desk) {
     let jobs = desk.add(Q, vec![new_job(), new_job(), NewJob { run_at: Some(Desk::at(5)), ..new_job() }]).await;
     for id in &jobs {
         let operated = desk.act(Q, id, Action::Pause).await.unwrap();
@@ -105,16 +105,16 @@ pub async fn a_paused_job_is_no_candidate_and_keeps_state_and_place(desk: Desk) 
     assert!(desk.act(Q, &jobs[1], Action::Resume).await.unwrap_err().is_refused());
 }
 
-/// Only what failed or was cancelled; everything from the beginning but identity, fence and keys; a new place.
-pub async fn restart_begins_anew_at_the_end(desk: Desk) {
+/// Only failed and cancelled jobs can restart. They keep their id, fencing token and keys, and get a new position.
+pub async fn restart_resets_the_job_and_queues_it_last(desk: Desk) {
     let first = NewJob { run_at: Some(Desk::at(1)), expires_at: Some(Desk::at(100)), ..in_lane("L") };
     let jobs = desk.add(Q, vec![first, in_lane("L"), new_job()]).await;
-    assert!(desk.act(Q, &jobs[0], Action::Restart).await.unwrap_err().is_refused(), "alive");
+    assert!(desk.act(Q, &jobs[0], Action::Restart).await.unwrap_err().is_refused(), "unfinished");
     desk.pass(1);
     let head = desk.claim_one(Q, "r").await;
     desk.settle(Q, &head, Outcome::Failed(Failure::new(FailureKind::Business, "no"))).await.unwrap();
     let restarted = desk.act(Q, &jobs[0], Action::Restart).await.unwrap();
-    assert_eq!(restarted.state, State::Blocked, "behind the member of its lane that is there");
+    assert_eq!(restarted.state, State::Blocked, "should queue behind the lane's current head");
     let item = desk.item(&jobs[0]).await;
     assert_eq!((item.attempts, item.fence, item.exception, item.finished_at), (0, Some(1), None, None));
     assert_eq!((item.run_at, item.expires_at, item.claimed_by), (None, None, Some(label("r"))));
@@ -131,10 +131,10 @@ pub async fn restart_begins_anew_at_the_end(desk: Desk) {
     let jobs = desk.add(path, vec![new_job(), new_job()]).await;
     desk.act(path, &jobs[0], CANCEL).await.unwrap();
     desk.act(path, &jobs[0], Action::Restart).await.unwrap();
-    assert_eq!(ids(&desk.claim(path, "r", 9).await), [jobs[1].clone(), jobs[0].clone()], "at the end of the order");
+    assert_eq!(ids(&desk.claim(path, "r", 9).await), [jobs[1].clone(), jobs[0].clone()], "restarted job is last");
 }
 
-/// A key has one live job.
+/// At most one unfinished job has a given deduplication key.
 pub async fn restart_is_refused_while_another_live_job_has_the_key(desk: Desk) {
     let while_live = || {
         let mut job = with_key("k");
@@ -150,11 +150,11 @@ pub async fn restart_is_refused_while_another_live_job_has_the_key(desk: Desk) {
     desk.act(Q, &second, CANCEL).await.unwrap();
     assert_eq!(desk.act(Q, &first, Action::Restart).await.unwrap().state, State::Ready);
     let duplicate = desk.try_add(Q, vec![while_live()]).await.unwrap();
-    assert_eq!((&duplicate[0].id, duplicate[0].created), (&first, false), "it holds its key again");
+    assert_eq!((&duplicate[0].id, duplicate[0].created), (&first, false), "the restart should retake the key");
 }
 
-/// A restarted job does not take its key from one that has it by right, and does not free it at its end.
-pub async fn a_restart_leaves_the_key_to_whoever_has_it(desk: Desk) {
+/// A restarted job neither takes a key from its current owner nor releases it on finishing.
+pub async fn restart_does_not_take_another_jobs_key(desk: Desk) {
     let mut while_live = with_key("k");
     while_live.dedup.as_mut().unwrap().while_live = true;
     let first = desk.add_one(Q, while_live).await;
@@ -165,12 +165,12 @@ pub async fn a_restart_leaves_the_key_to_whoever_has_it(desk: Desk) {
     desk.act(Q, &first, Action::Restart).await.unwrap();
     let job = desk.claim_one(Q, "r").await;
     desk.done(Q, &job).await;
-    let told = desk.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
-    assert_eq!((told.id, told.created), (second, false));
+    let result = desk.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
+    assert_eq!((result.id, result.created), (second, false));
 }
 
-/// A pause is told by whoever is asked about it: the queue, the lane, a job that waits for it.
-pub async fn a_pause_tells_since_when_by_whom_and_why(desk: Desk) {
+/// The queue listing, lane listing and job explanation all show the details of a pause.
+pub async fn pause_reports_time_actor_and_reason(desk: Desk) {
     let id = desk.add_one(Q, in_lane("a")).await;
     let hold = |lane: Option<&str>, paused, actor: &str| Hold {
         namespace: namespace(Q),
@@ -191,16 +191,16 @@ pub async fn a_pause_tells_since_when_by_whom_and_why(desk: Desk) {
     let lane = desk.store.lanes(LaneFilter::all(namespace(Q))).await.unwrap().remove(0);
     let pause = lane.pause.unwrap();
     assert_eq!((pause.since, pause.actor), (Desk::at(1), Some(label("bob"))));
-    let told = desk.store.explain(id.clone()).await.unwrap();
-    assert!(told.since == Some(Desk::at(1)) && told.advice.contains("by bob (bob's reason)"), "{told:?}");
+    let result = desk.store.explain(id.clone()).await.unwrap();
+    assert!(result.since == Some(Desk::at(1)) && result.advice.contains("by bob (bob's reason)"), "{result:?}");
     desk.store.hold(hold(Some("a"), false, "bob")).await.unwrap();
-    let told = desk.store.explain(id).await.unwrap();
-    assert!(told.since == Some(Desk::at(0)) && told.advice.contains("by ann (ann's reason)"), "{told:?}");
+    let result = desk.store.explain(id).await.unwrap();
+    assert!(result.since == Some(Desk::at(0)) && result.advice.contains("by ann (ann's reason)"), "{result:?}");
     desk.store.hold(hold(None, false, "ann")).await.unwrap();
     assert!(desk.store.queues(QueueFilter::default()).await.unwrap().pauses.is_empty());
 }
 
-/// What no job could be run with is refused when it is defined, and a reason is a line.
+/// Invalid definitions and overlong reasons are rejected. Overlong failure messages are truncated.
 pub async fn definitions_and_reasons_are_bounded(desk: Desk) {
     let name = Name::new("name", "report").unwrap();
     let bad = [
@@ -227,11 +227,11 @@ pub async fn definitions_and_reasons_are_bounded(desk: Desk) {
         Failure { code: Some("ü".repeat(5_000)), ..Failure::new(FailureKind::Business, "ü".repeat(50_000)) };
     desk.settle(Q, &job, Outcome::Failed(failure)).await.unwrap();
     let exception = desk.item(&id).await.exception.unwrap();
-    assert!(exception.message.len() < 65 * 1024 && exception.code.unwrap().len() < 1_100, "cut, not lost");
+    assert!(exception.message.len() < 65 * 1024 && exception.code.unwrap().len() < 1_100, "should be truncated");
 }
 
-/// What is due counts as a candidate, and a pause keeps a lapsed job where it is.
-pub async fn explain_sees_what_the_next_claim_would_see(desk: Desk) {
+/// Explain treats due jobs as claimable, and reports that a pause prevents a reclaim.
+pub async fn explain_agrees_with_the_next_claim(desk: Desk) {
     let due = NewJob { run_at: Some(Desk::at(5)), ..new_job() };
     let jobs = desk.add(Q, vec![due, new_job(), in_lane("L")]).await;
     desk.pass(5);
@@ -246,8 +246,8 @@ pub async fn explain_sees_what_the_next_claim_would_see(desk: Desk) {
     assert!(explain(&jobs[2]).await.advice.contains("paused"));
 }
 
-/// Another instant, the same place; refused while somebody has it or it waits.
-pub async fn postpone_moves_the_instant_and_keeps_the_place(desk: Desk) {
+/// Postponing changes only `runAt`. It is refused for claimed and waiting jobs.
+pub async fn postpone_keeps_the_position(desk: Desk) {
     let jobs = desk.add(Q, vec![in_lane("L"), in_lane("L"), new_job()]).await;
     let to = |seconds| Action::Postpone(Desk::at(seconds));
     assert_eq!(desk.act(Q, &jobs[0], to(10)).await.unwrap().state, State::Scheduled);
@@ -260,15 +260,15 @@ pub async fn postpone_moves_the_instant_and_keeps_the_place(desk: Desk) {
     assert_eq!(head.identity.id, jobs[0]);
     desk.done(Q, &head).await;
     assert_eq!(desk.state(&jobs[1]).await, State::Scheduled);
-    assert_eq!(desk.act(Q, &jobs[1], to(0)).await.unwrap().state, State::Ready, "an instant that has passed");
+    assert_eq!(desk.act(Q, &jobs[1], to(0)).await.unwrap().state, State::Ready, "time in the past");
     let head = desk.claim_one(Q, "r").await;
     let signal = Name::new("signal", "go").unwrap();
     desk.settle(Q, &head, Outcome::Wait { until: None, signal: Some(signal) }).await.unwrap();
     assert!(desk.act(Q, &jobs[1], to(30)).await.unwrap_err().is_refused(), "waiting");
 }
 
-/// Any live job of a plain namespace, 0 to 100; refused in the queue families.
-pub async fn reprioritise_is_for_plain_namespaces(desk: Desk) {
+/// Any unfinished job in a plain namespace accepts a priority from 0 to 100. FIFO queues reject it.
+pub async fn reprioritise_requires_a_plain_namespace(desk: Desk) {
     let jobs = desk.add("plain", vec![new_job(), new_job()]).await;
     desk.act("plain", &jobs[1], Action::Reprioritise(60)).await.unwrap();
     assert_eq!(desk.item(&jobs[1]).await.priority, Some(60));
@@ -280,8 +280,8 @@ pub async fn reprioritise_is_for_plain_namespaces(desk: Desk) {
     assert!(desk.act(Q, &id, Action::Reprioritise(60)).await.unwrap_err().is_invalid());
 }
 
-/// Skipping is cancelling the head of a lane, and nothing else.
-pub async fn skip_is_for_heads(desk: Desk) {
+/// Skip cancels the head of a lane and is refused for other jobs.
+pub async fn skip_requires_a_lane_head(desk: Desk) {
     let jobs = desk.add(Q, vec![in_lane("L"), in_lane("L"), new_job()]).await;
     assert!(desk.act(Q, &jobs[1], Action::Skip).await.unwrap_err().is_refused());
     assert!(desk.act(Q, &jobs[2], Action::Skip).await.unwrap_err().is_refused());
@@ -289,7 +289,7 @@ pub async fn skip_is_for_heads(desk: Desk) {
     assert_eq!(desk.state(&jobs[1]).await, State::Ready);
 }
 
-/// Of every job what holds it: the blocker's id, its holder, since when, until when.
+/// Explain gives the reason for each state, and the blocking job's id, worker and lease times.
 pub async fn explain_names_the_blocker(desk: Desk) {
     let explain = async |id: &acta_core::JobId| desk.store.explain(id.clone()).await.unwrap();
     let jobs = desk.add(Q, vec![in_lane("L"), in_lane("L"), new_job(), new_job()]).await;
@@ -338,7 +338,7 @@ pub async fn explain_names_the_blocker(desk: Desk) {
     assert_eq!(explain(&jobs[0]).await.reason, Reason::Ended);
 }
 
-/// Succeeded, failed, cancelled, expired: each goes after its retention, and its history with it.
+/// Succeeded, failed, cancelled and expired jobs are pruned with their history after the retention period.
 pub async fn c141_every_final_state_is_pruned_after_its_retention(desk: Desk) {
     let day = 86_400;
     let name = Name::new("name", "short").unwrap();
@@ -378,8 +378,8 @@ pub async fn c141_every_final_state_is_pruned_after_its_retention(desk: Desk) {
     assert_eq!(prune().await, 1, "its queue's retention");
 }
 
-/// Many at once are remembered in other ways than a few.
-pub async fn what_was_settled_together_is_pruned_each_in_its_time(desk: Desk) {
+/// Covers large batches, for which a store may track retention differently.
+pub async fn batch_settled_jobs_keep_individual_retention(desk: Desk) {
     const DAY: i64 = 86_400;
     let name = Name::new("name", "short").unwrap();
     let retention = Some(Span::from_millis(DAY * 1_000));
@@ -409,8 +409,8 @@ pub async fn what_was_settled_together_is_pruned_each_in_its_time(desk: Desk) {
     assert_eq!((rest, prune(1_000).await, desk.all(Q).await.len()), (119, 0, 0));
 }
 
-/// Filters and pages: newest first, every job once.
-pub async fn pages_follow_each_other(desk: Desk) {
+/// Listings apply their filters and return each job once, newest first.
+pub async fn pagination_returns_each_job_once(desk: Desk) {
     let jobs = desk.add(Q, (0..7).map(|_| new_job()).collect()).await;
     desk.add("queues/q", vec![new_job()]).await;
     desk.pass(10);

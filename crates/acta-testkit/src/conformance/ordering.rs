@@ -1,4 +1,4 @@
-//! Order: places, lanes, priorities.
+//! Claim order: positions, lanes and priorities.
 
 use acta_core::job::FailureKind;
 use acta_core::store::{Action, Claim, Failure, LaneFilter, NewJob, Outcome, Why};
@@ -12,8 +12,8 @@ fn fail() -> Outcome {
     Outcome::Failed(Failure::new(FailureKind::System, "boom"))
 }
 
-/// Claims and finishes until nothing is left; the order of it.
-async fn work_off(desk: &Desk, path: &str) -> Vec<JobId> {
+/// Claims and completes jobs until none is left. Returns their ids in claim order.
+async fn drain(desk: &Desk, path: &str) -> Vec<JobId> {
     let mut order = Vec::new();
     loop {
         let jobs = desk.claim(path, "r", 1).await;
@@ -23,8 +23,8 @@ async fn work_off(desk: &Desk, path: &str) -> Vec<JobId> {
     }
 }
 
-/// A retry re-enters at its own place; while it backs off nothing else of its lane starts, other lanes do.
-pub async fn c001_a_retry_keeps_the_place_of_its_lane_s_head(desk: Desk) {
+/// A retried job stays at the head of its lane and blocks only that lane during the back-off.
+pub async fn c001_retried_job_stays_at_the_lane_head(desk: Desk) {
     let lane = desk.add(Q, vec![in_lane("L"), in_lane("L"), in_lane("L")]).await;
     let first = desk.claim_one(Q, "r").await;
     assert_eq!(first.identity.id, lane[0]);
@@ -37,11 +37,11 @@ pub async fn c001_a_retry_keeps_the_place_of_its_lane_s_head(desk: Desk) {
     assert_eq!(ids(&again), vec![lane[0].clone()]);
     assert_eq!(again[0].standing.attempts, 2);
     desk.done(Q, &again[0]).await;
-    assert_eq!(work_off(&desk, Q).await, lane[1..]);
+    assert_eq!(drain(&desk, Q).await, lane[1..]);
 }
 
-/// Never more than one of a lane is out, and what a listing shows is what there is.
-pub async fn c003_one_of_a_lane_is_active_and_listings_agree(desk: Desk) {
+/// At most one job per lane is claimed, and listings match individual lookups.
+pub async fn c003_lane_has_one_active_job(desk: Desk) {
     desk.add(Q, (0..5).map(|_| in_lane("L")).collect()).await;
     assert_eq!(desk.claim(Q, "r", 10).await.len(), 1);
     assert_eq!(desk.claim(Q, "s", 10).await.len(), 0);
@@ -54,14 +54,14 @@ pub async fn c003_one_of_a_lane_is_active_and_listings_agree(desk: Desk) {
     }
 }
 
-/// Whatever keeps one lane back, another lane's job is handed out.
-pub async fn c004_a_blocked_lane_shadows_no_other(desk: Desk) {
+/// Other lanes proceed while one lane's head is claimed, backing off or paused.
+pub async fn c004_blocked_lane_does_not_block_others(desk: Desk) {
     let a = desk.add(Q, vec![in_lane("A"), in_lane("A")]).await;
     let b = desk.add(Q, vec![in_lane("B"), in_lane("B"), in_lane("B")]).await;
     let held = desk.claim_one(Q, "r").await;
     assert_eq!(held.identity.id, a[0]);
     let next = desk.claim_one(Q, "r").await;
-    assert_eq!(next.identity.id, b[0], "while A is held");
+    assert_eq!(next.identity.id, b[0], "while A is claimed");
     desk.done(Q, &next).await;
     desk.settle(Q, &held, fail()).await.unwrap();
     let next = desk.claim_one(Q, "r").await;
@@ -71,8 +71,8 @@ pub async fn c004_a_blocked_lane_shadows_no_other(desk: Desk) {
     assert_eq!(desk.claim_one(Q, "r").await.identity.id, b[2], "while A is paused");
 }
 
-/// A head that ends without a word of its holder lets its lane go on, even on its last attempt.
-pub async fn c006_c007_the_last_loss_of_a_head_frees_its_lane(desk: Desk) {
+/// A head that fails through lost leases unblocks its lane, even on its last attempt.
+pub async fn c006_c007_final_lost_lease_unblocks_the_lane(desk: Desk) {
     let one = NewJob { max_attempts: Some(1), ..in_lane("L") };
     let jobs = desk.add(Q, vec![one, in_lane("L")]).await;
     for claim in 1..=6 {
@@ -87,7 +87,7 @@ pub async fn c006_c007_the_last_loss_of_a_head_frees_its_lane(desk: Desk) {
     assert_eq!(item.exception.unwrap().message, "lease lost 6 times");
 }
 
-/// Priority is strict among heads and unlaned jobs: a lower one waits as long as a higher one is there.
+/// Among lane heads and jobs without a lane, a higher priority is always claimed first.
 pub async fn c010_priority_orders_heads_and_unlaned_jobs_strictly(desk: Desk) {
     let priority =
         |priority, lane: Option<&str>| NewJob { priority: Some(priority), lane: lane.map(label), ..new_job() };
@@ -100,14 +100,14 @@ pub async fn c010_priority_orders_heads_and_unlaned_jobs_strictly(desk: Desk) {
         new_job(),
     ];
     let jobs = desk.add("plain", jobs).await;
-    let order = work_off(&desk, "plain").await;
-    // The high one of lane A waits for its head, whose own priority decides when that comes.
+    let order = drain(&desk, "plain").await;
+    // The high-priority job in lane A waits for its head, which is ordered by its own priority.
     let expected = [3, 4, 1, 2, 5, 0].map(|index: usize| jobs[index].clone());
     assert_eq!(order, expected);
 }
 
-/// Cancelling keeps the rest of the lane in order and frees what the cancelled one held.
-pub async fn c011_cancelling_a_head_or_a_blocked_member_leaves_the_lane_in_order(desk: Desk) {
+/// Cancelling a head or a blocked job leaves the rest of the lane in order.
+pub async fn c011_cancellation_preserves_lane_order(desk: Desk) {
     let jobs = desk.add(Q, (0..4).map(|_| in_lane("L")).collect()).await;
     let cancel = Action::Cancel { force: false };
     let head = desk.claim_one(Q, "r").await;
@@ -115,17 +115,17 @@ pub async fn c011_cancelling_a_head_or_a_blocked_member_leaves_the_lane_in_order
     assert_eq!(desk.state(&jobs[1]).await, State::Cancelled);
     let asked = desk.act(Q, &jobs[0], cancel.clone()).await.unwrap();
     assert!(asked.cancel_requested && asked.state == State::Claimed);
-    assert_eq!(desk.claim(Q, "s", 5).await.len(), 0, "the head's holder has not answered");
+    assert_eq!(desk.claim(Q, "s", 5).await.len(), 0, "the head is not settled yet");
     desk.settle(Q, &head, Outcome::Release).await.unwrap();
     assert_eq!(desk.state(&jobs[0]).await, State::Cancelled);
     assert_eq!(desk.state(&jobs[2]).await, State::Ready);
     desk.act(Q, &jobs[2], cancel).await.unwrap();
-    assert_eq!(work_off(&desk, Q).await, jobs[3..]);
-    assert!(desk.store.lanes(LaneFilter::all(namespace(Q))).await.unwrap().is_empty(), "nothing is left of the lane");
+    assert_eq!(drain(&desk, Q).await, jobs[3..]);
+    assert!(desk.store.lanes(LaneFilter::all(namespace(Q))).await.unwrap().is_empty(), "no lane should remain");
 }
 
-/// The instant that an idle worker waits for is the nearest, not the first one enqueued.
-pub async fn c012_the_nearest_instant_is_told_whatever_was_enqueued_first(desk: Desk) {
+/// The next due time is the earliest one, regardless of enqueue order.
+pub async fn c012_empty_claim_reports_the_earliest_due_time(desk: Desk) {
     let at = |seconds| NewJob { run_at: Some(Desk::at(seconds)), ..new_job() };
     desk.add(Q, vec![at(3_600)]).await;
     assert_eq!(desk.why(Q).await.next_at, Some(Desk::at(3_600)));
@@ -136,8 +136,8 @@ pub async fn c012_the_nearest_instant_is_told_whatever_was_enqueued_first(desk: 
     assert_eq!(desk.claim_one(Q, "r").await.identity.id, soon);
 }
 
-/// First in, first out; a job that comes back goes before what was queued after it.
-pub async fn order_is_place_and_a_requeued_job_keeps_it(desk: Desk) {
+/// A requeued job runs before jobs that were enqueued after it.
+pub async fn requeued_job_keeps_its_position(desk: Desk) {
     let jobs = desk.add(Q, vec![new_job(), new_job(), new_job()]).await;
     let first = desk.claim_one(Q, "r").await;
     desk.settle(Q, &first, Outcome::Release).await.unwrap();
@@ -149,18 +149,18 @@ pub async fn order_is_place_and_a_requeued_job_keeps_it(desk: Desk) {
     assert_eq!(first.identity.id, jobs[0], "after its back-off");
     desk.settle(Q, &first, Outcome::Snooze(Desk::at(5))).await.unwrap();
     desk.pass(5);
-    assert_eq!(work_off(&desk, Q).await, jobs, "after a snooze");
+    assert_eq!(drain(&desk, Q).await, jobs, "after a snooze");
 }
 
-/// In a lane the order is that of joining: a later member of higher priority passes nobody.
-pub async fn priority_passes_nobody_in_a_lane(desk: Desk) {
+/// A lane is FIFO regardless of priority.
+pub async fn priority_does_not_reorder_a_lane(desk: Desk) {
     let with = |priority| NewJob { priority: Some(priority), ..in_lane("L") };
     let jobs = desk.add("plain", vec![with(50), with(10), with(100), with(0)]).await;
-    assert_eq!(work_off(&desk, "plain").await, jobs);
+    assert_eq!(drain(&desk, "plain").await, jobs);
 }
 
-/// Whatever holds a head holds its lane.
-pub async fn a_delay_a_pause_a_wait_and_a_loss_hold_the_head_s_place(desk: Desk) {
+/// A head keeps blocking its lane through a delay, a pause, a wait and a lost lease.
+pub async fn suspended_head_blocks_its_lane(desk: Desk) {
     let jobs = desk.add(Q, vec![in_lane("L"), in_lane("L")]).await;
     let head = desk.claim_one(Q, "r").await;
     desk.settle(Q, &head, Outcome::Snooze(Desk::at(10))).await.unwrap();
@@ -180,13 +180,13 @@ pub async fn a_delay_a_pause_a_wait_and_a_loss_hold_the_head_s_place(desk: Desk)
     assert_eq!(head.identity.id, jobs[0]);
     desk.pass(6);
     let again = desk.claim(Q, "s", 5).await;
-    assert_eq!(ids(&again), vec![jobs[0].clone()], "a loss");
+    assert_eq!(ids(&again), vec![jobs[0].clone()], "a lost lease");
     desk.done(Q, &again[0]).await;
-    assert_eq!(work_off(&desk, Q).await, jobs[1..]);
+    assert_eq!(drain(&desk, Q).await, jobs[1..]);
 }
 
-/// One claim of any size takes one of each lane.
-pub async fn a_claim_never_hands_out_two_unfinished_members_of_a_lane(desk: Desk) {
+/// A claim of any size returns at most one job per lane.
+pub async fn claim_takes_one_job_per_lane(desk: Desk) {
     let mut jobs = Vec::new();
     for lane in ["A", "B", "C"] {
         jobs.extend((0..3).map(|_| in_lane(lane)));
@@ -199,8 +199,8 @@ pub async fn a_claim_never_hands_out_two_unfinished_members_of_a_lane(desk: Desk
     assert_eq!(lanes, ["A", "B", "C"].map(|lane| Some(lane.to_owned())).into_iter().chain([None]).collect::<Vec<_>>());
 }
 
-/// The next head is ready, or scheduled if its own time is to come, or still paused.
-pub async fn promotion_honours_the_next_one_s_own_delay_and_pause(desk: Desk) {
+/// A new head stays scheduled until it is due, and stays paused if it was paused.
+pub async fn promotion_preserves_delay_and_pause(desk: Desk) {
     let delayed = NewJob { run_at: Some(Desk::at(60)), ..in_lane("L") };
     let jobs = desk.add(Q, vec![in_lane("L"), delayed, in_lane("L")]).await;
     desk.act(Q, &jobs[2], Action::Pause).await.unwrap();
@@ -214,11 +214,11 @@ pub async fn promotion_honours_the_next_one_s_own_delay_and_pause(desk: Desk) {
     assert_eq!(desk.item(&jobs[2]).await.paused, Some(true));
     assert!(desk.claim(Q, "r", 1).await.is_empty());
     desk.act(Q, &jobs[2], Action::Resume).await.unwrap();
-    assert_eq!(work_off(&desk, Q).await, jobs[2..]);
+    assert_eq!(drain(&desk, Q).await, jobs[2..]);
 }
 
-/// A lane belongs to its namespace.
-pub async fn lanes_of_two_namespaces_are_two_lanes(desk: Desk) {
+/// Lanes with the same name in different namespaces are independent.
+pub async fn lanes_are_scoped_to_a_namespace(desk: Desk) {
     let fast = NewJob { backoff: Some(Backoff::None), lease: Some(Span::from_millis(1_000)), ..in_lane("L") };
     let one = desk.add_one(Q, fast.clone()).await;
     let other = desk.add_one("queues/q", fast).await;

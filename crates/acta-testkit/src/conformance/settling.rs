@@ -1,4 +1,4 @@
-//! Settling: outcomes, waves, retries, waits, history.
+//! Settling: outcomes, batches, retries, waits and history.
 
 use acta_core::history::Happening;
 use acta_core::job::{FailureKind, Tally};
@@ -23,30 +23,30 @@ fn signal(name: &str) -> Name {
     Name::new("signal", name).unwrap()
 }
 
-/// Two settles of one claim: one end, the other is refused, and the counts add up.
-pub async fn c017_a_job_has_one_end(desk: Desk) {
+/// The second of two conflicting settles is refused, and the job is counted once.
+pub async fn c017_job_finishes_only_once(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     let job = desk.claim_one(Q, "r").await;
     let wave = vec![
         by_fence(&job, Outcome::Succeeded(Some(json("1")))),
         by_fence(&job, Outcome::Failed(Failure::new(FailureKind::Business, "no"))),
     ];
-    let answers = desk.store.settle(Wave { namespace: namespace(Q), settlements: wave }).await.unwrap();
-    assert!(answers[0].is_ok());
-    assert!(answers[1].as_ref().unwrap_err().is_refused());
+    let results = desk.store.settle(Wave { namespace: namespace(Q), settlements: wave }).await.unwrap();
+    assert!(results[0].is_ok());
+    assert!(results[1].as_ref().unwrap_err().is_refused());
     let item = desk.item(&id).await;
     assert_eq!((item.status, item.output, item.exception), ("successful", Some(json("1")), None));
     assert_eq!(desk.store.queues(QueueFilter::default()).await.unwrap().queues[0].1.values().sum::<u64>(), 1);
 }
 
-/// A wave without members is settled at once, and an empty batch adds nothing.
-pub async fn c060_a_wave_of_nothing_is_settled_at_once(desk: Desk) {
+/// Empty settle and enqueue batches succeed without effect.
+pub async fn c060_empty_batches_succeed(desk: Desk) {
     assert_eq!(desk.try_add(Q, Vec::new()).await, Ok(Vec::new()));
     let wave = Wave { namespace: namespace(Q), settlements: Vec::new() };
     assert_eq!(desk.store.settle(wave).await, Ok(Vec::new()));
 }
 
-/// What a failure said is what the item shows.
+/// The item shows the failure exactly as reported.
 pub async fn c134_failures_keep_kind_message_and_code(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     let job = desk.claim_one(Q, "r").await;
@@ -63,8 +63,8 @@ pub async fn c134_failures_keep_kind_message_and_code(desk: Desk) {
     assert_eq!((exception.code.as_deref(), exception.details), (Some("E42"), Some(json("{\"row\": 3}"))));
 }
 
-/// A reply may be lost: the same settle again is answered as at first, another outcome is refused.
-pub async fn a_repeated_settle_gets_the_first_answer_and_no_other_outcome(desk: Desk) {
+/// A response can be lost, so repeating a settle returns the original result. A different outcome is refused.
+pub async fn settle_is_idempotent(desk: Desk) {
     let outcomes = [
         Outcome::Succeeded(None),
         Outcome::Succeeded(Some(json("[1]"))),
@@ -96,8 +96,8 @@ pub async fn a_repeated_settle_gets_the_first_answer_and_no_other_outcome(desk: 
     }
 }
 
-/// The good ones of a wave are applied, the refused ones named.
-pub async fn each_of_a_wave_is_judged_by_its_own_fence(desk: Desk) {
+/// Valid settlements in a batch are applied, and each invalid one gets its own error.
+pub async fn batch_settlements_are_fenced_individually(desk: Desk) {
     let jobs = desk.add(Q, vec![new_job(), new_job(), new_job()]).await;
     let claimed = desk.claim(Q, "r", 2).await;
     let mut zombie = by_fence(&claimed[1], Outcome::Succeeded(None));
@@ -106,27 +106,28 @@ pub async fn each_of_a_wave_is_judged_by_its_own_fence(desk: Desk) {
         Settlement { id: acta_core::JobId::new("nobody").unwrap(), ..by_fence(&claimed[0], Outcome::Release) };
     let unclaimed = Settlement { id: jobs[2].clone(), ..by_fence(&claimed[0], Outcome::Release) };
     let wave = vec![zombie, unknown, by_fence(&claimed[0], Outcome::Succeeded(None)), unclaimed];
-    let answers = desk.store.settle(Wave { namespace: namespace(Q), settlements: wave }).await.unwrap();
-    assert!(answers[0].as_ref().unwrap_err().is_lease_lost());
-    assert!(answers[1].as_ref().unwrap_err().is_not_found());
-    assert_eq!(answers[2].as_ref().map(|answer| answer.state), Ok(State::Succeeded));
-    assert!(answers[3].as_ref().unwrap_err().is_refused());
+    let results = desk.store.settle(Wave { namespace: namespace(Q), settlements: wave }).await.unwrap();
+    assert!(results[0].as_ref().unwrap_err().is_lease_lost());
+    assert!(results[1].as_ref().unwrap_err().is_not_found());
+    assert_eq!(results[2].as_ref().map(|result| result.state), Ok(State::Succeeded));
+    assert!(results[3].as_ref().unwrap_err().is_refused());
     assert_eq!(desk.state(&jobs[0]).await, State::Succeeded);
     assert_eq!(desk.state(&jobs[1]).await, State::Claimed);
     assert_eq!(desk.state(&jobs[2]).await, State::Ready);
 }
 
-/// 1 s, doubling, ± 10 %, while attempts remain; an asked delay instead, never early; none where none is wanted.
+/// The default back-off doubles from 1 s with ±10% jitter. `retry_after` sets a minimum delay instead, and
+/// `Backoff::None` retries immediately.
 pub async fn a_failure_is_retried_after_the_back_off_while_attempts_remain(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     for (attempt, base) in [(1, 1_000), (2, 2_000)] {
         let job = desk.claim_one(Q, "r").await;
         assert_eq!((job.standing.attempts, job.standing.max_attempts), (attempt, 3));
         let now = acta_core::Clock::now(desk.clock.as_ref());
-        let answer = desk.settle(Q, &job, fail(FailureKind::System)).await.unwrap();
-        let delay = answer.run_at.unwrap().since_ms(now);
+        let result = desk.settle(Q, &job, fail(FailureKind::System)).await.unwrap();
+        let delay = result.run_at.unwrap().since_ms(now);
         assert!((base * 9 / 10..=base * 11 / 10).contains(&delay), "{delay}");
-        assert_eq!(desk.item(&id).await.run_at, answer.run_at);
+        assert_eq!(desk.item(&id).await.run_at, result.run_at);
         desk.pass(3);
     }
     let job = desk.claim_one(Q, "r").await;
@@ -141,16 +142,16 @@ pub async fn a_failure_is_retried_after_the_back_off_while_attempts_remain(desk:
     let job = desk.claim_one(Q, "r").await;
     let failure = Failure { retry_after: Some(Span::from_millis(60_000)), ..Failure::new(FailureKind::System, "busy") };
     let now = acta_core::Clock::now(desk.clock.as_ref());
-    let answer = desk.settle(Q, &job, Outcome::Failed(failure)).await.unwrap();
-    assert!((60_000..=66_000).contains(&answer.run_at.unwrap().since_ms(now)));
+    let result = desk.settle(Q, &job, Outcome::Failed(failure)).await.unwrap();
+    assert!((60_000..=66_000).contains(&result.run_at.unwrap().since_ms(now)));
 
     desk.add_one(Q, NewJob { retryable: Some(false), ..new_job() }).await;
     let job = desk.claim_one(Q, "r").await;
     assert_eq!(desk.settle(Q, &job, fail(FailureKind::System)).await.unwrap().state, State::Failed);
 }
 
-/// A business failure ends a transaction and a plain job on first sight; a job queue retries it.
-pub async fn business_failures_end_at_once_but_in_a_job_queue(desk: Desk) {
+/// A business failure is final in transaction queues and plain namespaces. A job queue retries it.
+pub async fn business_failure_is_final_except_in_job_queues(desk: Desk) {
     for (path, state, status) in [
         ("transactions/q", State::Failed, "business-exception"),
         ("plain", State::Failed, "failed"),
@@ -163,8 +164,8 @@ pub async fn business_failures_end_at_once_but_in_a_job_queue(desk: Desk) {
     }
 }
 
-/// A wait, a snooze, a release are no attempts; the fence counts every claim.
-pub async fn waits_snoozes_and_releases_give_the_attempt_back_but_not_the_fence(desk: Desk) {
+/// Waits, snoozes and releases do not count as attempts, but every claim increments the fencing token.
+pub async fn wait_snooze_and_release_refund_the_attempt(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     let outcomes =
         [Outcome::Snooze(Desk::at(0)), Outcome::Release, Outcome::Wait { until: Some(Desk::at(0)), signal: None }];
@@ -176,8 +177,8 @@ pub async fn waits_snoozes_and_releases_give_the_attempt_back_but_not_the_fence(
     }
 }
 
-/// A waiting job has neither lease nor worker; its signal or its deadline makes it ready, and its handler can tell.
-pub async fn a_wait_ends_by_its_signal_or_its_deadline(desk: Desk) {
+/// A waiting job has no lease. A signal or the deadline makes it ready, and a step records which occurred.
+pub async fn wait_ends_on_signal_or_deadline(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     let wait = |until| Outcome::Wait { until, signal: Some(signal("go")) };
     let job = desk.claim_one(Q, "r").await;
@@ -200,7 +201,7 @@ pub async fn a_wait_ends_by_its_signal_or_its_deadline(desk: Desk) {
     assert_eq!(steps[0], ("wait:1".into(), json(r#"{"signal":"go","payload":{"ok": true}}"#)));
     assert_eq!(steps[1], ("wait:2".into(), json(r#"{"signal":"go","timedOut":true}"#)));
 
-    // After the deadline the first of signal and claim wins.
+    // After the deadline, a signal still counts if it arrives before the next claim.
     desk.settle(Q, &job, wait(Some(Desk::at(20)))).await.unwrap();
     desk.pass(60);
     desk.act(Q, &id, Action::Signal { name: signal("go"), payload: json("3") }).await.unwrap();
@@ -209,8 +210,8 @@ pub async fn a_wait_ends_by_its_signal_or_its_deadline(desk: Desk) {
     assert_eq!(desk.claim_one(Q, "r").await.identity.id, id);
 }
 
-/// A signal before its wait is kept; each is consumed once, oldest first.
-pub async fn a_signal_that_comes_first_is_kept_and_consumed_once(desk: Desk) {
+/// Signals sent before the wait are buffered and consumed once each, oldest first.
+pub async fn early_signals_are_buffered(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     for payload in ["1", "2"] {
         desk.act(Q, &id, Action::Signal { name: signal("go"), payload: json(payload) }).await.unwrap();
@@ -228,8 +229,8 @@ pub async fn a_signal_that_comes_first_is_kept_and_consumed_once(desk: Desk) {
     assert!(refusal.unwrap_err().is_refused());
 }
 
-/// A wait that nothing could end is refused, and the claim stays.
-pub async fn a_wait_for_nothing_is_refused(desk: Desk) {
+/// A wait that could never end is rejected, and the job stays claimed.
+pub async fn wait_requires_a_signal_or_deadline(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     let job = desk.claim_one(Q, "r").await;
     let refusal = desk.settle(Q, &job, Outcome::Wait { until: None, signal: None }).await.unwrap_err();
@@ -237,41 +238,41 @@ pub async fn a_wait_for_nothing_is_refused(desk: Desk) {
     assert_eq!(desk.state(&id).await, State::Claimed);
 }
 
-/// One commit settles and claims; what the settle promotes can be claimed by it.
-pub async fn exchange_settles_and_claims_in_one(desk: Desk) {
+/// An exchange can claim the jobs that its own settlements unblock.
+pub async fn exchange_settles_and_claims_in_one_commit(desk: Desk) {
     let jobs = desk.add(Q, vec![in_lane("L"), in_lane("L"), new_job()]).await;
     let head = desk.claim_one(Q, "r").await;
     let wave = Wave { namespace: namespace(Q), settlements: vec![by_fence(&head, Outcome::Succeeded(None))] };
     let claim = Claim { count: 5, ..Claim::one(namespace(Q), label("r")) };
-    let (answers, claimed) = desk.store.exchange(wave, claim).await.unwrap();
-    assert_eq!(answers[0].as_ref().map(|answer| answer.state), Ok(State::Succeeded));
+    let (results, claimed) = desk.store.exchange(wave, claim).await.unwrap();
+    assert_eq!(results[0].as_ref().map(|result| result.state), Ok(State::Succeeded));
     let ClaimOutcome::Claimed(claimed) = claimed.outcome else { panic!("{claimed:?}") };
     assert_eq!(ids(&claimed), jobs[1..]);
     let nowhere = || Claim { why: true, ..Claim::one(namespace("transactions/none"), label("r")) };
     let wave = Wave { namespace: namespace("transactions/none"), settlements: Vec::new() };
-    let (answers, claimed) = desk.store.exchange(wave, nowhere()).await.unwrap();
-    assert!(answers.is_empty());
-    assert_eq!(claimed, desk.store.claim(nowhere()).await.unwrap(), "as a claim of a queue that is not there");
+    let (results, claimed) = desk.store.exchange(wave, nowhere()).await.unwrap();
+    assert!(results.is_empty());
+    assert_eq!(claimed, desk.store.claim(nowhere()).await.unwrap(), "should match a claim on a missing queue");
     let other = Wave { namespace: namespace("queues/q"), settlements: Vec::new() };
     let claim = Claim::one(namespace(Q), label("r"));
     assert!(desk.store.exchange(other, claim).await.unwrap_err().is_invalid());
 }
 
-/// Settles these as plain successes and claims so many, in one call; what was claimed.
-async fn go_on(desk: &Desk, path: &str, done: &[Job], count: usize) -> Vec<Job> {
+/// Completes `done` and claims up to `count` jobs in one exchange.
+async fn settle_and_claim(desk: &Desk, path: &str, done: &[Job], count: usize) -> Vec<Job> {
     let settlements = done.iter().map(|job| by_fence(job, Outcome::Succeeded(None))).collect();
     let claim = Claim { count, ..Claim::one(namespace(path), label("r")) };
-    let (answers, claimed) =
+    let (results, claimed) =
         desk.store.exchange(Wave { namespace: namespace(path), settlements }, claim).await.unwrap();
-    assert!(answers.iter().all(Result::is_ok), "{answers:?}");
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
     match claimed.outcome {
         ClaimOutcome::Claimed(jobs) => jobs,
         _ => Vec::new(),
     }
 }
 
-/// What an exchange lets go on is claimed by it like any other candidate: by priority, as many as are wanted, and only what can be.
-pub async fn an_exchange_claims_what_it_lets_go_on_as_its_turn_comes(desk: Desk) {
+/// Jobs unblocked by an exchange follow the usual claim rules for priority, count and pauses.
+pub async fn exchange_claims_promoted_jobs_in_order(desk: Desk) {
     let path = "plain";
     let of = |lane: &str, priority| NewJob { priority: Some(priority), ..in_lane(lane) };
     let heads = desk.add(path, vec![of("A", 50), of("B", 50), of("C", 50), of("D", 50)]).await;
@@ -282,15 +283,15 @@ pub async fn an_exchange_claims_what_it_lets_go_on_as_its_turn_comes(desk: Desk)
     desk.pass(1);
     desk.store.recover(namespace(path)).await.unwrap();
 
-    // More candidates than are wanted: the rest are ready, for whoever comes.
-    let claimed = go_on(&desk, path, &running[..2], 2).await;
+    // With more claimable jobs than requested, the rest stay ready.
+    let claimed = settle_and_claim(&desk, path, &running[..2], 2).await;
     assert_eq!(ids(&claimed), [alone, next[1].clone()]);
     assert_eq!((desk.state(&next[0]).await, desk.state(&next[2]).await), (State::Ready, State::Blocked));
     assert_eq!(ids(&desk.claim(path, "r", 10).await), next[..1]);
 
-    // As many as are wanted, or fewer: what is paused is not taken, and what stands behind is not let go.
+    // Even with spare capacity, paused and blocked jobs are not claimed.
     desk.act(path, &next[2], Action::Pause).await.unwrap();
-    let claimed = go_on(&desk, path, &running[2..], 5).await;
+    let claimed = settle_and_claim(&desk, path, &running[2..], 5).await;
     assert_eq!(ids(&claimed), next[3..4]);
     let standing = &claimed[0].standing;
     assert_eq!((standing.state, standing.attempts, standing.fence), (State::Claimed, 1, 1));
@@ -300,8 +301,8 @@ pub async fn an_exchange_claims_what_it_lets_go_on_as_its_turn_comes(desk: Desk)
     assert_eq!((counted(State::Blocked), counted(State::Ready), counted(State::Claimed)), (1, 1, 4));
 }
 
-/// A settle of what was never claimed is refused in its state, not taken for a lost lease.
-pub async fn settling_what_was_never_claimed_is_refused(desk: Desk) {
+/// Settling a job that was never claimed is a state error, not a lost lease.
+pub async fn settling_an_unclaimed_job_is_refused(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     for claimant in [Claimant::fence(0), Claimant::fence(1), Claimant::robot(label("r"))] {
         let refusal = desk.settle_as(Q, &id, claimant, Outcome::Succeeded(None)).await.unwrap_err();
@@ -311,8 +312,8 @@ pub async fn settling_what_was_never_claimed_is_refused(desk: Desk) {
     assert!(desk.settle_as(Q, &id, nobody, Outcome::Succeeded(None)).await.unwrap_err().is_invalid());
 }
 
-/// Without a fence the robot must be the holder; with both, both must fit.
-pub async fn the_robot_s_name_settles_where_no_fence_is_given(desk: Desk) {
+/// Without a fencing token, the robot name must match the claim. If both are given, both must match.
+pub async fn settle_accepts_a_robot_name_without_a_fence(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     let job = desk.claim_one(Q, "right").await;
     let wrong = Claimant::robot(label("wrong"));
@@ -320,12 +321,12 @@ pub async fn the_robot_s_name_settles_where_no_fence_is_given(desk: Desk) {
     let both = Claimant { fence: Some(job.standing.fence), robot: Some(label("wrong")) };
     assert!(desk.settle_as(Q, &id, both, Outcome::Succeeded(None)).await.unwrap_err().is_lease_lost());
     let right = Claimant::robot(label("right"));
-    let answer = desk.settle_as(Q, &id, right, Outcome::Succeeded(None)).await.unwrap();
-    assert_eq!(answer.state, State::Succeeded);
+    let result = desk.settle_as(Q, &id, right, Outcome::Succeeded(None)).await.unwrap();
+    assert_eq!(result.state, State::Succeeded);
 }
 
-/// The first result of a step stays; the ledger's own names are refused; a restart forgets them.
-pub async fn steps_are_kept_once(desk: Desk) {
+/// A step keeps its first result, reserved names are rejected, and a restart clears all steps.
+pub async fn step_keeps_its_first_result(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     let job = desk.claim_one(Q, "r").await;
     for value in ["1", "2"] {
@@ -341,7 +342,7 @@ pub async fn steps_are_kept_once(desk: Desk) {
     assert_eq!(desk.store.steps(id).await, Ok(Vec::new()));
 }
 
-/// `processing` in a transaction queue, `claimed` with the state beside it in a job queue.
+/// A started job has the status `processing` in a transaction queue, and `claimed` plus a state in a job queue.
 pub async fn start_makes_a_job_running(desk: Desk) {
     for (path, status, state) in
         [(Q, "processing", None), ("queues/q", "claimed", Some(State::Running)), ("plain", "running", None)]
@@ -356,14 +357,14 @@ pub async fn start_makes_a_job_running(desk: Desk) {
         desk.report(path, &job, News::Progress("half".into())).await.unwrap();
         let item = desk.item(&id).await;
         assert_eq!((item.status, item.state, item.progress.as_deref()), (status, state, Some("half")), "{path}");
-        assert_eq!(item.started_at, started, "a second start is no start");
+        assert_eq!(item.started_at, started, "a second start should keep the start time");
         let long = desk.report(path, &job, News::Progress("x".repeat(4_097))).await;
         assert!(long.unwrap_err().is_invalid());
         desk.done(path, &job).await;
     }
 }
 
-/// The row tells its own happy path.
+/// The job's row already records a first-attempt success.
 pub async fn a_success_at_the_first_attempt_leaves_no_history(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     let job = desk.claim_one(Q, "r").await;
@@ -373,8 +374,8 @@ pub async fn a_success_at_the_first_attempt_leaves_no_history(desk: Desk) {
     assert_eq!(desk.store.history(id).await, Ok(Vec::new()));
 }
 
-/// Failures with their message and the claim they ended, losses with who lost, operators' acts with who and why.
-pub async fn history_tells_failures_and_losses(desk: Desk) {
+/// The history records failures, lost leases and operator actions, with fencing token, actor and reason.
+pub async fn history_records_failures_and_lost_leases(desk: Desk) {
     let id = desk.add_one(Q, NewJob { backoff: Some(Backoff::None), ..new_job() }).await;
     let job = desk.claim_one(Q, "one").await;
     desk.settle(Q, &job, fail(FailureKind::System)).await.unwrap();
@@ -384,7 +385,7 @@ pub async fn history_tells_failures_and_losses(desk: Desk) {
     desk.act(Q, &id, Action::Pause).await.unwrap();
     desk.settle(Q, &job, fail(FailureKind::Business)).await.unwrap();
     let history = desk.store.history(id).await.unwrap();
-    let told: Vec<(Happening, Option<u64>, Option<&str>)> = history
+    let actual: Vec<(Happening, Option<u64>, Option<&str>)> = history
         .iter()
         .map(|entry| (entry.event, entry.fence, entry.actor.as_ref().map(acta_core::Label::as_str)))
         .collect();
@@ -394,7 +395,7 @@ pub async fn history_tells_failures_and_losses(desk: Desk) {
         (Happening::Paused, Some(3), Some("operator")),
         (Happening::Failed, Some(3), Some("three")),
     ];
-    assert_eq!(told, expected);
+    assert_eq!(actual, expected);
     assert!(history[0].exception.as_ref().unwrap().as_str().contains("boom"));
     assert_eq!(history[2].reason.as_deref(), Some("test"));
 }

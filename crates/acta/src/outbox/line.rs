@@ -12,12 +12,12 @@ use acta_core::{Error, Random, Result, Seeded, Span};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::round::{Carried, Failed, Queues, Round};
+use super::round::{Failed, Queues, Round, RoundResult};
 use crate::ledger::Ledger;
 use crate::presence::host;
 
 /// The relay's state for one outbox.
-pub(super) struct Line {
+pub(super) struct SourceRelay {
     source: Arc<dyn Source>,
     ledger: Ledger,
     hold: Span,
@@ -37,7 +37,7 @@ pub(super) struct Line {
     batches: watch::Sender<Option<Error>>,
 }
 
-impl Line {
+impl SourceRelay {
     pub(super) fn new(source: Arc<dyn Source>, ledger: &Ledger, hold: Span, mut random: Seeded) -> Self {
         let host: String = host().chars().filter(char::is_ascii).take(30).collect();
         let relay = format!("{host}:{}:{:016x}", std::process::id(), random.next_u64());
@@ -90,7 +90,7 @@ impl Line {
                 None => found = Found::Another,
             }
         }
-        let (mut gone, mut removed) = (Vec::new(), 0);
+        let (mut to_remove, mut removed) = (Vec::new(), 0);
         let mut fault = None;
         while !rows.ids.is_empty() && !*ending.borrow() {
             let Some((held, _, begun)) = self.hold().await? else {
@@ -102,28 +102,28 @@ impl Line {
                 found = Found::Something;
                 break;
             }
-            let (source, id, in_hand) = (Arc::clone(&self.source), self.id().await?, rows.ids.clone());
+            let (source, id, in_flight) = (Arc::clone(&self.source), self.id().await?, rows.ids.clone());
             // Recompute for each poll: a round lasts as long as rows keep coming, but a back-off lasts only seconds.
             let left_out = self.failing.left_out(self.begun.elapsed());
-            let arrived = std::mem::take(&mut gone);
+            let arrived = std::mem::take(&mut to_remove);
             let prefetch = async {
                 let removed = remove(&*source, &arrived).await?;
                 let at = Instant::now();
-                let look = source.look(MOST_TAKEN, &in_hand, &left_out).await?;
+                let look = source.look(MOST_TAKEN, &in_flight, &left_out).await?;
                 Ok::<_, Error>((removed, at, Judged::of(look.rows, &id, held, is_parallel)))
             };
             let started_at = Instant::now();
-            let (carried, next) = tokio::join!(self.deliver(rows, &id), prefetch);
-            gone = carried.gone;
-            fault = self.update_backoff(&carried.queues, carried.fault, started_at.elapsed());
+            let (outcome, next) = tokio::join!(self.deliver(rows, &id), prefetch);
+            to_remove = outcome.to_remove;
+            fault = self.update_backoff(&outcome.queues, outcome.fault, started_at.elapsed());
             let (before, at, next) = next?;
             removed += before;
             // Drop the prefetched rows if they may follow an undelivered row, or if locks prevented all deletions.
             let is_stuck = before == 0 && !arrived.is_empty();
-            rows = if carried.is_smooth && !is_stuck { next } else { Judged::default() };
+            rows = if outcome.is_complete && !is_stuck { next } else { Judged::default() };
             polled_at = at;
         }
-        removed += remove(&*self.source, &gone).await?;
+        removed += remove(&*self.source, &to_remove).await?;
         match fault {
             Some(fault) => Err(fault),
             None if found == unmoved && removed > 0 => Ok(Found::Something),
@@ -139,8 +139,8 @@ impl Line {
         }
         let is_recovered = self.failing.left_out(self.begun.elapsed()).is_empty();
         self.batches.send_modify(|error| drop(error.take_if(|_| is_recovered)));
-        let Failed { what, is_everywhere } = fault?;
-        if is_everywhere {
+        let Failed { what, is_ledger_wide } = fault?;
+        if is_ledger_wide {
             return Some(what);
         }
         self.batches.send_replace(Some(what));
@@ -157,7 +157,7 @@ impl Line {
         Ok(self.id.clone().unwrap_or_default())
     }
 
-    async fn deliver(&mut self, rows: Judged, id: &str) -> Carried {
+    async fn deliver(&mut self, rows: Judged, id: &str) -> RoundResult {
         let round =
             Round { source: &*self.source, ledger: &**self.ledger.store(), id, until: Instant::now() + PATIENCE };
         round.run(rows, &mut self.random).await
@@ -193,6 +193,6 @@ fn timed_out() -> Error {
     Error::Unavailable { place: "the outbox".into(), why: "did not answer".into() }
 }
 
-async fn remove(source: &dyn Source, gone: &[Row]) -> Result<u64> {
-    if gone.is_empty() { Ok(0) } else { source.remove(gone).await }
+async fn remove(source: &dyn Source, to_remove: &[Row]) -> Result<u64> {
+    if to_remove.is_empty() { Ok(0) } else { source.remove(to_remove).await }
 }

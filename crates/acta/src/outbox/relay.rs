@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::line::Line;
+use super::line::SourceRelay;
 use crate::ledger::Ledger;
 
 /// How long rows may stay undelivered, or a call unanswered, before that is logged.
@@ -81,7 +81,7 @@ impl Relay {
         let ending = Arc::new(watch::Sender::new(false));
         for (index, source) in self.sources.iter().enumerate() {
             let health = Health::new(format!("relay of outbox {}", index + 1));
-            let line = Line::new(Arc::clone(source), &self.ledger, self.hold, system_random()?);
+            let line = SourceRelay::new(Arc::clone(source), &self.ledger, self.hold, system_random()?);
             let pace = Pace::of(self.look_every);
             set.spawn(run_source(line, health, pace, self.until_idle, self.woken.0.subscribe(), ending.subscribe()));
         }
@@ -121,7 +121,7 @@ impl Waker {
 
 /// Relays one source until shutdown.
 async fn run_source(
-    mut line: Line,
+    mut line: SourceRelay,
     mut health: Health,
     mut pace: Pace,
     until_idle: bool,
@@ -168,7 +168,7 @@ async fn run_source(
 }
 
 /// Runs one round, which lasts as long as rows keep coming, and logs when it hangs.
-async fn watched_round(line: &mut Line, health: &mut Health, ending: &watch::Receiver<bool>) -> Result<Found> {
+async fn watched_round(line: &mut SourceRelay, health: &mut Health, ending: &watch::Receiver<bool>) -> Result<Found> {
     let mut batches = line.batches();
     let mut round = std::pin::pin!(line.round(ending));
     loop {

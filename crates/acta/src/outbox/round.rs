@@ -23,11 +23,11 @@ pub(super) struct Round<'l> {
 }
 
 /// The result of a delivery round.
-pub(super) struct Carried {
+pub(super) struct RoundResult {
     /// Delivered rows, to be deleted from the outbox.
-    pub(super) gone: Vec<Row>,
+    pub(super) to_remove: Vec<Row>,
     /// Whether every row was delivered, so that the prefetched rows may follow.
-    pub(super) is_smooth: bool,
+    pub(super) is_complete: bool,
     pub(super) queues: Queues,
     pub(super) fault: Option<Failed>,
 }
@@ -41,19 +41,19 @@ pub(super) struct Queues {
     pub(super) failing: Vec<String>,
 }
 
-impl Carried {
+impl RoundResult {
     fn empty() -> Self {
-        Self { gone: Vec::new(), is_smooth: true, queues: Queues::default(), fault: None }
+        Self { to_remove: Vec::new(), is_complete: true, queues: Queues::default(), fault: None }
     }
 
     fn add(&mut self, other: Self) {
-        self.gone.extend(other.gone);
-        self.is_smooth &= other.is_smooth;
+        self.to_remove.extend(other.to_remove);
+        self.is_complete &= other.is_complete;
         self.queues.served.extend(other.queues.served);
         self.queues.failing.extend(other.queues.failing);
         self.fault = match (self.fault.take(), other.fault) {
-            (Some(Failed { what, is_everywhere }), Some(later)) => {
-                Some(Failed { what, is_everywhere: is_everywhere | later.is_everywhere })
+            (Some(Failed { what, is_ledger_wide }), Some(later)) => {
+                Some(Failed { what, is_ledger_wide: is_ledger_wide | later.is_ledger_wide })
             }
             (one, other) => one.or(other),
         };
@@ -63,15 +63,15 @@ impl Carried {
     fn failed(&mut self, done: Result<()>, until: Instant) {
         if let Err(what) = done {
             let is_unreachable = what.is_unavailable() && !what.is_busy() && Instant::now() < until;
-            let is_everywhere = is_unreachable || what.is_closed();
-            self.add(Self { fault: Some(Failed { what, is_everywhere }), is_smooth: false, ..Self::empty() });
+            let is_ledger_wide = is_unreachable || what.is_closed();
+            self.add(Self { fault: Some(Failed { what, is_ledger_wide }), is_complete: false, ..Self::empty() });
         }
     }
 }
 
 impl Round<'_> {
     /// Delivers valid rows and quarantines invalid ones. Rows affected by a transient error stay unchanged.
-    pub(super) async fn run(mut self, rows: Judged, random: &mut Seeded) -> Carried {
+    pub(super) async fn run(mut self, rows: Judged, random: &mut Seeded) -> RoundResult {
         let Judged { batches, bad, .. } = rows;
         let mut queues = batches.iter().filter_map(|batch| batch.rows.first()).map(|(_, arrival)| &arrival.namespace);
         let first = queues.next();
@@ -79,47 +79,47 @@ impl Round<'_> {
             // Halve the timeout, to limit how long an unresponsive queue delays the others.
             self.until -= self.until.saturating_duration_since(Instant::now()) / 2;
         }
-        let mut carried = Carried::empty();
+        let mut outcome = RoundResult::empty();
         let each = batches.into_iter().map(|batch| self.deliver(batch, Seeded::new(random.next_u64())));
         let quarantined = async {
-            let mut carried = Carried::empty();
+            let mut outcome = RoundResult::empty();
             if !bad.is_empty() {
-                let done = self.close_and_quarantine(bad, &mut carried).await;
-                carried.failed(done, self.until);
+                let done = self.close_and_quarantine(bad, &mut outcome).await;
+                outcome.failed(done, self.until);
             }
-            carried
+            outcome
         };
         let (delivered, quarantined) = tokio::join!(join_all(each), quarantined);
         for one in delivered.into_iter().chain([quarantined]) {
-            carried.add(one);
+            outcome.add(one);
         }
-        carried
+        outcome
     }
 
-    async fn deliver(self, batch: Batch, random: Seeded) -> Carried {
-        let mut carried = Carried::empty();
+    async fn deliver(self, batch: Batch, random: Seeded) -> RoundResult {
+        let mut outcome = RoundResult::empty();
         let queues = queues(&batch.rows);
-        let done = self.deliver_all(batch, random, &mut carried).await;
-        let Queues { served, failing } = &mut carried.queues;
+        let done = self.deliver_all(batch, random, &mut outcome).await;
+        let Queues { served, failing } = &mut outcome.queues;
         if done.is_ok() { served } else { failing }.extend(queues);
-        carried.failed(done, self.until);
-        carried
+        outcome.failed(done, self.until);
+        outcome
     }
 
-    async fn deliver_all(self, mut batch: Batch, mut random: Seeded, carried: &mut Carried) -> Result<()> {
+    async fn deliver_all(self, mut batch: Batch, mut random: Seeded, outcome: &mut RoundResult) -> Result<()> {
         while let Some((_, Arrival { namespace, .. })) = batch.rows.first() {
             let arrivals = batch.rows.iter().map(|(_, arrival)| (arrival.key.clone(), arrival.job.clone())).collect();
             let deliver = Deliver { namespace: namespace.clone(), deliveries: Deliveries::Arrive(arrivals) };
             match self.with_deadline(self.ledger.deliver(deliver)).await {
-                Ok(results) => return self.settle(batch, results, carried).await,
+                Ok(results) => return self.settle(batch, results, outcome).await,
                 Err(Error::At { index, source }) if source.is_of_one_job() => {
                     let Some(cut) = batch.cut(index) else { return Err(*source) };
-                    self.refused(cut, &source, &mut random, carried).await?;
+                    self.refused(cut, &source, &mut random, outcome).await?;
                 }
                 // The rejection applies to the queue, and therefore to every row.
                 Err(fault) if fault.is_of_one_job() => {
                     while let Some(cut) = batch.cut(0) {
-                        self.refused(cut, &fault, &mut random, carried).await?;
+                        self.refused(cut, &fault, &mut random, outcome).await?;
                     }
                 }
                 Err(fault) => return Err(fault),
@@ -133,54 +133,56 @@ impl Round<'_> {
         timeout_at(self.until, result).await.unwrap_or_else(|_| Err(late()))
     }
 
-    async fn refused(&self, cut: Cut, fault: &Error, random: &mut Seeded, carried: &mut Carried) -> Result<()> {
-        carried.is_smooth = false;
+    async fn refused(&self, cut: Cut, fault: &Error, random: &mut Seeded, outcome: &mut RoundResult) -> Result<()> {
+        outcome.is_complete = false;
         let Cut { refused, behind } = cut;
         match after_refusal(refused.refusals, random) {
             Next::Later(delay_ms) => {
                 let delay = Span::from_millis(delay_ms);
                 self.source.defer(&refused, &behind, delay, &fault.to_string()).await
             }
-            Next::Quarantine => self.close_and_quarantine(vec![(refused, Reason::Refused(fault.to_string()))], carried).await,
+            Next::Quarantine => {
+                self.close_and_quarantine(vec![(refused, Reason::Refused(fault.to_string()))], outcome).await
+            }
         }
     }
 
-    async fn settle(&self, batch: Batch, results: Vec<Delivered>, carried: &mut Carried) -> Result<()> {
-        let (mut closed, before) = (Vec::new(), carried.gone.len() as u64);
+    async fn settle(&self, batch: Batch, results: Vec<Delivered>, outcome: &mut RoundResult) -> Result<()> {
+        let (mut closed, before) = (Vec::new(), outcome.to_remove.len() as u64);
         for ((row, _), result) in batch.rows.into_iter().zip(results) {
             match result {
-                Delivered::Now { .. } | Delivered::Before(_) => carried.gone.push(row),
+                Delivered::Now { .. } | Delivered::Before(_) => outcome.to_remove.push(row),
                 Delivered::Closed => closed.push(row),
             }
         }
-        metrics::counter!("acta_outbox_delivered_total").increment(carried.gone.len() as u64 - before);
+        metrics::counter!("acta_outbox_delivered_total").increment(outcome.to_remove.len() as u64 - before);
         failpoint("outbox-delivered");
         for row in closed {
-            self.quarantine(&row, &Reason::Closed, carried).await?;
+            self.quarantine(&row, &Reason::Closed, outcome).await?;
         }
         Ok(())
     }
 
     /// Quarantines rows. Closes their deliveries first, so that another relay cannot deliver a stale copy.
-    async fn close_and_quarantine(&self, rows: Vec<(Row, Reason)>, carried: &mut Carried) -> Result<()> {
-        carried.is_smooth = false;
+    async fn close_and_quarantine(&self, rows: Vec<(Row, Reason)>, outcome: &mut RoundResult) -> Result<()> {
+        outcome.is_complete = false;
         let (closings, invalid) = Closing::of(self.id, rows, |(row, _)| row);
         for (row, reason) in invalid {
-            self.quarantine(&row, &reason, carried).await?;
+            self.quarantine(&row, &reason, outcome).await?;
         }
         let mut done = Ok(());
         for closing in closings {
             let queue = closing.queue.clone();
             match self.with_deadline(closing.close(self.ledger)).await {
                 Ok(Closed { closed, arrived }) => {
-                    carried.gone.extend(arrived.into_iter().map(|(row, _)| row));
+                    outcome.to_remove.extend(arrived.into_iter().map(|(row, _)| row));
                     for (row, reason) in closed {
-                        self.quarantine(&row, &reason, carried).await?;
+                        self.quarantine(&row, &reason, outcome).await?;
                     }
                 }
                 // Continue, because other queues may still work.
                 Err(fault) => {
-                    carried.queues.failing.push(queue);
+                    outcome.queues.failing.push(queue);
                     done = done.and(Err(fault));
                 }
             }
@@ -188,8 +190,8 @@ impl Round<'_> {
         done
     }
 
-    async fn quarantine(&self, row: &Row, reason: &Reason, carried: &mut Carried) -> Result<()> {
-        carried.is_smooth = false;
+    async fn quarantine(&self, row: &Row, reason: &Reason, outcome: &mut RoundResult) -> Result<()> {
+        outcome.is_complete = false;
         tracing::warn!(row = row.id, %reason, "a row of the outbox is put into quarantine");
         metrics::counter!("acta_outbox_quarantined_total").increment(1);
         self.source.quarantine(row, reason).await
@@ -211,5 +213,5 @@ fn queues(rows: &[(Row, Arrival)]) -> Vec<String> {
 pub(super) struct Failed {
     pub(super) what: Error,
     /// Whether the whole ledger is unavailable, so that trying other queues is pointless.
-    pub(super) is_everywhere: bool,
+    pub(super) is_ledger_wide: bool,
 }

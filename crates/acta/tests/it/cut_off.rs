@@ -1,5 +1,5 @@
-//! A worker whose network is cut for longer than its lease, on a real server: somebody else takes over, and nothing that the first one
-//! does when it is back changes anything of the second run.
+//! A worker is partitioned from PostgreSQL for longer than its lease. Another worker takes the job over, and the first
+//! cannot affect the new attempt after reconnecting.
 
 use std::time::Duration;
 
@@ -22,30 +22,30 @@ impl Job for Charge {
     const LEASE: Option<Duration> = Some(Duration::from_secs(2));
 }
 
-/// How the network comes back.
+/// How the partition ends.
 #[derive(Clone, Copy, Debug)]
-enum Back {
-    /// The connections have lived on.
+enum Recovery {
+    /// Existing connections survive.
     Alive,
-    /// They are gone.
-    Torn,
+    /// Existing connections are dropped.
+    Reset,
 }
 
 #[test]
-fn a_worker_that_is_cut_off_is_fenced_when_its_connections_come_back() {
-    run(Back::Alive);
+fn partitioned_worker_is_fenced_when_connections_resume() {
+    run(Recovery::Alive);
 }
 
 #[test]
-fn a_worker_that_is_cut_off_is_fenced_when_it_has_to_connect_anew() {
-    run(Back::Torn);
+fn partitioned_worker_is_fenced_after_reconnecting() {
+    run(Recovery::Reset);
 }
 
-fn run(back: Back) {
+fn run(recovery: Recovery) {
     let database = Database::new(Server::shared_url(), None);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
-        tokio::time::timeout(Duration::from_mins(2), cut_off(&database.url(), back)).await.expect("it goes on");
+        tokio::time::timeout(Duration::from_mins(2), cut_off(&database.url(), recovery)).await.expect("timed out");
     });
 }
 
@@ -58,7 +58,7 @@ async fn item(ledger: &Ledger, id: &JobId) -> Item {
     Item::new(&found.namespace, &found.job)
 }
 
-/// Claims as another robot, as soon as the lease of the first one has lapsed.
+/// Claims the job as another robot once the first lease has expired.
 async fn take_over(ledger: &Ledger) -> acta_core::Job {
     loop {
         let claim = Claim::one(queue(), Label::new("robot", "second").unwrap());
@@ -69,13 +69,13 @@ async fn take_over(ledger: &Ledger) -> acta_core::Job {
     }
 }
 
-async fn cut_off(url: &str, back: Back) {
+async fn cut_off(url: &str, recovery: Recovery) {
     let port = url.split(['/', ':']).filter_map(|part| part.parse().ok()).next_back().expect("a port");
     let proxy = Proxy::start(port).await;
     let through = url.replacen(&format!(":{port}"), &format!(":{}", proxy.port()), 1);
-    let (near, far) = (Ledger::open(url).await.unwrap(), Ledger::open(&through).await.unwrap());
+    let (direct, proxied) = (Ledger::open(url).await.unwrap(), Ledger::open(&through).await.unwrap());
 
-    let (sender, mut said) = mpsc::unbounded_channel();
+    let (sender, mut messages) = mpsc::unbounded_channel();
     let (go, gate) = watch::channel(false);
     let handler = move |charge: Charge, context: Context| {
         let (sender, mut gate) = (sender.clone(), gate.clone());
@@ -93,58 +93,59 @@ async fn cut_off(url: &str, back: Back) {
         }
     };
     let (stop, stopped) = oneshot::channel::<()>();
-    // Without a free slot it does not take its own job over.
-    let worker = Worker::new(&far, Charge::QUEUE).named("first").concurrency(1).handle(handler);
+    // With no free slot, the worker cannot reclaim its own job.
+    let worker = Worker::new(&proxied, Charge::QUEUE).named("first").concurrency(1).handle(handler);
     let working = tokio::spawn(worker.run(async { drop(stopped.await) }));
 
-    let id = near.enqueue(&Charge { order: 1 }).await.unwrap().id;
-    assert_eq!(said.recv().await.unwrap(), "begins");
+    let id = direct.enqueue(&Charge { order: 1 }).await.unwrap().id;
+    assert_eq!(messages.recv().await.unwrap(), "begins");
     proxy.silence();
-    let taken = take_over(&near).await;
+    let taken = take_over(&direct).await;
     assert_eq!((&taken.identity.id, taken.standing.fence, taken.standing.attempts), (&id, 2, 2));
-    let during = item(&near, &id).await;
+    let during = item(&direct, &id).await;
 
-    match back {
-        Back::Alive => proxy.resume(),
-        Back::Torn => proxy.tear(),
+    match recovery {
+        Recovery::Alive => proxy.resume(),
+        Recovery::Reset => proxy.tear(),
     }
     go.send(true).unwrap();
-    let late = said.recv().await.unwrap();
+    let late = messages.recv().await.unwrap();
     assert!(late.contains("lease lost"), "{late}");
-    assert_eq!(said.recv().await.unwrap(), format!("{:?}", StopReason::Lost));
-    // Whoever shows the old fence is refused, whatever it asks for.
+    assert_eq!(messages.recv().await.unwrap(), format!("{:?}", StopReason::Lost));
+    // Every operation with the old fencing token is refused.
     let first = || Claimant { fence: Some(1), robot: Some(Label::new("robot", "first").unwrap()) };
     let beats = Heartbeats { namespace: queue(), beats: vec![(id.clone(), first())], lease: None, worker: None };
-    let beat: Result<Beat, Error> = far.store().heartbeat(beats).await.unwrap().remove(0);
+    let beat: Result<Beat, Error> = proxied.store().heartbeat(beats).await.unwrap().remove(0);
     let settlement =
         Settlement { id: id.clone(), claimant: first(), outcome: Outcome::Succeeded(Some(Json::new("1").unwrap())) };
     let wave = Wave { namespace: queue(), settlements: vec![settlement] };
-    let settled = far.store().settle(wave).await.unwrap().remove(0).map(|_| ());
+    let settled = proxied.store().settle(wave).await.unwrap().remove(0).map(|_| ());
     let charged = News::Step { name: "charge".into(), value: Json::new("1").unwrap() };
     let report = Report { namespace: queue(), id: id.clone(), claimant: first(), news: charged };
-    let kept = far.store().report(report).await;
+    let kept = proxied.store().report(report).await;
     for refused in [beat.map(|_| ()), settled, kept] {
         assert!(matches!(refused, Err(Error::LeaseLost { .. })), "{refused:?}");
     }
 
-    // It works on, without being restarted.
-    near.enqueue(&Charge { order: 2 }).await.unwrap();
-    assert_eq!(said.recv().await.unwrap(), "order 2");
-    assert_eq!(item(&near, &id).await, during, "the second run is as it was");
-    assert!(near.store().steps(id.clone()).await.unwrap().is_empty());
+    // The worker continues without a restart.
+    direct.enqueue(&Charge { order: 2 }).await.unwrap();
+    assert_eq!(messages.recv().await.unwrap(), "order 2");
+    assert_eq!(item(&direct, &id).await, during, "the second attempt should be unchanged");
+    assert!(direct.store().steps(id.clone()).await.unwrap().is_empty());
     let output = Json::new("\"the present one's\"").unwrap();
     let settlement = Settlement {
         id: id.clone(),
         claimant: Claimant::fence(taken.standing.fence),
         outcome: Outcome::Succeeded(Some(output.clone())),
     };
-    near.store()
+    direct
+        .store()
         .settle(Wave { namespace: queue(), settlements: vec![settlement] })
         .await
         .unwrap()
         .remove(0)
-        .expect("the lease is the second one's");
-    assert_eq!(item(&near, &id).await.output, Some(output));
+        .expect("the second worker should hold the lease");
+    assert_eq!(item(&direct, &id).await.output, Some(output));
     drop(stop);
     working.await.unwrap().unwrap();
 }

@@ -1,4 +1,4 @@
-//! Jobs go into the ledger.
+//! Enqueueing jobs.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,13 +11,13 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 on_every_store! {
-    what_is_said_at_the_call_goes_before_what_the_type_says,
-    concurrent_enqueues_travel_together,
-    one_caller_s_refusal_reaches_no_other,
-    an_outage_is_told_to_all_and_the_next_goes_through,
-    a_second_job_of_a_key_is_answered_with_the_first,
-    many_are_added_or_none,
-    a_trace_goes_from_the_caller_to_the_handler_and_on,
+    call_options_override_type_defaults,
+    concurrent_enqueues_are_batched,
+    invalid_job_does_not_fail_other_callers,
+    enqueue_recovers_after_an_outage,
+    duplicate_returns_the_existing_job,
+    enqueue_many_is_atomic,
+    trace_context_propagates_through_handlers,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -45,67 +45,68 @@ fn mail(to: &str) -> Mail {
     Mail { to: to.into() }
 }
 
-async fn what_is_said_at_the_call_goes_before_what_the_type_says(bench: Bench) {
+async fn call_options_override_type_defaults(bench: Bench) {
     let plain = bench.ledger.enqueue(&mail("ada")).await.unwrap().id;
     let item = bench.item(&plain).await;
     assert_eq!(item.lane.unwrap().as_str(), "all mails");
     assert_eq!((item.priority, item.key.unwrap().as_str()), (Some(20), "mail to ada"));
     assert_eq!((item.name.unwrap().as_str(), item.payload.as_str()), ("mail", r#"{"to":"ada"}"#));
-    let said = bench.ledger.prepare(&mail("bob"));
-    let said = said.lane("own").key("k").dedup_key("d").priority(90).delay(Duration::from_mins(1)).max_attempts(7);
-    let said = said.expires_in(Duration::from_mins(2)).lease(Duration::from_secs(5)).backoff(acta::Backoff::None);
-    let id = said.enqueue().await.unwrap().id;
+    let prepared = bench.ledger.prepare(&mail("bob"));
+    let prepared =
+        prepared.lane("own").key("k").dedup_key("d").priority(90).delay(Duration::from_mins(1)).max_attempts(7);
+    let prepared =
+        prepared.expires_in(Duration::from_mins(2)).lease(Duration::from_secs(5)).backoff(acta::Backoff::None);
+    let id = prepared.enqueue().await.unwrap().id;
     let item = bench.item(&id).await;
     assert_eq!((item.lane.unwrap().as_str(), item.key.unwrap().as_str()), ("own", "k"));
     assert_eq!((item.dedup_key.unwrap().as_str(), item.priority, item.max_attempts), ("d", Some(90), 7));
     assert_eq!((item.run_at, item.expires_at), (Some(Bench::at(60)), Some(Bench::at(120))));
     assert_eq!(bench.state(&id).await, State::Scheduled);
-    assert_eq!(bench.outage.calls("define"), 1, "once a process and type");
+    assert_eq!(bench.outage.calls("define"), 1, "a type is registered once per process");
     let fault = bench.ledger.prepare(&mail("x")).lane("").enqueue().await.unwrap_err();
     assert!(fault.is_invalid(), "{fault}");
 }
 
-/// Enqueues so many at once.
-async fn at_once(bench: &Bench, orders: Vec<Order>) -> Vec<(u32, acta::Result<acta::Enqueued>)> {
+async fn enqueue_concurrently(bench: &Bench, orders: Vec<Order>) -> Vec<(u32, acta::Result<acta::Enqueued>)> {
     let mut calls = JoinSet::new();
     for order in orders {
         let ledger = bench.ledger.clone();
         calls.spawn(async move { (order.number, ledger.enqueue(&order).await) });
     }
-    let mut answers = calls.join_all().await;
-    answers.sort_by_key(|(number, _)| *number);
-    answers
+    let mut results = calls.join_all().await;
+    results.sort_by_key(|(number, _)| *number);
+    results
 }
 
-async fn concurrent_enqueues_travel_together(bench: Bench) {
+async fn concurrent_enqueues_are_batched(bench: Bench) {
     bench.ledger.define::<Order>().await.unwrap();
-    let answers = at_once(&bench, (0..500).map(Order::new).collect()).await;
-    for (number, answer) in answers {
-        let item = bench.item(&answer.unwrap().id).await;
-        assert_eq!(item.payload.as_str(), format!(r#"{{"number":{number}}}"#), "each has its own");
+    let results = enqueue_concurrently(&bench, (0..500).map(Order::new).collect()).await;
+    for (number, result) in results {
+        let item = bench.item(&result.unwrap().id).await;
+        assert_eq!(item.payload.as_str(), format!(r#"{{"number":{number}}}"#), "each caller gets its own job");
     }
     let calls = bench.outage.calls("enqueue");
     assert!(calls < 250, "{calls} calls for 500 jobs");
 }
 
-async fn one_caller_s_refusal_reaches_no_other(bench: Bench) {
+async fn invalid_job_does_not_fail_other_callers(bench: Bench) {
     bench.ledger.define::<Order>().await.unwrap();
     let mut calls = JoinSet::new();
     for number in 0..50 {
         let ledger = bench.ledger.clone();
-        // A priority that there is none of, here and there.
+        // Every tenth job has an invalid priority.
         let priority = if number % 10 == 7 { 200 } else { 50 };
         calls.spawn(async move {
-            let answer = ledger.prepare(&Order::new(number)).priority(priority).enqueue().await;
-            (number, answer)
+            let result = ledger.prepare(&Order::new(number)).priority(priority).enqueue().await;
+            (number, result)
         });
     }
-    for (number, answer) in calls.join_all().await {
-        match answer {
+    for (number, result) in calls.join_all().await {
+        match result {
             Ok(added) => assert!(number % 10 != 7 && added.created),
             Err(fault) => {
                 assert!(number % 10 == 7 && fault.is_invalid(), "{number}: {fault}");
-                assert!(!fault.to_string().contains("element"), "it knows of no batch: {fault}");
+                assert!(!fault.to_string().contains("element"), "the error should not mention the batch: {fault}");
             }
         }
     }
@@ -113,23 +114,23 @@ async fn one_caller_s_refusal_reaches_no_other(bench: Bench) {
     assert_eq!(jobs, 45);
 }
 
-async fn an_outage_is_told_to_all_and_the_next_goes_through(bench: Bench) {
+async fn enqueue_recovers_after_an_outage(bench: Bench) {
     bench.ledger.define::<Order>().await.unwrap();
     bench.outage.fail("enqueue", 1);
-    let answers = at_once(&bench, (0..3).map(Order::new).collect()).await;
-    let failed = answers.iter().filter(|(_, answer)| answer.as_ref().is_err_and(acta::Error::is_unavailable)).count();
-    assert!((1..=3).contains(&failed), "{answers:?}");
+    let results = enqueue_concurrently(&bench, (0..3).map(Order::new).collect()).await;
+    let failed = results.iter().filter(|(_, result)| result.as_ref().is_err_and(acta::Error::is_unavailable)).count();
+    assert!((1..=3).contains(&failed), "{results:?}");
     assert!(bench.ledger.enqueue(&Order::new(9)).await.unwrap().created);
 }
 
-async fn a_second_job_of_a_key_is_answered_with_the_first(bench: Bench) {
+async fn duplicate_returns_the_existing_job(bench: Bench) {
     let first = bench.ledger.enqueue(&mail("once")).await.unwrap();
     let second = bench.ledger.enqueue(&mail("once")).await.unwrap();
     assert!(first.created && !second.created);
     assert_eq!(first.id, second.id);
 }
 
-async fn many_are_added_or_none(bench: Bench) {
+async fn enqueue_many_is_atomic(bench: Bench) {
     let none: [Mail; 0] = [];
     assert!(bench.ledger.enqueue_many(&none).await.unwrap().is_empty());
     let mails: Vec<Mail> = ["a", "once", "once"].map(mail).into();
@@ -140,7 +141,7 @@ async fn many_are_added_or_none(bench: Bench) {
     assert!(fault.to_string().starts_with("element 1:"), "{fault}");
 }
 
-async fn a_trace_goes_from_the_caller_to_the_handler_and_on(bench: Bench) {
+async fn trace_context_propagates_through_handlers(bench: Bench) {
     let trace = |digit: char| format!("00-{}-00f067aa0ba902b7-01", digit.to_string().repeat(32));
     let current = Arc::new(Mutex::new(Some(trace('1'))));
     let source = Arc::clone(&current);
@@ -151,14 +152,14 @@ async fn a_trace_goes_from_the_caller_to_the_handler_and_on(bench: Bench) {
     assert_eq!(traced(&first).await, Some(trace('1')));
     let many = ledger.enqueue_many([&mail, &mail]).await.unwrap();
     assert_eq!(traced(&many[1].id).await, Some(trace('1')));
-    let told = ledger.prepare(&mail).traceparent(&trace('2')).enqueue().await.unwrap().id;
-    assert_eq!(traced(&told).await, Some(trace('2')), "what is said at the call goes first");
+    let explicit = ledger.prepare(&mail).traceparent(&trace('2')).enqueue().await.unwrap().id;
+    assert_eq!(traced(&explicit).await, Some(trace('2')), "an explicit traceparent takes precedence");
     assert!(ledger.prepare(&mail).traceparent("2").enqueue().await.unwrap_err().is_invalid());
     *current.lock().unwrap() = Some("nonsense".into());
     let untraced = ledger.enqueue(&mail).await.unwrap().id;
     assert_eq!(traced(&untraced).await, None);
 
-    // A handler is in the trace of its job, whoever asks.
+    // A handler runs in its job's trace context.
     let (sender, mut seen) = mpsc::unbounded_channel();
     let within = ledger.clone();
     let worker =
@@ -182,6 +183,6 @@ async fn a_trace_goes_from_the_caller_to_the_handler_and_on(bench: Bench) {
         next.extend(id);
     }
     for (id, expected) in next.iter().zip(expected) {
-        assert_eq!(traced(id).await, expected, "and so is what it enqueues");
+        assert_eq!(traced(id).await, expected, "jobs enqueued by a handler inherit its trace");
     }
 }

@@ -1,6 +1,6 @@
-//! What a worker process takes: connections of the server, and memory.
+//! A worker's connection and memory usage.
 
-#![expect(clippy::disallowed_methods, reason = "what a process takes is looked at now and then")]
+#![expect(clippy::disallowed_methods, reason = "resource usage is sampled periodically")]
 
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio::sync::{oneshot, watch};
 
 const LEDGER: &str = "ACTA_TEST_FOOTPRINT_LEDGER";
 
-/// A job that is kept for a moment after its end, so that pruning goes on all the time.
+/// A job with a short retention, so that pruning runs continuously.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Parcel {
     number: usize,
@@ -65,7 +65,7 @@ fn two_hundred_running_jobs_need_no_more_than_four_connections() {
                 let (counted, mut ended) = (Arc::clone(&counted), ended.clone());
                 async move {
                     counted.fetch_add(1, Ordering::SeqCst);
-                    // Each of them speaks with the ledger while it runs, all at once.
+                    // All handlers call the ledger concurrently.
                     context.step("begun", async || Ok(1)).await?;
                     ended.wait_for(|ended| *ended).await?;
                     Ok(())
@@ -73,19 +73,19 @@ fn two_hundred_running_jobs_need_no_more_than_four_connections() {
             });
         let (stop, stopped) = oneshot::channel::<()>();
         let working = tokio::spawn(worker.run(async { drop(stopped.await) }));
-        // None in a lane: all of them run at once.
+        // These numbers have no lane, so all jobs run concurrently.
         let parcels: Vec<Parcel> = (0..JOBS).map(|number| Parcel::new(number * 4 + 1)).collect();
         let added = ledger.enqueue_many(&parcels).await.unwrap();
         let begun = Instant::now();
-        let mut most = 0;
-        // Beyond two leases: they were extended meanwhile, or somebody would have run again.
+        let mut peak = 0;
+        // Run for more than two lease durations, so that a missed renewal would cause a second run.
         while running.load(Ordering::SeqCst) < JOBS || begun.elapsed() < Duration::from_secs(5) {
-            most = most.max(connections());
-            assert!(begun.elapsed() < Duration::from_mins(2), "they do not all run");
+            peak = peak.max(connections());
+            assert!(begun.elapsed() < Duration::from_mins(2), "timed out waiting for all jobs to start");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        assert_eq!(running.load(Ordering::SeqCst), JOBS, "each runs once");
-        assert!((1..=4).contains(&most), "{most} connections");
+        assert_eq!(running.load(Ordering::SeqCst), JOBS, "each job should run once");
+        assert!((1..=4).contains(&peak), "{peak} connections");
         end.send(true).unwrap();
         drop(stop);
         working.await.unwrap().unwrap();
@@ -95,7 +95,7 @@ fn two_hundred_running_jobs_need_no_more_than_four_connections() {
     });
 }
 
-/// The role of a process under load; an ordinary run of this test does nothing.
+/// The entry point of the child process under load. Does nothing in a normal test run.
 #[test]
 fn loaded() {
     let Ok(url) = std::env::var(LEDGER) else { return };
@@ -112,7 +112,7 @@ fn loaded() {
                 Ok(parcel.filling)
             });
         let working = tokio::spawn(worker.run(acta::shutdown_signal()));
-        // 500 a second, half of them singly.
+        // Enqueue 500 jobs per second, half of them individually.
         let mut beats = tokio::time::interval(Duration::from_millis(100));
         for round in 0_usize.. {
             beats.tick().await;
@@ -129,7 +129,7 @@ fn loaded() {
     });
 }
 
-/// Pages of memory that a process has, times four: KiB.
+/// The resident set size in KiB, assuming 4 KiB pages.
 fn resident(child: &Child) -> usize {
     let statm = std::fs::read_to_string(format!("/proc/{}/statm", child.id())).unwrap();
     statm.split(' ').nth(1).unwrap().parse::<usize>().unwrap() * 4
@@ -152,7 +152,7 @@ fn stays_flat(url: &str) {
     let begun = Instant::now();
     let (mut early, mut late) = (0, 0);
     while begun.elapsed() < time {
-        assert!(child.try_wait().unwrap().is_none(), "it goes on");
+        assert!(child.try_wait().unwrap().is_none(), "the worker exited early");
         let part = if begun.elapsed() < time / 3 { &mut early } else { &mut late };
         *part = (*part).max(resident(&child));
         std::thread::sleep(Duration::from_millis(250));
@@ -164,8 +164,8 @@ fn stays_flat(url: &str) {
         "{newest} jobs, {waiting} of them waiting; at most {early} KiB in the first third of {time:?}, {late} KiB in the rest"
     );
     assert!(late <= early + early / 20 + 2_048, "{early} KiB, then {late} KiB");
-    assert!(newest >= (warm_up + time).as_secs() * 100, "{newest} jobs: it was hardly under load");
-    assert!(waiting < 5_000.max(newest / 20), "{waiting} jobs wait: it did not keep up");
+    assert!(newest >= (warm_up + time).as_secs() * 100, "load too low: only {newest} jobs");
+    assert!(waiting < 5_000.max(newest / 20), "the worker fell behind by {waiting} jobs");
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn memory_stays_flat_under_load_on_sqlite() {
     stays_flat(&format!("sqlite:{}", folder.path().join("acta.db").display()));
 }
 
-/// The number of the newest job, and how many still wait.
+/// The newest job's row number, and the number of unfinished jobs.
 fn progress(url: &str) -> (u64, u64) {
     runtime().block_on(async {
         let ledger = Ledger::open(url).await.unwrap();

@@ -1,4 +1,4 @@
-//! Workers show themselves in the ledger.
+//! Worker registration in the ledger.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use acta_core::vitals::{Activity, WorkerView};
 use tokio::sync::{Semaphore, mpsc};
 
 on_every_store! {
-    a_worker_is_listed_while_it_works_and_gone_when_it_has_ended,
-    an_idle_worker_goes_on_showing_itself_and_a_dropped_one_is_lost,
-    a_worker_of_a_queue_that_is_not_there_yet_is_listed_once_it_is,
-    minutes_tell_what_workers_do,
+    worker_is_listed_until_shutdown,
+    idle_worker_reports_and_dropped_worker_is_lost,
+    worker_registers_once_its_queue_exists,
+    throughput_reflects_completed_jobs,
 }
 
 async fn activity(bench: &Bench) -> Activity {
@@ -25,7 +25,7 @@ async fn workers(bench: &Bench) -> Vec<WorkerView> {
     activity(bench).await.workers
 }
 
-/// The workers, once they are as wanted; looks after every heartbeat that is answered.
+/// Waits until the worker list satisfies `is_wanted`, rechecking after each heartbeat.
 async fn until(bench: &Bench, is_wanted: impl Fn(&[WorkerView]) -> bool) -> Vec<WorkerView> {
     timely(async {
         loop {
@@ -40,8 +40,8 @@ async fn until(bench: &Bench, is_wanted: impl Fn(&[WorkerView]) -> bool) -> Vec<
     .await
 }
 
-/// A worker whose handlers tell that they run, and wait for a permit.
-fn patient(bench: &Bench, gate: &Arc<Semaphore>) -> (Worker, mpsc::UnboundedReceiver<u32>) {
+/// A worker whose handlers report that they started and then wait for a permit.
+fn gated_worker(bench: &Bench, gate: &Arc<Semaphore>) -> (Worker, mpsc::UnboundedReceiver<u32>) {
     let (sender, began) = mpsc::unbounded_channel();
     let gate = Arc::clone(gate);
     let worker = bench.worker().handle(move |order: Order, _: Context| {
@@ -55,11 +55,11 @@ fn patient(bench: &Bench, gate: &Arc<Semaphore>) -> (Worker, mpsc::UnboundedRece
     (worker, began)
 }
 
-async fn a_worker_is_listed_while_it_works_and_gone_when_it_has_ended(bench: Bench) {
+async fn worker_is_listed_until_shutdown(bench: Bench) {
     let gate = Arc::new(Semaphore::new(0));
     bench.ledger.enqueue_many(&[Order::new(1), Order::new(2)]).await.unwrap();
-    let (worker, mut began) = patient(&bench, &gate);
-    // So that what it runs is told soon.
+    let (worker, mut began) = gated_worker(&bench, &gate);
+    // A short heartbeat interval reports the running count promptly.
     let worker = worker.named("robot-7").version("4.5.6").concurrency(3).heartbeat(Duration::from_millis(20));
     let running = Running::start(worker);
     timely(began.recv()).await.unwrap();
@@ -72,9 +72,9 @@ async fn a_worker_is_listed_while_it_works_and_gone_when_it_has_ended(bench: Ben
     bench.pass(10);
     let view = until(&bench, |workers| workers[0].worker.seen_at > Bench::at(0)).await.remove(0);
     assert_eq!((view.worker.started_at, view.worker.seen_at), (Bench::at(0), Bench::at(10)), "by the ledger's clock");
-    let (other, _) = patient(&bench, &gate);
+    let (other, _) = gated_worker(&bench, &gate);
     let other = Running::start(other);
-    assert_ne!(until(&bench, |workers| workers.len() == 2).await[1].worker.card.id, *id_of(&view), "each is another");
+    assert_ne!(until(&bench, |workers| workers.len() == 2).await[1].worker.card.id, *id_of(&view), "ids must differ");
     gate.add_permits(2);
     running.end().await;
     assert_eq!(workers(&bench).await.len(), 1);
@@ -86,21 +86,21 @@ fn id_of(view: &WorkerView) -> &acta_core::Label {
     &view.worker.card.id
 }
 
-async fn an_idle_worker_goes_on_showing_itself_and_a_dropped_one_is_lost(bench: Bench) {
+async fn idle_worker_reports_and_dropped_worker_is_lost(bench: Bench) {
     bench.ledger.enqueue(&Order::new(1)).await.unwrap();
     let gate = Arc::new(Semaphore::new(1));
-    let (worker, mut began) = patient(&bench, &gate);
+    let (worker, mut began) = gated_worker(&bench, &gate);
     let task = tokio::spawn(worker.run(std::future::pending()));
     timely(began.recv()).await.unwrap();
     until(&bench, |workers| workers.len() == 1).await;
     if tokio::runtime::Handle::current().metrics().num_workers() == 1 {
-        // In a time that jumps.
+        // Only the single-threaded runtime has a paused clock, which makes these sleeps instant.
         bench.pass(60);
         tokio::time::sleep(Duration::from_secs(31)).await;
-        assert_eq!(workers(&bench).await[0].worker.seen_at, Bench::at(60), "idle as it is");
+        assert_eq!(workers(&bench).await[0].worker.seen_at, Bench::at(60), "an idle worker should still report");
         tokio::time::sleep(Duration::from_secs(28)).await;
         bench.pass(1);
-        assert_eq!(workers(&bench).await[0].worker.seen_at, Bench::at(60), "but seldom");
+        assert_eq!(workers(&bench).await[0].worker.seen_at, Bench::at(60), "an idle worker should report infrequently");
     }
     task.abort();
     let seen_at = workers(&bench).await[0].worker.seen_at;
@@ -110,11 +110,11 @@ async fn an_idle_worker_goes_on_showing_itself_and_a_dropped_one_is_lost(bench: 
     assert!(view.lost, "{view:?}");
 }
 
-async fn a_worker_of_a_queue_that_is_not_there_yet_is_listed_once_it_is(bench: Bench) {
+async fn worker_registers_once_its_queue_exists(bench: Bench) {
     let gate = Arc::new(Semaphore::new(1));
-    let (worker, mut began) = patient(&bench, &gate);
+    let (worker, mut began) = gated_worker(&bench, &gate);
     let running = Running::start(worker);
-    // It has tried in vain.
+    // The first heartbeat fails, because the queue does not exist.
     timely(bench.outage.until_called("heartbeat", 1)).await;
     bench.ledger.enqueue(&Order::new(1)).await.unwrap();
     timely(began.recv()).await.unwrap();
@@ -122,9 +122,9 @@ async fn a_worker_of_a_queue_that_is_not_there_yet_is_listed_once_it_is(bench: B
     running.end().await;
 }
 
-async fn minutes_tell_what_workers_do(bench: Bench) {
+async fn throughput_reflects_completed_jobs(bench: Bench) {
     let gate = Arc::new(Semaphore::new(100));
-    let (worker, mut began) = patient(&bench, &gate);
+    let (worker, mut began) = gated_worker(&bench, &gate);
     let orders: Vec<Order> = (0..100).map(Order::new).collect();
     bench.ledger.enqueue_many(&orders).await.unwrap();
     let running = Running::start(worker);

@@ -1,4 +1,4 @@
-//! Cancels, lost leases, outages.
+//! Cancellation, lost leases and outages.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,16 +12,16 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 on_every_store! {
-    a_requested_cancel_reaches_the_handler,
-    a_success_beats_a_cancel,
-    who_lost_the_lease_is_told_and_changes_nothing,
+    cancel_request_reaches_the_handler,
+    success_overrides_a_cancel_request,
+    handler_is_notified_and_fenced_after_losing_its_lease,
     an_outage_loses_no_result,
-    a_ledger_that_is_out_of_reach_at_the_start_is_waited_for,
-    an_outage_of_changes_is_bridged_by_looking,
+    worker_waits_for_an_unavailable_ledger_at_startup,
+    worker_polls_when_notifications_fail,
     long_jobs_keep_their_leases,
 }
 
-/// A job whose lease is so short that heartbeats come often.
+/// A job with a short lease, which makes heartbeats frequent.
 #[derive(Serialize, Deserialize)]
 struct Brief;
 
@@ -31,9 +31,9 @@ impl Job for Brief {
     const LEASE: Option<Duration> = Some(Duration::from_millis(90));
 }
 
-async fn a_requested_cancel_reaches_the_handler(bench: Bench) {
+async fn cancel_request_reaches_the_handler(bench: Bench) {
     let id = bench.ledger.enqueue(&Brief).await.unwrap().id;
-    let (sender, mut said) = mpsc::unbounded_channel();
+    let (sender, mut messages) = mpsc::unbounded_channel();
     let worker = bench.worker().handle(move |_: Brief, context: Context| {
         let sender = sender.clone();
         async move {
@@ -44,18 +44,18 @@ async fn a_requested_cancel_reaches_the_handler(bench: Bench) {
         }
     });
     let running = Running::start(worker);
-    assert_eq!(timely(said.recv()).await, Some(None));
+    assert_eq!(timely(messages.recv()).await, Some(None));
     let operated = bench.ledger.cancel(&id).await.unwrap();
     assert!(operated.cancel_requested);
-    assert_eq!(timely(said.recv()).await, Some(Some(StopReason::Cancel)));
+    assert_eq!(timely(messages.recv()).await, Some(Some(StopReason::Cancel)));
     running.end().await;
     assert_eq!(bench.state(&id).await, State::Cancelled);
     assert_eq!(bench.item(&id).await.exception.unwrap().message, "stopped half-way");
 }
 
-async fn a_success_beats_a_cancel(bench: Bench) {
+async fn success_overrides_a_cancel_request(bench: Bench) {
     let id = bench.ledger.enqueue(&Brief).await.unwrap().id;
-    let (sender, mut said) = mpsc::unbounded_channel();
+    let (sender, mut messages) = mpsc::unbounded_channel();
     let worker = bench.worker().handle(move |_: Brief, context: Context| {
         let sender = sender.clone();
         async move {
@@ -65,17 +65,17 @@ async fn a_success_beats_a_cancel(bench: Bench) {
         }
     });
     let running = Running::start(worker);
-    timely(said.recv()).await.unwrap();
+    timely(messages.recv()).await.unwrap();
     bench.ledger.cancel(&id).await.unwrap();
     timely(bench.outage.until_called("exchange", 1)).await;
     running.end().await;
     assert_eq!(bench.state(&id).await, State::Succeeded);
 }
 
-async fn who_lost_the_lease_is_told_and_changes_nothing(bench: Bench) {
+async fn handler_is_notified_and_fenced_after_losing_its_lease(bench: Bench) {
     let id = bench.ledger.prepare(&Order::new(1)).lease(Duration::from_millis(90)).enqueue().await.unwrap().id;
-    let (sender, mut said) = mpsc::unbounded_channel();
-    // Without a free slot it does not take its own job over.
+    let (sender, mut messages) = mpsc::unbounded_channel();
+    // With no free slot, the worker cannot reclaim its own job.
     let worker = bench.worker().concurrency(1).handle(move |_: Order, context: Context| {
         let sender = sender.clone();
         async move {
@@ -88,14 +88,14 @@ async fn who_lost_the_lease_is_told_and_changes_nothing(bench: Bench) {
         }
     });
     let running = Running::start(worker);
-    assert_eq!(timely(said.recv()).await.unwrap(), "begins");
-    // Long after the lease: somebody else takes over and is done, and only then do heartbeats come through.
+    assert_eq!(timely(messages.recv()).await.unwrap(), "begins");
+    // Fail heartbeats while the lease expires and another worker claims and completes the job.
     bench.outage.fail("heartbeat", 2);
     bench.pass(60);
     let namespace: acta_core::Namespace = "orders".parse().unwrap();
     let taken = timely(async {
         loop {
-            // The maintenance of the worker may have put it back, and a heartbeat may have come before.
+            // Retry, because the worker's maintenance or a heartbeat may have changed the job first.
             let claim = Claim::one(namespace.clone(), Label::new("robot", "other").unwrap());
             if let ClaimOutcome::Claimed(jobs) = bench.ledger.store().claim(claim).await.unwrap().outcome {
                 return jobs;
@@ -113,8 +113,8 @@ async fn who_lost_the_lease_is_told_and_changes_nothing(bench: Bench) {
     }];
     bench.ledger.store().settle(Wave { namespace, settlements }).await.unwrap().remove(0).unwrap();
     let settled = bench.item(&id).await;
-    assert_eq!(timely(said.recv()).await.unwrap(), "Lost");
-    let late = timely(said.recv()).await.unwrap();
+    assert_eq!(timely(messages.recv()).await.unwrap(), "Lost");
+    let late = timely(messages.recv()).await.unwrap();
     assert!(late.contains("lease lost"), "{late}");
     running.end().await;
     assert_eq!(bench.item(&id).await, settled);
@@ -127,8 +127,8 @@ async fn an_outage_loses_no_result(bench: Bench) {
     let added = bench.ledger.enqueue_many(&orders).await.unwrap();
     let runs = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&runs);
-    for verb in ["exchange", "claim", "settle", "heartbeat", "changed", "recover", "prune", "define"] {
-        bench.outage.fail(verb, 3);
+    for operation in ["exchange", "claim", "settle", "heartbeat", "changed", "recover", "prune", "define"] {
+        bench.outage.fail(operation, 3);
     }
     let worker = bench.worker().concurrency(4).handle(move |_: Order, _: Context| {
         counted.fetch_add(1, Ordering::SeqCst);
@@ -139,10 +139,10 @@ async fn an_outage_loses_no_result(bench: Bench) {
         bench.until(&added.id, State::Succeeded).await;
     }
     running.end().await;
-    assert_eq!(runs.load(Ordering::SeqCst), 20, "each ran once");
+    assert_eq!(runs.load(Ordering::SeqCst), 20, "each job should run once");
 }
 
-async fn a_ledger_that_is_out_of_reach_at_the_start_is_waited_for(bench: Bench) {
+async fn worker_waits_for_an_unavailable_ledger_at_startup(bench: Bench) {
     bench.outage.fail("claim", 5);
     bench.outage.fail("define", 1);
     let (sender, mut ran) = mpsc::unbounded_channel();
@@ -157,7 +157,7 @@ async fn a_ledger_that_is_out_of_reach_at_the_start_is_waited_for(bench: Bench) 
     running.end().await;
 }
 
-async fn an_outage_of_changes_is_bridged_by_looking(bench: Bench) {
+async fn worker_polls_when_notifications_fail(bench: Bench) {
     bench.outage.fail("changed", usize::MAX);
     let (sender, mut ran) = mpsc::unbounded_channel();
     let worker = bench.worker().handle(move |order: Order, _: Context| {
@@ -186,13 +186,13 @@ async fn long_jobs_keep_their_leases(bench: Bench) {
     let running = Running::start(worker);
     assert_eq!(timely(began.recv()).await, Some(1));
     for _ in 0..10 {
-        // Two thirds of a lease at a time.
+        // Advance by two thirds of the lease.
         bench.clock.advance_ms(60);
         timely(bench.outage.until_called_again("heartbeat", 2)).await;
     }
     end.send(true).unwrap();
     running.end().await;
-    assert!(began.recv().await.is_none(), "nobody else got it");
+    assert!(began.recv().await.is_none(), "the job should not be claimed again");
     let item = bench.item(&id).await;
     assert_eq!((item.fence, item.attempts, bench.state(&id).await), (Some(1), 1, State::Succeeded));
 }

@@ -1,4 +1,4 @@
-//! What an observed store counts.
+//! The metrics that an instrumented store records.
 
 use crate::common;
 
@@ -11,7 +11,7 @@ use metrics::{
     Counter, CounterFn, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
 
-/// Keeps sums of counters, and how many values histograms got.
+/// Records counter totals and histogram sample counts.
 #[derive(Clone, Default)]
 struct Sums(Arc<Mutex<BTreeMap<String, u64>>>);
 

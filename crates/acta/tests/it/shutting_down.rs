@@ -1,4 +1,4 @@
-//! Shutdowns: within the grace, beyond it, beyond everything.
+//! Worker shutdown within and after the grace period.
 
 use std::time::Duration;
 
@@ -7,13 +7,13 @@ use acta::{Context, JobError, State, StopReason};
 use tokio::sync::{mpsc, watch};
 
 on_every_store! {
-    running_jobs_finish_within_the_grace_and_nothing_new_begins,
-    after_the_grace_handlers_are_told_and_their_jobs_are_given_back,
-    who_does_not_return_is_left_and_its_lease_lapses,
-    an_idle_worker_ends_at_once,
+    grace_period_finishes_running_jobs_and_claims_none,
+    jobs_are_stopped_and_released_after_the_grace_period,
+    unresponsive_handler_is_aborted_and_its_lease_expires,
+    idle_worker_stops_immediately,
 }
 
-async fn running_jobs_finish_within_the_grace_and_nothing_new_begins(bench: Bench) {
+async fn grace_period_finishes_running_jobs_and_claims_none(bench: Bench) {
     let first = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
     let (sender, mut began) = mpsc::unbounded_channel();
     let (go, going) = watch::channel(false);
@@ -22,7 +22,7 @@ async fn running_jobs_finish_within_the_grace_and_nothing_new_begins(bench: Benc
         async move {
             sender.send(order.number)?;
             going.wait_for(|going| *going).await?;
-            assert!(!context.is_cancelled(), "nobody hurries it");
+            assert!(!context.is_cancelled(), "no stop signal is expected during the grace period");
             Ok(())
         }
     });
@@ -37,9 +37,9 @@ async fn running_jobs_finish_within_the_grace_and_nothing_new_begins(bench: Benc
     assert!(began.recv().await.is_none());
 }
 
-async fn after_the_grace_handlers_are_told_and_their_jobs_are_given_back(bench: Bench) {
+async fn jobs_are_stopped_and_released_after_the_grace_period(bench: Bench) {
     let id = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
-    let (sender, mut said) = mpsc::unbounded_channel();
+    let (sender, mut messages) = mpsc::unbounded_channel();
     let worker = bench.worker().handle(move |_: Order, context: Context| {
         let sender = sender.clone();
         async move {
@@ -49,15 +49,19 @@ async fn after_the_grace_handlers_are_told_and_their_jobs_are_given_back(bench: 
         }
     });
     let mut running = Running::start(worker.grace(Duration::from_millis(20)).notice(Duration::from_secs(30)));
-    assert_eq!(timely(said.recv()).await, Some(None));
+    assert_eq!(timely(messages.recv()).await, Some(None));
     running.stop();
-    assert_eq!(timely(said.recv()).await, Some(Some(StopReason::Stop)));
+    assert_eq!(timely(messages.recv()).await, Some(Some(StopReason::Stop)));
     running.end().await;
     let item = bench.item(&id).await;
-    assert_eq!((bench.state(&id).await, item.attempts, item.exception), (State::Ready, 0, None), "at no cost");
+    assert_eq!(
+        (bench.state(&id).await, item.attempts, item.exception),
+        (State::Ready, 0, None),
+        "a release should not use an attempt"
+    );
 }
 
-async fn who_does_not_return_is_left_and_its_lease_lapses(bench: Bench) {
+async fn unresponsive_handler_is_aborted_and_its_lease_expires(bench: Bench) {
     let id = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
     let (sender, mut began) = mpsc::unbounded_channel();
     let worker = bench.worker().handle(move |_: Order, _: Context| {
@@ -72,8 +76,8 @@ async fn who_does_not_return_is_left_and_its_lease_lapses(bench: Bench) {
     timely(began.recv()).await.unwrap();
     running.stop();
     running.end().await;
-    assert_eq!(bench.state(&id).await, State::Claimed, "nobody says that it was given back");
-    assert!(began.recv().await.is_none(), "it is gone");
+    assert_eq!(bench.state(&id).await, State::Claimed, "an aborted job should not be released");
+    assert!(began.recv().await.is_none(), "the handler should be dropped");
     bench.pass(61);
     let (sender, mut ran) = mpsc::unbounded_channel();
     let worker = bench.worker().handle(move |_: Order, context: Context| {
@@ -85,7 +89,7 @@ async fn who_does_not_return_is_left_and_its_lease_lapses(bench: Bench) {
     running.end().await;
 }
 
-async fn an_idle_worker_ends_at_once(bench: Bench) {
+async fn idle_worker_stops_immediately(bench: Bench) {
     let worker = bench.worker().handle(|_: Order, _: Context| async { Ok(()) });
     let running = Running::start(worker.poll(Duration::from_hours(24)));
     timely(bench.outage.until_called("changed", 1)).await;

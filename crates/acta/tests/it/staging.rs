@@ -1,4 +1,4 @@
-//! Jobs staged in the application's own transaction, by each driver, and carried by a relay.
+//! Staging jobs in the outbox with each driver, and relaying them.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -39,8 +39,8 @@ fn orders(numbers: impl IntoIterator<Item = u32>) -> Vec<Ship> {
     numbers.into_iter().map(|order| Ship { order }).collect()
 }
 
-/// Carries what is there; every item that the ledger has then, oldest first.
-async fn carried(source: &str, folder: &Path) -> Vec<Item> {
+/// Relays all staged rows and returns the ledger's items, oldest first.
+async fn relayed(source: &str, folder: &Path) -> Vec<Item> {
     let ledger = Ledger::open(&format!("sqlite:{}", folder.join("acta.db").display())).await.unwrap();
     ledger.define::<Ship>().await.unwrap();
     let source = outbox::open(source, &TableName::default()).unwrap();
@@ -51,16 +51,16 @@ async fn carried(source: &str, folder: &Path) -> Vec<Item> {
     page.jobs.iter().rev().map(|found| Item::new(&found.namespace, &found.job)).collect()
 }
 
-/// As the type of the job says, and in the order of staging.
+/// Asserts that the items have the job type's settings and are in staging order.
 fn check(items: &[Item], numbers: impl IntoIterator<Item = u32>) {
     let numbers: Vec<u32> = numbers.into_iter().collect();
     assert_eq!(items.len(), numbers.len());
     for (item, number) in items.iter().zip(numbers) {
-        let told = serde_json::to_value(item).unwrap();
-        assert_eq!(told["payload"]["order"], number);
-        assert_eq!((&told["name"], &told["lane"], &told["maxAttempts"]), (&"ship".into(), &"north".into(), &4.into()));
+        let json = serde_json::to_value(item).unwrap();
+        assert_eq!(json["payload"]["order"], number);
+        assert_eq!((&json["name"], &json["lane"], &json["maxAttempts"]), (&"ship".into(), &"north".into(), &4.into()));
         assert_eq!(
-            (&told["key"], &told["dedupKey"]),
+            (&json["key"], &json["dedupKey"]),
             (&format!("INV-{number}").into(), &format!("order {number}").into())
         );
     }
@@ -86,7 +86,7 @@ fn mysql_shop() -> mariadb::Database {
 }
 
 #[tokio::test]
-async fn by_rusqlite() {
+async fn stages_with_rusqlite() {
     let folder = tempfile::tempdir().unwrap();
     let (source, path) = sqlite_shop(folder.path());
     let mut db = rusqlite::Connection::open(path).unwrap();
@@ -94,14 +94,14 @@ async fn by_rusqlite() {
     let committed = db.transaction().unwrap();
     outbox.blocking_stage_in(&committed, &orders(1..4)).unwrap();
     committed.commit().unwrap();
-    let given_up = db.transaction().unwrap();
-    outbox.blocking_stage_in(&given_up, &orders([9])).unwrap();
-    given_up.rollback().unwrap();
-    check(&carried(&source, folder.path()).await, 1..4);
+    let rolled_back = db.transaction().unwrap();
+    outbox.blocking_stage_in(&rolled_back, &orders([9])).unwrap();
+    rolled_back.rollback().unwrap();
+    check(&relayed(&source, folder.path()).await, 1..4);
 }
 
 #[tokio::test]
-async fn by_sqlx_on_sqlite() {
+async fn stages_with_sqlx_on_sqlite() {
     let folder = tempfile::tempdir().unwrap();
     let (source, path) = sqlite_shop(folder.path());
     let mut db = sqlx::SqliteConnection::connect(path.to_str().unwrap()).await.unwrap();
@@ -110,14 +110,14 @@ async fn by_sqlx_on_sqlite() {
     outbox.stage_in(&mut *committed, &Ship { order: 1 }).await.unwrap();
     outbox.stage_many_in(&mut *committed, &orders(2..4)).await.unwrap();
     committed.commit().await.unwrap();
-    let mut given_up = db.begin().await.unwrap();
-    outbox.stage_in(&mut *given_up, &Ship { order: 9 }).await.unwrap();
-    given_up.rollback().await.unwrap();
-    check(&carried(&source, folder.path()).await, 1..4);
+    let mut rolled_back = db.begin().await.unwrap();
+    outbox.stage_in(&mut *rolled_back, &Ship { order: 9 }).await.unwrap();
+    rolled_back.rollback().await.unwrap();
+    check(&relayed(&source, folder.path()).await, 1..4);
 }
 
 #[tokio::test]
-async fn by_sqlx_on_postgres() {
+async fn stages_with_sqlx_on_postgres() {
     let folder = tempfile::tempdir().unwrap();
     let shop = postgres_shop();
     let mut db = sqlx::PgConnection::connect(&shop.url()).await.unwrap();
@@ -126,14 +126,14 @@ async fn by_sqlx_on_postgres() {
     outbox.stage_in(&mut *committed, &Ship { order: 1 }).await.unwrap();
     outbox.stage_many_in(&mut *committed, &orders(2..4)).await.unwrap();
     committed.commit().await.unwrap();
-    let mut given_up = db.begin().await.unwrap();
-    outbox.stage_in(&mut *given_up, &Ship { order: 9 }).await.unwrap();
-    given_up.rollback().await.unwrap();
-    check(&carried(&shop.url(), folder.path()).await, 1..4);
+    let mut rolled_back = db.begin().await.unwrap();
+    outbox.stage_in(&mut *rolled_back, &Ship { order: 9 }).await.unwrap();
+    rolled_back.rollback().await.unwrap();
+    check(&relayed(&shop.url(), folder.path()).await, 1..4);
 }
 
 #[tokio::test]
-async fn by_tokio_postgres() {
+async fn stages_with_tokio_postgres() {
     let folder = tempfile::tempdir().unwrap();
     let shop = postgres_shop();
     let (mut client, connection) = tokio_postgres::connect(&shop.url(), tokio_postgres::NoTls).await.unwrap();
@@ -142,14 +142,14 @@ async fn by_tokio_postgres() {
     let mut committed = client.transaction().await.unwrap();
     outbox.stage_many_in(&mut committed, &orders(1..4)).await.unwrap();
     committed.commit().await.unwrap();
-    let mut given_up = client.transaction().await.unwrap();
-    outbox.stage_in(&mut given_up, &Ship { order: 9 }).await.unwrap();
-    given_up.rollback().await.unwrap();
-    check(&carried(&shop.url(), folder.path()).await, 1..4);
+    let mut rolled_back = client.transaction().await.unwrap();
+    outbox.stage_in(&mut rolled_back, &Ship { order: 9 }).await.unwrap();
+    rolled_back.rollback().await.unwrap();
+    check(&relayed(&shop.url(), folder.path()).await, 1..4);
 }
 
 #[tokio::test]
-async fn by_sqlx_on_mysql() {
+async fn stages_with_sqlx_on_mysql() {
     let folder = tempfile::tempdir().unwrap();
     let shop = mysql_shop();
     let mut db = sqlx::MySqlConnection::connect(&shop.url()).await.unwrap();
@@ -158,14 +158,14 @@ async fn by_sqlx_on_mysql() {
     outbox.stage_in(&mut *committed, &Ship { order: 1 }).await.unwrap();
     outbox.stage_many_in(&mut *committed, &orders(2..4)).await.unwrap();
     committed.commit().await.unwrap();
-    let mut given_up = db.begin().await.unwrap();
-    outbox.stage_in(&mut *given_up, &Ship { order: 9 }).await.unwrap();
-    given_up.rollback().await.unwrap();
-    check(&carried(&shop.url(), folder.path()).await, 1..4);
+    let mut rolled_back = db.begin().await.unwrap();
+    outbox.stage_in(&mut *rolled_back, &Ship { order: 9 }).await.unwrap();
+    rolled_back.rollback().await.unwrap();
+    check(&relayed(&shop.url(), folder.path()).await, 1..4);
 }
 
 #[tokio::test]
-async fn by_mysql_async() {
+async fn stages_with_mysql_async() {
     use mysql_async::prelude::Queryable as _;
     let folder = tempfile::tempdir().unwrap();
     let shop = mysql_shop();
@@ -174,24 +174,24 @@ async fn by_mysql_async() {
     let mut committed = conn.start_transaction(mysql_async::TxOpts::default()).await.unwrap();
     outbox.stage_many_in(&mut committed, &orders(1..3)).await.unwrap();
     committed.commit().await.unwrap();
-    let mut given_up = conn.start_transaction(mysql_async::TxOpts::default()).await.unwrap();
-    outbox.stage_in(&mut given_up, &Ship { order: 9 }).await.unwrap();
-    given_up.rollback().await.unwrap();
-    // In a transaction that was begun by hand.
+    let mut rolled_back = conn.start_transaction(mysql_async::TxOpts::default()).await.unwrap();
+    outbox.stage_in(&mut rolled_back, &Ship { order: 9 }).await.unwrap();
+    rolled_back.rollback().await.unwrap();
+    // Also stage in a transaction started with plain SQL.
     conn.query_drop("BEGIN").await.unwrap();
     outbox.stage_in(&mut conn, &Ship { order: 3 }).await.unwrap();
     conn.query_drop("COMMIT").await.unwrap();
-    check(&carried(&shop.url(), folder.path()).await, 1..4);
+    check(&relayed(&shop.url(), folder.path()).await, 1..4);
     conn.disconnect().await.unwrap();
 }
 
-/// A relay in the staging process needs no look of its own: it is woken behind the commit.
+/// A relay in the staging process can be woken after the commit instead of polling.
 #[tokio::test]
-async fn a_relay_of_the_same_process_is_woken() {
+async fn waker_triggers_an_immediate_poll() {
     let folder = tempfile::tempdir().unwrap();
     let (source, path) = sqlite_shop(folder.path());
     let ledger = Ledger::open(&format!("sqlite:{}", folder.path().join("acta.db").display())).await.unwrap();
-    // Once there was nothing, it is the waker or nobody.
+    // With this interval, only the waker can trigger a poll during the test.
     let relay = Relay::new(&ledger)
         .look_every(std::time::Duration::from_mins(10))
         .source(outbox::open(&source, &TableName::default()).unwrap());
@@ -210,15 +210,15 @@ async fn a_relay_of_the_same_process_is_woken() {
                 tokio::time::sleep(std::time::Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(std::time::Duration::from_mins(1), arrives).await.expect("nobody has woken it");
+        tokio::time::timeout(std::time::Duration::from_mins(1), arrives).await.expect("the relay was not woken");
     }
     drop(stop);
     running.await.unwrap().unwrap();
 }
 
-/// A job that no ledger would take is refused while the application can still do something about it; its transaction goes on.
+/// The application's transaction stays usable after the rejection.
 #[tokio::test]
-async fn what_is_wrong_is_refused_where_it_is_staged() {
+async fn invalid_job_is_rejected_at_staging() {
     #[derive(Serialize, Deserialize)]
     struct Wrong;
     impl Job for Wrong {
@@ -237,5 +237,5 @@ async fn what_is_wrong_is_refused_where_it_is_staged() {
     assert!(refusal.to_string().contains("lane"), "{refusal}");
     Outbox::default().blocking_stage_in(&transaction, &orders([1])).unwrap();
     transaction.commit().unwrap();
-    check(&carried(&source, folder.path()).await, [1]);
+    check(&relayed(&source, folder.path()).await, [1]);
 }

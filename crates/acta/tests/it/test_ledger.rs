@@ -1,4 +1,4 @@
-//! What the library offers to tests of applications.
+//! The `TestLedger` helper for application tests.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ fn welcome(to: &str) -> Welcome {
     Welcome { to: to.into() }
 }
 
-/// What an application would have: its first mail makes a second, which waits a day.
+/// A sample worker whose welcome mail schedules a reminder for the next day.
 fn mailer(test: &TestLedger) -> Worker {
     let ledger = test.ledger().clone();
     Worker::new(test.ledger(), "mails")
@@ -54,7 +54,7 @@ fn mailer(test: &TestLedger) -> Worker {
 }
 
 #[tokio::test]
-async fn handlers_run_when_the_test_says_so_and_time_is_the_test_s() {
+async fn test_controls_handlers_and_time() {
     let test = TestLedger::new();
     let worker = mailer(&test);
     assert!(test.enqueued::<Welcome>().await.unwrap().is_empty());
@@ -67,7 +67,7 @@ async fn handlers_run_when_the_test_says_so_and_time_is_the_test_s() {
     assert_eq!((ran.len(), &ran[0]), (2, &(id.clone(), Outcome::Succeeded(None))));
     assert_eq!(test.state(&id).await.unwrap(), State::Succeeded);
     assert_eq!(test.enqueued::<Remind>().await.unwrap(), [Remind { to: "ada".into() }, Remind { to: "bob".into() }]);
-    assert!(test.run(&worker).await.unwrap().is_empty(), "the rest is for tomorrow");
+    assert!(test.run(&worker).await.unwrap().is_empty(), "the reminders are not due yet");
 
     let before = test.now();
     test.advance(Duration::from_hours(24));
@@ -81,7 +81,7 @@ async fn handlers_run_when_the_test_says_so_and_time_is_the_test_s() {
 }
 
 #[tokio::test]
-async fn failures_and_panics_are_what_they_are_to_a_worker() {
+async fn failures_and_panics_match_a_real_worker() {
     let test = TestLedger::new();
     let worker = mailer(&test);
     for to in ["nobody", "panic"] {

@@ -1,4 +1,4 @@
-//! Jobs in the application's own transaction: the same scenarios with every driver, on the real databases.
+//! Transactional enqueue, with the same scenarios for every driver against real databases.
 
 mod postgres;
 mod refused;
@@ -12,14 +12,13 @@ use acta::{Context, Job, JobError, JobId, Ledger, State, Worker};
 use acta_core::store::{Enqueue, NewJob, QueueFilter};
 use acta_core::{Name, audit};
 use serde::{Deserialize, Serialize};
-use shop::{Place, Shop};
+use shop::{Shop, TestDb};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// What did not happen by then does not happen.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// What must not happen has had so long to happen: some thirty polls.
-const WHILE: Duration = Duration::from_millis(300);
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to wait before concluding that a job will not run: about thirty polls.
+const QUIET_PERIOD: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Ship {
@@ -56,14 +55,14 @@ fn ship(customer: &str, order: u32) -> Ship {
     Ship { order, customer: customer.into(), by: None }
 }
 
-/// A worker of the queue, and what its handler has run, in order.
-struct Crew {
+/// A running worker and the orders that it has processed, in sequence.
+struct TestWorker {
     ran: Arc<Mutex<Vec<u32>>>,
     stop: oneshot::Sender<()>,
     task: JoinHandle<acta::Result<()>>,
 }
 
-impl Crew {
+impl TestWorker {
     fn start(ledger: &Ledger, poll: Duration) -> Self {
         let ran = Arc::new(Mutex::new(Vec::new()));
         let kept = Arc::clone(&ran);
@@ -87,14 +86,14 @@ impl Crew {
         self.ran.lock().unwrap().clone()
     }
 
-    /// Waits until it has run so many.
+    /// Waits until `count` jobs have run.
     async fn until(&self, count: usize) -> Vec<u32> {
         let ran = async {
             while self.ran().len() < count {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, ran).await.unwrap_or_else(|_| panic!("it has run {:?}", self.ran()));
+        tokio::time::timeout(TIMEOUT, ran).await.unwrap_or_else(|_| panic!("timed out after running {:?}", self.ran()));
         self.ran()
     }
 
@@ -109,7 +108,7 @@ async fn state(ledger: &Ledger, id: &JobId) -> State {
     ledger.job(id).await.unwrap().job.standing.state
 }
 
-/// How many jobs there are. On the way: the ledger contradicts itself nowhere.
+/// Counts the ledger's jobs and checks its invariants.
 async fn jobs(ledger: &Ledger) -> u64 {
     let mut jobs = 0;
     for (queue, tallies) in ledger.store().queues(QueueFilter::default()).await.unwrap().queues {
@@ -120,13 +119,13 @@ async fn jobs(ledger: &Ledger) -> u64 {
     jobs
 }
 
-async fn a_committed_job_is_there_with_its_order<S: Shop>(place: Place) {
-    let (ledger, mut shop) = (place.ledger().await, S::open(&place).await);
+async fn job_commits_with_application_data<S: Shop>(db: TestDb) {
+    let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
     shop.begin().await;
     shop.order(1).await;
     let (added, wake) = shop.enqueue(&ledger, &ship("ada", 1)).await.unwrap();
     assert!(added.created && !added.payload_differs);
-    assert!(ledger.job(&added.id).await.unwrap_err().is_not_found(), "nobody sees it yet");
+    assert!(ledger.job(&added.id).await.unwrap_err().is_not_found(), "visible before the commit");
     shop.commit().await;
     wake.send().await;
     assert_eq!((shop.orders().await, jobs(&ledger).await), (1, 1));
@@ -134,67 +133,67 @@ async fn a_committed_job_is_there_with_its_order<S: Shop>(place: Place) {
     assert_eq!(job.identity.payload.as_str(), r#"{"order":1,"customer":"ada","by":null}"#);
     assert_eq!((job.identity.lane.unwrap().as_str(), job.standing.max_attempts), ("ada", 3));
     assert_eq!(job.identity.dedup_key.unwrap().as_str(), "order-1");
-    let crew = Crew::quick(&ledger);
-    assert_eq!(crew.until(1).await, [1]);
-    crew.end().await;
+    let runner = TestWorker::quick(&ledger);
+    assert_eq!(runner.until(1).await, [1]);
+    runner.end().await;
     assert_eq!(state(&ledger, &added.id).await, State::Succeeded);
     assert_eq!(jobs(&ledger).await, 1);
 }
 
-async fn one_that_rolls_back_leaves_nothing<S: Shop>(place: Place) {
-    let (ledger, mut shop) = (place.ledger().await, S::open(&place).await);
+async fn rollback_discards_the_job<S: Shop>(db: TestDb) {
+    let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
     shop.begin().await;
     shop.order(1).await;
     let (gone, _wake) = shop.enqueue(&ledger, &ship("ada", 1)).await.unwrap();
     shop.rollback().await;
     assert_eq!((shop.orders().await, jobs(&ledger).await), (0, 0));
     assert!(ledger.job(&gone.id).await.unwrap_err().is_not_found());
-    // Its key is free, its lane is empty, and its definition is registered all the same.
+    // After the rollback the key and lane are free, and the definition still gets registered.
     let added = ledger.enqueue(&ship("ada", 1)).await.unwrap();
     assert!(added.created && added.state == State::Ready, "{added:?}");
     assert_eq!(ledger.job(&added.id).await.unwrap().job.standing.max_attempts, 3);
-    let crew = Crew::quick(&ledger);
-    assert_eq!(crew.until(1).await, [1]);
-    crew.end().await;
+    let runner = TestWorker::quick(&ledger);
+    assert_eq!(runner.until(1).await, [1]);
+    runner.end().await;
     assert_eq!(jobs(&ledger).await, 1);
 }
 
-async fn no_handler_starts_before_the_commit<S: Shop>(place: Place) {
-    let (ledger, mut shop) = (place.ledger().await, S::open(&place).await);
-    let crew = Crew::quick(&ledger);
+async fn no_handler_starts_before_the_commit<S: Shop>(db: TestDb) {
+    let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
+    let runner = TestWorker::quick(&ledger);
     ledger.enqueue(&ship("ada", 1)).await.unwrap();
-    crew.until(1).await;
+    runner.until(1).await;
     shop.begin().await;
     shop.order(2).await;
     let (added, wake) = shop.enqueue(&ledger, &ship("ada", 2)).await.unwrap();
-    tokio::time::sleep(WHILE).await;
-    assert_eq!(crew.ran(), [1], "the worker is there, and sees nothing");
+    tokio::time::sleep(QUIET_PERIOD).await;
+    assert_eq!(runner.ran(), [1], "the uncommitted job must not run");
     shop.commit().await;
     wake.send().await;
-    assert_eq!(crew.until(2).await, [1, 2]);
-    crew.end().await;
+    assert_eq!(runner.until(2).await, [1, 2]);
+    runner.end().await;
     assert_eq!(state(&ledger, &added.id).await, State::Succeeded);
 }
 
-/// Workers that would look by themselves in a minute, in this process and in another one.
-async fn waiting_workers_start_at_once<S: Shop>(place: Place) {
-    let (ledger, other, mut shop) = (place.ledger().await, place.ledger().await, S::open(&place).await);
+/// Covers workers on the same and on a separate ledger handle, both with a one-minute poll interval.
+async fn wake_starts_idle_workers<S: Shop>(db: TestDb) {
+    let (ledger, other, mut shop) = (db.ledger().await, db.ledger().await, S::open(&db).await);
     for (order, at) in [(1, &ledger), (2, &other)] {
-        let crew = Crew::start(at, Duration::from_mins(1));
-        // It has found nothing, and listens.
-        tokio::time::sleep(WHILE).await;
+        let runner = TestWorker::start(at, Duration::from_mins(1));
+        // Let the worker become idle.
+        tokio::time::sleep(QUIET_PERIOD).await;
         shop.begin().await;
         shop.order(order).await;
         let (_, wake) = shop.enqueue(&ledger, &ship("ada", order)).await.unwrap();
         shop.commit().await;
         wake.send().await;
-        assert_eq!(crew.until(1).await, [order]);
-        crew.end().await;
+        assert_eq!(runner.until(1).await, [order]);
+        runner.end().await;
     }
 }
 
-async fn a_second_job_of_a_key_is_answered_with_the_first<S: Shop>(place: Place) {
-    let (ledger, mut shop) = (place.ledger().await, S::open(&place).await);
+async fn duplicate_returns_the_existing_job<S: Shop>(db: TestDb) {
+    let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
     let first = ledger.enqueue(&ship("ada", 1)).await.unwrap();
     shop.begin().await;
     shop.order(1).await;
@@ -203,24 +202,24 @@ async fn a_second_job_of_a_key_is_answered_with_the_first<S: Shop>(place: Place)
     assert_eq!(again.state, State::Ready);
     let other = Ship { by: Some("plane".into()), ..ship("ada", 1) };
     let two = ship("ada", 2);
-    let (answers, _wake) = shop.enqueue_many(&ledger, &[two.clone(), other, two]).await.unwrap();
-    assert_eq!(answers.iter().map(|answer| answer.created).collect::<Vec<_>>(), [true, false, false]);
-    assert_eq!((&answers[1].id, answers[1].payload_differs), (&first.id, true));
-    assert_eq!((&answers[2].id, answers[2].payload_differs), (&answers[0].id, false));
+    let (results, _wake) = shop.enqueue_many(&ledger, &[two.clone(), other, two]).await.unwrap();
+    assert_eq!(results.iter().map(|result| result.created).collect::<Vec<_>>(), [true, false, false]);
+    assert_eq!((&results[1].id, results[1].payload_differs), (&first.id, true));
+    assert_eq!((&results[2].id, results[2].payload_differs), (&results[0].id, false));
     shop.commit().await;
     assert_eq!(jobs(&ledger).await, 2);
-    let crew = Crew::quick(&ledger);
-    crew.until(2).await;
-    crew.end().await;
-    // One that has ended holds its key, too.
+    let runner = TestWorker::quick(&ledger);
+    runner.until(2).await;
+    runner.end().await;
+    // A finished job still reserves its key.
     shop.begin().await;
     let (ended, _wake) = shop.enqueue(&ledger, &ship("ada", 1)).await.unwrap();
     shop.commit().await;
     assert_eq!((ended.id, ended.created, ended.state), (first.id, false, State::Succeeded));
 }
 
-async fn jobs_of_a_lane_keep_their_order<S: Shop>(place: Place) {
-    let (ledger, mut shop) = (place.ledger().await, S::open(&place).await);
+async fn jobs_of_a_lane_keep_their_order<S: Shop>(db: TestDb) {
+    let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
     ledger.enqueue(&ship("ada", 1)).await.unwrap();
     shop.begin().await;
     shop.order(2).await;
@@ -229,18 +228,18 @@ async fn jobs_of_a_lane_keep_their_order<S: Shop>(place: Place) {
     shop.commit().await;
     ledger.enqueue(&ship("ada", 5)).await.unwrap();
     assert_eq!(state(&ledger, &added[1].id).await, State::Blocked);
-    let crew = Crew::quick(&ledger);
-    crew.until(5).await;
-    let ran = crew.end().await;
+    let runner = TestWorker::quick(&ledger);
+    runner.until(5).await;
+    let ran = runner.end().await;
     let of_ada: Vec<u32> = ran.iter().copied().filter(|order| *order != 4).collect();
     assert_eq!(of_ada, [1, 2, 3, 5], "{ran:?}");
     assert_eq!(state(&ledger, &bob.id).await, State::Succeeded);
     assert_eq!(jobs(&ledger).await, 5);
 }
 
-/// The first that the ledger ever hears of the type, queue and lane, from a transaction that has written already.
-async fn the_first_of_a_type_may_come_in_a_transaction<S: Shop>(place: Place) {
-    let (ledger, mut shop) = (place.ledger().await, S::open(&place).await);
+/// The job type, queue and lane are all new, and the transaction has already written.
+async fn first_enqueue_registers_the_definition<S: Shop>(db: TestDb) {
+    let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
     shop.begin().await;
     shop.order(1).await;
     let began = std::time::Instant::now();
@@ -249,18 +248,18 @@ async fn the_first_of_a_type_may_come_in_a_transaction<S: Shop>(place: Place) {
     wake.send().await;
     assert!(
         began.elapsed() < Duration::from_secs(4),
-        "nothing waits for the caller's own commit: {:?}",
+        "registration must not wait for the caller's commit: {:?}",
         began.elapsed()
     );
-    // Somebody who knows the name alone gets what the type says.
+    // A job enqueued by name gets the type's settings.
     let job = NewJob { name: Some(Name::new("name", "ship").unwrap()), ..NewJob::new(acta::Json::null()) };
     let enqueue = Enqueue { namespace: "orders".parse().unwrap(), jobs: vec![job] };
     let added = ledger.store().enqueue(enqueue).await.unwrap().remove(0);
     assert_eq!(ledger.job(&added.id).await.unwrap().job.standing.max_attempts, 3);
 }
 
-async fn what_is_refused_leaves_the_transaction_as_it_was<S: Shop>(place: Place) {
-    let (ledger, mut shop) = (place.ledger().await, S::open(&place).await);
+async fn rejected_job_leaves_the_transaction_usable<S: Shop>(db: TestDb) {
+    let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
     shop.begin().await;
     shop.order(1).await;
     let fault = shop.enqueue(&ledger, &ship(&"x".repeat(600), 1)).await.unwrap_err();
@@ -270,7 +269,7 @@ async fn what_is_refused_leaves_the_transaction_as_it_was<S: Shop>(place: Place)
     let (none, _wake) = shop.enqueue_many(&ledger, &[]).await.unwrap();
     assert_eq!(none, []);
     shop.enqueue(&ledger, &ship("ada", 4)).await.unwrap().1.send().await;
-    // What only the ledger can refuse.
+    // This error can only be detected by querying the ledger.
     let fault = shop.enqueue(&ledger, &Shout).await.unwrap_err();
     assert!(fault.is_invalid() && fault.to_string().contains("only by case"), "{fault}");
     shop.commit().await;
@@ -278,7 +277,7 @@ async fn what_is_refused_leaves_the_transaction_as_it_was<S: Shop>(place: Place)
     assert_eq!(
         ledger.store().queues(QueueFilter::default()).await.unwrap().queues.len(),
         1,
-        "the queue of the refused one was not made"
+        "the rejected job should not create its queue"
     );
 }
 
@@ -292,12 +291,12 @@ macro_rules! with_every_driver {
 }
 
 with_every_driver! {
-    a_committed_job_is_there_with_its_order,
-    one_that_rolls_back_leaves_nothing,
+    job_commits_with_application_data,
+    rollback_discards_the_job,
     no_handler_starts_before_the_commit,
-    waiting_workers_start_at_once,
-    a_second_job_of_a_key_is_answered_with_the_first,
+    wake_starts_idle_workers,
+    duplicate_returns_the_existing_job,
     jobs_of_a_lane_keep_their_order,
-    the_first_of_a_type_may_come_in_a_transaction,
-    what_is_refused_leaves_the_transaction_as_it_was,
+    first_enqueue_registers_the_definition,
+    rejected_job_leaves_the_transaction_usable,
 }

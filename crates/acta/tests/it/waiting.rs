@@ -1,4 +1,4 @@
-//! Durable sleeps, waits and steps: what a handler did before its job waited is not done again.
+//! Durable sleeps, waits and steps. Completed steps are not repeated when a job resumes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,14 +10,14 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 on_every_store! {
-    a_sleep_gives_the_slot_back_and_the_handler_runs_again,
+    sleep_frees_the_slot_and_reruns_the_handler,
     a_wait_ends_with_its_signal,
-    a_signal_that_came_first_is_found,
+    early_signal_is_received,
     a_wait_ends_with_its_deadline,
-    waits_follow_each_other_in_their_order,
-    a_step_is_done_once,
-    a_step_that_can_not_be_kept_fails_the_run,
-    progress_is_kept,
+    consecutive_waits_receive_signals_in_order,
+    step_runs_once,
+    invalid_step_name_fails_the_attempt,
+    progress_is_stored,
 }
 
 /// Counts the runs of a handler and the steps that it takes.
@@ -25,7 +25,7 @@ fn counter() -> (Arc<AtomicUsize>, Arc<AtomicUsize>) {
     (Arc::default(), Arc::default())
 }
 
-async fn a_sleep_gives_the_slot_back_and_the_handler_runs_again(bench: Bench) {
+async fn sleep_frees_the_slot_and_reruns_the_handler(bench: Bench) {
     let id = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
     let (sender, mut ran) = mpsc::unbounded_channel();
     let worker = bench.worker().concurrency(1).handle(move |order: Order, context: Context| {
@@ -41,7 +41,7 @@ async fn a_sleep_gives_the_slot_back_and_the_handler_runs_again(bench: Bench) {
     });
     let running = Running::start(worker);
     assert_eq!(timely(ran.recv()).await, Some((1, "begins", 1)));
-    // The only slot is free meanwhile.
+    // The sleeping job does not occupy the only slot.
     bench.ledger.enqueue(&Order::new(2)).await.unwrap();
     assert_eq!(timely(ran.recv()).await, Some((2, "begins", 1)));
     assert_eq!(timely(ran.recv()).await, Some((2, "ends", 1)));
@@ -50,7 +50,7 @@ async fn a_sleep_gives_the_slot_back_and_the_handler_runs_again(bench: Bench) {
     bench.pass(601);
     assert_eq!(timely(ran.recv()).await, Some((1, "begins", 2)));
     bench.until(&id, State::Scheduled).await;
-    assert_eq!(bench.item(&id).await.run_at, Some(Bench::at(1_201)), "the second counts from its own beginning");
+    assert_eq!(bench.item(&id).await.run_at, Some(Bench::at(1_201)), "each sleep is measured from its start");
     bench.pass(600);
     assert_eq!(timely(ran.recv()).await, Some((1, "begins", 3)));
     assert_eq!(timely(ran.recv()).await, Some((1, "ends", 3)));
@@ -63,7 +63,7 @@ struct Payment {
     amount: u32,
 }
 
-/// A worker whose handler waits for a payment for at most an hour, and keeps what came.
+/// A worker whose handler waits up to an hour for a payment and returns the amount.
 fn cashier(bench: &Bench) -> acta::Worker {
     bench.worker().handle(|_: Order, context: Context| async move {
         let deadline = Some(context.after(Duration::from_hours(1)));
@@ -81,7 +81,7 @@ async fn a_wait_ends_with_its_signal(bench: Bench) {
     assert_eq!(bench.item(&id).await.output.unwrap().as_str(), "7");
 }
 
-async fn a_signal_that_came_first_is_found(bench: Bench) {
+async fn early_signal_is_received(bench: Bench) {
     let id = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
     bench.ledger.signal(&id, "paid", &Payment { amount: 8 }).await.unwrap();
     let running = Running::start(cashier(&bench));
@@ -103,7 +103,7 @@ async fn a_wait_ends_with_its_deadline(bench: Bench) {
     assert_eq!(bench.item(&id).await.output, None);
 }
 
-async fn waits_follow_each_other_in_their_order(bench: Bench) {
+async fn consecutive_waits_receive_signals_in_order(bench: Bench) {
     let id = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
     let worker = bench.worker().handle(|_: Order, context: Context| async move {
         let one: Option<String> = context.wait_signal("word", None).await?;
@@ -119,7 +119,7 @@ async fn waits_follow_each_other_in_their_order(bench: Bench) {
     assert_eq!(bench.item(&id).await.output.unwrap().as_str(), r#"["hello","world"]"#);
 }
 
-async fn a_step_is_done_once(bench: Bench) {
+async fn step_runs_once(bench: Bench) {
     let id = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
     let (runs, steps) = counter();
     let (counted, stepped) = (Arc::clone(&runs), Arc::clone(&steps));
@@ -129,7 +129,7 @@ async fn a_step_is_done_once(bench: Bench) {
         async move {
             let step = async || Ok(stepped.fetch_add(1, Ordering::SeqCst) + 100);
             let number: usize = context.step("charge", step).await?;
-            // In the same run as in a later one.
+            // The stored result is also reused within the same attempt.
             let step = async || Ok(stepped.fetch_add(1, Ordering::SeqCst) + 100);
             let again: usize = context.step("charge", step).await?;
             assert_eq!(number, again);
@@ -145,7 +145,7 @@ async fn a_step_is_done_once(bench: Bench) {
     assert_eq!((kept.len(), kept[0].0.as_str(), kept[0].1.as_str()), (1, "charge", "100"));
 }
 
-async fn a_step_that_can_not_be_kept_fails_the_run(bench: Bench) {
+async fn invalid_step_name_fails_the_attempt(bench: Bench) {
     for name in ["wait:1", "sleep:1", ""] {
         let id = bench.ledger.prepare(&Order::new(1)).max_attempts(1).enqueue().await.unwrap().id;
         let worker = bench
@@ -159,14 +159,14 @@ async fn a_step_that_can_not_be_kept_fails_the_run(bench: Bench) {
     }
 }
 
-async fn progress_is_kept(bench: Bench) {
+async fn progress_is_stored(bench: Bench) {
     let id = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
-    // Out of reach at first: said again.
+    // The first two reports fail and must be retried.
     bench.outage.fail("report", 2);
     let worker = bench.worker().handle(|_: Order, context: Context| async move { context.progress("half").await });
     let running = Running::start(worker);
     bench.until(&id, State::Succeeded).await;
     running.end().await;
     assert_eq!(bench.item(&id).await.progress.as_deref(), Some("half"));
-    assert_eq!((bench.outage.calls("report"), bench.item(&id).await.fence), (3, Some(1)), "within one run");
+    assert_eq!((bench.outage.calls("report"), bench.item(&id).await.fence), (3, Some(1)), "expected a single attempt");
 }

@@ -1,4 +1,4 @@
-//! Workers work jobs off.
+//! Job processing by workers.
 
 use crate::common;
 
@@ -16,24 +16,24 @@ use tokio::sync::{Semaphore, mpsc};
 
 on_every_store! {
     a_queue_is_drained_and_outputs_are_kept,
-    a_lane_is_worked_off_in_order_by_many_slots_and_workers,
-    a_failure_is_tried_again_until_the_attempts_are_spent,
+    concurrent_workers_preserve_lane_order,
+    failure_is_retried_up_to_the_attempt_limit,
     an_error_is_a_system_failure_with_its_sources,
     a_business_failure_is_final,
-    what_is_to_be_tried_later_is_not_tried_before,
-    a_panic_is_a_failure_and_the_worker_goes_on,
-    a_payload_that_does_not_decode_fails_once_and_names_field_and_type,
-    jobs_of_other_types_are_left_alone,
+    retry_after_delays_the_next_attempt,
+    panic_fails_the_job_but_not_the_worker,
+    undecodable_payload_fails_once_with_field_and_type,
+    jobs_without_a_handler_are_not_claimed,
     two_hundred_jobs_run_at_once,
-    many_jobs_are_worked_off_in_little_time,
+    claims_and_settles_are_batched,
     a_new_job_wakes_an_idle_worker,
-    a_job_by_name_gets_what_its_type_says,
-    a_set_up_that_can_not_work_is_refused,
-    ended_jobs_are_pruned_and_due_ones_brought_in,
-    a_raw_handler_says_what_becomes_of_its_job_and_the_worker_ends_when_idle,
+    job_enqueued_by_name_uses_the_type_definition,
+    invalid_worker_configuration_is_rejected,
+    worker_runs_prune_and_recover,
+    raw_handler_sets_outcomes_and_worker_stops_when_idle,
 }
 
-async fn a_raw_handler_says_what_becomes_of_its_job_and_the_worker_ends_when_idle(bench: Bench) {
+async fn raw_handler_sets_outcomes_and_worker_stops_when_idle(bench: Bench) {
     let namespace: acta_core::Namespace = "orders".parse().unwrap();
     let definition = Definition { max_attempts: Some(2), ..Definition::new(Name::new("name", "raw").unwrap()) };
     let job =
@@ -81,7 +81,7 @@ async fn a_queue_is_drained_and_outputs_are_kept(bench: Bench) {
     running.end().await;
     numbers.sort_unstable();
     assert_eq!(numbers, (0..50).collect::<Vec<_>>());
-    assert!(ran.recv().await.is_none(), "each once");
+    assert!(ran.recv().await.is_none(), "each job should run once");
     for (number, added) in added.iter().enumerate() {
         let item = bench.item(&added.id).await;
         assert_eq!(item.output.unwrap().as_str(), format!(r#"{{"done":{number}}}"#));
@@ -89,7 +89,7 @@ async fn a_queue_is_drained_and_outputs_are_kept(bench: Bench) {
     }
 }
 
-async fn a_lane_is_worked_off_in_order_by_many_slots_and_workers(bench: Bench) {
+async fn concurrent_workers_preserve_lane_order(bench: Bench) {
     let customers = ["ada", "bob", "eve"];
     let orders: Vec<Order> = (0..20).flat_map(|number| customers.map(|customer| Order::of(customer, number))).collect();
     bench.ledger.enqueue_many(&orders).await.unwrap();
@@ -126,7 +126,7 @@ async fn a_lane_is_worked_off_in_order_by_many_slots_and_workers(bench: Bench) {
     }
 }
 
-async fn a_failure_is_tried_again_until_the_attempts_are_spent(bench: Bench) {
+async fn failure_is_retried_up_to_the_attempt_limit(bench: Bench) {
     let lucky = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
     let unlucky = bench.ledger.enqueue(&Order::new(2)).await.unwrap().id;
     let (sender, mut ran) = mpsc::unbounded_channel();
@@ -151,7 +151,7 @@ async fn a_failure_is_tried_again_until_the_attempts_are_spent(bench: Bench) {
     assert_eq!((exception.kind, exception.message.as_str()), (FailureKind::System, "not yet"));
 }
 
-/// Runs one order to its end and looks at its exception.
+/// Runs one order until it fails. Returns its attempt count and exception.
 async fn exception_of(bench: &Bench, worker: Worker, order: &Order) -> (usize, acta_core::job::Exception) {
     let id = bench.ledger.prepare(order).max_attempts(1).enqueue().await.unwrap().id;
     let running = Running::start(worker);
@@ -206,12 +206,12 @@ async fn a_business_failure_is_final(bench: Bench) {
     timely(bench.outage.until_called("exchange", 1)).await;
     running.end().await;
     let exception = bench.item(&id).await.exception.unwrap();
-    assert_eq!(runs.load(Ordering::SeqCst), 1, "though three attempts were allowed");
+    assert_eq!(runs.load(Ordering::SeqCst), 1, "a business failure should not be retried");
     assert_eq!((exception.kind, exception.code.as_deref()), (FailureKind::Business, Some("sold-out")));
     assert_eq!(exception.details.unwrap().as_str(), r#"{"left":0}"#);
 }
 
-async fn what_is_to_be_tried_later_is_not_tried_before(bench: Bench) {
+async fn retry_after_delays_the_next_attempt(bench: Bench) {
     let id = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
     let (sender, mut ran) = mpsc::unbounded_channel();
     let worker = bench.worker().handle(move |_: Order, context: Context| {
@@ -223,7 +223,7 @@ async fn what_is_to_be_tried_later_is_not_tried_before(bench: Bench) {
     });
     let running = Running::start(worker);
     assert_eq!(timely(ran.recv()).await, Some(1));
-    // Twice around, and it was left alone.
+    // Two further claims must leave the job alone.
     timely(bench.outage.until_called_again("claim", 2)).await;
     bench.pass(59);
     timely(bench.outage.until_called_again("claim", 2)).await;
@@ -234,12 +234,12 @@ async fn what_is_to_be_tried_later_is_not_tried_before(bench: Bench) {
     assert_eq!(bench.state(&id).await, State::Succeeded);
 }
 
-async fn a_panic_is_a_failure_and_the_worker_goes_on(bench: Bench) {
+async fn panic_fails_the_job_but_not_the_worker(bench: Bench) {
     let id = bench.ledger.prepare(&Order::new(13)).max_attempts(1).enqueue().await.unwrap().id;
     let good = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
     let (sender, mut ran) = mpsc::unbounded_channel();
     let worker = bench.worker().concurrency(1).handle(move |order: Order, _: Context| {
-        // Before the first await as well as after it.
+        // Panic before the handler returns its future.
         assert!(order.number != 13, "unlucky number {}", order.number);
         let sender = sender.clone();
         async move { Ok(sender.send(order.number)?) }
@@ -253,7 +253,7 @@ async fn a_panic_is_a_failure_and_the_worker_goes_on(bench: Bench) {
     assert_eq!(bench.state(&good).await, State::Succeeded);
 }
 
-async fn a_payload_that_does_not_decode_fails_once_and_names_field_and_type(bench: Bench) {
+async fn undecodable_payload_fails_once_with_field_and_type(bench: Bench) {
     let name = Some(Name::new("name", "order").unwrap());
     let payload = Json::new(r#"{"number": "seven"}"#).unwrap();
     let jobs = vec![NewJob { name, max_attempts: Some(5), ..NewJob::new(payload) }];
@@ -274,7 +274,7 @@ async fn a_payload_that_does_not_decode_fails_once_and_names_field_and_type(benc
     }
 }
 
-async fn jobs_of_other_types_are_left_alone(bench: Bench) {
+async fn jobs_without_a_handler_are_not_claimed(bench: Bench) {
     let payload = Json::new("{}").unwrap();
     let jobs = vec![NewJob { name: Some(Name::new("name", "other").unwrap()), ..NewJob::new(payload.clone()) }];
     let enqueue = Enqueue { namespace: "orders".parse().unwrap(), jobs };
@@ -295,7 +295,7 @@ async fn two_hundred_jobs_run_at_once(bench: Bench) {
         let (arrivals, gates) = (Arc::clone(&arrivals), Arc::clone(&gates));
         async move {
             arrivals.add_permits(1);
-            // Nobody goes on before all are there.
+            // Block until all handlers have started.
             let _pass = gates.acquire().await?;
             Ok(())
         }
@@ -309,7 +309,7 @@ async fn two_hundred_jobs_run_at_once(bench: Bench) {
     }
 }
 
-async fn many_jobs_are_worked_off_in_little_time(bench: Bench) {
+async fn claims_and_settles_are_batched(bench: Bench) {
     const JOBS: u32 = 3_000;
     let orders: Vec<Order> = (0..JOBS).map(Order::new).collect();
     bench.ledger.enqueue_many(&orders).await.unwrap();
@@ -326,13 +326,13 @@ async fn many_jobs_are_worked_off_in_little_time(bench: Bench) {
     let took = start.elapsed();
     let calls = bench.outage.calls("exchange") + bench.outage.calls("claim");
     println!("{JOBS} jobs in {took:?}, {calls} round trips, {:.0} jobs/s", f64::from(JOBS) / took.as_secs_f64());
-    // A hundred each, in the best case.
-    assert!(calls < JOBS as usize / 20, "results travel together: {calls} round trips");
+    // At best, each round trip handles a hundred jobs.
+    assert!(calls < JOBS as usize / 20, "results should be batched: {calls} round trips");
 }
 
 async fn a_new_job_wakes_an_idle_worker(bench: Bench) {
     let (sender, mut ran) = mpsc::unbounded_channel();
-    // It would not look by itself while this test has patience.
+    // The poll interval exceeds the test timeout, so only a notification can wake the worker.
     let worker = bench.worker().poll(Duration::from_hours(24)).handle(move |order: Order, _: Context| {
         let sender = sender.clone();
         async move { Ok(sender.send(order.number)?) }
@@ -346,7 +346,7 @@ async fn a_new_job_wakes_an_idle_worker(bench: Bench) {
     running.end().await;
 }
 
-async fn a_job_by_name_gets_what_its_type_says(bench: Bench) {
+async fn job_enqueued_by_name_uses_the_type_definition(bench: Bench) {
     let running = Running::start(bench.worker().handle(|_: Order, _: Context| async { Ok(()) }));
     timely(bench.outage.until_called("define", 1)).await;
     running.end().await;
@@ -357,7 +357,7 @@ async fn a_job_by_name_gets_what_its_type_says(bench: Bench) {
     assert_eq!(bench.item(&id).await.max_attempts, 3);
 }
 
-async fn a_set_up_that_can_not_work_is_refused(bench: Bench) {
+async fn invalid_worker_configuration_is_rejected(bench: Bench) {
     let nothing = bench.worker().run(std::future::pending()).await;
     assert!(nothing.unwrap_err().is_invalid(), "no handler");
     let elsewhere = Worker::new(&bench.ledger, "invoices");
@@ -366,7 +366,7 @@ async fn a_set_up_that_can_not_work_is_refused(bench: Bench) {
     assert!(fault.to_string().contains("invoices"), "{fault}");
 }
 
-async fn ended_jobs_are_pruned_and_due_ones_brought_in(bench: Bench) {
+async fn worker_runs_prune_and_recover(bench: Bench) {
     let old = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
     let running = Running::start(bench.worker().handle(|_: Order, _: Context| async { Ok(()) }));
     timely(bench.outage.until_called("exchange", 1)).await;
@@ -377,9 +377,9 @@ async fn ended_jobs_are_pruned_and_due_ones_brought_in(bench: Bench) {
     assert!(bench.outage.calls("recover") >= 2);
 }
 
-/// On one thread, where it is certain who comes after whom: the first job ends just as others are claimed, which are done at once.
+/// The first job finishes just as two instant jobs are claimed. A single thread makes this order deterministic.
 #[test]
-fn a_result_waits_for_jobs_that_have_just_begun() {
+fn settle_waits_to_batch_newly_started_jobs() {
     common::memory(|bench: Bench| async move {
         bench.ledger.enqueue(&Order::new(0)).await.unwrap();
         let outage = Arc::clone(&bench.outage);
@@ -393,7 +393,7 @@ fn a_result_waits_for_jobs_that_have_just_begun() {
             }
         });
         let running = Running::start(worker);
-        // It looks once more when it has begun to listen.
+        // The worker claims once more after subscribing to notifications.
         bench.outage.until_called("claim", 2).await;
         let others = bench.ledger.enqueue_many(&[Order::new(1), Order::new(2)]).await.unwrap();
         bench.until(&others[1].id, State::Succeeded).await;

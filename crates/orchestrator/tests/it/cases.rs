@@ -1,4 +1,4 @@
-//! Failures that users of other products have reported, tried on the command line of both substrates.
+//! Failure cases reported for other products, tested through the CLI on SQLite and files.
 
 use std::fmt::Write;
 
@@ -23,9 +23,9 @@ fn claim(desk: &Desk, code: i32) -> String {
     out.split('"').nth(3).unwrap_or_default().to_owned()
 }
 
-/// However far an instant lies ahead, nothing comes early; what is no instant is refused.
+/// A job scheduled far in the future never runs early, and invalid times are rejected.
 #[test]
-fn c074_far_instants_are_kept_and_impossible_ones_refused() {
+fn c074_distant_times_are_accepted_and_invalid_ones_rejected() {
     for provider in PROVIDERS {
         let desk = Desk::on(provider);
         for later in ["2147483647ms", "2147483648ms", "30d", "3650d", "9999-12-30T00:00:00Z"] {
@@ -41,9 +41,9 @@ fn c074_far_instants_are_kept_and_impossible_ones_refused() {
     }
 }
 
-/// Loading a wave again adds what was missing, and says what was there.
+/// Loading a batch again adds only the missing items and reports the duplicates.
 #[test]
-fn c131_a_wave_that_is_loaded_again_is_there_once() {
+fn c131_reloading_a_batch_adds_no_duplicates() {
     for provider in PROVIDERS {
         let desk = Desk::on(provider);
         let rows = |count: usize| {
@@ -64,27 +64,26 @@ fn c131_a_wave_that_is_loaded_again_is_there_once() {
     }
 }
 
-/// A unique key stands in no retry's way, by itself or by hand; only another item with it is told who has it.
+/// A unique key allows retries and restarts of its item. Adding another item returns the existing id.
 #[test]
-fn c132_a_unique_key_does_not_hinder_the_retry_of_its_item() {
+fn c132_unique_key_does_not_block_retries() {
     for provider in PROVIDERS {
         let desk = Desk::on(provider);
         let id = add(&desk, &["--key", "INV-1", "--unique"]);
         assert_eq!(claim(&desk, 0), id);
         let fail = ["buildout", "fail", &id, "--robot", "r", "--reason", "down", "--retry-after", "0s"];
         run(&desk, 0, &fail);
-        assert_eq!(claim(&desk, 0), id, "retried by itself");
+        assert_eq!(claim(&desk, 0), id, "automatic retry");
         run(&desk, 0, &["buildout", "fail", &id, "--robot", "r", "--reason", "rejected", "--business"]);
         claim(&desk, 4);
         run(&desk, 0, &["jobs", "restart", &id]);
-        assert_eq!(claim(&desk, 0), id, "restarted by hand");
-        assert_eq!(add(&desk, &["--key", "INV-1", "--unique"]), id, "a new one is told whose key it is");
+        assert_eq!(claim(&desk, 0), id, "manual restart");
+        assert_eq!(add(&desk, &["--key", "INV-1", "--unique"]), id, "a duplicate returns the existing id");
     }
 }
 
-/// What has ended keeps its outcome, whatever is said of it afterwards.
 #[test]
-fn c133_a_final_item_is_not_changed_by_another_result() {
+fn c133_finished_item_keeps_its_outcome() {
     for provider in PROVIDERS {
         let desk = Desk::on(provider);
         let id = add(&desk, &[]);
@@ -100,9 +99,9 @@ fn c133_a_final_item_is_not_changed_by_another_result() {
     }
 }
 
-/// A pause holds for every process, old and new, and tells since when, by whom and why.
+/// A pause applies to existing and new processes, and shows its actor and reason.
 #[test]
-fn c140_a_pause_holds_everywhere_and_tells_who_paused() {
+fn c140_pause_applies_to_all_processes_and_names_the_actor() {
     for provider in PROVIDERS {
         let desk = Desk::on(provider);
         let id = add(&desk, &["--lane", "north"]);
@@ -115,24 +114,23 @@ fn c140_a_pause_holds_everywhere_and_tells_who_paused() {
         let robot = acta_core::Label::new("robot", "r").unwrap();
         let answer = block_on(other.claim(acta_core::store::Claim::one(namespace, robot))).unwrap();
         assert!(matches!(answer.outcome, acta_core::store::ClaimOutcome::Nothing(_)));
-        let told = |arguments: &[&str]| {
+        let output = |arguments: &[&str]| {
             let Ended { out, err, .. } = run(&desk, 0, arguments);
             format!("{out}{err}")
         };
-        assert!(told(&["queues", "show", "--transactions", "t"]).contains("by ann (audit)"));
-        assert!(told(&["lanes", "show", "north", "--transactions", "t"]).contains("by bob"));
-        assert!(told(&["jobs", "explain", &id]).contains("by bob; `lanes resume north --transactions t`"));
+        assert!(output(&["queues", "show", "--transactions", "t"]).contains("by ann (audit)"));
+        assert!(output(&["lanes", "show", "north", "--transactions", "t"]).contains("by bob"));
+        assert!(output(&["jobs", "explain", &id]).contains("by bob; `lanes resume north --transactions t`"));
         run(&desk, 0, &["lanes", "resume", "north", "--transactions", "t"]);
-        assert!(told(&["jobs", "explain", &id]).contains("by ann (audit); `queues resume --transactions t`"));
+        assert!(output(&["jobs", "explain", &id]).contains("by ann (audit); `queues resume --transactions t`"));
         run(&desk, 0, &["queues", "resume", "--transactions", "t"]);
-        assert!(!told(&["queues", "show", "--transactions", "t"]).contains("ann"));
+        assert!(!output(&["queues", "show", "--transactions", "t"]).contains("ann"));
         claim(&desk, 0);
     }
 }
 
-/// What has not happened has no instant.
 #[test]
-fn c142_what_has_not_happened_is_not_shown_as_long_ago() {
+fn c142_missing_timestamps_are_not_shown_as_the_epoch() {
     for provider in PROVIDERS {
         let desk = Desk::on(provider);
         let id = add(&desk, &[]);

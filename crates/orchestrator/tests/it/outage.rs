@@ -1,4 +1,4 @@
-//! A ledger that is out of reach when a job ends.
+//! A ledger that is unavailable when a job finishes.
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
 use std::io::{BufRead, BufReader};
@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use crate::common::{Desk, wait};
 use acta_core::State;
 
-/// The disk that can be full, as the ledger's own tests use it.
+/// Compiles the simulated disk from the store's tests.
 fn disk(folder: &Path) -> PathBuf {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../acta-store/tests/it/power/disk.c");
     let library = folder.join("libdisk.so");
@@ -22,43 +22,43 @@ fn disk(folder: &Path) -> PathBuf {
     library
 }
 
-/// A job that waits for the file `go`, on a disk with so much room.
-fn start(desk: &Desk, library: &Path, room: u64) -> Child {
+/// Runs a job that waits for the file `go`, on a disk with `space` free bytes.
+fn start(desk: &Desk, library: &Path, space: u64) -> Child {
     desk.shell("echo started; until test -e go; do sleep 0.02; done; echo done", "");
     let mut command = desk.command(&["run", "job.json"]);
     command
         .env("LD_PRELOAD", library)
         .env("DISK_FOLDER", desk.path().join("root"))
-        .env("DISK_SPACE", room.to_string())
+        .env("DISK_SPACE", space.to_string())
         .env("DISK_FREED", desk.path().join("freed"));
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
-/// Whether a child says this before it ends.
-fn says(child: &mut Child, text: &str) -> bool {
+/// Whether the child prints `text` to stderr before exiting.
+fn prints(child: &mut Child, text: &str) -> bool {
     BufReader::new(child.stderr.as_mut().unwrap()).lines().any(|line| line.unwrap().contains(text))
 }
 
-/// A job that has started on a disk with hardly any room left: less than a settle takes up.
-fn started_with_hardly_any_room(library: &Path) -> (Desk, Child) {
-    for room in (100_000..2_000_000).step_by(6_000) {
+/// Starts a job on a disk that has too little space left for the settle.
+fn start_on_nearly_full_disk(library: &Path) -> (Desk, Child) {
+    for space in (100_000..2_000_000).step_by(6_000) {
         let desk = Desk::new();
-        let mut child = start(&desk, library, room);
-        if says(&mut child, "started") {
+        let mut child = start(&desk, library, space);
+        if prints(&mut child, "started") {
             return (desk, child);
         }
-        assert_eq!(wait(child).code, Some(7), "a full disk is told as such");
+        assert_eq!(wait(child).code, Some(7), "a full disk should exit with 7");
     }
-    panic!("it never started");
+    panic!("the job never started");
 }
 
-/// The settle is tried again until it is taken: the job does not run twice, and nothing is left claimed.
+/// The job neither runs twice nor stays claimed.
 #[test]
-fn c058_a_settle_is_repeated_while_the_ledger_can_t_be_written() {
+fn c058_settle_is_retried_until_the_ledger_is_writable() {
     let folder = tempfile::tempdir().unwrap();
-    let (desk, mut child) = started_with_hardly_any_room(&disk(folder.path()));
+    let (desk, mut child) = start_on_nearly_full_disk(&disk(folder.path()));
     desk.write("go", "");
-    assert!(says(&mut child, "not settled yet"));
+    assert!(prints(&mut child, "not settled yet"));
     desk.write("freed", "");
     let ended = wait(child);
     assert!(ended.code == Some(0) && ended.out.starts_with("completed work-item-"), "{ended:?}");

@@ -1,4 +1,4 @@
-//! `orchestrator outbox`: real relays, real databases, whatever dies.
+//! `orchestrator outbox` with real relay processes, real databases and crashes.
 
 mod checker;
 mod examples;
@@ -21,38 +21,38 @@ use checker::{arrived, faults};
 use relay::Relay;
 use shop::{KINDS, Shop};
 
-/// A relay that dies between the ledger's commit and its own delete, again and again: nothing comes twice, not even what has been
-/// finished and pruned in between.
+/// Relays repeatedly crash between the ledger's commit and the outbox delete. No job is duplicated, even one that was
+/// pruned in the meantime.
 #[cfg(feature = "failpoints")]
 #[test]
-fn c109_a_death_between_commit_and_delete_doubles_nothing() {
-    let deaths: usize = acta_testkit::scaled(36, 200);
+fn c109_crash_between_commit_and_delete_creates_no_duplicates() {
+    let crashes: usize = acta_testkit::scaled(36, 200);
     for kind in KINDS {
         let desk = Desk::on("sqlite");
         let shop = Shop::new(&desk, kind);
         let mut pruned = Vec::new();
-        for number in 0..deaths.div_ceil(KINDS.len()) {
+        for number in 0..crashes.div_ceil(KINDS.len()) {
             shop.order(number, &format!("lane {number}"), true);
             let mut relay = Relay::start_with(&desk, &shop, "100ms", &[("ACTA_FAILPOINT", "outbox-delivered")]);
-            assert!(!relay.child.wait().unwrap().success(), "it died");
-            if number == deaths / 4 {
-                // Everything so far is worked off, and forgotten but for its deliveries.
-                pruned = work_off(&desk);
+            assert!(!relay.child.wait().unwrap().success(), "the relay should crash");
+            if number == crashes / 4 {
+                // Prune all jobs so far, leaving only their delivery keys.
+                pruned = cancel_and_prune(&desk);
             }
         }
-        assert!(shop.left() > 0, "the last one died before its delete");
+        assert!(shop.left() > 0, "the last relay should crash before deleting");
         let _relay = Relay::start_with(&desk, &shop, "1s", &[]);
-        until("all rows are gone", || shop.left() == 0);
+        until("the outbox is empty", || shop.left() == 0);
         let mut all = pruned.clone();
         all.extend(arrived(&desk));
-        assert!(pruned.len() > deaths / 8, "some were pruned");
+        assert!(pruned.len() > crashes / 8, "too few jobs were pruned");
         assert_eq!(faults(&shop.orders(), &all), Vec::<String>::new());
     }
 }
 
-/// Runs and prunes what is there; what it was.
+/// Cancels and prunes all jobs, and returns their orders.
 #[cfg(feature = "failpoints")]
-fn work_off(desk: &Desk) -> Vec<(usize, String)> {
+fn cancel_and_prune(desk: &Desk) -> Vec<(usize, String)> {
     use acta_core::store::{Action, Operation};
     let done = arrived(desk);
     let store = desk.store();
@@ -74,8 +74,8 @@ fn work_off(desk: &Desk) -> Vec<(usize, String)> {
     done
 }
 
-/// A transaction that commits late is late, and not lost, and holds up nobody; nor does the shop ever wait for a relay.
-fn a_late_commit_is_delivered_and_nobody_waits(kind: &str, sleep: &str, has_begun: &str, patience: &str) {
+/// A row that commits late is still delivered and delays no other row. The application never waits for a relay.
+fn late_commit_is_delivered(kind: &str, sleep: &str, has_begun: &str, set_lock_timeout: &str) {
     let desk = Desk::on("sqlite");
     let shop = Shop::new(&desk, kind);
     let _relay = Relay::start(&desk, &shop);
@@ -89,16 +89,16 @@ fn a_late_commit_is_delivered_and_nobody_waits(kind: &str, sleep: &str, has_begu
                  COMMIT"
             ))
         });
-        until("it has its number", || shop.run(has_begun)[0] == "1");
+        until("the late row is inserted", || shop.run(has_begun)[0] == "1");
         for number in 2..10 {
             shop.order(number, if number % 2 == 0 { "a" } else { "b" }, true);
         }
-        until("the others are there", || arrived(&desk).len() == 8);
-        assert!(!late.is_finished(), "before the late one has committed");
+        until("the other rows are delivered", || arrived(&desk).len() == 8);
+        assert!(!late.is_finished(), "the late transaction should still be open");
         late.join().unwrap();
     });
-    until("the late one is there", || arrived(&desk).len() == 9 && shop.left() == 0);
-    // A relay that stands still with rows in hand holds no lock on them.
+    until("the late row is delivered", || arrived(&desk).len() == 9 && shop.left() == 0);
+    // A stopped relay holds no locks on its rows in flight.
     let stopped = Relay::start(&desk, &shop);
     for number in 20..40 {
         shop.order(number, "c", true);
@@ -107,30 +107,30 @@ fn a_late_commit_is_delivered_and_nobody_waits(kind: &str, sleep: &str, has_begu
         }
     }
     shop.run(&format!(
-        "{patience}; UPDATE acta_outbox SET options = NULL; DELETE FROM acta_outbox WHERE payload = 'no such'"
+        "{set_lock_timeout}; UPDATE acta_outbox SET options = NULL; DELETE FROM acta_outbox WHERE payload = 'no such'"
     ));
-    // It may have been stopped within a write to the ledger, which nobody else can do meanwhile.
+    // Resume the relay, because it may have been stopped while holding the ledger's write lock.
     stopped.signal("-CONT");
     until("all is delivered", || shop.left() == 0);
     assert_eq!(arrived(&desk).len(), 29);
 }
 
 #[test]
-fn c100_c110_a_late_commit_is_delivered_and_nobody_waits_on_postgres() {
+fn c100_c110_late_commit_is_delivered_on_postgres() {
     let has_begun = "SELECT last_value FROM acta_outbox_id_seq";
-    a_late_commit_is_delivered_and_nobody_waits("postgres", "SELECT pg_sleep(5)", has_begun, "SET lock_timeout = '1s'");
+    late_commit_is_delivered("postgres", "SELECT pg_sleep(5)", has_begun, "SET lock_timeout = '1s'");
 }
 
 #[test]
-fn c100_c110_a_late_commit_is_delivered_and_nobody_waits_on_mysql() {
+fn c100_c110_late_commit_is_delivered_on_mysql() {
     let has_begun =
         "SELECT count(*) FROM information_schema.processlist WHERE db = database() AND state = 'User sleep'";
-    a_late_commit_is_delivered_and_nobody_waits("mysql", "DO sleep(5)", has_begun, "SET innodb_lock_wait_timeout = 1");
+    late_commit_is_delivered("mysql", "DO sleep(5)", has_begun, "SET innodb_lock_wait_timeout = 1");
 }
 
-/// A row that the shop keeps locked holds up nobody, and goes when it is let go.
+/// A row that the application has locked is deleted once the lock is released.
 #[test]
-fn c110_what_the_shop_has_locked_holds_up_nobody() {
+fn c110_locked_row_does_not_block_others() {
     let desk = Desk::on("sqlite");
     let shop = Shop::new(&desk, "mysql");
     for (number, lane) in [(1, "a"), (2, "a"), (3, "b")] {
@@ -142,24 +142,24 @@ fn c110_what_the_shop_has_locked_holds_up_nobody() {
         });
         let sleeping =
             "SELECT count(*) FROM information_schema.processlist WHERE db = database() AND state = 'User sleep'";
-        until("it is locked", || shop.run(sleeping)[0] == "1");
+        until("the row is locked", || shop.run(sleeping)[0] == "1");
         let relay = Relay::start(&desk, &shop);
-        until("what is not locked is gone", || arrived(&desk).len() == 3 && shop.left() == 1);
+        until("the unlocked rows are deleted", || arrived(&desk).len() == 3 && shop.left() == 1);
         let (before, begun) = (cpu_ms(&relay.child), Instant::now());
         std::thread::park_timeout(Duration::from_secs(1));
         let used = Duration::from_millis(cpu_ms(&relay.child) - before);
-        assert!(used < begun.elapsed() / 3, "{used:?} of {:?}: it looks without a pause", begun.elapsed());
-        assert!(!locked.is_finished(), "while it is locked");
+        assert!(used < begun.elapsed() / 3, "{used:?} of {:?}: the relay is busy-polling", begun.elapsed());
+        assert!(!locked.is_finished(), "the row should still be locked");
         locked.join().unwrap();
-        until("all are gone", || shop.left() == 0);
+        until("the outbox is empty", || shop.left() == 0);
     });
     assert_eq!(arrived(&desk).iter().map(|(number, _)| *number).collect::<Vec<_>>(), [1, 2, 3]);
 }
 
-/// Whoever enqueues in a transaction of their own has the job's key until it ends. A row with that key waits, and so does its queue; no
-/// other one does, however much waits before it.
+/// A transactional enqueue locks its key until the transaction ends. An outbox row with that key blocks its own queue,
+/// but no other queue, however large the backlog.
 #[test]
-fn c110_a_key_that_somebody_holds_in_the_ledger_holds_up_no_other_queue() {
+fn c110_locked_ledger_key_blocks_only_its_queue() {
     let desk = Desk::on("postgres");
     let (shop, ledger) = (Shop::new(&desk, "sqlite"), desk.database_url().unwrap());
     let in_ledger = |script: &str| sql(&ledger, script).unwrap();
@@ -180,21 +180,21 @@ fn c110_a_key_that_somebody_holds_in_the_ledger_holds_up_no_other_queue() {
         });
         let sleeping =
             "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'";
-        until("it is held", || in_ledger(sleeping)[0] == "1");
+        until("the key is locked", || in_ledger(sleeping)[0] == "1");
         let _relay = Relay::start(&desk, &shop);
         until("the other queue is served", || shop.run(mails)[0] == "0");
         assert!(!held.is_finished() && shop.left() == 1_400, "while the key is held");
         held.join().unwrap();
-        until("all are gone", || shop.left() == 0);
+        until("the outbox is empty", || shop.left() == 0);
     });
     let arrived: Vec<usize> =
         arrived(&desk).iter().map(|(number, _)| *number).filter(|number| *number <= 1_400).collect();
-    assert_eq!(arrived, std::iter::once(0).chain(2..=1_400).collect::<Vec<_>>(), "the first one's key was taken");
+    assert_eq!(arrived, std::iter::once(0).chain(2..=1_400).collect::<Vec<_>>(), "order 1 should be deduplicated");
 }
 
-/// A row that is no job is put aside at once, with its reason; its lane goes on. An operator mends it and lets it go, or removes it.
+/// A malformed row is quarantined with a reason and does not block its lane. An operator can requeue or discard it.
 #[test]
-fn c105_a_poisoned_row_is_put_aside_and_let_go() {
+fn c105_malformed_row_is_quarantined_then_requeued_or_discarded() {
     for kind in KINDS {
         let desk = Desk::on("sqlite");
         let shop = Shop::new(&desk, kind);
@@ -203,7 +203,7 @@ fn c105_a_poisoned_row_is_put_aside_and_let_go() {
         shop.stage(", lane", "'{\"order\": 3}', 'a'");
         shop.stage(", lane", "'{\"order\": 4}', 'b'");
         let _relay = Relay::start(&desk, &shop);
-        until("the good ones are there", || arrived(&desk).len() == 2 && shop.left() == 2);
+        until("the valid rows are delivered", || arrived(&desk).len() == 2 && shop.left() == 2);
         let url = shop.url();
         let source = ["--source", url.as_str()];
         let command = |words: &[&str]| desk.run(&[&["outbox"], words, &source[..]].concat());
@@ -218,25 +218,25 @@ fn c105_a_poisoned_row_is_put_aside_and_let_go() {
         shop.run("UPDATE acta_outbox SET options = NULL WHERE id = 1");
         let requeued = command(&["quarantine", "requeue", "--id", "1", "--yes"]);
         assert_eq!(requeued.code, Some(0), "{requeued:?}");
-        until("the mended one is there", || arrived(&desk).len() == 3 && shop.left() == 1);
+        until("the corrected row is delivered", || arrived(&desk).len() == 3 && shop.left() == 1);
         let discarded = command(&["quarantine", "discard", "--lane", "a", "--yes", "--reason", "a test order"]);
         assert_eq!((discarded.code, shop.left()), (Some(0), 0), "{discarded:?}");
         let kept = command(&["quarantine", "list", "--discarded", "--json"]);
         for part in ["\"id\":2", "no JSON", "does not parse", "\"discardedBy\":\"operator\"", "a test order"] {
             assert!(kept.out.contains(part), "{part}: {kept:?}");
         }
-        assert_eq!(kept.out.lines().count(), 1, "the mended one is not among them: {kept:?}");
+        assert_eq!(kept.out.lines().count(), 1, "only the discarded row should be archived: {kept:?}");
         assert_eq!(command(&["quarantine", "discard", "--yes"]).code, Some(6));
-        // The other lane goes when it likes.
+        // Order is only guaranteed within a lane.
         let in_lane: Vec<_> =
             arrived(&desk).iter().filter(|(_, lane)| lane == "a").map(|(number, _)| *number).collect();
         assert_eq!(in_lane, [3, 1]);
     }
 }
 
-/// What the ledger refuses holds its lane until it is mended, and no other lane.
+/// The lane resumes once the row is corrected.
 #[test]
-fn a_refused_row_holds_its_lane_alone() {
+fn rejected_row_blocks_only_its_lane() {
     for kind in KINDS {
         let desk = Desk::on("sqlite");
         let shop = Shop::new(&desk, kind);
@@ -251,19 +251,19 @@ fn a_refused_row_holds_its_lane_alone() {
             );
         }
         until("the other lane flows", || arrived(&desk).len() == 2);
-        until("it is refused and what is behind it waits", || {
+        until("the row is deferred and its lane is parked", || {
             shop.count("status = 1") == 1 && shop.count("status = 2") == 3
         });
         assert_eq!(shop.run("SELECT fault FROM acta_outbox WHERE status = 1").len(), 1);
         shop.run("UPDATE acta_outbox SET name = 'Ship' WHERE status = 1");
-        until("all are there", || shop.left() == 0);
+        until("all rows are delivered", || shop.left() == 0);
         assert_eq!(arrived(&desk).iter().map(|(number, _)| *number).collect::<Vec<_>>(), [0, 4, 1, 2, 3, 5]);
     }
 }
 
-/// While a batch is on its way the next one is looked at: what stands in it behind a row that is refused then does not overtake it.
+/// The relay polls for the next batch while it delivers the current one.
 #[test]
-fn what_was_looked_at_meanwhile_waits_behind_a_refused_row() {
+fn prefetched_row_does_not_overtake_a_rejected_row() {
     let desk = Desk::on("sqlite");
     let shop = Shop::new(&desk, "sqlite");
     let mut relay = Relay::start(&desk, &shop);
@@ -271,7 +271,7 @@ fn what_was_looked_at_meanwhile_waits_behind_a_refused_row() {
     until("the name is known", || shop.left() == 0);
     relay.kill();
     shop.stage(", name, lane", "'{\"order\": 1}', 'ship', 'a'");
-    // As many as one look takes.
+    // Enough rows to fill one poll.
     shop.run(&format!(
         "INSERT INTO acta_outbox (namespace, payload, lane)
          WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < {})
@@ -280,19 +280,18 @@ fn what_was_looked_at_meanwhile_waits_behind_a_refused_row() {
     ));
     shop.stage(", name, lane", "'{\"order\": 2}', 'Ship', 'a'");
     let _relay = Relay::start(&desk, &shop);
-    until("it is refused and what is behind it waits", || {
+    until("the row is deferred and its lane is parked", || {
         shop.count("status = 1") == 1 && shop.count("status = 2") == 1 && shop.left() == 2
     });
     shop.run("UPDATE acta_outbox SET name = 'Ship' WHERE status = 1");
-    until("all are there", || shop.left() == 0);
+    until("all rows are delivered", || shop.left() == 0);
     let mut numbers: Vec<usize> = arrived(&desk).iter().map(|(number, _)| *number).collect();
     numbers.retain(|number| *number != 9);
     assert_eq!(numbers, [0, 1, 2]);
 }
 
-/// What is parked behind a head that somebody deletes by hand comes all the same.
 #[test]
-fn a_head_deleted_by_hand_strands_nobody() {
+fn manually_deleted_head_does_not_strand_its_lane() {
     for kind in KINDS {
         let desk = Desk::on("sqlite");
         let shop = Shop::new(&desk, kind);
@@ -300,17 +299,17 @@ fn a_head_deleted_by_hand_strands_nobody() {
         let _relay = Relay::start(&desk, &shop);
         until("the name is known", || arrived(&desk).len() == 1);
         shop.stage(", name, lane", "'{\"order\": 1}', 'ship', 'a'");
-        until("it is refused", || shop.count("status = 1") == 1);
+        until("the row is deferred", || shop.count("status = 1") == 1);
         shop.stage(", name, lane", "'{\"order\": 2}', 'Ship', 'a'");
-        until("it waits", || shop.count("status = 1") == 1 && shop.count("status = 2") == 1);
+        until("the next row is parked", || shop.count("status = 1") == 1 && shop.count("status = 2") == 1);
         shop.run("DELETE FROM acta_outbox WHERE status = 1");
-        until("it has come", || arrived(&desk).len() == 2 && shop.left() == 0);
+        until("the parked row is delivered", || arrived(&desk).len() == 2 && shop.left() == 0);
     }
 }
 
-/// A ledger out of reach costs next to nothing, and no row its good name.
+/// During a ledger outage the relay uses little CPU and counts no rejections against rows.
 #[test]
-fn a_ledger_that_is_down_is_waited_for() {
+fn relay_waits_out_a_ledger_outage() {
     use acta_testkit::postgres::Stop;
     let server = Server::start(&[]);
     let database = Database::new(&server.url("postgres"), None);
@@ -320,7 +319,7 @@ fn a_ledger_that_is_down_is_waited_for() {
     let environment = [("TS_QUEUE_PROVIDER", "postgres"), ("DATABASE_URL", url.as_str())];
     let relay = Relay::start_with(&desk, &shop, "2s", &environment);
     shop.order(1, "a", true);
-    until("the first one is there", || shop.left() == 0);
+    until("the first row is delivered", || shop.left() == 0);
     server.stop(Stop::Immediate);
     for number in 2..50 {
         shop.order(number, if number % 2 == 0 { "a" } else { "b" }, true);
@@ -332,24 +331,24 @@ fn a_ledger_that_is_down_is_waited_for() {
     assert!(used < down / 10, "{used:?} of {down:?}");
     assert_eq!((shop.count("status = 3"), shop.count("refusals > 0"), shop.left()), (0, 0, 48));
     server.resume();
-    until("all are there", || shop.left() == 0);
+    until("all rows are delivered", || shop.left() == 0);
     let store = block_on(url.parse::<acta_store::Address>().unwrap().open(std::sync::Arc::new(acta_core::SystemClock)))
         .unwrap();
     let page = block_on(store.jobs(JobFilter { limit: 100, ..JobFilter::default() })).unwrap();
     assert_eq!(page.jobs.len(), 49);
 }
 
-/// What a process has used of the processors so far.
+/// The CPU time that a process has used.
 fn cpu_ms(child: &Child) -> u64 {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).unwrap();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
-    // In hundredths of a second, as everywhere on Linux.
+    // Linux reports these fields in hundredths of a second.
     (fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap()) * 10
 }
 
-/// A queue whose name differs by case alone is refused row by row, and holds up no other queue.
+/// Rows whose queue name differs from an existing one only by case are rejected individually.
 #[test]
-fn c070_a_queue_written_otherwise_holds_up_no_other() {
+fn c070_miscased_queue_name_does_not_block_other_queues() {
     let start = |kind| {
         let desk = Desk::on("sqlite");
         let shop = Shop::new(&desk, kind);
@@ -357,7 +356,7 @@ fn c070_a_queue_written_otherwise_holds_up_no_other() {
         let relay = Relay::start(&desk, &shop);
         until("the queue is known", || arrived(&desk).len() == 1);
         for number in 1..3 {
-            // What is no job there is put aside at once.
+            // Malformed rows for that queue are quarantined immediately.
             for payload in [number.to_string(), "oops".into()] {
                 let columns = "(namespace, payload, lane)";
                 let values = format!("('transactions/ORDERS', '{payload}', 'a')");
@@ -369,12 +368,12 @@ fn c070_a_queue_written_otherwise_holds_up_no_other() {
     };
     let all = KINDS.map(start);
     for (desk, shop, _relay) in &all {
-        until("the others are there", || arrived(desk).len() == 3);
-        until("what is no job is put aside", || shop.count("status = 3 AND fault LIKE 'malformed%'") == 2);
+        until("the other rows are delivered", || arrived(desk).len() == 3);
+        until("malformed rows are quarantined", || shop.count("status = 3 AND fault LIKE 'malformed%'") == 2);
     }
     for (desk, shop, _relay) in &all {
         let refused = "status = 3 AND fault LIKE 'refused 5 times%only by case%'";
-        until("each of these is refused in turn, and put aside", || shop.count(refused) == 2);
+        until("rejected rows are quarantined", || shop.count(refused) == 2);
         assert_eq!(arrived(desk).len(), 3);
     }
 }

@@ -16,7 +16,9 @@ use acta_core::{Error, Result, Span, Timestamp};
 use async_trait::async_trait;
 
 use super::table::{Mysql, Statements};
-use super::{Dialect, Holder, Rounds, SWEPT, Seen, TableName, coming, held, ids, lines, lines_behind};
+use super::{
+    Dialect, Holder, Maintenance, Polled, SWEEP_BATCH, TableName, held, ids, lanes, lanes_to_unpark, unpark_limit,
+};
 use bound::{MOST, Param, bound, many, one, texts};
 use session::{Attempt, Connections, get};
 
@@ -30,7 +32,7 @@ pub struct MysqlOutbox {
     statements: Statements,
     /// MySQL-specific statements.
     mysql: Mysql,
-    rounds: Mutex<Rounds>,
+    maintenance: Mutex<Maintenance>,
 }
 
 impl MysqlOutbox {
@@ -38,12 +40,12 @@ impl MysqlOutbox {
     pub fn new(url: &str, table: &TableName) -> Result<Self> {
         let db = Connections::new(url, &format!("the outbox {}", table.as_str()))?;
         let statements = Statements::new(Dialect::Mysql, table);
-        Ok(Self { db, statements, mysql: Mysql::new(Dialect::Mysql, table), rounds: Mutex::default() })
+        Ok(Self { db, statements, mysql: Mysql::new(Dialect::Mysql, table), maintenance: Mutex::default() })
     }
 
-    fn rounds(&self) -> MutexGuard<'_, Rounds> {
+    fn maintenance(&self) -> MutexGuard<'_, Maintenance> {
         // No code panics while holding this lock.
-        self.rounds.lock().unwrap_or_else(PoisonError::into_inner)
+        self.maintenance.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn all(&self, sql: &str, params: &[Param]) -> Result<Vec<mysql_async::Row>> {
@@ -114,17 +116,17 @@ impl MysqlOutbox {
 
     /// Unparks stranded lanes. Returns whether any rows were unparked or the first full pass is incomplete.
     async fn sweep(&self) -> Result<bool> {
-        let (namespace, lane) = self.rounds().cursor.clone();
-        let found = self.all(&self.mysql.sweep, &[one(namespace), one(lane), one(SWEPT)]).await?;
+        let (namespace, lane) = self.maintenance().cursor.clone();
+        let found = self.all(&self.mysql.sweep, &[one(namespace), one(lane), one(SWEEP_BATCH)]).await?;
         let found: Vec<(String, String, Option<i64>)> =
             self.read(&found, |row| Ok((get(row, 0)?, get(row, 1)?, get(row, 2)?)))?;
         let last = found.last().map(|(namespace, lane, _)| (namespace.clone(), lane.clone()));
         let count = found.len();
         let parked: Vec<i64> = found.into_iter().filter_map(|(.., parked)| parked).collect();
         let unparked = self.unpark_heads(&parked).await?;
-        let mut rounds = self.rounds();
-        rounds.has_swept(count, last);
-        Ok(unparked > 0 || !rounds.was_around)
+        let mut maintenance = self.maintenance();
+        maintenance.has_swept(count, last);
+        Ok(unparked > 0 || !maintenance.has_full_sweep)
     }
 
     /// Unparks those of `ids` that are now first in their lane.
@@ -138,27 +140,27 @@ impl MysqlOutbox {
     }
 
     /// The ids of the first `max_rows` parked rows of each lane.
-    async fn parked(&self, lines: &[(&str, &str)], max_rows: i64) -> Result<Vec<i64>> {
+    async fn parked(&self, lanes: &[(&str, &str)], max_rows: i64) -> Result<Vec<i64>> {
         let mut parked = Vec::new();
-        for lines in lines.chunks(LANE_LIST_LENGTHS[LANE_LIST_LENGTHS.len() - 1]) {
-            parked.extend(self.db.attempts(|| self.parked_once(lines, max_rows)).await?);
+        for lanes in lanes.chunks(LANE_LIST_LENGTHS[LANE_LIST_LENGTHS.len() - 1]) {
+            parked.extend(self.db.attempts(|| self.parked_once(lanes, max_rows)).await?);
         }
         Ok(parked)
     }
 
     /// Unparks up to `max_rows` rows of each lane.
-    async fn let_on(&self, lines: &[(&str, &str)], max_rows: i64) -> Result<()> {
-        if lines.is_empty() || self.all(&self.mysql.is_parked, &[]).await?.is_empty() {
+    async fn unpark_lanes(&self, lanes: &[(&str, &str)], max_rows: i64) -> Result<()> {
+        if lanes.is_empty() || self.all(&self.mysql.is_parked, &[]).await?.is_empty() {
             return Ok(());
         }
-        let parked = self.parked(lines, max_rows).await?;
+        let parked = self.parked(lanes, max_rows).await?;
         self.change_ids(&self.mysql.unpark, &parked).await.map(|_| ())
     }
 
     /// Queries the first parked rows of one chunk of lanes, without retrying.
-    async fn parked_once(&self, lines: &[(&str, &str)], max_rows: i64) -> Attempt<Vec<i64>> {
-        let length = LANE_LIST_LENGTHS.into_iter().find(|length| *length >= lines.len()).unwrap_or(lines.len());
-        let filled = lines.iter().chain(lines.last().into_iter().cycle()).take(length);
+    async fn parked_once(&self, lanes: &[(&str, &str)], max_rows: i64) -> Attempt<Vec<i64>> {
+        let length = LANE_LIST_LENGTHS.into_iter().find(|length| *length >= lanes.len()).unwrap_or(lanes.len());
+        let filled = lanes.iter().chain(lanes.last().into_iter().cycle()).take(length);
         let (mut selects, mut values) = (Vec::new(), Vec::new());
         for (namespace, lane) in filled {
             let (look, lane_values) = bound(&self.mysql.parked, &[one(*namespace), one(*lane), one(max_rows)]);
@@ -251,48 +253,49 @@ impl Source for MysqlOutbox {
         self.all(&self.statements.let_go, &[one(relay)]).await.map(|_| ())
     }
 
-    async fn look(&self, max_rows: usize, in_hand: &[i64], left_out: &[String]) -> Result<Look> {
-        let is_release_due = self.rounds().is_release_due();
+    async fn look(&self, max_rows: usize, in_flight: &[i64], skipped: &[String]) -> Result<Look> {
+        let is_release_due = self.maintenance().is_release_due();
         if is_release_due {
             self.release().await?;
         }
-        let is_sweep_due = self.rounds().is_sweep_due();
+        let is_sweep_due = self.maintenance().is_sweep_due();
         let has_swept = is_sweep_due && self.sweep().await?;
         let max_rows = max_rows.min(MOST);
-        let left_out = [one(left_out.is_empty()), texts(left_out.iter().map(String::as_str).take(MOST))];
-        let chosen = self.all(&self.mysql.choose, &[&[one(max_rows + in_hand.len())], &left_out[..]].concat()).await?;
+        let skipped = [one(skipped.is_empty()), texts(skipped.iter().map(String::as_str).take(MOST))];
+        let chosen = self.all(&self.mysql.choose, &[&[one(max_rows + in_flight.len())], &skipped[..]].concat()).await?;
         let of = |row: &mysql_async::Row| {
             let line: (Option<String>, Option<String>) = (get(row, 3)?, get(row, 4)?);
             Ok((get(row, 0)?, ([get(row, 1)?, get(row, 2)?], line.0.zip(line.1))))
         };
         let chosen: Vec<(i64, Chosen)> = self.read(&chosen, of)?;
-        let in_hand: HashSet<i64> = in_hand.iter().copied().collect();
-        let new = chosen.into_iter().filter(|(id, _)| !in_hand.contains(id)).take(max_rows);
+        let in_flight: HashSet<i64> = in_flight.iter().copied().collect();
+        let new = chosen.into_iter().filter(|(id, _)| !in_flight.contains(id)).take(max_rows);
         let chosen: BTreeMap<i64, Chosen> = new.collect();
         let mut pending = Vec::new();
         if !chosen.is_empty() {
             let ids: Vec<i64> = chosen.keys().copied().collect();
             pending = self.read(&self.all(&self.mysql.pending, &[many(&ids)]).await?, row)?;
         }
-        let Seen { free, behind } = Seen::of(still_first(chosen, pending));
-        let mut has_found = has_swept || !free.is_empty();
+        let Polled { deliverable, behind } = Polled::of(still_first(chosen, pending));
+        let mut has_found = has_swept || !deliverable.is_empty();
         if !behind.is_empty() {
             has_found |= self.change_ids(&self.mysql.park, &ids(&behind)).await? > 0;
             // The blocking row may have been deleted since the poll. Any later deletion will see these rows parked.
-            let first = self.parked(&lines(&behind), 1).await?;
+            let first = self.parked(&lanes(&behind), 1).await?;
             self.unpark_heads(&first).await?;
         }
-        Ok(Look { rows: free, has_found })
+        Ok(Look { rows: deliverable, has_found })
     }
 
     async fn remove(&self, rows: &[Row]) -> Result<u64> {
         let mut deleted = 0;
         for some in rows.chunks(MOST) {
             let messages = some.iter().map(|row| row.message.as_str());
-            deleted += self.change(&self.mysql.remove, &ids(some), |ids| vec![many(ids), texts(messages.clone())]).await?;
+            deleted +=
+                self.change(&self.mysql.remove, &ids(some), |ids| vec![many(ids), texts(messages.clone())]).await?;
         }
-        let lines = lines_behind(rows);
-        self.let_on(&lines, coming(lines.len())).await?;
+        let lanes = lanes_to_unpark(rows);
+        self.unpark_lanes(&lanes, unpark_limit(lanes.len())).await?;
         Ok(deleted)
     }
 
@@ -305,14 +308,14 @@ impl Source for MysqlOutbox {
     async fn quarantine(&self, row: &Row, reason: &Reason) -> Result<()> {
         let params = [many(&[row.id]), one(row.message.as_str()), one(reason.to_string())];
         self.all(&self.mysql.quarantine, &params).await?;
-        self.let_on(&lines([row]), coming(1)).await
+        self.unpark_lanes(&lanes([row]), unpark_limit(1)).await
     }
 
     async fn standing(&self) -> Result<Standing> {
         let mut standing = self.holder().await?.standing();
         let rows = self.all(&self.statements.standing, &[]).await?;
         for (status, count, oldest) in self.read(&rows, |row| Ok((get(row, 0)?, get(row, 1)?, get(row, 2)?)))? {
-            super::tell(&mut standing, status, count, oldest);
+            super::add_status(&mut standing, status, count, oldest);
         }
         Ok(standing)
     }

@@ -1,7 +1,7 @@
-//! The process whose power fails, or whose disk is full: callers at work on one ledger at the same time.
+//! The child process of the power failure and full disk tests: concurrent callers on one ledger.
 //!
-//! Each writes down what was acknowledged to it, a line a fact, as soon as it is:
-//! `enqueued <id> <key>`, `claimed <id> <fence>`, `ended <id> <state>`, `paused <id> yes`.
+//! Each caller logs every acknowledgement immediately, one per line: `enqueued <id> <key>`, `claimed <id> <fence>`,
+//! `ended <id> <state>` or `paused <id> yes`.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, Write};
@@ -19,26 +19,26 @@ use acta_testkit::block_on;
 use acta_testkit::desk::{Desk, START, json, label, namespace, with_key};
 use tokio::task::JoinSet;
 
-/// What it says once every caller was refused, before it waits for room.
+/// Printed once every caller has hit the full disk, before the child waits for space.
 pub(super) const FULL: &str = "the disk is full";
 
-/// How many callers work at the same time.
+/// Number of concurrent callers.
 const CALLERS: usize = 4;
-/// How often each enqueues and claims before the power fails.
+/// Enqueue and claim rounds per caller in a power failure test.
 const ROUNDS: usize = 60;
-/// How often each is refused before it believes that the disk is full.
+/// Number of errors after which a caller considers the disk full.
 const REFUSALS: usize = 5;
-/// By then the disk must be full.
+/// The disk must fill up within this many rounds.
 const MOST_ROUNDS: usize = 5_000;
 
-/// What a ledger is kept in.
+/// The store under test.
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
     Sqlite(Synchronous),
     Files,
 }
 
-/// Opens the ledger below a folder, with a clock that stands still.
+/// Opens the ledger in `folder` with a fixed clock.
 pub(super) fn open(kind: Kind, folder: &Path) -> Result<Arc<dyn Store>> {
     let clock = Arc::new(ManualClock::new(Timestamp::from_millis(START)));
     let random: Option<Box<dyn acta_core::Random>> = Some(Box::new(Seeded::new(1)));
@@ -51,17 +51,16 @@ pub(super) fn open(kind: Kind, folder: &Path) -> Result<Arc<dyn Store>> {
     })
 }
 
-/// One of the callers.
 #[derive(Clone)]
 struct Caller {
     store: Arc<dyn Store>,
-    /// The folder that an error names a file of.
+    /// The directory that error messages are expected to name.
     place: String,
     notes: Arc<File>,
     number: usize,
 }
 
-/// A job with a key that no other has.
+/// A job with the given deduplication key.
 fn job(key: &str) -> NewJob {
     job_of(key, 1_000)
 }
@@ -71,17 +70,17 @@ fn job_of(key: &str, size: usize) -> NewJob {
     NewJob { payload: json(&format!(r#"{{"key": "{key}", "filling": "{filling}"}}"#)), ..with_key(key) }
 }
 
-fn too_much() -> Vec<NewJob> {
+fn oversized_batch() -> Vec<NewJob> {
     (0..80).map(|number| job_of(&format!("too-much-{number}"), 100_000)).collect()
 }
 
 impl Caller {
-    /// Notes a fact, by one write: in the trace its place tells what the power failure came before.
-    fn note(&self, verb: &str, id: &JobId, what: impl std::fmt::Display) {
-        (&*self.notes).write_all(format!("{verb} {id} {what}\n").as_bytes()).expect("the notes take a line");
+    /// Logs an acknowledgement with a single write, which orders it against disk operations in the trace.
+    fn note(&self, event: &str, id: &JobId, what: impl std::fmt::Display) {
+        (&*self.notes).write_all(format!("{event} {id} {what}\n").as_bytes()).expect("cannot write the log");
     }
 
-    /// Enqueues a job that nobody has enqueued before.
+    /// Enqueues a job whose key must be new.
     async fn enqueue(&self, job: NewJob) -> Result<JobId> {
         Ok(self.enqueue_all(vec![job]).await?.remove(0))
     }
@@ -90,7 +89,7 @@ impl Caller {
         let keys: Vec<Label> = jobs.iter().flat_map(|job| &job.dedup).map(|dedup| dedup.key.clone()).collect();
         let added = self.store.enqueue(Enqueue { namespace: namespace("queues/q"), jobs }).await?;
         for (added, key) in added.iter().zip(keys) {
-            assert!(added.created, "{key} is there already");
+            assert!(added.created, "{key} already exists");
             self.note("enqueued", &added.id, key);
         }
         Ok(added.into_iter().map(|added| added.id).collect())
@@ -124,7 +123,7 @@ impl Caller {
         Ok(())
     }
 
-    /// A little of everything.
+    /// Runs a mix of enqueues, claims, settles, pauses and cancellations.
     async fn work(self) -> Result<()> {
         for round in 0..ROUNDS {
             let key = format!("{}-{round}", self.number);
@@ -137,7 +136,8 @@ impl Caller {
             }
             if round % 3 == self.number % 3 {
                 let later = format!("{key}-later");
-                // Not yet due, so that no other caller claims it. One that stays paused may not keep a lane waiting.
+                // Scheduled for later, so that no other caller claims it. A paused job gets no lane, which it would
+                // block.
                 let is_paused = round % 2 == 0;
                 let (run_at, lane) = (Some(Desk::at(86_400)), lane.filter(|_| !is_paused));
                 let id = self.enqueue(NewJob { run_at, lane, ..job(&later) }).await?;
@@ -148,17 +148,17 @@ impl Caller {
         Ok(())
     }
 
-    /// The error of a full disk, and no other.
+    /// Asserts that the error is the one expected from a full disk.
     fn check_refusal(&self, fault: &Error) {
         assert!(fault.is_unavailable() && fault.to_string().starts_with(&self.place), "{fault:?}");
     }
 
-    /// Works until it has been refused often enough.
+    /// Runs until `REFUSALS` operations have failed.
     async fn fill(self) -> (Self, Refused) {
         let mut refused = Refused::default();
         for round in 0..MOST_ROUNDS {
             if self.number == 0 && round % 8 == 0 {
-                self.ask_too_much().await;
+                self.enqueue_oversized().await;
             }
             if let Err(fault) = self.add_and_end_one(round, &mut refused).await {
                 self.check_refusal(&fault);
@@ -186,16 +186,16 @@ impl Caller {
         settled
     }
 
-    /// Enqueues more than the disk has room for, and more than SQLite keeps in its memory: unlike that of a small change,
-    /// its error comes in the midst of a statement, and takes with it what others have done in the same group.
-    async fn ask_too_much(&self) {
-        let enqueue = Enqueue { namespace: namespace("queues/q"), jobs: too_much() };
+    /// Enqueues more than fits on the disk or in SQLite's cache. The error then occurs mid-statement and also rolls
+    /// back other callers' work in the same commit group.
+    async fn enqueue_oversized(&self) {
+        let enqueue = Enqueue { namespace: namespace("queues/q"), jobs: oversized_batch() };
         let fault = self.store.enqueue(enqueue).await.expect_err("there is no room for that");
         self.check_refusal(&fault);
     }
 
-    /// Does what was refused: nothing of it was done before.
-    async fn go_on(self, refused: Refused) -> Result<()> {
+    /// Retries the failed operations, which must have had no effect.
+    async fn retry_refused(self, refused: Refused) -> Result<()> {
         for key in refused.keys {
             self.enqueue(job(&key)).await?;
         }
@@ -203,13 +203,13 @@ impl Caller {
             self.settle(&job, Outcome::Succeeded(None)).await?;
         }
         if self.number == 0 {
-            self.enqueue_all(too_much()).await?;
+            self.enqueue_all(oversized_batch()).await?;
         }
         Ok(())
     }
 }
 
-/// What a caller was refused, and how often.
+/// The operations of one caller that failed.
 #[derive(Default)]
 struct Refused {
     times: usize,
@@ -217,13 +217,13 @@ struct Refused {
     claims: Vec<Job>,
 }
 
-/// The callers of the ledger in the folder of the environment.
+/// Creates the callers for the ledger in `DISK_FOLDER`.
 fn callers(kind: Kind) -> Vec<Caller> {
     let path = |name: &str| PathBuf::from(std::env::var_os(name).unwrap_or_else(|| panic!("{name} is not set")));
     let folder = path("DISK_FOLDER");
     let (store, notes) = (open(kind, &folder).expect("a ledger"), Arc::new(append(&path("ACTA_POWER_NOTES"))));
     let place = folder.display().to_string();
-    // Whoever loses its power does not close its files.
+    // Leak the store, because a power failure does not close files.
     std::mem::forget(Arc::clone(&store));
     let caller = |number| Caller { store: Arc::clone(&store), place: place.clone(), notes: Arc::clone(&notes), number };
     (0..CALLERS).map(caller).collect()
@@ -237,22 +237,22 @@ fn append(path: &Path) -> File {
         .unwrap_or_else(|fault| panic!("{}: {fault}", path.display()))
 }
 
-/// Lets all callers work, until the power fails.
+/// Runs the workload of a power failure test.
 pub(super) fn work(kind: Kind) {
     block_on(async {
         let working: JoinSet<_> = callers(kind).into_iter().map(Caller::work).collect();
-        working.join_all().await.into_iter().for_each(|done| done.expect("a disk with room"));
+        working.join_all().await.into_iter().for_each(|done| done.expect("the workload failed"));
     });
 }
 
-/// Lets all callers work until the disk is full, waits for a line that says that there is room, and lets them go on.
+/// Fills the disk, waits for a line on stdin that announces free space, and retries the failed operations.
 pub(super) fn fill(kind: Kind) {
     block_on(async {
         let filling: JoinSet<_> = callers(kind).into_iter().map(Caller::fill).collect();
         let refused = filling.join_all().await;
         println!("{FULL}");
         std::io::stdin().lock().read_line(&mut String::new()).expect("a line");
-        let going_on: JoinSet<_> = refused.into_iter().map(|(caller, refused)| caller.go_on(refused)).collect();
-        going_on.join_all().await.into_iter().for_each(|done| done.expect("a disk with room again"));
+        let retrying: JoinSet<_> = refused.into_iter().map(|(caller, refused)| caller.retry_refused(refused)).collect();
+        retrying.join_all().await.into_iter().for_each(|done| done.expect("a retry failed after space was freed"));
     });
 }

@@ -1,22 +1,22 @@
 /*
- * A disk whose power can fail and whose space can end, preloaded into the process under test.
+ * A preloaded library that simulates power failures and a full disk.
  *
- * It stands between that process and the files below the folder DISK_FOLDER:
+ * It intercepts operations on the files under DISK_FOLDER:
  *
- *   DISK_TRACE=<file>   records there what is done to them, in order, so that a test can build what the disk would
- *                       hold had the power failed at any point in between.
- *   DISK_SPACE=<bytes>  lets the files grow by so much altogether; beyond that a write fails with ENOSPC ...
- *   DISK_FREED=<file>   ... until this file exists.
+ *   DISK_TRACE=<file>   logs the operations in order, so that a test can reconstruct the disk's contents after a
+ *                       power failure at any point.
+ *   DISK_SPACE=<bytes>  limits the total growth of the files. Writes beyond the limit fail with ENOSPC.
+ *   DISK_FREED=<file>   lifts the limit once this file exists.
  *
- * One lock is held over each operation together with its record. The order of the trace is therefore the order in
- * which things happened: a write that stands before a sync of its file was done before that sync began.
+ * One lock covers each operation and its trace record, so the trace has the true order: a write that is logged before
+ * a sync completed before that sync began.
  *
- * What is taken away or replaced gives its space back.
+ * Removing or replacing a file frees its space.
  *
- * Not seen here: writes through a mapping (SQLite has none but in its -shm file), new folders and vectored writes (there
- * are none). The test compares what it builds from the whole trace with the real files, so nothing can slip by.
+ * Not intercepted: memory-mapped writes (SQLite uses them only for its -shm file), directory creation, and vectored
+ * writes (unused). The test detects missed writes by comparing a full replay with the real files.
  */
-#undef _FORTIFY_SOURCE /* Its inline wrappers would take the names of the functions defined here. */
+#undef _FORTIFY_SOURCE /* Its inline wrappers would conflict with the functions defined here. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -33,14 +33,14 @@
 
 enum { MOST_FILES = 1024 };
 
-/* What a record is of; `trace.rs` reads the same letters. */
+/* Record kinds. Keep in sync with `trace.rs`. */
 enum { CREATE = 'c', WRITE = 'w', TRUNCATE = 't', SYNC = 's', REMOVE = 'r', RENAME = 'm' };
 
-/* What comes before the path and the data of a record. */
+/* The header that precedes a record's path and data. */
 struct head {
     uint64_t kind;
     uint64_t path_length;
-    uint64_t offset; /* of a write; of a truncation the new length */
+    uint64_t offset; /* the write offset, or the new length for a truncation */
     uint64_t data_length;
 };
 
@@ -51,7 +51,7 @@ static const char *folder;
 static const char *freed;
 static int trace = -1;
 static int64_t space = INT64_MAX;
-/* By descriptor: the path below the folder, empty for the folder itself; null for files elsewhere. */
+/* Relative paths by file descriptor: empty for DISK_FOLDER itself, null for files outside it. */
 static char *names[MOST_FILES];
 
 static int (*real_openat)(int, const char *, int, ...);
@@ -64,7 +64,7 @@ static int (*real_fdatasync)(int);
 static int (*real_unlink)(const char *);
 static int (*real_rename)(const char *, const char *);
 
-/* A trace that misses something would prove nothing: better no process. */
+/* Aborts, because an incomplete trace would invalidate the test. */
 static void give_up(const char *why, const char *name)
 {
     fprintf(stderr, "disk.c: %s: %s\n", name, why);
@@ -99,7 +99,7 @@ static void begin(void)
         give_up("the trace can't be opened", path);
 }
 
-/* The path below the folder; null for a file elsewhere. */
+/* The path relative to DISK_FOLDER, or null for a file outside it. */
 static const char *name_of(const char *path)
 {
     pthread_once(&once, begin);
@@ -121,10 +121,10 @@ static int ends_in(const char *name, const char *end)
     return length >= end_length && !strcmp(name + length - end_length, end);
 }
 
-/* Appends a record, by one write. The caller holds the lock. */
+/* Appends a record with a single write. The caller holds the lock. */
 static void record(int kind, const char *name, uint64_t offset, const void *data, size_t length)
 {
-    /* SQLite makes its shared memory anew after a crash, and the file of the turn is always empty. */
+    /* SQLite recreates its shared memory after a crash, and the -turn lock file is always empty. */
     if (trace < 0 || ends_in(name, "-shm") || ends_in(name, "-turn"))
         return;
     struct head head = {kind, strlen(name), offset, length};
@@ -133,8 +133,8 @@ static void record(int kind, const char *name, uint64_t offset, const void *data
         give_up("the trace can't be written", name);
 }
 
-/* How much of a write still has room. As on a real disk, that may be a part of it, and what grows nothing always has
- * room. The caller holds the lock. */
+/* The number of bytes of a write that fit. As on a real disk, a write may be partial, and an overwrite always fits.
+ * The caller holds the lock. */
 static size_t that_fits(int fd, off64_t offset, size_t length)
 {
     struct stat64 now;
@@ -154,7 +154,7 @@ static size_t that_fits(int fd, off64_t offset, size_t length)
     return length - lacking;
 }
 
-/* The space that a file takes up, to be given back when it goes. */
+/* The size of a file, which is freed when the file is removed. */
 static int64_t space_of(const char *path)
 {
     struct stat64 now;
@@ -188,7 +188,7 @@ static int open_at(int at, const char *path, int flags, mode_t mode)
     return fd;
 }
 
-/* The mode is there only where a file may be made. */
+/* The mode argument is passed only if the call may create a file. */
 #define TAKE_MODE(last) \
     mode_t mode = 0; \
     if (flags & (O_CREAT | __O_TMPFILE)) { \
@@ -234,7 +234,7 @@ int close(int fd)
     return done;
 }
 
-/* A write at `offset`, or where the descriptor stands if that is negative. */
+/* Writes at `offset`, or at the current position if `offset` is negative. */
 static ssize_t write_at(int fd, const void *data, size_t length, off64_t offset)
 {
     pthread_mutex_lock(&lock);
@@ -277,7 +277,7 @@ int ftruncate64(int fd, off64_t length)
         return real_ftruncate(fd, length);
     pthread_mutex_lock(&lock);
     int done = -1;
-    /* Counted as a write of nothing that ends there: it fits wholly, or not at all. */
+    /* Extending a file counts as writing its last byte, so it fits either completely or not at all. */
     struct stat64 now;
     if (!fstat64(fd, &now) && length > now.st_size && !that_fits(fd, length - 1, 1)) {
         errno = ENOSPC;
@@ -295,7 +295,7 @@ int ftruncate(int fd, off_t length)
     return ftruncate64(fd, length);
 }
 
-/* Recorded once it has returned, and only if it did its work. */
+/* A sync is recorded only after it has succeeded. */
 static int sync_by(int (*real)(int), int fd, const char *name)
 {
     pthread_mutex_lock(&lock);

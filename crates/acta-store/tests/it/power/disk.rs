@@ -1,8 +1,8 @@
-//! What a disk holds after the power has failed.
+//! A model of a disk's contents after a power failure.
 //!
-//! What a sync has confirmed is there. Of what was written since, the disk may have any part: each write whole, torn
-//! between two sectors, or not at all, in any order. A name that was made or taken away is certain once its folder was
-//! synced; a new file's own sync confirms its name too, as ext4 does it.
+//! Synced data always survives. Each later write may independently survive, be torn at a sector boundary, or be lost.
+//! Creating or removing a name is durable once its directory is synced. As on ext4, syncing a new file also makes its
+//! name durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,24 +11,24 @@ use acta_core::random::Random;
 
 use super::trace::{Act, Record};
 
-/// What a disk writes as a whole.
+/// The unit of atomic writes, in bytes.
 const SECTOR: usize = 512;
 
-/// The files of a folder while a trace is played.
+/// The state of a directory tree during the replay of a trace.
 #[derive(Default)]
 pub(super) struct Disk<'t> {
-    bodies: Vec<Body<'t>>,
-    /// The body behind each name, as the process sees it.
+    inodes: Vec<Inode<'t>>,
+    /// Maps names to inodes, as the process sees them.
     seen: BTreeMap<&'t str, usize>,
-    /// The body behind each name, as the folder on the disk has it for certain.
-    certain: BTreeMap<&'t str, usize>,
+    /// Maps names to inodes, as synced to disk.
+    durable: BTreeMap<&'t str, usize>,
 }
 
-/// The content of a file: what is certain, and what came after it.
+/// A file's synced contents and its later changes.
 #[derive(Default)]
-struct Body<'t> {
-    certain: Vec<u8>,
-    since: Vec<Change<'t>>,
+struct Inode<'t> {
+    durable: Vec<u8>,
+    unsynced: Vec<Change<'t>>,
 }
 
 #[derive(Clone, Copy)]
@@ -37,86 +37,86 @@ enum Change<'t> {
     Truncate(usize),
 }
 
-/// The folder that a file is in; empty for the folder of the disk itself.
+/// The parent directory, or an empty string for the root.
 fn folder_of(name: &str) -> &str {
     name.rsplit_once('/').map_or("", |(folder, _)| folder)
 }
 
-/// The files of a folder, by name.
+/// File contents by path.
 pub(super) type Files = BTreeMap<String, Vec<u8>>;
 
 /// A random number below `count`.
 pub(super) fn below(random: &mut Seeded, count: usize) -> usize {
-    let drawn = random.next_u64() % u64::try_from(count.max(1)).expect("a count");
-    usize::try_from(drawn).expect("less than a count")
+    let value = random.next_u64() % u64::try_from(count.max(1)).expect("a count");
+    usize::try_from(value).expect("less than a count")
 }
 
 impl<'t> Disk<'t> {
-    /// Does what a record says.
+    /// Applies one trace record.
     pub(super) fn play(&mut self, Record { path, act }: &'t Record) {
         let path = path.as_str();
         match act {
             Act::Create => {
-                self.bodies.push(Body::default());
-                self.seen.insert(path, self.bodies.len() - 1);
+                self.inodes.push(Inode::default());
+                self.seen.insert(path, self.inodes.len() - 1);
             }
-            Act::Write(offset, data) => self.body(path).since.push(Change::Write(*offset, data)),
-            Act::Truncate(length) => self.body(path).since.push(Change::Truncate(*length)),
-            // A folder: no file has its name.
+            Act::Write(offset, data) => self.inode(path).unsynced.push(Change::Write(*offset, data)),
+            Act::Truncate(length) => self.inode(path).unsynced.push(Change::Truncate(*length)),
+            // No file has this path, so it is a directory.
             Act::Sync if !self.seen.contains_key(path) => {
-                self.certain.retain(|name, _| folder_of(name) != path);
-                self.certain.extend(self.seen.iter().filter(|(name, _)| folder_of(name) == path));
+                self.durable.retain(|name, _| folder_of(name) != path);
+                self.durable.extend(self.seen.iter().filter(|(name, _)| folder_of(name) == path));
             }
             Act::Sync => {
-                let body = self.body(path);
-                for change in std::mem::take(&mut body.since) {
-                    change.apply(&mut body.certain);
+                let inode = self.inode(path);
+                for change in std::mem::take(&mut inode.unsynced) {
+                    change.apply(&mut inode.durable);
                 }
-                self.certain.insert(path, self.seen[path]);
+                self.durable.insert(path, self.seen[path]);
             }
             Act::Remove => {
                 self.seen.remove(path);
             }
             Act::Rename(to) => {
-                let body = self.seen.remove(path).unwrap_or_else(|| panic!("{path:?} was never made"));
-                self.seen.insert(to, body);
+                let inode = self.seen.remove(path).unwrap_or_else(|| panic!("{path:?} was never created"));
+                self.seen.insert(to, inode);
             }
         }
     }
 
-    fn body(&mut self, path: &str) -> &mut Body<'t> {
-        let index = *self.seen.get(path).unwrap_or_else(|| panic!("{path:?} was never made"));
-        &mut self.bodies[index]
+    fn inode(&mut self, path: &str) -> &mut Inode<'t> {
+        let index = *self.seen.get(path).unwrap_or_else(|| panic!("{path:?} was never created"));
+        &mut self.inodes[index]
     }
 
     /// The files as a process sees them now.
     pub(super) fn as_seen(&self) -> Files {
-        let content = |index: &usize| self.bodies[*index].content(|change| Some(*change));
+        let content = |index: &usize| self.inodes[*index].content(|change| Some(*change));
         self.seen.iter().map(|(name, index)| ((*name).to_owned(), content(index))).collect()
     }
 
-    /// The files after a power failure now.
+    /// One possible set of files after a power failure at this point.
     ///
-    /// Luck is drawn first, then the fate of each write: so that there are failures after which everything is there,
-    /// some after which nothing uncertain is, and all between.
+    /// A survival rate is chosen first and then applied to each write, so that the outcomes range from losing all
+    /// unsynced writes to losing none.
     pub(super) fn after_power_failure(&self, random: &mut Seeded) -> Files {
-        let luck = below(random, 5);
+        let survival = below(random, 5);
         let mut files = Files::new();
-        let names: BTreeSet<&str> = self.seen.keys().chain(self.certain.keys()).copied().collect();
+        let names: BTreeSet<&str> = self.seen.keys().chain(self.durable.keys()).copied().collect();
         for name in names {
-            let body = if below(random, 4) < luck { self.seen.get(name) } else { self.certain.get(name) };
-            if let Some(index) = body {
-                files.insert(name.to_owned(), self.bodies[*index].content(|change| change.survivor(luck, random)));
+            let inode = if below(random, 4) < survival { self.seen.get(name) } else { self.durable.get(name) };
+            if let Some(index) = inode {
+                files.insert(name.to_owned(), self.inodes[*index].content(|change| change.survivor(survival, random)));
             }
         }
         files
     }
 }
 
-impl<'t> Body<'t> {
+impl<'t> Inode<'t> {
     fn content(&self, mut fate: impl FnMut(&Change<'t>) -> Option<Change<'t>>) -> Vec<u8> {
-        let mut content = self.certain.clone();
-        for change in self.since.iter().filter_map(&mut fate) {
+        let mut content = self.durable.clone();
+        for change in self.unsynced.iter().filter_map(&mut fate) {
             change.apply(&mut content);
         }
         content
@@ -135,27 +135,27 @@ impl Change<'_> {
         }
     }
 
-    /// What is left of an uncertain change; with a luck of 0 nothing, with one of 4 everything.
-    fn survivor(&self, luck: usize, random: &mut Seeded) -> Option<Self> {
-        if below(random, 4) < luck {
+    /// The surviving part of an unsynced change. `survival` ranges from 0 (always lost) to 4 (always kept).
+    fn survivor(&self, survival: usize, random: &mut Seeded) -> Option<Self> {
+        if below(random, 4) < survival {
             return Some(*self);
         }
         match *self {
-            Self::Write(offset, data) if luck > 0 && below(random, 2) == 0 => torn(offset, data, random),
+            Self::Write(offset, data) if survival > 0 && below(random, 2) == 0 => torn(offset, data, random),
             _ => None,
         }
     }
 }
 
-/// The part of a write before or behind a border between two sectors; nothing if it lies within one.
+/// The part of a write before or after a random sector boundary. `None` if the write lies within one sector.
 fn torn<'t>(offset: usize, data: &'t [u8], random: &mut Seeded) -> Option<Change<'t>> {
     let first = (offset / SECTOR + 1) * SECTOR;
     let end = offset + data.len();
     if first >= end {
         return None;
     }
-    let borders = (end - 1 - first) / SECTOR + 1;
-    let (before, behind) = data.split_at(first + below(random, borders) * SECTOR - offset);
+    let boundaries = (end - 1 - first) / SECTOR + 1;
+    let (before, behind) = data.split_at(first + below(random, boundaries) * SECTOR - offset);
     let is_start = below(random, 2) == 0;
     Some(if is_start { Change::Write(offset, before) } else { Change::Write(offset + before.len(), behind) })
 }

@@ -1,55 +1,55 @@
-//! What a ledger has acknowledged, a line each, and whether it keeps it.
+//! Compares a ledger with the log of its acknowledged writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use acta_core::store::Found;
 use acta_core::{JobId, State};
 
-/// What was acknowledged of one job.
+/// The acknowledged state of one job.
 #[derive(Debug, Default)]
 struct Promise {
     key: String,
-    /// Of the last claim.
+    /// The fencing token of the last claim.
     fence: u64,
-    /// The final state that a settle or a cancel has led to.
+    /// The final state after a settle or a cancellation.
     end: Option<State>,
     paused: bool,
 }
 
-/// What was acknowledged, by the job's id.
+/// Acknowledged states by job id.
 #[derive(Debug, Default)]
 pub(super) struct Promises(BTreeMap<String, Promise>);
 
 impl Promises {
-    /// Reads lines as [`super::child`] writes them.
+    /// Parses the log that [`super::child`] writes.
     pub(super) fn read(lines: &str) -> Self {
         let mut promises = Self::default();
         lines.lines().for_each(|line| promises.note(line));
         promises
     }
 
-    /// Takes one more line in.
+    /// Applies one log line.
     pub(super) fn note(&mut self, line: &str) {
         let words: Vec<&str> = line.split_whitespace().collect();
         let [verb, id, what] = words[..] else { panic!("{line:?} is not three words") };
-        // The line of a quick settle may come before that of the enqueue.
+        // A fast settle may be logged before its enqueue.
         let promise = self.0.entry(id.to_owned()).or_default();
         match verb {
             "enqueued" => what.clone_into(&mut promise.key),
             "claimed" => promise.fence = promise.fence.max(what.parse().expect("a fence")),
             "ended" => promise.end = State::ALL.into_iter().find(|state| state.word() == what),
             "paused" => promise.paused = true,
-            _ => panic!("{line:?} says something unknown"),
+            _ => panic!("unknown event in {line:?}"),
         }
     }
 
-    /// What was acknowledged and is not in the ledger.
+    /// Acknowledged writes that are missing from the ledger.
     pub(super) fn lost(&self, jobs: &[Found]) -> Vec<String> {
         let jobs: BTreeMap<&str, &Found> = jobs.iter().map(|found| (found.job.identity.id.as_str(), found)).collect();
         let mut lost = Vec::new();
         for (id, promise) in &self.0 {
             let Some(Found { job, .. }) = jobs.get(id.as_str()) else {
-                lost.push(format!("{id} is not there: {promise:?}"));
+                lost.push(format!("{id} is missing: {promise:?}"));
                 continue;
             };
             let (key, standing) = (job.identity.dedup_key.as_ref(), &job.standing);
@@ -58,13 +58,13 @@ impl Promises {
                 && promise.end.is_none_or(|end| standing.state == end)
                 && (standing.paused || !promise.paused);
             if !is_kept {
-                lost.push(format!("{id} is {standing:?}, but acknowledged was {promise:?}"));
+                lost.push(format!("{id} is {standing:?}, but {promise:?} was acknowledged"));
             }
         }
         lost
     }
 
-    /// Jobs that are not there although a later one is: commits are lost from the end, if at all.
+    /// Jobs that are missing although a later job exists. Only the latest commits may be lost.
     pub(super) fn out_of_order(&self, jobs: &[Found]) -> Vec<String> {
         let there: BTreeSet<&str> = jobs.iter().map(|found| found.job.identity.id.as_str()).collect();
         let last = jobs.iter().map(|found| found.job.row).max().unwrap_or_default();
@@ -73,7 +73,7 @@ impl Promises {
         missing.map(|id| format!("{id} is not there, but a later job is")).collect()
     }
 
-    /// What is in the ledger and was not acknowledged.
+    /// Writes in the ledger that were never acknowledged.
     pub(super) fn surplus(&self, jobs: &[Found]) -> Vec<String> {
         let mut surplus = Vec::new();
         for Found { job, .. } in jobs {

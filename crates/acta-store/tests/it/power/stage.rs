@@ -1,4 +1,4 @@
-//! Where a child works: its disk, the folder of its ledger, and what it says.
+//! Runs a child process on the simulated disk.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -14,20 +14,20 @@ use tempfile::TempDir;
 use super::child::{self, Kind};
 use super::disk::Files;
 
-/// A folder for one child.
+/// The working directory of one child.
 pub(super) struct Stage {
     folder: TempDir,
 }
 
-/// A child at work.
+/// A running child process.
 pub(super) struct Running<'s> {
     stage: &'s Stage,
     process: Child,
-    said: BufReader<ChildStdout>,
+    output: BufReader<ChildStdout>,
 }
 
 impl Stage {
-    /// An empty folder and a compiled disk.
+    /// Creates the directory and compiles `disk.c`.
     pub(super) fn new() -> Self {
         let stage = Self { folder: tempfile::tempdir().unwrap() };
         std::fs::create_dir(stage.ledgers()).unwrap();
@@ -39,22 +39,22 @@ impl Stage {
         stage
     }
 
-    /// A file beside the ledger's folder, named as SQLite names files: without symbolic links.
+    /// A path in the working directory, with symbolic links resolved as SQLite resolves them.
     pub(super) fn path(&self, name: &str) -> PathBuf {
         self.folder.path().canonicalize().unwrap().join(name)
     }
 
-    /// The folder whose files the disk holds.
+    /// The directory that the simulated disk covers.
     pub(super) fn ledgers(&self) -> PathBuf {
         self.path("ledgers")
     }
 
-    /// Leaves the folder where it is.
+    /// Keeps the directory for inspection.
     pub(super) fn keep(self) {
         let _ = self.folder.keep();
     }
 
-    /// Starts this test's own program as a child on that disk.
+    /// Starts the test binary as a child with the simulated disk preloaded.
     pub(super) fn start(&self, role: &str, environment: &[(&str, PathBuf)]) -> Running<'_> {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["power::child_workload", "--exact", "--nocapture"]).env("ACTA_POWER_CHILD", role);
@@ -62,30 +62,30 @@ impl Stage {
         command.envs(environment.iter().map(|(name, value)| (name, value)));
         let faults = File::create(self.path("faults")).unwrap();
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(faults).spawn().unwrap();
-        let said = BufReader::new(process.stdout.take().unwrap());
-        Running { stage: self, process, said }
+        let output = BufReader::new(process.stdout.take().unwrap());
+        Running { stage: self, process, output }
     }
 }
 
 impl Running<'_> {
-    /// Waits until the child says `line`.
+    /// Waits until the child prints `line`.
     pub(super) fn wait_for(&mut self, line: &str) {
-        let mut said = String::new();
-        while !said.contains(line) {
-            said.clear();
-            let length = self.said.read_line(&mut said).unwrap();
+        let mut output = String::new();
+        while !output.contains(line) {
+            output.clear();
+            let length = self.output.read_line(&mut output).unwrap();
             assert!(length > 0, "the child ended early: {}", self.faults());
         }
     }
 
-    /// Tells the child to go on.
+    /// Tells the child to continue.
     pub(super) fn go_on(&mut self) {
         self.process.stdin.as_mut().unwrap().write_all(b"\n").unwrap();
     }
 
-    /// Waits for the child's end; it must be a good one, without a panic on any thread.
+    /// Waits for the child to exit successfully, without a panic on any thread.
     pub(super) fn finish(mut self) {
-        self.said.read_to_end(&mut Vec::new()).unwrap();
+        self.output.read_to_end(&mut Vec::new()).unwrap();
         let status = self.process.wait().unwrap();
         let faults = self.faults();
         assert!(status.success() && !faults.contains("panicked"), "the child ended with {status}: {faults}");
@@ -96,7 +96,7 @@ impl Running<'_> {
     }
 }
 
-/// The files of a folder that are to be there when a ledger is opened again; SQLite makes its shared memory anew.
+/// Reads all files under `folder`, except the shared memory and lock files, which are recreated on open.
 pub(super) fn files_in(folder: &Path) -> Files {
     let mut files = Files::new();
     for entry in std::fs::read_dir(folder).unwrap() {
@@ -113,7 +113,7 @@ pub(super) fn files_in(folder: &Path) -> Files {
     files
 }
 
-/// Opens the ledger that is in these files, as the next process would: its jobs, and what is wrong with it.
+/// Opens a ledger from `files`, as a new process would. Returns its jobs and invariant violations.
 pub(super) fn open_again(kind: Kind, files: &Files) -> Result<(Vec<Found>, Vec<String>)> {
     let folder = tempfile::tempdir().unwrap();
     for (name, content) in files {
@@ -123,7 +123,7 @@ pub(super) fn open_again(kind: Kind, files: &Files) -> Result<(Vec<Found>, Vec<S
     }
     let store = &*child::open(kind, folder.path())?;
     let jobs = block_on(invariants::all_jobs(store))?;
-    // It is not only to be looked at: work goes on in it.
+    // The ledger must also accept writes.
     let enqueue = Enqueue { namespace: namespace("queues/q"), jobs: vec![in_lane("lane-1")] };
     block_on(store.enqueue(enqueue))?;
     Ok((jobs, block_on(invariants::violations(store))?))

@@ -1,30 +1,29 @@
-//! The trace that `disk.c` writes: what a process did to the files of one folder, in order.
+//! Parses the trace of file operations that `disk.c` writes.
 
 use std::path::Path;
 
 /// One operation.
 #[derive(Debug)]
 pub(super) struct Record {
-    /// The file, by its path below the folder; empty for the folder itself.
+    /// The path relative to the traced directory. Empty for the directory itself.
     pub(super) path: String,
-    /// What was done.
     pub(super) act: Act,
 }
 
-/// What was done to a file.
+/// A file operation.
 #[derive(Debug)]
 pub(super) enum Act {
-    /// It was made, empty.
+    /// An empty file was created.
     Create,
     /// Bytes were written at an offset.
     Write(usize, Vec<u8>),
-    /// It was cut, or stretched, to a length.
+    /// The file was truncated or extended to this length.
     Truncate(usize),
-    /// A sync of it has returned.
+    /// A sync completed.
     Sync,
-    /// Its name was taken away.
+    /// The file was unlinked.
     Remove,
-    /// It was given another name, in place of the file that had it.
+    /// The file was renamed to this path, replacing any existing file.
     Rename(String),
 }
 

@@ -1,4 +1,4 @@
-//! Ledgers for tests of the library, and workers that are started and ended. Each test uses some of it.
+//! Ledger fixtures and worker helpers for the library's tests.
 
 mod outage;
 
@@ -17,12 +17,11 @@ use tokio::task::JoinHandle;
 
 pub(crate) use outage::Outage;
 
-/// When every test begins: 2026-10-03T09:12:00Z.
+/// The start time of every test: 2026-10-03T09:12:00Z.
 const START: i64 = 1_791_018_720_000;
-/// Nothing takes longer; what did not happen by then does not happen.
-const PATIENCE: Duration = Duration::from_mins(10);
+const TIMEOUT: Duration = Duration::from_mins(10);
 
-/// A ledger whose time the test moves, over a store that can be told to fail.
+/// A ledger with a manual clock and failure injection.
 pub(crate) struct Bench {
     pub(crate) ledger: Ledger,
     pub(crate) clock: Arc<ManualClock>,
@@ -36,7 +35,7 @@ impl Bench {
         Self { ledger, clock, outage }
     }
 
-    /// The instant so many seconds from the beginning.
+    /// The timestamp `seconds` after the start of the test.
     pub(crate) fn at(seconds: i64) -> Timestamp {
         Timestamp::from_millis(START + seconds * 1_000)
     }
@@ -54,7 +53,7 @@ impl Bench {
         self.ledger.job(id).await.unwrap().job.standing.state
     }
 
-    /// Waits until a job is in a state; looks after every call that is answered.
+    /// Waits until a job reaches `state`, rechecking after each store call.
     pub(crate) async fn until(&self, id: &JobId, state: State) {
         timely(async {
             let mut answers = self.outage.answers();
@@ -65,7 +64,7 @@ impl Bench {
         .await;
     }
 
-    /// A worker of the queue `orders` that is quick to look.
+    /// A worker for the `orders` queue with a short poll interval.
     pub(crate) fn worker(&self) -> Worker {
         Worker::new(&self.ledger, "orders").poll(Duration::from_millis(10))
     }
@@ -75,7 +74,7 @@ fn clock() -> Arc<ManualClock> {
     Arc::new(ManualClock::new(Timestamp::from_millis(START)))
 }
 
-/// Runs a scenario in memory, on one thread, in a time that jumps to whatever is waited for.
+/// Runs a scenario in memory on one thread, with Tokio's clock paused and auto-advancing.
 pub(crate) fn memory<F: Future<Output = ()>>(scenario: impl FnOnce(Bench) -> F) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
     let clock = clock();
@@ -94,7 +93,7 @@ pub(crate) fn sqlite<F: Future<Output = ()>>(scenario: impl FnOnce(Bench) -> F) 
     runtime.block_on(timely(scenario(Bench::over(clock, Arc::new(store)))));
 }
 
-/// A test on each store for each scenario.
+/// Generates one test per scenario and store.
 macro_rules! on_every_store {
     ($($scenario:ident),* $(,)?) => {
         mod memory {
@@ -112,12 +111,12 @@ macro_rules! on_every_store {
     };
 }
 
-/// Waits for what will happen.
+/// Awaits `future`, panicking on timeout.
 pub(crate) async fn timely<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("it does not happen")
+    tokio::time::timeout(TIMEOUT, future).await.expect("timed out")
 }
 
-/// A worker that works.
+/// A worker running in a background task.
 pub(crate) struct Running {
     stop: Option<oneshot::Sender<()>>,
     task: JoinHandle<acta::Result<()>>,
@@ -132,19 +131,19 @@ impl Running {
         Self { stop: Some(stop), task }
     }
 
-    /// Begins its shutdown.
+    /// Starts the shutdown.
     pub(crate) fn stop(&mut self) {
         let _ = self.stop.take().map(|stop| stop.send(()));
     }
 
-    /// Shuts it down and waits until it has ended: all results are settled by then.
+    /// Shuts the worker down and waits until it has settled all results and exited.
     pub(crate) async fn end(mut self) {
         self.stop();
         timely(self.task).await.unwrap().unwrap();
     }
 }
 
-/// A job that is as simple as can be.
+/// A minimal job type.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Order {
     pub(crate) number: u32,

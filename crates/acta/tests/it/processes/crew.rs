@@ -1,4 +1,4 @@
-//! Worker processes, the test's hold on them, and the jobs that they work on.
+//! Starts and stops worker processes, and defines their workload.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -10,18 +10,17 @@ use acta_core::store::{JobFilter, QueueFilter};
 use acta_core::{Namespace, State};
 use serde::{Deserialize, Serialize};
 
-use super::checker::{Said, check};
+use super::checker::{FinalState, check};
 use super::record::{Line, Record, read};
 
 const LEDGER: &str = "ACTA_TEST_LEDGER";
 const RECORD: &str = "ACTA_TEST_RECORD";
 const QUEUE: &str = "numbered";
-/// What did not happen by then does not happen.
-const PATIENCE: Duration = Duration::from_mins(10);
+const TIMEOUT: Duration = Duration::from_mins(10);
 /// How many handlers a process runs at once.
 const HANDLERS: usize = 8;
 
-/// A job that only tells that it ran.
+/// A job whose handler only logs its execution.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Numbered {
     job: u32,
@@ -40,15 +39,15 @@ impl Job for Numbered {
     }
 }
 
-/// How much there is to do.
+/// The number of jobs and lanes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Shape {
+pub(crate) struct Workload {
     pub(crate) jobs: u32,
     pub(crate) lanes: u32,
 }
 
-/// Works until it is asked to end, if this process is a worker of a crew.
-pub(crate) fn work_if_told() {
+/// Runs a worker until shutdown, if this process was started as a child worker.
+pub(crate) fn run_if_child() {
     let (Ok(url), Ok(record)) = (std::env::var(LEDGER), std::env::var(RECORD)) else { return };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
@@ -76,20 +75,21 @@ pub(crate) fn work_if_told() {
 }
 
 /// The workers of one ledger.
-pub(crate) struct Crew {
+pub(crate) struct Fleet {
     url: String,
     folder: tempfile::TempDir,
     record: Record,
-    shape: Shape,
+    workload: Workload,
     workers: Vec<Child>,
 }
 
-impl Crew {
-    /// Enqueues the jobs; nobody works yet.
-    pub(crate) fn new(url: &str, shape: Shape) -> Self {
+impl Fleet {
+    /// Enqueues the jobs without starting any workers.
+    pub(crate) fn new(url: &str, workload: Workload) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let record = Record::open(&folder.path().join("record"));
-        let jobs = (0..shape.jobs).map(|job| Numbered { job, lane: job % shape.lanes, nth: job / shape.lanes });
+        let jobs =
+            (0..workload.jobs).map(|job| Numbered { job, lane: job % workload.lanes, nth: job / workload.lanes });
         let jobs: Vec<Numbered> = jobs.collect();
         run(async {
             let ledger = Ledger::open(url).await.unwrap();
@@ -97,14 +97,14 @@ impl Crew {
                 ledger.enqueue_many(jobs).await.unwrap();
             }
         });
-        Self { url: url.to_owned(), folder, record, shape, workers: Vec::new() }
+        Self { url: url.to_owned(), folder, record, workload, workers: Vec::new() }
     }
 
     fn path(&self) -> PathBuf {
         self.folder.path().join("record")
     }
 
-    /// Starts so many more workers.
+    /// Starts `count` additional workers.
     pub(crate) fn start(&mut self, count: usize) {
         for _ in 0..count {
             let mut command = Command::new(std::env::current_exe().unwrap());
@@ -121,11 +121,11 @@ impl Crew {
         read(&self.path()).iter().filter(|line| matches!(line, Line::Ended { .. })).count()
     }
 
-    /// Returns once so many more handlers have returned.
+    /// Waits until `more` additional handlers have returned.
     pub(crate) fn wait_for_ends(&self, more: u32) {
         let (began, wanted) = (Instant::now(), self.ends() + more as usize);
         while self.ends() < wanted && !self.is_drained() {
-            assert!(began.elapsed() < PATIENCE, "nothing goes on: {} have ended", self.ends());
+            assert!(began.elapsed() < TIMEOUT, "no progress after {} jobs", self.ends());
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -144,15 +144,15 @@ impl Crew {
     pub(crate) fn wait_until_drained(&self) {
         let began = Instant::now();
         while !self.is_drained() {
-            assert!(began.elapsed() < PATIENCE, "it is never drained: {} have ended", self.ends());
+            assert!(began.elapsed() < TIMEOUT, "the queue did not drain: {} jobs finished", self.ends());
             std::thread::sleep(Duration::from_millis(50));
         }
     }
 
-    /// Kills one worker after another, and starts another in its place, until every job has ended; how many were killed.
+    /// Repeatedly kills and replaces a worker until all jobs have finished. Returns the number of kills.
     pub(crate) fn kill_until_drained(&mut self, pause: Duration) -> usize {
         let (began, mut kills) = (Instant::now(), 0);
-        // Nobody dies before anything was done.
+        // Let one job finish before the first kill.
         self.wait_for_ends(1);
         loop {
             let mut victim = self.workers.remove(0);
@@ -168,53 +168,58 @@ impl Crew {
                 }
                 std::thread::sleep(Duration::from_millis(50));
             }
-            assert!(began.elapsed() < PATIENCE, "it is never drained: {} have ended", self.ends());
+            assert!(began.elapsed() < TIMEOUT, "the queue did not drain: {} jobs finished", self.ends());
         }
     }
 
-    /// Asks one worker to end; how long it took.
+    /// Sends SIGTERM to one worker and returns how long it took to exit.
     pub(crate) fn terminate_one(&mut self) -> Duration {
         let mut one = self.workers.remove(0);
         let asked = Instant::now();
         assert!(Command::new("kill").arg(one.id().to_string()).status().unwrap().success());
-        assert!(one.wait().unwrap().success(), "it ends as if nothing had been the matter");
+        assert!(one.wait().unwrap().success(), "the worker should exit successfully");
         let took = asked.elapsed();
         self.record.add(&Line::Gone { pid: one.id() });
         took
     }
 
-    /// How many workers run.
+    /// Number of running workers.
     pub(crate) fn alive(&mut self) -> usize {
         self.workers.iter_mut().filter_map(|worker| worker.try_wait().unwrap().is_none().then_some(())).count()
     }
 
-    /// Ends the workers, and lets the checker decide.
+    /// Stops the workers and runs the checker.
     pub(crate) fn finish(mut self) {
         while !self.workers.is_empty() {
             self.terminate_one();
         }
-        let said = run(self.said());
-        let wrong = check(self.shape.jobs, &read(&self.path()), &said);
-        assert!(wrong.is_empty(), "{} faults, the first: {:#?}", wrong.len(), &wrong[..wrong.len().min(10)]);
+        let final_states = run(self.final_states());
+        let violations = check(self.workload.jobs, &read(&self.path()), &final_states);
+        assert!(
+            violations.is_empty(),
+            "{} faults, the first: {:#?}",
+            violations.len(),
+            &violations[..violations.len().min(10)]
+        );
     }
 
-    async fn said(&self) -> Vec<Said> {
+    async fn final_states(&self) -> Vec<FinalState> {
         let ledger = Ledger::open(&self.url).await.unwrap();
         let namespace: Namespace = QUEUE.parse().unwrap();
         let mut filter = JobFilter { namespace: Some(namespace), limit: 1_000, ..JobFilter::default() };
-        let mut said = Vec::new();
+        let mut final_states = Vec::new();
         loop {
             let page = ledger.store().jobs(filter.clone()).await.unwrap();
             for found in page.jobs {
                 let standing = &found.job.standing;
                 let payload: Numbered = serde_json::from_str(found.job.identity.payload.as_str()).unwrap();
-                // A job that was claimed once has nothing in its record.
+                // A job that was claimed once has no history.
                 let history = match standing.fence {
                     1 => Vec::new(),
                     _ => ledger.store().history(found.job.identity.id.clone()).await.unwrap(),
                 };
                 let losses = history.iter().filter(|entry| entry.event == Happening::LeaseLost).count() as u64;
-                said.push(Said {
+                final_states.push(FinalState {
                     job: payload.job,
                     succeeded: standing.state == State::Succeeded,
                     attempts: standing.attempts,
@@ -225,13 +230,13 @@ impl Crew {
             }
             match page.next {
                 Some(next) => filter.after_row = Some(next),
-                None => return said,
+                None => return final_states,
             }
         }
     }
 }
 
-impl Drop for Crew {
+impl Drop for Fleet {
     fn drop(&mut self) {
         for worker in &mut self.workers {
             let _ = worker.kill();

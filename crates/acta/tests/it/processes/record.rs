@@ -1,4 +1,4 @@
-//! What handlers and the test write down, line by line, in one file.
+//! The execution log that the handlers and the test share.
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
@@ -6,14 +6,14 @@ use std::io::Write;
 use std::path::Path;
 use std::str::FromStr;
 
-/// One line of the record. Lines are appended by one write each, so their order is that of what happened.
+/// A log entry. Each is appended with a single write, so the file order is the event order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Line {
-    /// A handler began: the process, the job's number, its lane, its place in the lane, attempt and fence.
+    /// A handler started. `nth` is the job's position in its lane.
     Begun { pid: u32, job: u32, lane: u32, nth: u32, attempt: u32, fence: u64 },
-    /// It returned.
+    /// A handler returned.
     Ended { pid: u32, job: u32, fence: u64 },
-    /// The process is no more: it was killed, or has ended.
+    /// A process exited or was killed.
     Gone { pid: u32 },
 }
 
@@ -33,7 +33,7 @@ impl FromStr for Line {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let unfit = || format!("{text:?} is no line of the record");
+        let unfit = || format!("invalid log line {text:?}");
         let words: Vec<&str> = text.split(' ').collect();
         let number = |at: usize| words.get(at).and_then(|word| word.parse().ok()).ok_or_else(unfit);
         let fence = |at: usize| words.get(at).and_then(|word| word.parse().ok()).ok_or_else(unfit);
@@ -53,7 +53,7 @@ impl FromStr for Line {
     }
 }
 
-/// The record, to be appended to.
+/// The log, opened for appending.
 #[derive(Debug)]
 pub(crate) struct Record(File);
 
@@ -67,7 +67,7 @@ impl Record {
     }
 }
 
-/// All that was written down.
+/// Reads all log entries.
 pub(crate) fn read(path: &Path) -> Vec<Line> {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     text.lines().map(|line| line.parse().unwrap()).collect()

@@ -1,4 +1,4 @@
-//! The drivers for PostgreSQL, and what only they can meet.
+//! PostgreSQL drivers and PostgreSQL-specific scenarios.
 
 use std::time::{Duration, Instant};
 
@@ -8,8 +8,8 @@ use deadpool_postgres::{Manager, Pool};
 use sqlx::postgres::{PgPool, Postgres};
 use tokio_postgres::{Client, NoTls};
 
-use super::shop::{Place, Shop, on_postgres};
-use super::{Crew, Ship, jobs, ship, state};
+use super::shop::{Shop, TestDb, on_postgres};
+use super::{Ship, TestWorker, jobs, ship, state};
 
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS orders (number integer NOT NULL)";
 
@@ -25,8 +25,8 @@ impl Sqlx {
 }
 
 impl Shop for Sqlx {
-    async fn open(place: &Place) -> Self {
-        let pool = PgPool::connect(&place.url).await.unwrap();
+    async fn open(db: &TestDb) -> Self {
+        let pool = PgPool::connect(&db.url).await.unwrap();
         sqlx::query(TABLE).execute(&pool).await.unwrap();
         Self { pool, open: None }
     }
@@ -61,7 +61,7 @@ impl Shop for Sqlx {
     }
 }
 
-/// The client itself, in a transaction that it has begun.
+/// A plain client that manages its transaction with SQL statements.
 pub(crate) struct Tokio {
     client: Client,
 }
@@ -72,15 +72,15 @@ impl Tokio {
     }
 }
 
-async fn connect(place: &Place) -> Client {
-    let (client, connection) = tokio_postgres::connect(&place.url, NoTls).await.unwrap();
+async fn connect(db: &TestDb) -> Client {
+    let (client, connection) = tokio_postgres::connect(&db.url, NoTls).await.unwrap();
     tokio::spawn(connection);
     client
 }
 
 impl Shop for Tokio {
-    async fn open(place: &Place) -> Self {
-        let shop = Self { client: connect(place).await };
+    async fn open(db: &TestDb) -> Self {
+        let shop = Self { client: connect(db).await };
         shop.run(TABLE).await;
         shop
     }
@@ -116,73 +116,72 @@ impl Shop for Tokio {
 }
 
 /// How long a transaction stays open.
-fn hold() -> Duration {
+fn open_duration() -> Duration {
     if std::env::var_os("ACTA_LONG").is_some() { Duration::from_mins(1) } else { Duration::from_secs(2) }
 }
 
-/// Two transactions that have enqueued into a lane stay open: whoever else enqueues there is served as ever. The one that
-/// commits joins then, at the lane's end; the one that rolls back never was.
+/// While two transactions with jobs in a lane stay open, other jobs in that lane run normally. The committed job joins
+/// the end of the lane, and the rolled-back job never appears.
 #[test]
-fn an_open_transaction_delays_nobody_in_its_lane() {
-    on_postgres(async |place: Place| {
-        let ledger = place.ledger().await;
-        let (mut kept, mut gone) = (Sqlx::open(&place).await, Tokio::open(&place).await);
-        let crew = Crew::quick(&ledger);
+fn open_transaction_does_not_block_its_lane() {
+    on_postgres(async |db: TestDb| {
+        let ledger = db.ledger().await;
+        let (mut committed, mut rolled_back) = (Sqlx::open(&db).await, Tokio::open(&db).await);
+        let runner = TestWorker::quick(&ledger);
         let (mut number, mut slowest) = (0, Duration::ZERO);
         for at in [0, 1] {
             number += 1;
             let began = Instant::now();
             ledger.enqueue(&ship("ada", number)).await.unwrap();
-            crew.until(number as usize).await;
+            runner.until(number as usize).await;
             if at == 0 {
-                kept.begin().await;
-                kept.order(1_000).await;
-                gone.begin().await;
-                gone.order(2_000).await;
+                committed.begin().await;
+                committed.order(1_000).await;
+                rolled_back.begin().await;
+                rolled_back.order(2_000).await;
             }
             assert!(began.elapsed() < Duration::from_secs(5), "without anything open: {:?}", began.elapsed());
         }
-        let (added, wake) = kept.enqueue(&ledger, &ship("ada", 1_000)).await.unwrap();
-        let (never, _wake) = gone.enqueue(&ledger, &ship("ada", 2_000)).await.unwrap();
+        let (added, wake) = committed.enqueue(&ledger, &ship("ada", 1_000)).await.unwrap();
+        let (never, _wake) = rolled_back.enqueue(&ledger, &ship("ada", 2_000)).await.unwrap();
         let opened = Instant::now();
-        while opened.elapsed() < hold() {
+        while opened.elapsed() < open_duration() {
             number += 1;
             let began = Instant::now();
             ledger.enqueue(&ship("ada", number)).await.unwrap();
-            crew.until(number as usize).await;
+            runner.until(number as usize).await;
             slowest = slowest.max(began.elapsed());
         }
         assert!(number > 10, "{number} orders in {:?}", opened.elapsed());
-        assert!(slowest < Duration::from_secs(1), "one took {slowest:?}");
-        assert_eq!(crew.ran(), (1..=number).collect::<Vec<_>>(), "in order, and none of the open ones");
-        gone.rollback().await;
-        kept.commit().await;
+        assert!(slowest < Duration::from_secs(1), "the slowest job took {slowest:?}");
+        assert_eq!(runner.ran(), (1..=number).collect::<Vec<_>>(), "only committed jobs should run, in order");
+        rolled_back.rollback().await;
+        committed.commit().await;
         wake.send().await;
-        let ran = crew.until(number as usize + 1).await;
+        let ran = runner.until(number as usize + 1).await;
         assert_eq!(ran.last(), Some(&1_000));
-        tokio::time::sleep(super::WHILE).await;
-        assert_eq!(crew.end().await.len(), number as usize + 1);
+        tokio::time::sleep(super::QUIET_PERIOD).await;
+        assert_eq!(runner.end().await.len(), number as usize + 1);
         assert_eq!(state(&ledger, &added.id).await, State::Succeeded);
         assert!(ledger.job(&never.id).await.unwrap_err().is_not_found());
-        assert_eq!((jobs(&ledger).await, kept.orders().await), (u64::from(number) + 1, 1));
+        assert_eq!((jobs(&ledger).await, committed.orders().await), (u64::from(number) + 1, 1));
     });
 }
 
-/// A transaction of tokio-postgres, and one of deadpool's, which derefs to it.
 #[test]
-fn a_transaction_is_a_caller_whoever_made_it() {
-    on_postgres(async |place: Place| {
-        let ledger = place.ledger().await;
-        let mut client = connect(&place).await;
+fn tokio_postgres_and_deadpool_transactions_are_accepted() {
+    on_postgres(async |db: TestDb| {
+        let ledger = db.ledger().await;
+        let mut client = connect(&db).await;
         let mut transaction = client.transaction().await.unwrap();
         ledger.prepare(&ship("ada", 1)).lane("own").enqueue_in(&mut transaction).await.unwrap().1.send().await;
         transaction.commit().await.unwrap();
-        let pool = Pool::builder(Manager::new(place.url.parse().unwrap(), NoTls)).build().unwrap();
+        let pool = Pool::builder(Manager::new(db.url.parse().unwrap(), NoTls)).build().unwrap();
         let mut client = pool.get().await.unwrap();
         let mut transaction = client.transaction().await.unwrap();
         let (added, wake) = ledger.enqueue_in(&mut *transaction, &ship("ada", 2)).await.unwrap();
         transaction.commit().await.unwrap();
-        // As in a server, whose tasks go from thread to thread.
+        // Spawning checks that the future is `Send`.
         tokio::spawn(wake.send()).await.unwrap();
         ledger.enqueue_in(&mut **client, &ship("ada", 3)).await.unwrap().1.send().await;
         assert_eq!(jobs(&ledger).await, 3);
@@ -190,16 +189,15 @@ fn a_transaction_is_a_caller_whoever_made_it() {
     });
 }
 
-/// Every byte of a payload, and all that can be said of a job, come through.
 #[test]
-fn what_is_said_comes_through() {
-    on_postgres(async |place: Place| {
-        let (ledger, mut client) = (place.ledger().await, connect(&place).await);
+fn payload_and_options_are_preserved() {
+    on_postgres(async |db: TestDb| {
+        let (ledger, mut client) = (db.ledger().await, connect(&db).await);
         let odd = Ship { by: Some("\u{0}\u{1F4E6}\\u0000\"~0~".into()), ..ship("ada", 1) };
-        let said = ledger.prepare(&odd).lane("o'clock").key("k").priority(90).max_attempts(7);
-        let said = said.delay(Duration::from_mins(10)).expires_in(Duration::from_mins(20));
-        let said = said.lease(Duration::from_secs(5)).backoff(acta::Backoff::None);
-        let (added, _wake) = said.enqueue_in(&mut client).await.unwrap();
+        let prepared = ledger.prepare(&odd).lane("o'clock").key("k").priority(90).max_attempts(7);
+        let prepared = prepared.delay(Duration::from_mins(10)).expires_in(Duration::from_mins(20));
+        let prepared = prepared.lease(Duration::from_secs(5)).backoff(acta::Backoff::None);
+        let (added, _wake) = prepared.enqueue_in(&mut client).await.unwrap();
         let job = ledger.job(&added.id).await.unwrap().job;
         assert_eq!(job.identity.payload.as_str(), serde_json::to_string(&odd).unwrap());
         assert_eq!((job.identity.lane.unwrap().as_str(), job.identity.key.unwrap().as_str()), ("o'clock", "k"));
@@ -209,11 +207,11 @@ fn what_is_said_comes_through() {
     });
 }
 
-/// A transaction that has used the name for the first time, by SQL, would wait for itself.
+/// Registering the definition would otherwise wait forever for the caller's own transaction.
 #[test]
-fn a_name_that_the_transaction_itself_has_made_is_told() {
-    on_postgres(async |place: Place| {
-        let (ledger, mut shop) = (place.ledger().await, Tokio::open(&place).await);
+fn name_introduced_by_the_same_transaction_reports_an_error() {
+    on_postgres(async |db: TestDb| {
+        let (ledger, mut shop) = (db.ledger().await, Tokio::open(&db).await);
         shop.begin().await;
         shop.run("SELECT acta.enqueue('orders', '1', name => 'ship')").await;
         let fault = shop.enqueue(&ledger, &ship("ada", 1)).await.unwrap_err();
@@ -226,24 +224,24 @@ fn a_name_that_the_transaction_itself_has_made_is_told() {
     });
 }
 
-/// What has arrived and not joined its lane yet is no contradiction, and goes along with a copy.
+/// A committed job that is not yet attached to its lane passes the audit and is copied.
 #[test]
-fn a_copy_takes_along_what_has_just_arrived() {
-    on_postgres(async |place: Place| {
-        let (ledger, mut client) = (place.ledger().await, connect(&place).await);
+fn copy_includes_unattached_lane_jobs() {
+    on_postgres(async |db: TestDb| {
+        let (ledger, mut client) = (db.ledger().await, connect(&db).await);
         ledger.enqueue(&ship("ada", 1)).await.unwrap();
         for (customer, order) in [("ada", 2), ("bob", 3)] {
             ledger.enqueue_in(&mut client, &ship(customer, order)).await.unwrap().1.send().await;
         }
         assert_eq!(jobs(&ledger).await, 3);
-        let (files, now) = (Place::sqlite(), ledger.clock().now());
+        let (files, now) = (TestDb::sqlite(), ledger.clock().now());
         let copied = files.ledger().await;
-        let names = (place.url.as_str(), files.url.as_str());
+        let names = (db.url.as_str(), files.url.as_str());
         copy(&**ledger.store(), &**copied.store(), names, now).await.unwrap();
         assert_eq!((jobs(&copied).await, jobs(&ledger).await), (3, 3));
-        let crew = Crew::quick(&copied);
-        let mut ran = crew.until(3).await;
-        crew.end().await;
+        let runner = TestWorker::quick(&copied);
+        let mut ran = runner.until(3).await;
+        runner.end().await;
         ran.retain(|order| *order != 3);
         assert_eq!(ran, [1, 2]);
     });

@@ -1,41 +1,45 @@
-//! Connections and ledgers that don't belong together are told so.
+//! Errors for a connection that does not match the ledger.
 
 use acta::Ledger;
 use acta_core::store::Mark;
 use rusqlite::{Connection, Transaction, TransactionBehavior};
 
-use super::shop::{Place, Shop, on_postgres, on_sqlite};
+use super::shop::{Shop, TestDb, on_postgres, on_sqlite};
 use super::{jobs, postgres, ship, sqlite};
 
 #[test]
-fn another_file_is_not_the_ledger() {
-    on_sqlite(async |place: Place| {
-        let ledger = place.ledger().await;
-        // Another ledger, at that: its tables are all there.
-        let other = Ledger::open(&format!("sqlite:{}", place.file("other.db").display())).await.unwrap();
-        for file in [place.file("other.db"), place.file("none.db"), ":memory:".into()] {
+fn connection_to_another_file_is_rejected() {
+    on_sqlite(async |db: TestDb| {
+        let ledger = db.ledger().await;
+        // The other file is also a ledger, so it has all the tables.
+        let other = Ledger::open(&format!("sqlite:{}", db.file("other.db").display())).await.unwrap();
+        for file in [db.file("other.db"), db.file("none.db"), ":memory:".into()] {
             let connection = Connection::open(&file).unwrap();
             let transaction = Transaction::new_unchecked(&connection, TransactionBehavior::Immediate).unwrap();
             let fault = ledger.blocking_enqueue_in(&transaction, &ship("ada", 1)).unwrap_err();
-            let told = fault.to_string();
-            assert!(fault.is_invalid() && told.contains("is not the ledger's file"), "{}: {told}", file.display());
+            let message = fault.to_string();
+            assert!(
+                fault.is_invalid() && message.contains("is not the ledger's file"),
+                "{}: {message}",
+                file.display()
+            );
             transaction.commit().unwrap();
         }
         assert_eq!((jobs(&ledger).await, jobs(&other).await), (0, 0));
-        // The same file by another name is.
-        std::os::unix::fs::symlink(place.file("acta.db"), place.file("link.db")).unwrap();
-        let connection = Connection::open(place.file("link.db")).unwrap();
+        // A symbolic link to the ledger's file is accepted.
+        std::os::unix::fs::symlink(db.file("acta.db"), db.file("link.db")).unwrap();
+        let connection = Connection::open(db.file("link.db")).unwrap();
         let transaction = Transaction::new_unchecked(&connection, TransactionBehavior::Immediate).unwrap();
         assert!(ledger.blocking_enqueue_in(&transaction, &ship("ada", 1)).unwrap().0.created);
     });
 }
 
 #[test]
-fn a_database_of_another_kind_is_told() {
-    on_postgres(async |place: Place| {
-        let files = Place::sqlite();
-        let (in_file, in_database) = (files.ledger().await, place.ledger().await);
-        let (mut file, mut database) = (sqlite::Sqlx::open(&files).await, postgres::Sqlx::open(&place).await);
+fn connection_to_another_database_type_is_rejected() {
+    on_postgres(async |db: TestDb| {
+        let files = TestDb::sqlite();
+        let (in_file, in_database) = (files.ledger().await, db.ledger().await);
+        let (mut file, mut database) = (sqlite::Sqlx::open(&files).await, postgres::Sqlx::open(&db).await);
         let mut sync = sqlite::Rusqlite::open(&files).await;
         file.begin().await;
         let mut faults = vec![file.enqueue(&in_database, &ship("ada", 1)).await.unwrap_err()];
@@ -52,11 +56,11 @@ fn a_database_of_another_kind_is_told() {
 }
 
 #[test]
-fn files_and_stores_of_the_application_s_own_have_no_transaction() {
-    on_sqlite(async |place: Place| {
-        let _here = place.ledger().await;
-        let mut shop = sqlite::Sqlx::open(&place).await;
-        let in_files = Ledger::open(&format!("file:{}", place.file("root").display())).await.unwrap();
+fn file_and_custom_stores_reject_transactional_enqueue() {
+    on_sqlite(async |db: TestDb| {
+        let _here = db.ledger().await;
+        let mut shop = sqlite::Sqlx::open(&db).await;
+        let in_files = Ledger::open(&format!("file:{}", db.file("root").display())).await.unwrap();
         shop.begin().await;
         let fault = shop.enqueue(&in_files, &ship("ada", 1)).await.unwrap_err();
         assert!(fault.is_invalid() && fault.to_string().contains("no transaction"), "{fault}");
@@ -66,10 +70,10 @@ fn files_and_stores_of_the_application_s_own_have_no_transaction() {
 }
 
 #[test]
-fn a_database_without_a_ledger_is_told_and_where_the_ledger_is() {
-    on_postgres(async |place: Place| {
-        let ledger = place.ledger().await;
-        let empty = Place::postgres();
+fn missing_schema_error_names_the_ledger_database() {
+    on_postgres(async |db: TestDb| {
+        let ledger = db.ledger().await;
+        let empty = TestDb::postgres();
         let (mut one, mut other) = (postgres::Sqlx::open(&empty).await, postgres::Tokio::open(&empty).await);
         one.begin().await;
         other.begin().await;
@@ -77,29 +81,29 @@ fn a_database_without_a_ledger_is_told_and_where_the_ledger_is() {
             one.enqueue(&ledger, &ship("ada", 1)).await.unwrap_err(),
             other.enqueue(&ledger, &ship("ada", 1)).await.unwrap_err(),
         ] {
-            let told = fault.to_string();
-            assert!(told.contains(r#"schema "acta" does not exist"#), "{told}");
-            let ledger = place.url.rsplit('/').next().unwrap();
-            assert!(told.contains(ledger) && told.contains("orchestrator migrate"), "{told}");
+            let message = fault.to_string();
+            assert!(message.contains(r#"schema "acta" does not exist"#), "{message}");
+            let ledger = db.url.rsplit('/').next().unwrap();
+            assert!(message.contains(ledger) && message.contains("orchestrator migrate"), "{message}");
         }
     });
 }
 
-/// A copied ledger takes no writes, by whatever way.
+/// A ledger that is being copied rejects writes from every driver.
 #[test]
-fn a_closed_ledger_says_so() {
-    on_postgres(async |place: Place| {
-        let files = Place::sqlite();
-        for ledger in [place.ledger().await, files.ledger().await] {
+fn closed_ledger_rejects_transactional_enqueue() {
+    on_postgres(async |db: TestDb| {
+        let files = TestDb::sqlite();
+        for ledger in [db.ledger().await, files.ledger().await] {
             ledger.define::<super::Ship>().await.unwrap();
             ledger.store().mark(Mark::Leaving { to: "elsewhere".into() }).await.unwrap();
         }
-        let (ledger, database) = (files.ledger().await, place.ledger().await);
+        let (ledger, database) = (files.ledger().await, db.ledger().await);
         for fault in [
             refusal(&mut sqlite::Sqlx::open(&files).await, &ledger).await,
             refusal(&mut sqlite::Rusqlite::open(&files).await, &ledger).await,
-            refusal(&mut postgres::Sqlx::open(&place).await, &database).await,
-            refusal(&mut postgres::Tokio::open(&place).await, &database).await,
+            refusal(&mut postgres::Sqlx::open(&db).await, &database).await,
+            refusal(&mut postgres::Tokio::open(&db).await, &database).await,
         ] {
             assert!(fault.is_closed() && fault.to_string().contains("elsewhere"), "{fault}");
         }
@@ -115,8 +119,8 @@ async fn refusal(shop: &mut impl Shop, ledger: &Ledger) -> acta::Error {
 
 #[test]
 fn a_stricter_isolation_is_refused() {
-    on_postgres(async |place: Place| {
-        let (ledger, shop) = (place.ledger().await, postgres::Sqlx::open(&place).await);
+    on_postgres(async |db: TestDb| {
+        let (ledger, shop) = (db.ledger().await, postgres::Sqlx::open(&db).await);
         let mut transaction = shop.pool.begin_with("BEGIN ISOLATION LEVEL SERIALIZABLE").await.unwrap();
         let fault = ledger.enqueue_in(&mut *transaction, &ship("ada", 1)).await.unwrap_err();
         assert!(fault.to_string().contains("READ COMMITTED"), "{fault}");

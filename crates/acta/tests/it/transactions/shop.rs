@@ -1,4 +1,4 @@
-//! The application: a table of orders, and a transaction that is open between two calls.
+//! A sample application with an orders table and an explicit transaction.
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -9,14 +9,14 @@ use tempfile::TempDir;
 
 use super::Ship;
 
-/// A database with a ledger of its own; gone with the test.
-pub(crate) struct Place {
+/// A temporary database for one ledger.
+pub(crate) struct TestDb {
     pub(crate) url: String,
     folder: Option<TempDir>,
     _database: Option<Database>,
 }
 
-impl Place {
+impl TestDb {
     pub(crate) fn sqlite() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let url = format!("sqlite:{}", folder.path().join("acta.db").display());
@@ -28,26 +28,26 @@ impl Place {
         Self { url: database.url(), folder: None, _database: Some(database) }
     }
 
-    /// A process that has the ledger open.
+    /// Opens a separate ledger handle, as another process would.
     pub(crate) async fn ledger(&self) -> Ledger {
         Ledger::open(&self.url).await.unwrap()
     }
 
-    /// The ledger's file, or one beside it.
+    /// The path of a file in the ledger's directory.
     pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.folder.as_ref().unwrap().path().join(name)
     }
 }
 
-/// The application's connection, by one driver.
+/// The application's connection, implemented for each driver.
 pub(crate) trait Shop: Sized {
-    async fn open(place: &Place) -> Self;
+    async fn open(db: &TestDb) -> Self;
     async fn begin(&mut self);
     async fn commit(&mut self);
     async fn rollback(&mut self);
-    /// Writes the row of an order.
+    /// Inserts an order.
     async fn order(&mut self, number: u32);
-    /// How many orders there are.
+    /// Counts the orders.
     async fn orders(&mut self) -> i64;
     async fn enqueue<J: Job>(&mut self, ledger: &Ledger, job: &J) -> Result<(Enqueued, Wake)>;
     async fn enqueue_many(&mut self, ledger: &Ledger, jobs: &[Ship]) -> Result<(Vec<Enqueued>, Wake)>;
@@ -58,10 +58,10 @@ fn run(scenario: impl Future<Output = ()>) {
     runtime.block_on(scenario);
 }
 
-pub(crate) fn on_sqlite<F: Future<Output = ()>>(scenario: impl FnOnce(Place) -> F) {
-    run(scenario(Place::sqlite()));
+pub(crate) fn on_sqlite<F: Future<Output = ()>>(scenario: impl FnOnce(TestDb) -> F) {
+    run(scenario(TestDb::sqlite()));
 }
 
-pub(crate) fn on_postgres<F: Future<Output = ()>>(scenario: impl FnOnce(Place) -> F) {
-    run(scenario(Place::postgres()));
+pub(crate) fn on_postgres<F: Future<Output = ()>>(scenario: impl FnOnce(TestDb) -> F) {
+    run(scenario(TestDb::postgres()));
 }

@@ -1,4 +1,4 @@
-//! The drivers for SQLite, and what only they can meet.
+//! SQLite drivers and SQLite-specific scenarios.
 
 use std::time::{Duration, Instant};
 
@@ -6,8 +6,8 @@ use acta::{Enqueued, Job, Ledger, Result, Wake};
 use rusqlite::{Connection, Transaction, TransactionBehavior};
 use sqlx::sqlite::{Sqlite, SqliteConnectOptions, SqlitePool};
 
-use super::shop::{Place, Shop, on_sqlite};
-use super::{Crew, Ship, jobs, ship};
+use super::shop::{Shop, TestDb, on_sqlite};
+use super::{Ship, TestWorker, jobs, ship};
 
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS orders (number INTEGER NOT NULL)";
 
@@ -23,8 +23,8 @@ impl Sqlx {
 }
 
 impl Shop for Sqlx {
-    async fn open(place: &Place) -> Self {
-        let options = SqliteConnectOptions::new().filename(place.file("acta.db"));
+    async fn open(db: &TestDb) -> Self {
+        let options = SqliteConnectOptions::new().filename(db.file("acta.db"));
         let pool = SqlitePool::connect_with(options).await.unwrap();
         sqlx::query(TABLE).execute(&pool).await.unwrap();
         Self { pool, open: None }
@@ -61,14 +61,14 @@ impl Shop for Sqlx {
 }
 
 pub(crate) struct Rusqlite {
-    /// Is there until the test's process ends, so that a transaction can be kept beside it.
+    /// Leaked, so that a transaction that borrows it can be stored in the same struct.
     connection: &'static Connection,
     open: Option<Transaction<'static>>,
 }
 
 impl Shop for Rusqlite {
-    async fn open(place: &Place) -> Self {
-        let connection = Connection::open(place.file("acta.db")).unwrap();
+    async fn open(db: &TestDb) -> Self {
+        let connection = Connection::open(db.file("acta.db")).unwrap();
         connection.busy_timeout(Duration::from_secs(5)).unwrap();
         connection.execute_batch(TABLE).unwrap();
         Self { connection: Box::leak(Box::new(connection)), open: None }
@@ -103,11 +103,11 @@ impl Shop for Rusqlite {
     }
 }
 
-/// A transaction that has looked before somebody else wrote can't write any more; it is told how to begin.
+/// A transaction that read before another connection's write cannot upgrade to a write lock.
 #[test]
-fn one_that_has_read_an_older_state_is_told_to_begin_otherwise() {
-    on_sqlite(async |place: Place| {
-        let (ledger, shop) = (place.ledger().await, Sqlx::open(&place).await);
+fn stale_snapshot_error_suggests_begin_immediate() {
+    on_sqlite(async |db: TestDb| {
+        let (ledger, shop) = (db.ledger().await, Sqlx::open(&db).await);
         let mut transaction = shop.pool.begin().await.unwrap();
         let _: i64 = sqlx::query_scalar("SELECT count(*) FROM orders").fetch_one(&mut *transaction).await.unwrap();
         ledger.enqueue(&ship("ada", 1)).await.unwrap();
@@ -118,15 +118,15 @@ fn one_that_has_read_an_older_state_is_told_to_begin_otherwise() {
     });
 }
 
-/// A plain BEGIN does where the enqueue, or another write, comes first.
+/// A plain `BEGIN` works if the transaction's first statement is a write.
 #[test]
-fn a_deferred_transaction_takes_its_turn_with_the_enqueue() {
-    on_sqlite(async |place: Place| {
-        let (ledger, shop) = (place.ledger().await, Sqlx::open(&place).await);
-        let crew = Crew::quick(&ledger);
+fn enqueue_takes_the_write_lock_in_a_deferred_transaction() {
+    on_sqlite(async |db: TestDb| {
+        let (ledger, shop) = (db.ledger().await, Sqlx::open(&db).await);
+        let runner = TestWorker::quick(&ledger);
         for order in 0..100 {
             let (ledger, pool) = (ledger.clone(), shop.pool.clone());
-            // As in a server, whose tasks go from thread to thread.
+            // Spawning checks that the future is `Send`.
             let task = tokio::spawn(async move {
                 let mut transaction = pool.begin().await.unwrap();
                 let (_, wake) = ledger.enqueue_in(&mut *transaction, &ship("ada", order)).await.unwrap();
@@ -135,52 +135,50 @@ fn a_deferred_transaction_takes_its_turn_with_the_enqueue() {
             });
             task.await.unwrap();
         }
-        assert_eq!(crew.until(100).await, (0..100).collect::<Vec<_>>());
-        crew.end().await;
+        assert_eq!(runner.until(100).await, (0..100).collect::<Vec<_>>());
+        runner.end().await;
         assert_eq!(jobs(&ledger).await, 100);
     });
 }
 
-/// Without a transaction of the caller's, a call is one of its own.
 #[test]
-fn a_bare_connection_adds_all_or_none() {
-    on_sqlite(async |place: Place| {
-        let (ledger, shop) = (place.ledger().await, Sqlx::open(&place).await);
+fn enqueue_without_a_transaction_is_atomic() {
+    on_sqlite(async |db: TestDb| {
+        let (ledger, shop) = (db.ledger().await, Sqlx::open(&db).await);
         let mut connection = shop.pool.acquire().await.unwrap();
         let many: Vec<Ship> = (0..500).map(|order| ship(&format!("customer {}", order % 7), order)).collect();
         let (added, _wake) = ledger.enqueue_many_in(&mut *connection, &many).await.unwrap();
         assert!(added.iter().all(|added| added.created));
         assert_eq!(jobs(&ledger).await, 500);
-        let crew = Crew::quick(&ledger);
-        crew.until(500).await;
-        crew.end().await;
+        let runner = TestWorker::quick(&ledger);
+        runner.until(500).await;
+        runner.end().await;
         assert_eq!(jobs(&ledger).await, 500);
     });
 }
 
-/// Whoever stops waiting in the midst leaves nothing half done behind.
 #[test]
-fn a_call_that_is_dropped_leaves_nothing() {
-    on_sqlite(async |place: Place| {
-        let (ledger, shop) = (place.ledger().await, Sqlx::open(&place).await);
+fn dropped_enqueue_future_leaves_no_partial_writes() {
+    on_sqlite(async |db: TestDb| {
+        let (ledger, shop) = (db.ledger().await, Sqlx::open(&db).await);
         let many: Vec<Ship> = (0..500).map(|order| ship(&format!("customer {}", order % 7), order)).collect();
         let began = Instant::now();
         let mut transaction = shop.pool.begin_with("BEGIN IMMEDIATE").await.unwrap();
         let _ = ledger.enqueue_many_in(&mut *transaction, &many).await.unwrap();
         transaction.rollback().await.unwrap();
-        let whole = began.elapsed();
+        let full_time = began.elapsed();
         let mut dropped = 0;
         for tenth in 1..10 {
             let mut transaction = shop.pool.begin_with("BEGIN IMMEDIATE").await.unwrap();
             let call = ledger.enqueue_many_in(&mut *transaction, &many);
-            if tokio::time::timeout(whole * tenth / 10, call).await.is_ok() {
+            if tokio::time::timeout(full_time * tenth / 10, call).await.is_ok() {
                 transaction.rollback().await.unwrap();
                 continue;
             }
             dropped += 1;
             ledger.enqueue_in(&mut *transaction, &ship("ada", 1_000 + tenth)).await.unwrap().1.send().await;
             transaction.commit().await.unwrap();
-            assert_eq!(jobs(&ledger).await, dropped, "dropped after {tenth} tenths of {whole:?}");
+            assert_eq!(jobs(&ledger).await, dropped, "dropped after {tenth} tenths of {full_time:?}");
         }
         assert!(dropped > 2, "{dropped}");
     });

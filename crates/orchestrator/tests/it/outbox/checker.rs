@@ -1,4 +1,4 @@
-//! What is wrong with what has arrived, by the databases alone.
+//! Checks delivery by comparing the application's database with the ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use acta_testkit::block_on;
 
 use crate::common::Desk;
 
-/// What has arrived: the orders, in the order of their places, each with its lane.
+/// The delivered order numbers and their lanes, in queue order.
 pub(crate) fn arrived(desk: &Desk) -> Vec<(usize, String)> {
     let store = desk.store();
     let mut filter = JobFilter { limit: 1_000, ..JobFilter::default() };
@@ -30,7 +30,7 @@ pub(crate) fn arrived(desk: &Desk) -> Vec<(usize, String)> {
         .collect()
 }
 
-/// What is wrong with what has arrived: orders that are lost, that were never committed, that came twice, lanes out of order.
+/// Reports orders that are lost, uncommitted, duplicated or out of order within a lane.
 pub(crate) fn faults(committed: &[usize], arrived: &[(usize, String)]) -> Vec<String> {
     let mut faults = Vec::new();
     let wanted: BTreeSet<usize> = committed.iter().copied().collect();
@@ -56,7 +56,7 @@ pub(crate) fn faults(committed: &[usize], arrived: &[(usize, String)]) -> Vec<St
 }
 
 #[test]
-fn the_checker_finds_a_loss_a_double_a_swap_and_an_invention() {
+fn checker_detects_lost_duplicate_reordered_and_uncommitted_orders() {
     let job = |number: usize| (number, format!("lane {}", number % 2));
     let sound: Vec<(usize, String)> = (0..6).map(job).collect();
     let committed: Vec<usize> = (0..6).collect();

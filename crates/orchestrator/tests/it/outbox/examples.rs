@@ -1,4 +1,4 @@
-//! The examples of docs/OUTBOX.md for other languages, run as they stand there.
+//! Runs the Python and Node.js examples from `docs/OUTBOX.md` verbatim.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use acta_testkit::postgres::{Database, Server, sql};
 use super::checker::arrived;
 use crate::common::Desk;
 
-/// The text of the document's block whose first line is this.
+/// The page's first code block in the language `fence`.
 fn block(fence: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/OUTBOX.md");
     let page = std::fs::read_to_string(path).unwrap();
@@ -19,12 +19,12 @@ fn block(fence: &str) -> String {
     block.join("\n")
 }
 
-/// What ./test prepares for a language.
+/// The path of a tool that `./test` installs.
 fn prepared(variable: &str, what: &str) -> OsString {
     std::env::var_os(variable).unwrap_or_else(|| panic!("{what} is not prepared ({variable} is not set): run ./test"))
 }
 
-/// Runs a program beside an outbox; what it staged and committed arrives.
+/// Runs a program against an outbox and checks that its order is delivered.
 fn check(command: &mut Command, order: usize) {
     let desk = Desk::on("sqlite");
     let shop = Database::new(Server::shared_url(), None);
@@ -46,7 +46,7 @@ fn the_example_in_python_stages_an_order() {
 
 #[test]
 fn the_example_in_node_js_stages_an_order() {
-    // Modules are looked for beside the program and above.
+    // Node.js resolves modules from the program's directory and its ancestors.
     let tools = PathBuf::from(prepared("ACTA_TEST_NODE", "Node.js with pg"));
     let folder = tempfile::tempdir_in(tools).unwrap();
     let program = folder.path().join("example.mjs");

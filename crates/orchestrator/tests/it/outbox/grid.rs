@@ -1,4 +1,4 @@
-//! Every database with every ledger, whatever dies.
+//! Every combination of outbox database and ledger store, with relay and server crashes.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -12,10 +12,10 @@ use crate::common::Desk;
 
 const PRODUCERS: usize = 8;
 
-/// Tells the killer that it is over.
-struct Over<'d>(&'d AtomicBool);
+/// Stops the thread that kills relays.
+struct StopOnDrop<'d>(&'d AtomicBool);
 
-impl Drop for Over<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::SeqCst);
     }
@@ -42,9 +42,9 @@ impl Server {
     }
 }
 
-/// A ledger and a shop, each on a server of its own if it is on a server.
-fn places(kind: &str, ledger: &'static str) -> (Desk, Shop, Vec<Server>) {
-    // What the machine has written need not survive the machine.
+/// Creates a ledger and an application database, each on a dedicated server if it needs one.
+fn set_up(kind: &str, ledger: &'static str) -> (Desk, Shop, Vec<Server>) {
+    // The data need not survive a power failure.
     let postgres = || postgres::Server::start(&["fsync=off"]);
     let mut servers = Vec::new();
     let desk = if ledger == "postgres" {
@@ -73,12 +73,12 @@ fn places(kind: &str, ledger: &'static str) -> (Desk, Shop, Vec<Server>) {
     (desk, shop, servers)
 }
 
-/// Eight producers, two relays of which one dies every half second, servers that crash twice: what was committed arrives, once, each
-/// lane in its order.
+/// Runs eight producers and two relays, kills a relay every half second and crashes the servers twice. Every committed
+/// order must be delivered once, in lane order.
 fn orders_arrive(kind: &str, ledger: &'static str) {
     let long = std::env::var_os("ACTA_LONG").is_some();
     let (total, lanes) = if long { (10_000, 200) } else { (500, 40) };
-    let (desk, shop, servers) = places(kind, ledger);
+    let (desk, shop, servers) = set_up(kind, ledger);
     let began = Instant::now();
     let mut relays = [Relay::start(&desk, &shop), Relay::start(&desk, &shop)];
     let (done, staged) = (AtomicBool::new(false), AtomicUsize::new(0));
@@ -87,7 +87,7 @@ fn orders_arrive(kind: &str, ledger: &'static str) {
         let producers: Vec<_> = (0..PRODUCERS)
             .map(|producer| {
                 scope.spawn(move || {
-                    // A lane is one producer's, so that its orders are staged one behind another.
+                    // Each lane has one producer, so its orders are staged sequentially.
                     for number in (producer..total).step_by(PRODUCERS) {
                         let lane = producer + PRODUCERS * ((number / PRODUCERS) % (lanes / PRODUCERS));
                         shop.order(number, &format!("lane {lane}"), !number.is_multiple_of(11));
@@ -96,8 +96,8 @@ fn orders_arrive(kind: &str, ledger: &'static str) {
                 })
             })
             .collect();
-        // Where the test fails, too.
-        let over = Over(done);
+        // A drop guard also stops the thread if the test panics.
+        let stop_killer = StopOnDrop(done);
         let killer = scope.spawn(move || {
             let mut next = 0;
             while !done.load(Ordering::SeqCst) {
@@ -114,7 +114,7 @@ fn orders_arrive(kind: &str, ledger: &'static str) {
                 while staged.load(Ordering::SeqCst) < part && !done.load(Ordering::SeqCst) {
                     std::thread::park_timeout(Duration::from_millis(5));
                 }
-                assert!(staged.load(Ordering::SeqCst) < total, "a server crashes under load");
+                assert!(staged.load(Ordering::SeqCst) < total, "the servers must crash under load");
                 servers.iter().for_each(Server::restart);
             }
         });
@@ -122,20 +122,20 @@ fn orders_arrive(kind: &str, ledger: &'static str) {
             producer.join().unwrap();
         }
         crashes.join().unwrap();
-        let patience = Instant::now() + Duration::from_secs(if long { 600 } else { 60 });
+        let deadline = Instant::now() + Duration::from_secs(if long { 600 } else { 60 });
         while shop.left() > 0 {
-            assert!(Instant::now() < patience, "{} rows are still there", shop.left());
+            assert!(Instant::now() < deadline, "{} rows are still there", shop.left());
             std::thread::park_timeout(Duration::from_millis(100));
         }
-        drop(over);
-        let (_, deaths) = killer.join().unwrap();
-        assert!(deaths > 0, "somebody died");
-        println!("{kind} to {ledger}: {total} orders in {:?}, {deaths} deaths of relays", began.elapsed());
+        drop(stop_killer);
+        let (_, kills) = killer.join().unwrap();
+        assert!(kills > 0, "no relay was killed");
+        println!("{kind} to {ledger}: {total} orders in {:?}, {kills} relay kills", began.elapsed());
     });
     let (committed, arrived) = (shop.orders(), arrived(&desk));
     assert_eq!(committed.len(), (0..total).filter(|number| !number.is_multiple_of(11)).count());
     assert_eq!(faults(&committed, &arrived), Vec::<String>::new());
-    // A database goes before its server.
+    // Drop the databases before their servers.
     drop((desk, shop));
     drop(servers);
 }

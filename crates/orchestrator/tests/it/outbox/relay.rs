@@ -1,11 +1,11 @@
-//! Relays as processes.
+//! Runs relays as child processes.
 
 use std::process::{Child, Command, Stdio};
 
 use super::shop::Shop;
 use crate::common::Desk;
 
-/// A relay that is killed and begun again.
+/// A relay process, killed on drop.
 pub(crate) struct Relay {
     pub(crate) child: Child,
 }
@@ -31,7 +31,7 @@ impl Relay {
         self.child.wait().unwrap();
     }
 
-    /// Makes it stand still, or go on.
+    /// Sends a signal such as `-STOP` or `-CONT`.
     pub(crate) fn signal(&self, signal: &str) {
         let status = Command::new("kill").args([signal, &self.child.id().to_string()]).status().unwrap();
         assert!(status.success(), "{signal}");

@@ -1,4 +1,4 @@
-//! The shop's own database, with its orders and its outbox.
+//! A sample application database with an orders table and an outbox.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use acta_testkit::{mariadb, postgres};
 
 use crate::common::Desk;
 
-/// Every database that an outbox may be in.
+/// The supported outbox databases.
 pub(crate) const KINDS: [&str; 3] = ["sqlite", "postgres", "mysql"];
 
 pub(crate) enum Shop {
@@ -19,7 +19,7 @@ pub(crate) enum Shop {
 const ORDERS: &str = "CREATE TABLE orders (number bigint PRIMARY KEY, lane varchar(100) NOT NULL)";
 
 impl Shop {
-    /// On the servers that the tests share.
+    /// Creates the database, using the shared test server if it needs one.
     pub(crate) fn new(desk: &Desk, kind: &str) -> Self {
         let shop = match kind {
             "sqlite" => Self::Sqlite(desk.path().join("shop.db")),
@@ -29,7 +29,7 @@ impl Shop {
         shop.open(desk)
     }
 
-    /// Makes its tables.
+    /// Creates the tables.
     pub(crate) fn open(self, desk: &Desk) -> Self {
         let ddl = desk.run(&["outbox", "ddl", "--for", self.kind()]);
         assert_eq!(ddl.code, Some(0), "{ddl:?}");
@@ -54,7 +54,7 @@ impl Shop {
         }
     }
 
-    /// Runs statements in one session; the first column of what they answer.
+    /// Runs a script in one session and returns the first column of its results.
     pub(crate) fn run(&self, script: &str) -> Vec<String> {
         self.try_run(script).unwrap_or_else(|fault| panic!("{fault}: {script}"))
     }
@@ -67,8 +67,8 @@ impl Shop {
         }
     }
 
-    /// Saves an order with its job, in one transaction that takes its time; or thinks better of it. Where the server went away, the
-    /// orders tell what became of it.
+    /// Inserts an order and its outbox row in one transaction, which is sometimes slow, then commits or rolls back.
+    /// After an error, checks whether the order was committed before retrying.
     pub(crate) fn order(&self, number: usize, lane: &str, commits: bool) {
         let end = if commits { "COMMIT" } else { "ROLLBACK" };
         let begin = if matches!(self, Self::Sqlite(_)) { "BEGIN IMMEDIATE" } else { "BEGIN" };
@@ -85,9 +85,9 @@ impl Shop {
              {slow}
              {end};"
         );
-        let patience = std::time::Instant::now() + Duration::from_mins(1);
+        let deadline = std::time::Instant::now() + Duration::from_mins(1);
         while let Err(fault) = self.try_run(&script) {
-            assert!(std::time::Instant::now() < patience, "order {number}: {fault}");
+            assert!(std::time::Instant::now() < deadline, "order {number}: {fault}");
             let is_there = self.try_run(&format!("SELECT number FROM orders WHERE number = {number}"));
             if is_there.is_ok_and(|found| !found.is_empty()) {
                 return;
@@ -100,17 +100,17 @@ impl Shop {
         self.run("SELECT number FROM orders ORDER BY number").iter().map(|number| number.parse().unwrap()).collect()
     }
 
-    /// How many rows are there.
+    /// Number of rows in the outbox.
     pub(crate) fn left(&self) -> u64 {
         self.count("0 = 0")
     }
 
-    /// How many rows are there of which this is true.
+    /// Number of outbox rows that match `condition`.
     pub(crate) fn count(&self, condition: &str) -> u64 {
         self.run(&format!("SELECT count(*) FROM acta_outbox WHERE {condition}"))[0].parse().unwrap()
     }
 
-    /// One row, as an application writes it.
+    /// Inserts an outbox row with plain SQL.
     pub(crate) fn stage(&self, columns: &str, values: &str) {
         self.run(&format!(
             "INSERT INTO acta_outbox (namespace, payload{columns}) VALUES ('transactions/orders', {values})"

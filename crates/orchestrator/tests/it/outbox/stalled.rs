@@ -1,4 +1,4 @@
-//! A relay that stands still with rows in hand while others decide about them.
+//! A relay stalls with rows in flight while other processes change those rows.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,9 +9,9 @@ use super::shop::Shop;
 use super::until;
 use crate::common::Desk;
 
-/// It has the rows and is about to write them into the ledger; when it wakes, three were put aside, of which one is still there, one is
-/// gone for good and one was mended and is to be delivered, and one has arrived as it was.
-fn a_stalled_relay_delivers_nothing(kind: &str) {
+/// The relay stalls just before delivering four rows. By the time it resumes, one is quarantined, one discarded, one
+/// corrected and requeued, and one delivered by another relay.
+fn stalled_relay_delivers_no_stale_rows(kind: &str) {
     let desk = Desk::on("sqlite");
     let shop = Shop::new(&desk, kind);
     let stalled = Relay::start(&desk, &shop);
@@ -23,14 +23,14 @@ fn a_stalled_relay_delivers_nothing(kind: &str) {
     let row = |number: usize| format!("('transactions/orders', '{{\"order\": {number}}}', 'lane {number}')");
     let rows: Vec<String> = (1..5).map(row).collect();
     shop.run(&format!("INSERT INTO acta_outbox (namespace, payload, lane) VALUES {}", rows.join(", ")));
-    // Time for a look and for the step from the one database to the other; what it tests holds wherever it stands still.
+    // Give the relay time to poll and block on the ledger. The assertions hold wherever it is stopped.
     std::thread::park_timeout(Duration::from_millis(500));
     stalled.signal("-STOP");
     ledger.execute_batch("ROLLBACK").unwrap();
     shop.run("UPDATE acta_outbox SET payload = 'no JSON' WHERE lane IN ('lane 1', 'lane 2', 'lane 3')");
     let mut other = Relay::start(&desk, &shop);
     let numbers = || arrived(&desk).into_iter().map(|(number, _)| number).collect::<Vec<_>>();
-    until("its time is over", || shop.count("status = 3") == 3 && numbers() == [0, 4]);
+    until("the other relay takes over", || shop.count("status = 3") == 3 && numbers() == [0, 4]);
     let url = shop.url();
     let release = |verb: &str, lane: &str| {
         let ended = desk.run(&["outbox", "quarantine", verb, "--source", &url, "--lane", lane, "--yes"]);
@@ -40,25 +40,25 @@ fn a_stalled_relay_delivers_nothing(kind: &str) {
     release("discard", "lane 2");
     shop.run("UPDATE acta_outbox SET payload = '{\"order\": 30}' WHERE lane = 'lane 3'");
     release("requeue", "lane 3");
-    // The first to come upon the mended one is the relay that still has it as it was.
+    // The relay with the stale copy is the first to see the corrected row.
     stalled.signal("-CONT");
     shop.order(5, "a", true);
-    until("it works again", || numbers().contains(&5) && shop.left() == 1);
+    until("the stalled relay resumes", || numbers().contains(&5) && shop.left() == 1);
     assert_eq!(numbers().into_iter().collect::<BTreeSet<_>>(), BTreeSet::from([0, 4, 5, 30]));
     assert_eq!((numbers().len(), shop.left(), shop.count("status = 3")), (4, 1, 1));
 }
 
 #[test]
-fn a_stalled_relay_delivers_nothing_from_sqlite() {
-    a_stalled_relay_delivers_nothing("sqlite");
+fn stalled_relay_delivers_no_stale_rows_from_sqlite() {
+    stalled_relay_delivers_no_stale_rows("sqlite");
 }
 
 #[test]
-fn a_stalled_relay_delivers_nothing_from_postgres() {
-    a_stalled_relay_delivers_nothing("postgres");
+fn stalled_relay_delivers_no_stale_rows_from_postgres() {
+    stalled_relay_delivers_no_stale_rows("postgres");
 }
 
 #[test]
-fn a_stalled_relay_delivers_nothing_from_mysql() {
-    a_stalled_relay_delivers_nothing("mysql");
+fn stalled_relay_delivers_no_stale_rows_from_mysql() {
+    stalled_relay_delivers_no_stale_rows("mysql");
 }
