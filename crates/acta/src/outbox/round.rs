@@ -1,4 +1,4 @@
-//! One batch of rows on its way into the ledger.
+//! Delivers the rows of one poll to the ledger.
 
 use std::future::Future;
 
@@ -11,116 +11,115 @@ use tokio::time::{Instant, timeout_at};
 
 use super::closing::{Closed, Closing};
 
-/// What a round works with.
+/// The context of one delivery round.
 #[derive(Clone, Copy)]
 pub(super) struct Round<'l> {
     pub(super) source: &'l dyn Source,
     pub(super) ledger: &'l dyn Store,
-    /// Which outbox it is.
+    /// The outbox id.
     pub(super) id: &'l str,
-    /// Until when the ledger is waited for.
+    /// The deadline for ledger calls.
     pub(super) until: Instant,
 }
 
-/// What became of rows.
-pub(super) struct Carried {
-    /// These have arrived, and are to be removed.
-    pub(super) gone: Vec<Row>,
-    /// All have; what was looked at meanwhile may follow.
-    pub(super) is_smooth: bool,
+/// The result of a delivery round.
+pub(super) struct RoundResult {
+    /// Delivered rows, to be deleted from the outbox.
+    pub(super) to_remove: Vec<Row>,
+    /// Whether every row was delivered, so that the prefetched rows may follow.
+    pub(super) is_complete: bool,
     pub(super) queues: Queues,
     pub(super) fault: Option<Failed>,
 }
 
-/// Queues, as their rows spell them.
+/// Queues by delivery result, identified by the `namespace` text of their rows.
 #[derive(Default)]
 pub(super) struct Queues {
-    /// The ledger answered for these.
+    /// Queues whose ledger calls succeeded.
     pub(super) served: Vec<String>,
-    /// For these it did not.
+    /// Queues whose ledger calls failed.
     pub(super) failing: Vec<String>,
 }
 
-impl Carried {
-    fn nothing() -> Self {
-        Self { gone: Vec::new(), is_smooth: true, queues: Queues::default(), fault: None }
+impl RoundResult {
+    fn empty() -> Self {
+        Self { to_remove: Vec::new(), is_complete: true, queues: Queues::default(), fault: None }
     }
 
     fn add(&mut self, other: Self) {
-        self.gone.extend(other.gone);
-        self.is_smooth &= other.is_smooth;
+        self.to_remove.extend(other.to_remove);
+        self.is_complete &= other.is_complete;
         self.queues.served.extend(other.queues.served);
         self.queues.failing.extend(other.queues.failing);
         self.fault = match (self.fault.take(), other.fault) {
-            (Some(Failed { what, is_everywhere }), Some(later)) => {
-                Some(Failed { what, is_everywhere: is_everywhere | later.is_everywhere })
+            (Some(Failed { what, is_ledger_wide }), Some(later)) => {
+                Some(Failed { what, is_ledger_wide: is_ledger_wide | later.is_ledger_wide })
             }
             (one, other) => one.or(other),
         };
     }
 
-    /// Something was held up by a fault; whatever was not answered by `until` may concern one queue alone.
+    /// Records an error. A timeout at `until` is not treated as an outage, because it may affect only one queue.
     fn failed(&mut self, done: Result<()>, until: Instant) {
         if let Err(what) = done {
-            let is_out_of_reach = what.is_unavailable() && !what.is_busy() && Instant::now() < until;
-            let is_everywhere = is_out_of_reach || what.is_closed();
-            self.add(Self { fault: Some(Failed { what, is_everywhere }), is_smooth: false, ..Self::nothing() });
+            let is_unreachable = what.is_unavailable() && !what.is_busy() && Instant::now() < until;
+            let is_ledger_wide = is_unreachable || what.is_closed();
+            self.add(Self { fault: Some(Failed { what, is_ledger_wide }), is_complete: false, ..Self::empty() });
         }
     }
 }
 
 impl Round<'_> {
-    /// Delivers what can be delivered, and puts aside what never can. What can't go now stays as it is.
-    pub(super) async fn run(mut self, rows: Judged, random: &mut Seeded) -> Carried {
+    /// Delivers valid rows and quarantines invalid ones. Rows affected by a transient error stay unchanged.
+    pub(super) async fn run(mut self, rows: Judged, random: &mut Seeded) -> RoundResult {
         let Judged { batches, bad, .. } = rows;
         let mut queues = batches.iter().filter_map(|batch| batch.rows.first()).map(|(_, arrival)| &arrival.namespace);
         let first = queues.next();
         if queues.any(|queue| Some(queue) != first) {
-            // A queue that does not answer holds the others up for no longer than it has to.
+            // Halve the timeout, to limit how long an unresponsive queue delays the others.
             self.until -= self.until.saturating_duration_since(Instant::now()) / 2;
         }
-        let mut carried = Carried::nothing();
+        let mut outcome = RoundResult::empty();
         let each = batches.into_iter().map(|batch| self.deliver(batch, Seeded::new(random.next_u64())));
-        let aside = async {
-            let mut carried = Carried::nothing();
+        let quarantined = async {
+            let mut outcome = RoundResult::empty();
             if !bad.is_empty() {
-                let done = self.put_aside(bad, &mut carried).await;
-                carried.failed(done, self.until);
+                let done = self.close_and_quarantine(bad, &mut outcome).await;
+                outcome.failed(done, self.until);
             }
-            carried
+            outcome
         };
-        let (delivered, aside) = tokio::join!(join_all(each), aside);
-        for one in delivered.into_iter().chain([aside]) {
-            carried.add(one);
+        let (delivered, quarantined) = tokio::join!(join_all(each), quarantined);
+        for one in delivered.into_iter().chain([quarantined]) {
+            outcome.add(one);
         }
-        carried
+        outcome
     }
 
-    /// Delivers the rows of a batch.
-    async fn deliver(self, batch: Batch, random: Seeded) -> Carried {
-        let mut carried = Carried::nothing();
+    async fn deliver(self, batch: Batch, random: Seeded) -> RoundResult {
+        let mut outcome = RoundResult::empty();
         let queues = queues(&batch.rows);
-        let done = self.deliver_all(batch, random, &mut carried).await;
-        let Queues { served, failing } = &mut carried.queues;
+        let done = self.deliver_all(batch, random, &mut outcome).await;
+        let Queues { served, failing } = &mut outcome.queues;
         if done.is_ok() { served } else { failing }.extend(queues);
-        carried.failed(done, self.until);
-        carried
+        outcome.failed(done, self.until);
+        outcome
     }
 
-    async fn deliver_all(self, mut batch: Batch, mut random: Seeded, carried: &mut Carried) -> Result<()> {
+    async fn deliver_all(self, mut batch: Batch, mut random: Seeded, outcome: &mut RoundResult) -> Result<()> {
         while let Some((_, Arrival { namespace, .. })) = batch.rows.first() {
             let arrivals = batch.rows.iter().map(|(_, arrival)| (arrival.key.clone(), arrival.job.clone())).collect();
             let deliver = Deliver { namespace: namespace.clone(), deliveries: Deliveries::Arrive(arrivals) };
-            match self.in_time(self.ledger.deliver(deliver)).await {
-                Ok(answers) => return self.settle(batch, answers, carried).await,
+            match self.with_deadline(self.ledger.deliver(deliver)).await {
+                Ok(results) => return self.settle(batch, results, outcome).await,
                 Err(Error::At { index, source }) if source.is_of_one_job() => {
                     let Some(cut) = batch.cut(index) else { return Err(*source) };
-                    self.refused(cut, &source, &mut random, carried).await?;
+                    self.refused(cut, &source, &mut random, outcome).await?;
                 }
-                // It concerns the queue, and so each of them.
+                // The rejection applies to the queue, and therefore to every row.
                 Err(fault) if fault.is_of_one_job() => {
                     while let Some(cut) = batch.cut(0) {
-                        self.refused(cut, &fault, &mut random, carried).await?;
+                        self.refused(cut, &fault, &mut random, outcome).await?;
                     }
                 }
                 Err(fault) => return Err(fault),
@@ -129,60 +128,61 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// The ledger's answer, if it comes in time.
-    async fn in_time<T>(&self, answer: impl Future<Output = Result<T>>) -> Result<T> {
+    async fn with_deadline<T>(&self, result: impl Future<Output = Result<T>>) -> Result<T> {
         let late = || Error::Unavailable { place: "the ledger".into(), why: "did not answer in time".into() };
-        timeout_at(self.until, answer).await.unwrap_or_else(|_| Err(late()))
+        timeout_at(self.until, result).await.unwrap_or_else(|_| Err(late()))
     }
 
-    async fn refused(&self, cut: Cut, fault: &Error, random: &mut Seeded, carried: &mut Carried) -> Result<()> {
-        carried.is_smooth = false;
+    async fn refused(&self, cut: Cut, fault: &Error, random: &mut Seeded, outcome: &mut RoundResult) -> Result<()> {
+        outcome.is_complete = false;
         let Cut { refused, behind } = cut;
         match after_refusal(refused.refusals, random) {
             Next::Later(delay_ms) => {
                 let delay = Span::from_millis(delay_ms);
                 self.source.defer(&refused, &behind, delay, &fault.to_string()).await
             }
-            Next::Quarantine => self.put_aside(vec![(refused, Reason::Refused(fault.to_string()))], carried).await,
+            Next::Quarantine => {
+                self.close_and_quarantine(vec![(refused, Reason::Refused(fault.to_string()))], outcome).await
+            }
         }
     }
 
-    async fn settle(&self, batch: Batch, answers: Vec<Delivered>, carried: &mut Carried) -> Result<()> {
-        let (mut closed, before) = (Vec::new(), carried.gone.len() as u64);
-        for ((row, _), answer) in batch.rows.into_iter().zip(answers) {
-            match answer {
-                Delivered::Now { .. } | Delivered::Before(_) => carried.gone.push(row),
+    async fn settle(&self, batch: Batch, results: Vec<Delivered>, outcome: &mut RoundResult) -> Result<()> {
+        let (mut closed, before) = (Vec::new(), outcome.to_remove.len() as u64);
+        for ((row, _), result) in batch.rows.into_iter().zip(results) {
+            match result {
+                Delivered::Now { .. } | Delivered::Before(_) => outcome.to_remove.push(row),
                 Delivered::Closed => closed.push(row),
             }
         }
-        metrics::counter!("acta_outbox_delivered_total").increment(carried.gone.len() as u64 - before);
+        metrics::counter!("acta_outbox_delivered_total").increment(outcome.to_remove.len() as u64 - before);
         failpoint("outbox-delivered");
         for row in closed {
-            self.quarantine(&row, &Reason::Closed, carried).await?;
+            self.quarantine(&row, &Reason::Closed, outcome).await?;
         }
         Ok(())
     }
 
-    /// Puts rows into quarantine. Their deliveries are closed first, so that a relay that still has one in hand delivers nothing either.
-    async fn put_aside(&self, rows: Vec<(Row, Reason)>, carried: &mut Carried) -> Result<()> {
-        carried.is_smooth = false;
-        let (closings, nowhere) = Closing::of(self.id, rows, |(row, _)| row);
-        for (row, reason) in nowhere {
-            self.quarantine(&row, &reason, carried).await?;
+    /// Quarantines rows. Closes their deliveries first, so that another relay cannot deliver a stale copy.
+    async fn close_and_quarantine(&self, rows: Vec<(Row, Reason)>, outcome: &mut RoundResult) -> Result<()> {
+        outcome.is_complete = false;
+        let (closings, invalid) = Closing::of(self.id, rows, |(row, _)| row);
+        for (row, reason) in invalid {
+            self.quarantine(&row, &reason, outcome).await?;
         }
         let mut done = Ok(());
         for closing in closings {
             let queue = closing.queue.clone();
-            match self.in_time(closing.close(self.ledger)).await {
+            match self.with_deadline(closing.close(self.ledger)).await {
                 Ok(Closed { closed, arrived }) => {
-                    carried.gone.extend(arrived.into_iter().map(|(row, _)| row));
+                    outcome.to_remove.extend(arrived.into_iter().map(|(row, _)| row));
                     for (row, reason) in closed {
-                        self.quarantine(&row, &reason, carried).await?;
+                        self.quarantine(&row, &reason, outcome).await?;
                     }
                 }
-                // Another queue may answer.
+                // Continue, because other queues may still work.
                 Err(fault) => {
-                    carried.queues.failing.push(queue);
+                    outcome.queues.failing.push(queue);
                     done = done.and(Err(fault));
                 }
             }
@@ -190,15 +190,15 @@ impl Round<'_> {
         done
     }
 
-    async fn quarantine(&self, row: &Row, reason: &Reason, carried: &mut Carried) -> Result<()> {
-        carried.is_smooth = false;
+    async fn quarantine(&self, row: &Row, reason: &Reason, outcome: &mut RoundResult) -> Result<()> {
+        outcome.is_complete = false;
         tracing::warn!(row = row.id, %reason, "a row of the outbox is put into quarantine");
         metrics::counter!("acta_outbox_quarantined_total").increment(1);
         self.source.quarantine(row, reason).await
     }
 }
 
-/// The queues of these rows, as they spell them.
+/// The distinct `namespace` values of `rows`.
 fn queues(rows: &[(Row, Arrival)]) -> Vec<String> {
     let mut queues: Vec<String> = Vec::new();
     for (row, _) in rows {
@@ -209,9 +209,9 @@ fn queues(rows: &[(Row, Arrival)]) -> Vec<String> {
     queues
 }
 
-/// What went wrong at first.
+/// The first error of a round.
 pub(super) struct Failed {
     pub(super) what: Error,
-    /// The ledger does not answer at all, so that no other queue need be tried.
-    pub(super) is_everywhere: bool,
+    /// Whether the whole ledger is unavailable, so that trying other queues is pointless.
+    pub(super) is_ledger_wide: bool,
 }
