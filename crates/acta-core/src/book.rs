@@ -14,6 +14,7 @@ use crate::id::JobId;
 use crate::job::{Detail, Identity, Job, Standing};
 use crate::job::{LaneNumber, Tally};
 use crate::json::Json;
+use crate::limit::Throttle;
 use crate::name::{Label, Name, Namespace};
 use crate::policy::{Definition, QueueSettings};
 use crate::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
@@ -214,6 +215,22 @@ fn row_and_standing(job: &Job) -> (u64, Standing) {
 }
 
 impl Rows for Book {
+    fn holders(&mut self) -> Result<Vec<Identity>> {
+        Ok(self.live().filter(|job| job.standing.state.is_held()).map(|job| job.identity.clone()).collect())
+    }
+
+    fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
+        let mut throttles = self.common.throttles.get(&self.contents.queue.namespace).cloned().unwrap_or_default();
+        throttles.retain(|_, throttle| throttle.until_us > now_us);
+        Ok(throttles)
+    }
+
+    fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
+        let all = self.throttles(now_us)?.into_iter().chain(throttles).collect();
+        self.common.throttles.insert(self.contents.queue.namespace.clone(), all);
+        Ok(())
+    }
+
     fn policy(&mut self) -> Result<QueuePolicy> {
         Ok(self.common.policies.get(&self.contents.queue.namespace).cloned().unwrap_or_default())
     }

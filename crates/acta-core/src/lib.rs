@@ -16,9 +16,11 @@ pub mod id;
 pub mod item;
 pub mod job;
 pub mod json;
+pub mod limit;
 pub mod name;
 #[cfg(feature = "openapi")]
 mod openapi;
+mod pointer;
 pub mod policy;
 mod queue_policy;
 pub mod random;

@@ -29,6 +29,7 @@ schemas! {
     Namespace => text("A queue: `transactions/NAME`, `queues/NAME` or `NAME`."),
     Span => text("A duration such as `90s` or `1h30m`.").pattern(Some("^([0-9]+(ms|s|m|h|d))+$")),
     Timestamp => text("RFC 3339.").format(Some(SchemaFormat::KnownFormat(KnownFormat::DateTime))),
+    crate::limit::Rate => text("Starts per period, such as `100/1m`."),
     Traceparent => text("A W3C `traceparent`."),
     Json => ObjectBuilder::new().schema_type(SchemaType::AnyValue).description(Some("Any JSON value up to 1 MiB.")),
     Backoff => OneOfBuilder::new().item(text("Retry at once.").enum_values(Some(["none"]))).item(

@@ -30,12 +30,16 @@ pub struct QueuePolicy {
     /// How often in a row a job runs again after its lease expired. With 0 it fails instead.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_lost_leases: Option<u32>,
+    /// Concurrency and rate limits. They also apply to jobs that are already queued.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<crate::limit::Limit>,
 }
 
 impl QueuePolicy {
     /// Refuses values that no job could run with.
     pub fn check(&self) -> Result<()> {
-        check_budget(self.max_attempts)
+        check_budget(self.max_attempts)?;
+        self.check_limits()
     }
 
     /// [`QueuePolicy::max_lost_leases`], or its default of five.

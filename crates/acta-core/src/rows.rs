@@ -1,5 +1,7 @@
 //! What the rules need of a substrate: the rows of one namespace, and a few indexed looks at them.
 
+use std::collections::BTreeMap;
+
 use crate::QueuePolicy;
 use crate::clock::Timestamp;
 use crate::error::Result;
@@ -7,6 +9,7 @@ use crate::history::Entry;
 use crate::id::JobId;
 use crate::job::{Detail, Identity, Job, LaneNumber, Standing, Tally};
 use crate::json::Json;
+use crate::limit::Throttle;
 use crate::name::{Label, Name, Namespace};
 use crate::policy::{Definition, QueueSettings};
 use crate::state::State;
@@ -50,7 +53,7 @@ pub struct KeyRecord {
 }
 
 /// How many jobs there are of each [`Tally`].
-pub type Tallies = std::collections::BTreeMap<Tally, u64>;
+pub type Tallies = BTreeMap<Tally, u64>;
 
 /// The rows of one namespace, inside one atomic operation.
 ///
@@ -186,4 +189,34 @@ pub trait Rows {
     fn save_step(&mut self, row: u64, name: &str, value: &Json) -> Result<()>;
     /// Forgets the job's steps and signals.
     fn forget(&mut self, row: u64) -> Result<()>;
+
+    /// The claimed and running jobs. Needed only for limits, like the methods below.
+    fn holders(&mut self) -> Result<Vec<Identity>> {
+        Err(crate::Error::unsupported("limits"))
+    }
+    /// The throttles that last beyond `now_us`, by limit key.
+    fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
+        let _ = now_us;
+        Err(crate::Error::unsupported("limits"))
+    }
+    /// Saves throttles and drops those that have run out.
+    fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
+        let _ = (throttles, now_us);
+        Err(crate::Error::unsupported("limits"))
+    }
+    /// Moves jobs from [`Rows::candidates`] to [`Rows::parked`], under their limit keys. Optional: returns whether it did.
+    fn park(&mut self, jobs: &[(u64, String)]) -> Result<bool> {
+        let _ = jobs;
+        Ok(false)
+    }
+    /// At least the first `room(key)` parked candidates of each limit key.
+    fn parked(
+        &mut self,
+        now: Timestamp,
+        names: Option<&[Name]>,
+        room: &dyn Fn(&str) -> usize,
+    ) -> Result<Vec<(u64, Standing, Identity)>> {
+        let _ = (now, names, room);
+        Ok(Vec::new())
+    }
 }

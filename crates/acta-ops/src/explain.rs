@@ -19,6 +19,7 @@ pub enum CauseCode {
     BehindHead,
     WaitingForSignal,
     Deferred,
+    Limited,
     NoWorker,
     NoName,
     UnknownName,
@@ -67,7 +68,8 @@ pub async fn diagnose(ledger: &Ledger, found: &Found) -> Result<Diagnosis> {
         None => None,
     };
     let unserved = unserved(ledger, found, &queue).await?;
-    if let Some(cause) = &unserved
+    let limited = limited(ledger, found).await?;
+    if let Some(cause) = limited.as_ref().or(unserved.as_ref())
         && matches!(explanation.reason, Reason::Next | Reason::BehindOthers)
     {
         explanation.advice.clone_from(&cause.message);
@@ -94,6 +96,7 @@ pub async fn diagnose(ledger: &Ledger, found: &Found) -> Result<Diagnosis> {
             ..Cause::new(CauseCode::WaitingForSignal, format!("it is waiting for the signal {signal}"))
         }),
         (state.run_at > Some(now)).then(|| Cause { until: state.run_at, ..Cause::new(CauseCode::Deferred, delay) }),
+        limited,
         unserved,
         (explanation.reason == Reason::BehindOthers)
             .then(|| behind(CauseCode::BehindOthers, "other eligible jobs are ahead of it")),
@@ -126,5 +129,25 @@ async fn unserved(ledger: &Ledger, found: &Found, queue: &QueueSummary) -> Resul
             format!("no live worker is registered on this queue; start one that runs {name}"),
         ),
         Some(name) => Cause::new(CauseCode::UnknownName, format!("no live worker runs {name}; they run {served}")),
+    }))
+}
+
+async fn limited(ledger: &Ledger, found: &Found) -> Result<Option<Cause>> {
+    let limits = ledger.store().policy(found.namespace.clone()).await?.limits;
+    let partitions: Vec<_> =
+        limits.iter().filter_map(|limit| Some((&limit.name, limit.partition_of(&found.job.identity)?))).collect();
+    let mut usage = ledger.store().limit_usage(found.namespace.clone()).await?;
+    usage.retain(|usage| usage.is_blocking() && partitions.contains(&(&usage.limit, usage.partition.clone())));
+    Ok((!usage.is_empty()).then(|| Cause {
+        code: CauseCode::Limited,
+        message: usage.iter().map(crate::limits::describe).collect::<Vec<_>>().join("; "),
+        blockers: usage
+            .iter()
+            .filter(|usage| usage.full)
+            .flat_map(|usage| &usage.holders)
+            .take(crate::limits::MAX_NAMED)
+            .cloned()
+            .collect(),
+        until: usage.iter().filter_map(|usage| usage.next_start_at).max(),
     }))
 }

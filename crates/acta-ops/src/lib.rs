@@ -10,6 +10,7 @@ pub mod export;
 pub mod import;
 pub mod items;
 pub mod jobs;
+pub mod limits;
 pub mod outbox;
 pub mod queues;
 pub mod schedules;

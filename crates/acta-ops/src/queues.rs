@@ -175,36 +175,20 @@ async fn eligible_since(store: &dyn Store, namespace: &Namespace) -> Result<Opti
     Ok(None)
 }
 
-/// Changes a queue's policy without losing a concurrent change.
-pub async fn update_policy(
-    store: &dyn Store,
-    namespace: &Namespace,
-    change: impl Fn(&mut QueuePolicy) -> Result<()>,
-) -> Result<()> {
-    for _ in 0..20 {
-        let before = store.policy(namespace.clone()).await?;
-        let mut after = before.clone();
-        change(&mut after)?;
-        if store.swap_policy(namespace.clone(), before, after).await? {
-            return Ok(());
-        }
-    }
-    Err(Error::conflict(format!("the settings of {namespace} are being changed by another process; try again")))
-}
-
 /// Replaces a queue's settings, and creates the queue if needed.
 pub async fn configure(ledger: &Ledger, namespace: &Namespace, config: &QueueConfig, author: &Author) -> Result<()> {
     let define = Define::Queue(namespace.clone(), QueueSettings { lease: config.lease, retention: config.retention });
     define.check()?;
-    update_policy(&**ledger.store(), namespace, |policy| {
-        policy.max_attempts = config.max_attempts;
-        policy.backoff = config.backoff;
-        policy.unique_keys = config.unique_keys == Some(true);
-        policy.job_name.clone_from(&config.job_name);
-        policy.max_lost_leases = config.max_lost_leases;
-        Ok(())
-    })
-    .await?;
+    ledger
+        .update_policy(&namespace.to_string(), |policy| {
+            policy.max_attempts = config.max_attempts;
+            policy.backoff = config.backoff;
+            policy.unique_keys = config.unique_keys == Some(true);
+            policy.job_name.clone_from(&config.job_name);
+            policy.max_lost_leases = config.max_lost_leases;
+            Ok(())
+        })
+        .await?;
     ledger.store().define(define).await?;
     author.record(ledger, format!("set queue {namespace} to {}", serde_json::json!(config))).await;
     Ok(())

@@ -15,6 +15,7 @@ mod error;
 mod handler;
 mod job;
 mod ledger;
+mod limits;
 mod maintenance;
 mod observed;
 #[cfg(any(feature = "sqlite", feature = "postgres"))]
@@ -28,7 +29,9 @@ mod told;
 mod traced;
 mod worker;
 
+pub use acta_core::QueuePolicy;
 pub use acta_core::job::FailureKind;
+pub use acta_core::limit::{Limit, LimitUsage, Quota, Rate};
 pub use acta_core::store::{Enqueued, Failure, Found, Outcome};
 pub use acta_core::worker::{Note, Ticket, Word as StopReason};
 pub use acta_core::{

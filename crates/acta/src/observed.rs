@@ -10,6 +10,7 @@ use acta_core::QueuePolicy;
 use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::job::FailureKind;
+use acta_core::limit::LimitUsage;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, ClaimOutcome, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats,
     Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Outcome, Overview, Page, Parcel, QueueFilter,
@@ -247,6 +248,10 @@ impl Store for Observed {
 
     async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
         call("swap_policy", None, self.store.swap_policy(namespace, expected, policy)).await
+    }
+
+    async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
+        call("limit_usage", None, self.store.limit_usage(namespace)).await
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {

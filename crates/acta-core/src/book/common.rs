@@ -18,6 +18,8 @@ pub struct Common {
     pub openness: Openness,
     /// The policies of the queues that have one.
     pub policies: BTreeMap<Namespace, QueuePolicy>,
+    /// The state of rate limits, by queue and limit key.
+    pub throttles: BTreeMap<Namespace, BTreeMap<String, crate::limit::Throttle>>,
     /// By kind and key. Shared, because every operation clones this struct.
     records: Arc<BTreeMap<(String, String), Record>>,
 }

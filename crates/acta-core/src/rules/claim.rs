@@ -31,8 +31,14 @@ impl<R: Rows> Rules<'_, R> {
 
     fn pick(&mut self, claim: &Claim) -> Result<ClaimOutcome> {
         let paused = self.rows.queue().paused;
-        let candidates =
-            if paused { Vec::new() } else { self.rows.candidates(self.now, claim.names.as_deref(), claim.count)? };
+        let is_limited = !self.policy()?.limits.is_empty();
+        let candidates = if paused {
+            Vec::new()
+        } else if is_limited {
+            self.admitted(claim)?
+        } else {
+            self.rows.candidates(self.now, claim.names.as_deref(), claim.count)?
+        };
         if let Some(expected) = &claim.expect {
             let found = candidates.first().map(|(_, _, identity)| identity.id.clone());
             if found.as_ref() != Some(expected) {
@@ -42,6 +48,9 @@ impl<R: Rows> Rules<'_, R> {
         if candidates.is_empty() {
             let why = if claim.why { Some(self.why_nothing(claim)?) } else { None };
             return Ok(ClaimOutcome::Nothing(why));
+        }
+        if is_limited {
+            self.charge(&candidates)?;
         }
         let mut jobs = Vec::with_capacity(candidates.len());
         for (row, mut standing, identity) in candidates {
@@ -75,7 +84,9 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Whether a claim would find something that is ready.
     pub fn is_candidate_there(&mut self, claim: &Claim) -> Result<bool> {
-        Ok(!self.rows.queue().paused && !self.rows.candidates(self.now, claim.names.as_deref(), 1)?.is_empty())
+        Ok(!self.rows.queue().paused
+            && self.policy()?.limits.is_empty()
+            && !self.rows.candidates(self.now, claim.names.as_deref(), 1)?.is_empty())
     }
 
     /// Why a claim finds nothing, and when that may change.
@@ -95,8 +106,13 @@ impl<R: Rows> Rules<'_, R> {
         {
             return because(Why::OtherNames, None);
         }
-        let lapse = self.rows.first_lapse(names)?;
-        let due = self.rows.first_due(names)?;
+        // Ready jobs that a claim did not get are held back by a limit, perhaps by slots that other names hold.
+        let mut usage = self.limit_usage()?;
+        if !usage.is_empty() && !self.rows.tallies()?.contains_key(&Tally(State::Ready, false)) {
+            usage.clear();
+        }
+        let lapse = self.rows.first_lapse(names.filter(|_| !usage.iter().any(|usage| usage.full)))?;
+        let due = usage.iter().filter_map(|usage| usage.next_start_at).chain(self.rows.first_due(names)?).min();
         let earliest = match (lapse, due) {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),

@@ -129,7 +129,12 @@ impl<R: Rows> Rules<'_, R> {
     /// The job that the next claim takes: the first of the candidates and of what that claim would bring in.
     fn next_taken(&mut self) -> Result<Option<(u64, Standing)>> {
         let max_lost = self.policy()?.lost_lease_limit();
-        let ready = self.rows.candidates(self.now, None, 1)?.into_iter().map(|(row, standing, _)| (row, standing));
+        let ready = self
+            .rows
+            .candidates(self.now, None, 1)?
+            .into_iter()
+            .chain(self.rows.parked(self.now, None, &|_| 1)?)
+            .map(|(row, standing, _)| (row, standing));
         let due = self.rows.due(self.now, true, MOST_DUE)?.into_iter().filter(|(_, standing)| {
             let comes = matches!(judge(standing, self.now, false, max_lost), Some(Event::Due | Event::Lapse));
             comes && !standing.paused && !standing.lane_paused

@@ -11,6 +11,7 @@ mod enqueue;
 mod explain;
 mod hold;
 mod lanes;
+mod limits;
 mod operate;
 mod overview;
 mod prune;
@@ -128,7 +129,8 @@ impl<'a, R: Rows> Rules<'a, R> {
             standing.lane_paused = false;
         }
         self.rows.save(row, standing)?;
-        if standing.may_be_claimed() {
+        let frees_slot = before.0.is_held() && !standing.state.is_held() && !self.policy()?.limits.is_empty();
+        if standing.may_be_claimed() || frees_slot {
             self.rows.wake();
         }
         self.count(Some(before), Some(standing.tally()));

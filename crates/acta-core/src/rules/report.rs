@@ -61,6 +61,7 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Start, progress, steps.
     pub fn report(&mut self, report: &Report) -> Result<()> {
+        report.news.check()?;
         let (row, mut standing) = self.held(&report.id, &report.claimant)?;
         let now = self.now;
         match &report.news {
@@ -73,18 +74,12 @@ impl<R: Rows> Rules<'_, R> {
                 self.advance(row, &mut standing, Event::Start, &Facts::at(now))
             }
             News::Progress(text) => {
-                if text.len() > MOST_PROGRESS {
-                    let why = format!("has {} bytes, more than the {MOST_PROGRESS} allowed", text.len());
-                    return Err(Error::invalid("progress", text, why));
-                }
-                self.change_detail(row, &mut standing, |detail| detail.progress = Some(text.clone()))?;
+                self.change_detail(row, &mut standing, |detail| {
+                    detail.progress = Some(text.replace('\0', "\u{fffd}"));
+                })?;
                 self.advance(row, &mut standing, Event::Touch, &Facts::at(now))
             }
             News::Step { name, value } => {
-                if name.is_empty() || name.len() > 200 || name.starts_with("wait:") {
-                    let why = "is not 1 to 200 bytes, or begins with the ledger's own \"wait:\"";
-                    return Err(Error::invalid("step", name, why));
-                }
                 let steps = self.rows.steps(row)?;
                 let is_kept = steps.iter().any(|(kept, _)| kept == name);
                 if !is_kept {
@@ -102,5 +97,27 @@ impl<R: Rows> Rules<'_, R> {
             Claimancy::Holds => Ok((row, standing)),
             Claimancy::HasSettled => Err(Refusal::LeaseLost.of(id, &standing, claimant)),
         }
+    }
+}
+
+impl News {
+    /// Refuses a progress text or a step name that no job could accept.
+    pub fn check(&self) -> Result<()> {
+        match self {
+            Self::Started => {}
+            Self::Progress(text) => {
+                if text.len() > MOST_PROGRESS {
+                    let why = format!("has {} bytes, more than the {MOST_PROGRESS} allowed", text.len());
+                    return Err(Error::invalid("progress", text, why));
+                }
+            }
+            Self::Step { name, .. } => {
+                if name.is_empty() || name.len() > 200 || name.starts_with("wait:") {
+                    let why = "is not 1 to 200 bytes, or begins with the ledger's own \"wait:\"";
+                    return Err(Error::invalid("step", name, why));
+                }
+            }
+        }
+        Ok(())
     }
 }

@@ -31,6 +31,10 @@ impl<R: Rows> Rules<'_, R> {
                 answer => answers.push(answer),
             }
         }
+        // Refusals describe the job as the whole wave left it. Judging one again changes nothing.
+        for (answer, settlement) in answers.iter_mut().zip(settlements).filter(|(answer, _)| answer.is_err()) {
+            *answer = self.settle_one(settlement);
+        }
         Ok(answers)
     }
 

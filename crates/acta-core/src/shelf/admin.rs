@@ -29,6 +29,13 @@ impl<K: Keeper> Shelf<K> {
         Ok(true)
     }
 
+    pub(super) fn limit_usage(&mut self, namespace: &Namespace) -> Result<Vec<crate::limit::LimitUsage>> {
+        let Some(mut book) = self.find(namespace)? else { return Ok(Vec::new()) };
+        let usage = crate::Rules::new(&mut book, self.clock.now(), self.random.as_mut()).limit_usage();
+        self.keeper.put_back(book.into_contents());
+        usage
+    }
+
     pub(super) fn delete_queue(&mut self, namespace: &Namespace, force: bool) -> Result<()> {
         self.on(namespace, |rules| rules.check_deletion(force))?;
         for job in self.book(namespace)?.contents().jobs.values() {
@@ -37,6 +44,7 @@ impl<K: Keeper> Shelf<K> {
         self.keeper.remove(namespace)?;
         let mut common = self.keeper.common()?;
         common.policies.remove(namespace);
+        common.throttles.remove(namespace);
         self.keeper.save_common(&common)
     }
 

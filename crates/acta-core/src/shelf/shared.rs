@@ -12,6 +12,7 @@ use crate::explain::{Explanation, LaneView};
 use crate::history::Entry;
 use crate::id::JobId;
 use crate::json::Json;
+use crate::limit::LimitUsage;
 use crate::name::{Label, Namespace};
 use crate::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
@@ -159,6 +160,10 @@ impl<S: Shared> Store for S {
 
     async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
         self.run(Access::Change, move |shelf| shelf.swap_policy(&namespace, &expected, policy)).await
+    }
+
+    async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
+        self.run(Access::Look, move |shelf| shelf.limit_usage(&namespace)).await
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {

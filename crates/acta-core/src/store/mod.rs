@@ -23,6 +23,7 @@ use crate::explain::{Explanation, LaneView};
 use crate::history::Entry;
 use crate::id::JobId;
 use crate::json::Json;
+use crate::limit::LimitUsage;
 use crate::name::{Label, Namespace};
 
 pub use claim::{Claim, ClaimAnswer, ClaimOutcome, LeftOut, Nothing, Trace, Why};
@@ -118,6 +119,12 @@ pub trait Store: Send + Sync {
     async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
         let _ = (namespace, expected, policy);
         Err(Error::unsupported("swap_policy"))
+    }
+
+    /// The partitions of a queue's limits that have running jobs or recent starts.
+    async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
+        let _ = namespace;
+        Ok(Vec::new())
     }
 
     /// Deletes a queue with its jobs, keys and logs. Unfinished jobs prevent that unless `force` is set.

@@ -4,6 +4,7 @@ mod actions;
 mod adding;
 mod drains;
 pub(crate) mod jobs;
+mod limits;
 mod monitoring;
 mod outbox;
 mod queues;
@@ -27,13 +28,14 @@ const OPERATOR: Access = Access::Role(Role::Operator);
 const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 const JSONL: &str = "application/x-ndjson";
 
-fn sections() -> [(&'static str, Vec<Route>); 9] {
+fn sections() -> [(&'static str, Vec<Route>); 10] {
     [
         ("Adding items", adding::routes()),
         ("Robots", robots::routes()),
         ("Jobs", jobs::routes()),
         ("Job actions", actions::routes()),
         ("Queues and lanes", queues::routes()),
+        ("Limits", limits::routes()),
         ("Drains", drains::routes()),
         ("Schedules", schedules::routes()),
         ("Outbox", outbox::routes()),

@@ -33,7 +33,7 @@ pub(super) fn routes() -> Vec<Route> {
         route("POST Q/claim", ROBOT, claim, "Claim items, optionally waiting for one")
             .body::<ClaimRequest>()
             .lists::<Item>()
-            .no_content("Nothing to claim. `Acta-Reason` says why, and `Acta-Next-At` when that may change."),
+            .no_content("Nothing to claim. `Acta-Reason` says why, `Acta-Next-At` until when, and `Acta-Limit` which limits are reached."),
         route("POST Q/settle", ROBOT, settle, "Settle items in one write, and optionally claim the next")
             .body::<SettleRequest>()
             .returns::<Settled>(),
@@ -103,7 +103,12 @@ async fn claim(
     // There is no reason when other robots were claiming the remaining jobs at that moment.
     let reason = serde_json::json!(empty.map(|empty| empty.why)).as_str().unwrap_or("leased").to_owned();
     let next_at = empty.and_then(|empty| empty.next_at).map(|at| [("acta-next-at", at.to_string())]);
-    Ok((StatusCode::NO_CONTENT, [("acta-reason", reason)], next_at, ()).into_response())
+    let blocking = acta_ops::limits::blocking(app.store(), &queue, empty).await?;
+    let limits = blocking.iter().map(|usage| {
+        ("acta-limit", acta_ops::limits::describe(usage).replace(|character| !(' '..='~').contains(&character), "?"))
+    });
+    Ok((StatusCode::NO_CONTENT, [("acta-reason", reason)], next_at, axum::response::AppendHeaders(limits), ())
+        .into_response())
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -325,8 +330,7 @@ async fn progress(
     Job(found): Job,
     Body(body): Body<TextReport>,
 ) -> Result<StatusCode, Problem> {
-    report(&app, found, caller.robot(body.robot)?, body.fence, News::Progress(body.text.replace('\0', "\u{fffd}")))
-        .await
+    report(&app, found, caller.robot(body.robot)?, body.fence, News::Progress(body.text)).await
 }
 
 async fn step(

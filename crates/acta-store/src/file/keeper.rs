@@ -87,6 +87,8 @@ struct CommonText {
     policies: BTreeMap<Namespace, QueuePolicy>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     records: Vec<Record>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    throttles: BTreeMap<Namespace, BTreeMap<String, acta_core::limit::Throttle>>,
 }
 
 fn is_open(openness: &Openness) -> bool {
@@ -221,6 +223,7 @@ fn parse_common(path: &Path, bytes: &[u8]) -> Result<Common> {
     common.last_number = told.last_number;
     common.openness = told.openness;
     common.policies = told.policies;
+    common.throttles = told.throttles;
     for record in told.records {
         common.put_record(record);
     }
@@ -432,6 +435,7 @@ impl Keeper for Files {
             names: common.names().cloned().collect(),
             definitions: common.definitions().cloned().collect(),
             openness: common.openness.clone(),
+            throttles: common.throttles.clone(),
             policies: common.policies.clone(),
             records: common.records().cloned().collect(),
         };

@@ -45,6 +45,7 @@ use std::sync::{Arc, PoisonError};
 use acta_core::QueuePolicy;
 use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
+use acta_core::limit::LimitUsage;
 use acta_core::random::Random;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
@@ -356,6 +357,10 @@ impl Store for PostgresStore {
             admin::swap_policy(session, &namespace, &expected, &policy)
         })
         .await
+    }
+
+    async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
+        Ok(self.look(&namespace, |rules| rules.limit_usage()).await?.unwrap_or_default())
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use acta_core::history::Entry;
 use acta_core::job::{LaneNumber, Tally};
+use acta_core::limit::Throttle;
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use acta_core::vitals::{Flow, Minute, Registered};
 use acta_core::{
@@ -121,6 +122,19 @@ impl<'s> PgRows<'s> {
 }
 
 impl Rows for PgRows<'_> {
+    fn holders(&mut self) -> Result<Vec<Identity>> {
+        self.session
+            .all(statement!("holders"), params![self.ns => INT4])?
+            .iter()
+            .map(|row| Ok(codec::job(row, 0)?.identity))
+            .collect()
+    }
+
+    fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
+        let rows = self.session.all(statement!("throttles"), params![self.ns => INT4, now_us => INT8])?;
+        rows.iter().map(|row| Ok((get(row, 0)?, Throttle::new(get(row, 1)?, get(row, 2)?)))).collect()
+    }
+
     fn policy(&mut self) -> Result<QueuePolicy> {
         self.session.policy(&self.queue.namespace)
     }

@@ -17,6 +17,9 @@ pub(super) fn swap_policy(
     }
     let text = serde_json::to_string(policy).map_err(|error| session.db.unreadable("policy", error))?;
     session.db.execute(statement!("save_policy"), (namespace.to_string(), text))?;
+    if !policy.is_partitioned_like(expected) {
+        session.db.execute(statement!("unpark_all"), [namespace.to_string()])?;
+    }
     Ok(true)
 }
 
@@ -27,8 +30,9 @@ pub(super) fn delete_queue(session: &mut Session<'_>, namespace: &Namespace, for
     session.finish()?;
     let by_job = ["details", "signals", "steps", "logs", "jobs"]
         .map(|table| format!("DELETE FROM acta_{table} WHERE job IN (SELECT job FROM acta_standing WHERE ns = ?1)"));
-    let by_queue = ["standing", "events", "foreign", "keys", "lanes", "counters", "minutes", "workers", "namespaces"]
-        .map(|table| format!("DELETE FROM acta_{table} WHERE ns = ?1"));
+    let by_queue =
+        ["standing", "events", "foreign", "keys", "lanes", "counters", "minutes", "workers", "throttles", "namespaces"]
+            .map(|table| format!("DELETE FROM acta_{table} WHERE ns = ?1"));
     for sql in by_job.iter().chain(&by_queue) {
         session.db.raw.execute(sql, [ns]).map_err(|error| session.db.fault(&error))?;
     }

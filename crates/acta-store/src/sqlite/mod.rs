@@ -28,6 +28,7 @@ use std::sync::{Arc, Mutex};
 use acta_core::QueuePolicy;
 use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
+use acta_core::limit::LimitUsage;
 use acta_core::random::Random;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
@@ -368,6 +369,16 @@ impl Store for SqliteStore {
     async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
         policy.check()?;
         self.write(move |session| admin::swap_policy(session, &namespace, &expected, &policy)).await
+    }
+
+    #[expect(
+        clippy::redundant_closure_for_method_calls,
+        reason = "a bare method is not general enough in its lifetimes"
+    )]
+    async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
+        self.reader
+            .run(move |session| Ok(session.rules(&namespace, |rules| rules.limit_usage())?.unwrap_or_default()))
+            .await
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {

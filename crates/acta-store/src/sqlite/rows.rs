@@ -2,8 +2,11 @@
 
 use std::collections::HashMap;
 
+use std::collections::BTreeMap;
+
 use acta_core::history::Entry;
 use acta_core::job::{LaneNumber, Tally};
+use acta_core::limit::Throttle;
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use acta_core::vitals::{Flow, Minute, Registered};
 use acta_core::{
@@ -146,6 +149,54 @@ impl<'s, 'a> SqlRows<'s, 'a> {
 }
 
 impl Rows for SqlRows<'_, '_> {
+    fn holders(&mut self) -> Result<Vec<Identity>> {
+        self.flush()?;
+        let rows = self.session.db.all(statement!("holders"), [self.ns], |row| codec::number(row, 0))?;
+        rows.into_iter().map(|row| self.identity(row)).collect()
+    }
+
+    fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
+        let read = |row: &Row<'_>| Ok((row.get(0)?, Throttle::new(row.get(1)?, row.get(2)?)));
+        Ok(self.session.db.all(statement!("throttles"), (self.ns, now_us), read)?.into_iter().collect())
+    }
+
+    fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
+        for (key, throttle) in throttles {
+            self.session
+                .db
+                .execute(statement!("save_throttle"), (self.ns, key, throttle.until_us, throttle.interval_us))?;
+        }
+        self.session.db.execute(statement!("remove_throttles"), (self.ns, now_us)).map(drop)
+    }
+
+    fn park(&mut self, jobs: &[(u64, String)]) -> Result<bool> {
+        for (row, key) in jobs {
+            self.session.db.execute(statement!("park"), (row.cast_signed(), key))?;
+        }
+        Ok(true)
+    }
+
+    fn parked(
+        &mut self,
+        now: Timestamp,
+        names: Option<&[Name]>,
+        room: &dyn Fn(&str) -> usize,
+    ) -> Result<Vec<(u64, Standing, Identity)>> {
+        self.flush()?;
+        let numbers = names.map(|names| self.names_to_scan(Some(names))).transpose()?;
+        let (db, mut candidates, (mut name, mut key)) = (self.session.db, Vec::new(), (-1, String::new()));
+        while let Some(next) = db.first(statement!("next_parked"), (self.ns, name, &key), |row| row.try_into())? {
+            (name, key) = next;
+            let limit = if numbers.as_ref().is_none_or(|numbers| numbers.contains(&name)) { room(&key) } else { 0 };
+            for job in db.all(statement!("parked"), (self.ns, name, &key, now.as_millis(), count_of(limit)), |row| {
+                row.get::<_, i64>(0)
+            })? {
+                candidates.extend(self.candidates_of(statement!("candidate"), [job])?);
+            }
+        }
+        Ok(candidates)
+    }
+
     fn policy(&mut self) -> Result<QueuePolicy> {
         self.session.policy(&self.queue.namespace)
     }

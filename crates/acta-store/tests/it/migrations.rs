@@ -103,6 +103,8 @@ fn an_earlier_file_is_migrated_when_told_to_and_loses_nothing() {
     assert!(SqliteStore::pending(&path).unwrap().script.is_empty());
     let earlier = "ALTER TABLE acta_jobs DROP COLUMN traceparent; DROP TABLE acta_minutes; DROP TABLE acta_workers;
         DROP TABLE acta_records; DROP TABLE acta_logs; ALTER TABLE acta_namespaces DROP COLUMN policy;
+        DROP TABLE acta_throttles; DROP INDEX acta_parked; DROP INDEX acta_ready;
+        ALTER TABLE acta_standing DROP COLUMN limit_key; CREATE INDEX acta_ready ON acta_standing (ns);
         DROP INDEX acta_status; CREATE INDEX acta_unsuccessful ON acta_standing (unsuccessful);
         DELETE FROM acta_migrations WHERE version > 1;
         CREATE VIEW payloads AS SELECT payload FROM acta_jobs;

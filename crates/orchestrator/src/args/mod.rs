@@ -3,6 +3,7 @@
 mod buildout;
 mod files;
 mod jobs;
+mod limits;
 mod operators;
 mod outbox;
 mod server;
@@ -15,6 +16,7 @@ use clap::{Parser, Subcommand};
 pub(crate) use buildout::{AddArgs, BuildoutCommand, ClaimArgs, FailArgs, Format, HeartbeatArgs, HolderArgs};
 pub(crate) use files::{ExportArgs, ImportArgs};
 pub(crate) use jobs::{ActArgs, JobsCommand, ListArgs, WhichArgs};
+pub(crate) use limits::LimitsCommand;
 pub(crate) use operators::{
     BackupArgs, ConfigCommand, CopyArgs, LaneArgs, LaneWhyArgs, LanesCommand, LanesListArgs, MigrateArgs, QueueSetArgs,
     QueueWhyArgs, QueuesCommand, SkipArgs, WhyArgs,
@@ -106,6 +108,9 @@ pub(crate) enum Command {
     /// Look at queues, pause them, and let them go on
     #[command(subcommand)]
     Queues(QueuesCommand),
+    /// Limit concurrency and rate across all workers
+    #[command(subcommand)]
+    Limits(LimitsCommand),
     /// Carry what applications have saved in their own databases into the ledger
     #[command(subcommand)]
     Outbox(OutboxCommand),

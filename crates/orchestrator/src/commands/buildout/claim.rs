@@ -19,7 +19,8 @@ pub(crate) async fn claim(settings: &Settings, printer: &mut Printer, args: &Cla
         ..Claim::one(namespace.clone(), Label::new("robot", &args.robot)?)
     };
     claim.check()?;
-    match settings.open(printer).await?.claim(claim).await?.outcome {
+    let store = settings.open(printer).await?;
+    match store.claim(claim).await?.outcome {
         ClaimOutcome::Claimed(jobs) => {
             for job in &jobs {
                 let id = &job.identity.id;
@@ -30,7 +31,13 @@ pub(crate) async fn claim(settings: &Settings, printer: &mut Printer, args: &Cla
             Ok(Exit::Done)
         }
         ClaimOutcome::Nothing(nothing) => {
-            printer.complain(&format!("nothing to claim: {}", why(&namespace, nothing)));
+            let limits: Vec<_> = acta_ops::limits::blocking(&*store, &namespace, nothing)
+                .await?
+                .iter()
+                .map(acta_ops::limits::describe)
+                .collect();
+            let reason = if limits.is_empty() { why(&namespace, nothing) } else { limits.join("; ") };
+            printer.complain(&format!("nothing to claim: {reason}"));
             Ok(Exit::Nothing)
         }
         ClaimOutcome::Mismatch { expected, found } => {

@@ -27,6 +27,7 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
             ("{name}", "t"),
             ("{id}", id.trim()),
             ("{lane}", "a"),
+            ("{limit}", "l"),
             ("{action}", "pause"),
         ];
         let path = values.iter().fold(template.clone(), |path, (name, value)| path.replace(name, value));

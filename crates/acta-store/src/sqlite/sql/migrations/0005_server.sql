@@ -23,3 +23,17 @@ CREATE TABLE acta_logs (
 DROP INDEX acta_unsuccessful;
 CREATE INDEX acta_status ON acta_standing (ns, state + (flags & 16), name);
 CREATE INDEX acta_jobs_created ON acta_jobs (job >> 12, created_at);
+
+-- Limits. A candidate that its limit held back is parked: it gets its `<limit>:<partition>` and moves to its own index.
+ALTER TABLE acta_standing ADD COLUMN limit_key TEXT;
+DROP INDEX acta_ready;
+CREATE INDEX acta_ready ON acta_standing (ns, name, priority DESC, ready_place) WHERE ready_place IS NOT NULL AND limit_key IS NULL;
+CREATE INDEX acta_parked ON acta_standing (ns, name, limit_key, priority DESC, ready_place)
+WHERE ready_place IS NOT NULL AND limit_key IS NOT NULL;
+CREATE TABLE acta_throttles (
+    ns          INTEGER NOT NULL,
+    limit_key   TEXT NOT NULL,
+    until_us    INTEGER NOT NULL,
+    interval_us INTEGER NOT NULL,
+    PRIMARY KEY (ns, limit_key)
+) STRICT, WITHOUT ROWID;

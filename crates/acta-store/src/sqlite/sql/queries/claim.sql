@@ -3,7 +3,9 @@
 -- name: any_head_named
 -- Every head is ready, aside, leased or due: four short looks.
 SELECT EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_ready
-               WHERE s.ns = ?1 AND s.name = ?2 AND s.ready_place IS NOT NULL)
+               WHERE s.ns = ?1 AND s.name = ?2 AND s.ready_place IS NOT NULL AND s.limit_key IS NULL)
+    OR EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_parked
+               WHERE s.ns = ?1 AND s.name = ?2 AND s.ready_place IS NOT NULL AND s.limit_key IS NOT NULL)
     OR EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_aside
                WHERE s.ns = ?1 AND s.name = ?2 AND s.aside IS NOT NULL)
     OR EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_leases
@@ -23,7 +25,7 @@ WHERE s.job = ?1
 -- The order alone; used where several definitions are merged.
 SELECT s.priority, s.ready_place, s.job
 FROM acta_standing s INDEXED BY acta_ready
-WHERE s.ns = ?1 AND s.name = ?2 AND s.ready_place IS NOT NULL
+WHERE s.ns = ?1 AND s.name = ?2 AND s.ready_place IS NOT NULL AND s.limit_key IS NULL
   AND (s.expires_by IS NULL OR s.expires_by > ?4)
 ORDER BY s.priority DESC, s.ready_place
 LIMIT ?3
@@ -35,7 +37,7 @@ SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s
        s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at,
        j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent
 FROM acta_standing s INDEXED BY acta_ready JOIN acta_jobs j ON j.job = s.job
-WHERE s.ns = ?1 AND s.name = ?2 AND s.ready_place IS NOT NULL
+WHERE s.ns = ?1 AND s.name = ?2 AND s.ready_place IS NOT NULL AND s.limit_key IS NULL
   AND (s.expires_by IS NULL OR s.expires_by > ?4)
 ORDER BY s.priority DESC, s.ready_place
 LIMIT ?3
@@ -95,7 +97,10 @@ SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s
 FROM acta_standing s
 WHERE s.job IN (
     SELECT * FROM (SELECT r.job FROM acta_standing r INDEXED BY acta_ready
-                   WHERE r.ns = ?1 AND r.ready_place IS NOT NULL LIMIT ?2)
+                   WHERE r.ns = ?1 AND r.ready_place IS NOT NULL AND r.limit_key IS NULL LIMIT ?2)
+    UNION ALL
+    SELECT * FROM (SELECT r.job FROM acta_standing r INDEXED BY acta_parked
+                   WHERE r.ns = ?1 AND r.ready_place IS NOT NULL AND r.limit_key IS NOT NULL LIMIT ?2)
     UNION ALL
     SELECT * FROM (SELECT a.job FROM acta_standing a INDEXED BY acta_aside
                    WHERE a.ns = ?1 AND a.aside IS NOT NULL LIMIT ?2)
@@ -123,6 +128,6 @@ LIMIT ?3
 -- The next definition that has a candidate: called until there is none, it steps from name to name, not from job to job.
 SELECT s.name
 FROM acta_standing s INDEXED BY acta_ready
-WHERE s.ns = ?1 AND s.name > ?2 AND s.ready_place IS NOT NULL
+WHERE s.ns = ?1 AND s.name > ?2 AND s.ready_place IS NOT NULL AND s.limit_key IS NULL
 ORDER BY s.name
 LIMIT 1

@@ -1,0 +1,46 @@
+//! Arguments of `limits`.
+
+use acta_core::Name;
+use clap::Subcommand;
+
+use super::{QueueArgs, QueueWhyArgs};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum LimitsCommand {
+    /// Add or replace a limit; it also applies to jobs already queued
+    Set {
+        #[command(flatten)]
+        limit: LimitArgs,
+        /// Only for jobs with this name
+        #[arg(long, value_name = "NAME", value_parser = |text: &str| Name::new("job", text))]
+        job: Option<Name>,
+        /// JSON pointer into the payload, such as /tenant; each value is limited separately
+        #[arg(long, value_name = "POINTER")]
+        by: Option<String>,
+        /// Jobs that may run at once
+        #[arg(long, value_name = "N")]
+        concurrency: Option<u32>,
+        /// Starts per period, such as 100/1m
+        #[arg(long)]
+        rate: Option<acta::Rate>,
+        /// Starts that may happen together after an idle time [default: 1]
+        #[arg(long, value_name = "N")]
+        burst: Option<u32>,
+    },
+    /// List limits with their usage
+    List(QueueArgs),
+    /// Remove a limit
+    Remove(LimitArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct LimitArgs {
+    /// The limit's name
+    #[arg(value_parser = |text: &str| Name::new("limit", text))]
+    pub(crate) name: Name,
+    #[command(flatten)]
+    pub(crate) target: QueueWhyArgs,
+    /// Change only the numbers for this value of --by
+    #[arg(long, value_name = "VALUE")]
+    pub(crate) partition: Option<String>,
+}
