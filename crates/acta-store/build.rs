@@ -1,4 +1,5 @@
-//! Splits the files of named queries into one file per query, so that a misspelt name fails to compile.
+//! Splits the files of named queries into one file per query, so that a misspelt name fails to compile, and
+//! substitutes the names that a store's `definitions.sql` defines.
 
 use std::io::Result;
 use std::path::{Path, PathBuf};
@@ -11,6 +12,19 @@ fn main() -> Result<()> {
         let (source, target) = (Path::new("src").join(store).join("sql"), out.join(store));
         if target.exists() {
             fs::remove_dir_all(&target)?;
+        }
+        let definitions = read(&source.join("definitions.sql")).unwrap_or_default();
+        // Last to first, because a definition may use earlier ones.
+        let definitions: Vec<_> =
+            definitions.lines().rev().filter_map(|line| line.strip_prefix("\\set ")?.split_once(' ')).collect();
+        let read = |path: &Path| -> Result<String> {
+            Ok(definitions
+                .iter()
+                .fold(read(path)?, |text, (name, value)| text.replace(&format!("{{{name}}}"), value.trim())))
+        };
+        for file in fs::read_dir(source.join("functions")).into_iter().flatten() {
+            let file = file?;
+            write(&target.join("functions").join(file.file_name()), &read(&file.path())?)?;
         }
         for file in fs::read_dir(source.join("queries"))? {
             for (name, sql) in sections(&read(&file?.path())?) {

@@ -114,7 +114,7 @@ async fn finish(url: &str) -> Result<()> {
             claimed_at = acta._now(NULL), finished_at = acta._now(NULL), prune_at = acta._now(NULL) + 2592000000;
         INSERT INTO acta.changes (ns, at, amounts)
         SELECT ns, 0, ARRAY[0, -count(*), 0, 0, 0, 0, count(*)]::integer[] FROM acta.standing GROUP BY ns;
-        SELECT acta._tend(NULL)";
+        SELECT acta._maintain(NULL)";
     connect(url).await?.batch_execute(script).await?;
     Ok(())
 }

@@ -123,6 +123,9 @@ pub enum Error {
     },
 }
 
+/// Ends the message of an [`Error::Unavailable`] whose call may have taken effect.
+const OUTCOME_UNKNOWN: &str = "; the outcome is unknown";
+
 fn held_by(holder: Option<&str>) -> String {
     holder.map(|robot| format!(" by {robot:?}")).unwrap_or_default()
 }
@@ -146,6 +149,16 @@ impl Error {
     /// There is no such thing.
     pub fn not_found(what: &'static str, given: &str) -> Self {
         Self::NotFound { what, given: shortened(given) }
+    }
+
+    /// The connection was lost after the call was sent.
+    pub fn outcome_unknown(place: &str, why: &str) -> Self {
+        Self::Unavailable { place: place.into(), why: format!("{why}{OUTCOME_UNKNOWN}") }
+    }
+
+    /// A write may have been committed. Repeating a settle is safe, and so is an enqueue with a deduplication key.
+    pub fn is_outcome_unknown(&self) -> bool {
+        matches!(self.root(), Self::Unavailable { why, .. } if why.ends_with(OUTCOME_UNKNOWN))
     }
 
     /// The current state does not allow the call.
@@ -237,6 +250,7 @@ impl Error {
                 Some("somebody else may have the job now: stop this work, do not repeat its effects".into())
             }
             Self::NotFound { what: "job", .. } => Some("a pruned job is gone; `jobs list` shows what is there".into()),
+_ if self.is_outcome_unknown() => Some("a write may have been committed: check before repeating it; an add with --key and --unique, or a settle with --fence, is safe to repeat".into()),
             Self::Unavailable { .. } | Self::Busy { .. } => Some("nothing was changed; try again".into()),
             Self::Invalid { .. }
             | Self::NotFound { .. }

@@ -11,6 +11,8 @@ macro_rules! query {
 
 #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
 mod address;
+#[doc(hidden)]
+pub mod batcher;
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
 pub mod failpoint;

@@ -25,6 +25,10 @@ type Pick = u16;
 /// One operation, in numbers that are bent to what there is when it runs.
 #[derive(Clone, Debug)]
 pub enum Step {
+    /// Replaces a queue's policy, limits included.
+    Policy(usize, u8),
+    /// Claims up to 200 jobs and settles them in one wave, with some repeats.
+    Wave(usize, Vec<(ClaimantShape, OutcomeShape)>),
     /// Adds jobs.
     Enqueue(usize, Vec<JobShape>),
     /// Takes or closes deliveries of an outbox.
@@ -171,6 +175,8 @@ pub fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
         2 => (path(), prop::option::weighted(0.7, 0..3_u8), any::<bool>())
             .prop_map(|(path, lane, paused)| Step::Hold(path, lane, paused)),
         1 => path().prop_map(Step::Recover),
+        2 => (path(), any::<u8>()).prop_map(|(path, bits)| Step::Policy(path, bits)),
+        2 => (path(), wave_shape(5)).prop_map(|(path, wave)| Step::Wave(path, wave)),
         1 => (path(), 0..4_u8).prop_map(|(path, limit)| Step::Prune(path, limit)),
         1 => (any::<u8>(), any::<u8>()).prop_map(|(what, number)| Step::Define(what, number)),
         5 => prop_oneof![8 => 0..15_000_u32, 1 => any::<u32>()].prop_map(Step::Pass),
@@ -182,15 +188,33 @@ pub fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
 ///
 /// A difference panics with the shortest sequence that shows it and the seed that it came from.
 pub fn compare(providers: &[Provider], cases: u32, most: usize) {
+    compare_sequences(providers, cases, &steps(most));
+}
+
+/// Like [`compare`], with claims and settlements of `size` jobs at a time under changing limits.
+///
+/// # Panics
+/// If a provider differs from the model.
+pub fn compare_waves(providers: &[Provider], cases: u32, size: usize) {
+    compare_sequences(providers, cases, &backlog_steps(size));
+}
+
+fn compare_sequences(providers: &[Provider], cases: u32, sequences: &impl Strategy<Value = Vec<Step>>) {
     let seed = std::env::var("ACTA_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed: u64 = seed.unwrap_or_else(|| u64::from(std::process::id()) ^ 0x5eed);
     println!("seed {seed}: ACTA_SEED={seed} runs the same sequences again");
-    let config = Config { cases, max_shrink_iters: 4_000, failure_persistence: None, ..Config::default() };
+    let config = Config {
+        cases,
+        max_shrink_iters: 4_000,
+        max_shrink_time: 20_000,
+        failure_persistence: None,
+        ..Config::default()
+    };
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
     let random = proptest::test_runner::TestRng::from_seed(proptest::test_runner::RngAlgorithm::ChaCha, &bytes);
     let mut runner = TestRunner::new_with_rng(config, random);
-    let outcome = runner.run(&steps(most), |steps| block_on(run(providers, &steps)).map_err(TestCaseError::fail));
+    let outcome = runner.run(sequences, |steps| block_on(run(providers, &steps)).map_err(TestCaseError::fail));
     if let Err(fault) = outcome {
         panic!("seed {seed}: {fault}");
     }
@@ -265,6 +289,14 @@ async fn apply(desk: &Desk, step: &Step) -> String {
             };
             format!("{:?}", store.deliver(Deliver { namespace: namespace(PATHS[*path]), deliveries }).await)
         }
+        Step::Policy(path, bits) => {
+            let queue = namespace(PATHS[*path]);
+            format!(
+                "{:?}",
+                store.swap_policy(queue.clone(), store.policy(queue).await.unwrap_or_default(), policy(*bits)).await
+            )
+        }
+        Step::Wave(path, shapes) => claim_and_settle(desk, *path, shapes).await,
         Step::Claim(path, shape) => format!("{:?}", store.claim(claim(desk, *path, shape).await).await),
         Step::Settle(path, wave, then) => {
             let ids = jobs_of(store).await;
@@ -337,6 +369,17 @@ async fn apply(desk: &Desk, step: &Step) -> String {
     }
 }
 
+async fn claim_and_settle(desk: &Desk, path: usize, shapes: &[(ClaimantShape, OutcomeShape)]) -> String {
+    let store = desk.store.as_ref();
+    let jobs = desk.claim(PATHS[path], "wave", shapes.len().min(200)).await;
+    let mut settlements = Vec::new();
+    for (job, (who, how)) in jobs.iter().chain(jobs.iter().step_by(9)).zip(shapes) {
+        let claimant = claimant(store, &job.identity.id, *who).await;
+        settlements.push(Settlement { id: job.identity.id.clone(), claimant, outcome: outcome(*how, now(desk)) });
+    }
+    format!("{jobs:?} {:?}", store.settle(Wave { namespace: namespace(PATHS[path]), settlements }).await)
+}
+
 fn now(desk: &Desk) -> Timestamp {
     acta_core::Clock::now(desk.clock.as_ref())
 }
@@ -382,7 +425,7 @@ fn new_job(shape: &JobShape, path: usize, now: Timestamp) -> NewJob {
         max_attempts: shape.max_attempts.map(u32::from),
         retryable: shape.retryable,
         backoff: shape.at_once.then_some(Backoff::None),
-        ..NewJob::new(json(&format!("{{\"n\": {}}}", shape.payload)))
+        ..NewJob::new(json(&format!("{{\"n\": {}, \"tenant\": {}}}", shape.payload, shape.payload % 3)))
     }
 }
 
@@ -492,6 +535,7 @@ async fn ledger(store: &dyn Store) -> String {
     let _ = writeln!(text, "{:?}", store.queues(QueueFilter { namespace: None, activity: Some(1_440) }).await);
     for path in PATHS {
         let _ = writeln!(text, "{:?}", store.lanes(LaneFilter::all(namespace(path))).await);
+        let _ = writeln!(text, "{:?}", store.limit_usage(namespace(path)).await);
         for key in 0..4 {
             let key = label(&format!("key {key}"));
             let _ = writeln!(text, "{:?}", store.key_holder(namespace(path), key).await);
@@ -507,4 +551,48 @@ fn difference(one: &str, other: &str) -> String {
         Some((one, other)) => format!("  specification: {one}\n  provider:      {other}"),
         None => format!("  one has {} lines, the other {}", one.lines().count(), other.lines().count()),
     }
+}
+
+fn wave_shape(size: usize) -> impl Strategy<Value = Vec<(ClaimantShape, OutcomeShape)>> {
+    prop::collection::vec((claimant_shape(), outcome_shape()), size)
+}
+
+/// Sequences that start with a backlog and settle it in mixed waves of up to `size`, under changing policies.
+fn backlog_steps(size: usize) -> impl Strategy<Value = Vec<Step>> {
+    let rounds =
+        prop::collection::vec((wave_shape(size + size / 9), 0..8_000_u32, any::<u8>()), if size < 200 { 8 } else { 1 });
+    (0..PATHS.len(), prop::collection::vec(job_shape(), size + 30), rounds).prop_map(|(path, mut jobs, rounds)| {
+        for (index, job) in jobs.iter_mut().enumerate() {
+            // One invalid job would refuse them all, and most must be claimable.
+            (job.priority, job.lease, job.max_attempts, job.name) =
+                (None, None, job.max_attempts.map(|count| count.max(1)), job.name.map(|name| name % 2));
+            if index % 8 > 0 {
+                (job.lane, job.key, job.run_in, job.expires_in) = (None, None, None, None);
+            }
+        }
+        let round = |(wave, ms, bits): (Vec<_>, _, _)| {
+            [Step::Wave(path, wave.clone()), Step::Pass(ms), Step::Policy(path, bits), Step::Wave(path, wave)]
+        };
+        std::iter::once(Step::Enqueue(path, jobs)).chain(rounds.into_iter().flat_map(round)).collect()
+    })
+}
+
+fn policy(bits: u8) -> acta_core::QueuePolicy {
+    let overall = [
+        None,
+        None,
+        Some(r#"{"name": "all", "concurrency": 4}"#),
+        Some(r#"{"name": "all", "rate": "3/7s", "burst": 3}"#),
+    ];
+    let by_name = format!(r#"{{"name": "one", "job": "{}", "concurrency": 1}}"#, name(0));
+    let specific = [
+        None,
+        Some(by_name.as_str()),
+        Some(r#"{"name": "each", "by": "/tenant", "concurrency": 1, "partitions": {"1": {"concurrency": 3}}}"#),
+        Some(r#"{"name": "each", "by": "/tenant", "concurrency": 3, "rate": "1/5s", "burst": 2}"#),
+    ];
+    let rest = ["", "", r#""maxLostLeases": 0, "maxAttempts": 2,"#, r#""backoff": "none", "uniqueKeys": true,"#];
+    let part = |shift: u8| usize::from(bits >> shift & 3);
+    let limits: Vec<_> = overall[part(0)].into_iter().chain(specific[part(2)]).collect();
+    serde_json::from_str(&format!(r#"{{{} "limits": [{}]}}"#, rest[part(4)], limits.join(","))).expect("a valid policy")
 }

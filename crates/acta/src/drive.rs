@@ -17,6 +17,7 @@ use crate::context::Desk;
 use crate::handler::{Handlers, died, panicked};
 use crate::ledger::Ledger;
 use crate::maintenance;
+use crate::prefetch::Prefetched;
 use crate::presence::Shown;
 use crate::told::Told;
 
@@ -52,6 +53,7 @@ pub(crate) struct Drive {
     names: Vec<Name>,
     handlers: Handlers,
     worker: Worker,
+    prefetched: Prefetched,
     listener: Option<Listener>,
     random: Box<dyn Random>,
     tasks: JoinSet<Came>,
@@ -76,6 +78,7 @@ impl Drive {
         (robot, version): (Label, Label),
         handlers: Handlers,
         settings: Settings,
+        prefetch: usize,
         listener: Option<Listener>,
     ) -> Result<Self> {
         let mut random: Box<dyn Random> = Box::new(acta_store::random::system_random()?);
@@ -87,7 +90,8 @@ impl Drive {
             robot,
             names: handlers.names(),
             handlers,
-            worker: Worker::new(settings),
+            prefetched: Prefetched::new(settings.slots.max(1)),
+            worker: Worker::new(settings.with_slots(settings.slots.saturating_add(prefetch))),
             listener,
             random,
             tasks: JoinSet::new(),
@@ -114,13 +118,16 @@ impl Drive {
         loop {
             let now_ms = self.now_ms();
             let actions = self.worker.step(now_ms, events.drain(..), self.random.as_mut());
-            self.shown.set_running(self.worker.running());
             for action in actions {
                 if matches!(action, Action::End) {
                     self.shown.end(&self.desk).await;
                     return;
                 }
-                self.act(action);
+                self.act(action, &mut events);
+            }
+            self.start_handlers();
+            if !events.is_empty() {
+                continue;
             }
             if self.worker.awaits_changes() && !self.is_watching {
                 self.watch();
@@ -139,6 +146,7 @@ impl Drive {
                     is_shutting_down = true;
                     tracing::info!(namespace = %self.desk.namespace, running = self.worker.running(), "shutting down");
                     events.push(Event::ShutDown);
+                    events.extend(self.prefetched.remove_all().map(|ticket| Event::Returned(ticket, Outcome::Release)));
                 }
             }
         }
@@ -153,7 +161,10 @@ impl Drive {
             while let Some(came) = self.tasks.try_join_next_with_id() {
                 self.take(came, events);
             }
-            if have_begun || Instant::now() >= over {
+            // Quick handlers work through the prefetched jobs before their results are sent, which keeps batches large.
+            let running = self.told.len();
+            self.start_handlers();
+            if (have_begun && self.told.len() == running) || Instant::now() >= over {
                 return;
             }
             tokio::select! {
@@ -162,6 +173,22 @@ impl Drive {
                 () = sleep_until(over) => {}
             }
         }
+    }
+
+    /// Starts handlers for claimed jobs, as far as the concurrency allows.
+    fn start_handlers(&mut self) {
+        while let Some(job) = self.prefetched.next(self.told.len()) {
+            let ticket = Ticket::of(&job);
+            let told = Arc::<Told>::default();
+            self.told.insert(ticket.clone(), Arc::clone(&told));
+            let running = self.handlers.run(self.desk.clone(), job, told);
+            let begins = self.beginning.subscribe();
+            self.spawn(Errand::Handler(ticket.clone()), async move {
+                drop(begins);
+                Came::Event(Event::Returned(ticket, running.await))
+            });
+        }
+        self.shown.set_running(self.told.len());
     }
 
     fn now_ms(&self) -> u64 {
@@ -220,7 +247,7 @@ impl Drive {
         });
     }
 
-    fn act(&mut self, action: Action) {
+    fn act(&mut self, action: Action, events: &mut Vec<Event>) {
         match action {
             Action::Exchange { number, settlements, wanted } => {
                 let (desk, robot, names) = (self.desk.clone(), self.robot.clone(), self.names.clone());
@@ -229,20 +256,13 @@ impl Drive {
                     Came::Event(Event::Exchanged { number, answer })
                 });
             }
-            Action::Start(job) => {
-                let ticket = Ticket::of(&job);
-                let told = Arc::<Told>::default();
-                self.told.insert(ticket.clone(), Arc::clone(&told));
-                let running = self.handlers.run(self.desk.clone(), *job, told);
-                let begins = self.beginning.subscribe();
-                self.spawn(Errand::Handler(ticket.clone()), async move {
-                    drop(begins);
-                    Came::Event(Event::Returned(ticket, running.await))
-                });
-            }
+            Action::Start(job) => self.prefetched.push(*job),
             Action::Tell(ticket, word) => {
                 if let Some(told) = self.told.get(&ticket) {
                     told.tell(word);
+                } else if self.prefetched.remove(&ticket) {
+                    // The ledger turns this into a cancellation if one was requested.
+                    events.push(Event::Returned(ticket, Outcome::Release));
                 }
             }
             Action::Heartbeat(tickets) => {

@@ -7,10 +7,10 @@ use acta_core::store::{Action, Define, Enqueue, Enqueued, Found, NewJob, Operate
 use acta_core::{
     Clock, Definition, Error, JobId, Json, Label, Name, Namespace, Result, Store, SystemClock, Traceparent,
 };
+use acta_store::batcher::Batcher;
 use serde::Serialize;
 use tokio::sync::OnceCell;
 
-use crate::carry::Carrier;
 use crate::context::Desk;
 use crate::job::{Job, definition_of, namespace_of};
 use crate::prepare::{Prepared, new_jobs};
@@ -25,7 +25,7 @@ pub struct Ledger {
 struct Inner {
     store: Arc<dyn Store>,
     clock: Arc<dyn Clock>,
-    carrier: Arc<Carrier>,
+    enqueues: Arc<Batcher<NewJob, Enqueued>>,
     traces: Traces,
     /// Definitions that this process has registered, or is about to.
     defined: Mutex<HashMap<&'static str, Arc<OnceCell<()>>>>,
@@ -40,7 +40,7 @@ impl Inner {
         Self {
             store,
             clock,
-            carrier: Arc::default(),
+            enqueues: Arc::default(),
             traces: Traces::default(),
             defined: Mutex::default(),
             #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
@@ -156,7 +156,13 @@ impl Ledger {
     }
 
     pub(crate) async fn send(&self, namespace: Namespace, job: NewJob) -> Result<Enqueued> {
-        self.inner.carrier.send(&self.inner.store, namespace, job).await
+        let (store, bytes) = (Arc::clone(self.store()), job.payload.as_str().len());
+        self.inner
+            .enqueues
+            .submit(namespace.clone(), job, bytes, move |jobs| {
+                enqueue_each(Arc::clone(&store), namespace.clone(), jobs)
+            })
+            .await
     }
 
     pub(crate) fn desk(&self, namespace: Namespace) -> Desk {
@@ -166,6 +172,25 @@ impl Ledger {
     /// A job and where it stands.
     pub async fn job(&self, id: &JobId) -> Result<Found> {
         self.inner.store.job(id.clone()).await
+    }
+
+    /// Waits until a job has succeeded, failed for good or been cancelled, and returns it with its output or exception.
+    ///
+    /// It polls, at most a second apart, and rides out outages. Wrap it in `tokio::time::timeout` for a deadline.
+    pub async fn wait_for(&self, id: &JobId) -> Result<acta_core::Item> {
+        let mut pause = std::time::Duration::from_millis(5);
+        let mut health = acta_store::health::Health::new(format!("waiting for {id}"));
+        loop {
+            match self.job(id).await {
+                Ok(Found { namespace, job }) if job.standing.state.is_final() => {
+                    return Ok(acta_core::Item::new(&namespace, &job));
+                }
+                Err(error) if error.is_permanent() || !error.is_unavailable() => return Err(error),
+                unfinished => drop(health.observe(unfinished)),
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 3 / 2).min(std::time::Duration::from_secs(1));
+        }
     }
 
     /// Tells a job something; kept until it waits for it.
@@ -192,4 +217,20 @@ impl Ledger {
 /// A value of the application's that is no JSON.
 pub(crate) fn unwritable(what: &'static str, fault: &serde_json::Error) -> Error {
     Error::invalid(what, "", format!("can't be written as JSON: {fault}"))
+}
+
+/// Enqueues the jobs of different callers in one call. If one of them is refused, each is sent alone.
+async fn enqueue_each(store: Arc<dyn Store>, namespace: Namespace, jobs: Vec<NewJob>) -> Vec<Result<Enqueued>> {
+    let enqueue = |jobs| store.enqueue(Enqueue { namespace: namespace.clone(), jobs });
+    match enqueue(jobs.clone()).await {
+        Ok(added) => added.into_iter().map(Ok).collect(),
+        Err(error) if jobs.len() == 1 || !error.is_of_one_job() => vec![Err(error.alone()); jobs.len()],
+        Err(_) => {
+            let mut results = Vec::new();
+            for job in jobs {
+                results.push(enqueue(vec![job]).await.map(|mut added| added.remove(0)).map_err(Error::alone));
+            }
+            results
+        }
+    }
 }

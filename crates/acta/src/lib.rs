@@ -8,7 +8,6 @@
 
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
-mod carry;
 mod context;
 mod drive;
 mod error;
@@ -20,6 +19,7 @@ mod maintenance;
 mod observed;
 #[cfg(any(feature = "sqlite", feature = "postgres"))]
 pub mod outbox;
+mod prefetch;
 mod prepare;
 mod presence;
 mod schedule;

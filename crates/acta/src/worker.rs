@@ -26,6 +26,7 @@ pub struct Worker {
     queue: String,
     handlers: Handlers,
     settings: Settings,
+    prefetch: usize,
     robot: Option<String>,
     version: Option<String>,
     listener: Option<Listener>,
@@ -54,6 +55,7 @@ impl Worker {
             queue: queue.to_owned(),
             handlers: Handlers::default(),
             settings: Settings::default(),
+            prefetch: 0,
             robot: None,
             version: None,
             listener: None,
@@ -98,6 +100,16 @@ impl Worker {
     /// How many handlers run at once, 1 to 10,000; 10 if nothing is said.
     pub fn concurrency(mut self, handlers: usize) -> Self {
         self.settings = self.settings.with_slots(handlers);
+        self
+    }
+
+    /// Claims up to this many jobs beyond the concurrency, so that short jobs are claimed and settled in larger batches.
+    /// The default is 0, and the sum of both is capped at 10,000.
+    ///
+    /// A prefetched job is leased: it is heartbeated, counts against limits, and is not available to other workers. A
+    /// cancel ends it before it starts, and a shutdown releases it at no cost in attempts.
+    pub fn prefetch(mut self, jobs: usize) -> Self {
+        self.prefetch = jobs;
         self
     }
 
@@ -164,7 +176,15 @@ impl Worker {
             None => default_robot()?,
         };
         let version = Label::new("version", self.version.as_deref().unwrap_or(env!("CARGO_PKG_VERSION")))?;
-        let drive = Drive::new(&self.ledger, namespace, (robot, version), handlers, self.settings, self.listener)?;
+        let drive = Drive::new(
+            &self.ledger,
+            namespace,
+            (robot, version),
+            handlers,
+            self.settings,
+            self.prefetch,
+            self.listener,
+        )?;
         drive.run(shutdown).await;
         Ok(())
     }

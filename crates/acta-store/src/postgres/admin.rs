@@ -1,9 +1,69 @@
-//! Queue policies and the deletion of queues.
+//! Operator actions, definitions, queue policies and the deletion of queues.
 
-use acta_core::{Error, Namespace, QueuePolicy, Result};
+use acta_core::QueuePolicy;
+use acta_core::store::{Action, Define, Hold, Operated, Operation};
+use acta_core::{Error, JobId, Namespace, Result};
 
-use super::act::with_rules;
+use super::PostgresStore;
 use super::session::{Session, params, statement};
+use super::transaction::{existing, with_rules};
+
+impl PostgresStore {
+    pub(super) async fn operate_on(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
+        let clock = self.clock.clone();
+        let given = self.given_now();
+        self.write(move |session| {
+            let namespace = &operation.namespace;
+            existing(namespace, session.namespace(namespace)?)?;
+            let path = namespace.to_string();
+            let rows: Vec<Option<i64>> = operation.ids.iter().map(|id| id.row().map(u64::cast_signed)).collect();
+            let ids: Vec<&str> = operation.ids.iter().map(JobId::as_str).collect();
+            let makes = operation.action == Action::Restart;
+            session.all(
+                statement!("hold_jobs"),
+                params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY, makes => BOOL, given => INT8],
+            )?;
+            let done = with_rules(session, clock.as_deref(), namespace, |rules| rules.operate(&operation))?;
+            if makes {
+                session.all(statement!("let_go"), params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY])?;
+            }
+            existing(namespace, done)
+        })
+        .await
+    }
+
+    pub(super) async fn hold_or_resume(&self, hold: Hold) -> Result<()> {
+        let clock = self.clock.clone();
+        self.write(move |session| {
+            session.all(statement!("begin"), &[])?;
+            let (ns, _) = existing(&hold.namespace, session.namespace(&hold.namespace)?)?;
+            if let Some(lane) = &hold.lane {
+                let params = params![ns => INT4, lane.as_str() => TEXT];
+                // What is not there can't be held, and might be made by an enqueue before the rules look.
+                let statement = if hold.paused { statement!("add_lane") } else { statement!("hold_lane") };
+                if session.all(statement, params)?.is_empty() {
+                    hold.check()?;
+                    return Err(Error::not_found("lane", lane.as_str()));
+                }
+                session.all(statement!("hold_head"), params)?;
+            }
+            let done = with_rules(session, clock.as_deref(), &hold.namespace, |rules| rules.hold(&hold))?;
+            existing(&hold.namespace, done)
+        })
+        .await
+    }
+
+    pub(super) async fn define_one(&self, define: Define) -> Result<()> {
+        self.write(move |session| {
+            session.all(statement!("begin"), &[])?;
+            match define {
+                Define::Job(definition) => session.define(&definition),
+                Define::Queue(namespace, settings) => session.configure(&namespace, &settings).map(|_| ()),
+            }
+        })
+        .await
+    }
+}
 
 pub(super) fn swap_policy(
     session: &Session,
@@ -11,11 +71,30 @@ pub(super) fn swap_policy(
     expected: &QueuePolicy,
     policy: &QueuePolicy,
 ) -> Result<bool> {
+    if policy.limits != expected.limits {
+        // A claim in progress has read the old limits. Other writers wait while this waits, hence the timeout.
+        session.command("SET LOCAL lock_timeout = '5s'")?;
+        session.all(statement!("lock_out_claims"), &[])?;
+    }
+    session.all(statement!("begin"), &[])?;
+    write_policy(session, namespace, expected, policy)
+}
+
+pub(super) fn write_policy(
+    session: &Session,
+    namespace: &Namespace,
+    expected: &QueuePolicy,
+    policy: &QueuePolicy,
+) -> Result<bool> {
     let (ns, _) = session.ensure_namespace(namespace)?;
     let json = |policy| serde_json::to_string(policy).map_err(|error| session.unreadable("policy", error));
-    Ok(session
+    let is_swapped = session
         .execute(statement!("swap_policy"), params![ns => INT4, json(expected)? => TEXT, json(policy)? => TEXT])?
-        > 0)
+        > 0;
+    if is_swapped && !policy.is_partitioned_like(expected) {
+        session.execute(statement!("reset_limit_keys"), params![ns => INT4])?;
+    }
+    Ok(is_swapped)
 }
 
 pub(super) fn delete_queue(session: &Session, namespace: &Namespace, force: bool) -> Result<()> {
@@ -33,7 +112,7 @@ pub(super) fn delete_queue(session: &Session, namespace: &Namespace, force: bool
         "keys",
         "lanes",
         "lines",
-        "waves",
+        "throttles",
         "changes",
         "counts",
         "minutes",

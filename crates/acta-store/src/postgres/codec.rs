@@ -205,14 +205,6 @@ pub(super) fn job(row: &Row, from: usize) -> Result<Job> {
     Ok(Job { row: number, identity, standing, detail })
 }
 
-/// How many columns of an exchange's answer are those of its wave.
-pub(super) const EXCHANGED: usize = 6;
-
-/// What a row of an exchange's answer is of: a claimed job, or the wave.
-pub(super) fn is_claimed(row: &Row) -> Result<bool> {
-    Ok(get::<Option<i64>>(row, EXCHANGED)?.is_some())
-}
-
 /// The jobs that an exchange has just claimed, row by row. What every claim sets is not told again.
 pub(super) fn claimed(rows: &[Row], robot: &Label) -> Result<Vec<Job>> {
     rows.iter().map(|row| claimed_one(row, robot)).collect()
@@ -222,32 +214,6 @@ pub(super) fn claimed(rows: &[Row], robot: &Label) -> Result<Vec<Job>> {
 pub(super) fn in_claim_order(mut jobs: Vec<Job>) -> Vec<Job> {
     jobs.sort_unstable_by_key(|job| (Reverse(job.standing.priority), job.standing.place));
     jobs
-}
-
-fn claimed_one(row: &Row, robot: &Label) -> Result<Job> {
-    let at = |offset: usize| EXCHANGED + offset;
-    let standing = Standing {
-        place: number(row, at(1))?,
-        priority: priority(row, at(2))?,
-        lane: lane_number(row, at(3))?,
-        attempts: small(row, at(5))?,
-        max_attempts: small(row, at(6))?,
-        fence: number(row, at(7))?,
-        lost_leases: small(row, at(8))?,
-        run_at: instant(row, at(9))?,
-        expires_at: instant(row, at(10))?,
-        lease_expires_at: instant(row, at(11))?,
-        claimed_by: Some(robot.clone()),
-        claimed_at: instant(row, at(12))?,
-        retention: span(row, at(13))?,
-        ..flagged(State::Claimed, get(row, at(4))?)
-    };
-    let identity = identity(row, at(14))?;
-    let detail = match get::<Option<&str>>(row, at(24))? {
-        Some(told) => told_detail(told).map_err(|fault| unfit(at(24), fault))?,
-        None => Detail::default(),
-    };
-    Ok(Job { row: number(row, at(0))?, identity, standing, detail })
 }
 
 /// A detail as JSON: wait, progress, started, output, exception; those that are JSON themselves as text.
@@ -318,4 +284,29 @@ pub(super) fn key_record(row: &Row, from: usize) -> Result<KeyRecord> {
         digest: get(row, from + 2)?,
         expires_at: instant(row, from + 3)?,
     })
+}
+
+fn claimed_one(row: &Row, robot: &Label) -> Result<Job> {
+    let standing = Standing {
+        place: number(row, 1)?,
+        priority: priority(row, 2)?,
+        lane: lane_number(row, 3)?,
+        attempts: small(row, 5)?,
+        max_attempts: small(row, 6)?,
+        fence: number(row, 7)?,
+        lost_leases: small(row, 8)?,
+        run_at: instant(row, 9)?,
+        expires_at: instant(row, 10)?,
+        lease_expires_at: instant(row, 11)?,
+        claimed_by: Some(robot.clone()),
+        claimed_at: instant(row, 12)?,
+        retention: span(row, 13)?,
+        ..flagged(State::Claimed, get(row, 4)?)
+    };
+    let identity = identity(row, 14)?;
+    let detail = match get::<Option<&str>>(row, 24)? {
+        Some(told) => told_detail(told).map_err(|fault| unfit(24, fault))?,
+        None => Detail::default(),
+    };
+    Ok(Job { row: number(row, 0)?, identity, standing, detail })
 }

@@ -25,7 +25,7 @@ type Call<'a> = (&'a str, &'a [Param<'a>]);
 pub(crate) struct Connections {
     pool: Pool,
     place: String,
-    /// What one transaction leaves behind in a session is there for the next: so it has turned out, see `wake`.
+    /// What one transaction leaves behind in a session is there for the next: so it has turned out, see `notifier`.
     keeps_sessions: AtomicBool,
 }
 
@@ -82,36 +82,6 @@ impl Connections {
         let call = (sql, params);
         let rows = async { self.ask(client, self.prepared(client, call).await?, call).await };
         rows.await.map_err(|fault| self.fault(family, &fault))
-    }
-
-    /// The same with another right behind it, on the same connection: a transaction of its own, which begins when the first one has
-    /// committed. What became of that one stands beside the rows.
-    pub(super) async fn all_and_then(
-        &self,
-        family: Option<Family>,
-        first: Call<'_>,
-        then: Call<'_>,
-    ) -> Result<(Vec<Row>, Result<()>)> {
-        let client = self.get().await?;
-        let rows = async {
-            // Both before either is sent, so that they are sent in their order.
-            let (one, other) = (self.prepared(&client, first).await?, self.prepared(&client, then).await?);
-            let (rows, mut done) =
-                tokio::join!(self.try_to_ask(&client, one, first), self.try_to_ask(&client, other, then));
-            let rows = if let Some(rows) = rows? {
-                rows
-            } else {
-                // The other one has come before what it was to follow.
-                done = Ok(None);
-                client.query_typed(first.0, first.1).await?
-            };
-            if let Ok(None) = done {
-                done = client.query_typed(then.0, then.1).await.map(Some);
-            }
-            Ok((rows, done))
-        };
-        let (rows, done) = rows.await.map_err(|fault| self.fault(family, &fault))?;
-        Ok((rows, done.map(drop).map_err(|fault| self.fault(None, &fault))))
     }
 
     /// The statement as this session knows it, where it keeps any.

@@ -9,10 +9,10 @@ use acta_core::rules::digest;
 use acta_core::store::{Dedup, Deliver, Delivered, Deliveries, Enqueue, Enqueued, NewJob};
 use acta_core::{Error, Label, Result, Timestamp};
 
-use super::calls::{Columns, enqueued};
 use super::cells::millis;
+use super::enqueue::{Columns, enqueued};
 use super::session::{NamespaceNumber, Session, params, statement};
-use super::{PostgresStore, act, codec, fault};
+use super::{PostgresStore, codec, fault, transaction};
 
 /// What is known of each delivery.
 type Known = BTreeMap<Label, Delivered>;
@@ -21,8 +21,8 @@ impl PostgresStore {
     pub(super) async fn deliver_all(&self, deliver: Deliver) -> Result<Vec<Delivered>> {
         deliver.deliveries.check()?;
         let most = if let Deliveries::Arrive(arrivals) = &deliver.deliveries { arrivals.len() } else { 0 };
-        let mut drawn = self.words().await;
-        let stems = self.stems(&mut drawn, &deliver.namespace, most);
+        let mut randoms = self.randoms().await;
+        let stems = self.stems(&mut randoms, &deliver.namespace, most);
         let (clock, given, deliver) = (self.clock.clone(), self.given_now(), Arc::new(deliver));
         let mut tries = 1;
         let answers = loop {
@@ -31,7 +31,7 @@ impl PostgresStore {
             let done = self.write_briefly(move |session| {
                 session.all(statement!("begin"), &[])?;
                 let (ns, _) = session.ensure_namespace(&deliver.namespace)?;
-                let now = act::now(session, clock.as_deref())?;
+                let now = transaction::now(session, clock.as_deref())?;
                 Desk { session, ns, now }.deliver(&deliver, stems, given)
             });
             match done.await {
@@ -40,9 +40,9 @@ impl PostgresStore {
             }
         };
         let created = answers.iter().filter(|answer| matches!(answer, Delivered::Now { created: true, .. })).count();
-        drawn.take(created);
+        randoms.take(created);
         if created > 0 {
-            self.wake.tell(&deliver.namespace);
+            self.notifier.tell(&deliver.namespace);
         }
         Ok(answers)
     }

@@ -4,7 +4,7 @@ use acta_core::store::log;
 use acta_core::{Error, JobId, Namespace, Result};
 
 use super::codec::{self, get};
-use super::look::locate;
+use super::query::locate;
 use super::session::{Session, params, statement};
 
 pub(super) fn append(session: &Session, id: &JobId, text: &str) -> Result<()> {

@@ -7,7 +7,7 @@ use super::codec::get;
 use super::connection::Connections;
 use crate::migration::{Migration, Pending, behind};
 
-static MIGRATIONS: [Migration; 10] = [
+static MIGRATIONS: [Migration; 11] = [
     Migration { version: 1, name: "ledger", sql: include_str!("sql/migrations/0001_ledger.sql") },
     Migration { version: 2, name: "lean_standing", sql: include_str!("sql/migrations/0002_lean_standing.sql") },
     Migration { version: 3, name: "traceparent", sql: include_str!("sql/migrations/0003_traceparent.sql") },
@@ -18,6 +18,7 @@ static MIGRATIONS: [Migration; 10] = [
     Migration { version: 8, name: "lean_rows", sql: include_str!("sql/migrations/0008_lean_rows.sql") },
     Migration { version: 9, name: "read_grant", sql: include_str!("sql/migrations/0009_read_grant.sql") },
     Migration { version: 10, name: "server", sql: include_str!("sql/migrations/0010_server.sql") },
+    Migration { version: 11, name: "claims", sql: include_str!("sql/migrations/0011_claims.sql") },
 ];
 
 /// Records the privileges in the schema, then drops the functions of the earlier release.
@@ -25,20 +26,22 @@ const BEFORE_UPGRADE: &str = concat!(include_str!("sql/save_grants.sql"), includ
 const AFTER_UPGRADE: &str = include_str!("sql/restore_grants.sql");
 
 /// The functions, all of which are made anew behind every migration. A release that changes any has a migration, if only an empty one.
-const FUNCTIONS: [&str; 13] = [
-    include_str!("sql/functions/common.sql"),
-    include_str!("sql/functions/ending.sql"),
-    include_str!("sql/functions/enqueue.sql"),
-    include_str!("sql/functions/claim.sql"),
-    include_str!("sql/functions/settle.sql"),
-    include_str!("sql/functions/exchange.sql"),
-    include_str!("sql/functions/operate.sql"),
-    include_str!("sql/functions/vitals.sql"),
-    include_str!("sql/functions/prune.sql"),
-    include_str!("sql/functions/tend.sql"),
-    include_str!("sql/functions/input.sql"),
-    include_str!("sql/functions/api.sql"),
-    include_str!("sql/functions/grants.sql"),
+const FUNCTIONS: [&str; 15] = [
+    query!("postgres/functions/common"),
+    query!("postgres/functions/transition"),
+    query!("postgres/functions/enqueue"),
+    query!("postgres/functions/recover"),
+    query!("postgres/functions/claim"),
+    query!("postgres/functions/limits"),
+    query!("postgres/functions/settle"),
+    query!("postgres/functions/report"),
+    query!("postgres/functions/admin"),
+    query!("postgres/functions/stats"),
+    query!("postgres/functions/prune"),
+    query!("postgres/functions/maintenance"),
+    query!("postgres/functions/input"),
+    query!("postgres/functions/api"),
+    query!("postgres/functions/grants"),
 ];
 
 /// How the database keeps its text.
@@ -57,7 +60,12 @@ fn newest() -> i64 {
 /// What is to be done for a migration, as a script.
 fn script_of(migration: &Migration) -> String {
     let Migration { version, name, sql } = migration;
-    let schema = if *version == 1 { "CREATE SCHEMA IF NOT EXISTS acta;\n" } else { "" };
+    // `IF NOT EXISTS` would need the CREATE privilege on the database even where the schema exists.
+    let schema = if *version == 1 {
+        "DO $$ BEGIN IF to_regnamespace('acta') IS NULL THEN CREATE SCHEMA acta; END IF; END $$;\n"
+    } else {
+        ""
+    };
     format!(
         "{schema}{sql}INSERT INTO acta.migrations (version, name, applied_at)\nVALUES ({version}, '{name}', \
          floor(extract(epoch FROM clock_timestamp()) * 1000));\n"

@@ -3,34 +3,38 @@
 //! The verbs that applications and workers live on are functions in the database (see `sql/functions`), so that any language has
 //! them; `calls` calls them. What operators do is carried out by the rules themselves, on the rows of one transaction.
 
-mod act;
 mod admin;
 #[cfg(any(feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
-mod calls;
 mod cells;
+mod claim;
+mod claimants;
 mod codec;
 mod connection;
 mod conninfo;
 mod deliver;
-mod drawn;
 #[cfg(any(feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod driver;
+mod enqueue;
 mod fault;
 mod list;
 mod logs;
-mod look;
+mod maintenance;
 mod migrate;
+mod notify;
 mod passfile;
-mod places;
 mod port;
+mod query;
+mod random;
 mod records;
+mod report;
 mod rows;
 mod session;
+mod settle;
 mod tls;
+mod transaction;
 mod url;
 mod vitals;
-mod wake;
 
 /// Connections and values, for the outboxes in PostgreSQL.
 pub(crate) mod client {
@@ -56,12 +60,12 @@ use acta_core::{Clock, Error, JobId, Json, Label, Namespace, Result, Seeded, Sta
 use async_trait::async_trait;
 use tokio::sync::Mutex;
 
+use crate::batcher::Batcher;
 use crate::migration::Migration;
 use crate::random::system_random;
 use connection::Connections;
-use drawn::{Drawn, Words};
-use places::Places;
-use wake::Wake;
+use notify::Notifier;
+use random::{RandomBuffer, RandomValues};
 
 pub(crate) use migrate::BEGIN_MIGRATION;
 pub use migrate::pending;
@@ -92,12 +96,12 @@ impl Default for Options {
 #[derive(Debug)]
 pub struct PostgresStore {
     db: Arc<Connections>,
-    wake: Arc<Wake>,
+    notifier: Arc<Notifier>,
     clock: Option<Arc<dyn Clock>>,
-    drawn: Option<Mutex<Drawn>>,
+    randoms: Option<Mutex<RandomBuffer>>,
     /// What makes ids where no source is handed in; a call does not keep it from others.
-    dice: std::sync::Mutex<Seeded>,
-    places: Places,
+    rng: std::sync::Mutex<Seeded>,
+    reports: Arc<Batcher<Report, ()>>,
 }
 
 impl PostgresStore {
@@ -107,12 +111,12 @@ impl PostgresStore {
         // One of them listens.
         let db = Arc::new(Connections::new(url, options.connections.saturating_sub(1))?);
         Ok(Self {
-            wake: Arc::new(Wake::new(Arc::clone(&db), url)),
+            notifier: Arc::new(Notifier::new(Arc::clone(&db), url)),
             db,
             clock: options.clock,
-            drawn: options.random.map(|random| Mutex::new(Drawn::new(random))),
-            dice: std::sync::Mutex::new(system_random()?),
-            places: Places::default(),
+            randoms: options.random.map(|random| Mutex::new(RandomBuffer::new(random))),
+            rng: std::sync::Mutex::new(system_random()?),
+            reports: Arc::default(),
         })
     }
 
@@ -139,8 +143,8 @@ impl PostgresStore {
     /// Whoever waits for work in the namespace, in any process, may look: a transaction that is not this store's has put something
     /// there. The word is out when this answers; what becomes of it is nobody's concern, since everybody polls, too.
     pub async fn wake(&self, namespace: &Namespace) {
-        self.wake.note(namespace);
-        self.wake.tell_now(namespace).await;
+        self.notifier.note(namespace);
+        self.notifier.tell_now(namespace).await;
     }
 
     /// The instant that a call is to count as its own, where a clock is handed in.
@@ -149,21 +153,21 @@ impl PostgresStore {
     }
 
     /// The ids of so many new jobs, but for the numbers of their rows.
-    fn stems(&self, drawn: &mut Words<'_>, namespace: &Namespace, count: usize) -> Vec<String> {
+    fn stems(&self, randoms: &mut RandomValues<'_>, namespace: &Namespace, count: usize) -> Vec<String> {
         let now = self.clock.as_ref().map_or_else(|| SystemClock.now(), |clock| clock.now());
         let stem = |word| JobId::stem(namespace.name(), now, word);
-        drawn.peek(count, stem).unwrap_or_else(|| {
+        randoms.peek(count, stem).unwrap_or_else(|| {
             // Nobody panics while holding it.
-            let mut dice = self.dice.lock().unwrap_or_else(PoisonError::into_inner);
-            (0..count).map(|_| stem(dice.next_u64())).collect()
+            let mut rng = self.rng.lock().unwrap_or_else(PoisonError::into_inner);
+            (0..count).map(|_| stem(rng.next_u64())).collect()
         })
     }
 
     /// The random numbers of a call.
-    async fn words(&self) -> Words<'_> {
-        match &self.drawn {
-            Some(drawn) => Words(Some(drawn.lock().await)),
-            None => Words(None),
+    async fn randoms(&self) -> RandomValues<'_> {
+        match &self.randoms {
+            Some(randoms) => RandomValues(Some(randoms.lock().await)),
+            None => RandomValues(None),
         }
     }
 
@@ -193,10 +197,7 @@ impl Store for PostgresStore {
             let exists = self.look(&claim.namespace, |_| Ok(())).await?.is_some();
             return if exists { Err(fault) } else { Ok(ClaimAnswer::no_such_queue(&claim)) };
         }
-        if claim.trace || claim.expect.is_some() {
-            return self.claim_closely(claim).await;
-        }
-        let answer = self.claim_jobs(&claim).await?;
+        let (_, answer) = self.settle_and_claim(None, &claim).await?;
         self.with_reason(answer, claim).await
     }
 
@@ -204,10 +205,10 @@ impl Store for PostgresStore {
         if let Err(fault) = wave.check() {
             return self.refuse(&wave.namespace, fault).await;
         }
-        let answers = self.settle_wave(&wave).await?;
+        let (answers, _) = self.settle_wave(&wave, &[]).await?;
         // A lane may go on, a job may be back: here nobody claims it in the same breath.
         if answers.iter().any(Result::is_ok) {
-            self.wake.tell(&wave.namespace);
+            self.notifier.tell(&wave.namespace);
         }
         Ok(answers)
     }
@@ -219,8 +220,7 @@ impl Store for PostgresStore {
         }
         let answer = match wave.check().and_then(|()| claim.check()) {
             Err(fault) => self.refuse(&wave.namespace, fault).await,
-            Ok(()) if claim.trace || claim.expect.is_some() => self.exchange_closely(&wave, &claim).await,
-            Ok(()) => self.exchange_wave(&wave, &claim).await,
+            Ok(()) => self.settle_and_claim(Some(&wave), &claim).await,
         };
         match answer {
             Err(Error::NotFound { what: "queue", .. }) => {
@@ -230,9 +230,9 @@ impl Store for PostgresStore {
             Ok((settled, answer)) => {
                 // What became ready and was not claimed here is somebody else's to claim.
                 if settled.iter().flatten().any(|settled| settled.state == State::Ready) {
-                    self.wake.tell(&wave.namespace);
+                    self.notifier.tell(&wave.namespace);
                 } else {
-                    self.wake.note(&wave.namespace);
+                    self.notifier.note(&wave.namespace);
                 }
                 Ok((settled, self.with_reason(answer, claim).await?))
             }
@@ -247,27 +247,30 @@ impl Store for PostgresStore {
     }
 
     async fn report(&self, report: Report) -> Result<()> {
+        if let Err(error) = report.news.check() {
+            return self.refuse(&report.namespace, error).await;
+        }
         self.report_on(report).await
     }
 
     async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
         let namespace = operation.namespace.clone();
         let answers = self.operate_on(operation).await?;
-        self.wake.tell(&namespace);
+        self.notifier.tell(&namespace);
         Ok(answers)
     }
 
     async fn hold(&self, hold: Hold) -> Result<()> {
         let namespace = hold.namespace.clone();
         self.hold_or_resume(hold).await?;
-        self.wake.tell(&namespace);
+        self.notifier.tell(&namespace);
         Ok(())
     }
 
     async fn recover(&self, namespace: Namespace) -> Result<usize> {
-        let changed = self.bring_in(&namespace).await?;
+        let changed = self.recover_queue(&namespace).await?;
         if changed > 0 {
-            self.wake.tell(&namespace);
+            self.notifier.tell(&namespace);
         }
         Ok(changed)
     }
@@ -282,7 +285,7 @@ impl Store for PostgresStore {
     }
 
     async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64> {
-        Ok(self.wake.changed(&namespace, seen).await)
+        Ok(self.notifier.changed(&namespace, seen).await)
     }
 
     async fn job(&self, id: JobId) -> Result<Found> {
@@ -352,11 +355,7 @@ impl Store for PostgresStore {
 
     async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
         policy.check()?;
-        self.write(move |session| {
-            session.all(session::statement!("begin"), &[])?;
-            admin::swap_policy(session, &namespace, &expected, &policy)
-        })
-        .await
+        self.write(move |session| admin::swap_policy(session, &namespace, &expected, &policy)).await
     }
 
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {

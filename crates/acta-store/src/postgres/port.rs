@@ -7,10 +7,10 @@ use acta_core::rows::Rows;
 use acta_core::store::{Evidence, Finding, Mark, Openness, Parcel};
 use acta_core::{Clock, Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueuePolicy, Result, Timestamp};
 
-use super::act::now;
 use super::codec::{self, get};
 use super::rows::PgRows;
 use super::session::{NamespaceNumber, Session, params, statement};
+use super::transaction::now;
 use super::{admin, records};
 
 /// What the ledger keeps of a namespace, or only what all have in common.
@@ -132,7 +132,7 @@ pub(super) fn import(session: &Session, parcel: &Parcel) -> Result<()> {
     }
     let (ns, queue) = session.configure(namespace, &contents.queue.settings)?;
     if let Some(policy) = parcel.common.policies.get(namespace) {
-        admin::swap_policy(session, namespace, &QueuePolicy::default(), policy)?;
+        admin::write_policy(session, namespace, &QueuePolicy::default(), policy)?;
     }
     // Counted at no instant: what comes with a copy has not happened here.
     let mut rows = PgRows::new(session, ns, queue, Timestamp::MIN);

@@ -11,16 +11,16 @@ use verbs::Stage;
 
 /// Tables that grow with the jobs, the lanes or the time. Others have a row a queue or a definition, or are short because
 /// maintenance empties them: `changes`.
-const LARGE: [&str; 10] =
-    ["standing", "jobs", "waves", "details", "keys", "lanes", "events", "signals", "steps", "foreign_members"];
+const LARGE: [&str; 9] =
+    ["standing", "jobs", "details", "keys", "lanes", "events", "signals", "steps", "foreign_members"];
 
 /// Indexes, and the columns without which a look at one walks over all that a queue has there. The other indexes of a
 /// queue's rows hold little (arrivals, what came late), or are looked at for one row.
 const NARROWED_BY: [(&str, &[&str]); 8] = [
-    ("standing_fresh", &["ns", "priority", "place"]),
+    ("standing_fresh", &["ns", "name", "priority", "place"]),
     ("standing_due", &["ns", "due_at"]),
     ("standing_prune", &["ns", "prune_at"]),
-    ("waves_prune", &["ns", "prune_at"]),
+    ("standing_late", &["ns", "name"]),
     ("standing_arriving", &["ns"]),
     ("keys_pkey", &["ns", "key"]),
     ("keys_expired", &["ns", "expires_at"]),

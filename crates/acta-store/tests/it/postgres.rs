@@ -10,3 +10,9 @@ fn random_operations_leave_the_same_ledger_as_the_specification() {
     let cases = acta_testkit::scaled(8, 1_000);
     acta_testkit::model::compare(&[common::postgres], cases, 60);
 }
+
+#[test]
+fn waves_under_limits_match_the_model() {
+    acta_testkit::model::compare_waves(&[common::postgres], acta_testkit::scaled(4, 100), 6);
+    acta_testkit::model::compare_waves(&[common::postgres], acta_testkit::scaled(2, 20), 200);
+}

@@ -54,6 +54,7 @@ fn every_function_says_what_it_is_and_runs_as_its_caller() {
             "heartbeat",
             "job",
             "release",
+            "repair",
             "settle",
             "snooze",
             "wait",
@@ -375,7 +376,7 @@ fn a_ledger_can_be_published() {
         session.lines("SELECT id FROM acta.enqueue('q', '1', lane => 'a', dedup_key => 'k')").await;
         let claimed = session.lines("SELECT id || ''', ' || fence FROM acta.claim('q', 'w')").await;
         session.lines(&format!("SELECT state FROM acta.complete('q', '{})", claimed[0])).await;
-        session.lines("SELECT acta._tend(NULL)").await;
+        session.lines("SELECT acta._maintain(NULL)").await;
         let later = "floor(extract(epoch FROM now() + interval '1 year') * 1000)::bigint";
         assert_eq!(session.lines(&format!("SELECT pruned FROM acta._prune('q', 10, {later})")).await, ["1"]);
         assert_eq!(session.lines("SELECT count(*) FROM acta.changes WHERE ns > 0").await, ["1"]);

@@ -2,7 +2,7 @@
 -- release; the others stay. docs/POSTGRES.md says how they are used. No rule is written here: they check what they are given
 -- and call what the other functions are.
 
-CREATE OR REPLACE FUNCTION acta._state_word(state smallint) RETURNS text
+CREATE OR REPLACE FUNCTION acta._state_name(state smallint) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$
     SELECT ('{blocked,ready,scheduled,claimed,running,waiting,succeeded,failed,cancelled}'::text[])[state + 1]
 $$;
@@ -52,7 +52,7 @@ BEGIN
     END IF;
     -- A column that no job has anything in costs nothing if it is left out.
     RETURN QUERY
-    SELECT e.id, e.created, acta._state_word(e.state), e.payload_differs
+    SELECT e.id, e.created, acta._state_name(e.state), e.payload_differs
     FROM acta._enqueue(queue, false, payloads,
                        CASE WHEN cardinality(array_remove(names, NULL)) > 0 THEN names END,
                        CASE WHEN cardinality(array_remove(lanes, NULL)) > 0 THEN lanes END,
@@ -157,7 +157,7 @@ BEGIN
     SELECT of_ns, m.name, 0
     FROM (SELECT a AS name FROM unnest(arrived) a
           WHERE NOT EXISTS (SELECT 1 FROM acta.lanes l WHERE l.ns = of_ns AND l.name = a) ORDER BY a COLLATE "C" LIMIT 100) m
-    WHERE pg_try_advisory_xact_lock(1633907810, hashtext(of_ns || m.name))
+    WHERE pg_try_advisory_xact_lock({RECORD_LOCK}, hashtext(of_ns || m.name))
     ON CONFLICT DO NOTHING;
     arrived := ARRAY(SELECT l.name FROM acta.lanes l WHERE l.ns = of_ns AND l.name = ANY (arrived) ORDER BY l.name
                      FOR UPDATE SKIP LOCKED);
@@ -168,11 +168,7 @@ CREATE OR REPLACE FUNCTION acta.claim(
     queue text, worker text, count integer DEFAULT 1, lease interval DEFAULT NULL, names text[] DEFAULT NULL
 ) RETURNS TABLE (id text, fence bigint, payload json, name text, lane text, attempt integer, max_attempts integer,
                  lease_expires_at timestamptz, created_at timestamptz, key text, traceparent text)
-LANGUAGE plpgsql
-SET search_path = acta, pg_temp
-SET enable_seqscan = off
-SET plan_cache_mode = force_generic_plan
-SET jit = off AS $$
+LANGUAGE plpgsql {STABLE_PLANS} AS $$
 #variable_conflict use_column
 DECLARE
     space namespaces;
@@ -195,7 +191,7 @@ BEGIN
     RETURN QUERY
     SELECT c.id, c.fence, c.payload::json, c.name, c.lane, c.attempts, c.max_attempts, _instant(c.lease_expires_at),
            _instant(c.created_at), c.key, c.traceparent
-    FROM _exchange(queue, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, worker, claim.count,
+    FROM _claim(queue, worker, claim.count,
                    _interval_ms(lease), names, false, NULL) c
     ORDER BY c.priority DESC, c.place;
 END $$;
@@ -275,7 +271,7 @@ DECLARE
 BEGIN
     IF word = 'succeeded' AND output IS NULL THEN
         -- Nearly all.
-        outcome := 0;
+        outcome := {SUCCESS};
         mark := 0;
         RETURN;
     END IF;
@@ -288,7 +284,7 @@ BEGIN
     ELSIF word = 'succeeded' THEN
         fault_of := 'output';
         fault := acta._json_fault(output);
-        outcome := 0;
+        outcome := {SUCCESS};
         told := output;
         written := '["succeeded",' || output || ']';
     ELSIF word = 'failed' THEN
@@ -300,7 +296,7 @@ BEGIN
             fault_of := 'retryAfter';
             fault := 'is before now';
         END IF;
-        outcome := CASE kind WHEN 'business' THEN 2 ELSE 1 END;
+        outcome := CASE kind WHEN 'business' THEN {BUSINESS_FAILURE} ELSE {SYSTEM_FAILURE} END;
         told := '{"kind":"' || kind || '","message":' || to_json(acta._cut(message, 65536))
                 || coalesce(',"code":' || to_json(acta._cut(code, 1024)), '') || coalesce(',"details":' || details, '') || '}';
         instant := retry_ms;
@@ -310,21 +306,21 @@ BEGIN
         fault_of := CASE WHEN signal IS NULL THEN 'until' ELSE 'signal' END;
         fault := CASE WHEN signal IS NULL AND until IS NULL THEN 'is missing, and so is a signal: nothing could end the wait'
                       ELSE acta._name_fault(signal) END;
-        outcome := 3;
+        outcome := {WAIT};
         told := signal;
         instant := acta._ms(until);
         written := '["wait",' || coalesce(at_text, 'null') || ',' || coalesce(to_json(signal)::text, 'null') || ']';
     ELSIF word = 'snooze' THEN
         fault_of := 'until';
         fault := CASE WHEN until IS NULL THEN 'is missing' END;
-        outcome := 4;
+        outcome := {SNOOZE};
         instant := acta._ms(until);
         written := '["snooze",' || at_text || ']';
     ELSIF word = 'release' THEN
-        outcome := 5;
+        outcome := {RELEASE};
         written := '["release"]';
     ELSIF word = 'cancelled' THEN
-        outcome := 6;
+        outcome := {CANCEL};
         written := '["cancelled"]';
     ELSE
         fault_of := 'outcome';
@@ -351,18 +347,18 @@ BEGIN
                          WHEN 'signal' THEN signal WHEN 'until' THEN until::text WHEN 'retryAfter' THEN retry_ms || 'ms' END,
                          o.fault);
     SELECT s.* INTO a FROM acta._settle(queue, ARRAY[acta._row_of(id)], ARRAY[id], ARRAY[fence], NULL, ARRAY[o.outcome],
-                                        ARRAY[o.mark], ARRAY[o.told], ARRAY[o.instant], NULL, NULL, NULL, NULL, false) s;
+                                        ARRAY[o.mark], ARRAY[o.told], ARRAY[o.instant], NULL, NULL, false) s;
     IF a.fault = 'missing' THEN
         PERFORM acta._refuse('missing', format('there is no job %s in queue %s', id, queue), 'job', id);
     ELSIF a.fault = 'lost' THEN
         PERFORM acta._refuse('lost', format('lease lost: job %s is no longer held under fence %s; it is %s, claim %s by %L', id,
-                                            fence, acta._state_word(a.state), a.fence, a.holder), 'job', id,
+                                            fence, acta._state_name(a.state), a.fence, a.holder), 'job', id,
                              hint => 'somebody else has it, or it has ended: roll back, and claim something else');
     ELSIF a.fault IS NOT NULL THEN
-        PERFORM acta._refuse('refused', format('job %s is %s: %s', id, acta._state_word(a.state), CASE a.fault
+        PERFORM acta._refuse('refused', format('job %s is %s: %s', id, acta._state_name(a.state), CASE a.fault
             WHEN 'never' THEN 'it was never claimed' ELSE 'this claim was settled already, with another outcome' END), 'job', id);
     END IF;
-    state := acta._state_word(a.state);
+    state := acta._state_name(a.state);
     run_at := acta._instant(a.run_at);
 END $$;
 
@@ -475,11 +471,10 @@ BEGIN
         PERFORM _refuse('invalid', format('settlements[%s].%s', a.bad_at - 1, a.why), 'settlement', at_index => a.bad_at - 1);
     END IF;
     RETURN QUERY
-    SELECT a.ids[s.nth], _state_word(s.state), CASE WHEN s.fault IS NULL THEN _instant(s.run_at) END,
+    SELECT a.ids[s.nth], _state_name(s.state), CASE WHEN s.fault IS NULL THEN _instant(s.run_at) END,
            CASE s.fault WHEN 'missing' THEN 'not-found' WHEN 'lost' THEN 'lease-lost' WHEN 'never' THEN 'refused'
                         WHEN 'other' THEN 'refused' ELSE s.fault END
-    FROM ROWS FROM (_settle(queue, _rows_of(a.ids), a.ids, a.fences, NULL, a.outcomes, a.marks, a.tolds, a.instants, NULL,
-                            NULL, NULL, NULL, false))
+    FROM ROWS FROM (_settle(queue, _rows_of(a.ids), a.ids, a.fences, NULL, a.outcomes, a.marks, a.tolds, a.instants, NULL, NULL, false))
          WITH ORDINALITY s (fault, state, run_at, fence, holder, drew, nth);
 END $$;
 COMMENT ON FUNCTION acta.settle(text, json)
@@ -514,9 +509,9 @@ BEGIN
         SELECT j.job INTO at_row FROM jobs j WHERE j.is_foreign AND j.id = job_id;
     END IF;
     RETURN QUERY
-    SELECT w.id, n.path, _state_word(w.state), w.name, w.lane, w.priority::integer, w.payload::json, w.attempts,
-           w.max_attempts, w.flags & 8 = 0, w.fence, w.lost_leases, w.claimed_by, w.key, w.dedup_key, w.flags & 1 <> 0,
-           w.flags & 4 <> 0, w.progress, w.wait, _instant(w.wait_until), _instant(w.created_at), _instant(w.run_at),
+    SELECT w.id, n.path, _state_name(w.state), w.name, w.lane, w.priority::integer, w.payload::json, w.attempts,
+           w.max_attempts, w.flags & {NOT_RETRYABLE} = 0, w.fence, w.lost_leases, w.claimed_by, w.key, w.dedup_key, w.flags & {PAUSED} <> 0,
+           w.flags & {CANCEL_REQUESTED} <> 0, w.progress, w.wait, _instant(w.wait_until), _instant(w.created_at), _instant(w.run_at),
            _instant(w.expires_at), _instant(w.claimed_at), _instant(w.started_at), _instant(w.lease_expires_at),
            _instant(w.finished_at), w.output::json, w.exception::json
     FROM whole w JOIN namespaces n ON n.ns = w.ns WHERE w.job = at_row;

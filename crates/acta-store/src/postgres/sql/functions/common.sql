@@ -32,7 +32,7 @@ END $$;
 -- are moved by who holds it. `own` says that the caller ends its transaction at once.
 --
 -- It answers so that a caller can assign it, which costs less than a statement.
-CREATE OR REPLACE FUNCTION acta._hold_ledger(own boolean) RETURNS text
+CREATE OR REPLACE FUNCTION acta._lock_ledger(own boolean) RETURNS text
 LANGUAGE plpgsql AS $$
 BEGIN
     IF current_setting('transaction_isolation') <> 'read committed' THEN
@@ -40,14 +40,14 @@ BEGIN
                              upper(current_setting('transaction_isolation'))),
                              hint => 'BEGIN ISOLATION LEVEL READ COMMITTED; what is read after a wait must be new');
     END IF;
-    RETURN pg_advisory_xact_lock_shared(1633907809, CASE WHEN own THEN 1 ELSE 2 END);
+    RETURN pg_advisory_xact_lock_shared({LEDGER_LOCK}, CASE WHEN own THEN 1 ELSE 2 END);
 END $$;
 
--- Every write begins with this, or with both of its parts. It answers as `_hold_ledger` does.
+-- Every write begins with this, or with both of its parts. It answers as `_lock_ledger` does.
 CREATE OR REPLACE FUNCTION acta._begin(own boolean) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
-    told text := acta._hold_ledger(own);
+    told text := acta._lock_ledger(own);
 BEGIN
     SELECT openness INTO told FROM acta.ledger WHERE NOT is_open;
     IF FOUND THEN
@@ -95,7 +95,7 @@ LANGUAGE plpgsql STABLE AS $$
 DECLARE
     found_one acta.namespaces;
 BEGIN
-    SELECT * INTO found_one FROM acta.namespaces n WHERE lower(n.path) = lower(wanted);
+    SELECT * INTO found_one FROM acta.namespaces n WHERE lower(n.path) = lower(wanted COLLATE "C");
     IF found_one.path <> wanted THEN
         PERFORM acta._refuse('case', format('queue %I differs from the existing %I only by case', wanted, found_one.path),
                              'queue', wanted, found_one.path);
@@ -115,22 +115,6 @@ BEGIN
         found_one := acta._namespace(wanted);
     END IF;
     RETURN found_one;
-END $$;
-
--- Adds to the counts of a namespace: `amounts` holds pairs of a counter and how many more.
-CREATE OR REPLACE FUNCTION acta._count(of_ns integer, now_ms bigint, VARIADIC pairs integer[]) RETURNS void
-LANGUAGE plpgsql AS $$
-DECLARE
-    added integer[] := '{0,0,0,0,0,0,0,0,0}';
-BEGIN
-    FOR i IN 1 .. array_length(pairs, 1) / 2 LOOP
-        -- Counters end at 25, where business failures are.
-        IF pairs[2 * i - 1] > 8 AND array_length(added, 1) < 25 THEN
-            added := added || '{0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0}'::integer[];
-        END IF;
-        added[pairs[2 * i - 1] + 1] := added[pairs[2 * i - 1] + 1] + pairs[2 * i];
-    END LOOP;
-    INSERT INTO acta.changes (ns, at, amounts) VALUES (of_ns, now_ms, added);
 END $$;
 
 -- A number in lower-case base 36.
@@ -174,4 +158,59 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._digest(given text) RETURNS bigint
 LANGUAGE sql IMMUTABLE STRICT AS $$
     SELECT ('x' || encode(substr(sha256(convert_to(given, 'UTF8')), 1, 8), 'hex'))::bit(64)::bigint
+$$;
+
+-- A duration such as 90s or 1h30m, in milliseconds; null if it is malformed or longer than 1,000 years.
+CREATE OR REPLACE FUNCTION acta._span_of(written text) RETURNS bigint
+LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+    part numeric[] := regexp_match(written, '^(?:([0-9]+)d)?(?:([0-9]+)h)?(?:([0-9]+)m)?(?:([0-9]+)s)?(?:([0-9]+)ms)?$');
+    ms numeric := coalesce(part[1] * 86400000, 0) + coalesce(part[2] * 3600000, 0) + coalesce(part[3] * 60000, 0)
+                  + coalesce(part[4] * 1000, 0) + coalesce(part[5], 0);
+BEGIN
+    RETURN CASE WHEN written <> '' AND part IS NOT NULL AND ms <= 31536000000000 THEN ms END;
+END $$;
+
+-- A duration in the form that the ledger stores: one number and one unit.
+CREATE OR REPLACE FUNCTION acta._span(written text) RETURNS bigint
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT rtrim(written, 'dhms')::bigint * CASE ltrim(written, '0123456789')
+        WHEN 'd' THEN 86400000 WHEN 'h' THEN 3600000 WHEN 'm' THEN 60000 WHEN 's' THEN 1000 ELSE 1 END
+$$;
+
+-- Begins a write and returns the queue's row. A missing queue is refused if it is `required`.
+CREATE OR REPLACE FUNCTION acta._open(queue text, required boolean DEFAULT true) RETURNS acta.namespaces
+LANGUAGE plpgsql AS $$
+DECLARE
+    locked constant text := acta._lock_ledger(true);
+    space acta.namespaces;
+BEGIN
+    SELECT * INTO space FROM acta.namespaces n WHERE n.path = queue AND (SELECT g.is_open FROM acta.ledger g WHERE g.one);
+    IF NOT FOUND THEN
+        -- These refuse a closed ledger and a name that differs only by case.
+        PERFORM acta._begin(true);
+        space := acta._namespace(queue);
+        IF space.ns IS NULL AND required THEN
+            PERFORM acta._refuse('missing', format('there is no queue %s', queue), 'queue', queue);
+        END IF;
+    END IF;
+    RETURN space;
+END $$;
+
+-- The job with this id: by the row number that the id carries, or as an external id.
+CREATE OR REPLACE FUNCTION acta._find(of_ns integer, number bigint, public_id text) RETURNS SETOF acta.jobs
+LANGUAGE sql STABLE AS $$
+    SELECT * FROM acta.jobs j WHERE j.job = number AND j.id = public_id AND j.ns = of_ns
+    UNION ALL
+    SELECT * FROM acta.jobs j WHERE j.is_foreign AND j.id = public_id AND j.ns = of_ns
+    LIMIT 1
+$$;
+
+-- Why a claimant is not the one of a job's latest claim; null if it is.
+CREATE OR REPLACE FUNCTION acta._fence_fault(fence bigint, holder text, given_fence bigint, robot text) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN fence IS NULL THEN 'missing'
+                WHEN given_fence IS NULL AND robot IS NULL THEN 'nothing'
+                WHEN fence = 0 THEN 'never'
+                WHEN given_fence <> fence OR robot <> holder THEN 'lost' END
 $$;

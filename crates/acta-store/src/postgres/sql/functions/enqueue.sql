@@ -2,10 +2,9 @@
 --
 -- An enqueue in somebody's own transaction may lock nothing, so its laned jobs stand beside their lanes until now.
 CREATE OR REPLACE FUNCTION acta._admit_into(of_ns integer, names text[], now_ms bigint) RETURNS void
-LANGUAGE plpgsql AS $$
+LANGUAGE plpgsql SET enable_hashjoin = on AS $$
 DECLARE
-    ready integer;
-    scheduled integer;
+    states smallint[];
 BEGIN
     WITH arrived AS (
         SELECT s.job, s.run_at, l.lane, l.paused,
@@ -22,22 +21,20 @@ BEGIN
     ), moved AS (
         UPDATE acta.standing s
         SET place = p.place, lane = p.lane, arriving = NULL,
-            state = CASE WHEN NOT p.is_head THEN 0 WHEN p.run_at > now_ms THEN 2 ELSE 1 END,
+            state = CASE WHEN NOT p.is_head THEN {BLOCKED} WHEN p.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END,
             due_at = least(CASE WHEN p.is_head AND p.run_at > now_ms THEN p.run_at END, s.expires_at),
-            flags = s.flags | CASE WHEN p.is_head AND p.paused THEN 2 ELSE 0 END
+            flags = s.flags | CASE WHEN p.is_head AND p.paused THEN {LANE_PAUSED} ELSE 0 END
         FROM placed p
         WHERE s.job = p.job
         RETURNING s.state
     )
-    SELECT count(*) FILTER (WHERE m.state = 1), count(*) FILTER (WHERE m.state = 2) INTO ready, scheduled FROM moved m;
-    IF ready + scheduled > 0 THEN
-        PERFORM acta._count(of_ns, now_ms, 0, -(ready + scheduled), 1, ready, 2, scheduled);
-    END IF;
+    SELECT ARRAY(SELECT m.state FROM moved m) INTO states;
+    PERFORM acta._count(of_ns, now_ms, array_fill({BLOCKED}, ARRAY[cardinality(states)]), states);
 END $$;
 
 -- Takes hold of these lanes, in the order of their names, and makes those that are not there. To be called before any job's
 -- row is held: that is what keeps two calls from waiting for each other.
-CREATE OR REPLACE FUNCTION acta._hold_lanes(of_ns integer, names text[]) RETURNS void
+CREATE OR REPLACE FUNCTION acta._lock_lanes(of_ns integer, names text[]) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
     INSERT INTO acta.lanes AS l (ns, name, live)
@@ -60,36 +57,9 @@ DECLARE
     arrived text[] := acta._arrivals(of_ns);
 BEGIN
     IF arrived IS NOT NULL THEN
-        PERFORM acta._hold_lanes(of_ns, arrived);
+        PERFORM acta._lock_lanes(of_ns, arrived);
         PERFORM acta._admit_into(of_ns, arrived, acta._now(now_ms));
     END IF;
-END $$;
-
--- Of each job whose key is taken, the answer; null for the others. The caller holds the keys.
-CREATE OR REPLACE FUNCTION acta._answers(of_ns integer, payloads text[], dedup_keys text[], now_ms bigint)
-RETURNS acta.answered[]
-LANGUAGE plpgsql AS $$
-BEGIN
-    RETURN (
-    WITH asked AS (
-        SELECT i.nth, i.payload, i.key, k.id, k.digest, CASE WHEN k.expires_at IS NULL THEN s.state ELSE k.state END AS state,
-               k.id <> '' AND (k.expires_at IS NULL OR k.expires_at > now_ms) AS is_held,
-               min(i.nth) OVER (PARTITION BY i.key) AS first
-        FROM unnest(payloads, dedup_keys) WITH ORDINALITY i (payload, key, nth)
-        -- One look each: a plan that was made when there were few keys looks at all of them.
-        LEFT JOIN LATERAL (SELECT * FROM acta.keys o WHERE o.ns = of_ns AND o.key = i.key LIMIT 1) k ON true
-        LEFT JOIN LATERAL (SELECT o.state FROM acta.standing o WHERE o.job = k.job LIMIT 1) s ON true
-    ), numbered AS (
-        SELECT a.*, a.key IS NULL OR (NOT a.is_held AND a.first = a.nth) AS is_made,
-               count(*) FILTER (WHERE a.key IS NULL OR (NOT a.is_held AND a.first = a.nth)) OVER (ORDER BY a.nth) AS made
-        FROM asked a
-    )
-    SELECT array_agg(CASE
-        WHEN n.is_made THEN NULL
-        WHEN n.is_held THEN ROW(n.id, n.state, acta._digest(n.payload) <> n.digest, NULL)::acta.answered
-        ELSE ROW(NULL, NULL, n.payload <> payloads[n.first],
-                 (SELECT f.made FROM numbered f WHERE f.nth = n.first))::acta.answered END ORDER BY n.nth)
-    FROM numbered n);
 END $$;
 
 -- Refuses the first job that can't be accepted.
@@ -112,10 +82,10 @@ BEGIN
     FROM (
         SELECT i.nth, i.name, n.name AS known, 1 AS which
         FROM (SELECT u.name, min(u.nth) AS nth FROM unnest(names) WITH ORDINALITY u (name, nth) GROUP BY u.name) i
-        JOIN acta.names n ON lower(n.name) = lower(i.name) AND n.name <> i.name
+        JOIN acta.names n ON lower(n.name) = lower(i.name COLLATE "C") AND n.name <> i.name
         UNION ALL
         SELECT l.nth, l.name, l.before, 2
-        FROM (SELECT u.nth, u.name, lag(u.name) OVER (PARTITION BY lower(u.name) ORDER BY u.nth) AS before
+        FROM (SELECT u.nth, u.name, lag(u.name) OVER (PARTITION BY lower(u.name COLLATE "C") ORDER BY u.nth) AS before
               FROM unnest(names) WITH ORDINALITY u (name, nth)) l
         WHERE l.before <> l.name) c
     ORDER BY c.nth, c.which LIMIT 1;
@@ -168,7 +138,7 @@ DECLARE
     arrived boolean := EXISTS (SELECT 1 FROM acta.standing s WHERE s.ns = of_ns AND s.arriving = ANY (lanes));
 BEGIN
     IF arrived THEN
-        PERFORM acta._hold_lanes(of_ns, array_remove(lanes, NULL));
+        PERFORM acta._lock_lanes(of_ns, array_remove(lanes, NULL));
         PERFORM acta._admit_into(of_ns, array_remove(lanes, NULL), acta._now(now_ms));
     END IF;
     WITH asked AS (
@@ -182,9 +152,9 @@ BEGIN
     )
     SELECT array_agg(j.lane ORDER BY a.nth), array_agg(j.paused ORDER BY a.nth),
            array_agg(CASE WHEN a.lane IS NULL THEN NULL
-                          WHEN j.live > c.added OR a.nth_in_lane > 1 THEN 0
-                          WHEN a.run_at > acta._now(now_ms) THEN 2
-                          ELSE 1 END::smallint ORDER BY a.nth)
+                          WHEN j.live > c.added OR a.nth_in_lane > 1 THEN {BLOCKED}
+                          WHEN a.run_at > acta._now(now_ms) THEN {SCHEDULED}
+                          ELSE {READY} END::smallint ORDER BY a.nth)
     INTO numbers, pauses, states
     FROM asked a
     LEFT JOIN joined j ON j.name = a.lane
@@ -222,247 +192,142 @@ BEGIN
     RETURN stems;
 END $$;
 
--- Adds jobs of which nothing is said but one definition, if any, and their payloads: all begin alike. Their ids; null where the queue or
--- the definition is new, or the latter says what needs a closer look. A single job costs little more than its statements, so there are
--- few of them here.
-CREATE OR REPLACE FUNCTION acta._enqueue_alike(queue text, own boolean, payloads text[], definition text, now_ms bigint, stems text[])
-RETURNS text[]
-LANGUAGE plpgsql
-SET search_path = acta, pg_temp
-SET enable_seqscan = off
-SET plan_cache_mode = force_generic_plan
-SET jit = off AS $$
-DECLARE
-    is_held constant text := acta._hold_ledger(own);
-    look record;
-    numbers bigint[];
-    ids text[];
+-- Null for each job that is to be created. For the others, the holder of its key or the new job (`twin`) that takes it.
+CREATE OR REPLACE FUNCTION acta._duplicates(of_ns integer, payloads text[], dedup_keys text[], now_ms bigint) RETURNS acta.answered[]
+LANGUAGE plpgsql AS $$
 BEGIN
-    SELECT n.ns, d.number, d.name, d.backoff, d.retention_ms, d.max_attempts, coalesce(d.priority, 50) AS priority,
-           CASE WHEN d.retryable IS FALSE THEN 8 ELSE 0 END AS flags,
-           (SELECT g.is_open FROM acta.ledger g WHERE g.one) AS is_open,
-           EXISTS (SELECT 1 FROM acta.lines l WHERE l.ns = n.ns AND l.priority = coalesce(d.priority, 50)) AS has_line
-    INTO look
-    FROM acta.namespaces n LEFT JOIN acta.names d ON d.name = definition
-    WHERE n.path = queue AND n.policy = '{}' AND (definition IS NULL OR d.number IS NOT NULL) AND d.lane IS NULL
-      AND (d.priority IS NULL OR n.path NOT LIKE '%/%');
-    IF look.is_open IS NOT TRUE THEN
-        -- Whoever looks closer says why, if it is closed.
-        RETURN NULL;
-    END IF;
-    now_ms := acta._now(now_ms);
-    -- Drawn in the order of the jobs.
-    numbers := ARRAY(SELECT nextval('acta.numbers') FROM generate_series(1, cardinality(payloads)));
-    ids := acta._ids(queue, now_ms, numbers, stems);
-    IF own AND NOT look.has_line THEN
-        INSERT INTO acta.lines (ns, priority, floor) VALUES (look.ns, look.priority, 0) ON CONFLICT DO NOTHING;
-    END IF;
-    INSERT INTO acta.jobs (job, created_at, ns, id, name, backoff, payload)
-    SELECT unnest(numbers), now_ms, look.ns, unnest(ids), look.name, look.backoff, unnest(payloads);
-    INSERT INTO acta.standing (job, place, retention_ms, ns, name, max_attempts, state, priority, flags)
-    SELECT n, n, look.retention_ms, look.ns, coalesce(look.number, 0), coalesce(look.max_attempts, acta._attempts_of(queue)), 1,
-           look.priority, look.flags | CASE WHEN own THEN 256 ELSE 0 END
-    FROM unnest(numbers) n;
-    INSERT INTO acta.changes (ns, at, amounts) VALUES (look.ns, now_ms, ARRAY[0, cardinality(numbers)]);
-    RETURN ids;
+    RETURN ARRAY(
+        WITH asked AS (
+            SELECT i.*, k.*, i.key IS NULL OR (k.id IS NULL AND i.nth = min(i.nth) OVER (PARTITION BY i.key)) AS is_new
+            FROM unnest(payloads, dedup_keys) WITH ORDINALITY i (payload, key, nth)
+            LEFT JOIN LATERAL (
+                SELECT o.id, o.digest,
+                       CASE WHEN o.expires_at IS NULL THEN (SELECT s.state FROM acta.standing s WHERE s.job = o.job) ELSE o.state END AS state
+                FROM acta.keys o WHERE o.ns = of_ns AND o.key = i.key AND o.id <> '' AND (o.expires_at <= now_ms) IS NOT TRUE LIMIT 1) k ON true
+        ), numbered AS (
+            SELECT *, count(*) FILTER (WHERE is_new) OVER (ORDER BY nth) AS created FROM asked
+        )
+        SELECT CASE WHEN id IS NOT NULL THEN ROW(id, state, acta._digest(payload) <> digest, NULL)::acta.answered
+                    WHEN NOT is_new THEN ROW(NULL, NULL, payload <> first_value(payload) OVER w, first_value(created) OVER w)::acta.answered END
+        FROM numbered WINDOW w AS (PARTITION BY key ORDER BY nth) ORDER BY nth);
 END $$;
 
--- Adds jobs, all or none; one answer each, in order. The arrays stand side by side, one element a job; one that no job has
--- anything in may be null. `own` says that the caller's transaction ends with this call: then lanes are joined at once,
--- otherwise the jobs of a lane arrive, and join it with the next call that works on it. `are_free` says that nobody has the
--- deduplication keys, and that the caller keeps them.
+-- Adds jobs, all or none, and returns one row each, in order. The arrays are parallel; one that no job uses may be null.
 --
--- Arrays are carried from step to step rather than tables: most of them are null in most calls, and then cost nothing.
+-- `own`: the transaction ends with this call. Otherwise no lane is locked, and laned jobs stay pending until the next call
+-- on their lane. `are_free`: the caller knows that the deduplication keys are free and stores them itself.
 CREATE OR REPLACE FUNCTION acta._enqueue(
     queue text, own boolean, payloads text[], names text[], lanes text[], priorities smallint[], run_ats bigint[],
     expiries bigint[], leases bigint[], keys text[], dedup_keys text[], while_live boolean[], budgets integer[],
-    retryables boolean[], backoffs text[], traceparents text[], now_ms bigint, stems text[],
-    are_free boolean DEFAULT false
+    retryables boolean[], backoffs text[], traceparents text[], now_ms bigint, stems text[], are_free boolean DEFAULT false
 ) RETURNS TABLE (id text, created boolean, state smallint, payload_differs boolean)
-LANGUAGE plpgsql
-SET search_path = acta, pg_temp
-SET enable_seqscan = off
-SET plan_cache_mode = force_generic_plan
-SET jit = off AS $$
+LANGUAGE plpgsql {STABLE_PLANS} AS $$
 #variable_conflict use_column
 DECLARE
-    space acta.namespaces;
-    family record;
-    asked integer := coalesce(array_length(payloads, 1), 0);
-    has_names boolean := coalesce(array_length(array_remove(names, NULL), 1), 0) > 0;
-    has_keys boolean := NOT are_free AND coalesce(array_length(array_remove(dedup_keys, NULL), 1), 0) > 0;
-    -- Most calls name one definition, or none: then it is looked up once.
-    is_uniform boolean := has_names AND names[1] = ALL (names);
-    only_one acta.names;
-    has_begun boolean;
-    look record;
-    name_numbers integer[];
-    retentions bigint[];
-    answers acta.answered[];
+    has_begun boolean := _begin(own);
+    space namespaces := _ensure_namespace(queue);
+    default_attempts integer := least(coalesce((space.policy ->> 'maxAttempts')::bigint, _attempts_of(queue)), 2147483647);
+    named record;
+    duplicates answered[];
     numbers bigint[];
     ids text[];
     states smallint[];
     lane_numbers bigint[];
     lane_pauses boolean[];
-    attempts_of integer := _attempts_of(queue);
 BEGIN
-    IF asked > 0 AND (is_uniform OR NOT has_names)
-       AND num_nonnulls(lanes, priorities, run_ats, expiries, leases, keys, dedup_keys, while_live, budgets, retryables,
-                        backoffs, traceparents) = 0 THEN
-        ids := _enqueue_alike(queue, own, payloads, names[1], now_ms, stems);
-        IF ids IS NOT NULL THEN
-            RETURN QUERY SELECT i, true, 1::smallint, false FROM unnest(ids) i;
-            RETURN;
-        END IF;
-    END IF;
-    has_begun := _begin(own);
-    -- A name that is known as it is written needs no further check.
-    SELECT n AS space, d AS definition INTO look
-    FROM namespaces n LEFT JOIN names d ON is_uniform AND d.name = names[1]
-    WHERE n.path = queue;
-    space := look.space;
-    only_one := look.definition;
-    IF space.ns IS NULL THEN
-        space := _ensure_namespace(queue);
-    END IF;
-    IF space.policy ? 'jobName' AND is_uniform IS NOT TRUE THEN
+    IF space.policy ? 'jobName' THEN
         names := ARRAY(SELECT coalesce(i.name, space.policy ->> 'jobName') FROM unnest(payloads, names) i (payload, name));
-        has_names := true;
     END IF;
-    IF space.policy ? 'uniqueKeys' AND NOT are_free AND keys IS NOT NULL THEN
-        dedup_keys := ARRAY(SELECT coalesce(i.dedup_key, i.key) FROM unnest(dedup_keys, keys) i (dedup_key, key));
-        has_keys := true;
+    IF space.policy ? 'uniqueKeys' AND keys IS NOT NULL THEN
+        SELECT array_agg(coalesce(i.dedup_key, i.key)), array_agg(i.is_while_live AND i.dedup_key IS NOT NULL) INTO dedup_keys, while_live
+        FROM unnest(dedup_keys, keys, while_live) i (dedup_key, key, is_while_live);
     END IF;
-    attempts_of := least(coalesce((space.policy ->> 'maxAttempts')::bigint, attempts_of), 2147483647);
-    IF only_one.name IS NULL OR num_nonnulls(priorities, budgets, leases, only_one.priority) > 0 THEN
-        family := _family(queue);
-        IF is_uniform AND num_nonnulls(priorities, budgets, leases) = 0 THEN
-            PERFORM _check_jobs(family.has_priority, names[1:1], NULL, NULL, NULL);
-        ELSE
-            PERFORM _check_jobs(family.has_priority, names, priorities, budgets, leases);
-        END IF;
+    SELECT array_remove(names, NULL) <@ coalesce(array_agg(n.name), '{}') AS are_known, min(n.priority) AS priority, min(n.lane) AS lane
+    INTO named FROM names n WHERE n.name = ANY (names);
+    IF NOT named.are_known OR num_nonnulls(priorities, budgets, leases, named.priority) > 0 THEN
+        PERFORM _check_jobs((_family(queue)).has_priority, names, priorities, budgets, leases);
     END IF;
-    -- Keys are held in their order, before names and lanes.
-    IF has_keys THEN
+
+    -- Lock keys, then names, then lanes.
+    IF NOT are_free AND array_remove(dedup_keys, NULL) <> '{}' THEN
         INSERT INTO keys AS k (ns, key, id, digest, state)
-        SELECT DISTINCT space.ns, d.key, '', 0, 0 FROM (SELECT u COLLATE "C" AS key FROM unnest(dedup_keys) u) d
-        WHERE d.key IS NOT NULL ORDER BY d.key
+        SELECT DISTINCT space.ns, d COLLATE "C", '', 0, 0 FROM unnest(dedup_keys) d WHERE d IS NOT NULL ORDER BY 2
         ON CONFLICT (ns, key) DO UPDATE SET digest = k.digest;
         now_ms := _now(now_ms);
-        answers := _answers(space.ns, payloads, dedup_keys, now_ms);
-        -- What is left is made.
-        SELECT array_agg(i.payload ORDER BY i.nth), array_agg(i.name ORDER BY i.nth),
-               array_agg(i.lane ORDER BY i.nth), array_agg(i.priority ORDER BY i.nth), array_agg(i.run_at ORDER BY i.nth),
-               array_agg(i.expires_at ORDER BY i.nth), array_agg(i.lease ORDER BY i.nth), array_agg(i.key ORDER BY i.nth),
-               array_agg(i.dedup_key ORDER BY i.nth), array_agg(i.is_while_live ORDER BY i.nth),
-               array_agg(i.budget ORDER BY i.nth), array_agg(i.retryable ORDER BY i.nth),
-               array_agg(i.backoff ORDER BY i.nth), array_agg(i.traceparent ORDER BY i.nth)
-        INTO payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys, while_live, budgets,
-             retryables, backoffs, traceparents
-        FROM unnest(payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys, while_live, budgets,
-                    retryables, backoffs, traceparents)
-             WITH ORDINALITY i (payload, name, lane, priority, run_at, expires_at, lease, key, dedup_key, is_while_live,
-                                budget, retryable, backoff, traceparent, nth)
-        WHERE answers[i.nth] IS NULL;
+        duplicates := _duplicates(space.ns, payloads, dedup_keys, now_ms);
+        SELECT array_agg(payload), array_agg(name), array_agg(lane), array_agg(priority), array_agg(run_at), array_agg(expires_at),
+               array_agg(lease), array_agg(key), array_agg(dedup_key), array_agg(is_while_live), array_agg(budget),
+               array_agg(retryable), array_agg(backoff), array_agg(traceparent)
+        INTO payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys, while_live, budgets, retryables,
+             backoffs, traceparents
+        FROM unnest(payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys, while_live, budgets, retryables,
+                    backoffs, traceparents, duplicates)
+             i (payload, name, lane, priority, run_at, expires_at, lease, key, dedup_key, is_while_live, budget, retryable, backoff, traceparent)
+        WHERE i.payload_differs IS NULL;
     END IF;
-    -- A name becomes known with the first job that is made under it.
-    IF is_uniform AND only_one.name IS NULL THEN
-        PERFORM _ensure_names(names[1:1]);
-        SELECT * INTO only_one FROM names n WHERE n.name = names[1];
-    END IF;
-    IF is_uniform THEN
-        IF only_one.lane IS NOT NULL THEN
-            lanes := ARRAY(SELECT coalesce(i.lane, only_one.lane)
-                           FROM unnest(payloads, lanes) WITH ORDINALITY i (payload, lane, nth) ORDER BY i.nth);
-        END IF;
-    ELSIF has_names THEN
+    IF NOT named.are_known THEN
         PERFORM _ensure_names(names);
-        SELECT array_agg(n.number ORDER BY i.nth), array_agg(coalesce(i.lane, n.lane) ORDER BY i.nth),
-               array_agg(coalesce(i.priority, n.priority) ORDER BY i.nth),
-               array_agg(coalesce(i.budget, n.max_attempts) ORDER BY i.nth),
-               array_agg(coalesce(i.retryable, n.retryable) ORDER BY i.nth),
-               array_agg(coalesce(i.backoff, n.backoff) ORDER BY i.nth), array_agg(n.retention_ms ORDER BY i.nth)
-        INTO name_numbers, lanes, priorities, budgets, retryables, backoffs, retentions
-        FROM unnest(names, lanes, priorities, budgets, retryables, backoffs)
-             WITH ORDINALITY i (name, lane, priority, budget, retryable, backoff, nth)
-        LEFT JOIN names n ON n.name = i.name;
     END IF;
-    -- Then lanes.
-    IF array_length(array_remove(lanes, NULL), 1) > 0 THEN
-        IF own THEN
-            SELECT j.numbers, j.pauses, j.states INTO lane_numbers, lane_pauses, states
-            FROM _join_lanes(space.ns, lanes, run_ats, now_ms) j;
-        ELSE
-            states := ARRAY(SELECT CASE WHEN i.lane IS NOT NULL THEN 0 END::smallint
-                            FROM unnest(lanes) WITH ORDINALITY i (lane, nth) ORDER BY i.nth);
-        END IF;
+    IF NOT named.are_known OR named.lane IS NOT NULL THEN
+        lanes := ARRAY(SELECT coalesce(i.lane, (SELECT n.lane FROM names n WHERE n.name = i.name)) FROM unnest(names, lanes) i (name, lane));
     END IF;
+    IF own AND array_remove(lanes, NULL) <> '{}' THEN
+        SELECT * INTO lane_numbers, lane_pauses, states FROM _join_lanes(space.ns, lanes, run_ats, now_ms);
+    END IF;
+
     now_ms := _now(now_ms);
-    -- Drawn in the order of the jobs. A new array each, so that one row's number is known to all statements.
     numbers := ARRAY(SELECT nextval('acta.numbers') FROM generate_series(1, cardinality(payloads)));
     ids := _ids(queue, now_ms, numbers, stems);
-    IF states IS NULL AND run_ats IS NULL THEN
-        states := array_fill(1::smallint, ARRAY[cardinality(numbers)]);
-    ELSE
-        states := ARRAY(SELECT coalesce(i.state, CASE WHEN i.run_at > now_ms THEN 2 ELSE 1 END::smallint)
-                        FROM unnest(numbers, states, run_ats) WITH ORDINALITY i (job, state, run_at, nth) ORDER BY i.nth);
-    END IF;
-    INSERT INTO jobs (job, created_at, lease_ms, ns, id, name, lane, key, dedup_key, backoff, traceparent, payload)
-    SELECT i.job, now_ms, i.lease, space.ns, i.id, i.name, i.lane, i.key, i.dedup_key,
-           coalesce(i.backoff, only_one.backoff, (space.policy -> 'backoff')::text), i.traceparent, i.payload
-    FROM unnest(numbers, leases, ids, names, lanes, keys, dedup_keys, backoffs, traceparents, payloads)
-         i (job, lease, id, name, lane, key, dedup_key, backoff, traceparent, payload);
-    WITH added AS (
-        INSERT INTO standing (job, place, lane, run_at, expires_at, due_at, retention_ms, ns, name, max_attempts, state, priority, flags,
-                              arriving)
-        SELECT i.job, i.job, i.lane_number, i.run_at, i.expires_at,
-               least(CASE WHEN i.state = 2 THEN i.run_at END, i.expires_at), coalesce(i.retention, only_one.retention_ms), space.ns,
-               coalesce(i.number, only_one.number, 0), coalesce(i.budget, only_one.max_attempts, attempts_of),
-               i.state, coalesce(i.priority, only_one.priority, 50),
-               CASE WHEN coalesce(i.retryable, only_one.retryable, true) THEN 0 ELSE 8 END
-               | CASE WHEN i.dedup_key IS NULL THEN 0 WHEN i.is_while_live THEN 128 ELSE 64 END
-               | CASE WHEN i.is_paused AND i.state <> 0 THEN 2 ELSE 0 END
-               | CASE WHEN own AND i.state = 1 THEN 256 ELSE 0 END,
-               CASE WHEN NOT own THEN i.lane END
-        FROM unnest(numbers, lane_numbers, lane_pauses, states, run_ats, expiries, retentions, name_numbers, budgets,
-                    priorities, retryables, dedup_keys, while_live, lanes)
-             i (job, lane_number, is_paused, state, run_at, expires_at, retention, number, budget, priority, retryable,
-                dedup_key, is_while_live, lane)
-        RETURNING state, priority
-    ), counted AS (
-        INSERT INTO changes (ns, at, amounts)
-        SELECT space.ns, now_ms, ARRAY[count(*) FILTER (WHERE a.state = 0), count(*) FILTER (WHERE a.state = 1),
-                                       count(*) FILTER (WHERE a.state = 2)]
-        FROM added a HAVING count(*) > 0
+    WITH new AS (
+        SELECT i.*, coalesce(n.number, 0) AS number, coalesce(i.own_priority, n.priority, {DEFAULT_PRIORITY}) AS priority, n.retention_ms,
+               coalesce(i.budget, n.max_attempts, default_attempts) AS max_attempts, coalesce(i.may_retry, n.retryable, true) AS retryable,
+               coalesce(i.own_backoff, n.backoff, (space.policy -> 'backoff')::text) AS backoff,
+               coalesce(i.lane_state, CASE WHEN i.lane IS NOT NULL THEN {BLOCKED} WHEN i.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END) AS state
+        FROM unnest(numbers, ids, payloads, names, lanes, lane_numbers, lane_pauses, states, priorities, run_ats, expiries, leases, keys,
+                    dedup_keys, while_live, budgets, retryables, backoffs, traceparents)
+             i (job, id, payload, name, lane, lane_number, lane_paused, lane_state, own_priority, run_at, expires_at, lease, key,
+                dedup_key, is_while_live, budget, may_retry, own_backoff, traceparent)
+        LEFT JOIN names n ON n.name = i.name
+    ), specs AS (
+        INSERT INTO jobs (job, created_at, lease_ms, ns, id, name, lane, key, dedup_key, backoff, traceparent, payload)
+        SELECT job, now_ms, lease, space.ns, id, name, lane, key, dedup_key, backoff, traceparent, payload FROM new
+    ), watermarks AS (
+        INSERT INTO lines (ns, name, priority, floor)
+        SELECT space.ns, n.number, n.priority, 0 FROM new n WHERE own GROUP BY 2, 3
+        HAVING NOT EXISTS (SELECT FROM lines l WHERE l.ns = space.ns AND l.name = n.number AND l.priority = n.priority)
+        ORDER BY 2, 3 ON CONFLICT DO NOTHING
+    ), added AS (
+        INSERT INTO standing (job, place, lane, arriving, run_at, expires_at, due_at, retention_ms, ns, name, max_attempts, state, priority, flags)
+        SELECT job, job, lane_number, CASE WHEN NOT own THEN lane END, run_at, expires_at,
+               least(CASE WHEN state = {SCHEDULED} THEN run_at END, expires_at), retention_ms, space.ns, number, max_attempts, state, priority,
+               CASE WHEN retryable THEN 0 ELSE {NOT_RETRYABLE} END
+               | CASE WHEN dedup_key IS NULL THEN 0 WHEN is_while_live THEN {KEY_WHILE_LIVE} ELSE {KEY_KEPT} END
+               | CASE WHEN lane_paused AND state <> {BLOCKED} THEN {LANE_PAUSED} ELSE 0 END
+               -- Logical replication copies watermarks but not sequences, so a new job can be below one.
+               | CASE WHEN own AND state = {READY} AND job >= (SELECT coalesce(max(l.floor), 0) FROM lines l WHERE l.ns = space.ns)
+                      THEN {FRESH} ELSE 0 END
+        FROM new
     )
-    INSERT INTO lines (ns, priority, floor)
-    SELECT space.ns, a.priority, 0 FROM added a
-    WHERE own GROUP BY a.priority
-    HAVING NOT EXISTS (SELECT 1 FROM lines l WHERE l.ns = space.ns AND l.priority = a.priority)
-    ORDER BY 2
-    ON CONFLICT DO NOTHING;
-    -- Claims look for what is due from an instant on before which nothing was. Of a caller's own transaction nobody may have to
-    -- wait for that row: there the next look at the whole queue finds such a job.
+    SELECT ARRAY(SELECT n.state FROM new n ORDER BY n.job) INTO states;
+    PERFORM _count(space.ns, now_ms, '{}', states);
+    -- Claims look for due jobs only from `due_from` on. A caller's transaction must not lock that row; maintenance finds its jobs.
     IF own AND expiries IS NOT NULL THEN
-        UPDATE namespaces n SET due_from = e.first
-        FROM (SELECT min(x) AS first FROM unnest(expiries) x) e
+        UPDATE namespaces n SET due_from = e.first FROM (SELECT min(x) AS first FROM unnest(expiries) x) e
         WHERE n.ns = space.ns AND n.due_from > e.first;
     END IF;
-    IF NOT has_keys THEN
-        RETURN QUERY SELECT a.id, true, a.state, false FROM unnest(ids, states) a (id, state);
+    IF duplicates IS NULL THEN
+        RETURN QUERY SELECT unnest(ids), true, unnest(states), false;
         RETURN;
     END IF;
-    UPDATE keys k
-    SET id = m.id, job = m.job, digest = _digest(m.payload), state = m.state, expires_at = NULL
+    UPDATE keys k SET id = m.id, job = m.job, digest = _digest(m.payload), state = m.state, expires_at = NULL
     FROM unnest(numbers, ids, states, payloads, dedup_keys) m (job, id, state, payload, dedup_key)
-    CROSS JOIN LATERAL (SELECT o.ctid AS place FROM keys o WHERE o.ns = space.ns AND o.key = m.dedup_key LIMIT 1) o
-    WHERE k.ctid = o.place;
+    CROSS JOIN LATERAL (SELECT o.ctid AS at FROM keys o WHERE o.ns = space.ns AND o.key = m.dedup_key LIMIT 1) o
+    WHERE k.ctid = o.at;
+    -- Subscripting a text array takes linear time, and a jsonb array constant time.
     RETURN QUERY
-    SELECT coalesce(a.id, ids[m.made]), a.id IS NULL AND a.twin IS NULL, coalesce(a.state, states[m.made]),
-           coalesce(a.payload_differs, false)
-    FROM (SELECT i.nth, (answers[i.nth]).*, count(*) FILTER (WHERE answers[i.nth] IS NULL) OVER (ORDER BY i.nth) AS so_far
-          FROM generate_series(1, asked) WITH ORDINALITY i (nth, nth_too)) a
-    -- One that has the key of another job of this call is told of that one.
-    CROSS JOIN LATERAL (SELECT coalesce(a.twin, a.so_far) AS made) m
-    ORDER BY a.nth;
+    SELECT coalesce(d.id, (SELECT to_jsonb(ids)) ->> d.nth_new - 1), d.payload_differs IS NULL, coalesce(d.state, states[d.nth_new]),
+           d.payload_differs IS TRUE
+    FROM (SELECT d.*, coalesce(d.twin, count(*) FILTER (WHERE d.payload_differs IS NULL) OVER (ORDER BY d.ordinality))::integer AS nth_new
+          FROM unnest(duplicates) WITH ORDINALITY d) d
+    ORDER BY d.ordinality;
 END $$;

@@ -67,15 +67,6 @@ EXCEPTION WHEN data_exception THEN
     RETURN NULL;
 END $$;
 
--- A length of time as it is written, in milliseconds; null if it is none, or longer than 1,000 years.
-CREATE OR REPLACE FUNCTION acta._span_of(written text) RETURNS bigint
-LANGUAGE sql IMMUTABLE AS $$
-    SELECT CASE WHEN written ~ '^[0-9]{1,19}(ms|s|m|h|d)$' THEN
-        (SELECT CASE WHEN ms <= 31536000000000 THEN ms::bigint END
-         FROM (SELECT substring(written FROM '^[0-9]+')::numeric
-                      * acta._span('1' || substring(written FROM '[a-z]+$')) AS ms) m) END
-$$;
-
 CREATE OR REPLACE FUNCTION acta._interval_ms(given interval) RETURNS bigint
 LANGUAGE sql IMMUTABLE AS $$
     -- Without the condition nothing would be the longest time of all: least() passes over nulls.

@@ -1,35 +1,28 @@
 -- Candidates, due jobs and the reasons for an empty claim.
 
 -- name: any_head_named
-SELECT EXISTS (SELECT 1 FROM acta.standing s WHERE s.ns = $1 AND s.state = 1 AND s.flags & 259 = 0 AND s.name = ANY ($2))
-    OR EXISTS (SELECT 1 FROM acta.standing s WHERE s.ns = $1 AND s.state = 1 AND s.flags & 259 = 256 AND s.name = ANY ($2))
-    OR EXISTS (SELECT 1 FROM acta.standing s WHERE s.ns = $1 AND s.state IN (1, 2, 5) AND (s.flags & 3 <> 0 OR (s.state = 5 AND s.wait_until IS NULL)) AND s.name = ANY ($2))
-    OR EXISTS (SELECT 1 FROM acta.standing s WHERE s.ns = $1 AND s.due_at IS NOT NULL AND s.state <> 0 AND s.name = ANY ($2))
+SELECT EXISTS (SELECT FROM unnest($2) n, LATERAL (SELECT FROM acta.standing s WHERE s.ns = $1 AND s.name = n AND {IS_FRESH} LIMIT 1) s)
+    OR EXISTS (SELECT FROM unnest($2) n, LATERAL (SELECT FROM acta.standing s WHERE s.ns = $1 AND s.name = n AND {IS_PROMOTED} LIMIT 1) s)
+    OR EXISTS (SELECT FROM unnest($2) n, LATERAL (SELECT FROM acta.standing s WHERE s.ns = $1 AND s.name = n AND {IS_PARKED} LIMIT 1) s)
+    OR EXISTS (SELECT FROM unnest($2) n, LATERAL (SELECT FROM acta.standing s WHERE s.ns = $1 AND s.name = n AND {IS_SUSPENDED} LIMIT 1) s)
+    OR EXISTS (SELECT FROM acta.standing s WHERE s.ns = $1 AND s.due_at IS NOT NULL AND s.state <> {BLOCKED} AND s.name = ANY ($2))
 
--- name: bring_in
-SELECT acta._bring_in($1, $2, $3)
+-- name: recover
+SELECT acta._recover_queue($1, $2, $3)
 
 -- name: candidates
-SELECT w.*
-FROM acta.whole w
-WHERE w.job = ANY (ARRAY(
-    SELECT c.job FROM (
-        (SELECT s.job, s.priority, s.place FROM acta.standing s
-         WHERE s.ns = $1 AND s.state = 1 AND s.flags & 259 = 0 AND ($2::integer[] IS NULL OR s.name = ANY ($2))
-           AND (s.expires_at IS NULL OR s.fence > 0 OR s.expires_at > $3)
-         ORDER BY s.priority DESC, s.place LIMIT $4)
-        UNION ALL
-        (SELECT s.job, s.priority, s.place FROM acta.standing s
-         WHERE s.ns = $1 AND s.state = 1 AND s.flags & 259 = 256 AND ($2::integer[] IS NULL OR s.name = ANY ($2))
-           AND (s.expires_at IS NULL OR s.expires_at > $3)
-         ORDER BY s.priority DESC, s.place LIMIT $4)) c
-    ORDER BY c.priority DESC, c.place
-    LIMIT $4))
+SELECT w.* FROM acta.whole w WHERE w.job = ANY (ARRAY(
+    SELECT c.job FROM (SELECT * FROM acta._candidates($1, $2, $4, $3)
+                       UNION ALL
+                       SELECT p.* FROM acta._parked_groups($1, $2) g, acta._parked($1, g.name, g.limit_key, $4, $3) p) c
+    ORDER BY c.priority DESC, c.place LIMIT $4))
 ORDER BY w.priority DESC, w.place
 
 -- name: claim
-SELECT e.*
-FROM acta._exchange($1, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, $2, $3, $4, $5, $6, $7) e
+SELECT * FROM acta._claim($1, $2, $3, $4, $5, $6, $7)
+
+-- name: lock_claims
+SELECT pg_advisory_xact_lock({CLAIM_LOCK}, $1)
 
 -- name: due
 -- The last condition: under a pause of the queue only requested cancels are carried out.
@@ -38,36 +31,39 @@ SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_a
        s.settled, s.settled_run_at
 FROM acta.standing s
 WHERE s.ns = $1 AND s.due_at <= $2
-  AND (s.state NOT IN (3, 4) OR s.flags & 4 <> 0 OR ($3 AND s.flags & 2 = 0))
+  AND (s.state NOT IN ({CLAIMED}, {RUNNING}) OR s.flags & {CANCEL_REQUESTED} <> 0 OR ($3 AND s.flags & {LANE_PAUSED} = 0))
 ORDER BY s.due_at, s.place
 LIMIT $4
 
 -- name: exchange
-SELECT e.* FROM acta._exchange($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, true, $17) e
-
--- name: first
-SELECT acta._first($1, $2, $3)
+-- The claimed jobs, with the results of the settle in the first row. The claim refers to `s`, so it runs second.
+WITH s AS (
+    SELECT array_agg(fault) AS faults, array_agg(state) AS states, array_agg(run_at) AS run_ats, array_agg(fence) AS fences,
+           array_agg(holder) AS holders, count(*) FILTER (WHERE drew) AS randoms_used
+    FROM acta._settle($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12))
+SELECT c.*, r.* FROM s
+LEFT JOIN LATERAL acta._claim($1, $13, $14, $15, $16, s.randoms_used < 0, $11) WITH ORDINALITY c ON true
+LEFT JOIN s r ON coalesce(c.ordinality, 1) = 1
 
 -- name: first_due
 -- In the order of the index, which an expiry may put before its job's own instant; so the first one found is only a bound.
 WITH bound AS (
-    SELECT CASE s.state WHEN 2 THEN s.run_at ELSE s.wait_until END AS at
+    SELECT CASE s.state WHEN {SCHEDULED} THEN s.run_at ELSE s.wait_until END AS at
     FROM acta.standing s
-    WHERE s.ns = $1 AND s.due_at IS NOT NULL AND NOT (s.flags & 3 <> 0 OR (s.state = 5 AND s.wait_until IS NULL)) AND s.state IN (2, 5)
+    WHERE s.ns = $1 AND s.due_at IS NOT NULL AND NOT {IS_SUSPENDED} AND s.state IN ({SCHEDULED}, {WAITING})
       AND ($2::integer[] IS NULL OR s.name = ANY ($2))
     ORDER BY s.due_at
     LIMIT 1
 )
-SELECT min(CASE s.state WHEN 2 THEN s.run_at ELSE s.wait_until END)
+SELECT min(CASE s.state WHEN {SCHEDULED} THEN s.run_at ELSE s.wait_until END)
 FROM acta.standing s, bound b
-WHERE s.ns = $1 AND s.due_at <= b.at AND NOT (s.flags & 3 <> 0 OR (s.state = 5 AND s.wait_until IS NULL)) AND s.state IN (2, 5)
+WHERE s.ns = $1 AND s.due_at <= b.at AND NOT {IS_SUSPENDED} AND s.state IN ({SCHEDULED}, {WAITING})
   AND ($2::integer[] IS NULL OR s.name = ANY ($2))
 
 -- name: first_lapse
--- Flags: 1 paused, 2 lane paused, 4 cancel requested.
 SELECT s.lease_expires_at
 FROM acta.standing s
-WHERE s.ns = $1 AND s.due_at IS NOT NULL AND s.lease_expires_at IS NOT NULL AND (s.flags & 4 <> 0 OR s.flags & 3 = 0)
+WHERE s.ns = $1 AND s.due_at IS NOT NULL AND s.lease_expires_at IS NOT NULL AND (s.flags & {CANCEL_REQUESTED} <> 0 OR s.flags & ({PAUSED} | {LANE_PAUSED}) = 0)
   AND ($2::integer[] IS NULL OR s.name = ANY ($2))
 ORDER BY s.due_at
 LIMIT 1
@@ -78,13 +74,14 @@ SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_a
        s.settled, s.settled_run_at
 FROM acta.standing s
 WHERE s.job IN (
-    SELECT * FROM (SELECT r.job FROM acta.standing r WHERE r.ns = $1 AND r.state = 1 AND r.flags & 259 = 256 LIMIT $2) a
+    (SELECT s.job FROM acta.standing s WHERE s.ns = $1 AND {IS_FRESH} LIMIT $2)
     UNION ALL
-    SELECT * FROM (SELECT r.job FROM acta.standing r WHERE r.ns = $1 AND r.state = 1 AND r.flags & 259 = 0 LIMIT $2) b
+    (SELECT s.job FROM acta.standing s WHERE s.ns = $1 AND {IS_PROMOTED} LIMIT $2)
     UNION ALL
-    SELECT * FROM (SELECT r.job FROM acta.standing r WHERE r.ns = $1 AND r.state IN (1, 2, 5) AND (r.flags & 3 <> 0 OR (r.state = 5 AND r.wait_until IS NULL)) LIMIT $2) c
+    (SELECT s.job FROM acta.standing s WHERE s.ns = $1 AND {IS_PARKED} LIMIT $2)
     UNION ALL
-    SELECT * FROM (SELECT r.job FROM acta.standing r
-                   WHERE r.ns = $1 AND r.due_at IS NOT NULL AND r.state <> 0 ORDER BY r.due_at LIMIT $2) d)
+    (SELECT s.job FROM acta.standing s WHERE s.ns = $1 AND {IS_SUSPENDED} LIMIT $2)
+    UNION ALL
+    (SELECT s.job FROM acta.standing s WHERE s.ns = $1 AND s.due_at IS NOT NULL AND s.state <> {BLOCKED} ORDER BY s.due_at LIMIT $2))
 ORDER BY s.place
 LIMIT $2

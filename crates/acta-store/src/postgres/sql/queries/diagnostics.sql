@@ -5,9 +5,9 @@
 -- with their state.
 SELECT count(*) FROM acta.standing s
 WHERE s.due_at IS DISTINCT FROM
-      least(CASE s.state WHEN 2 THEN s.run_at WHEN 5 THEN s.wait_until ELSE s.lease_expires_at END,
-            CASE WHEN s.fence = 0 AND s.state < 6 THEN s.expires_at END)
-   OR (s.lease_expires_at IS NULL) = (s.state IN (3, 4)) OR (s.finished_at IS NULL) = (s.state >= 6)
+      least(CASE s.state WHEN {SCHEDULED} THEN s.run_at WHEN {WAITING} THEN s.wait_until ELSE s.lease_expires_at END,
+            CASE WHEN s.fence = 0 AND s.state < {SUCCEEDED} THEN s.expires_at END)
+   OR (s.lease_expires_at IS NULL) = (s.state IN ({CLAIMED}, {RUNNING})) OR (s.finished_at IS NULL) = (s.state >= {SUCCEEDED})
 
 -- name: examine
 SELECT current_setting('server_version_num')::integer, current_setting('synchronous_commit'), current_setting('fsync'),

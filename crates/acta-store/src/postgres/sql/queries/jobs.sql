@@ -20,13 +20,6 @@ SELECT wait, progress, started_at, output, exception FROM acta.details WHERE job
 SELECT array_agg(e.id), array_agg(e.created), array_agg(e.state), array_agg(e.payload_differs)
 FROM acta._enqueue($1, true, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18) e
 
--- name: enqueue_alike
--- $6: the commit sends word and does not wait for the disk; `flush` does, right behind it. Unless so much word waits to be heard that the
--- commit might fail.
-SELECT acta._enqueue_alike($1, true, $2, $3, $4, $5),
-       CASE WHEN $6 AND pg_notification_queue_usage() < 0.5
-            THEN set_config('synchronous_commit', 'off', true) || pg_notify('acta', $1)::text END
-
 -- name: enqueue_many
 SELECT id, created, state, payload_differs FROM acta.enqueue_many($1, $2::text::json)
 
@@ -43,11 +36,6 @@ SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_a
        s.settled, s.settled_run_at, j.id
 FROM acta.jobs j JOIN acta.standing s ON s.job = j.job
 WHERE j.is_foreign AND j.id = $1 AND s.ns = $2
-
--- name: flush
--- Changes nothing; but its commit is durable, and with it all that came before. A message in the log would do the same, and go to all who
--- follow the database.
-INSERT INTO acta.changes (ns, at, amounts) VALUES (0, 0, '{}')
 
 -- name: forget
 SELECT acta._forget(ARRAY[$1::bigint])
@@ -67,15 +55,7 @@ WHERE job = $1
 ORDER BY event
 
 -- name: hold_jobs
-SELECT acta._hold_jobs($1, $2, $3, $4, $5)
-
--- name: hold_row
-SELECT acta._begin(true),
-       (SELECT s.job
-        FROM acta.standing s
-        WHERE s.job = coalesce((SELECT j.job FROM acta.jobs j WHERE j.job = $1 AND j.id = $2),
-                               (SELECT j.job FROM acta.jobs j WHERE j.is_foreign AND j.id = $2))
-        FOR UPDATE)
+SELECT acta._lock_jobs($1, $2, $3, $4, $5)
 
 -- name: identity
 SELECT j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent
@@ -146,7 +126,7 @@ UPDATE acta.standing
 SET state = $2, place = $3, priority = $4, lane = $5, flags = $6, attempts = $7, max_attempts = $8, fence = $9,
     lost_leases = $10, run_at = $11, expires_at = $12, wait_until = $13, lease_expires_at = $14, claimed_by = $15,
     claimed_at = $16, finished_at = $17, retention_ms = $18, prune_at = $19, settled = $20, settled_run_at = $21, due_at = $22,
-    arriving = CASE WHEN $2 >= 6 THEN NULL ELSE arriving END
+    arriving = CASE WHEN $2 >= {SUCCEEDED} THEN NULL ELSE arriving END
 WHERE job = $1
 
 -- name: save_detail
@@ -160,8 +140,12 @@ SET wait = excluded.wait, progress = excluded.progress, started_at = excluded.st
 INSERT INTO acta.steps (job, name, value) VALUES ($1, $2, $3)
 
 -- name: settle
-SELECT fault, state, run_at, fence, holder, drew
-FROM acta._settle($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)
+SELECT array_agg(fault) AS faults, array_agg(state) AS states, array_agg(run_at) AS run_ats, array_agg(fence) AS fences,
+       array_agg(holder) AS holders, count(*) FILTER (WHERE drew) AS randoms_used
+FROM acta._settle($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)
+
+-- name: report
+SELECT * FROM acta._report($1, $2, $3, $4, $5, $6, $7, $8)
 
 -- name: standing
 SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
@@ -173,8 +157,8 @@ WHERE s.job = $1
 -- name: steps
 SELECT name, value FROM acta.steps WHERE job = $1 ORDER BY step
 
--- name: tend
-SELECT acta._tend($1)
+-- name: maintain
+SELECT acta._maintain($1)
 
 -- name: whole
 SELECT w.* FROM acta.whole w WHERE w.job = $1

@@ -13,7 +13,7 @@ SELECT acta._admit($1, $2)
 SELECT acta._arrivals($1) IS NOT NULL
 
 -- name: hold_head
-SELECT 1 FROM acta.standing WHERE state BETWEEN 1 AND 5 AND lane = (SELECT l.lane FROM acta.lanes l WHERE l.ns = $1 AND l.name = $2) FOR UPDATE
+SELECT 1 FROM acta.standing WHERE state BETWEEN {READY} AND {WAITING} AND lane = (SELECT l.lane FROM acta.lanes l WHERE l.ns = $1 AND l.name = $2) FOR UPDATE
 
 -- name: hold_lane
 SELECT 1 FROM acta.lanes WHERE ns = $1 AND name = $2 FOR UPDATE
@@ -26,14 +26,14 @@ SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_a
        s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
        s.settled, s.settled_run_at
 FROM acta.standing s
-WHERE s.lane = $1 AND s.state BETWEEN 1 AND 5
+WHERE s.lane = $1 AND s.state BETWEEN {READY} AND {WAITING}
 
 -- name: lane_next
 SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
        s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
        s.settled, s.settled_run_at
 FROM acta.standing s
-WHERE s.lane = $1 AND s.state = 0
+WHERE s.lane = $1 AND s.state = {BLOCKED}
 ORDER BY s.place
 LIMIT 1
 

@@ -16,7 +16,7 @@ LIMIT 1
 -- name: name
 SELECT name, is_defined, lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms
 FROM acta.names
-WHERE lower(name) = lower($1)
+WHERE lower(name) = lower($1 COLLATE "C")
 
 -- name: names
 SELECT name, is_defined, lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms
@@ -24,7 +24,7 @@ FROM acta.names
 ORDER BY number
 
 -- name: namespace
-SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces WHERE lower(path) = lower($1)
+SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces WHERE lower(path) = lower($1 COLLATE "C")
 
 -- name: namespaces
 SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces ORDER BY lower(path) COLLATE "C"

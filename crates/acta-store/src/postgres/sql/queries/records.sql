@@ -19,4 +19,4 @@ DELETE FROM acta.records WHERE ctid = ANY (ARRAY(
 
 -- name: lock_record
 -- A row lock would not cover a record that does not exist yet.
-SELECT acta._begin(true), pg_advisory_xact_lock(1633907810, hashtext($1))
+SELECT acta._begin(true), pg_advisory_xact_lock({RECORD_LOCK}, hashtext($1))

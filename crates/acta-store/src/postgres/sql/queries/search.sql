@@ -31,13 +31,13 @@ ORDER BY j.job DESC LIMIT $3
 WITH RECURSIVE g (ns, counter, name) AS (
     SELECT (q ->> 0)::integer, (q ->> 1)::integer, -1 FROM json_array_elements($4::json) q
     UNION ALL
-    SELECT ns, counter, (SELECT name FROM acta.standing WHERE attempts >= 0 AND ns = g.ns AND state + (flags & 16) = g.counter AND name > g.name
+    SELECT ns, counter, (SELECT name FROM acta.standing WHERE attempts >= 0 AND ns = g.ns AND state + (flags & {BUSINESS}) = g.counter AND name > g.name
                          ORDER BY name LIMIT 1)
     FROM g WHERE name IS NOT NULL
 )
 SELECT s.job FROM g CROSS JOIN LATERAL (
     SELECT job FROM acta.standing
-    WHERE attempts >= 0 AND ns = g.ns AND state + (flags & 16) = g.counter AND name = g.name AND job + 0 BETWEEN $1 AND $2
+    WHERE attempts >= 0 AND ns = g.ns AND state + (flags & {BUSINESS}) = g.counter AND name = g.name AND job + 0 BETWEEN $1 AND $2
     ORDER BY job + 0 DESC LIMIT $3) s
 WHERE g.name >= 0 AND ($5 IS NULL OR g.name = (SELECT number FROM acta.names WHERE name = $5))
 ORDER BY s.job DESC LIMIT $3

@@ -5,7 +5,7 @@ INSERT INTO acta.foreign_members (ns, job, name, value) VALUES ($1, $2, $3, $4)
 
 -- name: close
 -- Waits for every write that is under way, also for those in other people's transactions.
-SELECT pg_advisory_xact_lock(1633907809, 1), pg_advisory_xact_lock(1633907809, 2)
+SELECT pg_advisory_xact_lock({LEDGER_LOCK}, 1), pg_advisory_xact_lock({LEDGER_LOCK}, 2)
 
 -- name: export_events
 SELECT job, at, kind, lane, fence, actor, reason, run_at, exception FROM acta.events WHERE ns = $1 ORDER BY event

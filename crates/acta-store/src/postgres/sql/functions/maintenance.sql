@@ -2,14 +2,14 @@
 
 -- Folds the changes of the counts into the counts, and what they say has happened into its minute; how many rows of changes there
 -- were.
-CREATE OR REPLACE FUNCTION acta._fold(most integer, now_ms bigint) RETURNS integer
+CREATE OR REPLACE FUNCTION acta._aggregate_counts(most integer, now_ms bigint) RETURNS integer
 LANGUAGE plpgsql
 SET search_path = acta, pg_temp AS $$
 DECLARE
     folded integer;
 BEGIN
     -- One at a time, and nobody waits for it.
-    IF NOT pg_try_advisory_xact_lock(1633907809, 3) THEN
+    IF NOT pg_try_advisory_xact_lock({LEDGER_LOCK}, 3) THEN
         RETURN 0;
     END IF;
     WITH gone AS (
@@ -42,46 +42,42 @@ END $$;
 
 -- Moves the floors of the claim scan up: to the first job that is ready since its enqueue, but never past a number that an enqueue
 -- may hold whose jobs can't be seen yet. Those of other people's transactions are never above a floor: see `own`.
-CREATE OR REPLACE FUNCTION acta._raise_floors(now_ms bigint) RETURNS void
-LANGUAGE plpgsql
-SET search_path = acta, pg_temp
-SET enable_seqscan = off
-SET plan_cache_mode = force_generic_plan
-SET jit = off AS $$
+CREATE OR REPLACE FUNCTION acta._raise_watermarks(now_ms bigint) RETURNS void
+LANGUAGE plpgsql {STABLE_PLANS} AS $$
 DECLARE
     last_given bigint;
     runs text[];
     before acta.tide;
     bound bigint;
 BEGIN
-    IF NOT pg_try_advisory_xact_lock(1633907809, 4) THEN
+    IF NOT pg_try_advisory_xact_lock({LEDGER_LOCK}, 4) THEN
         RETURN;
     END IF;
     -- In this order: who has drawn one of these numbers had taken its lock before, and is in the list unless it has ended.
     SELECT CASE WHEN n.is_called THEN n.last_value ELSE 0 END INTO last_given FROM acta.numbers n;
     runs := ARRAY(
         SELECT l.virtualtransaction FROM pg_locks l
-        WHERE l.locktype = 'advisory' AND l.classid = 1633907809 AND l.objid = 1 AND l.objsubid = 2
+        WHERE l.locktype = 'advisory' AND l.classid = {LEDGER_LOCK} AND l.objid = 1 AND l.objsubid = 2
           AND l.database = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database()));
     SELECT * INTO before FROM acta.tide;
     IF runs = '{}' THEN
         bound := last_given;
     ELSIF NOT before.running && runs THEN
-        bound := before.number;
+        bound := least(before.number, last_given);
     END IF;
     IF bound IS NULL THEN
         RETURN;
     END IF;
     UPDATE acta.tide SET number = last_given, running = runs;
     UPDATE acta.lines l SET floor = f.floor
-    FROM (SELECT o.ns, o.priority, least(bound + 1, coalesce((
+    FROM (SELECT o.ns, o.name, o.priority, least(bound + 1, coalesce((
               SELECT s.place FROM acta.standing s
-              WHERE s.ns = o.ns AND s.priority = o.priority AND s.state = 1 AND s.flags & 259 = 256 AND s.place >= o.floor
+              WHERE s.ns = o.ns AND s.name = o.name AND s.priority = o.priority AND {IS_FRESH} AND s.place >= o.floor
               ORDER BY s.place LIMIT 1), bound + 1)) AS floor
           FROM acta.lines o) f
-    WHERE l.ns = f.ns AND l.priority = f.priority AND l.floor < f.floor;
+    WHERE l.ns = f.ns AND l.name = f.name AND l.priority = f.priority AND l.floor < f.floor;
     -- The same for what is due: nothing that is due is below. An expiry that was past when its job was enqueued in somebody's own
-    -- transaction may be, and is found by whoever looks at all (`_bring_in`).
+    -- transaction may be, and is found by whoever looks at all (`_recover_queue`).
     UPDATE acta.namespaces n SET due_from = f.due_from
     FROM (SELECT o.ns, least(now_ms - 60000, coalesce((
               SELECT s.due_at FROM acta.standing s WHERE s.ns = o.ns AND s.due_at >= o.due_from
@@ -91,10 +87,37 @@ BEGIN
 END $$;
 
 -- Both of these.
-CREATE OR REPLACE FUNCTION acta._tend(now_ms bigint) RETURNS void
+CREATE OR REPLACE FUNCTION acta._maintain(now_ms bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
     now_ms := acta._now(now_ms);
-    PERFORM acta._raise_floors(now_ms);
-    PERFORM acta._fold(10000, now_ms);
+    PERFORM acta._raise_watermarks(now_ms);
+    PERFORM acta._aggregate_counts(10000, now_ms);
 END $$;
+
+-- The sequences that would hand out a number that is in use, each with the value that it needs.
+CREATE OR REPLACE FUNCTION acta._lagging_sequences() RETURNS TABLE (sequence regclass, needed bigint)
+LANGUAGE sql AS $$
+    SELECT q.name::regclass, q.needed FROM (VALUES
+        ('acta.numbers', greatest((SELECT max(greatest(job, place)) FROM acta.standing), (SELECT max(floor) - 1 FROM acta.lines))),
+        (pg_get_serial_sequence('acta.namespaces', 'ns'), (SELECT max(ns) FROM acta.namespaces)),
+        (pg_get_serial_sequence('acta.names', 'number'), (SELECT max(number) FROM acta.names)),
+        (pg_get_serial_sequence('acta.lanes', 'lane'), (SELECT max(lane) FROM acta.lanes)),
+        (pg_get_serial_sequence('acta.events', 'event'), (SELECT max(event) FROM acta.events)),
+        (pg_get_serial_sequence('acta.signals', 'signal'), (SELECT max(signal) FROM acta.signals)),
+        (pg_get_serial_sequence('acta.steps', 'step'), (SELECT max(step) FROM acta.steps)),
+        (pg_get_serial_sequence('acta.foreign_members', 'member'), (SELECT max(member) FROM acta.foreign_members))) q (name, needed)
+    WHERE q.needed > coalesce(pg_sequence_last_value(q.name::regclass), 0)
+$$;
+
+CREATE OR REPLACE FUNCTION acta.repair() RETURNS void
+LANGUAGE plpgsql
+SET search_path = acta, pg_temp AS $$
+BEGIN
+    PERFORM pg_advisory_xact_lock({LEDGER_LOCK}, 1), pg_advisory_xact_lock({LEDGER_LOCK}, 2);
+    PERFORM setval(q.sequence, q.needed) FROM _lagging_sequences() q;
+    UPDATE tide SET number = 0, running = '{}';
+    UPDATE lines SET floor = 0;
+END $$;
+COMMENT ON FUNCTION acta.repair()
+IS 'Advances the sequences and resets the claim watermarks. Run it as the owner after a logical-replication cutover.';

@@ -5,10 +5,10 @@ use acta_core::store::{Found, Overview, QueueFilter};
 use acta_core::{Error, JobId, Namespace, Result, Rules, Seeded};
 
 use super::PostgresStore;
-use super::act::{now, with_rules};
 use super::codec::{self, get};
 use super::rows::PgRows;
 use super::session::{NamespaceNumber, Session, params, statement};
+use super::transaction::{now, with_rules};
 
 /// The namespace and the row of the job with this id.
 pub(super) fn locate(session: &Session, id: &JobId) -> Result<(NamespaceNumber, i64)> {

@@ -1,8 +1,7 @@
 //! Word of changes: within the process at once, to other processes by NOTIFY, from them by LISTEN.
 //!
 //! A NOTIFY holds up all others until its transaction has ended. So it never travels in one that waits for the disk, which would take away
-//! the commits that many share: it follows it, and all that comes while one is under way goes with the next. An enqueue that holds
-//! neither lanes nor keys takes it along if it is its turn, and waits for the disk behind its commit (`sql/flush.sql`).
+//! the commits that many share: it follows it, and all that comes while one is under way goes with the next.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -39,7 +38,7 @@ const LOST: Duration = Duration::from_secs(1);
 
 /// Who waits for what, and who is told.
 #[derive(Debug)]
-pub(super) struct Wake {
+pub(super) struct Notifier {
     changes: Arc<Changes>,
     db: Arc<Connections>,
     url: Url,
@@ -57,7 +56,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Wake {
+impl Notifier {
     pub(super) fn new(db: Arc<Connections>, url: &Url) -> Self {
         Self {
             changes: Arc::default(),
@@ -73,10 +72,10 @@ impl Wake {
     /// A process that goes on calling without ever listening finds out, too, whether statements can be prepared.
     pub(super) fn called(self: &Arc<Self>) {
         if !self.db.prepares() && self.calls.fetch_add(1, Ordering::Relaxed) + 1 == WORTH_A_LOOK {
-            let (wake, url) = (Arc::downgrade(self), self.url.clone());
+            let (notifier, url) = (Arc::downgrade(self), self.url.clone());
             tokio::spawn(async move {
                 if let Some(mut ear) = Ear::open(&url).await {
-                    ear.is_proved(&wake).await;
+                    ear.is_proved(&notifier).await;
                 }
             });
         }
@@ -150,10 +149,10 @@ impl Wake {
         if listener.as_ref().is_none_or(oneshot::Sender::is_closed) {
             let (sender, ended) = oneshot::channel();
             *listener = Some(sender);
-            let (wake, url) = (Arc::downgrade(self), self.url.clone());
+            let (notifier, url) = (Arc::downgrade(self), self.url.clone());
             tokio::spawn(async move {
                 tokio::select! {
-                    () = listen_on(wake, url) => {}
+                    () = listen_on(notifier, url) => {}
                     _ = ended => {}
                 }
             });
@@ -171,7 +170,7 @@ impl Drop for Telling<'_> {
 }
 
 /// Somebody sends word by itself. When that is over, what came meanwhile is told after a pause.
-pub(super) struct Turn(Arc<Wake>);
+pub(super) struct Turn(Arc<Notifier>);
 
 impl Drop for Turn {
     fn drop(&mut self) {
@@ -184,26 +183,26 @@ impl Drop for Turn {
 }
 
 /// Listens until nobody needs it any more, over as many connections as it takes.
-async fn listen_on(wake: Weak<Wake>, url: Url) {
+async fn listen_on(notifier: Weak<Notifier>, url: Url) {
     let mut health = Health::new(format!("LISTEN on {url}"));
     let mut is_pooler_reported = false;
-    while wake.strong_count() > 0 {
-        let pause = match hear(&wake, &url, &mut health).await {
+    while notifier.strong_count() > 0 {
+        let pause = match hear(&notifier, &url, &mut health).await {
             Heard::Nothing => {
                 if !std::mem::replace(&mut is_pooler_reported, true) {
                     tracing::info!(%url, "notifications do not arrive, probably because of a pooler; polling instead");
                 }
                 DEAF
             }
-            Heard::UntilLost if wake.strong_count() == 0 => return,
+            Heard::UntilLost if notifier.strong_count() == 0 => return,
             Heard::UntilLost => {
                 health.failed(&"no connection; polling for jobs meanwhile");
                 LOST
             }
         };
         // What was told meanwhile was not heard.
-        if let Some(wake) = wake.upgrade() {
-            wake.changes.note_all();
+        if let Some(notifier) = notifier.upgrade() {
+            notifier.changes.note_all();
         }
         sleep(pause).await;
     }
@@ -246,18 +245,18 @@ impl Ear {
 
     /// Whether it hears what is told over the pool, as all word is. Only a session that stays the same from one transaction to the next
     /// does, and the others have come about in the same way. `None` if the connection is lost.
-    async fn is_proved(&mut self, wake: &Weak<Wake>) -> Option<bool> {
+    async fn is_proved(&mut self, notifier: &Weak<Notifier>) -> Option<bool> {
         // Nobody else may tell the same: behind a pooler, word of others does arrive now and then.
         let probe = format!("?{:x}", system_random().ok()?.next_u64());
-        let told = wake.upgrade()?;
+        let told = notifier.upgrade()?;
         let paths = vec![probe.clone()];
         let _ = told.db.all(None, statement!("notify"), params![paths => TEXT_ARRAY]).await;
         drop(told);
-        match timeout(PROBE, listen_for(&probe, &mut self.words, wake)).await {
+        match timeout(PROBE, listen_for(&probe, &mut self.words, notifier)).await {
             Err(_) => Some(false),
             Ok(false) => None,
             Ok(true) => {
-                wake.upgrade()?.db.may_prepare();
+                notifier.upgrade()?.db.may_prepare();
                 Some(true)
             }
         }
@@ -270,11 +269,11 @@ impl Drop for Ear {
     }
 }
 
-async fn hear(wake: &Weak<Wake>, url: &Url, health: &mut Health) -> Heard {
+async fn hear(notifier: &Weak<Notifier>, url: &Url, health: &mut Health) -> Heard {
     let Some(mut ear) = Ear::open(url).await else { return Heard::UntilLost };
     let mut was_proved = false;
     loop {
-        match ear.is_proved(wake).await {
+        match ear.is_proved(notifier).await {
             Some(true) => {
                 was_proved = true;
                 health.succeeded();
@@ -282,23 +281,23 @@ async fn hear(wake: &Weak<Wake>, url: &Url, health: &mut Health) -> Heard {
             Some(false) if !was_proved => return Heard::Nothing,
             _ => return Heard::UntilLost,
         }
-        if let Ok(false) = timeout(PROBE_EVERY, listen_for("", &mut ear.words, wake)).await {
+        if let Ok(false) = timeout(PROBE_EVERY, listen_for("", &mut ear.words, notifier)).await {
             return Heard::UntilLost;
         }
     }
 }
 
 /// Passes word on until the awaited one comes; false if the connection is lost.
-async fn listen_for(awaited: &str, words: &mut mpsc::UnboundedReceiver<String>, wake: &Weak<Wake>) -> bool {
+async fn listen_for(awaited: &str, words: &mut mpsc::UnboundedReceiver<String>, notifier: &Weak<Notifier>) -> bool {
     while let Some(word) = words.recv().await {
         if word == awaited {
             return true;
         }
-        let Some(wake) = wake.upgrade() else { return false };
+        let Some(notifier) = notifier.upgrade() else { return false };
         match word.parse() {
-            Ok(namespace) => wake.changes.note(&namespace),
+            Ok(namespace) => notifier.changes.note(&namespace),
             Err(_) if word.starts_with('?') => {}
-            Err(_) => wake.changes.note_all(),
+            Err(_) => notifier.changes.note_all(),
         }
     }
     false
@@ -307,7 +306,6 @@ async fn listen_for(awaited: &str, words: &mut mpsc::UnboundedReceiver<String>, 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::sync::atomic::Ordering;
 
     use acta_core::store::{Enqueue, NewJob};
     use acta_core::{JobId, Json, Store as _};
@@ -332,15 +330,11 @@ mod tests {
         store.create_or_accept().await.unwrap();
         add(&store).await;
         for is_emptied in [false, true] {
-            while store.wake.is_telling.swap(is_emptied, Ordering::SeqCst) {
-                tokio::task::yield_now().await;
-            }
             if is_emptied {
                 // It knows the enqueue by then, which had no turn, and not what waits for the disk.
                 store.db.may_prepare();
                 add(&store).await;
                 store.db.get().await.unwrap().batch_execute("DEALLOCATE ALL").await.unwrap();
-                store.wake.is_telling.store(false, Ordering::SeqCst);
             }
             let job = add(&store).await;
             server.stop(Stop::Immediate);

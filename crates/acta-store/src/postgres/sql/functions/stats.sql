@@ -6,8 +6,8 @@
 CREATE OR REPLACE FUNCTION acta._flow(amounts integer[], OUT added bigint, OUT claimed bigint, OUT succeeded bigint,
                                       OUT failed bigint, OUT cancelled bigint)
 LANGUAGE sql IMMUTABLE AS $$
-    SELECT greatest((SELECT sum(a) FROM unnest(amounts) a), 0), greatest(amounts[4], 0)::bigint, greatest(amounts[7], 0)::bigint,
-           greatest(amounts[8], 0)::bigint + greatest(amounts[24], 0), greatest(amounts[9], 0)::bigint
+    SELECT greatest((SELECT sum(a) FROM unnest(amounts) a), 0), greatest(amounts[{CLAIMED} + 1], 0)::bigint, greatest(amounts[{SUCCEEDED} + 1], 0)::bigint,
+           greatest(amounts[{FAILED} + 1], 0)::bigint + greatest(amounts[{FAILED} + {BUSINESS} + 1], 0), greatest(amounts[{CANCELLED} + 1], 0)::bigint
 $$;
 
 -- Extends leases as `_heartbeat` does, behind taking note of the worker that they are from. `worker` is what it says about itself,
@@ -15,21 +15,13 @@ $$;
 CREATE OR REPLACE FUNCTION acta._heartbeat_of(
     worker json, queue text, rows bigint[], ids text[], fences bigint[], robots text[], lease bigint, now_ms bigint
 ) RETURNS TABLE (fault text, state smallint, fence bigint, holder text, lease_expires_at bigint, cancel_requested boolean)
-LANGUAGE plpgsql
-SET search_path = acta, pg_temp
-SET enable_seqscan = off
-SET plan_cache_mode = force_generic_plan
-SET jit = off AS $$
+LANGUAGE plpgsql {STABLE_PLANS} AS $$
 #variable_conflict use_column
 DECLARE
     space acta.namespaces;
     seen bigint;
 BEGIN
-    PERFORM acta._begin(true);
-    space := acta._namespace(queue);
-    IF space.ns IS NULL THEN
-        PERFORM acta._refuse('missing', format('there is no queue %s', queue), 'queue', queue);
-    END IF;
+    space := acta._open(queue);
     seen := acta._now(now_ms);
     IF worker ->> 'gone' IS NOT NULL THEN
         DELETE FROM acta.workers w WHERE w.ns = space.ns AND w.id = worker ->> 'gone';

@@ -1,11 +1,7 @@
 -- Takes hold of everything that an operator's act on these jobs may touch, in the order of all calls: keys, lanes, rows. What
 -- has arrived in their lanes joins them first. `makes` says that jobs may be put into lanes and take keys again.
-CREATE OR REPLACE FUNCTION acta._hold_jobs(queue text, rows bigint[], ids text[], makes boolean, now_ms bigint) RETURNS void
-LANGUAGE plpgsql
-SET search_path = acta, pg_temp
-SET enable_seqscan = off
-SET plan_cache_mode = force_generic_plan
-SET jit = off AS $$
+CREATE OR REPLACE FUNCTION acta._lock_jobs(queue text, rows bigint[], ids text[], makes boolean, now_ms bigint) RETURNS void
+LANGUAGE plpgsql {STABLE_PLANS} AS $$
 DECLARE
     space acta.namespaces;
     found_jobs bigint[];
@@ -32,7 +28,7 @@ BEGIN
         SELECT array_agg(DISTINCT s.arriving) INTO arrived FROM acta.standing s
         WHERE s.ns = space.ns AND s.arriving = ANY (found_lanes);
         IF makes OR arrived IS NOT NULL THEN
-            PERFORM acta._hold_lanes(space.ns, found_lanes);
+            PERFORM acta._lock_lanes(space.ns, found_lanes);
         ELSE
             PERFORM 1 FROM acta.lanes l WHERE l.ns = space.ns AND l.name = ANY (found_lanes) ORDER BY l.name FOR UPDATE;
         END IF;
@@ -45,11 +41,7 @@ END $$;
 
 -- Takes away keys and lanes of these jobs that were made to be held, and then not used.
 CREATE OR REPLACE FUNCTION acta._let_go(queue text, rows bigint[], ids text[]) RETURNS void
-LANGUAGE plpgsql
-SET search_path = acta, pg_temp
-SET enable_seqscan = off
-SET plan_cache_mode = force_generic_plan
-SET jit = off AS $$
+LANGUAGE plpgsql {STABLE_PLANS} AS $$
 DECLARE
     space acta.namespaces := acta._namespace(queue);
 BEGIN

@@ -1,0 +1,112 @@
+//! Batches concurrent requests: those that arrive while a call is in flight go together in the next one.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use acta_core::{Error, Namespace, Result};
+use tokio::sync::oneshot;
+
+const MAX_REQUESTS: usize = 1_000;
+/// A batch takes no more requests once it has this size.
+const MAX_BYTES: usize = 4 << 20;
+
+#[derive(Debug)]
+struct Pending<T, R> {
+    request: T,
+    bytes: usize,
+    reply: oneshot::Sender<Result<R>>,
+}
+
+type Queues<T, R> = HashMap<Namespace, Vec<Pending<T, R>>>;
+
+/// The waiting requests. A namespace has an entry exactly while a task is sending for it.
+#[derive(Debug)]
+pub struct Batcher<T, R>(Mutex<Queues<T, R>>);
+
+impl<T, R> Default for Batcher<T, R> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<T, R> Batcher<T, R> {
+    fn queues(&self) -> MutexGuard<'_, Queues<T, R>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
+    /// Submits a request. `send` returns one result per request, and may be used for other callers' requests too.
+    pub async fn submit<F>(
+        self: &Arc<Self>,
+        namespace: Namespace,
+        request: T,
+        bytes: usize,
+        send: impl Fn(Vec<T>) -> F + Send + 'static,
+    ) -> Result<R>
+    where
+        F: Future<Output = Vec<Result<R>>> + Send,
+    {
+        let ((reply, result), mut is_first) = (oneshot::channel(), false);
+        self.queues()
+            .entry(namespace.clone())
+            .or_insert_with(|| {
+                is_first = true;
+                Vec::new()
+            })
+            .push(Pending { request, bytes, reply });
+        if is_first {
+            let mut sender = Sender { batcher: Arc::clone(self), namespace: Some(namespace) };
+            // A task of its own, so that a caller who stops waiting does not fail the others.
+            tokio::spawn(async move {
+                while let Some(batch) = sender.next_batch() {
+                    let (requests, replies): (_, Vec<_>) =
+                        batch.into_iter().map(|pending| (pending.request, pending.reply)).unzip();
+                    let call = send(requests);
+                    for (reply, result) in replies.into_iter().zip(call.await) {
+                        let _ = reply.send(result);
+                    }
+                    // Lets the callers that were just answered join the next batch.
+                    tokio::task::yield_now().await;
+                }
+            });
+        }
+        result.await.map_err(|_| Error::outcome_unknown("the ledger", "the call was dropped"))?
+    }
+}
+
+struct Sender<T, R> {
+    batcher: Arc<Batcher<T, R>>,
+    /// `None` once the entry is removed.
+    namespace: Option<Namespace>,
+}
+
+impl<T, R> Sender<T, R> {
+    fn next_batch(&mut self) -> Option<Vec<Pending<T, R>>> {
+        let mut queues = self.batcher.queues();
+        let waiting = queues.get_mut(self.namespace.as_ref()?)?;
+        if waiting.is_empty() {
+            queues.remove(&self.namespace.take()?);
+            return None;
+        }
+        let mut total = 0;
+        let count = waiting
+            .iter()
+            .take(MAX_REQUESTS)
+            .take_while(|pending| {
+                total += pending.bytes;
+                total - pending.bytes < MAX_BYTES
+            })
+            .count();
+        Some(waiting.drain(..count).collect())
+    }
+}
+
+/// After a panic or a runtime shutdown, the next request starts a new task.
+impl<T, R> Drop for Sender<T, R> {
+    fn drop(&mut self) {
+        if let Some(namespace) = &self.namespace {
+            self.batcher.queues().remove(namespace);
+        }
+    }
+}

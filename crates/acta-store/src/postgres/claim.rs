@@ -1,0 +1,156 @@
+//! Claiming.
+
+use acta_core::store::{Claim, ClaimAnswer, ClaimOutcome, SettleAnswer, Wave};
+use acta_core::{Clock, Name, Result, Span};
+use tokio_postgres::Row;
+
+use super::codec::get;
+use super::connection::Param;
+use super::session::{Session, params, statement};
+use super::settle::SettleParams;
+use super::transaction::with_rules;
+use super::{PostgresStore, codec};
+
+struct ClaimParams<'c> {
+    claim: &'c Claim,
+    queue: String,
+    robot: &'c str,
+    count: i32,
+    lease: Option<i64>,
+    names: Option<Vec<&'c str>>,
+    admits: bool,
+    now: Option<i64>,
+}
+
+impl<'c> ClaimParams<'c> {
+    fn new(claim: &'c Claim, admits: bool, now: Option<i64>) -> Self {
+        let (count, lease) = (i32::try_from(claim.count).unwrap_or(i32::MAX), claim.lease.map(Span::as_millis));
+        let names = claim.names.as_ref().map(|names| names.iter().map(Name::as_str).collect());
+        Self {
+            claim,
+            queue: claim.namespace.to_string(),
+            robot: claim.robot.as_str(),
+            count,
+            lease,
+            names,
+            admits,
+            now,
+        }
+    }
+
+    fn params(&self) -> Vec<Param<'_>> {
+        params![
+            self.queue => TEXT, self.robot => TEXT, self.count => INT4, self.lease => INT8, self.names => TEXT_ARRAY,
+            self.admits => BOOL, self.now => INT8,
+        ]
+        .to_vec()
+    }
+
+    fn result(&self, rows: &[Row]) -> Result<ClaimAnswer> {
+        // After a settle, an empty claim is one row without a job.
+        let outcome = match rows.first().map(|row| get::<Option<i64>>(row, 0)).transpose()?.flatten() {
+            Some(_) => ClaimOutcome::Claimed(codec::in_claim_order(codec::claimed(rows, &self.claim.robot)?)),
+            None => ClaimOutcome::Nothing(None),
+        };
+        Ok(ClaimAnswer { outcome, trace: None })
+    }
+}
+
+impl PostgresStore {
+    async fn claim_jobs(&self, claim: &Claim) -> Result<ClaimAnswer> {
+        let call = ClaimParams::new(claim, true, self.given_now());
+        call.result(&self.db.all(Some(claim.namespace.family()), statement!("claim"), &call.params()).await?)
+    }
+
+    /// Claims, after settling `wave` in the same transaction. Only a trace or an expected id takes more than one round trip.
+    pub(super) async fn settle_and_claim(
+        &self,
+        wave: Option<&Wave>,
+        claim: &Claim,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        let now = self.given_now();
+        if claim.trace || claim.expect.is_some() {
+            let mut randoms = self.randoms().await;
+            let values = wave.and_then(|wave| randoms.peek(wave.settlements.len(), u64::cast_signed));
+            let (clock, wave, claim) = (self.clock.clone(), wave.cloned(), claim.clone());
+            let ((settled, used), claimed) = self
+                .write(move |session| {
+                    let settle = wave.as_ref().map(|wave| SettleParams::new(wave, values, now, true));
+                    let settled = settle
+                        .map(|settle| settle.results(&session.all(statement!("settle"), &settle.params())?))
+                        .transpose()?;
+                    Ok((
+                        settled.unwrap_or_default(),
+                        claim_inspected(
+                            session,
+                            clock.as_deref(),
+                            &ClaimParams::new(&claim, false, now),
+                            wave.is_none(),
+                        )?,
+                    ))
+                })
+                .await?;
+            randoms.take(used);
+            return Ok((settled, claimed));
+        }
+        let Some(wave) = wave else { return Ok((Vec::new(), self.claim_jobs(claim).await?)) };
+        let call = ClaimParams::new(claim, false, now);
+        let (settled, rows) = self.settle_wave(wave, &call.params()[1..5]).await?;
+        Ok((settled, call.result(&rows)?))
+    }
+
+    /// Adds to an answer of nothing why there is nothing, where that was asked for.
+    ///
+    /// Most claims find something, so the reason is looked for behind them. If there is a candidate by then, it is claimed:
+    /// somebody may have had hold of it when the claim came by.
+    pub(super) async fn with_reason(&self, mut answer: ClaimAnswer, claim: Claim) -> Result<ClaimAnswer> {
+        const TRIES: usize = 3;
+        if !claim.why {
+            return Ok(answer);
+        }
+        for _ in 0..TRIES {
+            if answer.outcome != ClaimOutcome::Nothing(None) {
+                return Ok(answer);
+            }
+            let asked = claim.clone();
+            let found = self.look(&claim.namespace, move |rules| {
+                Ok((rules.is_candidate_there(&asked)?, rules.why_nothing(&asked)?))
+            });
+            match found.await? {
+                None => return Ok(ClaimAnswer::no_such_queue(&claim)),
+                Some((true, _)) => answer = self.claim_jobs(&claim).await?,
+                Some((false, why)) => answer.outcome = ClaimOutcome::Nothing(Some(why)),
+            }
+        }
+        Ok(answer)
+    }
+}
+
+/// A claim that is traced, or that is undone unless it takes the expected job.
+fn claim_inspected(
+    session: &Session,
+    clock: Option<&dyn Clock>,
+    call: &ClaimParams<'_>,
+    admits: bool,
+) -> Result<ClaimAnswer> {
+    let claim = call.claim;
+    let Some((ns, _)) = session.namespace(&claim.namespace)? else { return Ok(ClaimAnswer::no_such_queue(claim)) };
+    let recovered: Vec<i64> =
+        get(&session.one(statement!("recover"), params![call.queue => TEXT, admits => BOOL, call.now => INT8])?, 0)?;
+    let recovered: Vec<u64> = recovered.into_iter().map(i64::cast_unsigned).collect();
+    let recovered = with_rules(session, clock, &claim.namespace, |rules| rules.states(&recovered))?.unwrap_or_default();
+    // One at a time: a claim that is about to be undone must not hide the head from the one that expects it.
+    session.all(statement!("lock_claims"), params![ns => INT4])?;
+    session.command("SAVEPOINT claim")?;
+    let mut outcome = call.result(&session.all(statement!("claim"), &call.params())?)?.outcome;
+    let found =
+        if let ClaimOutcome::Claimed(jobs) = &outcome { jobs.first().map(|job| job.identity.id.clone()) } else { None };
+    if let Some(expected) = claim.expect.clone().filter(|_| claim.expect != found) {
+        session.command("ROLLBACK TO claim")?;
+        outcome = ClaimOutcome::Mismatch { expected, found };
+    }
+    let trace = with_rules(session, clock, &claim.namespace, |rules| {
+        claim.trace.then(|| rules.trace(recovered, claim, &outcome)).transpose()
+    })?;
+    Ok(ClaimAnswer { outcome, trace: trace.flatten() })
+}

@@ -1,0 +1,103 @@
+//! Heartbeats, and the starts, progress texts and steps of running jobs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use acta_core::store::{Beat, Claimant, Heartbeats, News, Report};
+use acta_core::{Error, JobId, Result, Span, Timestamp};
+use tokio_postgres::Row;
+
+use super::PostgresStore;
+use super::claimants::{Claimants, refusal};
+use super::codec::get;
+use super::connection::Connections;
+use super::session::{column, params, statement};
+
+/// A heartbeat never waits for a row lock. It asks again this often, with this pause.
+const BUSY_TRIES: usize = 400;
+const BUSY_PAUSE: Duration = Duration::from_millis(5);
+
+fn refused(row: &Row, id: &JobId, claimant: &Claimant) -> Result<Error> {
+    Ok(refusal(get(row, 0)?, id, claimant, get(row, 1)?, get(row, 2)?, get(row, 3)?))
+}
+
+impl PostgresStore {
+    pub(super) async fn beat(&self, beats: &Heartbeats) -> Result<Vec<Result<Beat>>> {
+        let worker = beats
+            .worker
+            .as_ref()
+            .map(super::vitals::told)
+            .transpose()
+            .map_err(|error| self.db.unreadable("a worker", error))?;
+        let sql = if worker.is_some() { statement!("heartbeat_of") } else { statement!("heartbeat") };
+        let (lease, now) = (beats.lease.map(Span::as_millis), self.given_now());
+        let mut results = vec![None; beats.beats.len()];
+        for _ in 0..BUSY_TRIES {
+            let open: Vec<_> = beats.beats.iter().zip(&mut results).filter(|(_, result)| result.is_none()).collect();
+            let claimants = Claimants::new(&beats.namespace, open.iter().map(|((id, claimant), _)| (id, claimant)));
+            let rows =
+                self.db.all(None, sql, &claimants.params(params![lease => INT8, now => INT8, worker => TEXT])).await?;
+            for (row, ((id, claimant), result)) in rows.iter().zip(open) {
+                *result = match get(row, 0)? {
+                    Some("busy") => None,
+                    Some(_) => Some(Err(refused(row, id, claimant)?)),
+                    None => Some(Ok(Beat {
+                        lease_expires_at: Timestamp::from_millis(get(row, 4)?),
+                        cancel_requested: get(row, 5)?,
+                    })),
+                };
+            }
+            if results.iter().all(Option::is_some) {
+                return Ok(results.into_iter().flatten().collect());
+            }
+            tokio::time::sleep(BUSY_PAUSE).await;
+        }
+        Err(super::fault::unavailable(self.db.place(), "another transaction keeps a job's row locked".into()))
+    }
+
+    /// Concurrent reports to one queue share a round trip.
+    pub(super) async fn report_on(&self, report: Report) -> Result<()> {
+        let (db, clock, bytes) = (Arc::clone(&self.db), self.clock.clone(), text_of(&report).map_or(0, str::len));
+        let send =
+            move |reports| send_reports(Arc::clone(&db), clock.as_ref().map(|clock| clock.now().as_millis()), reports);
+        self.reports.submit(report.namespace.clone(), report, bytes, send).await
+    }
+}
+
+fn text_of(report: &Report) -> Option<&str> {
+    match &report.news {
+        News::Started => None,
+        News::Progress(text) => Some(text),
+        News::Step { value, .. } => Some(value.as_str()),
+    }
+}
+
+async fn send_reports(db: Arc<Connections>, now: Option<i64>, reports: Vec<Report>) -> Vec<Result<()>> {
+    let mut results = Vec::with_capacity(reports.len());
+    while let rest @ [_, ..] = &reports[results.len()..] {
+        let mut seen = std::collections::HashSet::new();
+        let distinct = &rest[..rest.iter().take_while(|report| seen.insert(&report.id)).count()];
+        results
+            .extend(send_distinct(&db, now, distinct).await.unwrap_or_else(|error| vec![Err(error); distinct.len()]));
+    }
+    results
+}
+
+async fn send_distinct(db: &Connections, now: Option<i64>, reports: &[Report]) -> Result<Vec<Result<()>>> {
+    let claimants = Claimants::new(&reports[0].namespace, reports.iter().map(|report| (&report.id, &report.claimant)));
+    let names = column(reports, |report| if let News::Step { name, .. } = &report.news { Some(name) } else { None });
+    let texts = column(reports, |report| Some(text_of(report)?.replace('\0', "\u{fffd}")));
+    let mut results = vec![Ok(()); reports.len()];
+    for row in db
+        .all(
+            None,
+            statement!("report"),
+            &claimants.params(params![names => TEXT_ARRAY, texts => TEXT_ARRAY, now => INT8]),
+        )
+        .await?
+    {
+        let index = usize::try_from(get::<i64>(&row, 4)? - 1).unwrap_or_default();
+        results[index] = Err(refused(&row, &reports[index].id, &reports[index].claimant)?);
+    }
+    Ok(results)
+}

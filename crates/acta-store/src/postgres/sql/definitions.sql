@@ -1,0 +1,62 @@
+-- Names that build.rs substitutes for {NAME} in the functions and queries. The model test holds them to acta-core.
+
+-- standing.state
+\set BLOCKED              0
+\set READY                1
+\set SCHEDULED            2
+\set CLAIMED              3
+\set RUNNING              4
+\set WAITING              5
+\set SUCCEEDED            6
+\set FAILED               7
+\set CANCELLED            8
+
+-- standing.flags. FRESH: ready since its enqueue, and so at or above its watermark.
+\set PAUSED               1
+\set LANE_PAUSED          2
+\set CANCEL_REQUESTED     4
+\set NOT_RETRYABLE        8
+\set BUSINESS             16
+\set HAS_DETAILS          32
+\set KEY_KEPT             64
+\set KEY_WHILE_LIVE       128
+\set FRESH                256
+
+-- Outcomes of a settlement.
+\set SUCCESS              0
+\set SYSTEM_FAILURE       1
+\set BUSINESS_FAILURE     2
+\set WAIT                 3
+\set SNOOZE               4
+\set RELEASE              5
+\set CANCEL               6
+
+-- Defaults and bounds. Times are in milliseconds.
+\set DEFAULT_PRIORITY     50
+\set DEFAULT_BACKOFF      '{"initial":"1s","max":"5m"}'
+\set RETENTION            2592000000
+\set KEY_RETENTION        7776000000
+\set MAX_LOST_LEASES      5
+\set MAX_DUE              1000
+\set MAX_STEPS            10000
+\set MAX_TIME             253402128000000
+\set LEDGER_LOCK          1633907809
+\set RECORD_LOCK          1633907810
+\set CLAIM_LOCK           1633907811
+
+-- Conditions on a row `s` of acta.standing. Those from IS_FRESH on repeat the predicate of an index.
+\set IS_HELD              s.state IN ({CLAIMED}, {RUNNING})
+\set IS_PAUSED            (s.flags & ({PAUSED} | {LANE_PAUSED}) <> 0)
+\set IS_EXPIRED           ((s.fence = 0 AND s.expires_at <= now_ms) IS TRUE)
+\set IS_CANDIDATE         (s.state = {READY} AND NOT {IS_PAUSED} AND NOT {IS_EXPIRED})
+\set SCAN_FLAGS           s.flags & ({PAUSED} | {LANE_PAUSED} | {FRESH})
+\set IS_FRESH             (s.state = {READY} AND {SCAN_FLAGS} = {FRESH})
+\set IS_PROMOTED          (s.state = {READY} AND {SCAN_FLAGS} = 0 AND s.limit_key IS NULL)
+\set IS_PARKED            (s.state = {READY} AND {SCAN_FLAGS} = 0 AND s.limit_key IS NOT NULL)
+\set IS_SUSPENDED         (s.state IN ({READY}, {SCHEDULED}, {WAITING}) AND ({IS_PAUSED} OR (s.state = {WAITING} AND s.wait_until IS NULL)))
+\set HOLDS_SLOT           ({IS_HELD} AND s.limit_key IS NOT NULL)
+
+-- Settings of entry points. A queue's statistics are always stale, so plans must not depend on them. Bitmap scans would
+-- not mark dead index entries.
+\set STABLE_PLANS         SET search_path = acta, pg_temp SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET jit = off
+\set INDEX_PLANS          {STABLE_PLANS} SET enable_bitmapscan = off SET enable_hashjoin = off SET enable_mergejoin = off

@@ -1,0 +1,62 @@
+-- What time alone changes: delays and waits that end, leases and jobs that expire.
+
+-- Moves the jobs that became due from `since` on, and returns them in order. It never waits for a lock.
+CREATE OR REPLACE FUNCTION acta._recover(space acta.namespaces, since bigint, now_ms bigint) RETURNS bigint[]
+LANGUAGE plpgsql AS $$
+DECLARE
+    max_lost bigint := coalesce((space.policy ->> 'maxLostLeases')::bigint, {MAX_LOST_LEASES});
+    moves acta.transition[];
+    timed_out bigint[];
+BEGIN
+    moves := ARRAY(
+        SELECT ROW(NULL, s.ctid, s.job, s.lane, s.flags, s.state,
+                   CASE WHEN e.code IS NULL THEN {READY} WHEN e.code = 'cancelled' THEN {CANCELLED} ELSE {FAILED} END,
+                   false, NULL, false, NULL, s.fence, s.claimed_by,
+                   CASE WHEN s.state = {WAITING} THEN 'wait-timed-out' ELSE nullif(e.code, 'lease-lost') END, NULL,
+                   acta._system_exception(e.code, CASE e.code WHEN 'expired' THEN 'not claimed before it expired'
+                                                              WHEN 'cancelled' THEN 'cancelled; its holder''s lease lapsed'
+                                                              ELSE 'lease lost ' || s.lost_leases + 1 || ' times' END),
+                   NULL)::acta.transition
+        FROM acta.standing s CROSS JOIN LATERAL (SELECT CASE
+            WHEN {IS_EXPIRED} THEN 'expired'
+            WHEN {IS_HELD} AND s.flags & {CANCEL_REQUESTED} <> 0 THEN 'cancelled'
+            WHEN {IS_HELD} AND s.lost_leases >= max_lost THEN 'lease-lost' END AS code) e
+        WHERE s.ns = space.ns AND s.due_at BETWEEN since AND now_ms AND s.arriving IS NULL
+          -- Under a pause, only a cancel request ends an expired lease.
+          AND (NOT {IS_HELD} OR e.code = 'cancelled' OR NOT (space.paused OR s.flags & {LANE_PAUSED} <> 0))
+          AND (e.code IS NULL OR acta._try_lock_to_end(s))
+        ORDER BY s.due_at, s.place LIMIT {MAX_DUE}
+        FOR UPDATE OF s SKIP LOCKED);
+    IF cardinality(moves) = 0 THEN
+        RETURN '{}';
+    END IF;
+    PERFORM acta._apply(space, moves, now_ms);
+    timed_out := ARRAY(SELECT m.job FROM unnest(moves) m WHERE m.from_state = {WAITING});
+    IF timed_out <> '{}' THEN
+        PERFORM acta._keep_wait(d.job, d.wait, NULL) FROM acta.details d WHERE d.job = ANY (timed_out) AND d.wait IS NOT NULL;
+        UPDATE acta.details d SET wait = NULL WHERE d.job = ANY (timed_out);
+        PERFORM acta._drop_empty_details(timed_out);
+    END IF;
+    RETURN ARRAY(SELECT m.job FROM unnest(moves) m);
+END $$;
+
+-- Locks the key and the lane that ending this job changes, if that needs no waiting.
+CREATE OR REPLACE FUNCTION acta._try_lock_to_end(s acta.standing) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    freed text := (SELECT j.dedup_key FROM acta.jobs j WHERE j.job = s.job AND s.flags & {KEY_WHILE_LIVE} <> 0);
+BEGIN
+    RETURN (EXISTS (SELECT FROM acta.keys k WHERE k.ns = s.ns AND k.key = freed FOR UPDATE SKIP LOCKED)
+            OR NOT EXISTS (SELECT FROM acta.keys k WHERE k.ns = s.ns AND k.key = freed))
+       AND (s.lane IS NULL OR EXISTS (SELECT FROM acta.lanes l WHERE l.lane = s.lane FOR UPDATE SKIP LOCKED));
+END $$;
+
+-- Recovers a whole queue without claiming. `admits` is as for acta._claim.
+CREATE OR REPLACE FUNCTION acta._recover_queue(queue text, admits boolean, now_ms bigint) RETURNS bigint[]
+LANGUAGE plpgsql {INDEX_PLANS} AS $$
+DECLARE
+    space namespaces := _open(queue);
+BEGIN
+    PERFORM _admit(space.ns, now_ms) WHERE admits;
+    RETURN _recover(space, 0, _now(now_ms));
+END $$;

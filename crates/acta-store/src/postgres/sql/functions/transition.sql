@@ -1,0 +1,137 @@
+-- Writes what settles and recoveries have decided. Every way in which these end a job goes through here.
+
+-- Applies transitions, with their details, history, counters, retention, keys and lanes. The caller has locked the rows,
+-- and the lanes and keys of the jobs that end.
+CREATE OR REPLACE FUNCTION acta._apply(space acta.namespaces, moves acta.transition[], now_ms bigint) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    needs record;
+BEGIN
+    WITH moved AS (
+        UPDATE acta.standing s
+        SET state = m.to_state, lease_expires_at = NULL,
+            attempts = greatest(s.attempts - m.refund::integer, 0),
+            lost_leases = CASE WHEN m.digest IS NULL THEN s.lost_leases + ({IS_HELD})::integer ELSE 0 END,
+            run_at = CASE WHEN m.event IN ('retried', 'snoozed') THEN m.due_at ELSE s.run_at END,
+            wait_until = CASE WHEN m.to_state = {WAITING} THEN m.due_at END,
+            due_at = CASE WHEN s.fence = 0 AND m.to_state = {READY} THEN s.expires_at ELSE m.due_at END,
+            settled = coalesce(m.digest << 4 | m.to_state, s.settled),
+            settled_run_at = CASE WHEN m.digest IS NULL THEN s.settled_run_at ELSE m.due_at END,
+            finished_at = CASE WHEN m.to_state >= {SUCCEEDED} THEN now_ms END,
+            prune_at = CASE WHEN m.to_state >= {SUCCEEDED}
+                            THEN least(now_ms + coalesce(s.retention_ms, space.retention_ms, {RETENTION}), {MAX_TIME}) END,
+            lane = CASE WHEN m.to_state < {SUCCEEDED} THEN s.lane END,
+            flags = s.flags & ~({FRESH} | CASE WHEN m.to_state >= {SUCCEEDED} THEN {PAUSED} | {LANE_PAUSED} | {CANCEL_REQUESTED} ELSE 0 END)
+                    | CASE WHEN m.business THEN {BUSINESS} ELSE 0 END
+                    | CASE WHEN coalesce(m.output, m.exception, m.signal) IS NULL THEN 0 ELSE {HAS_DETAILS} END
+        FROM unnest(moves) m WHERE s.ctid = m.at
+    )
+    SELECT array_agg(m.from_state) AS sources, array_agg(m.to_state + {BUSINESS} * m.business::integer) AS targets,
+           bool_or(coalesce(m.output, m.exception, m.signal) IS NOT NULL) AS details,
+           bool_or(m.event IS NOT NULL OR m.digest IS NULL) AS history,
+           bool_or(m.to_state >= {SUCCEEDED} AND m.lane IS NOT NULL) AS lanes,
+           array_agg(m.job) FILTER (WHERE m.to_state >= {SUCCEEDED} AND m.flags & {KEY_WHILE_LIVE} <> 0) AS keys,
+           array_agg(m.job) FILTER (WHERE m.to_state = {SUCCEEDED} AND m.output IS NULL AND m.flags & {HAS_DETAILS} <> 0) AS cleared
+    INTO needs FROM unnest(moves) m;
+    PERFORM acta._count(space.ns, now_ms, needs.sources, needs.targets);
+    IF needs.details THEN
+        INSERT INTO acta.details AS d (job, output, exception, wait)
+        SELECT m.job, m.output, m.exception, m.signal FROM unnest(moves) m WHERE coalesce(m.output, m.exception, m.signal) IS NOT NULL
+        ON CONFLICT (job) DO UPDATE
+        SET output = excluded.output, wait = excluded.wait,
+            exception = CASE WHEN excluded.wait IS NULL THEN excluded.exception ELSE d.exception END;
+    END IF;
+    IF needs.cleared IS NOT NULL THEN
+        UPDATE acta.details d SET exception = NULL WHERE d.job = ANY (needs.cleared) AND d.exception IS NOT NULL;
+        PERFORM acta._drop_empty_details(needs.cleared);
+    END IF;
+    IF needs.history THEN
+        INSERT INTO acta.events (ns, job, at, kind, fence, actor, run_at, exception)
+        SELECT space.ns, m.job, now_ms, e.* FROM unnest(moves) m CROSS JOIN LATERAL (
+            SELECT m.event, m.fence, m.holder, CASE WHEN m.to_state = {SCHEDULED} THEN m.due_at END, m.exception WHERE m.digest IS NOT NULL
+            UNION ALL
+            SELECT 'lease-lost', m.fence, m.holder, NULL, NULL WHERE m.digest IS NULL AND m.from_state IN ({CLAIMED}, {RUNNING})
+            UNION ALL
+            SELECT m.event, NULL, NULL, NULL, NULL WHERE m.digest IS NULL) e
+        WHERE e.event IS NOT NULL;
+    END IF;
+    IF needs.keys IS NOT NULL THEN
+        DELETE FROM acta.keys k WHERE k.ctid = ANY (ARRAY(
+            SELECT (SELECT o.ctid FROM acta.keys o WHERE o.ns = space.ns AND o.key = j.dedup_key AND o.id = j.id)
+            FROM acta.jobs j WHERE j.job = ANY (needs.keys)));
+    END IF;
+    IF needs.lanes THEN
+        PERFORM acta._leave_lanes(space.ns, moves, now_ms);
+    END IF;
+END $$;
+
+-- Takes the jobs that ended out of their lanes, and promotes the next member where a head ended.
+CREATE OR REPLACE FUNCTION acta._leave_lanes(of_ns integer, moves acta.transition[], now_ms bigint) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    states smallint[];
+    emptied bigint[];
+BEGIN
+    WITH shrunk AS (
+        UPDATE acta.lanes l SET live = l.live - e.ended
+        FROM (SELECT (SELECT o.ctid FROM acta.lanes o WHERE o.lane = m.lane) AS at, count(*) AS ended,
+                     bool_or(m.from_state <> {BLOCKED}) AS lost_head
+              FROM unnest(moves) m WHERE m.to_state >= {SUCCEEDED} AND m.lane IS NOT NULL GROUP BY m.lane) e
+        WHERE l.ctid = e.at
+        RETURNING l.lane, l.live, l.paused, e.lost_head
+    ), promoted AS (
+        UPDATE acta.standing s
+        SET state = CASE WHEN s.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END,
+            due_at = least(CASE WHEN s.run_at > now_ms THEN s.run_at END, s.due_at),
+            flags = s.flags | CASE WHEN l.paused THEN {LANE_PAUSED} ELSE 0 END
+        FROM shrunk l CROSS JOIN LATERAL (
+            SELECT o.ctid AS at FROM acta.standing o WHERE o.lane = l.lane AND o.state = {BLOCKED} ORDER BY o.place LIMIT 1) n
+        WHERE l.lost_head AND s.ctid = n.at
+        RETURNING s.state
+    )
+    SELECT ARRAY(SELECT p.state FROM promoted p), ARRAY(SELECT l.lane FROM shrunk l WHERE l.live = 0 AND NOT l.paused)
+    INTO states, emptied;
+    PERFORM acta._count(of_ns, now_ms, array_fill({BLOCKED}, ARRAY[cardinality(states)]), states);
+    IF emptied <> '{}' THEN
+        DELETE FROM acta.lanes l WHERE l.lane = ANY (emptied);
+    END IF;
+END $$;
+
+-- Records that jobs left the counters in `sources` and entered those in `targets`. A counter is a state, plus the
+-- flag of a business exception.
+CREATE OR REPLACE FUNCTION acta._count(of_ns integer, now_ms bigint, sources integer[], targets integer[]) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    deltas integer[] := array_fill(0, ARRAY[{FAILED} + {BUSINESS} + 1]);
+    counter integer;
+BEGIN
+    IF sources <> targets THEN
+        FOREACH counter IN ARRAY ARRAY[{BLOCKED}, {READY}, {SCHEDULED}, {CLAIMED}, {RUNNING}, {WAITING}, {SUCCEEDED}, {FAILED},
+                                       {CANCELLED}, {FAILED} + {BUSINESS}] LOOP
+            deltas[counter + 1] := cardinality(array_positions(targets, counter)) - cardinality(array_positions(sources, counter));
+        END LOOP;
+        INSERT INTO acta.changes (ns, at, amounts) VALUES (of_ns, now_ms, deltas);
+    END IF;
+END $$;
+
+CREATE OR REPLACE FUNCTION acta._drop_empty_details(of_jobs bigint[]) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    WITH dropped AS (
+        DELETE FROM acta.details d
+        WHERE d.job = ANY (of_jobs) AND num_nonnulls(d.wait, d.progress, d.started_at, d.output, d.exception) = 0
+        RETURNING d.job)
+    UPDATE acta.standing s SET flags = s.flags & ~{HAS_DETAILS} WHERE s.job = ANY (ARRAY(SELECT d.job FROM dropped d));
+END $$;
+
+CREATE OR REPLACE FUNCTION acta._system_exception(code text, message text) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$ SELECT '{"kind":"system","message":"' || message || '","code":"' || code || '"}' $$;
+
+-- Keeps what a wait came to as the job's next `wait:<n>` step.
+CREATE OR REPLACE FUNCTION acta._keep_wait(of_job bigint, signal_name text, came text) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO acta.steps (job, name, value)
+    SELECT of_job, 'wait:' || (SELECT count(*) + 1 FROM acta.steps t WHERE t.job = of_job AND t.name LIKE 'wait:%'),
+           '{"signal":"' || signal_name || '",' || coalesce('"payload":' || came, '"timedOut":true') || '}';
+END $$;

@@ -1,0 +1,42 @@
+//! Jobs that are claimed ahead and wait for a free handler.
+//!
+//! To the worker's state machine they are running jobs, so their leases are renewed and cancel requests reach them.
+
+use std::collections::VecDeque;
+
+use acta_core::Job;
+use acta_core::worker::Ticket;
+
+pub(crate) struct Prefetched {
+    concurrency: usize,
+    /// In claim order.
+    waiting: VecDeque<Job>,
+}
+
+impl Prefetched {
+    pub(crate) fn new(concurrency: usize) -> Self {
+        Self { concurrency, waiting: VecDeque::new() }
+    }
+
+    pub(crate) fn push(&mut self, job: Job) {
+        self.waiting.push_back(job);
+    }
+
+    /// The next job to start while `running` handlers are busy.
+    pub(crate) fn next(&mut self, running: usize) -> Option<Job> {
+        self.waiting.pop_front_if(|_| running < self.concurrency)
+    }
+
+    /// Returns whether the job was waiting.
+    pub(crate) fn remove(&mut self, ticket: &Ticket) -> bool {
+        self.waiting
+            .iter()
+            .position(|job| Ticket::of(job) == *ticket)
+            .and_then(|index| self.waiting.remove(index))
+            .is_some()
+    }
+
+    pub(crate) fn remove_all(&mut self) -> impl Iterator<Item = Ticket> {
+        self.waiting.drain(..).map(|job| Ticket::of(&job))
+    }
+}
