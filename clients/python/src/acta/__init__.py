@@ -1,0 +1,31 @@
+"""Producers, robots and workers for the Acta job queue."""
+
+from ._client import Client
+from ._errors import ActaError, ApiError, BusinessException, Cancelled, JobFailed, LeaseLost, Unavailable
+from ._item import Item
+from ._job import Added, Failure, ItemOptions, Job, NewItem
+from ._queue import Queue
+from ._version import __version__
+from ._wire import FOREVER
+from ._worker import Worker
+
+__all__ = [
+    "FOREVER",
+    "ActaError",
+    "Added",
+    "ApiError",
+    "BusinessException",
+    "Cancelled",
+    "Client",
+    "Failure",
+    "Item",
+    "ItemOptions",
+    "Job",
+    "JobFailed",
+    "LeaseLost",
+    "NewItem",
+    "Queue",
+    "Unavailable",
+    "Worker",
+    "__version__",
+]

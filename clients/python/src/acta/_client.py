@@ -1,0 +1,88 @@
+"""The connection to a server, and operations on single jobs."""
+
+import os
+import ssl
+import time
+from typing import Any
+
+from typing_extensions import Self
+
+from ._errors import JobFailed
+from ._http import Http
+from ._job import Job
+from ._queue import Queue
+from ._wire import FOREVER, Duration, job_path, seconds
+
+
+class Client:
+    """A thread-safe connection to `orchestrator serve`.
+
+    `url` and `token` default to ACTA_URL and ACTA_TOKEN. Network errors are retried for `retry_for`.
+    """
+
+    def __init__(
+        self,
+        url: str | None = None,
+        token: str | None = None,
+        *,
+        retry_for: Duration = 60,
+        verify: ssl.SSLContext | bool = True,
+    ) -> None:
+        url = url or os.environ.get("ACTA_URL") or "http://127.0.0.1:7878"
+        self._http = Http(url, token or os.environ.get("ACTA_TOKEN"), seconds("retry_for", retry_for), verify)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        self._http.close()
+
+    def queue(self, name: str) -> Queue:
+        """Refer to `transactions/NAME`, `jobs/NAME` or `plain/NAME`. A bare name is a transaction queue."""
+        return Queue(self._http, name)
+
+    def job(self, job_id: str) -> Job:
+        """Read a job."""
+        return Job(self._http.request("GET", job_path(job_id)))
+
+    def result(self, job_id: str, timeout: Duration = FOREVER) -> Any:
+        """Wait for a job and return its output. Raises JobFailed or TimeoutError."""
+        deadline, pause = time.monotonic() + seconds("timeout", timeout), 0.01
+        while True:
+            job = Job(self._http.request("GET", job_path(job_id), retry_while=lambda: time.monotonic() < deadline))
+            if job.state == "succeeded":
+                return job.output
+            if job.state in ("failed", "cancelled"):
+                raise JobFailed(job)
+            remaining = deadline - time.monotonic()
+            if remaining <= 0:
+                raise TimeoutError(f"{job_id} is still {job.status}")
+            time.sleep(min(pause, remaining))
+            pause = min(pause * 1.5, 1.0)
+
+    def logs(self, job_id: str) -> str:
+        """Read a job's whole log."""
+        parts, offset = [], 0
+        while (page := self._http.request("GET", f"{job_path(job_id)}/logs", params={"offset": offset}))["text"]:
+            parts.append(page["text"])
+            offset = page["next"]
+        return "".join(parts)
+
+    def cancel(self, job_id: str, *, force: bool = False, reason: str | None = None) -> None:
+        """Cancel a job. A running one is asked to stop, or with `force` is taken from its robot."""
+        self._act(job_id, "cancel", force=force, reason=reason)
+
+    def restart(self, job_id: str, *, reason: str | None = None) -> None:
+        """Run a failed or cancelled job again."""
+        self._act(job_id, "restart", reason=reason)
+
+    def signal(self, job_id: str, name: str, payload: Any = None) -> None:
+        """Send a signal for `Item.wait_signal`."""
+        self._act(job_id, "signal", name=name, payload=payload)
+
+    def _act(self, job_id: str, action: str, **body: Any) -> None:
+        # Actions have no idempotency key, so a retry could apply one twice.
+        self._http.request("POST", f"{job_path(job_id)}/{action}", body, retry_while=lambda: False)

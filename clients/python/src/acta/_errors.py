@@ -1,0 +1,48 @@
+"""Exceptions."""
+
+from typing import Any
+
+from ._job import Job
+
+
+class BusinessException(Exception):
+    """Raise this when the item itself is at fault, so that another attempt would not help."""
+
+    def __init__(self, message: str = "", code: str | None = None, details: Any = None) -> None:
+        super().__init__(message)
+        self.code = code
+        self.details = details
+
+
+class ActaError(Exception):
+    """The base of the errors that this package raises."""
+
+
+class ApiError(ActaError):
+    """The server refused a request. `code` is for programs, such as `invalid` or `not-found`."""
+
+    def __init__(self, detail: str, status: int, code: str, field: str | None = None) -> None:
+        super().__init__(f"{field}: {detail}" if field else detail)
+        self.status = status
+        self.code = code
+        self.field = field
+
+
+class Unavailable(ActaError):
+    """The server did not answer, despite retries. The request may have been applied."""
+
+
+class LeaseLost(ActaError):
+    """The item no longer belongs to this robot. Another robot may be working on it."""
+
+
+class Cancelled(ActaError):
+    """An operator cancelled the item, or the worker's grace period has ended."""
+
+
+class JobFailed(ActaError):
+    """The job whose result was awaited failed or was cancelled."""
+
+    def __init__(self, job: Job) -> None:
+        super().__init__(f"{job.id} {job.state}" + (f": {job.failure.message}" if job.failure else ""))
+        self.job = job

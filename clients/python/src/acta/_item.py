@@ -1,0 +1,202 @@
+"""A claimed job."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from datetime import datetime, timedelta
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+from typing_extensions import Self
+
+from . import _wire
+from ._errors import ActaError, ApiError, BusinessException, Cancelled, LeaseLost
+from ._http import logger
+from ._job import Job
+from ._outcome import RELEASE, Outcome, Suspend, failure, from_exception, success
+from ._wire import Duration
+
+if TYPE_CHECKING:
+    from ._session import Session
+
+T = TypeVar("T")
+
+_MAX_PROGRESS_BYTES = 4096
+_MAX_STEP_NAME_BYTES = 200
+
+
+class Item(Job):
+    """A job that this robot has claimed. A background thread renews its lease.
+
+    `with item:` settles it: as a success with `item.output`, or as a failure if the block raises.
+    """
+
+    def __init__(self, session: Session, raw: dict[str, Any]) -> None:
+        super().__init__(raw)
+        self.fence: int = raw["fence"]
+        self.lost = False
+        self.cancel_requested = False
+        self._session = session
+        self._claimed_at = _wire.parse_time(raw["claimedAt"])
+        self._lease = (_wire.parse_time(raw["leaseExpiresAt"]) - self._claimed_at).total_seconds()
+        self._received = self._renewed = time.monotonic()
+        self._outcome: Outcome | None = None
+        self._sleeps = self._waits = 0
+
+    def __enter__(self) -> Self:
+        if self._outcome is not None:
+            raise ActaError(f"{self.id} is already settled or released; process it inside the loop that claimed it")
+        return self
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
+        if self._outcome is not None:
+            # Settled inside the block. An error cannot be recorded any more, so do not hide it.
+            return isinstance(error, LeaseLost)
+        self._conclude(error)
+        if not isinstance(error, KeyboardInterrupt):  # Closing the session releases it, without retries.
+            self._session.settle([self])
+        return isinstance(error, Exception | Suspend)
+
+    def check(self) -> None:
+        """Raise LeaseLost or Cancelled if work should stop.
+
+        Makes no request, unless heartbeats have failed for a whole lease. Then it waits for the server's answer.
+        """
+        if not self.lost and time.monotonic() - self._renewed >= self._lease and not self._session.aborting:
+            self._session.renew([self])
+        self._require_lease()
+        if self.cancel_requested:
+            raise Cancelled(f"{self.id} was cancelled")
+        if self._session.aborting:
+            raise Cancelled("the worker is shutting down")
+
+    def start(self) -> None:
+        """Show the job as running. `Queue.items` does this itself; a worker saves the request."""
+        self._report("start")
+
+    def progress(self, text: str) -> None:
+        """Call `check`, then set the progress text, cut to 4 KiB."""
+        self.check()
+        self._report("progress", text=_wire.text(text).encode()[:_MAX_PROGRESS_BYTES].decode(errors="ignore"))
+
+    def log(self, text: str) -> None:
+        """Append a line to the job's log."""
+        self._report("logs", text=_wire.text(text).removesuffix("\n") + "\n")
+
+    def step(self, name: str, work: Callable[[], T]) -> T:
+        """Call `work` and save its JSON result, or return the result that was saved under `name` before."""
+        if not 0 < len(name.encode()) <= _MAX_STEP_NAME_BYTES or not name.isprintable():
+            raise ValueError(f"invalid step name {name!r}: use 1 to {_MAX_STEP_NAME_BYTES} bytes of printable text")
+        if name.startswith(("sleep:", "wait:")):
+            raise ValueError(f"invalid step name {name!r}: the prefixes sleep: and wait: are reserved")
+        return self._step(name, work)
+
+    def sleep(self, duration: Duration) -> None:
+        """Give the item back for `duration`. Its code then runs again from the top and passes this call."""
+        self._sleeps += 1
+        until = self._step(f"sleep:{self._sleeps}", lambda: self._after("duration", duration))
+        if self._now() < _wire.parse_time(until):
+            raise Suspend({"outcome": "snooze", "until": until})
+
+    def wait_signal(self, name: str, timeout: Duration = _wire.FOREVER) -> Any:
+        """Like `sleep`, until a signal arrives. Returns its payload or raises TimeoutError."""
+        self._waits += 1
+        saved = self._steps.get(f"wait:{self._waits}")
+        if saved is None:
+            until = None if timeout == _wire.FOREVER else self._after("timeout", timeout)
+            raise Suspend({"outcome": "wait", "signal": name, "until": until})
+        if saved["signal"] != name:
+            raise ActaError(f"an earlier run waited for {saved['signal']!r} here, not {name!r}; keep waits in order")
+        if saved.get("timedOut"):
+            raise TimeoutError(f"the signal {name!r} did not arrive")
+        return saved["payload"]
+
+    def succeed(self, output: Any = None) -> None:
+        """Settle as a success now. Raises LeaseLost if the item is no longer this robot's."""
+        self._settle(success(self.output if output is None else output))
+
+    def fail(
+        self,
+        message: str,
+        *,
+        business: bool = False,
+        code: str | None = None,
+        details: Any = None,
+        retry_after: Duration | None = None,
+    ) -> None:
+        """Settle as a failure now. `retry_after` replaces the back-off."""
+        self._settle(failure(message, business, code, details, retry_after))
+
+    def release(self) -> None:
+        """Give the item back without using an attempt."""
+        self._settle(RELEASE)
+
+    def _begin(self) -> bool:
+        """Start the item, unless it was lost or cancelled since its claim."""
+        try:
+            self.check()
+            self.start()
+        except (LeaseLost, Cancelled) as error:
+            self.__exit__(None, error, None)
+            return False
+        return True
+
+    def _conclude(self, error: BaseException | None) -> None:
+        """Choose the outcome of a block or handler that has ended."""
+        if error is None:
+            try:
+                self._outcome = success(self.output)
+            except (TypeError, ValueError, RecursionError) as invalid:
+                self._conclude(ActaError(f"the output is not JSON: {invalid}"))
+        elif isinstance(error, Suspend):
+            self._outcome = error.outcome
+        elif isinstance(error, Cancelled):
+            self._outcome = RELEASE if self._session.aborting else {"outcome": "cancelled"}
+        elif isinstance(error, KeyboardInterrupt) or (self.lost and isinstance(error, LeaseLost)):
+            self._outcome = RELEASE
+        else:
+            self._outcome = from_exception(error)
+            trace = None if isinstance(error, BusinessException) else error
+            logger.warning("%s failed: %s", self.id, self._outcome["message"], exc_info=trace)
+
+    def _settle(self, outcome: Outcome) -> None:
+        if self._outcome is not None:
+            raise ActaError(f"{self.id} is already settled")
+        self._outcome = outcome
+        self._session.settle([self])
+        self._require_lease()
+
+    def _require_lease(self) -> None:
+        if self.lost:
+            raise LeaseLost(f"{self.id} no longer belongs to this robot")
+
+    def _report(self, kind: str, **body: Any) -> None:
+        try:
+            self._session.post(f"{_wire.job_path(self.id)}/{kind}", {"fence": self.fence, **body})
+        except (LeaseLost, ApiError) as error:
+            if isinstance(error, ApiError) and error.code != "not-found":
+                raise
+            if self._outcome is None:
+                self._session.lose(self, str(error))
+            raise LeaseLost(str(error)) from None
+
+    @cached_property
+    def _steps(self) -> dict[str, Any]:
+        saved = [] if self.fence == 1 else self._session.get(f"{_wire.job_path(self.id)}/steps")["items"]
+        return {step["name"]: step["value"] for step in saved}
+
+    def _step(self, name: str, work: Callable[[], T]) -> T:
+        self.check()
+        if name not in self._steps:
+            value = _wire.snapshot(work())
+            self._report("steps", name=name, value=value)
+            self._steps[name] = value
+        return cast(T, self._steps[name])
+
+    def _now(self) -> datetime:
+        """The server's time, whatever this machine's clock says."""
+        return self._claimed_at + timedelta(seconds=time.monotonic() - self._received)
+
+    def _after(self, name: str, duration: Duration) -> str:
+        return _wire.timestamp(name, self._now() + timedelta(seconds=_wire.seconds(name, duration)))

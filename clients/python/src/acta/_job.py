@@ -1,0 +1,82 @@
+"""The data that requests and responses carry."""
+
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Literal, TypedDict
+
+from ._wire import Duration
+
+# The server omits `state` where the status implies it.
+_STATE_OF_STATUS = {
+    "processing": "running",
+    "successful": "succeeded",
+    "completed": "succeeded",
+    "business-exception": "failed",
+}
+
+
+class ItemOptions(TypedDict, total=False):
+    """Settings of a new item. What is left out comes from its job definition, then from its queue."""
+
+    name: str | None
+    key: str | None
+    unique: bool
+    dedup_key: str | None
+    while_live: bool
+    lane: str | None
+    priority: int
+    run_at: datetime | Duration | None
+    expires_at: datetime | Duration | None
+    lease: Duration
+    max_attempts: int
+    retryable: bool
+    backoff: Literal["none"] | dict[Literal["initial", "max"], str]
+    traceparent: str | None
+
+
+class NewItem(ItemOptions, total=False):
+    """A payload with its settings."""
+
+    payload: Any
+
+
+@dataclass(frozen=True)
+class Added:
+    """`created` is false for a duplicate, and when a retry found that its first request had arrived."""
+
+    id: str
+    created: bool
+
+
+@dataclass(frozen=True)
+class Failure:
+    """A job's latest failure."""
+
+    kind: Literal["business", "system"]
+    message: str
+    code: str | None
+    details: Any
+
+
+class Job:
+    """A job at the time it was read. `raw` has every field that the server sent."""
+
+    def __init__(self, raw: dict[str, Any]) -> None:
+        self.raw = raw
+        self.id: str = raw["id"]
+        self.payload: Any = raw["payload"]
+        self.status: str = raw["status"]
+        self.state: str = raw.get("state") or _STATE_OF_STATUS.get(self.status, self.status)
+        self.attempts: int = raw["attempts"]
+        self.name: str | None = raw.get("name")
+        self.key: str | None = raw.get("key")
+        self.lane: str | None = raw.get("lane")
+        self.output: Any = raw.get("output")
+
+    @property
+    def failure(self) -> Failure | None:
+        raw = self.raw.get("exception")
+        return Failure(raw["kind"], raw["message"], raw.get("code"), raw.get("details")) if raw else None
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.id} {self.status}>"

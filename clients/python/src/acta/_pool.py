@@ -1,0 +1,154 @@
+"""The threads of a running worker.
+
+Each claimed item occupies a slot. The settler sends finished items as one wave and refills their slots in the same
+request. The poller long-polls for the slots that stayed empty, so a result never waits behind a poll.
+"""
+
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from queue import Empty, SimpleQueue
+
+from ._http import logger
+from ._item import Item
+from ._outcome import RELEASE
+from ._session import Session
+from ._shutdown import Shutdown
+from ._wire import FOREVER
+
+_TICK = 0.05
+# How long a finished item waits for others to join its wave.
+_LINGER = 0.001
+# How long handlers get to react to `Cancelled` after the grace period.
+_ABORT_TIMEOUT = 5.0
+# How often a worker that exits when idle checks whether it is.
+_IDLE_CHECK = 0.25
+
+
+class Pool:
+    def __init__(
+        self, session: Session, shutdown: Shutdown, call: Callable[[Item], None], concurrency: int, prefetch: int
+    ) -> None:
+        self._session = session
+        self._shutdown = shutdown
+        self._call = call
+        self._concurrency = concurrency
+        self._slots = concurrency + prefetch
+        self._changed = threading.Condition()
+        self._occupied = 0
+        self._polling = True
+        # None tells a thread to exit.
+        self._ready: SimpleQueue[Item | None] = SimpleQueue()
+        self._finished: SimpleQueue[Item | None] = SimpleQueue()
+        self._error: BaseException | None = None
+
+    def run(self, wait: float, grace: float) -> None:
+        try:
+            for number in range(self._concurrency):
+                self._spawn(f"handler-{number}", self._work)
+            self._spawn("settler", self._settle)
+            self._spawn("poller", lambda: self._poll(wait))
+            self._wait_for(lambda: self._stopping() or not self._polling, FOREVER)
+            with suppress(Empty):
+                while item := self._ready.get_nowait():
+                    self._release(item)
+            if not self._wait_for(self._drained, grace):
+                self._session.aborting = True
+                self._wait_for(self._drained, _ABORT_TIMEOUT)
+        finally:
+            self._shutdown.requested = self._session.aborting = True
+            self._finished.put(None)
+            for _ in range(self._concurrency):
+                self._ready.put(None)
+        if self._error:
+            raise self._error
+
+    def _stopping(self) -> bool:
+        return self._shutdown.requested
+
+    def _drained(self) -> bool:
+        return not self._polling and not self._occupied
+
+    def _wait_for(self, condition: Callable[[], bool], timeout: float) -> bool:
+        """Wait in short sleeps, because Ctrl+C does not interrupt a wait for a lock on Windows."""
+        deadline = time.monotonic() + timeout
+        while not condition() and time.monotonic() < deadline:
+            time.sleep(_TICK)
+        return condition()
+
+    def _spawn(self, name: str, target: Callable[[], None]) -> None:
+        def guarded() -> None:
+            try:
+                target()
+            except BaseException as error:
+                self._fail(error)
+
+        threading.Thread(target=guarded, name=f"acta-{name}", daemon=True).start()
+
+    def _fail(self, error: BaseException) -> None:
+        self._error = self._error or error
+        self._shutdown.requested = True
+
+    def _release(self, item: Item) -> None:
+        item._outcome = RELEASE
+        self._finished.put(item)
+
+    def _refill(self, freed: int, items: list[Item]) -> None:
+        with self._changed:
+            self._occupied += len(items) - freed
+            if len(items) < freed:
+                self._changed.notify()
+        for item in items:
+            if self._stopping():
+                self._release(item)
+            else:
+                self._ready.put(item)
+
+    def _poll(self, wait: float) -> None:
+        try:
+            while not self._stopping():
+                with self._changed:
+                    if not self._changed.wait_for(lambda: self._occupied < self._slots, _TICK):
+                        continue
+                    free, idle = self._slots - self._occupied, not self._occupied
+                items = self._session.claim(free, wait if idle or wait == FOREVER else _IDLE_CHECK, self._stopping)
+                if idle and not items:
+                    return
+                self._refill(0, items)
+        finally:
+            self._polling = False
+
+    def _work(self) -> None:
+        while item := self._ready.get():
+            if self._stopping():
+                self._release(item)
+                continue
+            error = None
+            try:
+                item.check()
+                self._call(item)
+            except BaseException as raised:
+                error = raised
+            if item._outcome is None:
+                item._conclude(error)
+                self._finished.put(item)
+            else:
+                if error and not item.lost:
+                    logger.error("the handler raised after it had settled %s", item.id, exc_info=error)
+                self._refill(1, [])
+
+    def _settle(self) -> None:
+        while item := self._finished.get():
+            wave, deadline = [item], time.perf_counter() + _LINGER
+            with suppress(Empty):
+                while len(wave) < self._occupied:
+                    if not (item := self._finished.get(timeout=max(deadline - time.perf_counter(), 0))):
+                        return
+                    wave.append(item)
+            claimed = []
+            try:
+                claimed = self._session.settle(wave, 0 if self._stopping() else len(wave))
+            except Exception as error:
+                self._fail(error)
+            self._refill(len(wave), claimed)

@@ -1,0 +1,97 @@
+"""Adding, listing and processing the items of one queue."""
+
+import uuid
+from collections.abc import Generator, Iterable, Iterator
+from contextlib import closing
+from datetime import datetime
+from typing import Any
+
+from typing_extensions import Unpack
+
+from ._errors import ActaError
+from ._http import Http
+from ._item import Item
+from ._job import Added, ItemOptions, Job, NewItem
+from ._session import Session
+from ._shutdown import Shutdown
+from ._wire import Duration, fields, seconds, segment
+
+# Longer than the server's own limit, so that a large batch is not sent again while it is being written.
+_ENQUEUE_TIMEOUT = 130.0
+
+
+class Queue:
+    """A queue, from `Client.queue`. Its first item creates it."""
+
+    def __init__(self, http: Http, name: str) -> None:
+        self.name = name if "/" in name else f"transactions/{name}"
+        kind, _, rest = self.name.partition("/")
+        if kind not in ("transactions", "jobs", "plain"):
+            raise ValueError(f"invalid queue {name!r}: write NAME, transactions/NAME, jobs/NAME or plain/NAME")
+        self._http = http
+        self._path = f"/queues/{kind}/{segment('queue name', rest)}"
+
+    def enqueue(self, payload: Any = None, **options: Unpack[ItemOptions]) -> Added:
+        """Add one item."""
+        return self.enqueue_many([{"payload": payload, **options}])[0]
+
+    def enqueue_many(self, items: Iterable[NewItem], *, idempotency_key: str | None = None) -> list[Added]:
+        """Add all items or none. Pass an `idempotency_key` to make repeating the whole call safe too."""
+        batch = []
+        for index, item in enumerate(items):
+            if not isinstance(item, dict):
+                raise TypeError(f"items[{index}] must be a dict such as {{'payload': ...}}")
+            if unknown := item.keys() - NewItem.__optional_keys__:
+                raise TypeError(f"items[{index}] has the unknown option {min(unknown)!r}; data belongs in 'payload'")
+            batch.append(fields(item))
+        if not batch:
+            return []
+        headers = {"Idempotency-Key": segment("key", idempotency_key or uuid.uuid4().hex)}
+        reply = self._http.request(
+            "POST", f"{self._path}/items", {"items": batch}, headers=headers, timeout=_ENQUEUE_TIMEOUT
+        )
+        return [Added(added["id"], added["created"]) for added in reply["items"]]
+
+    def find(
+        self,
+        *,
+        status: str | None = None,
+        key: str | None = None,
+        lane: str | None = None,
+        name: str | None = None,
+        since: datetime | Duration | None = None,
+        until: datetime | Duration | None = None,
+    ) -> Iterator[Job]:
+        """List matching jobs, newest first, without claiming them. Durations count back from now."""
+        params = fields({"status": status, "key": key, "lane": lane, "name": name, "since": since, "until": until})
+        while True:
+            page = self._http.request("GET", f"{self._path}/items", params={**params, "limit": 200})
+            yield from map(Job, page["items"])
+            if not page["next"]:
+                return
+            params["cursor"] = page["next"]
+
+    def items(
+        self,
+        *,
+        wait: Duration = 0,
+        wave: int = 1,
+        lease: Duration | None = None,
+        names: list[str] | None = None,
+        robot: str | None = None,
+    ) -> Generator[Item, None, None]:
+        """Claim items, `wave` at a time, until none has been available for `wait`. Process each in `with item:`.
+
+        After Ctrl+C or SIGTERM the current item finishes, the others are released, and the loop raises SystemExit(0).
+        """
+        wait = seconds("wait", wait)
+        with Shutdown() as shutdown, closing(Session(self._http, self._path, robot, lease, names)) as session:
+            while items := session.claim(wave, wait, lambda: shutdown.requested):
+                for item in items:
+                    if not shutdown.requested and item._begin():
+                        yield item
+                        if item._outcome is None and not item.lost:
+                            raise ActaError(f"{item.id} was not settled; process each item inside `with item:`")
+        if shutdown.requested:
+            # Ending normally would look like an empty queue, and an enclosing loop would start again.
+            raise SystemExit(0)

@@ -1,0 +1,186 @@
+"""One robot's claims on one queue: claiming, heartbeats and settling."""
+
+import atexit
+import os
+import socket
+import threading
+import time
+from collections.abc import Callable
+from typing import Any
+
+from ._errors import ActaError, ApiError, Unavailable
+from ._http import Http, logger
+from ._item import Item
+from ._outcome import RELEASE, failure
+from ._version import __version__
+from ._wire import Duration, fields
+
+# Windows cannot interrupt a blocked read, so the length of a long poll bounds the time that a shutdown takes.
+_LONG_POLL = 2.0
+# Heartbeats also fetch cancel requests, so they are frequent even under a long lease.
+_MAX_HEARTBEAT_INTERVAL = 5.0
+_HEARTBEAT_TIMEOUT = 10.0
+
+
+class Session:
+    def __init__(
+        self,
+        http: Http,
+        path: str,
+        robot: str | None = None,
+        lease: Duration | None = None,
+        names: list[str] | None = None,
+        concurrency: int = 1,
+    ) -> None:
+        host, pid = socket.gethostname(), os.getpid()
+        self.aborting = False
+        self._http = http
+        self._path = path
+        self._robot = robot or f"{host}-{pid}"
+        self._lease = fields({"lease": lease})
+        self._claim = {"names": names, **self._lease}
+        self._worker = {
+            "host": host,
+            "pid": pid,
+            "version": f"python-{__version__}",
+            "concurrency": concurrency,
+            "names": names,
+        }
+        self._closed = False
+        self._changed = threading.Condition()
+        self._items: set[Item] = set()
+        self._next_heartbeat = 0.0
+        self._thread = threading.Thread(target=self._send_heartbeats, name="acta-heartbeat", daemon=True)
+        self._thread.start()
+        atexit.register(self.close)
+
+    def get(self, path: str) -> Any:
+        return self._http.request("GET", path, retry_while=lambda: not self._closed)
+
+    def post(self, path: str, body: dict[str, Any], **options: Any) -> Any:
+        """By default, retry until the session closes: an outage must not fail an item or discard its result."""
+        options.setdefault("retry_while", lambda: not self._closed)
+        return self._http.request("POST", path, {"robot": self._robot, **body}, **options)
+
+    def claim(self, count: int, wait: float, stopped: Callable[[], bool] = lambda: False) -> list[Item]:
+        """Claim up to `count` items. Returns none after `wait` seconds, or once `stopped`."""
+        deadline = time.monotonic() + wait
+
+        def should_retry() -> bool:
+            return not stopped() and time.monotonic() < deadline + self._http.retry_for
+
+        while not stopped():
+            poll = min(max(deadline - time.monotonic(), 0), _LONG_POLL)
+            body = {"count": count, **self._claim, **fields({"wait": poll})}
+            try:
+                if reply := self.post(f"{self._path}/claim", body, retry_while=should_retry):
+                    return self._track(reply["items"])
+            except Unavailable:
+                if not stopped():
+                    raise
+            if time.monotonic() >= deadline:
+                break
+        return []
+
+    def settle(self, items: list[Item], claim: int = 0) -> list[Item]:
+        """Send the items' outcomes, and claim up to `claim` more in the same write."""
+        try:
+            return self._settle(items, claim)
+        except ApiError as error:
+            if error.status not in (400, 413):
+                raise
+            # One invalid outcome, such as an oversized output, makes the server refuse the whole wave.
+            if len(items) > 1:
+                return self.settle(items[::2]) + self.settle(items[1::2])
+            item = items[0]
+            logger.warning("%s failed: the server refused its outcome: %s", item.id, error)
+            business = (item._outcome or {}).get("kind") == "business"
+            item._outcome = failure(f"the server refused the outcome: {error}", business, "invalid-outcome")
+            return self._settle(items, 0)
+
+    def renew(self, items: list[Item], **options: Any) -> None:
+        """Send one heartbeat, and mark the items that were lost or cancelled."""
+        leases = [{"id": item.id, "fence": item.fence} for item in items]
+        body = {"items": leases, "worker": {**self._worker, "stopped": self._closed}, **self._lease}
+        sent = time.monotonic()
+        reply = self.post(f"{self._path}/heartbeat", body, timeout=_HEARTBEAT_TIMEOUT, **options)
+        for item, result in zip(items, reply["results"], strict=True):
+            if "fault" not in result:
+                item._renewed = sent
+                item.cancel_requested = result["cancelRequested"]
+            elif item._outcome is None:  # Otherwise its own settle may have overtaken this heartbeat.
+                self.lose(item, result["detail"])
+
+    def lose(self, item: Item, detail: str) -> None:
+        if not item.lost:
+            logger.warning("lost %s, so its outcome will not be recorded: %s", item.id, detail)
+            item.lost = True
+        with self._changed:
+            self._items.discard(item)
+
+    def close(self, *, release: bool = True) -> None:
+        """Stop the heartbeats and try once to send what is pending. With `release`, give back unfinished items."""
+        if self._closed:
+            return
+        atexit.unregister(self.close)
+        with self._changed:
+            self._closed = True
+            self._changed.notify()
+            items = [item for item in self._items if release or item._outcome]
+        self._thread.join()
+        try:
+            for item in items:
+                if item._outcome is None:
+                    item._outcome, item.lost = RELEASE, True
+            if items:
+                self.settle(items)
+            self.renew([])
+        except (ActaError, RuntimeError) as error:  # httpx raises RuntimeError once the client is closed.
+            logger.debug("could not sign off: %s", error)
+        if self._items:
+            logger.warning("%d unsettled items will run again when their leases expire", len(self._items))
+
+    def _settle(self, items: list[Item], claim: int) -> list[Item]:
+        body = {
+            "settlements": [{"id": item.id, "fence": item.fence, **(item._outcome or RELEASE)} for item in items],
+            "claim": {"count": claim, **self._claim} if claim else None,
+        }
+        reply = self.post(f"{self._path}/settle", body)
+        for item, result in zip(items, reply["results"], strict=True):
+            if "fault" in result:
+                self.lose(item, result["detail"])
+        with self._changed:
+            self._items.difference_update(items)
+        return self._track(reply.get("items", []))
+
+    def _track(self, claimed: list[dict[str, Any]]) -> list[Item]:
+        items = [Item(self, raw) for raw in claimed]
+        due = _heartbeat_due(items)
+        with self._changed:
+            self._items.update(items)
+            if due < self._next_heartbeat:
+                self._next_heartbeat = due
+                self._changed.notify()
+        return items
+
+    def _send_heartbeats(self) -> None:
+        warned = False
+        while True:
+            with self._changed:
+                while not self._closed and (remaining := self._next_heartbeat - time.monotonic()) > 0:
+                    self._changed.wait(remaining)
+                if self._closed:
+                    return
+                items = list(self._items)
+                self._next_heartbeat = _heartbeat_due(items)
+            try:
+                self.renew(items, retry_while=lambda: False)
+                warned = False
+            except Exception as error:  # The thread must survive, or every lease would expire.
+                if items and not warned:
+                    logger.warning("a heartbeat failed: %s", error)
+                    warned = True
+
+
+def _heartbeat_due(items: list[Item]) -> float:
+    return time.monotonic() + min([_MAX_HEARTBEAT_INTERVAL, *(item._lease / 3 for item in items)])

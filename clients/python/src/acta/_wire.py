@@ -1,0 +1,80 @@
+"""Conversions between Python values and the API's JSON."""
+
+import json
+import math
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+from typing import Any
+from urllib.parse import quote
+
+Duration = float | timedelta
+"""Seconds, or a timedelta."""
+
+FOREVER = math.inf
+
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+
+def encode(value: Any) -> bytes:
+    return _ENCODER.encode(value).encode(errors="backslashreplace")
+
+
+def snapshot(value: Any) -> Any:
+    """Copy a value as it will be read back. Raises TypeError or ValueError if it is not JSON."""
+    return None if value is None else json.loads(encode(value))
+
+
+def text(value: object) -> str:
+    """Escape lone surrogates, which undecodable file names contain and the server refuses."""
+    return str(value).encode(errors="backslashreplace").decode()
+
+
+def seconds(name: str, value: Duration) -> float:
+    number = value.total_seconds() if isinstance(value, timedelta) else value
+    if not isinstance(number, int | float) or not number >= 0:
+        raise ValueError(f"{name} must be a non-negative number of seconds or a timedelta, not {value!r}")
+    return number
+
+
+def duration(name: str, value: Duration) -> str:
+    if value == FOREVER:
+        raise ValueError(f"{name} must be finite")
+    return f"{math.ceil(seconds(name, value) * 1000)}ms"
+
+
+def timestamp(name: str, value: datetime | Duration) -> str:
+    """Format a time, or a duration that the server measures from its own clock."""
+    if not isinstance(value, datetime):
+        return duration(name, value)
+    if value.utcoffset() is None:
+        raise ValueError(f"{name} has no time zone; call .astimezone() on it to use the local one")
+    return value.isoformat(timespec="milliseconds")
+
+
+def parse_time(value: str) -> datetime:
+    return datetime.fromisoformat(value.replace("Z", "+00:00"))
+
+
+def fields(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Turn keyword arguments into request fields, leaving out those that are None."""
+    result = {}
+    for name, value in options.items():
+        if value is None:
+            continue
+        if name in ("lease", "retry_after", "wait"):
+            value = duration(name, value)
+        elif name in ("run_at", "expires_at", "since", "until"):
+            value = timestamp(name, value)
+        first, *rest = name.split("_")
+        result[first + "".join(map(str.title, rest))] = value
+    return result
+
+
+def segment(name: str, value: str) -> str:
+    if not isinstance(value, str) or value in ("", ".", ".."):
+        raise ValueError(f"{value!r} is not a {name}")
+    return quote(value, safe="")
+
+
+def job_path(job_id: str) -> str:
+    return f"/jobs/{segment('job id', job_id)}"

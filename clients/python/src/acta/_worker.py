@@ -1,0 +1,86 @@
+"""A worker that runs decorated handlers on threads."""
+
+import asyncio
+import inspect
+from collections.abc import Callable
+from typing import Any, TypeVar, overload
+
+from ._item import Item
+from ._pool import Pool
+from ._queue import Queue
+from ._session import Session
+from ._shutdown import Shutdown
+from ._wire import FOREVER, Duration, seconds
+
+Handler = Callable[[Item], Any]
+H = TypeVar("H", bound=Handler)
+
+_MAX_CLAIMED = 10_000
+
+
+class Worker:
+    """Runs up to `concurrency` handlers at once, and claims `prefetch` more items ahead of them."""
+
+    def __init__(
+        self,
+        queue: Queue,
+        *,
+        concurrency: int = 1,
+        prefetch: int = 0,
+        lease: Duration | None = None,
+        grace: Duration = 25,
+        robot: str | None = None,
+    ) -> None:
+        if concurrency < 1 or prefetch < 0 or concurrency + prefetch > _MAX_CLAIMED:
+            raise ValueError(f"concurrency must be 1 or more, prefetch 0 or more, and their sum at most {_MAX_CLAIMED}")
+        self._queue = queue
+        self._concurrency = concurrency
+        self._prefetch = prefetch
+        self._lease = lease
+        self._grace = seconds("grace", grace)
+        self._robot = robot
+        self._handlers: dict[str | None, Handler] = {}
+        self._shutdown = Shutdown()
+
+    @overload
+    def handler(self, name: str | None = None, /) -> Callable[[H], H]: ...
+    @overload
+    def handler(self, name: H, /) -> H: ...
+    def handler(self, name: Any = None, /) -> Any:
+        """Register a function for the jobs of a name, or without a name for all others. It returns the output."""
+        if callable(name):
+            return self.handler()(name)
+
+        def register(function: H) -> H:
+            if name in self._handlers:
+                raise ValueError(f"there is already a handler for {name or 'all jobs'}; give each its own job name")
+            self._handlers[name] = function
+            return function
+
+        return register
+
+    def run(self, *, wait: Duration = FOREVER) -> None:
+        """Work until Ctrl+C, SIGTERM or `stop`, or until there has been nothing to do for `wait`."""
+        if not self._handlers:
+            raise ValueError("the worker has no handlers; decorate a function with @worker.handler")
+        wait = seconds("wait", wait)
+        names = None if None in self._handlers else sorted(filter(None, self._handlers))
+        with self._shutdown as shutdown:
+            session = Session(self._queue._http, self._queue._path, self._robot, self._lease, names, self._concurrency)
+            try:
+                Pool(session, shutdown, self._call, self._concurrency, self._prefetch).run(wait, self._grace)
+            finally:
+                self._shutdown = Shutdown()
+                # A thread cannot be killed, so an item that is still running must not be offered to others yet.
+                session.close(release=False)
+
+    def stop(self) -> None:
+        """Begin a graceful shutdown. Safe to call from any thread and from a signal handler."""
+        self._shutdown.requested = True
+
+    def _call(self, item: Item) -> None:
+        output = (self._handlers.get(item.name) or self._handlers[None])(item)
+        if inspect.iscoroutine(output):
+            output = asyncio.run(output)
+        if output is not None:
+            item.output = output

@@ -1,0 +1,52 @@
+import os
+import uuid
+from contextlib import closing
+
+import pytest
+
+import acta
+from support import Proxy, Server
+
+
+@pytest.fixture(scope="session")
+def server(tmp_path_factory):
+    with closing(Server(tmp_path_factory.mktemp("ledger"))) as server:
+        yield server
+
+
+@pytest.fixture
+def own_server(tmp_path):
+    with closing(Server(tmp_path / "ledger")) as server:
+        yield server
+
+
+@pytest.fixture(autouse=True)
+def environment(server, monkeypatch):
+    for name in list(os.environ):
+        if name.startswith(("ACTA_", "RC_")):
+            monkeypatch.delenv(name)
+    monkeypatch.setenv("ACTA_URL", server.url)
+    monkeypatch.setenv("no_proxy", "127.0.0.1," + os.environ.get("no_proxy", os.environ.get("NO_PROXY", "")))
+
+
+@pytest.fixture
+def client():
+    with acta.Client() as client:
+        yield client
+
+
+@pytest.fixture
+def queue(client):
+    return client.queue(f"q{uuid.uuid4().hex[:12]}")
+
+
+@pytest.fixture
+def proxy(server):
+    with closing(Proxy(server.url)) as proxy:
+        yield proxy
+
+
+@pytest.fixture
+def proxied(proxy, queue):
+    with acta.Client(proxy.url) as client:
+        yield client.queue(queue.name)

@@ -1,0 +1,120 @@
+import sys
+from pathlib import Path
+
+import pytest
+from robocorp.workitems import EmptyQueue
+from robocorp.workitems._context import Context
+
+import acta
+from support import run
+
+
+@pytest.fixture
+def outputs(client, queue, monkeypatch):
+    outputs = client.queue(f"{queue.name}-out")
+    monkeypatch.setenv("RC_WORKITEM_ADAPTER", "acta.robocorp.ActaAdapter")
+    monkeypatch.setenv("ACTA_INPUT_QUEUE", queue.name)
+    monkeypatch.setenv("ACTA_OUTPUT_QUEUE", outputs.name)
+    return outputs
+
+
+@pytest.fixture
+def task(outputs, tmp_path):
+    (tmp_path / "tasks.py").write_bytes(Path(__file__).with_name("robocorp_tasks.py").read_bytes())
+    command = [sys.executable, "-m", "robocorp.tasks", "run", "tasks.py", "-t"]
+    return lambda name, **options: run(*command, name, cwd=tmp_path, **options)
+
+
+@pytest.fixture
+def context(outputs):
+    context = Context()
+    yield context
+    context.adapter._session.close()
+
+
+def emit(item, payload):
+    output = item.create_output()
+    output.payload = payload
+    output.save()
+    return output
+
+
+def test_an_unchanged_producer_and_consumer(task, queue, outputs):
+    payload = '{"amounts": [5, 5, -1, 0]}'
+    for _ in range(2):
+        task("producer", ACTA_INPUT_QUEUE="", ACTA_OUTPUT_QUEUE=queue.name, ACTA_INPUT_PAYLOAD=payload, ACTA_RUN_ID="1")
+    task("consumer")
+    system, business, *good = queue.find()
+    assert [job.status for job in good] == ["successful"] * 2
+    assert business.failure == acta.Failure("business", "negative amount", "NEGATIVE", None)
+    assert (system.failure.kind, system.failure.code) == ("system", "BANK")
+    assert "tasks.py" in system.failure.details["traceback"]
+    assert [job.payload for job in outputs.find()] == [{"booked": 5}] * 2
+
+
+@pytest.mark.parametrize(("payload", "status", "state"), [({"amounts": [1]}, 0, "succeeded"), ({}, 1, "failed")])
+def test_an_open_input_ends_as_its_task_does(task, client, queue, payload, status, state):
+    job = queue.enqueue(payload, max_attempts=1)
+    task("producer", status=status)
+    assert client.job(job.id).state == state
+
+
+def test_outputs_that_cannot_be_added_fail_the_input_and_the_task(task, client, queue):
+    job = queue.enqueue({"amounts": [1]})
+    task("producer", status=1, ACTA_OUTPUT_KEY="missing")
+    assert "ACTA_OUTPUT_KEY" in client.job(job.id).failure.message
+
+
+def test_a_rerun_in_another_order_adds_only_new_outputs(context, queue, outputs):
+    queue.enqueue(backoff="none")
+    for payloads in ("ab", "cbaa"):
+        item = context.reserve_input()
+        for payload in payloads:
+            emit(item, payload)
+        item.fail()
+    assert sorted(job.payload for job in outputs.find()) == list("aabc")
+
+
+def test_a_key_field_identifies_outputs_that_change(context, queue, outputs, monkeypatch):
+    monkeypatch.setenv("ACTA_OUTPUT_KEY", "invoice")
+    queue.enqueue(backoff="none")
+    for attempt in range(2):
+        item = context.reserve_input()
+        emit(item, {"invoice": 7, "attempt": attempt})
+        item.fail()
+    assert [(job.key, job.payload["attempt"]) for job in outputs.find()] == [("7", 0)]
+
+
+def test_outputs_are_added_before_the_input_is_settled(proxy, context, queue, monkeypatch):
+    monkeypatch.setenv("ACTA_URL", proxy.url)
+    queue.enqueue()
+    with context.reserve_input() as item:
+        emit(item, 1)
+    assert proxy.seen.index("items") < proxy.seen.index("settle")
+
+
+def test_a_lost_input_adds_no_outputs(context, client, queue, outputs):
+    queue.enqueue()
+    outputs.enqueue("earlier")
+    with pytest.raises(acta.LeaseLost), context.reserve_input() as item:
+        emit(item, 1)
+        client.cancel(item.id, force=True)
+    assert [job.payload for job in outputs.find()] == ["earlier"]
+
+
+def test_the_documented_limits(context, client, queue, outputs):
+    queue.enqueue("original")
+    with context.reserve_input() as item:
+        plain, attached = emit(item, "plain"), item.create_output()
+        attached.add_file(__file__)
+        with pytest.raises(NotImplementedError, match="no file attachments"):
+            attached.save()
+        item.payload = "changed"
+        item.save()
+    plain.payload = "late"
+    with pytest.raises(acta.ActaError, match="no longer be changed"):
+        plain.save()
+    with pytest.raises(EmptyQueue):
+        context.reserve_input()
+    assert [job.payload for job in outputs.find()] == ["plain"]
+    assert [(job.payload, job.output) for job in queue.find()] == [("original", "changed")]

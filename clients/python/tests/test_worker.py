@@ -1,0 +1,100 @@
+import signal
+import sys
+import threading
+
+import httpx
+import pytest
+
+import acta
+from support import TIMEOUT, eventually
+
+
+def test_handlers_run_concurrently_and_settles_carry_the_next_claim(queue, proxy, proxied):
+    queue.enqueue_many([{}] * 40)
+    worker, barrier, claims = acta.Worker(proxied, concurrency=4), threading.Barrier(4), set()
+
+    @worker.handler
+    def meet(item):
+        claims.add(proxy.seen.count("claim"))
+        barrier.wait(TIMEOUT)
+        return threading.current_thread().name
+
+    worker.run(wait=0)
+    outputs = [job.output for job in queue.find(status="successful")]
+    assert (len(outputs), len(set(outputs)), claims) == (40, 4, {1})
+
+
+def test_lanes_keep_their_order(queue):
+    queue.enqueue_many({"payload": n, "lane": lane} for n in range(15) for lane in "abc")
+    worker, seen = acta.Worker(queue, concurrency=4, prefetch=8), {lane: [] for lane in "abc"}
+    worker.handler(lambda item: seen[item.lane].append(item.payload))
+    worker.run(wait=0)
+    assert seen == {lane: list(range(15)) for lane in "abc"}
+
+
+def test_names_select_handlers(queue):
+    queue.enqueue_many({"name": name} for name in ("other", "explicit", "async"))
+    worker = acta.Worker(queue)
+    worker.handler("explicit")(lambda item: item.succeed(1))
+
+    @worker.handler("async")
+    async def two(item):
+        return 2
+
+    with pytest.raises(ValueError, match="already a handler"):
+        worker.handler("async")(print)
+    worker.run(wait=0)
+    assert [(job.attempts, job.output) for job in queue.find()] == [(1, 2), (1, 1), (0, None)]
+
+
+def test_a_bad_handler_fails_only_its_own_job(queue):
+    handlers = {"huge": lambda: "x" * 2**20, "object": object, "exit": sys.exit, "good": int}
+    queue.enqueue_many({"name": name, "max_attempts": 1} for name in ("good", *handlers))
+    worker = acta.Worker(queue, concurrency=5)
+    worker.handler(lambda item: handlers[item.name]())
+    worker.run(wait=0)
+    outcomes = [job.failure.code if job.failure else job.state for job in queue.find()]
+    assert outcomes == ["succeeded", "SystemExit", "ActaError", "invalid-outcome", "succeeded"]
+
+
+def test_a_signal_finishes_running_jobs_and_releases_the_others(client, queue):
+    _, prefetched = queue.enqueue_many([{}] * 2)
+    worker = acta.Worker(queue, prefetch=1, grace=TIMEOUT)
+
+    @worker.handler
+    def terminate(item):
+        signal.raise_signal(signal.SIGTERM)
+        eventually(lambda: client.job(prefetched.id).state == "ready")
+        item.check()
+
+    worker.run()
+    assert [(job.state, job.attempts) for job in queue.find()] == [("ready", 0), ("succeeded", 1)]
+
+
+def test_the_end_of_the_grace_period_releases_a_job_that_checks(queue):
+    queue.enqueue()
+    worker = acta.Worker(queue, grace=0)
+    worker.handler(lambda item: worker.stop() or eventually(item.check))
+    worker.run()
+    assert [(job.state, job.attempts) for job in queue.find()] == [("ready", 0)]
+
+
+def test_a_stuck_handler_keeps_its_lease_and_does_not_block_shutdown(queue, monkeypatch):
+    monkeypatch.setattr("acta._pool._ABORT_TIMEOUT", 0)
+    queue.enqueue()
+    worker, done = acta.Worker(queue, grace=0), threading.Event()
+    worker.handler(lambda _: worker.stop() or done.wait(TIMEOUT))
+    worker.run()
+    assert [job.state for job in queue.find()] == ["claimed"]
+    done.set()
+
+
+def test_a_worker_is_listed_while_it_runs(server, client, queue):
+    def listed():
+        return "listed-robot" in httpx.get(f"{server.url}/workers", timeout=TIMEOUT).text
+
+    job, worker = queue.enqueue(), acta.Worker(queue, robot="listed-robot")
+    worker.handler(lambda _: eventually(listed))
+    worker.run(wait=0)
+    assert client.result(job.id, timeout=0) is True
+    eventually(lambda: not listed())
