@@ -13,7 +13,7 @@ ensure_python_client() {
             python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 10))'
         say "preparing the Python client"
         python3 -m venv --clear "$python_client" &&
-            "$python_client/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile \
+            "$python_client/bin/python" -m pip install --quiet --disable-pip-version-check \
                 --editable './clients/python[robocorp,dev]' &&
             echo "$wanted" >"$python_client/installed"
     fi
