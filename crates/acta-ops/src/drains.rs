@@ -130,6 +130,17 @@ pub async fn remaining(ledger: &Ledger, queue: &Namespace) -> Result<u64> {
 }
 
 pub async fn start(ledger: &Ledger, drain: &Drain, author: &Author) -> Result<()> {
+    const LOCK_MS: i64 = 30_000;
+    let lock = Record::new("drain-start", &crate::sha256(drain.queue.to_string()), &drain.id)?;
+    if !ledger.store().swap_record(None, lock.clone().expiring(ledger.clock().now().plus_ms(LOCK_MS))).await? {
+        return Err(Error::conflict(format!("another drain of {} is starting", drain.queue)));
+    }
+    let started = start_locked(ledger, drain, author).await;
+    ledger.store().swap_record(Some(lock.value.clone()), lock.expiring(Timestamp::MIN)).await?;
+    started
+}
+
+async fn start_locked(ledger: &Ledger, drain: &Drain, author: &Author) -> Result<()> {
     if let Some(other) = list(ledger).await?.iter().find(|other| other.is_running() && other.queue == drain.queue) {
         return Err(Error::conflict(format!(
             "{} is already draining {}; wait for it or cancel it",

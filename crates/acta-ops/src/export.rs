@@ -150,6 +150,14 @@ fn write_csv(file: &mut File, rows: impl Iterator<Item = Result<Vec<Cell>>>) -> 
     writer.flush().map_err(io)
 }
 
+/// A workbook cell holds 32,767 UTF-16 units.
+fn fit_cell(text: String) -> String {
+    if text.encode_utf16().count() <= 32_767 {
+        return text;
+    }
+    format!("{} [truncated; csv and jsonl have the full text]", &text[..text.floor_char_boundary(32_700)])
+}
+
 fn write_xlsx(file: &mut File, rows: impl Iterator<Item = Result<Vec<Cell>>>) -> Result<()> {
     let unfit = |error: XlsxError| {
         Error::invalid("format", "xlsx", format!("cannot hold this report ({error}); use csv or jsonl"))
@@ -167,7 +175,7 @@ fn write_xlsx(file: &mut File, rows: impl Iterator<Item = Result<Vec<Cell>>>) ->
             }
             match cell.text.parse::<f64>() {
                 Ok(number) if cell.is_number => sheet.write_number(row, column, number),
-                _ => sheet.write_string(row, column, cell.text),
+                _ => sheet.write_string(row, column, fit_cell(cell.text)),
             }
             .map_err(unfit)?;
         }

@@ -168,7 +168,7 @@ pub struct Added {
     pub created: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<State>,
-    /// The existing item has another payload.
+    /// The existing item has another payload. Not checked for requests with an idempotency key.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub payload_differs: bool,
 }
@@ -201,6 +201,25 @@ pub async fn add_once(ledger: &Ledger, enqueue: Enqueue, key: &str, digest: &str
         Delivered::Closed => Err(Error::conflict("this Idempotency-Key is closed; use a new key")),
     };
     delivered.into_iter().map(added).collect()
+}
+
+/// The key under which each job is deduplicated, and a warning if a queue with unique keys gets jobs without one.
+pub async fn unique_keys(
+    ledger: &Ledger,
+    namespace: &Namespace,
+    jobs: &[NewJob],
+) -> Result<(Vec<Option<Label>>, Option<String>)> {
+    let is_unique = ledger.store().policy(namespace.clone()).await?.unique_keys;
+    let keys: Vec<_> = jobs
+        .iter()
+        .map(|job| job.dedup.as_ref().map(|dedup| &dedup.key).or(job.key.as_ref().filter(|_| is_unique)).cloned())
+        .collect();
+    let keyless = keys.iter().filter(|key| is_unique && key.is_none()).count();
+    Ok((
+        keys,
+        (keyless > 0)
+            .then(|| format!("the queue has unique keys, but items without a key are never deduplicated: {keyless}")),
+    ))
 }
 
 /// Warnings about unique keys that did not behave as a reader of the job list would expect.

@@ -42,6 +42,9 @@ pub struct SettlementInput {
 }
 
 impl SettlementInput {
+    pub const FIELDS: [&str; 11] =
+        ["id", "fence", "outcome", "output", "kind", "message", "code", "details", "retryAfter", "until", "signal"];
+
     pub fn into_outcome(self) -> Result<Outcome> {
         let outcome = match self.outcome {
             OutcomeName::Succeeded => Outcome::Succeeded(self.output),

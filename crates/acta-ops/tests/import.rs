@@ -10,7 +10,12 @@ use serde_json::{Value, json};
 /// Key, start time and payload of each item, or the error.
 fn read(mut bytes: &[u8], options: &Options) -> Value {
     let options = Options { format: Some(Format::Csv), ..options.clone() };
-    match import::read(&mut bytes, &options, Family::TransactionQueue, Timestamp::MIN) {
+    match import::read(
+        &mut bytes,
+        &options,
+        Family::TransactionQueue,
+        "2026-01-01T00:00:00Z".parse::<Timestamp>().unwrap(),
+    ) {
         Ok(imported) => imported.jobs.iter().map(|job| json!([job.key, job.run_at, job.payload])).collect(),
         Err(error) => error.to_string().into(),
     }
@@ -86,4 +91,29 @@ fn a_workbook_with_two_sheets_needs_a_choice() {
     assert!(read(&bytes, &Options::default()).to_string().contains("--sheet"));
     let options = Options { sheet: Some("sheet2".into()), ..Options::default() };
     assert_eq!(read(&bytes, &options), json!([["1042", null, { "sum": "0.3", "day": "2031-03-04" }]]));
+}
+
+#[test]
+fn doubtful_layouts_keep_every_row_or_are_refused() {
+    let read = |text: &str| read(text.as_bytes(), &Options::default());
+    assert_eq!(read(",value\nname,Bob\nage,3").as_array().unwrap().len(), 2);
+    assert_eq!(read("key,a\nINV-1 ,1")[0][0], "INV-1 ");
+    assert_eq!(read("runAt,a\n2031-03-04T09:00[Asia/Tokyo],1")[0][1], "2031-03-04T00:00:00.000Z");
+    for (text, flag) in [
+        ("tags\nred|blue\nx1|y\nz|w", "--header-row"),
+        ("city,\nRome,south\nOslo,north", "--header-row"),
+        ("id,a|b|c\n1,x|y|z", "--delimiter"),
+        ("card,expires_at\n1,12/27", "--keep"),
+        ("contract,Expires At\nC1,2020-01-01T00:00:00Z", "--keep"),
+    ] {
+        assert!(read(text).to_string().contains(flag), "{text}: {}", read(text));
+    }
+}
+
+#[test]
+fn a_workbook_keeps_leading_zeros_from_the_number_format() {
+    let (mut workbook, zeros) =
+        (rust_xlsxwriter::Workbook::new(), rust_xlsxwriter::Format::new().set_num_format("00000"));
+    workbook.add_worksheet().write(0, 0, "key").unwrap().write_with_format(1, 0, 1067, &zeros).unwrap();
+    assert_eq!(read(&workbook.save_to_buffer().unwrap(), &Options::default())[0][0], "01067");
 }

@@ -48,6 +48,8 @@ pub(crate) struct App {
     pub(crate) ledger: Ledger,
     pub(crate) config: Config,
     pub(crate) tokens: Cached<Vec<StoredToken>>,
+    /// Revoking the last token must not open the server.
+    pub(crate) has_seen_tokens: std::sync::OnceLock<()>,
     pub(crate) polls: Polls,
     pub(crate) file_tasks: Arc<Semaphore>,
     queues: Cached<Queues>,
@@ -61,6 +63,7 @@ impl App {
             ledger,
             config,
             tokens: Cached::default(),
+            has_seen_tokens: std::sync::OnceLock::new(),
             polls: Polls::default(),
             queues: Cached::default(),
             outboxes: Cached::default(),

@@ -56,10 +56,13 @@ impl Caller {
         // Reload on a miss, so that a new token works at once.
         for max_age in [SECOND, Duration::ZERO] {
             let tokens = app.tokens.get(max_age, tokens::list(&app.ledger)).await.map_err(hidden)?;
+            if !tokens.is_empty() {
+                app.has_seen_tokens.get_or_init(|| ());
+            }
             match tokens.iter().find(|stored| Some(&stored.sha256) == digest.as_ref()) {
                 Some(stored) => return Ok(Self(Some(stored.token.clone()))),
                 None if digest.is_some() && !max_age.is_zero() => {}
-                None if tokens.is_empty() && app.config.allows_anonymous => return Ok(Self(None)),
+                None if app.has_seen_tokens.get().is_none() && app.config.allows_anonymous => return Ok(Self(None)),
                 None => break,
             }
         }

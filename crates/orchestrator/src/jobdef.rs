@@ -23,8 +23,8 @@ pub(crate) struct Jobdef {
     pub(crate) env: BTreeMap<Variable, Text>,
     #[serde(default = "Json::null")]
     pub(crate) input: Json,
-    #[serde(default = "one")]
-    max_attempts: Positive,
+    #[serde(default)]
+    max_attempts: Option<Positive>,
     #[serde(default = "yes")]
     retryable: bool,
     #[serde(default)]
@@ -47,14 +47,15 @@ fn yes() -> bool {
     true
 }
 
-fn one() -> Positive {
-    Positive(1)
-}
-
 /// The lease of a run where its definition says none.
 const LEASE_MS: i64 = 600_000;
 
 impl Jobdef {
+    /// The number of attempts, if the file limits it explicitly.
+    pub(crate) fn stated_attempts(&self) -> Option<u32> {
+        if self.retryable { self.max_attempts.as_ref().map(|count| count.0) } else { Some(1) }
+    }
+
     /// The schedule, if it has one. Only `serve` checks it.
     pub(crate) fn schedule(&self) -> acta::Result<Option<acta::Schedule>> {
         let Some(Text(expression)) = &self.schedule else { return Ok(None) };
@@ -105,7 +106,7 @@ impl Jobdef {
     /// What the ledger is told about its jobs.
     pub(crate) fn definition(&self) -> Definition {
         Definition {
-            max_attempts: Some(self.max_attempts.0),
+            max_attempts: Some(self.max_attempts.as_ref().map_or(1, |count| count.0)),
             retryable: Some(self.retryable),
             backoff: self.backoff,
             lease: self.lease.map(|lease| lease.0),

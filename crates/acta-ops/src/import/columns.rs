@@ -106,6 +106,13 @@ impl Columns {
         }
     }
 
+    /// A heading that sets the expiry only by resemblance, and may be business data.
+    pub(super) fn guessed_expiry(&self, options: &Options) -> Option<&str> {
+        let heading = &self.all[self.fields.iter().find(|(field, _)| *field == "expiresAt")?.1].heading;
+        let is_mapped = options.map.iter().any(|entry| normalized(entry).starts_with("expiresat="));
+        (heading != "expiresAt" && !is_mapped).then_some(heading)
+    }
+
     pub(super) fn describe(&self) -> String {
         if self.fields.is_empty() {
             return "every column is payload; --map key=COLUMN makes one a field".into();
@@ -128,8 +135,10 @@ impl Columns {
         let cell = |index: usize| cells.get(index).map_or("", String::as_str);
         let mut item = NewItem::default();
         for (field, index) in &self.fields {
-            self.set(&mut item, field, cell(*index)).map_err(|why| {
-                let heading = &self.all[*index].heading;
+            let heading = &self.all[*index].heading;
+            // Under the exact heading, a key or lane stays as typed, so that it matches earlier imports.
+            let value = if heading == field { cell(*index) } else { cell(*index).trim() };
+            self.set(&mut item, field, value).map_err(|why| {
                 format!("column {heading:?}: {why}; if the column is business data, add --keep {heading:?}")
             })?;
         }
@@ -163,8 +172,8 @@ impl Columns {
         match field {
             "payload" => item.payload = Some(Json::new(cell)?),
             _ if text.is_empty() => {}
-            "key" => item.key = Some(text.into()),
-            "lane" => item.lane = Some(text.into()),
+            "key" => item.key = Some(cell.into()),
+            "lane" => item.lane = Some(cell.into()),
             "unique" => item.unique = boolean()?,
             "retryable" => item.retryable = boolean()?,
             "maxAttempts" => item.max_attempts = Some(whole.parse().map_err(|_| wrong("a whole number"))?),

@@ -40,6 +40,12 @@ impl Dates {
         if text.parse::<Span>().is_ok() || text.parse::<Timestamp>().is_ok() {
             return Ok(text.into());
         }
+        if text.ends_with(']') {
+            return text
+                .parse::<jiff::ZonedDateTime>()
+                .map(|time| time.timestamp().to_string())
+                .map_err(|_| "is not a time like 2031-03-04T09:00[Asia/Tokyo]");
+        }
         // `%Y` also accepts two digits, which would read 03/04/31 as the year 3.
         let mut parsed = self.formats.iter().filter_map(|format| strtime::parse(format, text).ok());
         let local = match parsed.find(|time| time.year().is_some_and(|year| year >= 1970)) {

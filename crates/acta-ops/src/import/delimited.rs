@@ -43,11 +43,15 @@ fn detect(start: &[u8], options: &Options) -> Result<u8> {
     let mut scores = DELIMITERS.map(|delimiter| (score(delimiter), delimiter));
     scores.sort_by_key(|(score, _)| std::cmp::Reverse(*score));
     match scores {
-        [(Some(best), one), (Some(second), other), ..] if best == second => Err(ImportError(format!(
-            "both {:?} and {:?} could separate the columns; choose one with --delimiter",
-            char::from(one),
-            char::from(other)
-        ))),
+        [(Some(best), one), (Some(second), other), ..]
+            if (best.0, best.1) == (second.0, second.1) && (best.2 == second.2 || (other == b',' && one == b'|')) =>
+        {
+            Err(ImportError(format!(
+                "both {:?} and {:?} could separate the columns; choose one with --delimiter",
+                char::from(one),
+                char::from(other)
+            )))
+        }
         [(_, best), ..] => Ok(best),
     }
 }

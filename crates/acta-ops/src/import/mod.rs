@@ -117,8 +117,12 @@ impl Collector<'_> {
         }
         for (field, text) in [("runAt", &mut item.run_at), ("expiresAt", &mut item.expires_at)] {
             if let Some(text) = text {
-                *text =
-                    self.dates.resolve(text).map_err(|why| acta_core::Error::invalid(field, text, why).to_string())?;
+                *text = self.dates.resolve(text).map_err(|why| {
+                    format!(
+                        "{}; --keep COLUMN leaves a column as business data",
+                        acta_core::Error::invalid(field, text, why)
+                    )
+                })?;
             }
         }
         let job = item.or(&self.options.defaults).into_job(self.now).map_err(|error| error.to_string())?;

@@ -47,10 +47,12 @@ pub(super) fn header_index(rows: &[Row], options: &Options) -> usize {
         let width = row.filled().count();
         let is_set_apart = row.line > above[index - 1].line + 1;
         let is_under_title = above.iter().all(|title| title.filled().count() == 1) && first.indent() <= row.indent();
-        let reads_as_title = first.filled().any(|cell| cell.contains(' ')) || first.cells.len() > 1 || first.is_sparse;
-        let reads_as_header = !row.has_number() && (reads_as_title || below.iter().any(Row::has_number));
+        let reads_as_title = first.filled().any(|cell| cell.contains(' ')) || first.cells.len() > 2 || first.is_sparse;
+        let reads_as_header = !row.has_number() && (reads_as_title || below.iter().all(Row::has_number));
         above.iter().all(|title| title.filled().count() < width)
-            && (names_a_field(row, options) || is_set_apart || (is_under_title && reads_as_header))
+            && ((names_a_field(row, options) && first.indent() <= row.indent())
+                || is_set_apart
+                || (is_under_title && reads_as_header))
     };
     (1..rows.len().min(10)).find(|index| is_header(*index)).unwrap_or(0)
 }
@@ -97,7 +99,21 @@ pub(super) fn read(rows: &mut dyn Iterator<Item = Result<Row>>, collector: &mut 
         if row.filled().next().is_some_and(|cell| TOTALS.contains(&columns::normalized(cell).as_str())) {
             collector.warn(at(row.line, "looks like a total but is read as an item; remove the row if it is not one"));
         }
-        columns.item(&row.cells).and_then(|item| collector.push(item)).map_err(|why| at(row.line, why))?;
+        let item = columns.item(&row.cells).map_err(|why| at(row.line, why))?;
+        if [&item.key, &item.lane].into_iter().flatten().any(|text| text != text.trim()) {
+            collector.warn(at(row.line, "the spaces around the key or lane are part of it"));
+        }
+        collector.push(item).map_err(|why| at(row.line, why))?;
+        if collector.imported.jobs.last().and_then(|job| job.expires_at).is_some_and(|expiry| expiry < collector.now)
+            && let Some(heading) = columns.guessed_expiry(options)
+        {
+            return Err(at(
+                row.line,
+                format!(
+                    "{heading:?} is in the past, so the item would expire at once; add --keep {heading:?} if it is business data"
+                ),
+            ));
+        }
     }
     columns.check_name_clash(options, &collector.imported.jobs).map_err(|why| at(header.line, why))
 }
@@ -113,6 +129,12 @@ fn check_header(header: &Row, body: &[Row], collector: &mut Collector<'_>) -> Re
         return Err(at(
             header.line,
             "could be a title or the heading of a single column; name the header's line with --header-row",
+        ));
+    }
+    if header.indent() == Some(0) && body.first().is_some_and(|row| row.filled().count() > header.filled().count()) {
+        collector.warn(at(
+            header.line,
+            "has fewer headings than the next row has values; if it is a title, set --header-row",
         ));
     }
     if header.filled().any(is_number) {

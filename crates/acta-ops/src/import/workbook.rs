@@ -19,14 +19,16 @@ fn damaged(error: impl std::fmt::Display) -> ImportError {
 pub(super) fn read(input: impl Read, collector: &mut Collector<'_>) -> Result<()> {
     let mut workbook = open(input)?;
     let Some(sheet) = choose_sheet(&mut workbook, collector.options.sheet.as_deref())? else { return Ok(()) };
+    check_cells(&mut workbook, &sheet, collector)?;
     let mut reader = workbook.worksheet_cells_reader(&sheet).map_err(damaged)?;
-    let mut next = reader.next_cell().map_err(damaged)?;
+    let mut next = reader.next_cell_with_style_id().map_err(damaged)?;
     let mut read_row = || {
-        let Some(index) = next.as_ref().map(|cell| cell.get_position().0) else { return Ok(None) };
+        let Some(index) = next.as_ref().map(|(cell, _)| cell.get_position().0) else { return Ok(None) };
         let (mut row, mut bytes) = (Row { line: u64::from(index) + 1, cells: Vec::new(), is_sparse: true }, 0);
-        while let Some(cell) = next.take_if(|cell| cell.get_position().0 == index) {
+        while let Some((cell, style)) = next.take_if(|(cell, _)| cell.get_position().0 == index) {
             let column = cell.get_position().1 as usize;
-            let text = text(cell.get_value()).map_err(|error| {
+            let format = reader.styles().get(style).and_then(|style| style.number_format.as_ref());
+            let text = text(cell.get_value(), format.map_or("", |format| &format.format_code)).map_err(|error| {
                 at(row.line, format!("cell {} holds the error {error}; correct its formula", column + 1))
             })?;
             bytes += text.len();
@@ -37,11 +39,36 @@ pub(super) fn read(input: impl Read, collector: &mut Collector<'_>) -> Result<()
                 row.cells.resize(row.cells.len().max(column + 1), String::new());
                 row.cells[column] = text;
             }
-            next = reader.next_cell().map_err(damaged)?;
+            next = reader.next_cell_with_style_id().map_err(damaged)?;
         }
         Ok(Some(row))
     };
     table::read(&mut std::iter::from_fn(|| read_row().transpose()), collector)
+}
+
+/// Reports cells that a spreadsheet program shows with a value although the file stores none.
+fn check_cells(workbook: &mut Workbook, sheet: &str, collector: &mut Collector<'_>) -> Result<()> {
+    for range in
+        workbook.merge_cells_by_sheet_name(sheet).map_err(damaged)?.iter().filter(|range| range.start.0 < range.end.0)
+    {
+        collector.warn(at(
+            u64::from(range.start.0) + 1,
+            "a merged cell gives its value only to this row; unmerge and fill it if the rows below need it",
+        ));
+    }
+    let mut reader = workbook.worksheet_cells_reader(sheet).map_err(damaged)?;
+    while let Some(cell) = reader.next_cell_with_formula().map_err(damaged)? {
+        if cell.formula.is_some() && cell.value == DataRef::Empty {
+            return Err(at(
+                u64::from(cell.pos.0) + 1,
+                format!(
+                    "cell {} is a formula with no stored result; open and save the workbook in a spreadsheet program",
+                    cell.pos.1 + 1
+                ),
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn open(input: impl Read) -> Result<Workbook> {
@@ -90,14 +117,15 @@ fn choose_sheet(workbook: &mut Workbook, wanted: Option<&str>) -> Result<Option<
     Ok(filled.pop())
 }
 
-/// A cell's value, without its number format. Dates are written as ISO 8601.
-fn text(value: &DataRef<'_>) -> std::result::Result<String, String> {
+/// A cell's value, without its number format except for leading zeros. Dates are written as ISO 8601.
+fn text(value: &DataRef<'_>, format: &str) -> std::result::Result<String, String> {
+    let digits = if format.bytes().all(|byte| byte == b'0') { format.len().min(255) } else { 0 };
     Ok(match value {
         DataRef::Empty => String::new(),
         DataRef::String(text) | DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => text.clone(),
         DataRef::SharedString(text) => (*text).into(),
-        DataRef::Int(number) => number.to_string(),
-        DataRef::Float(number) if number.fract() == 0.0 => number.to_string(),
+        DataRef::Int(number) => format!("{number:0digits$}"),
+        DataRef::Float(number) if number.fract() == 0.0 => format!("{number:0digits$}"),
         // Spreadsheets show 15 digits: 0.1 + 0.2 is 0.3.
         DataRef::Float(number) => format!("{number:.14e}").parse().unwrap_or(*number).to_string(),
         DataRef::Bool(value) => value.to_string().to_uppercase(),

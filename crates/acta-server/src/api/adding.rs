@@ -98,8 +98,10 @@ async fn add(
         .get("idempotency-key")
         .map(|key| Label::new("Idempotency-Key", &String::from_utf8_lossy(key.as_bytes())))
         .transpose()?;
-    let Imported { jobs, warnings, .. } = read(&app, namespace.family(), params, &upload).await?;
-    let enqueue = Enqueue { namespace, jobs };
+    let Imported { jobs, mut warnings, .. } = read(&app, namespace.family(), params, &upload).await?;
+    let (keys, keyless) = items::unique_keys(&app.ledger, &namespace, &jobs).await?;
+    warnings.extend(keyless);
+    let enqueue = Enqueue { namespace: namespace.clone(), jobs };
     let items = match key {
         Some(key) => {
             let digest = acta_ops::sha256(acta_ops::sha256(&upload.bytes) + uri.query().unwrap_or_default());
@@ -107,6 +109,13 @@ async fn add(
         }
         None => app.store().enqueue(enqueue).await?.into_iter().map(Added::from).collect(),
     };
+    let unique: Vec<_> = keys.into_iter().zip(&items).filter_map(|(key, added)| Some((key?, added.clone()))).collect();
+    // The items are added, so a failed check must not fail the request.
+    warnings.extend(
+        items::key_warnings(&app.ledger, &namespace, unique.into_iter())
+            .await
+            .unwrap_or_else(|error| vec![error.to_string()]),
+    );
     Ok(Json(AddedItems { items, warnings }))
 }
 

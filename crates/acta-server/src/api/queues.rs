@@ -103,7 +103,11 @@ async fn pause<const PAUSED: bool>(
     Body(body): Body<WithReason>,
 ) -> Reply<Paused> {
     let author = caller.author(body.reason)?;
-    app.store().hold(Hold { namespace, lane, paused: PAUSED, actor: author.actor, reason: author.reason }).await?;
+    let target = lane.as_ref().map_or_else(|| namespace.to_string(), |lane| format!("lane {lane} of {namespace}"));
+    app.store()
+        .hold(Hold { namespace, lane, paused: PAUSED, actor: author.actor.clone(), reason: author.reason.clone() })
+        .await?;
+    author.record(&app.ledger, format!("{} {target}", if PAUSED { "pause" } else { "resume" })).await;
     Ok(Json(Paused { paused: PAUSED }))
 }
 

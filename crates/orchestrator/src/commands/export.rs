@@ -14,6 +14,12 @@ pub(crate) async fn export(settings: &Settings, printer: &Printer, args: &Export
     let by_name = args.output.as_ref().and_then(|path| Format::of_extension(path.extension()?.to_str()?));
     let format =
         args.format.map(Into::into).or(by_name).unwrap_or(if printer.is_json() { Format::Jsonl } else { Format::Csv });
+    let extension = args.output.as_ref().and_then(|path| path.extension()?.to_str()).unwrap_or_default().to_lowercase();
+    if args.format.is_none() && ["tsv", "xlsm", "xls", "ods"].contains(&extension.as_str()) {
+        return Err(Fault::new(Exit::Usage, format!("cannot write .{extension} files"))
+            .hint("use .csv, .xlsx or .jsonl")
+            .into());
+    }
     let to_terminal = args.output.is_none() && std::io::stdout().is_terminal();
     if to_terminal && format == Format::Xlsx {
         return Err(Fault::new(Exit::Usage, "a workbook cannot be printed").hint("add --output report.xlsx").into());

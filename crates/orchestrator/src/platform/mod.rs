@@ -4,4 +4,4 @@
 #[cfg_attr(windows, path = "windows.rs")]
 mod system;
 
-pub(crate) use system::{Group, INHERITED_VARIABLES, Interrupts, signal_of};
+pub(crate) use system::{Group, INHERITED_VARIABLES, Interrupts, raise_open_file_limit, signal_of};

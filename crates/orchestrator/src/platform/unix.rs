@@ -34,6 +34,19 @@ impl Interrupts {
     }
 }
 
+/// Each long poll holds a socket, and the usual soft limit of 1,024 is below what the server admits.
+pub(crate) fn raise_open_file_limit() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    const WANTED: u64 = 10_240;
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let allowed = maximum.unwrap_or(WANTED).min(WANTED);
+    if current.is_some_and(|current| current < WANTED)
+        && (setrlimit(Resource::Nofile, Rlimit { current: Some(allowed), maximum }).is_err() || allowed < 4_096)
+    {
+        tracing::warn!("many long polls could exhaust the open-file limit; raise it to {WANTED}");
+    }
+}
+
 pub(crate) fn signal_of(status: ExitStatus) -> Option<i32> {
     status.signal()
 }

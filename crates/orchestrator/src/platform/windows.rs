@@ -27,6 +27,9 @@ impl Interrupts {
     }
 }
 
+/// Windows has no such limit on sockets.
+pub(crate) fn raise_open_file_limit() {}
+
 pub(crate) fn signal_of(_status: ExitStatus) -> Option<i32> {
     None
 }

@@ -1,64 +1,54 @@
-//! Telling the ledger that the robot is there, from before the process starts until its job is settled.
+//! Renews leases, from before the process starts until its jobs are settled.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::store::{Beat, Claimant, Heartbeats};
-use acta_core::{Error, Job, Namespace, Span, Store};
-use tokio::sync::mpsc;
+use acta_core::store::{Claimant, Heartbeats};
+use acta_core::vitals::Presence;
+use acta_core::{Error, Job, JobId, Namespace, Span, State, Store};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-/// How often, at the least; so a cancel reaches the robot soon.
+/// The longest interval, so that a cancel request arrives soon.
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// What a heartbeat brought back.
 #[derive(Debug)]
 pub(crate) enum HeartbeatEvent {
-    /// Somebody wants the job stopped.
     CancelRequested,
-    /// Somebody else has the job.
+    /// A lease is lost, and another robot may have the job.
     Lost(Error),
-    /// The ledger is out of reach.
+    /// The ledger is unreachable.
     Failed(Error),
 }
 
-/// Heartbeats of one claim, in a task of their own: nothing that the robot waits for keeps them back.
+/// Runs in its own task, so that nothing the robot waits for delays it.
 #[derive(Debug)]
 pub(crate) struct Heartbeat {
     task: JoinHandle<()>,
     events: mpsc::Receiver<HeartbeatEvent>,
+    /// Jobs that are being settled. The end of their leases is expected.
+    pub(crate) settling: watch::Sender<HashSet<JobId>>,
 }
 
 impl Heartbeat {
-    /// Begins to beat, at a third of the lease or more often.
-    pub(crate) fn start(store: Arc<dyn Store>, namespace: Namespace, jobs: &[Job]) -> Self {
-        let claims: Vec<_> =
-            jobs.iter().map(|job| (job.identity.id.clone(), Claimant::fence(job.standing.fence))).collect();
+    pub(crate) fn start(store: Arc<dyn Store>, namespace: Namespace, jobs: &[Job], worker: Option<Presence>) -> Self {
+        let beats = jobs.iter().map(|job| (job.identity.id.clone(), Claimant::fence(job.standing.fence))).collect();
         let lease = |job: &Job| Some(job.standing.lease_expires_at?.since_ms(job.standing.claimed_at?));
         let lease = Span::from_millis(jobs.iter().filter_map(lease).min().unwrap_or(0).max(1));
+        let mut request = Heartbeats { namespace, beats, lease: Some(lease), worker };
         let (sender, events) = mpsc::channel(16);
-        let period = PERIOD.min(lease.to_std() / 3).max(Duration::from_millis(10));
+        let (settling, expected) = watch::channel(HashSet::new());
         let task = tokio::spawn(async move {
-            let mut beat = tokio::time::interval(period);
-            beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+            let mut interval = tokio::time::interval(PERIOD.min(lease.to_std() / 3).max(Duration::from_millis(10)));
+            interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
             let mut is_reported = false;
             loop {
-                beat.tick().await;
-                let beats = claims.clone();
-                let answer = store
-                    .heartbeat(Heartbeats { namespace: namespace.clone(), beats, lease: Some(lease), worker: None })
-                    .await;
-                // A lost lease outranks a cancel request.
-                let severity =
-                    |beat: &Result<Beat, Error>| beat.as_ref().map_or(2, |beat| u8::from(beat.cancel_requested));
-                let event = match answer.map(|beats| beats.into_iter().max_by_key(severity)) {
-                    Ok(Some(Ok(beat))) if beat.cancel_requested && !is_reported => {
-                        is_reported = true;
-                        HeartbeatEvent::CancelRequested
-                    }
-                    Ok(Some(Ok(_)) | None) => continue,
-                    Ok(Some(Err(fault))) => HeartbeatEvent::Lost(fault),
-                    Err(fault) => HeartbeatEvent::Failed(fault),
+                interval.tick().await;
+                let event = match renew(&*store, &mut request, &expected).await {
+                    Some(HeartbeatEvent::CancelRequested) if std::mem::replace(&mut is_reported, true) => continue,
+                    Some(event) => event,
+                    None => continue,
                 };
                 let is_over = matches!(event, HeartbeatEvent::Lost(_));
                 if sender.send(event).await.is_err() || is_over {
@@ -66,16 +56,42 @@ impl Heartbeat {
                 }
             }
         });
-        Self { task, events }
+        Self { task, events, settling }
     }
 
-    /// What the next telling heartbeat brings.
     pub(crate) async fn event(&mut self) -> HeartbeatEvent {
         match self.events.recv().await {
             Some(event) => event,
             None => std::future::pending().await,
         }
     }
+}
+
+/// Sends one heartbeat, and removes the jobs that have ended from `request`.
+async fn renew(
+    store: &dyn Store,
+    request: &mut Heartbeats,
+    settling: &watch::Receiver<HashSet<JobId>>,
+) -> Option<HeartbeatEvent> {
+    let results = match store.heartbeat(request.clone()).await {
+        Ok(results) => results,
+        Err(error) => return Some(HeartbeatEvent::Failed(error)),
+    };
+    let (has_live, mut is_cancel_requested) = (results.iter().any(Result::is_ok), false);
+    for ((id, claimant), result) in std::mem::take(&mut request.beats).into_iter().zip(results) {
+        match result {
+            Ok(beat) => {
+                is_cancel_requested |= beat.cancel_requested;
+                request.beats.push((id, claimant));
+            }
+            Err(_) if settling.borrow().contains(&id) => {}
+            // A forced cancel of one item does not end the rest of its wave.
+            Err(_)
+                if has_live && store.job(id).await.is_ok_and(|found| found.job.standing.state == State::Cancelled) => {}
+            Err(error) => return Some(HeartbeatEvent::Lost(error)),
+        }
+    }
+    is_cancel_requested.then_some(HeartbeatEvent::CancelRequested)
 }
 
 impl Drop for Heartbeat {

@@ -1,37 +1,49 @@
 //! One process for many items: JSON lines in, one settlement line per item out.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Item, Job, JobId, Json};
 use acta_ops::settlement::SettlementInput;
 use anyhow::Result;
+use tokio::sync::mpsc::UnboundedSender;
 
 use super::log::JobLog;
 use super::process::Line;
 use super::watch::{self, Orders};
 use super::work::{Scratch, Work, Worked};
 
-/// Returns an outcome for each job. Other output goes to the log of the first one.
-pub(crate) async fn run_wave(work: &Work<'_>, jobs: &[Job], orders: &mut impl Orders) -> Result<Vec<Outcome>> {
+/// Sends each item's outcome as soon as it is printed, and returns the outcome for the unanswered items.
+///
+/// Other output goes to the log of the first item.
+pub(crate) async fn run_wave(
+    work: &Work<'_>,
+    jobs: &[Job],
+    orders: &mut impl Orders,
+    answers: UnboundedSender<(JobId, Outcome)>,
+) -> Result<Outcome> {
     let (mut input, scratch, first) = (String::new(), Scratch::create()?, &jobs[0].identity.id);
     for job in jobs {
         input += &serde_json::to_string(&Item::new(work.namespace, job))?.replace(['\n', '\r'], " ");
         input.push('\n');
     }
     let mut process = work.start([], input)?;
-    let mut answers: HashMap<JobId, Option<Outcome>> = jobs.iter().map(|job| (job.identity.id.clone(), None)).collect();
+    let mut open: HashSet<&JobId> = jobs.iter().map(|job| &job.identity.id).collect();
+    let mut first_error = None;
     let mut log = JobLog::open(work.store, first);
     let mut output = |line: &Line| {
         if line.is_error || !line.text.trim_start().starts_with('{') {
             log.line(&line.text);
-        } else if let Err(error) = accept(&line.text, &mut answers) {
+        } else if let Err(error) = accept(&line.text, &mut open).and_then(|answer| Ok(answers.send(answer)?)) {
             log.line(&format!("[not a settlement: {error}] {}", line.text));
+            first_error.get_or_insert_with(|| format!("; a line was not a settlement: {error}"));
         }
     };
+    let worked = work.watch(&mut process, &scratch, orders, &mut output).await?;
     let unanswered = |cause: &str| {
-        let message = format!("the processor did not answer for this item{cause}");
+        let message =
+            format!("the processor did not answer for this item{cause}{}", first_error.as_deref().unwrap_or_default());
         let details = Some(Json::trusted(serde_json::json!({ "log": first }).to_string()));
         Outcome::Failed(Failure {
             code: Some("unanswered".into()),
@@ -39,21 +51,22 @@ pub(crate) async fn run_wave(work: &Work<'_>, jobs: &[Job], orders: &mut impl Or
             ..Failure::new(FailureKind::System, message)
         })
     };
-    let default = match work.watch(&mut process, &scratch, orders, &mut output).await? {
+    let default = match worked {
         Worked::Stopped(_) => Outcome::Release,
         Worked::Ended(Outcome::Failed(failure)) => unanswered(&format!(": {}", failure.message)),
         Worked::Ended(_) => unanswered(""),
     };
     watch::clear(&mut process).await;
     log.finish().await;
-    Ok(jobs.iter().map(|job| answers.remove(&job.identity.id).flatten().unwrap_or_else(|| default.clone())).collect())
+    Ok(default)
 }
 
-fn accept(line: &str, answers: &mut HashMap<JobId, Option<Outcome>>) -> Result<()> {
-    let settlement: SettlementInput = serde_json::from_str(line)?;
-    let Some(slot @ None) = answers.get_mut(&settlement.id) else {
-        anyhow::bail!("the id is not in this wave, or was already answered");
-    };
-    *slot = Some(settlement.into_outcome()?);
-    Ok(())
+/// Ignores unknown fields: the work is done by now, and refusing the line would repeat it.
+fn accept(line: &str, open: &mut HashSet<&JobId>) -> Result<(JobId, Outcome)> {
+    let mut fields: HashMap<String, Json> = serde_json::from_str(line)?;
+    fields.retain(|name, _| SettlementInput::FIELDS.contains(&name.as_str()));
+    let settlement: SettlementInput = serde_json::from_str(&serde_json::to_string(&fields)?)?;
+    let (id, outcome) = (settlement.id.clone(), settlement.into_outcome()?);
+    anyhow::ensure!(open.remove(&id), "the id is not in this wave, or was already answered");
+    Ok((id, outcome))
 }

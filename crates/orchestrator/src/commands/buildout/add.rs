@@ -35,8 +35,11 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
         jobs.iter().try_for_each(|job| job.check(namespace.family(), None))?;
         return preview(printer, jobs);
     }
-    let keys: Vec<_> = jobs.iter().map(|job| job.dedup.as_ref().map(|dedup| dedup.key.clone())).collect();
     let ledger = settings.ledger(settings.open_or_make().await?);
+    let (keys, warning) = items::unique_keys(&ledger, &namespace, &jobs).await?;
+    if let Some(warning) = warning {
+        printer.complain(&format!("warning: {warning}"));
+    }
     let waiting = spinner(jobs.len());
     let added = ledger.store().enqueue(Enqueue { namespace: namespace.clone(), jobs }).await;
     waiting.finish_and_clear();

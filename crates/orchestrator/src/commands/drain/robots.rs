@@ -1,18 +1,20 @@
 //! The robots of a drain: claim, run the processor, settle, until nothing is left to try.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
 use acta_core::job::FailureKind;
 use acta_core::store::{Claim, ClaimOutcome, Claimant, Failure, Outcome, Report, Settlement, Wave};
-use acta_core::store::{News, Nothing, Why};
-use acta_core::{Job, Label, State};
+use acta_core::store::{Heartbeats, News, Nothing, Why};
+use acta_core::vitals::{Card, Presence};
+use acta_core::{Job, JobId, Label, State};
 use acta_ops::drains::{Drain, DrainCounts};
 use acta_store::health::Health;
 use anyhow::Result;
 use futures_util::future::join_all;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -56,6 +58,13 @@ impl Robots<'_> {
                 _ => sleep(POLL).await,
             }
         }
+        let gone = Heartbeats {
+            namespace: self.drain.queue.clone(),
+            beats: Vec::new(),
+            lease: None,
+            worker: Some(Presence::Gone(robot)),
+        };
+        health.observe(self.ledger.store().heartbeat(gone).await);
         Ok(())
     }
 
@@ -96,28 +105,79 @@ impl Robots<'_> {
     }
 
     async fn process(&self, work: &Work<'_>, jobs: &[Job], health: &mut Health) -> Result<()> {
-        let heartbeat = Heartbeat::start(Arc::clone(work.store), work.namespace.clone(), jobs);
+        let heartbeat = Heartbeat::start(
+            Arc::clone(work.store),
+            work.namespace.clone(),
+            jobs,
+            Some(self.presence(work.robot, jobs.len())?),
+        );
+        let settling = heartbeat.settling.clone();
         let mut orders = DrainOrders { heartbeat, health, abort: self.abort.clone(), is_single: jobs.len() == 1 };
-        let outcomes = match self.drain.wave_size {
-            Some(_) => run_wave(work, jobs, &mut orders).await,
-            None => run_one(work, &jobs[0], &mut orders).await.map(|outcome| vec![outcome]),
+        let mut open: BTreeMap<_, _> = jobs.iter().map(|job| (&job.identity.id, job)).collect();
+        let (answers, mut received) = mpsc::unbounded_channel();
+        let run = async {
+            jobs.iter().try_for_each(|job| self.check(job))?;
+            match self.drain.wave_size {
+                Some(_) => run_wave(work, jobs, &mut orders, answers).await,
+                None => run_one(work, &jobs[0], &mut orders).await,
+            }
         };
-        // A processor that cannot start ends the drain instead of failing every item.
-        let released = vec![Outcome::Release; jobs.len()];
-        self.settle(jobs, outcomes.as_ref().unwrap_or(&released), orders.health).await;
-        outcomes.map(drop)
+        // Settling answers as they arrive keeps a crash from repeating them.
+        let settle_answers = async {
+            let mut batch = Vec::new();
+            while received.recv_many(&mut batch, jobs.len()).await > 0 {
+                settling.send_modify(|ids| ids.extend(batch.iter().map(|(id, _): &(JobId, _)| id.clone())));
+                self.settle(batch.drain(..).filter_map(|(id, outcome)| Some((open.remove(&id)?, outcome))).collect())
+                    .await;
+            }
+        };
+        let (rest, ()) = tokio::join!(run, settle_answers);
+        if !open.is_empty() {
+            // A processor that cannot start ends the drain instead of failing every item.
+            let outcome = rest.as_ref().unwrap_or(&Outcome::Release);
+            self.settle(open.into_values().map(|job| (job, outcome.clone())).collect()).await;
+        }
+        rest.map(drop)
     }
 
-    async fn settle(&self, jobs: &[Job], outcomes: &[Outcome], health: &mut Health) {
-        let settlement = |(job, outcome): (&Job, &Outcome)| Settlement {
+    /// Refuses an item that is meant for another program, or that would be retried against the processor's wishes.
+    fn check(&self, job: &Job) -> Result<()> {
+        let (id, processor) = (&job.identity.id, &self.drain.processor);
+        if let Some(name) = job.identity.name.as_ref().filter(|name| *name != processor) {
+            anyhow::bail!(
+                "{id} is for the jobdef {name}, not {processor}; use `worker` for items that name their jobdefs"
+            );
+        }
+        let allowed = if job.standing.retryable { job.standing.max_attempts } else { 1 };
+        if let Some(limit) = self.jobdef.stated_attempts().filter(|limit| *limit < allowed) {
+            anyhow::bail!(
+                "{id} may run {allowed} times, but {processor} allows {limit}; add items with --max-attempts {limit}, or remove maxAttempts and retryable from the jobdef"
+            );
+        }
+        Ok(())
+    }
+
+    fn presence(&self, robot: &Label, running: usize) -> Result<Presence> {
+        Ok(Presence::Here(Card {
+            id: robot.clone(),
+            robot: robot.clone(),
+            host: Label::new("host", &acta_store::host_name())?,
+            pid: std::process::id(),
+            version: Label::trusted(env!("CARGO_PKG_VERSION")),
+            concurrency: self.drain.wave_size.unwrap_or(1).into(),
+            running: running.try_into()?,
+        }))
+    }
+
+    async fn settle(&self, outcomes: Vec<(&Job, Outcome)>) {
+        let settlement = |(job, outcome): (&Job, Outcome)| Settlement {
             id: job.identity.id.clone(),
             claimant: Claimant::fence(job.standing.fence),
-            outcome: outcome.clone(),
+            outcome,
         };
-        let wave = Wave {
-            namespace: self.drain.queue.clone(),
-            settlements: jobs.iter().zip(outcomes).map(settlement).collect(),
-        };
+        let wave =
+            Wave { namespace: self.drain.queue.clone(), settlements: outcomes.into_iter().map(settlement).collect() };
+        let mut health = Health::new(format!("settling in {}", self.drain.queue));
         let deadline = Instant::now() + self.jobdef.lease().to_std();
         let results = loop {
             match self.ledger.store().settle(wave.clone()).await {
@@ -132,7 +192,12 @@ impl Robots<'_> {
             sleep(POLL).await;
         };
         self.counts.send_modify(|counts| {
-            for (result, outcome) in results.into_iter().zip(outcomes) {
+            for (result, Settlement { id, outcome, .. }) in results.into_iter().zip(&wave.settlements) {
+                if let Outcome::Failed(Failure { kind: FailureKind::System, message, .. }) = outcome
+                    && counts.retries + counts.system_exceptions == 0
+                {
+                    tracing::warn!("first system exception, in {id}: {message:?}");
+                }
                 match (result.map(|settled| settled.state), outcome) {
                     (Ok(State::Succeeded), _) => counts.successful += 1,
                     (Ok(State::Failed), Outcome::Failed(Failure { kind: FailureKind::Business, .. })) => {

@@ -213,7 +213,8 @@ impl Run<'_> {
         if let Err(fault) = self.store.report(started).await {
             return lost_or(fault);
         }
-        let mut heart = Heartbeat::start(Arc::clone(&self.store), self.namespace.clone(), std::slice::from_ref(job));
+        let mut heart =
+            Heartbeat::start(Arc::clone(&self.store), self.namespace.clone(), std::slice::from_ref(job), None);
         let mut orders = RunOrders::new(self.printer, &mut heart, &mut self.interrupts);
         let work = Work { jobdef: &self.jobdef, namespace: &self.namespace, robot: &self.robot, store: &self.store };
         let worked = work.run(job, scratch, &mut orders, Some(self.printer)).await?;

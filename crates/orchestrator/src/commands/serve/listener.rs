@@ -43,6 +43,7 @@ impl Listener {
         } else if !address.ip().is_loopback() {
             tracing::warn!("tokens are sent unencrypted; set --tls-cert and --tls-key, or use a TLS proxy");
         }
+        crate::platform::raise_open_file_limit();
         let socket = tokio::net::TcpListener::bind(address).await.map_err(|error| {
             Fault::new(Exit::Unavailable, format!("cannot listen on {address}: {error}"))
                 .hint("choose another address with --listen")

@@ -85,3 +85,37 @@ fn an_unanswered_item_fails_and_a_missing_program_costs_no_attempt() {
     assert!(ended.code == Some(1) && ended.out.contains("system exceptions 1, retries 2, left 1"), "{ended:?}");
     assert_eq!(desk.json("jobs list --status failed")[0]["exception"]["code"], "unanswered");
 }
+
+#[test]
+fn answers_are_settled_while_the_wave_runs_and_a_forced_cancel_spares_the_rest() {
+    let desk = Desk::new();
+    let script = r#"echo >>starts; jq -c '{id, status, outcome: "succeeded"}' >all; head -1 all; until [ -e go ]; do sleep 0.05; done; sleep 1.5; tail -2 all"#;
+    desk.shell(script, r#", "lease": "3s""#);
+    let server = Served::start(&desk, &["--jobdefs", "job.json"]);
+    let [_, _, last] = [(); 3].map(|()| server.add());
+    let start = || server.send("POST Q/drains", &[], r#"{"processor": "work", "waveSize": 3}"#);
+    let answers = std::thread::scope(|scope| [(); 4].map(|()| scope.spawn(start)).map(|thread| thread.join().unwrap()));
+    let started: Vec<_> = answers.iter().filter(|answer| answer.status != 409).collect();
+    assert_eq!(started.len(), 1);
+    until("the first answer is settled", || server.ok("GET Q", "")["statuses"]["successful"] == 1);
+    until("the robot is listed", || server.ok("GET /workers", "").to_string().contains("drain-1"));
+    desk.ok(&format!("jobs cancel {last} --force"));
+    desk.write("go", "");
+    assert_eq!(finished(&server, &started[0].json)["successful"], 2);
+    assert_eq!(std::fs::read_to_string(desk.path().join("starts")).unwrap(), "\n");
+}
+
+#[test]
+fn a_drain_refuses_items_that_do_not_fit_its_processor() {
+    for (setting, item, error) in
+        [("", r#", "name": "refund""#, "refund"), (r#", "retryable": false"#, "", "--max-attempts 1")]
+    {
+        let desk = Desk::new();
+        desk.shell("true", setting);
+        let server = Served::start(&desk, &["--jobdefs", "job.json"]);
+        server.ok("POST Q/items", &format!(r#"{{"items": [{{"payload": 1{item}}}]}}"#));
+        let drain = finished(&server, &server.ok("POST Q/drains", r#"{"processor": "work"}"#));
+        assert!(drain["error"].to_string().contains(error), "{drain}");
+        assert_eq!(desk.jobs()[0].job.standing.attempts, 0);
+    }
+}
