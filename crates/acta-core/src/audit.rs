@@ -1,120 +1,184 @@
 //! Invariant checks and operator warnings for a namespace.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, RandomState};
 
 use crate::book::Contents;
 use crate::clock::Timestamp;
-use crate::id::JobId;
+use crate::error::Result;
 use crate::job::{Job, Tally};
 use crate::name::{Namespace, shell_word};
-use crate::rows::Tallies;
+use crate::rows::{Queue, Tallies};
 use crate::state::State;
-use crate::store::Finding;
+use crate::store::{Finding, QueueFilter, Store, parts};
 
 /// Tolerance for future timestamps, which occasional adjustments of a machine's clock can cause.
-const MOST_AHEAD_MS: i64 = 60_000;
+const MAX_AHEAD_MS: i64 = 60_000;
 /// Maximum number of findings of one kind that are reported individually.
-const MOST_TOLD: usize = 20;
+const MAX_REPORTED: usize = 20;
+
+/// Runs all checks on every queue, and calls `progress` with the number of jobs in each part that it reads.
+pub async fn check_queues(store: &dyn Store, now: Timestamp, progress: &(dyn Fn(u64) + Sync)) -> Result<Vec<Finding>> {
+    let (mut findings, mut uniqueness) = (Vec::new(), Whole::default());
+    for (queue, counters) in store.queues(QueueFilter::default()).await?.queues {
+        let (mut invariants, mut warnings) = (Invariants::default(), Warnings::default());
+        parts::read(store, &queue.namespace, None, |part| {
+            findings.extend(uniqueness.add(part));
+            invariants.add(part);
+            warnings.add(part, now);
+            progress(part.jobs.len() as u64);
+        })
+        .await?;
+        // The counters come from another snapshot, so a difference means nothing while they change.
+        let is_stale = invariants.tallies != counters
+            && !store.queues(QueueFilter::default()).await?.queues.contains(&(queue.clone(), counters.clone()));
+        findings.extend(invariants.finish(&queue.namespace, (!is_stale).then_some(&counters)));
+        findings.extend(warnings.finish(&queue));
+    }
+    Ok(findings)
+}
 
 /// Returns the violated invariants. `counted` holds the ledger's stored counters.
 pub fn contradictions(contents: &Contents, counted: &Tallies) -> Vec<Finding> {
-    let namespace = &contents.queue.namespace;
-    let mut found = Vec::new();
-    let mut add = |place: &dyn std::fmt::Display, what: String| {
-        let fix =
-            "this is a fault of the program or of a change by hand: keep a backup, and mend or restore the ledger";
-        found.push(Finding::new(place, what, fix));
-    };
-    let (mut ids, mut positions, mut tallies) = (BTreeSet::new(), BTreeSet::new(), Tallies::new());
-    let mut lanes: BTreeMap<&str, (usize, u64)> = BTreeMap::new();
-    for job in contents.jobs.values() {
-        let Job { identity, standing, .. } = job;
-        if !ids.insert(&identity.id) {
-            add(&identity.id, "is there twice".into());
+    let mut invariants = Invariants::default();
+    invariants.add(contents);
+    invariants.finish(&contents.queue.namespace, Some(counted))
+}
+
+/// Returns conditions that are valid but need attention: expired leases, future timestamps and pauses.
+pub fn concerns(contents: &Contents, now: Timestamp) -> Vec<Finding> {
+    let mut warnings = Warnings::default();
+    warnings.add(contents, now);
+    warnings.finish(&contents.queue)
+}
+
+#[derive(Default)]
+struct LaneCount {
+    heads: u64,
+    live: u64,
+    stored: Option<u64>,
+}
+
+/// Checks the invariants of one queue, part by part.
+#[derive(Default)]
+pub(crate) struct Invariants {
+    found: Vec<Finding>,
+    hasher: RandomState,
+    id_hashes: BTreeSet<u64>,
+    positions: BTreeSet<u64>,
+    tallies: Tallies,
+    lanes: BTreeMap<crate::Label, LaneCount>,
+}
+
+impl Invariants {
+    fn report(&mut self, place: impl std::fmt::Display, what: impl Into<String>) {
+        let fix = "a bug or a manual edit caused this: keep a backup, then repair or restore the ledger";
+        self.found.push(Finding::new(place, what, fix));
+    }
+
+    pub(crate) fn add(&mut self, part: &Contents) {
+        for lane in part.lanes.values() {
+            self.lanes.entry(lane.name.clone()).or_default().stored = Some(lane.live);
         }
-        if !positions.insert(standing.place) {
-            add(&identity.id, format!("has the place {} of another job", standing.place));
-        }
-        if standing.fence < u64::from(standing.attempts) {
-            add(&identity.id, "has more attempts than claims".into());
-        }
-        *tallies.entry(standing.tally()).or_default() += 1;
-        // A job enqueued in an application transaction counts as a lane member only once it is attached to the lane.
-        let is_unattached = standing.state == State::Blocked && standing.lane.is_none();
-        if let (Some(lane), false) = (&identity.lane, standing.state.is_final() || is_unattached) {
-            let entry = lanes.entry(lane.as_str()).or_default();
-            entry.0 += usize::from(standing.state.is_head());
-            entry.1 += 1;
+        for Job { identity, standing, .. } in part.jobs.values() {
+            if !self.id_hashes.insert(self.hasher.hash_one(&identity.id)) {
+                self.report(&identity.id, "is there twice");
+            }
+            if !self.positions.insert(standing.place) {
+                self.report(&identity.id, format!("has the place {} of another job", standing.place));
+            }
+            if standing.fence < u64::from(standing.attempts) {
+                self.report(&identity.id, "has more attempts than claims");
+            }
+            *self.tallies.entry(standing.tally()).or_default() += 1;
+            // A job enqueued in an application transaction counts as a lane member only once it is attached to the lane.
+            let is_unattached = standing.state == State::Blocked && standing.lane.is_none();
+            if let (Some(lane), false) = (&identity.lane, standing.state.is_final() || is_unattached) {
+                let count = self.lanes.entry(lane.clone()).or_default();
+                count.heads += u64::from(standing.state.is_head());
+                count.live += 1;
+            }
         }
     }
-    for (lane, (heads, live)) in &lanes {
-        if *heads != 1 {
-            add(namespace, format!("the lane {lane:?} has {heads} heads among {live} live members"));
+
+    pub(crate) fn finish(mut self, namespace: &Namespace, counters: Option<&Tallies>) -> Vec<Finding> {
+        for (lane, LaneCount { heads, live, stored }) in std::mem::take(&mut self.lanes) {
+            let lane = lane.as_str();
+            if live > 0 && heads != 1 {
+                self.report(namespace, format!("the lane {lane:?} has {heads} heads among {live} live members"));
+            }
+            if let Some(stored) = stored.filter(|stored| *stored != live) {
+                self.report(namespace, format!("the lane {lane:?} has {live} live members, but counts {stored}"));
+            }
         }
-    }
-    for lane in contents.lanes.values() {
-        let live = lanes.get(lane.name.as_str()).map_or(0, |(_, live)| *live);
-        if live != lane.live {
-            let stored = lane.live;
-            add(namespace, format!("the lane {:?} has {live} live members, but counts {stored}", lane.name.as_str()));
+        if let Some(counters) = counters.filter(|counters| **counters != self.tallies) {
+            let describe = |tallies: &Tallies| {
+                tallies.iter().map(|(Tally(state, _), count)| format!("{count} {state}")).collect::<Vec<_>>().join(", ")
+            };
+            self.report(namespace, format!("it has {}, but counts {}", describe(&self.tallies), describe(counters)));
         }
+        self.found
     }
-    if tallies != *counted {
-        let describe = |tallies: &Tallies| -> Vec<String> {
-            tallies.iter().map(|(Tally(state, _), count)| format!("{count} {state}")).collect()
-        };
-        add(
-            namespace,
-            format!("it has {}, but counts {}", describe(&tallies).join(", "), describe(counted).join(", ")),
-        );
-    }
-    found
 }
 
 /// Checks that job ids, row numbers and namespace paths are unique across a ledger.
 #[derive(Debug, Default)]
 pub struct Whole {
-    ids: BTreeMap<JobId, Namespace>,
-    rows: BTreeMap<u64, Namespace>,
-    paths: BTreeMap<String, Namespace>,
+    namespaces: Vec<Namespace>,
+    /// Ids are kept as hashes to save memory. The key is random, so a chance collision does not repeat.
+    hasher: RandomState,
+    // The values are indexes into `namespaces`.
+    id_hashes: BTreeMap<u64, usize>,
+    rows: BTreeMap<u64, usize>,
+    paths: BTreeMap<String, usize>,
 }
 
 impl Whole {
-    /// Adds a namespace and returns its conflicts with the namespaces added earlier.
+    /// Adds a namespace, or its next part, and returns the conflicts with what was added earlier.
     pub fn add(&mut self, contents: &Contents) -> Vec<Finding> {
         let namespace = &contents.queue.namespace;
         let mut found = Vec::new();
-        if let Some(other) = self.paths.insert(namespace.to_string().to_ascii_lowercase(), namespace.clone()) {
-            let what = format!("differs from {other} only by case");
-            found.push(Finding::new(namespace, what, "give one of them another name"));
+        if self.namespaces.last() != Some(namespace) {
+            if let Some(other) = self.paths.insert(namespace.to_string().to_ascii_lowercase(), self.namespaces.len()) {
+                let what = format!("differs from {} only by case", self.namespaces[other]);
+                found.push(Finding::new(namespace, what, "give one of them another name"));
+            }
+            self.namespaces.push(namespace.clone());
         }
+        let index = self.namespaces.len() - 1;
         for job in contents.jobs.values() {
             let id = &job.identity.id;
-            if let Some(other) = self.ids.insert(id.clone(), namespace.clone()) {
-                let what = format!("is in {other} and in {namespace}");
-                found.push(Finding::new(id, what, "take one of them out, or give it another id"));
-            } else if let Some(other) = self.rows.insert(job.row, namespace.clone()) {
-                let what = format!("has the number {} of a job in {other}", job.row);
-                let fix =
-                    "it came from another ledger: give it an id of your own making, and it gets a number of its own";
-                found.push(Finding::new(id, what, fix));
+            if let Some(other) = self.id_hashes.insert(self.hasher.hash_one(id), index) {
+                let what = format!("is in {} and in {namespace}", self.namespaces[other]);
+                found.push(Finding::new(id, what, "remove one of them, or give it another id"));
+            } else if let Some(other) = self.rows.insert(job.row, index) {
+                let what = format!("has the number {} of a job in {}", job.row, self.namespaces[other]);
+                found.push(Finding::new(
+                    id,
+                    what,
+                    "it came from another ledger: give it a custom id, and it gets a new number",
+                ));
             }
         }
-        found.truncate(MOST_TOLD);
+        found.truncate(MAX_REPORTED);
         found
     }
 }
 
-/// Returns conditions that are valid but need attention: expired leases, future timestamps and pauses.
-pub fn concerns(contents: &Contents, now: Timestamp) -> Vec<Finding> {
-    let queue = &contents.queue;
-    let mut found = Vec::new();
-    let (mut expired, mut ahead) = (0, 0);
-    for Job { identity, standing, .. } in contents.jobs.values() {
-        let id = &identity.id;
-        if standing.is_lapsed(now) {
-            expired += 1;
-            if expired <= MOST_TOLD {
+#[derive(Default)]
+struct Warnings {
+    found: Vec<Finding>,
+    pauses: Vec<Finding>,
+    expired: usize,
+    ahead: usize,
+}
+
+impl Warnings {
+    fn add(&mut self, part: &Contents, now: Timestamp) {
+        let queue = &part.queue;
+        for Job { identity, standing, .. } in part.jobs.values() {
+            self.expired += usize::from(standing.is_lapsed(now));
+            if standing.is_lapsed(now) && self.expired <= MAX_REPORTED {
                 let holder = standing.claimed_by.as_ref().map_or("a robot", |robot| robot.as_str());
                 let until = standing.lease_expires_at.map(|at| at.to_string()).unwrap_or_default();
                 let fix = if queue.paused || standing.lane_paused {
@@ -122,32 +186,39 @@ pub fn concerns(contents: &Contents, now: Timestamp) -> Vec<Finding> {
                 } else {
                     "the next claim in this queue takes it over; is a worker running?"
                 };
-                found.push(Finding::new(id, format!("its lease, of {holder:?}, lapsed at {until}"), fix));
+                self.found.push(Finding::new(
+                    &identity.id,
+                    format!("its lease, of {holder:?}, lapsed at {until}"),
+                    fix,
+                ));
             }
+            let timestamps = [Some(identity.created_at), standing.claimed_at, standing.finished_at];
+            self.ahead += usize::from(timestamps.into_iter().flatten().any(|at| at.since_ms(now) > MAX_AHEAD_MS));
         }
-        let timestamps = [Some(identity.created_at), standing.claimed_at, standing.finished_at];
-        if timestamps.into_iter().flatten().any(|at| at.since_ms(now) > MOST_AHEAD_MS) {
-            ahead += 1;
+        for lane in part.lanes.values().filter(|lane| lane.paused && lane.live > 0) {
+            let what = format!("the lane {:?} is paused; live items: {}", lane.name.as_str(), lane.live);
+            let (name, flag) = (shell_word(lane.name.as_str()), queue.namespace.flag());
+            let fix = format!("`lanes resume {name} {flag}` lets it go on, if that is wanted");
+            self.pauses.push(Finding::new(&queue.namespace, what, fix));
         }
     }
-    if expired > MOST_TOLD {
-        let what = format!("{} more leases have lapsed", expired - MOST_TOLD);
-        found.push(Finding::new(&queue.namespace, what, "are workers running?"));
+
+    fn finish(self, queue: &Queue) -> Vec<Finding> {
+        let Self { mut found, pauses, expired, ahead } = self;
+        if expired > MAX_REPORTED {
+            let what = format!("{} more leases have lapsed", expired - MAX_REPORTED);
+            found.push(Finding::new(&queue.namespace, what, "are workers running?"));
+        }
+        if ahead > 0 {
+            let what = format!("{ahead} jobs have instants that are still to come: a clock was, or is, wrong");
+            let fix = "compare this machine's clock with the right time; leases and delays count by it";
+            found.push(Finding::new(&queue.namespace, what, fix));
+        }
+        found.extend(pauses);
+        if queue.paused {
+            let fix = format!("`queues resume {}` lets it go on, if that is wanted", queue.namespace.flag());
+            found.push(Finding::new(&queue.namespace, "the queue is paused", fix));
+        }
+        found
     }
-    if ahead > 0 {
-        let what = format!("{ahead} jobs have instants that are still to come: a clock was, or is, wrong");
-        let fix = "compare this machine's clock with the right time; leases and delays count by it";
-        found.push(Finding::new(&queue.namespace, what, fix));
-    }
-    for lane in contents.lanes.values().filter(|lane| lane.paused && lane.live > 0) {
-        let what = format!("the lane {:?} is paused; live items: {}", lane.name.as_str(), lane.live);
-        let (name, flag) = (shell_word(lane.name.as_str()), queue.namespace.flag());
-        let fix = format!("`lanes resume {name} {flag}` lets it go on, if that is wanted");
-        found.push(Finding::new(&queue.namespace, what, fix));
-    }
-    if queue.paused {
-        let fix = format!("`queues resume {}` lets it go on, if that is wanted", queue.namespace.flag());
-        found.push(Finding::new(&queue.namespace, "the queue is paused", fix));
-    }
-    found
 }

@@ -64,6 +64,22 @@ impl Server {
         Self::start_with(&std::env::temp_dir(), &settings, &[("server.crt", certificate), ("server.key", key)])
     }
 
+    /// Starts a streaming standby of this server.
+    #[must_use]
+    pub fn standby(&self) -> Self {
+        let standby = Self::start(&[]);
+        standby.stop(Stop::Immediate);
+        assert!(fs::remove_dir_all(standby.data()).is_ok());
+        let copied = self
+            .command("pg_basebackup")
+            .args(["-R", "--no-sync", "-c", "fast", "-d", &self.url("postgres"), "-D"])
+            .arg(standby.data())
+            .status();
+        assert!(copied.is_ok_and(|status| status.success()), "pg_basebackup");
+        standby.resume();
+        standby
+    }
+
     fn start_in(parent: &Path, settings: &[&str]) -> Self {
         Self::start_with(parent, settings, &[])
     }
@@ -216,7 +232,9 @@ impl Database {
     }
 
     fn made(server: &str, options: &str) -> Self {
-        let name = format!("acta_{}_{}", std::process::id(), next());
+        // Process ids repeat, and a killed test leaves its database behind.
+        let seconds = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let name = format!("acta_{}_{}_{seconds}", std::process::id(), next());
         let create = format!("CREATE DATABASE {name} {options}");
         let began = Instant::now();
         // Somebody's last connection to the template may be on its way out.

@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use acta_core::QueuePolicy;
+use acta_core::book::Common;
 use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::job::FailureKind;
 use acta_core::limit::LimitUsage;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, ClaimOutcome, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats,
-    Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Outcome, Overview, Page, Parcel, QueueFilter,
-    Record, Report, SettleAnswer, Wave,
+    Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Outcome, Overview, Page, Parcel, PartReceiver,
+    PartSender, QueueFilter, Record, Report, SettleAnswer, Wave,
 };
 use acta_core::{JobId, Json, Label, Namespace, Result, Store};
 use async_trait::async_trait;
@@ -224,6 +225,14 @@ impl Store for Observed {
 
     async fn import(&self, parcel: Parcel) -> Result<()> {
         call("import", None, self.store.import(parcel)).await
+    }
+
+    async fn export_parts(&self, namespace: Namespace, parts: PartSender) -> Result<()> {
+        call("export", None, self.store.export_parts(namespace, parts)).await
+    }
+
+    async fn import_parts(&self, common: Common, parts: PartReceiver) -> Result<()> {
+        call("import", None, self.store.import_parts(common, parts)).await
     }
 
     async fn mark(&self, mark: Mark) -> Result<()> {

@@ -210,7 +210,13 @@ fn read_file(path: &Path) -> Result<SettingsFile> {
         let before = fault.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
-        let message = format!("{}: line {line}, column {column}: {}", path.display(), fault.message());
+        // The parser quotes the offending value, which may be a URL with a password.
+        let cause = fault.message();
+        let cause = cause
+            .find('"')
+            .zip(cause.rfind('"'))
+            .map_or(cause.to_owned(), |(start, end)| format!("{}{}", cause[..start].trim_end(), &cause[end + 1..]));
+        let message = format!("{}: line {line}, column {column}: {cause}", path.display());
         Fault::new(Exit::Usage, message)
             .hint("the settings are root, provider, database_url and [[outbox]]; put a Windows path in single quotes")
             .into()

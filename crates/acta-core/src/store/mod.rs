@@ -7,6 +7,7 @@ mod list;
 #[doc(hidden)]
 pub mod log;
 mod operate;
+pub(crate) mod parts;
 mod port;
 mod query;
 mod record;
@@ -31,7 +32,8 @@ pub use deliver::{Deliver, Delivered, Deliveries};
 pub use enqueue::{Dedup, Enqueue, Enqueued, NewJob};
 pub use list::{Found, JobFilter, LaneFilter, Overview, Page, QueueFilter};
 pub use operate::{Action, Define, Hold, Operated, Operation};
-pub use port::{Evidence, Finding, Mark, Openness, Parcel, copy, give_up_copy, may_leave};
+pub use parts::{PartReceiver, PartSender, PartWriter};
+pub use port::{Evidence, Finding, Mark, Openness, Parcel, copy, copy_with_progress, give_up_copy, may_leave};
 pub use query::JobQuery;
 pub use record::Record;
 pub use report::{Beat, Heartbeats, News, Report};
@@ -100,6 +102,18 @@ pub trait Store: Send + Sync {
     async fn backup(&self, path: PathBuf) -> Result<()>;
     /// What is wrong with the substrate itself.
     async fn examine(&self) -> Result<Vec<Finding>>;
+
+    /// Streams one snapshot of a queue. The default sends it as a single part.
+    async fn export_parts(&self, namespace: Namespace, parts: PartSender) -> Result<()> {
+        let contents = self.export(Some(namespace)).await?.contents.ok_or_else(parts::interrupted)?;
+        parts.send(Some(contents)).await?;
+        parts.send(None).await
+    }
+
+    /// Like [`Store::import`], from a stream. The default collects it in memory.
+    async fn import_parts(&self, common: crate::book::Common, parts: PartReceiver) -> Result<()> {
+        self.import(Parcel { common, contents: Some(parts.collect().await?) }).await
+    }
     /// Whether calls that are made at the same time go on at the same time, rather than one after the other.
     fn is_parallel(&self) -> bool;
 

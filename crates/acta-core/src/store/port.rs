@@ -159,14 +159,18 @@ pub async fn may_leave(from: &dyn Store, now: Timestamp) -> Result<()> {
     }
     let mut whole = audit::Whole::default();
     for (queue, tallies) in overview.queues {
-        let Some(contents) = from.export(Some(queue.namespace.clone())).await?.contents else { continue };
-        let held = contents.held(now);
+        let (mut held, mut found, mut invariants) = (None, Vec::new(), audit::Invariants::default());
+        super::parts::read(from, &queue.namespace, None, |part| {
+            held = held.take().or_else(|| part.held(now));
+            invariants.add(part);
+            found.extend(whole.add(part));
+        })
+        .await?;
         if held.is_some() {
             let to = Mark::Leaving { to: String::new() };
             Openness::Open.after(&to, &Evidence { held, is_used: true }, &queue.namespace)?;
         }
-        let mut found = audit::contradictions(&contents, &tallies);
-        found.extend(whole.add(&contents));
+        found.splice(0..0, invariants.finish(&queue.namespace, Some(&tallies)));
         if let Some(Finding { place, what, .. }) = found.into_iter().next() {
             let why = format!("can't be copied: {what}; `doctor` tells what to do");
             return Err(Error::Closed { place, why });
@@ -180,6 +184,17 @@ pub async fn may_leave(from: &dyn Store, now: Timestamp) -> Result<()> {
 /// The source takes no more writes from then on. Done again after an interruption, it goes on where it was; done again
 /// after that, it changes nothing.
 pub async fn copy(from: &dyn Store, to: &dyn Store, names: (&str, &str), now: Timestamp) -> Result<(usize, usize)> {
+    copy_with_progress(from, to, names, now, &|_| {}).await
+}
+
+/// Like [`copy`], and calls `progress` with the number of jobs in each part.
+pub async fn copy_with_progress(
+    from: &dyn Store,
+    to: &dyn Store,
+    names: (&str, &str),
+    now: Timestamp,
+    progress: &(dyn Fn(u64) + Sync),
+) -> Result<(usize, usize)> {
     let (source, target) = (openness(from).await?, openness(to).await?);
     let has_left = source == Openness::Moved { to: names.1.to_owned() };
     let was_done = has_left && target == Openness::Arrived { from: names.0.to_owned() };
@@ -203,7 +218,7 @@ pub async fn copy(from: &dyn Store, to: &dyn Store, names: (&str, &str), now: Ti
     if !was_done {
         to.import(from.export(None).await?).await?;
         for (queue, _) in &overview.queues {
-            to.import(from.export(Some(queue.namespace.clone())).await?).await?;
+            super::parts::transfer(from, to, &queue.namespace, |part| progress(part.jobs.len() as u64)).await?;
             for id in from.logged_jobs(queue.namespace.clone()).await? {
                 // An interrupted copy may have brought it already.
                 let copied = to.read_log(id.clone(), 0).await?.len() as u64;

@@ -47,6 +47,7 @@ impl PostgresOutbox {
     async fn all(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<tokio_postgres::Row>> {
         let client = self.db.get().await?;
         client.query_typed(sql, params).await.map_err(|fault| {
+            client.detect_failover(&fault);
             let mut why =
                 fault.as_db_error().map_or_else(|| fault.to_string(), |db_error| db_error.message().to_owned());
             if fault.code() == Some(&tokio_postgres::error::SqlState::UNDEFINED_TABLE) {

@@ -42,7 +42,7 @@ impl PostgresStore {
         let created = answers.iter().filter(|answer| matches!(answer, Delivered::Now { created: true, .. })).count();
         randoms.take(created);
         if created > 0 {
-            self.notifier.tell(&deliver.namespace);
+            self.notifier.notify(&deliver.namespace);
         }
         Ok(answers)
     }

@@ -1,10 +1,9 @@
 //! The schema's versions.
 
 use acta_core::{Error, Result};
-use deadpool_postgres::Client;
 
 use super::codec::get;
-use super::connection::Connections;
+use super::connection::{Client, Connections};
 use crate::migration::{Migration, Pending, behind};
 
 static MIGRATIONS: [Migration; 11] = [
@@ -88,15 +87,14 @@ pub fn pending(version: Option<i64>) -> Pending {
 
 /// The version of the ledger in the database; `None` if there is none. Refuses one that is not ours, or newer.
 pub(super) async fn inspect(db: &Connections, client: &Client) -> Result<Option<i64>> {
-    let there = db
-        .all_on(
-            client,
-            None,
-            "SELECT to_regclass('acta.migrations') IS NOT NULL, to_regclass('acta.jobs') IS NOT NULL,
+    let query = |sql: &'static str| async move {
+        client.query_typed(sql, &[]).await.map_err(|error| client.error(None, &error))
+    };
+    let there = query(
+        "SELECT to_regclass('acta.migrations') IS NOT NULL, to_regclass('acta.jobs') IS NOT NULL,
                     current_setting('server_encoding')",
-            &[],
-        )
-        .await?;
+    )
+    .await?;
     let (has_record, has_jobs, encoding) = match there.first() {
         Some(row) => (get::<bool>(row, 0)?, get::<bool>(row, 1)?, get::<&str>(row, 2)?),
         None => (false, false, UTF8),
@@ -114,7 +112,7 @@ pub(super) async fn inspect(db: &Connections, client: &Client) -> Result<Option<
             Ok(None)
         };
     }
-    let rows = db.all_on(client, None, "SELECT version, name FROM acta.migrations ORDER BY version", &[]).await?;
+    let rows = query("SELECT version, name FROM acta.migrations ORDER BY version").await?;
     let mut version = None;
     for (index, row) in rows.iter().enumerate() {
         let (found, name): (i32, &str) = (get(row, 0)?, get(row, 1)?);
@@ -152,7 +150,7 @@ pub(super) async fn migrate(db: &Connections) -> Result<Vec<&'static Migration>>
     let client = db.get().await?;
     let run = |sql: String| {
         let client = &client;
-        async move { client.batch_execute(&sql).await.map_err(|fault| db.fault(None, &fault)) }
+        async move { client.batch_execute(&sql).await.map_err(|fault| client.error(None, &fault)) }
     };
     run(BEGIN_MIGRATION.into()).await?;
     // Somebody else may have done it while this one waited.

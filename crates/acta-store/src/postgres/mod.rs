@@ -7,17 +7,21 @@ mod admin;
 #[cfg(any(feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
 mod cells;
+mod certificate;
 mod claim;
 mod claimants;
 mod codec;
 mod connection;
+mod connector;
 mod conninfo;
 mod deliver;
 #[cfg(any(feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod driver;
 mod enqueue;
+mod examine;
 mod fault;
 mod list;
+mod listener;
 mod logs;
 mod maintenance;
 mod migrate;
@@ -47,14 +51,15 @@ use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 
 use acta_core::QueuePolicy;
+use acta_core::book::Common;
 use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::limit::LimitUsage;
 use acta_core::random::Random;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
-    JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, Parcel, QueueFilter, Record, Report,
-    SettleAnswer, Wave,
+    JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, Parcel, PartReceiver, PartSender,
+    QueueFilter, Record, Report, SettleAnswer, Wave,
 };
 use acta_core::{Clock, Error, JobId, Json, Label, Namespace, Result, Seeded, State, Store, SystemClock};
 use async_trait::async_trait;
@@ -111,7 +116,7 @@ impl PostgresStore {
         // One of them listens.
         let db = Arc::new(Connections::new(url, options.connections.saturating_sub(1))?);
         Ok(Self {
-            notifier: Arc::new(Notifier::new(Arc::clone(&db), url)),
+            notifier: Arc::new(Notifier::new(Arc::clone(&db))),
             db,
             clock: options.clock,
             randoms: options.random.map(|random| Mutex::new(RandomBuffer::new(random))),
@@ -143,8 +148,8 @@ impl PostgresStore {
     /// Whoever waits for work in the namespace, in any process, may look: a transaction that is not this store's has put something
     /// there. The word is out when this answers; what becomes of it is nobody's concern, since everybody polls, too.
     pub async fn wake(&self, namespace: &Namespace) {
-        self.notifier.note(namespace);
-        self.notifier.tell_now(namespace).await;
+        self.notifier.wake_local(namespace);
+        self.notifier.notify_now(namespace).await;
     }
 
     /// The instant that a call is to count as its own, where a clock is handed in.
@@ -208,7 +213,7 @@ impl Store for PostgresStore {
         let (answers, _) = self.settle_wave(&wave, &[]).await?;
         // A lane may go on, a job may be back: here nobody claims it in the same breath.
         if answers.iter().any(Result::is_ok) {
-            self.notifier.tell(&wave.namespace);
+            self.notifier.notify(&wave.namespace);
         }
         Ok(answers)
     }
@@ -230,9 +235,9 @@ impl Store for PostgresStore {
             Ok((settled, answer)) => {
                 // What became ready and was not claimed here is somebody else's to claim.
                 if settled.iter().flatten().any(|settled| settled.state == State::Ready) {
-                    self.notifier.tell(&wave.namespace);
+                    self.notifier.notify(&wave.namespace);
                 } else {
-                    self.notifier.note(&wave.namespace);
+                    self.notifier.wake_local(&wave.namespace);
                 }
                 Ok((settled, self.with_reason(answer, claim).await?))
             }
@@ -256,21 +261,21 @@ impl Store for PostgresStore {
     async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
         let namespace = operation.namespace.clone();
         let answers = self.operate_on(operation).await?;
-        self.notifier.tell(&namespace);
+        self.notifier.notify(&namespace);
         Ok(answers)
     }
 
     async fn hold(&self, hold: Hold) -> Result<()> {
         let namespace = hold.namespace.clone();
         self.hold_or_resume(hold).await?;
-        self.notifier.tell(&namespace);
+        self.notifier.notify(&namespace);
         Ok(())
     }
 
     async fn recover(&self, namespace: Namespace) -> Result<usize> {
         let changed = self.recover_queue(&namespace).await?;
         if changed > 0 {
-            self.notifier.tell(&namespace);
+            self.notifier.notify(&namespace);
         }
         Ok(changed)
     }
@@ -323,11 +328,23 @@ impl Store for PostgresStore {
     }
 
     async fn export(&self, namespace: Option<Namespace>) -> Result<Parcel> {
-        self.read(move |session| port::export(session, namespace.as_ref())).await
+        self.read(move |session| port::export(session, namespace.as_ref(), None)).await
     }
 
     async fn import(&self, parcel: Parcel) -> Result<()> {
-        self.write(move |session| port::import(session, &parcel)).await
+        self.write(move |session| port::import(session, &parcel.common, parcel.contents.into_iter().map(Ok))).await
+    }
+
+    async fn export_parts(&self, namespace: Namespace, parts: PartSender) -> Result<()> {
+        self.read(move |session| port::export(session, Some(&namespace), Some(parts))).await.map(drop)
+    }
+
+    async fn import_parts(&self, common: Common, parts: PartReceiver) -> Result<()> {
+        // No idle timeout: the source may take long over a part, and a ledger being copied into has no other writers.
+        self.transaction("BEGIN ISOLATION LEVEL READ COMMITTED", move |session| {
+            port::import(session, &common, parts.blocking())
+        })
+        .await
     }
 
     async fn mark(&self, mark: Mark) -> Result<()> {
@@ -342,7 +359,7 @@ impl Store for PostgresStore {
     }
 
     async fn examine(&self) -> Result<Vec<Finding>> {
-        self.read(port::examine).await
+        self.findings().await
     }
 
     async fn search(&self, query: JobQuery) -> Result<Page> {

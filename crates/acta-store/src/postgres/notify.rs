@@ -1,140 +1,117 @@
-//! Word of changes: within the process at once, to other processes by NOTIFY, from them by LISTEN.
+//! Announces changes: directly within the process, and by NOTIFY to other processes.
 //!
-//! A NOTIFY holds up all others until its transaction has ended. So it never travels in one that waits for the disk, which would take away
-//! the commits that many share: it follows it, and all that comes while one is under way goes with the next.
+//! NOTIFY takes a global lock until its transaction ends, which would prevent group commit. It is therefore sent after
+//! the commit, and changes made while one is in flight share the next.
 
 use std::collections::BTreeSet;
-use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use acta_core::Namespace;
 use acta_core::changes::Changes;
-use acta_core::{Namespace, Random as _};
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
-use tokio_postgres::{AsyncMessage, Client};
+use tokio::sync::oneshot;
+use tokio::time::sleep;
 
 use super::connection::Connections;
+use super::listener;
 use super::session::{params, statement};
-use super::url::Url;
-use crate::health::Health;
-use crate::random::system_random;
 
 /// At most one NOTIFY in so long a time.
 const PAUSE: Duration = Duration::from_millis(5);
-/// How long a probe may be on its way before nothing is thought to arrive.
-const PROBE: Duration = Duration::from_secs(5);
-/// How often it is looked whether word still arrives.
-const PROBE_EVERY: Duration = Duration::from_secs(30);
-/// So many calls are worth a look at the sessions.
-const WORTH_A_LOOK: usize = 50;
-/// How long nobody listens after it did not work: a pooler in transaction mode, say, carries no word at all.
-const DEAF: Duration = Duration::from_mins(1);
-/// How long nobody listens after the connection was lost.
-const LOST: Duration = Duration::from_secs(1);
+/// After this many calls, preparing statements is worth the check for a pooler.
+const CALLS_BEFORE_PROBE: usize = 50;
 
-/// Who waits for what, and who is told.
 #[derive(Debug)]
 pub(super) struct Notifier {
-    changes: Arc<Changes>,
-    db: Arc<Connections>,
-    url: Url,
-    /// What the next NOTIFY tells; whether one is under way.
-    untold: Mutex<BTreeSet<Namespace>>,
-    is_telling: AtomicBool,
+    pub(super) changes: Arc<Changes>,
+    pub(super) db: Arc<Connections>,
+    /// The queues for the next NOTIFY.
+    pending: Mutex<BTreeSet<Namespace>>,
+    is_sending: AtomicBool,
     /// Ends the listener when it is dropped.
     listener: Mutex<Option<oneshot::Sender<()>>>,
-    /// How many calls there were before it was looked whether statements can be prepared.
     calls: AtomicUsize,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Nobody panics while holding one.
+    // No code panics while holding one.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Notifier {
-    pub(super) fn new(db: Arc<Connections>, url: &Url) -> Self {
+    pub(super) fn new(db: Arc<Connections>) -> Self {
         Self {
             changes: Arc::default(),
             db,
-            url: url.clone(),
-            untold: Mutex::default(),
-            is_telling: AtomicBool::new(false),
+            pending: Mutex::default(),
+            is_sending: AtomicBool::new(false),
             listener: Mutex::default(),
             calls: AtomicUsize::new(0),
         }
     }
 
-    /// A process that goes on calling without ever listening finds out, too, whether statements can be prepared.
+    /// Counts a call. A process that only enqueues also needs to learn whether it can prepare statements.
     pub(super) fn called(self: &Arc<Self>) {
-        if !self.db.prepares() && self.calls.fetch_add(1, Ordering::Relaxed) + 1 == WORTH_A_LOOK {
-            let (notifier, url) = (Arc::downgrade(self), self.url.clone());
-            tokio::spawn(async move {
-                if let Some(mut ear) = Ear::open(&url).await {
-                    ear.is_proved(&notifier).await;
-                }
-            });
+        if !self.db.prepares() && self.calls.fetch_add(1, Ordering::Relaxed) + 1 == CALLS_BEFORE_PROBE {
+            tokio::spawn(listener::probe_once(Arc::downgrade(self)));
         }
     }
 
-    /// A claim in the namespace may find something now: for those of this process.
-    pub(super) fn note(&self, namespace: &Namespace) {
+    /// Wakes this process's workers.
+    pub(super) fn wake_local(&self, namespace: &Namespace) {
         self.changes.note(namespace);
     }
 
-    /// The same, for everybody.
-    pub(super) fn tell(self: &Arc<Self>, namespace: &Namespace) {
-        self.note(namespace);
-        lock(&self.untold).insert(namespace.clone());
-        if !self.is_telling.swap(true, Ordering::SeqCst) {
-            tokio::spawn(Arc::clone(self).tell_others(Duration::ZERO));
+    /// Wakes the workers of all processes.
+    pub(super) fn notify(self: &Arc<Self>, namespace: &Namespace) {
+        self.wake_local(namespace);
+        lock(&self.pending).insert(namespace.clone());
+        if !self.is_sending.swap(true, Ordering::SeqCst) {
+            tokio::spawn(Arc::clone(self).send_pending(Duration::ZERO));
         }
     }
 
-    /// The caller's turn to send the word itself, with its call or right behind it, so that it is out even if the process ends with the
-    /// answer. Where somebody has it already, the word goes with the next that is sent.
-    pub(super) fn take_turn(self: &Arc<Self>, namespace: &Namespace) -> Option<Turn> {
-        if !self.is_telling.swap(true, Ordering::SeqCst) {
-            return Some(Turn(Arc::clone(self)));
+    /// Returns the right to send, or queues the change for the current sender.
+    pub(super) fn try_permit(self: &Arc<Self>, namespace: &Namespace) -> Option<SendPermit> {
+        if !self.is_sending.swap(true, Ordering::SeqCst) {
+            return Some(SendPermit(Arc::clone(self)));
         }
-        lock(&self.untold).insert(namespace.clone());
+        lock(&self.pending).insert(namespace.clone());
         None
     }
 
-    /// Tells others, and waits until the word is out, or goes with the next that is sent.
-    pub(super) async fn tell_now(self: &Arc<Self>, namespace: &Namespace) {
-        if let Some(_turn) = self.take_turn(namespace) {
-            let word = vec![namespace.to_string()];
-            let _ = self.db.all(None, statement!("notify"), params![word => TEXT_ARRAY]).await;
+    /// Sends the NOTIFY before returning, so that a short-lived process cannot lose it, unless one is in flight.
+    pub(super) async fn notify_now(self: &Arc<Self>, namespace: &Namespace) {
+        if let Some(_permit) = self.try_permit(namespace) {
+            let paths = vec![namespace.to_string()];
+            let _ = self.db.all(None, statement!("notify"), params![paths => TEXT_ARRAY]).await;
         }
     }
 
-    async fn tell_others(self: Arc<Self>, pause: Duration) {
-        let telling = Telling(&self.is_telling);
+    async fn send_pending(self: Arc<Self>, pause: Duration) {
+        let sending = Sending(&self.is_sending);
         sleep(pause).await;
         loop {
-            let untold = std::mem::take(&mut *lock(&self.untold));
-            if untold.is_empty() {
-                self.is_telling.store(false, Ordering::SeqCst);
-                // Something may have come between the look and the store; then whoever sees it first goes on.
-                if lock(&self.untold).is_empty() || self.is_telling.swap(true, Ordering::SeqCst) {
-                    std::mem::forget(telling);
+            let pending = std::mem::take(&mut *lock(&self.pending));
+            if pending.is_empty() {
+                self.is_sending.store(false, Ordering::SeqCst);
+                // A change may have arrived since the check. The first task to see it sends it.
+                if lock(&self.pending).is_empty() || self.is_sending.swap(true, Ordering::SeqCst) {
+                    std::mem::forget(sending);
                     return;
                 }
                 continue;
             }
-            let paths: Vec<String> = untold.iter().map(ToString::to_string).collect();
-            // Whoever is not told polls.
+            let paths: Vec<String> = pending.iter().map(ToString::to_string).collect();
+            // Workers also poll, and the listener logs a lost connection.
             let _ = self.db.all(None, statement!("notify"), params![paths => TEXT_ARRAY]).await;
             sleep(PAUSE).await;
         }
     }
 
-    /// The number that stands for how the namespace is, once it is another than `seen`.
+    /// Waits until the queue's change counter differs from `seen`.
     pub(super) async fn changed(self: &Arc<Self>, namespace: &Namespace, seen: Option<u64>) -> u64 {
         let watch = self.changes.watch(namespace);
         if seen.is_some() {
@@ -149,10 +126,10 @@ impl Notifier {
         if listener.as_ref().is_none_or(oneshot::Sender::is_closed) {
             let (sender, ended) = oneshot::channel();
             *listener = Some(sender);
-            let (notifier, url) = (Arc::downgrade(self), self.url.clone());
+            let (notifier, place) = (Arc::downgrade(self), self.db.place().to_owned());
             tokio::spawn(async move {
                 tokio::select! {
-                    () = listen_on(notifier, url) => {}
+                    () = listener::run(notifier, place) => {}
                     _ = ended => {}
                 }
             });
@@ -160,147 +137,25 @@ impl Notifier {
     }
 }
 
-/// A task that tells others. If it is dropped before its end, with its runtime, the next word begins another.
-struct Telling<'w>(&'w AtomicBool);
+/// Clears `is_sending` if the sending task is dropped with its runtime.
+struct Sending<'w>(&'w AtomicBool);
 
-impl Drop for Telling<'_> {
+impl Drop for Sending<'_> {
     fn drop(&mut self) {
         self.0.store(false, Ordering::SeqCst);
     }
 }
 
-/// Somebody sends word by itself. When that is over, what came meanwhile is told after a pause.
-pub(super) struct Turn(Arc<Notifier>);
+/// The right to send. Dropping it sends the changes that arrived meanwhile.
+pub(super) struct SendPermit(Arc<Notifier>);
 
-impl Drop for Turn {
+impl Drop for SendPermit {
     fn drop(&mut self) {
         match Handle::try_current() {
-            Ok(runtime) => drop(runtime.spawn(Arc::clone(&self.0).tell_others(PAUSE))),
-            // Nobody is left to tell it.
-            Err(_) => self.0.is_telling.store(false, Ordering::SeqCst),
+            Ok(runtime) => drop(runtime.spawn(Arc::clone(&self.0).send_pending(PAUSE))),
+            Err(_) => self.0.is_sending.store(false, Ordering::SeqCst),
         }
     }
-}
-
-/// Listens until nobody needs it any more, over as many connections as it takes.
-async fn listen_on(notifier: Weak<Notifier>, url: Url) {
-    let mut health = Health::new(format!("LISTEN on {url}"));
-    let mut is_pooler_reported = false;
-    while notifier.strong_count() > 0 {
-        let pause = match hear(&notifier, &url, &mut health).await {
-            Heard::Nothing => {
-                if !std::mem::replace(&mut is_pooler_reported, true) {
-                    tracing::info!(%url, "notifications do not arrive, probably because of a pooler; polling instead");
-                }
-                DEAF
-            }
-            Heard::UntilLost if notifier.strong_count() == 0 => return,
-            Heard::UntilLost => {
-                health.failed(&"no connection; polling for jobs meanwhile");
-                LOST
-            }
-        };
-        // What was told meanwhile was not heard.
-        if let Some(notifier) = notifier.upgrade() {
-            notifier.changes.note_all();
-        }
-        sleep(pause).await;
-    }
-}
-
-/// How listening on one connection ended.
-enum Heard {
-    /// Not even what this process told itself arrived.
-    Nothing,
-    /// The connection was lost, or did not come about.
-    UntilLost,
-}
-
-/// A connection that hears what is told.
-struct Ear {
-    /// It lives as long as this.
-    _client: Client,
-    driven: JoinHandle<()>,
-    words: mpsc::UnboundedReceiver<String>,
-}
-
-impl Ear {
-    async fn open(url: &Url) -> Option<Self> {
-        let mut config = url.config();
-        config.application_name("acta (listening)").connect_timeout(PROBE);
-        let (client, mut connection) = config.connect(url.connector().ok()?).await.ok()?;
-        let (sender, words) = mpsc::unbounded_channel();
-        let driven = tokio::spawn(async move {
-            while let Some(Ok(message)) = poll_fn(|context| connection.poll_message(context)).await {
-                if let AsyncMessage::Notification(word) = message
-                    && sender.send(word.payload().to_owned()).is_err()
-                {
-                    return;
-                }
-            }
-        });
-        client.batch_execute("LISTEN acta").await.ok()?;
-        Some(Self { _client: client, driven, words })
-    }
-
-    /// Whether it hears what is told over the pool, as all word is. Only a session that stays the same from one transaction to the next
-    /// does, and the others have come about in the same way. `None` if the connection is lost.
-    async fn is_proved(&mut self, notifier: &Weak<Notifier>) -> Option<bool> {
-        // Nobody else may tell the same: behind a pooler, word of others does arrive now and then.
-        let probe = format!("?{:x}", system_random().ok()?.next_u64());
-        let told = notifier.upgrade()?;
-        let paths = vec![probe.clone()];
-        let _ = told.db.all(None, statement!("notify"), params![paths => TEXT_ARRAY]).await;
-        drop(told);
-        match timeout(PROBE, listen_for(&probe, &mut self.words, notifier)).await {
-            Err(_) => Some(false),
-            Ok(false) => None,
-            Ok(true) => {
-                notifier.upgrade()?.db.may_prepare();
-                Some(true)
-            }
-        }
-    }
-}
-
-impl Drop for Ear {
-    fn drop(&mut self) {
-        self.driven.abort();
-    }
-}
-
-async fn hear(notifier: &Weak<Notifier>, url: &Url, health: &mut Health) -> Heard {
-    let Some(mut ear) = Ear::open(url).await else { return Heard::UntilLost };
-    let mut was_proved = false;
-    loop {
-        match ear.is_proved(notifier).await {
-            Some(true) => {
-                was_proved = true;
-                health.succeeded();
-            }
-            Some(false) if !was_proved => return Heard::Nothing,
-            _ => return Heard::UntilLost,
-        }
-        if let Ok(false) = timeout(PROBE_EVERY, listen_for("", &mut ear.words, notifier)).await {
-            return Heard::UntilLost;
-        }
-    }
-}
-
-/// Passes word on until the awaited one comes; false if the connection is lost.
-async fn listen_for(awaited: &str, words: &mut mpsc::UnboundedReceiver<String>, notifier: &Weak<Notifier>) -> bool {
-    while let Some(word) = words.recv().await {
-        if word == awaited {
-            return true;
-        }
-        let Some(notifier) = notifier.upgrade() else { return false };
-        match word.parse() {
-            Ok(namespace) => notifier.changes.note(&namespace),
-            Err(_) if word.starts_with('?') => {}
-            Err(_) => notifier.changes.note_all(),
-        }
-    }
-    false
 }
 
 #[cfg(test)]
@@ -311,7 +166,7 @@ mod tests {
     use acta_core::{JobId, Json, Store as _};
     use acta_testkit::postgres::{Database, Server, Stop};
 
-    use super::WORTH_A_LOOK;
+    use super::CALLS_BEFORE_PROBE;
     use crate::PostgresStore;
     use crate::postgres::Options;
 
@@ -320,9 +175,8 @@ mod tests {
         store.enqueue(Enqueue { namespace: "q".parse().unwrap(), jobs }).await.unwrap().remove(0).id
     }
 
-    /// Word is out before the disk has written the job; the answer is not. Neither where somebody has emptied the session.
     #[tokio::test(flavor = "multi_thread")]
-    async fn what_is_answered_survives_a_crash() {
+    async fn an_acknowledged_job_survives_a_crash() {
         // Nothing but commits writes to the disk.
         let server = Server::start(&["wal_writer_delay=10s"]);
         let options = Options { connections: 1, ..Options::default() };
@@ -345,9 +199,8 @@ mod tests {
         }
     }
 
-    /// Also after somebody has emptied the session.
     #[tokio::test(flavor = "multi_thread")]
-    async fn whoever_goes_on_calling_prepares_its_statements() {
+    async fn a_busy_process_prepares_its_statements() {
         let database = Database::new(Server::shared_url(), None);
         let options = Options { connections: 1, ..Options::default() };
         let store = Arc::new(PostgresStore::new(&database.url().parse().unwrap(), options).unwrap());
@@ -359,7 +212,7 @@ mod tests {
         };
         add(&store).await;
         assert_eq!(prepared().await, 0);
-        for _ in 0..WORTH_A_LOOK {
+        for _ in 0..CALLS_BEFORE_PROBE {
             add(&store).await;
         }
         while !store.db.prepares() {

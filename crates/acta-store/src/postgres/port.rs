@@ -1,10 +1,11 @@
-//! Whole ledgers: copies, and what is wrong with the database.
+//! Export and import, for copies between ledgers.
 
 use std::collections::BTreeMap;
 
 use acta_core::book::{Common, Contents};
+use acta_core::job::LaneNumber;
 use acta_core::rows::Rows;
-use acta_core::store::{Evidence, Finding, Mark, Openness, Parcel};
+use acta_core::store::{Evidence, Mark, Openness, Parcel, PartSender, PartWriter};
 use acta_core::{Clock, Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueuePolicy, Result, Timestamp};
 
 use super::codec::{self, get};
@@ -14,7 +15,7 @@ use super::transaction::now;
 use super::{admin, records};
 
 /// What the ledger keeps of a namespace, or only what all have in common.
-pub(super) fn export(session: &Session, namespace: Option<&Namespace>) -> Result<Parcel> {
+pub(super) fn export(session: &Session, namespace: Option<&Namespace>, sender: Option<PartSender>) -> Result<Parcel> {
     let common = common(session)?;
     let Some(namespace) = namespace else { return Ok(Parcel { common, contents: None }) };
     let Some((ns, queue)) = session.namespace(namespace)? else {
@@ -22,35 +23,46 @@ pub(super) fn export(session: &Session, namespace: Option<&Namespace>) -> Result
     };
     let of_ns = params![ns => INT4];
     let mut contents = Contents::new(queue);
-    for row in session.all(statement!("export_jobs"), of_ns)? {
-        let job = codec::job(&row, 0)?;
-        contents.jobs.insert(job.row, job);
-    }
     for row in session.all(statement!("export_lanes"), of_ns)? {
         let lane = codec::lane(&row)?;
         contents.lanes.insert(lane.number, lane);
     }
-    for row in session.all(statement!("export_keys"), of_ns)? {
-        contents.keys.insert(Label::trusted(get::<&str>(&row, 4)?), codec::key_record(&row, 0)?);
-    }
-    let history = session.all(statement!("export_events"), of_ns)?;
-    contents.history = history.iter().map(codec::entry).collect::<Result<_>>()?;
-    for row in session.all(statement!("export_signals"), of_ns)? {
-        let signal = (Name::trusted(get::<&str>(&row, 1)?), codec::json(&row, 2)?);
-        contents.signals.entry(codec::number(&row, 0)?).or_default().push_back(signal);
-    }
-    for row in session.all(statement!("export_steps"), of_ns)? {
-        let step = (get(&row, 1)?, codec::json(&row, 2)?);
-        contents.steps.entry(codec::number(&row, 0)?).or_default().push(step);
-    }
-    for row in session.all(statement!("export_foreign"), of_ns)? {
-        let members = match get::<Option<i64>>(&row, 0)? {
-            None => &mut contents.foreign.of_queue,
-            Some(row) => contents.foreign.of_jobs.entry(row.cast_unsigned()).or_default(),
+    let mut parts = PartWriter::new(contents, sender);
+    session.each(statement!("export_jobs"), of_ns, |row| parts.add_job(codec::job(row, 0)?))?;
+    session.each(statement!("export_keys"), of_ns, |row| {
+        parts.part(0)?.keys.insert(Label::trusted(get::<&str>(row, 4)?), codec::key_record(row, 0)?);
+        Ok(())
+    })?;
+    session.each(statement!("export_events"), of_ns, |row| {
+        parts.part(0)?.history.push(codec::entry(row)?);
+        Ok(())
+    })?;
+    session.each(statement!("export_signals"), of_ns, |row| {
+        let (name, payload) = (Name::trusted(get::<&str>(row, 1)?), codec::json(row, 2)?);
+        parts
+            .part(payload.as_str().len())?
+            .signals
+            .entry(codec::number(row, 0)?)
+            .or_default()
+            .push_back((name, payload));
+        Ok(())
+    })?;
+    session.each(statement!("export_steps"), of_ns, |row| {
+        let (name, value) = (get(row, 1)?, codec::json(row, 2)?);
+        parts.part(value.as_str().len())?.steps.entry(codec::number(row, 0)?).or_default().push((name, value));
+        Ok(())
+    })?;
+    session.each(statement!("export_foreign"), of_ns, |row| {
+        let (job, name, value) = (get::<Option<i64>>(row, 0)?, get(row, 1)?, codec::json(row, 2)?);
+        let foreign = &mut parts.part(value.as_str().len())?.foreign;
+        let members = match job {
+            None => &mut foreign.of_queue,
+            Some(job) => foreign.of_jobs.entry(job.cast_unsigned()).or_default(),
         };
-        members.push((get(&row, 1)?, codec::json(&row, 2)?));
-    }
-    Ok(Parcel { common, contents: Some(contents) })
+        members.push((name, value));
+        Ok(())
+    })?;
+    Ok(Parcel { common, contents: parts.finish()? })
 }
 
 fn common(session: &Session) -> Result<Common> {
@@ -113,25 +125,29 @@ fn admit_all(session: &Session, now: Timestamp) -> Result<()> {
 }
 
 /// Takes in a part of a copy.
-pub(super) fn import(session: &Session, parcel: &Parcel) -> Result<()> {
+pub(super) fn import(
+    session: &Session,
+    common: &Common,
+    mut parts: impl Iterator<Item = Result<Contents>>,
+) -> Result<()> {
     session.openness()?.check_arriving(session.place())?;
-    for name in parcel.common.names() {
+    for name in common.names() {
         session.ensure_name(name)?;
     }
-    for definition in parcel.common.definitions() {
+    for definition in common.definitions() {
         session.define(definition)?;
     }
-    let last = parcel.common.last_number.cast_signed();
+    let last = common.last_number.cast_signed();
     session.all(statement!("raise_last_number"), params![last => INT8])?;
-    let Some(contents) = &parcel.contents else {
-        return parcel.common.records().try_for_each(|record| records::put(session, record));
+    let Some(contents) = parts.next().transpose()? else {
+        return common.records().try_for_each(|record| records::put(session, record));
     };
     let namespace = &contents.queue.namespace;
     if session.namespace(namespace)?.is_some() {
         return Ok(());
     }
     let (ns, queue) = session.configure(namespace, &contents.queue.settings)?;
-    if let Some(policy) = parcel.common.policies.get(namespace) {
+    if let Some(policy) = common.policies.get(namespace) {
         admin::write_policy(session, namespace, &QueuePolicy::default(), policy)?;
     }
     // Counted at no instant: what comes with a copy has not happened here.
@@ -145,6 +161,17 @@ pub(super) fn import(session: &Session, parcel: &Parcel) -> Result<()> {
         lanes.insert(lane.number, made.number);
         rows.save_lane(&acta_core::rows::Lane { number: made.number, ..lane.clone() })?;
     }
+    rows.finish()?;
+    std::iter::once(Ok(contents)).chain(parts).try_for_each(|part| import_part(session, ns, &part?, &lanes))
+}
+
+fn import_part(
+    session: &Session,
+    ns: NamespaceNumber,
+    contents: &Contents,
+    lanes: &BTreeMap<LaneNumber, LaneNumber>,
+) -> Result<()> {
+    let mut rows = PgRows::new(session, ns, contents.queue.clone(), Timestamp::MIN);
     for job in contents.jobs.values() {
         let mut job: Job = job.clone();
         job.standing.lane = job.standing.lane.and_then(|number| lanes.get(&number).copied());
@@ -160,11 +187,11 @@ pub(super) fn import(session: &Session, parcel: &Parcel) -> Result<()> {
     for entry in &contents.history {
         rows.record(entry)?;
     }
-    for row in contents.jobs.keys() {
-        for (name, payload) in contents.signals.get(row).into_iter().flatten() {
-            rows.push_signal(*row, name, payload)?;
-        }
-        for (name, value) in contents.steps.get(row).into_iter().flatten() {
+    for (row, signals) in &contents.signals {
+        signals.iter().try_for_each(|(name, payload)| rows.push_signal(*row, name, payload))?;
+    }
+    for (row, steps) in &contents.steps {
+        for (name, value) in steps {
             rows.save_step(*row, name, value)?;
         }
     }
@@ -182,37 +209,4 @@ fn import_foreign(session: &Session, ns: NamespaceNumber, contents: &Contents) -
         members.iter().try_for_each(|member| add(Some(row.cast_signed()), member))?;
     }
     Ok(())
-}
-
-/// What is wrong with the database, as far as it concerns the ledger.
-pub(super) fn examine(session: &Session) -> Result<Vec<Finding>> {
-    let mut findings = Vec::new();
-    let place = session.place();
-    let row = session.one(statement!("examine"), &[])?;
-    let (version, durable, fsync, oldest): (i32, &str, &str, i64) =
-        (get(&row, 0)?, get(&row, 1)?, get(&row, 2)?, get(&row, 3)?);
-    if version < 140_000 {
-        let what = format!("the server is version {}; 14 is the oldest that is supported", version / 10_000);
-        findings.push(Finding::new(place, what, "use a newer server"));
-    }
-    if durable == "off" {
-        let fix = "set it to on, at least for the role that the ledger is used by";
-        findings.push(Finding::new(place, "synchronous_commit is off: a crash loses what was acknowledged", fix));
-    }
-    if fsync == "off" {
-        let fix = "set fsync to on: without it a crash may destroy the whole database";
-        findings.push(Finding::new(place, "the server does not write durably", fix));
-    }
-    if oldest > 600 {
-        let what =
-            format!("a transaction has been open for {oldest} s: what is deleted can't be cleared away behind it");
-        let fix = "find it in pg_stat_activity by its xact_start, and end it";
-        findings.push(Finding::new(place, what, fix));
-    }
-    let drifted: i64 = get(&session.one(statement!("drifted"), &[])?, 0)?;
-    if drifted > 0 {
-        let what = format!("{drifted} jobs have instants that do not go with their state");
-        findings.push(Finding::new(place, what, "report it: the ledger has written them so"));
-    }
-    Ok(findings)
 }

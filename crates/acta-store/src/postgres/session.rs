@@ -1,20 +1,18 @@
-//! One transaction's view of the ledger, for the verbs that the rules themselves carry out.
+//! A transaction with blocking calls, for operations that run the rules of `acta-core` row by row.
 //!
-//! The rules look at rows one by one and do not know of waiting, so such a verb runs on a thread that may block. The verbs that
-//! workers live on do not come here: they are functions in the database, one round trip each.
+//! Enqueue, claim, settle and heartbeat do not use it: each is one call of a function in the database.
 
 use acta_core::rows::Queue;
 use acta_core::store::Openness;
 use acta_core::{
     Backoff, Definition, Error, Family, Label, Name, Namespace, QueuePolicy, QueueSettings, Result, Span, Timestamp,
 };
-use deadpool_postgres::Client;
+use futures_util::TryStreamExt as _;
 use tokio::runtime::Handle;
 use tokio_postgres::Row;
 
 use super::codec::{self, get};
-use super::connection::Param;
-use super::fault;
+use super::connection::{Client, Param};
 
 /// A named statement; its text stands in a file of that name.
 macro_rules! statement {
@@ -54,12 +52,32 @@ impl Session {
 
     /// A command without parameters or answer.
     pub(super) fn command(&self, sql: &str) -> Result<()> {
-        self.handle
-            .block_on(self.client.batch_execute(sql))
-            .map_err(|fault| fault::translate(&self.place, None, &fault))
+        self.handle.block_on(self.client.batch_execute(sql)).map_err(|fault| self.client.error(None, &fault))
     }
 
-    /// All rows of a statement's answer.
+    pub(super) fn commit(&self) -> Result<()> {
+        self.handle
+            .block_on(self.client.batch_execute("COMMIT"))
+            .map_err(|error| self.client.commit_error(None, &error))
+    }
+
+    /// Streams a statement's rows.
+    pub(super) fn each(
+        &self,
+        sql: &str,
+        params: &[Param<'_>],
+        mut visit: impl FnMut(&Row) -> Result<()>,
+    ) -> Result<()> {
+        let failed = |error| self.client.error(None, &error);
+        let mut rows = std::pin::pin!(
+            self.handle.block_on(self.client.query_typed_raw(sql, params.iter().cloned())).map_err(failed)?
+        );
+        while let Some(row) = self.handle.block_on(rows.try_next()).map_err(failed)? {
+            visit(&row)?;
+        }
+        Ok(())
+    }
+
     pub(super) fn all(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<Row>> {
         self.all_in(None, sql, params)
     }
@@ -67,7 +85,7 @@ impl Session {
     /// The same of a statement whose refusals depend on what kind of namespace is in hand.
     pub(super) fn all_in(&self, family: Option<Family>, sql: &str, params: &[Param<'_>]) -> Result<Vec<Row>> {
         let run = self.client.query_typed(sql, params);
-        self.handle.block_on(run).map_err(|fault| fault::translate(&self.place, family, &fault))
+        self.handle.block_on(run).map_err(|fault| self.client.error(family, &fault))
     }
 
     /// Its first row, if it has one.
@@ -83,7 +101,7 @@ impl Session {
     /// Runs a statement for what it does; how many rows it did it to.
     pub(super) fn execute(&self, sql: &str, params: &[Param<'_>]) -> Result<u64> {
         let run = self.client.execute_typed(sql, params);
-        self.handle.block_on(run).map_err(|fault| fault::translate(&self.place, None, &fault))
+        self.handle.block_on(run).map_err(|fault| self.client.error(None, &fault))
     }
 
     /// Something in the ledger that can't be understood.

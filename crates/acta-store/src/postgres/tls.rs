@@ -4,16 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use acta_core::{Error, Result};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore};
 use tokio_postgres::config::SslMode;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use super::certificate::Verifier;
 use super::conninfo::Conninfo;
 
 /// What is verified of the server's certificate.
@@ -33,6 +31,7 @@ pub(super) struct Tls {
     /// The client's certificate and key.
     identity: Option<(PathBuf, PathBuf)>,
     needs_tls13: bool,
+    binds_channel: bool,
 }
 
 impl Tls {
@@ -72,7 +71,14 @@ impl Tls {
         let is_socket = settings.get("hostaddr").is_none()
             && settings.get("host").is_some_and(|hosts| hosts.split(',').all(|host| host.starts_with('/')));
         let mode = if is_socket { SslMode::Disable } else { mode };
-        Ok(Self { mode, verify, roots: roots.filter(|_| !is_system), identity, needs_tls13 })
+        Ok(Self {
+            mode,
+            verify,
+            roots: roots.filter(|_| !is_system),
+            identity,
+            needs_tls13,
+            binds_channel: settings.get("channel_binding") == Some("require"),
+        })
     }
 
     pub(super) fn connector(&self) -> Result<MakeRustlsConnect> {
@@ -80,12 +86,20 @@ impl Tls {
         let versions = if self.needs_tls13 { &[&rustls::version::TLS13] } else { rustls::DEFAULT_VERSIONS };
         let config = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(versions);
         let config = config.map_err(|error| Error::invalid("TLS", "", error.to_string()))?;
-        let config = if self.verify == Verify::IssuerAndHost {
-            config.with_root_certificates(self.trusted()?)
-        } else {
-            let roots = (self.verify == Verify::Issuer).then(|| self.trusted()).transpose()?;
-            config.dangerous().with_custom_certificate_verifier(Arc::new(AnyHost { provider, roots }))
+        let verifier = Verifier {
+            algorithms: provider.signature_verification_algorithms,
+            roots: (self.verify != Verify::Nothing).then(|| self.trusted()).transpose()?,
+            own_roots: self
+                .roots
+                .as_deref()
+                .filter(|_| self.verify != Verify::Nothing)
+                .map(read)
+                .transpose()?
+                .unwrap_or_default(),
+            checks_host: self.verify == Verify::IssuerAndHost,
+            checks_key: self.verify != Verify::Nothing || self.binds_channel,
         };
+        let config = config.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match &self.identity {
             Some((certificate, path)) if self.mode != SslMode::Disable => {
                 let key = PrivateKeyDer::from_pem_file(path).map_err(|error| unreadable(path, error))?;
@@ -110,7 +124,7 @@ impl Tls {
                     return Err(unreadable(path, "holds no certificate in PEM form"));
                 }
             }
-            // What can't be read of the system's is as good as not trusted.
+            // An unreadable system certificate is simply not trusted.
             None => {
                 trusted.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
             }
@@ -126,51 +140,4 @@ fn read(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
 
 fn unreadable(path: &Path, why: impl std::fmt::Display) -> Error {
     Error::Unreadable { place: path.display().to_string(), why: why.to_string() }
-}
-
-/// Accepts a certificate for any host name, and without `roots` from any issuer.
-#[derive(Debug)]
-struct AnyHost {
-    provider: Arc<CryptoProvider>,
-    roots: Option<RootCertStore>,
-}
-
-impl ServerCertVerifier for AnyHost {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        now: UnixTime,
-    ) -> std::result::Result<ServerCertVerified, rustls::Error> {
-        if let Some(roots) = &self.roots {
-            let (parsed, algorithms) =
-                (ParsedCertificate::try_from(certificate)?, self.provider.signature_verification_algorithms);
-            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms.all)?;
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> std::result::Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> std::result::Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
 }

@@ -38,7 +38,7 @@ pub(super) fn existing<T>(namespace: &Namespace, found: Option<T>) -> Result<T> 
 
 impl PostgresStore {
     /// Runs `work` in a transaction of its own, begun by `begin`, on a thread that may block.
-    async fn transaction<T: Send + 'static>(
+    pub(super) async fn transaction<T: Send + 'static>(
         &self,
         begin: &'static str,
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
@@ -49,7 +49,7 @@ impl PostgresStore {
             session.command(begin)?;
             let answer = work(&session);
             match &answer {
-                Ok(_) => session.command("COMMIT")?,
+                Ok(_) => session.commit()?,
                 // Where not even this is possible the connection is gone, and the transaction with it.
                 Err(_) => session.command("ROLLBACK").unwrap_or_default(),
             }

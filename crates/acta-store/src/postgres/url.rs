@@ -15,12 +15,12 @@ use super::passfile;
 use super::tls::Tls;
 
 const DEFAULT_PORT: &str = "5432";
-/// How long a connection may take to come about.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The default time limit for connecting to one host, including TLS and authentication.
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the other end may leave what was sent unacknowledged before the connection counts as lost.
-const SILENCE: Duration = Duration::from_secs(30);
-/// What the driver has where the URL says nothing of keepalives.
-const NEVER_SAID: Duration = Duration::from_hours(2);
+const NETWORK_TIMEOUT: Duration = Duration::from_secs(30);
+/// The driver's default, which means that the URL set none.
+const DRIVER_KEEPALIVE: Duration = Duration::from_hours(2);
 
 /// Connection settings: a URL such as `postgres://user:password@host:port/database`, or `keyword=value` pairs.
 ///
@@ -29,14 +29,19 @@ const NEVER_SAID: Duration = Duration::from_hours(2);
 #[derive(Clone, PartialEq, Eq)]
 pub struct Url {
     config: Config,
+    /// The same settings once for each host.
+    hosts: Vec<Config>,
     tls: Tls,
 }
 
 impl Url {
-    /// How connections are opened. What the URL does not say is so that a server or a network which went away without a word is
-    /// noticed while leases last.
-    pub(super) fn config(&self) -> Config {
-        let mut config = self.config.clone();
+    /// The settings for each host, in order.
+    pub(super) fn hosts(&self) -> Vec<Config> {
+        self.hosts.iter().map(|host| self.with_defaults(host.clone())).collect()
+    }
+
+    /// The default timeouts detect a lost server or network before leases expire.
+    fn with_defaults(&self, mut config: Config) -> Config {
         config.ssl_mode(self.tls.mode);
         if config.get_application_name().is_none() {
             config.application_name("acta");
@@ -45,29 +50,33 @@ impl Url {
             config.connect_timeout(CONNECT_TIMEOUT);
         }
         if config.get_tcp_user_timeout().is_none() {
-            config.tcp_user_timeout(SILENCE);
+            config.tcp_user_timeout(NETWORK_TIMEOUT);
         }
-        if config.get_keepalives_idle() == NEVER_SAID {
-            config.keepalives_idle(SILENCE / 2).keepalives_interval(SILENCE / 6).keepalives_retries(3);
+        if config.get_keepalives_idle() == DRIVER_KEEPALIVE {
+            config.keepalives_idle(NETWORK_TIMEOUT / 2).keepalives_interval(NETWORK_TIMEOUT / 6).keepalives_retries(3);
         }
         config
     }
-}
 
-impl Url {
-    /// What opens connections as the URL says.
     pub(super) fn connector(&self) -> Result<MakeRustlsConnect> {
         self.tls.connector()
     }
-}
 
-impl Url {
     fn parse(text: &str, environment: Environment<'_>) -> std::result::Result<Self, String> {
         let mut settings = Conninfo::parse(text, environment)?;
         if let Some(address) = settings.get("hostaddr").map(str::to_owned) {
             settings.set_default("host", address);
         }
         settings.set_default("host", default_host(settings.get("port").unwrap_or(DEFAULT_PORT)));
+        // These names appear in messages, so a password must not end up in one through a wrong separator.
+        for keyword in ["host", "dbname", "user"] {
+            let name = settings.get(keyword).unwrap_or_default().to_lowercase();
+            if name.contains("password=") || name.split_once(':').is_some_and(|(_, rest)| rest.contains('@')) {
+                return Err(format!(
+                    "{keyword} seems to contain a password; write postgres://USER:PASSWORD@HOST/DATABASE"
+                ));
+            }
+        }
         let tls = Tls::new(&mut settings)?;
         let file = settings.take("passfile").map(PathBuf::from).or_else(|| settings.in_home(".pgpass"));
         if let Some(file) = file.filter(|_| settings.get("password").is_none())
@@ -88,13 +97,30 @@ impl Url {
             settings.set_default("target_session_attrs", wanted.replace("primary", "read-write"));
         }
         let user_timeout = settings.take("tcp_user_timeout").map(|ms| ms.parse()).transpose();
-        let mut config: Config = settings.remaining().parse().map_err(|error: tokio_postgres::Error| {
-            std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string)
-        })?;
-        if let Some(ms) = user_timeout.map_err(|_| "tcp_user_timeout must be a number of milliseconds")? {
-            config.tcp_user_timeout(Duration::from_millis(ms));
+        let user_timeout = user_timeout.map_err(|_| "tcp_user_timeout must be a number of milliseconds")?;
+        let build = |settings: &Conninfo| {
+            let mut config: Config = settings.remaining().parse().map_err(|error: tokio_postgres::Error| {
+                std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string)
+            })?;
+            if let Some(ms) = user_timeout {
+                config.tcp_user_timeout(Duration::from_millis(ms));
+            }
+            Ok::<_, String>(config)
+        };
+        let config = build(&settings)?;
+        let lists = ["host", "hostaddr", "port"].map(|keyword| (keyword, settings.take(keyword).unwrap_or_default()));
+        let count = config.get_hosts().len();
+        if ![0, 1, count].contains(&config.get_ports().len()) || ![0, count].contains(&config.get_hostaddrs().len()) {
+            return Err("give one port and one hostaddr for each host".into());
         }
-        Ok(Self { config, tls })
+        let hosts = (0..count).map(|index| {
+            for (keyword, list) in &lists {
+                settings.take(keyword);
+                settings.set_default(keyword, list.split(',').cycle().nth(index).unwrap_or_default());
+            }
+            build(&settings)
+        });
+        Ok(Self { hosts: hosts.collect::<std::result::Result<_, _>>()?, config, tls })
     }
 }
 
@@ -153,22 +179,22 @@ mod tests {
 
     #[test]
     fn a_silent_network_is_noticed_unless_the_url_says_how_long_to_wait() {
-        let config = |text: &str| text.parse::<Url>().unwrap().config();
+        let config = |text: &str| text.parse::<Url>().unwrap().hosts().remove(0);
         let silent = config("postgres://db.example/shop");
-        assert_eq!(silent.get_tcp_user_timeout(), Some(&SILENCE));
-        assert_eq!(silent.get_keepalives_idle(), SILENCE / 2);
+        assert_eq!(silent.get_tcp_user_timeout(), Some(&NETWORK_TIMEOUT));
+        assert_eq!(silent.get_keepalives_idle(), NETWORK_TIMEOUT / 2);
         let patient = config("postgres://db.example/shop?tcp_user_timeout=90000&keepalives_idle=60");
         assert_eq!(patient.get_tcp_user_timeout(), Some(&Duration::from_secs(90)));
         assert_eq!(patient.get_keepalives_idle(), Duration::from_mins(1));
     }
 
     #[test]
-    fn a_url_says_whom_to_trust() {
+    fn urls_and_keywords_give_the_same_tls_settings() {
         let tls = |text: &str| text.parse::<Url>().map(|url| url.tls);
         assert_eq!(tls("postgres://db.example/shop"), tls("host=db.example sslmode=prefer"));
         let full = "postgres://db.example/shop?sslrootcert=%2Fetc%2Four%20ca.pem&connect_timeout=3&sslmode=verify-full";
         assert_eq!(tls(full), tls("host=db.example sslmode = verify-full sslrootcert='/etc/our ca.pem'"));
-        assert_eq!(full.parse::<Url>().unwrap().config().get_connect_timeout(), Some(&Duration::from_secs(3)));
+        assert_eq!(full.parse::<Url>().unwrap().hosts().remove(0).get_connect_timeout(), Some(&Duration::from_secs(3)));
         let fault = tls("postgres://me:secret@db.example/shop?sslmode=verify").unwrap_err().to_string();
         assert!(fault.contains("verify-full") && !fault.contains("secret"), "{fault}");
     }
@@ -208,7 +234,15 @@ mod tests {
     }
 
     #[test]
-    fn a_url_keeps_its_password_to_itself() {
+    fn passwords_are_never_displayed() {
+        for text in [
+            "postgres://h/d&password=secret",
+            "host=h;password=secret",
+            "postgres:///u:secret@h/d",
+            "dbname=postgres://u:secret@h/d",
+        ] {
+            assert!(!format!("{:?}", text.parse::<Url>()).contains("secret"), "{text}");
+        }
         let url: Url = "postgres://me:secret@db.example:5433/shop".parse().unwrap();
         assert_eq!(url.to_string(), "postgres://db.example:5433/shop");
         assert!(!format!("{url:?}").contains("secret"));

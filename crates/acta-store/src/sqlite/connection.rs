@@ -182,6 +182,19 @@ impl Db {
         run().map_err(|fault| self.fault(&fault))
     }
 
+    /// Streams a statement's rows.
+    pub(super) fn each<T>(
+        &self,
+        statement: Statement,
+        params: impl Params,
+        read: impl FnMut(&Row<'_>) -> rusqlite::Result<T>,
+        mut visit: impl FnMut(T) -> Result<()>,
+    ) -> Result<()> {
+        let failed = |error| self.fault(&error);
+        let mut prepared = self.raw.prepare_cached(statement.sql).map_err(failed)?;
+        prepared.query_map(params, read).map_err(failed)?.try_for_each(|row| visit(row.map_err(failed)?))
+    }
+
     /// Writes the same values into the columns of `mask` of several jobs.
     pub(super) fn update_standings(&self, mask: u64, cells: &[Cell<'_>], jobs: &[i64]) -> Result<()> {
         let mut updates = self.updates.borrow_mut();

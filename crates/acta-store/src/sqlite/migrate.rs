@@ -1,6 +1,7 @@
 //! The schema's versions.
 
 use acta_core::Result;
+use acta_core::store::Finding;
 
 use super::connection::Db;
 use crate::migration::{Migration, Pending, behind};
@@ -134,4 +135,21 @@ fn inspect(db: &Db) -> Result<Schema> {
         Some((version, _)) => Ok(Schema::Older(*version)),
         None => Err(db.unreadable("schema", "is half there: its record of versions is empty")),
     }
+}
+
+/// Compares the tables and indexes with those that the migrations create in an empty database.
+pub(super) fn schema_differences(db: &Db) -> Result<Vec<Finding>> {
+    let objects = super::connection::statement!("schema_objects");
+    let read = |row: &rusqlite::Row<'_>| <(String, String, String)>::try_from(row);
+    let expected = || {
+        let empty = rusqlite::Connection::open_in_memory()?;
+        MIGRATIONS.iter().try_for_each(|migration| empty.execute_batch(migration.sql))?;
+        empty.prepare(objects.sql)?.query_map([], read)?.collect::<rusqlite::Result<Vec<_>>>()
+    };
+    let (mut missing, actual) = (expected().map_err(|error| db.fault(&error))?, db.all(objects, [], read)?);
+    missing.retain(|(name, columns, _)| !actual.iter().any(|other| (name, columns) == (&other.0, &other.1)));
+    let finding = |(name, _, sql)| {
+        Finding::new(db.place(), format!("{name} is missing or changed"), format!("recreate it: {sql}"))
+    };
+    Ok(missing.into_iter().map(finding).collect())
 }

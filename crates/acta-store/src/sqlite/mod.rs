@@ -26,14 +26,15 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use acta_core::QueuePolicy;
+use acta_core::book::Common;
 use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::limit::LimitUsage;
 use acta_core::random::Random;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
-    JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, Parcel, QueueFilter, Record, Report,
-    SettleAnswer, Wave,
+    JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, Parcel, PartReceiver, PartSender,
+    QueueFilter, Record, Report, SettleAnswer, Wave,
 };
 use acta_core::{Changes, Clock, Error, JobId, Json, Label, Namespace, Result, Rules, Seeded, Store, SystemClock};
 use async_trait::async_trait;
@@ -328,11 +329,19 @@ impl Store for SqliteStore {
     }
 
     async fn export(&self, namespace: Option<Namespace>) -> Result<Parcel> {
-        self.reader.run(move |session| port::export(session, namespace.as_ref())).await
+        self.reader.run(move |session| port::export(session, namespace.as_ref(), None)).await
     }
 
     async fn import(&self, parcel: Parcel) -> Result<()> {
-        self.writer.run(move |session| port::import(session, &parcel)).await
+        self.writer.run(move |session| port::import(session, &parcel.common, parcel.contents.into_iter().map(Ok))).await
+    }
+
+    async fn export_parts(&self, namespace: Namespace, parts: PartSender) -> Result<()> {
+        self.reader.run(move |session| port::export(session, Some(&namespace), Some(parts))).await.map(drop)
+    }
+
+    async fn import_parts(&self, common: Common, parts: PartReceiver) -> Result<()> {
+        self.writer.run(move |session| port::import(session, &common, parts.blocking())).await
     }
 
     async fn mark(&self, mark: Mark) -> Result<()> {

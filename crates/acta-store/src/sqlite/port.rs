@@ -1,13 +1,13 @@
 //! Whole ledgers: copies, backups, and what is wrong with the file.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
 use acta_core::book::{Common, Contents};
 use acta_core::job::LaneNumber;
 use acta_core::rows::{KeyRecord, Rows};
-use acta_core::store::{Evidence, Finding, Mark, Parcel};
+use acta_core::store::{Evidence, Finding, Mark, Parcel, PartSender, PartWriter};
 use acta_core::{Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueuePolicy, Result, Timestamp};
 use rusqlite::Row;
 
@@ -20,40 +20,50 @@ use super::{admin, records};
 use crate::filesystem;
 
 /// What the ledger keeps of a namespace, or only what all have in common.
-pub(super) fn export(session: &mut Session<'_>, namespace: Option<&Namespace>) -> Result<Parcel> {
+pub(super) fn export(
+    session: &mut Session<'_>,
+    namespace: Option<&Namespace>,
+    sender: Option<PartSender>,
+) -> Result<Parcel> {
     let common = common(session)?;
     let Some(namespace) = namespace else { return Ok(Parcel { common, contents: None }) };
     let Some((ns, queue)) = session.namespace(namespace)? else {
         return Err(Error::not_found("queue", &namespace.to_string()));
     };
     let mut contents = Contents::new(queue.clone());
-    let jobs = session.db.all(statement!("export_jobs"), [ns], codec::candidate)?;
-    for (row, standing, identity) in jobs {
-        let detail =
-            if standing.has_detail { SqlRows::new(session, ns, queue.clone()).detail(row)? } else { Detail::default() };
-        contents.jobs.insert(row, Job { row, identity, standing, detail });
-    }
     let db = session.db;
     let lanes = db.all(statement!("export_lanes"), [ns], codec::lane)?;
     contents.lanes = lanes.into_iter().map(|lane| (lane.number, lane)).collect();
-    contents.keys = db.all(statement!("export_keys"), [ns], key)?.into_iter().collect();
-    contents.history = db.all(statement!("export_events"), [ns], codec::entry)?;
-    let signal = |row: &Row<'_>| Ok((codec::number(row, 0)?, row.get::<_, String>(1)?, codec::json(row, 2)?));
-    for (row, name, payload) in db.all(statement!("export_signals"), [ns], signal)? {
-        contents.signals.entry(row).or_default().push_back((Name::trusted(name), payload));
-    }
-    for (row, name, value) in db.all(statement!("export_steps"), [ns], signal)? {
-        contents.steps.entry(row).or_default().push((name, value));
-    }
-    let foreign = |row: &Row<'_>| Ok((row.get::<_, Option<i64>>(0)?, row.get(1)?, codec::json(row, 2)?));
-    for (row, name, value) in db.all(statement!("export_foreign"), [ns], foreign)? {
-        let members = match row {
-            None => &mut contents.foreign.of_queue,
-            Some(row) => contents.foreign.of_jobs.entry(row.cast_unsigned()).or_default(),
+    let mut parts = PartWriter::new(contents, sender);
+    let mut rows = SqlRows::new(session, ns, queue);
+    db.each(statement!("export_jobs"), [ns], codec::candidate, |(row, standing, identity)| {
+        let detail = if standing.has_detail { rows.detail(row)? } else { Detail::default() };
+        parts.add_job(Job { row, identity, standing, detail })
+    })?;
+    db.each(statement!("export_keys"), [ns], key, |key| parts.part(0).map(|part| part.keys.extend([key])))?;
+    db.each(statement!("export_events"), [ns], codec::entry, |entry| {
+        parts.part(0).map(|part| part.history.push(entry))
+    })?;
+    let named = |row: &Row<'_>| Ok((codec::number(row, 0)?, row.get::<_, String>(1)?, codec::json(row, 2)?));
+    db.each(statement!("export_signals"), [ns], named, |(row, name, payload)| {
+        parts.part(payload.as_str().len())?.signals.entry(row).or_default().push_back((Name::trusted(name), payload));
+        Ok(())
+    })?;
+    db.each(statement!("export_steps"), [ns], named, |(row, name, value)| {
+        parts.part(value.as_str().len())?.steps.entry(row).or_default().push((name, value));
+        Ok(())
+    })?;
+    let member = |row: &Row<'_>| Ok((row.get::<_, Option<i64>>(0)?, row.get(1)?, codec::json(row, 2)?));
+    db.each(statement!("export_foreign"), [ns], member, |(job, name, value)| {
+        let foreign = &mut parts.part(value.as_str().len())?.foreign;
+        let members = match job {
+            None => &mut foreign.of_queue,
+            Some(job) => foreign.of_jobs.entry(job.cast_unsigned()).or_default(),
         };
         members.push((name, value));
-    }
-    Ok(Parcel { common, contents: Some(contents) })
+        Ok(())
+    })?;
+    Ok(Parcel { common, contents: parts.finish()? })
 }
 
 fn key(row: &Row<'_>) -> rusqlite::Result<(Label, KeyRecord)> {
@@ -113,24 +123,28 @@ pub(super) fn mark(session: &mut Session<'_>, mark: &Mark, now: Timestamp) -> Re
 }
 
 /// Takes in a part of a copy.
-pub(super) fn import(session: &mut Session<'_>, parcel: &Parcel) -> Result<()> {
+pub(super) fn import(
+    session: &mut Session<'_>,
+    common: &Common,
+    mut parts: impl Iterator<Item = Result<Contents>>,
+) -> Result<()> {
     session.openness()?.check_arriving(session.db.place())?;
-    for name in parcel.common.names() {
+    for name in common.names() {
         session.ensure_name(name)?;
     }
-    for definition in parcel.common.definitions() {
+    for definition in common.definitions() {
         session.define(definition)?;
     }
-    session.raise_last_number(parcel.common.last_number);
-    let Some(contents) = &parcel.contents else {
-        return parcel.common.records().try_for_each(|record| records::put(session.db, record));
+    session.raise_last_number(common.last_number);
+    let Some(contents) = parts.next().transpose()? else {
+        return common.records().try_for_each(|record| records::put(session.db, record));
     };
     let namespace = &contents.queue.namespace;
     if session.namespace(namespace)?.is_some() {
         return Ok(());
     }
     session.configure(namespace, &contents.queue.settings)?;
-    if let Some(policy) = parcel.common.policies.get(namespace) {
+    if let Some(policy) = common.policies.get(namespace) {
         admin::swap_policy(session, namespace, &QueuePolicy::default(), policy)?;
     }
     let Some((ns, queue)) = session.namespace(namespace)? else {
@@ -146,8 +160,17 @@ pub(super) fn import(session: &mut Session<'_>, parcel: &Parcel) -> Result<()> {
         lanes.insert(lane.number, made.number);
         rows.save_lane(&acta_core::rows::Lane { number: made.number, ..lane.clone() })?;
     }
+    rows.wake();
+    std::iter::once(Ok(contents)).chain(parts).try_for_each(|part| import_part(&mut rows, &part?, &lanes))
+}
+
+fn import_part(
+    rows: &mut SqlRows<'_, '_>,
+    contents: &Contents,
+    lanes: &BTreeMap<LaneNumber, LaneNumber>,
+) -> Result<()> {
     for job in contents.jobs.values() {
-        import_job(&mut rows, job, &lanes)?;
+        import_job(rows, job, lanes)?;
     }
     for (key, record) in &contents.keys {
         rows.save_key(key, record)?;
@@ -155,18 +178,16 @@ pub(super) fn import(session: &mut Session<'_>, parcel: &Parcel) -> Result<()> {
     for entry in &contents.history {
         rows.record(entry)?;
     }
-    let none = VecDeque::new();
-    for (row, kept) in contents.jobs.keys().map(|row| (*row, contents.signals.get(row).unwrap_or(&none))) {
-        for (name, payload) in kept {
-            rows.push_signal(row, name, payload)?;
-        }
-        for (name, value) in contents.steps.get(&row).into_iter().flatten() {
-            rows.save_step(row, name, value)?;
+    for (row, signals) in &contents.signals {
+        signals.iter().try_for_each(|(name, payload)| rows.push_signal(*row, name, payload))?;
+    }
+    for (row, steps) in &contents.steps {
+        for (name, value) in steps {
+            rows.save_step(*row, name, value)?;
         }
     }
     rows.flush()?;
-    rows.wake();
-    import_foreign(rows.session.db, ns, contents)
+    import_foreign(rows.session.db, rows.ns, contents)
 }
 
 fn import_job(rows: &mut SqlRows<'_, '_>, job: &Job, lanes: &BTreeMap<LaneNumber, LaneNumber>) -> Result<()> {
@@ -224,6 +245,7 @@ pub(super) fn examine(session: &mut Session<'_>, path: &Path) -> Result<Vec<Find
         let fix = "`PRAGMA journal_mode = wal` with nobody else at the file sets it again";
         findings.push(Finding::new(&place, format!("its journal mode is {}, not wal", mode.join(" ")), fix));
     }
+    findings.extend(super::migrate::schema_differences(session.db)?);
     findings.extend(filesystem::unwritable(path));
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     findings.extend(filesystem::unwritable(folder));

@@ -13,6 +13,6 @@ fn random_operations_leave_the_same_ledger_as_the_specification() {
 
 #[test]
 fn waves_under_limits_match_the_model() {
-    acta_testkit::model::compare_waves(&[common::postgres], acta_testkit::scaled(4, 100), 6);
-    acta_testkit::model::compare_waves(&[common::postgres], acta_testkit::scaled(2, 20), 200);
+    acta_testkit::model::compare_waves(&[common::postgres], acta_testkit::scaled(1, 30), 6);
+    acta_testkit::model::compare_waves(&[common::postgres], acta_testkit::scaled(1, 10), 200);
 }

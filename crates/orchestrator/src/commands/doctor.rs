@@ -1,8 +1,9 @@
-//! `doctor`: what is wrong with the ledger, and how to mend it.
+//! `doctor`: what is wrong with the ledger, and how to fix it.
 
-use acta_core::store::{Finding, Openness, Parcel, QueueFilter};
+use acta_core::store::{Finding, Openness, Overview, QueueFilter};
 use acta_core::{Error, Store, Timestamp, audit};
 use anyhow::Result;
+use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::exit::Exit;
 use crate::printer::Printer;
@@ -10,14 +11,14 @@ use crate::settings::Settings;
 
 pub(crate) async fn doctor(settings: &Settings, printer: &Printer) -> Result<Exit> {
     let place = settings.address().to_string();
-    let fix = "`run` or `buildout add` makes it; or name it with --root";
+    let fix = "`run` or `buildout add` creates one; or select another with --root";
     let absent = || vec![Finding::new(&place, "there is no ledger", fix)];
     let findings = match settings.address().exists().await {
         Ok(false) => absent(),
         Err(fault) => vec![refused(&place, &fault.into())],
         Ok(true) => match settings.open(printer).await {
             Err(fault) => vec![refused(&place, &fault)],
-            Ok(store) => look(store.as_ref(), &place, settings.now()).await?,
+            Ok(store) => check(store.as_ref(), &place, settings.now()).await?,
         },
     };
     for finding in &findings {
@@ -30,7 +31,7 @@ pub(crate) async fn doctor(settings: &Settings, printer: &Printer) -> Result<Exi
     }
     if findings.is_empty() {
         if !printer.is_json() {
-            printer.line(&format!("{place} is well"))?;
+            printer.line(&format!("{place}: no problems found"))?;
         }
         return Ok(Exit::Done);
     }
@@ -38,38 +39,42 @@ pub(crate) async fn doctor(settings: &Settings, printer: &Printer) -> Result<Exi
     Ok(Exit::Failed)
 }
 
-/// Schema, network file system, permissions, a file that is no ledger: opening it tells, and says what to do.
+/// Opening checks the schema version, the file system and the permissions.
 fn refused(place: &str, fault: &anyhow::Error) -> Finding {
     let hint = fault.downcast_ref::<Error>().and_then(Error::hint);
-    Finding::new(place, format!("can't be opened: {fault:#}"), hint.unwrap_or_else(|| "as the error says".into()))
+    Finding::new(place, format!("can't be opened: {fault:#}"), hint.unwrap_or_else(|| "see the error".into()))
 }
 
-async fn look(store: &dyn Store, place: &str, now: Timestamp) -> Result<Vec<Finding>> {
+async fn check(store: &dyn Store, place: &str, now: Timestamp) -> Result<Vec<Finding>> {
     let mut findings = store.examine().await?;
     let overview = match store.queues(QueueFilter::default()).await {
         Ok(overview) => overview,
         Err(fault) => {
-            findings.push(Finding::new("queues", fault.to_string(), "mend what is named first"));
+            findings.push(Finding::new("queues", fault.to_string(), "fix the first finding"));
             return Ok(findings);
         }
     };
-    let mut whole = audit::Whole::default();
-    for (queue, tallies) in overview.queues {
-        let Parcel { contents, .. } = store.export(Some(queue.namespace.clone())).await?;
-        if let Some(contents) = contents {
-            findings.extend(whole.add(&contents));
-            findings.extend(audit::contradictions(&contents, &tallies));
-            findings.extend(audit::concerns(&contents, now));
-        }
+    let bar = job_progress("checking", &overview)?;
+    match audit::check_queues(store, now, &|jobs| bar.inc(jobs)).await {
+        Ok(found) => findings.extend(found),
+        Err(error) => findings.push(Finding::new("queues", error.to_string(), "fix the first finding")),
     }
     if let Ok(all) = store.export(None).await
         && let Err(Error::Closed { place, why }) = all.common.openness.check(place)
     {
         let fix = match all.common.openness {
-            Openness::Arriving { .. } => "finish the copy, or give it up with --give-up and throw this ledger away",
-            _ => "it can be read here, and worked with there",
+            Openness::Arriving { .. } => "finish the copy, or abandon it with --give-up and delete this ledger",
+            _ => "use the new ledger; this one is read-only",
         };
         findings.push(Finding::new(place, why, fix));
     }
     Ok(findings)
+}
+
+/// A bar over all jobs of the ledger, shown only on a terminal.
+pub(super) fn job_progress(action: &'static str, overview: &Overview) -> Result<ProgressBar> {
+    let jobs = overview.queues.iter().flat_map(|(_, counts)| counts.values()).sum();
+    Ok(ProgressBar::new(jobs)
+        .with_message(action)
+        .with_style(ProgressStyle::with_template("{msg} {wide_bar} {human_pos}/{human_len} jobs, {eta} left")?))
 }

@@ -32,13 +32,19 @@ pub(crate) async fn copy(settings: &Settings, printer: &Printer, args: &CopyArgs
         }
         return Ok(Exit::Done);
     }
+    let bar = super::doctor::job_progress("copying", &source.queues(QueueFilter::default()).await?)?;
+    bar.tick();
     if !to.exists().await? {
-        // A copy that is refused makes nothing.
+        // Check first, so that a refused copy leaves no empty target.
         store::may_leave(source.as_ref(), settings.now()).await?;
     }
     let target = settings.open_at(&to).await?;
-    let copied = store::copy(source.as_ref(), target.as_ref(), (&names.0, &names.1), settings.now());
-    let (namespaces, jobs) = copied.await?;
+    let (namespaces, jobs) =
+        store::copy_with_progress(source.as_ref(), target.as_ref(), (&names.0, &names.1), settings.now(), &|jobs| {
+            bar.inc(jobs);
+        })
+        .await?;
+    bar.finish_and_clear();
     if printer.is_json() {
         printer.json(&serde_json::json!({ "from": names.0, "to": names.1, "namespaces": namespaces, "jobs": jobs }))?;
     } else {

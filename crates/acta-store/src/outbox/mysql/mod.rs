@@ -5,6 +5,7 @@
 
 mod bound;
 mod session;
+mod url;
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};

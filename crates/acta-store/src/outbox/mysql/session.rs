@@ -10,7 +10,6 @@ use mysql_async::{Conn, Opts, OptsBuilder, Params, Row, Value};
 use tokio::time::{sleep, timeout};
 
 use super::bound::{Param, bound};
-use crate::redact::UrlParts;
 
 /// How long a server may take to answer before the connection counts as lost.
 const SILENCE: Duration = Duration::from_secs(30);
@@ -90,6 +89,8 @@ pub(super) fn get<T: FromValue>(row: &Row, column: usize) -> Attempt<T> {
 #[derive(Debug)]
 pub(super) struct Connections {
     opts: Opts,
+    /// Connect without TLS if the server offers none.
+    allows_plain: bool,
     place: String,
     idle: Mutex<Vec<Conn>>,
 }
@@ -100,17 +101,16 @@ impl Connections {
         // The text is not repeated, for its password's sake.
         let wrong = |why: String| Error::invalid("source", "mysql://…", why);
         let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
-        let opts = options(rest).map_err(|why| wrong(format!("is not a valid MySQL URL: {why}")))?;
+        let (opts, allows_plain) =
+            super::url::parse(rest).map_err(|why| wrong(format!("is not a valid MySQL URL: {why}")))?;
         let database = opts.db_name().ok_or_else(|| wrong("names no database".into()))?;
         let place = format!("{what} in mysql://{}:{}/{database}", opts.ip_or_hostname(), opts.tcp_port());
-        let trusting = opts.ssl_opts().cloned().map(|ssl| ssl.with_root_certs(trusted().map(Into::into).collect()));
         let opts = OptsBuilder::from_opts(opts)
             // Another server's socket may be where this one says that its own is.
             .prefer_socket(false)
             .stmt_cache_size(STATEMENTS)
-            .setup(SETUP.to_vec())
-            .ssl_opts(trusting);
-        Ok(Self { opts: opts.into(), place, idle: Mutex::default() })
+            .setup(SETUP.to_vec());
+        Ok(Self { opts: opts.into(), allows_plain, place, idle: Mutex::default() })
     }
 
     pub(super) fn place(&self) -> &str {
@@ -124,10 +124,18 @@ impl Connections {
 
     pub(super) async fn get(&self) -> Attempt<Session> {
         let idle = self.idle().pop();
-        match idle {
-            Some(conn) => Ok(Session(conn)),
-            None => in_time(Conn::new(self.opts.clone())).await.map(Session),
+        if let Some(conn) = idle {
+            return Ok(Session(conn));
         }
+        let conn = match in_time(Conn::new(self.opts.clone())).await {
+            Err(Fault::Said(mysql_async::Error::Driver(mysql_async::DriverError::NoClientSslFlagFromServer)))
+                if self.allows_plain =>
+            {
+                in_time(Conn::new(OptsBuilder::from_opts(self.opts.clone()).ssl_opts(None))).await
+            }
+            other => other,
+        };
+        conn.map(Session)
     }
 
     /// Takes back a session on which all went well.
@@ -167,25 +175,4 @@ impl Connections {
         }
         Error::Unavailable { place: self.place.clone(), why }
     }
-}
-
-/// Parses the part of a URL after `mysql://`.
-fn options(text: &str) -> std::result::Result<Opts, String> {
-    let UrlParts { credentials, location, query } = UrlParts::split(text)?;
-    let credentials = credentials.replace('/', "%2F").replace('?', "%3F").replace('#', "%23");
-    // The driver ignores a request to verify the server unless TLS is also required.
-    let verifies = query.split('&').any(|option| matches!(option, "verify_ca=true" | "verify_identity=true"));
-    let tls = if verifies && !query.contains("require_ssl=") { "&require_ssl=true" } else { "" };
-    Opts::from_url(&format!("mysql://{credentials}@{location}?{query}{tls}")).map_err(|error| {
-        if query.contains("password=") { "write the password before the host".into() } else { error.to_string() }
-    })
-}
-
-/// Whom the system trusts, beside those whom browsers do: what can't be read of it is as good as not trusted.
-fn trusted() -> impl Iterator<Item = Vec<u8>> {
-    let mut sound = rustls::RootCertStore::empty();
-    let certificates = rustls_native_certs::load_native_certs().certs.into_iter();
-    certificates
-        .filter(move |certificate| sound.add(certificate.clone()).is_ok())
-        .map(|certificate| certificate.to_vec())
 }

@@ -174,8 +174,9 @@ END $$;
 -- A duration in the form that the ledger stores: one number and one unit.
 CREATE OR REPLACE FUNCTION acta._span(written text) RETURNS bigint
 LANGUAGE sql IMMUTABLE AS $$
-    SELECT rtrim(written, 'dhms')::bigint * CASE ltrim(written, '0123456789')
-        WHEN 'd' THEN 86400000 WHEN 'h' THEN 3600000 WHEN 'm' THEN 60000 WHEN 's' THEN 1000 ELSE 1 END
+    SELECT CASE ltrim(written, '0123456789')
+        WHEN 's' THEN left(written, -1)::bigint * 1000 WHEN 'm' THEN left(written, -1)::bigint * 60000
+        ELSE acta._span_of(written) END
 $$;
 
 -- Begins a write and returns the queue's row. A missing queue is refused if it is `required`.

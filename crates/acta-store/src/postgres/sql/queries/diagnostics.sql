@@ -14,3 +14,25 @@ SELECT current_setting('server_version_num')::integer, current_setting('synchron
        coalesce((SELECT max(extract(epoch FROM clock_timestamp() - a.xact_start))::bigint
                  FROM pg_stat_activity a
                  WHERE a.datname = current_database() AND a.backend_type = 'client backend'), 0)
+
+-- name: needs_repair
+SELECT EXISTS (SELECT FROM acta._lagging_sequences())
+    OR EXISTS (SELECT FROM acta.standing s JOIN acta.lines l USING (ns, name, priority) WHERE {IS_FRESH} AND s.place < l.floor)
+
+-- name: schema_objects
+-- Described in a form that is the same on every server version.
+SELECT format('%s %s (%s)', CASE c.relkind WHEN 'v' THEN 'view' ELSE 'table' END, c.relname,
+              string_agg(a.attname || ' ' || t.typname, ', ' ORDER BY a.attname))
+FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 JOIN pg_type t ON t.oid = a.atttypid
+WHERE c.relnamespace = 'acta'::regnamespace AND c.relkind IN ('r', 'v')
+GROUP BY c.relkind, c.relname
+UNION ALL
+SELECT format('%s %s (%s)', CASE WHEN i.indisunique THEN 'unique index' ELSE 'index' END, c.relname,
+              (SELECT string_agg(a.attname, ', ' ORDER BY array_position(i.indkey::smallint[], a.attnum))
+               FROM pg_attribute a WHERE a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey)))
+FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid WHERE c.relnamespace = 'acta'::regnamespace AND i.indisvalid
+UNION ALL
+SELECT 'function ' || proname FROM pg_proc WHERE pronamespace = 'acta'::regnamespace
+
+-- name: try_write
+UPDATE acta.standing SET flags = flags WHERE false

@@ -11,3 +11,9 @@ SELECT file FROM pragma_database_list WHERE name = 'main'
 
 -- name: newest_version
 SELECT max(version) FROM acta_migrations
+
+-- name: schema_objects
+SELECT s.type || ' ' || s.name,
+       coalesce((SELECT group_concat(name || ' ' || type) FROM pragma_table_xinfo(s.name)),
+                (SELECT group_concat(name) FROM pragma_index_info(s.name)), ''), s.sql
+FROM sqlite_schema s WHERE s.sql IS NOT NULL AND s.name LIKE 'acta%'

@@ -1,0 +1,103 @@
+//! Verifies a server's certificate by the rules of libpq, which accepts more than a browser does.
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use x509_cert::der::Decode as _;
+use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
+use x509_cert::ext::pkix::SubjectAltName;
+use x509_cert::{Certificate, TbsCertificate};
+
+#[derive(Debug)]
+pub(super) struct Verifier {
+    pub(super) algorithms: WebPkiSupportedAlgorithms,
+    /// The trusted issuers. Without them, any certificate is accepted.
+    pub(super) roots: Option<RootCertStore>,
+    /// The certificates in `sslrootcert`. The server may present one of them as its own.
+    pub(super) own_roots: Vec<CertificateDer<'static>>,
+    pub(super) checks_host: bool,
+    /// The server must prove that it owns the certificate's key. Where any certificate is accepted and channel binding
+    /// is optional, this proves nothing, and skipping it admits X.509 v1 and P-521, which `ring` cannot check.
+    pub(super) checks_key: bool,
+}
+
+fn decode(certificate: &CertificateDer<'_>) -> Result<TbsCertificate, Error> {
+    Ok(Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?.tbs_certificate)
+}
+
+/// The common name counts only in a certificate with no alternative names.
+fn has_common_name(certificate: &TbsCertificate, host: &str) -> bool {
+    let mut subject = certificate.subject.0.iter().flat_map(|part| part.0.iter());
+    matches!(certificate.get::<SubjectAltName>(), Ok(None))
+        && subject
+            .find(|part| part.oid == COMMON_NAME)
+            .is_some_and(|name| name.value.value().eq_ignore_ascii_case(host.as_bytes()))
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let Some(roots) = &self.roots else { return Ok(ServerCertVerified::assertion()) };
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        if self.own_roots.contains(certificate) {
+            let validity = decode(certificate)?.validity;
+            let [from, until] = [validity.not_before, validity.not_after].map(|time| time.to_unix_duration().as_secs());
+            if !(from..=until).contains(&now.as_secs()) {
+                return Err(if now.as_secs() < from {
+                    CertificateError::NotValidYet
+                } else {
+                    CertificateError::Expired
+                }
+                .into());
+            }
+        } else {
+            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, self.algorithms.all)?;
+        }
+        if self.checks_host
+            && let Err(error) = verify_server_name(&parsed, host)
+            && (self.own_roots.is_empty() || !has_common_name(&decode(certificate)?, &host.to_str()))
+        {
+            return Err(error);
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        if !self.checks_key {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        verify_tls12_signature(message, certificate, signed, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        if !self.checks_key {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        verify_tls13_signature(message, certificate, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        let mut schemes = self.algorithms.supported_schemes();
+        schemes.extend((!self.checks_key).then_some(SignatureScheme::ECDSA_NISTP521_SHA512));
+        schemes
+    }
+}

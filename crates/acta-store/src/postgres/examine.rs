@@ -1,0 +1,107 @@
+//! Checks of the server and the schema, for `doctor`.
+
+use std::collections::BTreeSet;
+
+use acta_core::Result;
+use acta_core::store::Finding;
+
+use super::PostgresStore;
+use super::codec::get;
+use super::session::{Session, statement};
+
+/// The output of the query `schema_objects` on a new ledger. A test keeps it current.
+const EXPECTED_SCHEMA: &str = include_str!("sql/schema_objects.txt");
+
+impl PostgresStore {
+    pub(super) async fn findings(&self) -> Result<Vec<Finding>> {
+        let mut findings = self.read(check_schema).await?;
+        if findings.is_empty() {
+            findings = self.read(check_rows).await?;
+        }
+        findings.extend(self.read(check_server).await?);
+        if let Err(error) = self.write_briefly(|session| session.execute(statement!("try_write"), &[])).await {
+            let fix = "connect to the primary, as a role that may write to the ledger";
+            findings.push(Finding::new(self.db.place(), format!("writes fail: {error}"), fix));
+        }
+        Ok(findings)
+    }
+}
+
+fn schema_objects(session: &Session) -> Result<BTreeSet<String>> {
+    session.all(statement!("schema_objects"), &[])?.iter().map(|row| get(row, 0)).collect()
+}
+
+fn check_schema(session: &Session) -> Result<Vec<Finding>> {
+    let actual = schema_objects(session)?;
+    let fix = "recreate it; `orchestrator migrate --sql` on an empty database prints its definition";
+    let missing = EXPECTED_SCHEMA.lines().filter(|object| !actual.contains(*object));
+    Ok(missing.map(|object| Finding::new(session.place(), format!("{object} is missing or changed"), fix)).collect())
+}
+
+fn check_rows(session: &Session) -> Result<Vec<Finding>> {
+    let mut findings = Vec::new();
+    let drifted: i64 = get(&session.one(statement!("drifted"), &[])?, 0)?;
+    if drifted > 0 {
+        let what = format!("{drifted} jobs have timestamps that do not match their state");
+        findings.push(Finding::new(session.place(), what, "unless the rows were edited by hand, report this as a bug"));
+    }
+    if get(&session.one(statement!("needs_repair"), &[])?, 0)? {
+        let what = "sequences or claim watermarks do not match the data, as after a logical-replication cutover";
+        findings.push(Finding::new(session.place(), what, "run `SELECT acta.repair()` as the schema's owner"));
+    }
+    Ok(findings)
+}
+
+fn check_server(session: &Session) -> Result<Vec<Finding>> {
+    let row = session.one(statement!("examine"), &[])?;
+    let (version, synchronous_commit, fsync, oldest): (i32, &str, &str, i64) =
+        (get(&row, 0)?, get(&row, 1)?, get(&row, 2)?, get(&row, 3)?);
+    let mut findings = Vec::new();
+    let mut report = |what: &str, fix| findings.push(Finding::new(session.place(), what, fix));
+    if version < 140_000 {
+        report(
+            &format!("the server is version {}; 14 is the oldest that is supported", version / 10_000),
+            "use a newer server",
+        );
+    }
+    if synchronous_commit == "off" {
+        report(
+            "synchronous_commit is off: a crash loses acknowledged writes",
+            "turn it on, at least for the ledger's role",
+        );
+    }
+    if fsync == "off" {
+        report(
+            "the server does not write durably",
+            "set fsync to on: without it a crash may destroy the whole database",
+        );
+    }
+    if oldest > 600 {
+        report(
+            &format!("a transaction has been open for {oldest} s and blocks vacuum"),
+            "find it in pg_stat_activity by its xact_start, and end it",
+        );
+    }
+    Ok(findings)
+}
+
+#[cfg(test)]
+mod tests {
+    use acta_testkit::postgres::{Database, Server};
+
+    use super::*;
+    use crate::postgres::Options;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_expected_schema_is_that_of_a_new_ledger() {
+        let database = Database::new(Server::shared_url(), None);
+        let store = PostgresStore::new(&database.url().parse().unwrap(), Options::default()).unwrap();
+        store.create_or_accept().await.unwrap();
+        let actual: String =
+            store.read(schema_objects).await.unwrap().into_iter().map(|object| object + "\n").collect();
+        if actual != EXPECTED_SCHEMA && std::env::var("INSTA_UPDATE").is_ok_and(|mode| mode == "always") {
+            return std::fs::write("src/postgres/sql/schema_objects.txt", actual).unwrap();
+        }
+        assert!(actual == EXPECTED_SCHEMA, "run with INSTA_UPDATE=always to update schema_objects.txt");
+    }
+}
