@@ -1,4 +1,4 @@
-//! `buildout`
+//! Arguments of `buildout`.
 
 use std::path::PathBuf;
 
@@ -8,23 +8,41 @@ use super::{ListArgs, QueueArgs};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BuildoutCommand {
-    /// Put items into a queue; prints their ids, one a line
+    /// Add items to a queue and print their ids, one per line
+    #[command(after_help = "Examples:
+  orchestrator buildout add --transactions invoices --payload '{\"amount\": 120}' --key INV-1 --unique
+  orchestrator buildout add --transactions invoices --from invoices.csv --map key=Reference --dry-run")]
     Add(Box<AddArgs>),
     /// List the items of a queue, newest first
     List(ListArgs),
-    /// Take the next items of a queue; prints them as JSON, or exits with 4 where there is nothing to take
+    /// Claim the next items and print them as JSON; exit with code 4 if there are none
+    #[command(after_help = "Example:
+  orchestrator buildout claim --transactions invoices --robot robot-1 --lease 30m")]
     Claim(ClaimArgs),
-    /// Say that work on a claimed item has begun
+    /// Mark a claimed item as started
+    #[command(after_help = "Example:
+  orchestrator buildout start \"$ID\" --fence \"$FENCE\"")]
     Start(HolderArgs),
     /// Extend the lease of a claimed item
+    #[command(after_help = "Example:
+  orchestrator buildout heartbeat \"$ID\" --fence \"$FENCE\" --lease 30m")]
     Heartbeat(HeartbeatArgs),
-    /// Say how far a claimed item is
+    /// Report progress on a claimed item
+    #[command(after_help = "Example:
+  orchestrator buildout progress \"$ID\" --fence \"$FENCE\" 'page 3 of 8'")]
     Progress(ProgressArgs),
-    /// End a claimed item as done
+    /// Mark a claimed item as successful
+    #[command(after_help = "Example:
+  orchestrator buildout complete \"$ID\" --fence \"$FENCE\" --output '{\"posted\": true}'")]
     Complete(CompleteArgs),
-    /// End a claimed item as failed, or let it be tried again
+    /// Report a failed attempt; the item is retried if its retry policy allows
+    #[command(after_help = "Examples:
+  orchestrator buildout fail \"$ID\" --fence \"$FENCE\" --reason 'login timed out' --retry-after 5m
+  orchestrator buildout fail \"$ID\" --fence \"$FENCE\" --reason 'unknown supplier' --business")]
     Fail(FailArgs),
-    /// Give a claimed item back unworked
+    /// Return a claimed item to the queue unprocessed
+    #[command(after_help = "Example:
+  orchestrator buildout release \"$ID\" --fence \"$FENCE\"")]
     Release(HolderArgs),
 }
 
@@ -33,19 +51,19 @@ pub(crate) struct AddArgs {
     #[command(flatten)]
     pub(crate) queue: QueueArgs,
 
-    /// What to work on
+    /// The item's input data
     #[arg(long, value_name = "JSON", conflicts_with = "from")]
     pub(crate) payload: Option<String>,
 
-    /// Many items, all or none, from JSON lines or CSV; - is the standard input
+    /// Add items atomically from a JSON Lines, CSV or Excel file; - reads stdin
     ///
-    /// A line of JSON is an object with `payload` and any of lane, key, unique, maxAttempts, retryable, runAt,
-    /// expiresAt, lease, priority, name. Columns of a CSV with such names mean the same; the others are the payload, as
-    /// strings. The flags say what a line leaves open.
+    /// Each JSON line is an object with `payload` and any of lane, key, unique, maxAttempts, retryable, runAt,
+    /// expiresAt, lease, priority and name. Columns with these names set the same fields; the other columns form the
+    /// payload. Flags supply defaults for fields that a row omits.
     #[arg(long, value_name = "FILE")]
     pub(crate) from: Option<PathBuf>,
 
-    /// What the file is [default: by its ending; JSON lines for -]
+    /// File format [default: by the file's extension; jsonl for stdin]
     #[arg(long, value_name = "FORMAT", requires = "from")]
     pub(crate) format: Option<Format>,
 
@@ -56,53 +74,54 @@ pub(crate) struct AddArgs {
     #[arg(long)]
     pub(crate) dry_run: bool,
 
-    /// Keep in order with the others of this lane: one at a time
+    /// Lane to add the item to; a lane's items run one at a time, in order
     #[arg(long, value_name = "LANE")]
     pub(crate) lane: Option<String>,
 
-    /// A business key to find the item by, such as an invoice's number
+    /// Business key for finding the item, such as an invoice number
     #[arg(long, value_name = "KEY")]
     pub(crate) key: Option<String>,
 
-    /// Add nothing where the key was used before; prints the id of the item that has it
+    /// If the key is already in use, add nothing and print the existing item's id
     #[arg(long)]
     pub(crate) unique: bool,
 
-    /// How many claims may count [default: the definition's; 1 in a queue, 3 in a transaction queue, 15 elsewhere]
+    /// Maximum attempts [default: from the job definition or queue settings, else 1 in a job queue, 3 in a transaction
+    /// queue, 15 in a plain queue]
     #[arg(long, value_name = "N")]
     pub(crate) max_attempts: Option<u32>,
 
-    /// Whether a failure may go back to the queue
+    /// Whether a failed attempt may be retried
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub(crate) retryable: Option<bool>,
 
-    /// Not before this instant (2026-10-03T09:12:00Z), or this while from now (2h)
+    /// Earliest start: a timestamp (2026-10-03T09:12:00Z) or a delay (2h)
     #[arg(long, value_name = "WHEN")]
     pub(crate) run_at: Option<String>,
 
-    /// Failed if not claimed by this instant, or within this while
+    /// Fail the item if it is not claimed by this timestamp or within this duration
     #[arg(long, value_name = "WHEN")]
     pub(crate) expires_at: Option<String>,
 
-    /// The lease of a claim that asks for none, such as 30m
-    #[arg(long, value_name = "WHILE")]
+    /// Default lease for claims of this item, such as 30m
+    #[arg(long, value_name = "DURATION")]
     pub(crate) lease: Option<String>,
 
-    /// 0 to 100, higher first; plain namespaces only
+    /// Priority from 0 to 100, highest first; only with --namespace
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=100))]
     pub(crate) priority: Option<u8>,
 
-    /// The job definition that says what the item leaves open
+    /// Job name; selects the job definition that supplies the item's defaults
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// An object a line
+    /// One JSON object per line
     #[value(alias = "json")]
     Jsonl,
-    /// Columns with a heading
+    /// Delimited text with a header row
     Csv,
     /// An Excel workbook
     Xlsx,
@@ -113,34 +132,34 @@ pub(crate) struct ClaimArgs {
     #[command(flatten)]
     pub(crate) queue: QueueArgs,
 
-    /// The name to claim under
+    /// Robot name to record on the claim
     #[arg(long, value_name = "ID")]
     pub(crate) robot: String,
 
-    /// For how long, such as 30m [default: the item's lease, or the queue's]
-    #[arg(long, value_name = "WHILE")]
+    /// Lease duration, such as 30m [default: the item's lease, or the queue's]
+    #[arg(long, value_name = "DURATION")]
     pub(crate) lease: Option<String>,
 
-    /// At most so many
+    /// Maximum number of items to claim
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) count: usize,
 
-    /// Only if this item is the next; otherwise nothing is claimed, exit code 3
+    /// Claim only if this item is next; otherwise exit with code 3
     #[arg(long, value_name = "ID")]
     pub(crate) expect: Option<String>,
 }
 
-/// A claimed item and who has it.
+/// Identifies a claim.
 #[derive(Debug, clap::Args)]
 pub(crate) struct HolderArgs {
     /// The item's id
     pub(crate) id: String,
 
-    /// The name that it was claimed under
+    /// Robot name used for the claim; prefer --fence, since a name also matches the robot's later claims
     #[arg(long, value_name = "ID", required_unless_present = "fence")]
     pub(crate) robot: Option<String>,
 
-    /// The fence that the claim has printed: it tells two claims under one name apart
+    /// Fence number printed by `buildout claim`; it identifies exactly one claim of the item
     #[arg(long, value_name = "N")]
     pub(crate) fence: Option<u64>,
 }
@@ -150,8 +169,8 @@ pub(crate) struct HeartbeatArgs {
     #[command(flatten)]
     pub(crate) holder: HolderArgs,
 
-    /// For how long from now, such as 30m [default: as the item or its queue says]
-    #[arg(long, value_name = "WHILE")]
+    /// New lease duration from now, such as 30m [default: the item's lease, or the queue's]
+    #[arg(long, value_name = "DURATION")]
     pub(crate) lease: Option<String>,
 }
 
@@ -160,7 +179,7 @@ pub(crate) struct ProgressArgs {
     #[command(flatten)]
     pub(crate) holder: HolderArgs,
 
-    /// How far it is, for people
+    /// Progress message
     pub(crate) text: String,
 }
 
@@ -169,7 +188,7 @@ pub(crate) struct CompleteArgs {
     #[command(flatten)]
     pub(crate) holder: HolderArgs,
 
-    /// The result
+    /// The item's result
     #[arg(long, value_name = "JSON")]
     pub(crate) output: Option<String>,
 }
@@ -179,23 +198,23 @@ pub(crate) struct FailArgs {
     #[command(flatten)]
     pub(crate) holder: HolderArgs,
 
-    /// What went wrong, for people
+    /// Error message
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
 
-    /// The business rejects it: in a transaction queue it is not tried again
+    /// Report a business exception, such as invalid data; a transaction queue does not retry it
     #[arg(long)]
     pub(crate) business: bool,
 
-    /// What went wrong, for programs
+    /// Machine-readable error code
     #[arg(long, value_name = "CODE")]
     pub(crate) code: Option<String>,
 
-    /// More, for programs
+    /// Structured error details
     #[arg(long, value_name = "JSON")]
     pub(crate) details: Option<String>,
 
-    /// Not again before this while has passed, such as 5m, and at most a tenth later [default: the item's back-off]
-    #[arg(long, value_name = "WHILE")]
+    /// Delay before the retry, such as 5m, plus up to 10% jitter [default: the item's back-off]
+    #[arg(long, value_name = "DURATION")]
     pub(crate) retry_after: Option<String>,
 }

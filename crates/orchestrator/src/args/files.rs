@@ -24,15 +24,15 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "NAME", requires = "from", help_heading = "Reading files")]
     pub(crate) encoding: Option<String>,
 
-    /// Line of the header [default: detected]
+    /// Row number of the header [default: detected]
     #[arg(long, value_name = "N", requires = "from", help_heading = "Reading files")]
     pub(crate) header_row: Option<u64>,
 
-    /// Form of dates that do not start with the year: dmy, mdy or a pattern such as %d.%m.%y
+    /// Format of dates that do not start with the year: dmy, mdy or a pattern such as %d.%m.%y
     #[arg(long, value_name = "FORMAT", requires = "from", help_heading = "Reading files")]
     pub(crate) date_format: Option<String>,
 
-    /// Zone of times that have none, such as Europe/Berlin
+    /// Time zone for timestamps without an offset, such as Europe/Berlin
     #[arg(long, value_name = "ZONE", requires = "from", help_heading = "Reading files")]
     pub(crate) timezone: Option<String>,
 }

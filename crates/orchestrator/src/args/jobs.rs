@@ -1,4 +1,4 @@
-//! `jobs`
+//! Arguments of `jobs`.
 
 use clap::Subcommand;
 
@@ -8,48 +8,59 @@ use super::operators::WhyArgs;
 #[derive(Debug, Subcommand)]
 pub(crate) enum JobsCommand {
     /// List jobs, newest first
+    #[command(after_help = "Example:
+  orchestrator jobs list --transactions invoices --status failed --since 2h")]
     List(ListArgs),
     /// Write a report of the matching jobs, with payload and output as columns
+    #[command(after_help = "Example:
+  orchestrator jobs export --transactions invoices --output report.xlsx")]
     Export(super::ExportArgs),
     /// Show one job: outcome, output, timing, history
     Show(IdArgs),
-    /// Print what a job wrote to its standard output and error
+    /// Print a job's stdout and stderr
     Logs(IdArgs),
-    /// Say why a job is where it is, and what will move it
+    /// Explain a job's state and what it is waiting for
     Explain(IdArgs),
-    /// End jobs: at once if nobody works on them, else by asking their robots
+    /// Cancel jobs; for a running job, ask its robot to stop
+    #[command(after_help = "Examples:
+  orchestrator jobs cancel \"$ID\" --reason 'duplicate order'
+  orchestrator jobs cancel --queue reports --status queued --dry-run")]
     Cancel(CancelArgs),
-    /// Hold jobs: they keep their places and are not claimed
+    /// Pause jobs; they keep their position in the queue but cannot be claimed
     Pause(ActArgs),
-    /// Let held jobs go on
+    /// Resume paused jobs
     Resume(ActArgs),
-    /// Run failed or cancelled jobs anew, at the end of their queue and lane
+    /// Requeue failed or cancelled jobs at the end of their queue and lane
+    #[command(after_help = "Example:
+  orchestrator jobs restart --transactions invoices --status failed --yes")]
     Restart(ActArgs),
-    /// Tell jobs something that they wait for, or will wait for
+    /// Send a signal to jobs; a job that is not waiting for it yet receives it later
+    #[command(after_help = "Example:
+  orchestrator jobs signal \"$ID\" --name approved --payload '{\"limit\": 500}'")]
     Signal(SignalArgs),
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct IdArgs {
-    /// The item's id, or the job id of a run
+    /// Item id, or the job id assigned by `run`
     pub(crate) id: String,
 }
 
-/// An act on jobs: on those named, or on all that the filters take.
+/// Selects jobs by id or by filter.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ActArgs {
-    /// Items' ids, or the job ids of runs; without one, the filters say which
+    /// Item ids, or job ids assigned by `run`; omit them to select jobs with filters
     #[arg(value_name = "ID", conflicts_with_all = ["queue", "transactions", "namespace", "status", "lane", "key", "since", "until", "job_name"])]
     pub(crate) ids: Vec<String>,
 
     #[command(flatten)]
     pub(crate) which: WhichArgs,
 
-    /// Only say which jobs it would be
+    /// Show the affected jobs without changing them
     #[arg(long)]
     pub(crate) dry_run: bool,
 
-    /// Do not ask before acting on all that the filters take
+    /// Do not ask for confirmation when filters select the jobs
     #[arg(long)]
     pub(crate) yes: bool,
 
@@ -62,7 +73,7 @@ pub(crate) struct CancelArgs {
     #[command(flatten)]
     pub(crate) act: ActArgs,
 
-    /// Do not ask the robot: end the job now and fence the robot off
+    /// Cancel a running job immediately and reject further updates from its robot
     #[arg(long)]
     pub(crate) force: bool,
 }
@@ -76,7 +87,7 @@ pub(crate) struct SignalArgs {
     #[arg(long, value_name = "NAME")]
     pub(crate) name: String,
 
-    /// What comes with it
+    /// Data to send with the signal
     #[arg(long, value_name = "JSON", default_value = "null")]
     pub(crate) payload: String,
 }
@@ -86,34 +97,34 @@ pub(crate) struct ListArgs {
     #[command(flatten)]
     pub(crate) which: WhichArgs,
 
-    /// At most so many
+    /// Maximum number of jobs to list
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub(crate) limit: u16,
 }
 
-/// Which jobs.
+/// Job filters.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct WhichArgs {
     #[command(flatten)]
     pub(crate) queue: QueueArgs,
 
-    /// Only with this status, or this state of the ledger
+    /// Only jobs with this status or state, such as failed
     #[arg(long, value_name = "STATUS")]
     pub(crate) status: Option<String>,
 
-    /// Only of this lane
+    /// Only jobs in this lane
     #[arg(long, value_name = "LANE")]
     pub(crate) lane: Option<String>,
 
-    /// Only with this business key
+    /// Only jobs with this business key
     #[arg(long, value_name = "KEY")]
     pub(crate) key: Option<String>,
 
-    /// Only enqueued since an instant (2026-10-03T09:12:00Z), or in the last while (2h)
+    /// Only jobs created since this timestamp (2026-10-03T09:12:00Z) or within this duration (2h)
     #[arg(long, value_name = "WHEN")]
     pub(crate) since: Option<String>,
 
-    /// Only jobs created before this time, or this long ago
+    /// Only jobs created before this timestamp, or more than this duration ago
     #[arg(long, value_name = "WHEN")]
     pub(crate) until: Option<String>,
 

@@ -8,6 +8,9 @@ use super::{QueueArgs, QueueWhyArgs};
 #[derive(Debug, Subcommand)]
 pub(crate) enum LimitsCommand {
     /// Add or replace a limit; it also applies to jobs already queued
+    #[command(after_help = "Examples:
+  orchestrator limits set per-tenant --queue reports --by /tenant --concurrency 2
+  orchestrator limits set api --queue reports --rate 100/1m")]
     Set {
         #[command(flatten)]
         limit: LimitArgs,
@@ -40,7 +43,7 @@ pub(crate) struct LimitArgs {
     pub(crate) name: Name,
     #[command(flatten)]
     pub(crate) target: QueueWhyArgs,
-    /// Change only the numbers for this value of --by
+    /// Apply the change only to the override for this value of --by
     #[arg(long, value_name = "VALUE")]
     pub(crate) partition: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line arguments. The doc comments are the help text.
 
 mod buildout;
 mod files;
@@ -28,23 +28,27 @@ pub(crate) use outbox::{
 pub(crate) use server::{DrainArgs, ScheduleArgs, SchedulesCommand, ServeArgs, TokensCommand};
 pub(crate) use worker::WorkerArgs;
 
-/// Job queues on a durable ledger.
+/// Run and manage durable job queues.
 ///
-/// Exit codes: 0 done, 1 the job failed or the doctor found something, 2 wrong usage or bad input file, 3 claim
-/// failure, 4 nothing to claim, 5 refused in this state, 6 not found, 7 ledger unavailable or unreadable, 130
+/// Jobs are stored in a ledger: a SQLite file, a PostgreSQL database or a folder of JSON files. An item is a job in a
+/// queue, a robot is a process that claims and runs items, and a jobdef is a JSON file that defines a job's command.
+///
+///
+/// Exit codes: 0 success, 1 the job failed or `doctor` found a problem, 2 invalid usage or input, 3 claim failure, 4
+/// nothing to claim, 5 not allowed in the current state, 6 not found, 7 ledger unavailable or unreadable, 130
 /// interrupted.
 #[derive(Debug, Parser)]
 #[command(name = "orchestrator", version, disable_help_subcommand = true)]
 pub(crate) struct Args {
-    /// The folder of the ledger, its logs and settings [default: .orchestrator]
+    /// Data folder for the local ledger and job definitions [default: .orchestrator]
     #[arg(long, global = true, help_heading = "Global options", env = "ORCHESTRATOR_ROOT", value_name = "FOLDER")]
     pub(crate) root: Option<PathBuf>,
 
-    /// What the ledger is kept in: sqlite, file or postgres [default: sqlite]
+    /// Storage provider: sqlite, file or postgres [default: sqlite]
     #[arg(long, global = true, help_heading = "Global options", env = "TS_QUEUE_PROVIDER", value_name = "PROVIDER")]
     pub(crate) provider: Option<String>,
 
-    /// The database of a ledger in PostgreSQL, `postgres://USER:PASSWORD@HOST/DATABASE`
+    /// Connection URL for --provider postgres, as `postgres://USER:PASSWORD@HOST/DATABASE`
     #[arg(
         long,
         global = true,
@@ -55,7 +59,7 @@ pub(crate) struct Args {
     )]
     pub(crate) database_url: Option<String>,
 
-    /// Print JSON: one item as an object, several as lines
+    /// Print JSON, one object per line
     #[arg(long, global = true, help_heading = "Global options")]
     pub(crate) json: bool,
 
@@ -82,13 +86,21 @@ pub(crate) enum LogFormat {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Enqueue the job of a definition, run it here, and print how it ended
+    /// Enqueue one job, run it on this machine and print the result
+    #[command(after_help = "Example:
+  orchestrator run jobdefs/reports.json --wait")]
     Run(RunArgs),
-    /// Work off a queue: take its jobs and run them here, as long as this process lives
+    /// Claim and run a queue's jobs on this machine until stopped
+    #[command(after_help = "Example:
+  orchestrator worker --queue reports --robots 4 --jobdefs jobdefs")]
     Worker(WorkerArgs),
     /// Run the HTTP API, the dashboard, the scheduler, local robots and outbox relays
+    #[command(after_help = "Example:
+  orchestrator serve --jobdefs jobdefs --robots 2")]
     Serve(ServeArgs),
-    /// Work a queue until nothing is left to try, retries included
+    /// Process a queue's items, including retries, then exit
+    #[command(after_help = "Example:
+  orchestrator drain --transactions invoices --processor jobdefs/invoices.json --robots 4")]
     Drain(DrainArgs),
     /// List, trigger, pause and resume schedules
     #[command(subcommand)]
@@ -96,43 +108,47 @@ pub(crate) enum Command {
     /// Manage the server's access tokens
     #[command(subcommand)]
     Tokens(TokensCommand),
-    /// Look at jobs, explain them, and act on them
+    /// Inspect and manage jobs
     #[command(subcommand)]
     Jobs(JobsCommand),
-    /// Put items into a queue, claim them, and say how they ended
+    /// Add items to a queue, claim them and report their results
     #[command(subcommand)]
     Buildout(BuildoutCommand),
-    /// Look at lanes, pause them, and let them go on
+    /// Inspect and manage lanes: groups of jobs that run one at a time, in order
     #[command(subcommand)]
     Lanes(LanesCommand),
-    /// Look at queues, pause them, and let them go on
+    /// Inspect and manage queues
     #[command(subcommand)]
     Queues(QueuesCommand),
     /// Limit concurrency and rate across all workers
     #[command(subcommand)]
     Limits(LimitsCommand),
-    /// Carry what applications have saved in their own databases into the ledger
+    /// Relay jobs from an outbox table in an application's database to the ledger
     #[command(subcommand)]
     Outbox(OutboxCommand),
-    /// Copy a whole ledger to another substrate; the source takes no more writes
+    /// Copy a ledger to another provider or location; the source becomes read-only
+    #[command(after_help = "Example:
+  orchestrator copy --from sqlite:.orchestrator/acta.db --to file:ledger")]
     Copy(CopyArgs),
-    /// Write a copy of the ledger as it is now, while others work with it
+    /// Write a snapshot of the ledger without stopping workers
+    #[command(after_help = "Example:
+  orchestrator backup before-upgrade")]
     Backup(BackupArgs),
-    /// Bring the ledger's schema to this release, making it if there is none
+    /// Create or upgrade the ledger's schema
     Migrate(MigrateArgs),
-    /// Look for what is wrong with the ledger, and say how to mend it
+    /// Check the ledger for problems and suggest fixes
     Doctor,
-    /// Look at the settings
+    /// Inspect the configuration
     #[command(subcommand)]
     Config(ConfigCommand),
     /// Print a completion script for a shell
     Completions {
-        /// The shell
+        /// Shell to generate the script for
         shell: clap_complete::Shell,
     },
     /// Write the manual pages into a folder
     Man {
-        /// The folder
+        /// Output folder
         folder: PathBuf,
     },
 }
@@ -143,7 +159,7 @@ pub(crate) struct RunArgs {
     #[arg(value_name = "JOBDEF.JSON")]
     pub(crate) jobdef: PathBuf,
 
-    /// The name to claim under [default: the machine's name and the process's number]
+    /// Robot name to record on the claim [default: host name and process id]
     #[arg(long, value_name = "ID")]
     pub(crate) robot: Option<String>,
 
@@ -152,19 +168,19 @@ pub(crate) struct RunArgs {
     pub(crate) wait: bool,
 }
 
-/// Which namespace; at most one of the three.
+/// Selects a queue. The flags are mutually exclusive.
 #[derive(Clone, Debug, clap::Args)]
 #[group(multiple = false)]
 pub(crate) struct QueueArgs {
-    /// A job queue: queues/QUEUE
+    /// Job queue, as used by `run` (queues/QUEUE)
     #[arg(long, value_name = "QUEUE")]
     pub(crate) queue: Option<String>,
 
-    /// A transaction queue: transactions/QUEUE
+    /// Transaction queue, for business items (transactions/QUEUE)
     #[arg(long, value_name = "QUEUE")]
     pub(crate) transactions: Option<String>,
 
-    /// A plain namespace
+    /// Plain queue, whose name has no prefix
     #[arg(long, value_name = "NAME")]
     pub(crate) namespace: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! `lanes`, `queues`, `copy`, `backup`, `config`
+//! Arguments of `lanes`, `queues`, `copy`, `backup`, `migrate` and `config`.
 
 use std::path::PathBuf;
 
@@ -9,15 +9,17 @@ use super::QueueArgs;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LanesCommand {
-    /// List the lanes that have live items or are paused, with what is at their heads
+    /// List lanes that are paused or have unfinished items, with the first item (head) of each
     List(LanesListArgs),
-    /// Show the live items of a lane, in order
+    /// Show a lane's unfinished items, in order
     Show(LaneArgs),
-    /// Hold a lane: what is claimed ends, nothing more of it is claimed
+    /// Pause a lane. Its running job finishes; no new jobs are claimed
     Pause(LaneWhyArgs),
-    /// Let a paused lane go on
+    /// Resume a paused lane
     Resume(LaneWhyArgs),
-    /// End the item at the head of a lane, so that the next one comes
+    /// Cancel a lane's first item so that the next one can run
+    #[command(after_help = "Example:
+  orchestrator lanes skip customer-42 --transactions invoices --dry-run")]
     Skip(SkipArgs),
 }
 
@@ -26,14 +28,14 @@ pub(crate) struct LanesListArgs {
     #[command(flatten)]
     pub(crate) queue: QueueArgs,
 
-    /// At most so many
+    /// Maximum number of lanes to list
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub(crate) limit: u16,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LaneArgs {
-    /// The lane
+    /// The lane's name
     pub(crate) lane: String,
 
     #[command(flatten)]
@@ -57,34 +59,38 @@ pub(crate) struct SkipArgs {
     #[command(flatten)]
     pub(crate) why: WhyArgs,
 
-    /// Only say which item it would be
+    /// Show the item without cancelling it
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
 
-/// Who does something, and why.
+/// Audit fields.
 #[derive(Debug, clap::Args)]
 pub(crate) struct WhyArgs {
-    /// Why; kept in the history
+    /// Reason to record for this change
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
 
-    /// Who; kept in the history
+    /// User name to record for this change
     #[arg(long, env = "USER", value_name = "NAME", hide_env_values = true)]
     pub(crate) actor: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum QueuesCommand {
-    /// List the queues, with how many items of each status they have
+    /// List queues with their item counts
     List,
-    /// Show a queue: its settings, its items by state, what happened lately, who works on it
+    /// Show a queue's settings, item counts, recent throughput and workers
     Show(QueueArgs),
-    /// Hold a queue: what is claimed ends, nothing more of it is claimed
+    /// Pause a queue. Running jobs finish; no new jobs are claimed
+    #[command(after_help = "Example:
+  orchestrator queues pause --transactions invoices --reason maintenance")]
     Pause(QueueWhyArgs),
-    /// Let a paused queue go on
+    /// Resume a paused queue
     Resume(QueueWhyArgs),
     /// Create a queue or change its settings
+    #[command(after_help = "Example:
+  orchestrator queues set --transactions invoices --max-attempts 5 --backoff 1s..5m")]
     Set(QueueSetArgs),
     /// Delete a queue with its finished jobs, keys and logs
     Delete {
@@ -107,38 +113,38 @@ pub(crate) struct QueueWhyArgs {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CopyArgs {
-    /// The ledger to copy, `file:FOLDER` or `sqlite:FILE`
+    /// Source ledger: `file:FOLDER`, `sqlite:FILE` or `postgres://…`
     #[arg(long, value_name = "URL")]
     pub(crate) from: String,
 
-    /// Where to: an empty ledger, or one that is not there
+    /// Destination ledger; it must be empty or not exist yet
     #[arg(long, value_name = "URL")]
     pub(crate) to: String,
 
-    /// Give up a copy that can't be finished: the source takes writes again
+    /// Abort an unfinished copy and make the source writable again
     #[arg(long)]
     pub(crate) give_up: bool,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct BackupArgs {
-    /// The folder to write it to, which `--root` opens; nothing may be there yet
+    /// Destination folder, which must not exist yet; open the backup with `--root`
     pub(crate) path: PathBuf,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Print every setting, and where it comes from
+    /// Print each setting's value and source
     Show,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MigrateArgs {
-    /// Only tell what would be applied
+    /// List pending migrations without applying them
     #[arg(long, conflicts_with = "sql")]
     pub(crate) dry_run: bool,
 
-    /// Print the script instead, for somebody else to run
+    /// Print the SQL script instead of running it
     #[arg(long)]
     pub(crate) sql: bool,
 }
@@ -160,11 +166,11 @@ pub(crate) struct QueueSetArgs {
     #[arg(long, value_name = "N")]
     pub(crate) max_attempts: Option<u32>,
 
-    /// Delay between attempts: none, a fixed 30s, or 1s..5m to double it
+    /// Delay between attempts: none, fixed (30s) or exponential (1s..5m)
     #[arg(long, value_name = "DELAY", value_parser = backoff)]
     pub(crate) backoff: Option<Backoff>,
 
-    /// Add no item whose business key is taken
+    /// Skip new items whose business key is already in use
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub(crate) unique_keys: Option<bool>,
 
@@ -172,7 +178,7 @@ pub(crate) struct QueueSetArgs {
     #[arg(long, value_name = "NAME", value_parser = |text: &str| Name::new("name", text))]
     pub(crate) job_name: Option<Name>,
 
-    /// How often in a row a job runs again after its lease expired; 0 never [default: 5]
+    /// Maximum consecutive reruns of a job after its lease expires; 0 disables them [default: 5]
     #[arg(long, value_name = "N")]
     pub(crate) max_lost_leases: Option<u32>,
 

@@ -8,24 +8,30 @@ use super::operators::WhyArgs;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum OutboxCommand {
-    /// Print the migration that makes an outbox in a database of your own
+    /// Print the SQL that creates an outbox in your application's database
+    #[command(after_help = "Example:
+  orchestrator outbox ddl --for sqlite > outbox.sql")]
     Ddl(DdlArgs),
-    /// Carry rows from outboxes into the ledger, as long as this process lives
+    /// Deliver outbox rows to the ledger until stopped
+    #[command(after_help = "Example:
+  orchestrator outbox relay --source sqlite:shop.db")]
     Relay(RelayArgs),
-    /// Say how outboxes stand: what waits, since when, and what is in quarantine
+    /// Show each outbox's backlog, oldest row and quarantine count
     Status(SourceArgs),
-    /// Look at rows that can't be delivered, and let them go
+    /// List, requeue or discard rows that could not be delivered
     #[command(subcommand)]
     Quarantine(QuarantineCommand),
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum QuarantineCommand {
-    /// List the rows in quarantine, and why they are there
+    /// List quarantined rows with their errors
     List(QuarantineListArgs),
-    /// Deliver rows after all: they go before what is not delivered yet
+    /// Retry quarantined rows, ahead of other undelivered rows
+    #[command(after_help = "Example:
+  orchestrator outbox quarantine requeue --source sqlite:shop.db --id 17,18 --yes")]
     Requeue(ReleaseArgs),
-    /// Remove rows for good; what they were, and why they went, is kept beside the outbox
+    /// Discard rows permanently; an audit table keeps their contents and the reason
     Discard(DiscardArgs),
 }
 
@@ -39,7 +45,7 @@ pub(crate) enum Kind {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct DdlArgs {
-    /// The database that the migration is for; mysql is for MariaDB, too
+    /// Database type; use mysql for MariaDB
     #[arg(long = "for", value_name = "DATABASE")]
     pub(crate) kind: Kind,
 
@@ -47,19 +53,19 @@ pub(crate) struct DdlArgs {
     #[arg(long)]
     pub(crate) upgrade: bool,
 
-    /// What the table is called, perhaps behind a schema and a dot
+    /// Outbox table, as TABLE or SCHEMA.TABLE
     #[arg(long, value_name = "NAME", default_value = "acta_outbox")]
     pub(crate) table: String,
 }
 
-/// Which outboxes.
+/// Selects outboxes.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SourceArgs {
-    /// The database of an outbox, `postgres://…`, `mysql://…` or `sqlite:FILE`; several are several outboxes
+    /// Outbox database: `postgres://…`, `mysql://…` or `sqlite:FILE`; may be repeated
     #[arg(long = "source", value_name = "URL", required = true)]
     pub(crate) sources: Vec<String>,
 
-    /// What the table is called, perhaps behind a schema and a dot
+    /// Outbox table, as TABLE or SCHEMA.TABLE
     #[arg(long, value_name = "NAME", default_value = "acta_outbox")]
     pub(crate) table: String,
 }
@@ -69,8 +75,8 @@ pub(crate) struct RelayArgs {
     #[command(flatten)]
     pub(crate) sources: SourceArgs,
 
-    /// For how long a relay has an outbox to itself: so long its rows wait where it has died
-    #[arg(long, value_name = "TIME", default_value = "10s")]
+    /// Duration of the relay's exclusive lease. If the relay crashes, delivery stalls for up to this long
+    #[arg(long, value_name = "DURATION", default_value = "10s")]
     pub(crate) hold: Span,
 
     /// Exit when no row is ready for delivery, or with an error that retrying cannot fix
@@ -78,29 +84,29 @@ pub(crate) struct RelayArgs {
     pub(crate) until_idle: bool,
 }
 
-/// Which rows in quarantine.
+/// Selects quarantined rows.
 #[derive(Debug, clap::Args)]
 pub(crate) struct QuarantineArgs {
-    /// The database of the outbox, `postgres://…`, `mysql://…` or `sqlite:FILE`
+    /// Outbox database: `postgres://…`, `mysql://…` or `sqlite:FILE`
     #[arg(long, value_name = "URL")]
     pub(crate) source: String,
 
-    /// What the table is called, perhaps behind a schema and a dot
+    /// Outbox table, as TABLE or SCHEMA.TABLE
     #[arg(long, value_name = "NAME", default_value = "acta_outbox")]
     pub(crate) table: String,
 
     #[command(flatten)]
     pub(crate) queue: QueueArgs,
 
-    /// Only rows of this lane
+    /// Only rows in this lane
     #[arg(long, value_name = "LANE")]
     pub(crate) lane: Option<String>,
 
-    /// Only these rows, by their numbers
+    /// Only rows with these ids, separated by commas
     #[arg(long = "id", value_name = "NUMBER", value_delimiter = ',')]
     pub(crate) ids: Option<Vec<i64>>,
 
-    /// At most so many
+    /// Maximum number of rows
     #[arg(long, value_name = "COUNT", default_value_t = 100)]
     pub(crate) limit: u16,
 }
@@ -110,7 +116,7 @@ pub(crate) struct QuarantineListArgs {
     #[command(flatten)]
     pub(crate) which: QuarantineArgs,
 
-    /// Those that were removed from there for good, and why
+    /// List discarded rows instead
     #[arg(long)]
     pub(crate) discarded: bool,
 }
@@ -129,11 +135,11 @@ pub(crate) struct ReleaseArgs {
     #[command(flatten)]
     pub(crate) which: QuarantineArgs,
 
-    /// Only say which rows it would be
+    /// Show the affected rows without changing them
     #[arg(long)]
     pub(crate) dry_run: bool,
 
-    /// Do it; without it nothing is changed
+    /// Confirm the change; required unless --dry-run is set
     #[arg(long)]
     pub(crate) yes: bool,
 }

@@ -12,11 +12,11 @@ use super::{QueueArgs, WhyArgs};
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 pub(crate) struct ServeArgs {
-    /// Address to listen on; any but a loopback address needs tokens
+    /// Address to listen on; a non-loopback address requires access tokens
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7878", value_parser = socket_address)]
     pub(crate) listen: SocketAddr,
 
-    /// Jobdef files, or folders of them [default: jobdefs in the root]
+    /// Job definition files or folders [default: ROOT/jobdefs]
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub(crate) jobdefs: Vec<PathBuf>,
 
@@ -74,7 +74,7 @@ pub(crate) struct DrainArgs {
     #[arg(long, value_name = "JOBDEF")]
     pub(crate) processor: PathBuf,
 
-    /// Jobdef files, or folders of them [default: jobdefs in the root]
+    /// Job definition files or folders [default: ROOT/jobdefs]
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub(crate) jobdefs: Vec<PathBuf>,
 
@@ -90,8 +90,10 @@ pub(crate) struct DrainArgs {
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokensCommand {
     /// Create a token and print it once
+    #[command(after_help = "Example:
+  orchestrator tokens create invoice-robot --role robot --transactions invoices")]
     Create {
-        /// Name, recorded as the actor of what the token does
+        /// Token name, recorded as the actor of its requests
         #[arg(value_name = "NAME")]
         name: String,
 
@@ -99,15 +101,15 @@ pub(crate) enum TokensCommand {
         #[arg(long, required = true, value_delimiter = ',')]
         role: Vec<Role>,
 
-        /// Bind it to this job queue; may be repeated
+        /// Restrict the token to this job queue; may be repeated
         #[arg(long, value_name = "QUEUE", value_parser = Namespace::job_queue)]
         queue: Vec<Namespace>,
 
-        /// Bind it to this transaction queue; may be repeated
+        /// Restrict the token to this transaction queue; may be repeated
         #[arg(long, value_name = "QUEUE", value_parser = Namespace::transaction_queue)]
         transactions: Vec<Namespace>,
 
-        /// Bind it to this plain queue; may be repeated
+        /// Restrict the token to this plain queue; may be repeated
         #[arg(long, value_name = "NAME", value_parser = Namespace::plain)]
         namespace: Vec<Namespace>,
 
@@ -127,7 +129,7 @@ pub(crate) enum TokensCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SchedulesCommand {
-    /// List schedules with their next firing
+    /// List schedules with their next run time
     List,
     /// Enqueue a schedule's job now
     Trigger(ScheduleArgs),

@@ -1,4 +1,4 @@
-//! `worker`
+//! Arguments of `worker`.
 
 use std::path::PathBuf;
 
@@ -11,29 +11,29 @@ pub(crate) struct WorkerArgs {
     #[command(flatten)]
     pub(crate) queue: QueueArgs,
 
-    /// How many jobs run at once
+    /// Number of jobs to run at once
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub(crate) robots: u16,
 
-    /// Job definitions: files, or folders of *.json files [default: the folder jobdefs of the root]
+    /// Job definition files, or folders of *.json files [default: ROOT/jobdefs]
     ///
-    /// Only jobs whose name has a definition here are taken; others are left to other workers.
+    /// The worker claims only jobs whose name matches one of these definitions.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub(crate) jobdefs: Vec<PathBuf>,
 
-    /// The name to claim under [default: the machine's name and the process's number]
+    /// Robot name to record on claims [default: host name and process id]
     #[arg(long, value_name = "ID")]
     pub(crate) robot: Option<String>,
 
-    /// How long running jobs may go on once this process is asked to end
-    #[arg(long, value_name = "WHILE", default_value = "25s")]
+    /// Time that running jobs get to finish on shutdown
+    #[arg(long, value_name = "DURATION", default_value = "25s")]
     pub(crate) grace: Span,
 
-    /// How long it waits before it looks for work though nothing told it that there is some
-    #[arg(long, value_name = "WHILE", default_value = "1s")]
+    /// Fallback poll interval, used when no notification arrives
+    #[arg(long, value_name = "DURATION", default_value = "1s")]
     pub(crate) poll: Span,
 
-    /// End once there is nothing to claim and nothing runs; exit code 4 if there was nothing at all
+    /// Exit when no job is ready or running; exit with code 4 if no job ran
     #[arg(long)]
     pub(crate) once: bool,
 }
