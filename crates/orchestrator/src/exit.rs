@@ -5,24 +5,24 @@ use std::process::ExitCode;
 
 use crate::printer::Printer;
 
-/// What the process's exit code says.
+/// The process's exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// It is done.
+    /// Success.
     Done,
-    /// The run's job failed, or the doctor found something.
+    /// The job failed, or `doctor` found a problem.
     Failed,
     /// Wrong usage, or a bad input file.
     Usage,
-    /// A claim failure: another item, or a lost lease.
+    /// Another item was next, or the lease was lost.
     ClaimFailure,
     /// There is nothing to claim.
     Nothing,
-    /// Refused in this state.
+    /// Not allowed in the current state.
     Refused,
     /// Not found.
     NotFound,
-    /// The substrate is unavailable or unreadable.
+    /// The ledger is unavailable or unreadable.
     Unavailable,
     /// Interrupted.
     Interrupted,
@@ -50,7 +50,7 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// An error of the command line itself, with its exit code and a way out.
+/// A CLI error with its exit code and an optional hint.
 #[derive(Debug)]
 pub(crate) struct Fault {
     pub(crate) exit: Exit,
@@ -59,12 +59,11 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
-    /// A fault without a hint.
     pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
         Self { exit, message: message.into(), hint: None }
     }
 
-    /// The same with a way out.
+    /// Adds a suggested fix.
     pub(crate) fn hint(self, hint: impl Into<String>) -> Self {
         Self { hint: Some(hint.into()), ..self }
     }
@@ -78,20 +77,19 @@ impl fmt::Display for Fault {
 
 impl std::error::Error for Fault {}
 
-/// Nobody reads the output any more.
 pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<std::io::Error>().is_some_and(|fault| fault.kind() == std::io::ErrorKind::BrokenPipe)
+    error.downcast_ref::<std::io::Error>().is_some_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe)
 }
 
-/// Prints an error and its hint, and says which exit code it is.
+/// Prints an error and its hint, and returns the exit code.
 pub(crate) fn report(error: &anyhow::Error, printer: &mut Printer) -> Exit {
     if is_broken_pipe(error) {
-        // Whoever read the output has seen enough.
+        // The reader, such as `head`, has closed the pipe.
         return Exit::Done;
     }
     let (exit, hint) = match (error.downcast_ref::<Fault>(), error.downcast_ref::<acta_core::Error>()) {
-        (Some(fault), _) => (fault.exit, fault.hint.clone()),
-        (None, Some(fault)) => (exit_of(fault), fault.hint()),
+        (Some(error), _) => (error.exit, error.hint.clone()),
+        (None, Some(error)) => (exit_of(error), error.hint()),
         (None, None) => (Exit::Unavailable, None),
     };
     printer.complain(&format!("error: {error:#}"));
@@ -101,15 +99,15 @@ pub(crate) fn report(error: &anyhow::Error, printer: &mut Printer) -> Exit {
     exit
 }
 
-/// Which exit code an error of the ledger is.
-pub(crate) fn exit_of(fault: &acta_core::Error) -> Exit {
-    if fault.is_lease_lost() {
+/// Maps a ledger error to an exit code.
+pub(crate) fn exit_of(error: &acta_core::Error) -> Exit {
+    if error.is_lease_lost() {
         Exit::ClaimFailure
-    } else if fault.is_refused() || fault.is_closed() {
+    } else if error.is_refused() || error.is_closed() {
         Exit::Refused
-    } else if fault.is_not_found() {
+    } else if error.is_not_found() {
         Exit::NotFound
-    } else if fault.is_invalid() {
+    } else if error.is_invalid() {
         Exit::Usage
     } else {
         Exit::Unavailable

@@ -1,4 +1,4 @@
-//! Job definitions: files that say what a robot runs.
+//! Job definitions: JSON files that specify a job's command and policy.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, de};
 
 use crate::exit::{Exit, Fault};
 
-/// A job definition as its file says it.
+/// A parsed job definition file.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Jobdef {
@@ -51,7 +51,7 @@ fn one() -> Positive {
     Positive(1)
 }
 
-/// The lease of a run where its definition says none.
+/// The default lease of a run.
 const LEASE_MS: i64 = 600_000;
 
 impl Jobdef {
@@ -64,32 +64,31 @@ impl Jobdef {
         Ok(Some(schedule.timezone(timezone)?.missed(self.missed).overlap(self.overlap)))
     }
 
-    /// Reads a definition; what is wrong with it is told with path, line and column, and with what was left
-    /// undone because of it.
-    pub(crate) fn read(path: &Path, undone: &str) -> Result<Self> {
+    /// Reads a definition. A parse error gives the path, line and column, and its hint starts with `consequence`.
+    pub(crate) fn read(path: &Path, consequence: &str) -> Result<Self> {
         let shown = path.display();
-        let text = acta_ops::text::read(path).map_err(|fault| {
-            Fault::new(Exit::Usage, format!("{shown}: {fault}")).hint("name a job definition, a JSON file")
+        let text = acta_ops::text::read(path).map_err(|error| {
+            Fault::new(Exit::Usage, format!("{shown}: {error}")).hint("pass the path of a job definition (a JSON file)")
         })?;
-        let mut jobdef: Self = serde_json::from_str(&text).map_err(|fault| {
+        let mut jobdef: Self = serde_json::from_str(&text).map_err(|error| {
             let why = acta_ops::text::json_error(
-                &fault,
-                text.lines().nth(fault.line().saturating_sub(1)).unwrap_or_default(),
+                &error,
+                text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default(),
             );
-            let message = format!("{shown}: line {}, column {}: {why}", fault.line(), fault.column());
-            Fault::new(Exit::Usage, message).hint(format!("{undone}; mend the file and run it again"))
+            let message = format!("{shown}: line {}, column {}: {why}", error.line(), error.column());
+            Fault::new(Exit::Usage, message).hint(format!("{consequence}; fix the file and run it again"))
         })?;
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         jobdef.folder = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
         Ok(jobdef)
     }
 
-    /// The queue that its jobs go through.
+    /// The queue, which defaults to the job name.
     pub(crate) fn queue(&self) -> &Name {
         self.queue.as_ref().unwrap_or(&self.name)
     }
 
-    /// Where its command runs.
+    /// The command's working directory.
     pub(crate) fn cwd(&self) -> PathBuf {
         match &self.cwd {
             Some(cwd) => self.folder.join(crate::settings::with_home(cwd)),
@@ -97,12 +96,11 @@ impl Jobdef {
         }
     }
 
-    /// The lease of a claim of its jobs.
     pub(crate) fn lease(&self) -> Span {
         self.lease.map_or(Span::from_millis(LEASE_MS), |lease| lease.0)
     }
 
-    /// What the ledger is told about its jobs.
+    /// The policy to register in the ledger.
     pub(crate) fn definition(&self) -> Definition {
         Definition {
             max_attempts: Some(self.max_attempts.0),
@@ -114,7 +112,7 @@ impl Jobdef {
     }
 }
 
-/// A command and its arguments, given to the system as they are; no shell reads them.
+/// A program and its arguments, run without a shell.
 #[derive(Clone, Debug)]
 pub(crate) struct Argv {
     pub(crate) program: String,
@@ -127,13 +125,13 @@ impl<'de> Deserialize<'de> for Argv {
         match words.next() {
             Some(program) if !program.is_empty() => Ok(Self { program, arguments: words.collect() }),
             _ => Err(de::Error::custom(
-                "command is empty: it is the program and its arguments, like [\"python3\", \"job.py\"]",
+                "command is empty: expected a program and its arguments, such as [\"python3\", \"job.py\"]",
             )),
         }
     }
 }
 
-/// A text that the system can be handed: without NUL.
+/// A string without NUL, which can be passed to a process.
 #[derive(Clone, Debug)]
 pub(crate) struct Text(pub(crate) String);
 
@@ -141,7 +139,7 @@ impl<'de> Deserialize<'de> for Text {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         if text.contains('\0') {
-            return Err(de::Error::custom("a NUL character can't be handed to a process"));
+            return Err(de::Error::custom("a NUL character cannot be passed to a process"));
         }
         Ok(Self(text))
     }
@@ -155,10 +153,10 @@ impl<'de> Deserialize<'de> for Variable {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let Text(name) = Text::deserialize(deserializer)?;
         if name.is_empty() || name.contains('=') {
-            return Err(de::Error::custom(format!("{name:?} is no name of an environment variable")));
+            return Err(de::Error::custom(format!("{name:?} is not a valid environment variable name")));
         }
         if name.starts_with("ACTA_") {
-            return Err(de::Error::custom(format!("{name}: the names that begin with ACTA_ are the robot's own")));
+            return Err(de::Error::custom(format!("{name}: the prefix ACTA_ is reserved")));
         }
         Ok(Self(name))
     }
@@ -170,13 +168,13 @@ struct Positive(u32);
 impl<'de> Deserialize<'de> for Positive {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match u32::deserialize(deserializer)? {
-            0 => Err(de::Error::custom("maxAttempts 0 leaves no attempt at all")),
+            0 => Err(de::Error::custom("maxAttempts must be at least 1")),
             number => Ok(Self(number)),
         }
     }
 }
 
-/// A length of time that is some time.
+/// A duration greater than zero.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NonZeroSpan(pub(crate) Span);
 
@@ -184,7 +182,7 @@ impl<'de> Deserialize<'de> for NonZeroSpan {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let span = Span::deserialize(deserializer)?;
         if span.as_millis() == 0 {
-            return Err(de::Error::custom("a duration of 0 is no time at all"));
+            return Err(de::Error::custom("the duration must be greater than zero"));
         }
         Ok(Self(span))
     }
@@ -201,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_open_has_the_defaults() {
+    fn omitted_fields_have_defaults() {
         let jobdef = read(r#"{"name": "invoices", "command": ["true"]}"#).unwrap();
         assert_eq!(jobdef.queue().as_str(), "invoices");
         assert_eq!(jobdef.lease().to_string(), "10m");
@@ -212,21 +210,21 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_is_told_with_line_and_column() {
-        for (text, place) in [
+    fn errors_give_line_and_column() {
+        for (text, expected) in [
             ("{\"name\": \"a\",\n \"command\": []}", "line 2, column 15: command is empty"),
             ("{\"name\": \"a\",\n \"command\": [\"x\"],\n \"colour\": 1}", "line 3, column 9: unknown field `colour`"),
             ("{\"name\": \"../a\", \"command\": [\"x\"]}", "line 1, column 15: name \"../a\""),
             ("{\"name\": \"a\"}", "line 1, column 13: missing field `command`"),
             ("{\"name\": \"a\", \"command\": [\"x\"], \"lease\": \"10 minutes\"}", "line 1, column 54"),
-            ("{\"name\": \"a\", \"command\": [\"x\"], \"lease\": \"0s\"}", "is no time at all"),
-            ("{\"name\": \"a\", \"command\": [\"x\"], \"maxAttempts\": 0}", "leaves no attempt"),
-            ("{\"name\": \"a\", \"command\": [\"x\"], \"env\": {\"ACTA_X\": \"1\"}}", "the robot's own"),
+            ("{\"name\": \"a\", \"command\": [\"x\"], \"lease\": \"0s\"}", "must be greater than zero"),
+            ("{\"name\": \"a\", \"command\": [\"x\"], \"maxAttempts\": 0}", "must be at least 1"),
+            ("{\"name\": \"a\", \"command\": [\"x\"], \"env\": {\"ACTA_X\": \"1\"}}", "is reserved"),
             ("{\"name\": \"a\", \"command\": [\"x\\u0000\"]}", "NUL"),
             ("{\"name\": ", "line 1, column 9"),
         ] {
-            let fault = read(text).unwrap_err().to_string();
-            assert!(fault.contains(place), "{fault} does not contain {place}");
+            let error = read(text).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error} does not contain {expected}");
         }
     }
 }

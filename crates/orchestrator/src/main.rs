@@ -39,7 +39,7 @@ fn main() -> ExitCode {
     printer.finish();
     match outcome {
         Ok(exit) => exit.into(),
-        Err(fault) => exit::report(&fault, &mut printer).into(),
+        Err(error) => exit::report(&error, &mut printer).into(),
     }
 }
 

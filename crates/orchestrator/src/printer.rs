@@ -1,4 +1,4 @@
-//! The one way to the terminal: data to stdout, all else to stderr, and nothing of a payload unescaped.
+//! All terminal output: data to stdout and messages to stderr, with control characters escaped.
 
 use std::borrow::Cow;
 use std::io::{IsTerminal, Write};
@@ -13,36 +13,34 @@ use serde::Serialize;
 use crate::args::LogFormat;
 use crate::exit::Exit;
 
-/// Where commands print to.
 #[derive(Debug)]
 pub(crate) struct Printer {
     json: bool,
     log_format: LogFormat,
     to_terminal: bool,
     errors_to_terminal: bool,
-    live: OnceLock<Live>,
+    live: OnceLock<BackgroundWriter>,
 }
 
-/// Where a line goes.
 #[derive(Clone, Copy, Debug)]
 enum Stream {
     Out,
     Err,
 }
 
-/// What prints lines while jobs run: a thread of its own, so that a terminal that does not scroll holds nothing else up.
+/// Prints on a separate thread, so that a blocked terminal does not stall jobs.
 #[derive(Debug)]
-struct Live {
+struct BackgroundWriter {
     lines: SyncSender<(Stream, String)>,
     thread: JoinHandle<()>,
 }
 
-/// How many lines may wait to be printed; what comes beyond is not. A job's output is in its log all the same.
-const MOST_WAITING: usize = 4_096;
+/// Lines beyond this backlog are dropped. The job's log still has its output.
+const MAX_QUEUED_LINES: usize = 4_096;
 
-impl Live {
+impl BackgroundWriter {
     fn start() -> Self {
-        let (lines, receiver) = sync_channel(MOST_WAITING);
+        let (lines, receiver) = sync_channel(MAX_QUEUED_LINES);
         let thread = std::thread::spawn(move || {
             for (stream, line) in receiver {
                 let _ = match stream {
@@ -55,7 +53,7 @@ impl Live {
     }
 }
 
-#[expect(clippy::unused_self, reason = "whoever prints has been handed the printer")]
+#[expect(clippy::unused_self, reason = "all output must go through a Printer")]
 impl Printer {
     /// A printer to this process's stdout and stderr.
     pub(crate) fn new(json: bool, log_format: LogFormat) -> Self {
@@ -68,23 +66,23 @@ impl Printer {
         }
     }
 
-    /// Whether programs read it.
+    /// Whether `--json` is set.
     pub(crate) fn is_json(&self) -> bool {
         self.json
     }
 
-    /// A line of data, for people.
+    /// Prints an escaped line to stdout.
     pub(crate) fn line(&self, text: &str) -> Result<()> {
         writeln!(std::io::stdout().lock(), "{}", safe(text))?;
         Ok(())
     }
 
-    /// A script of our own, exactly as it is.
+    /// Prints a generated script without escaping.
     pub(crate) fn script(&self, text: &str) -> Result<()> {
         Ok(std::io::stdout().lock().write_all(text.as_bytes())?)
     }
 
-    /// A line of data, for programs.
+    /// Prints one line of JSON to stdout.
     pub(crate) fn json(&self, value: &impl Serialize) -> Result<()> {
         writeln!(std::io::stdout().lock(), "{}", self.json_line(value)?)?;
         Ok(())
@@ -92,9 +90,9 @@ impl Printer {
 
     fn json_line(&self, value: &impl Serialize) -> Result<String> {
         let text = serde_json::to_string(value)?;
-        // A line break can only stand between tokens, where a space means the same: one value is one line.
+        // JSON allows raw line breaks only between tokens, so spaces can replace them.
         let text = text.replace(['\n', '\r'], " ");
-        // All else that a terminal obeys stands in strings alone, where an escape means the same.
+        // Other control characters occur only in strings, where escapes are equivalent.
         Ok(if self.to_terminal { escaped(&text, json_escape) } else { text })
     }
 
@@ -137,7 +135,7 @@ impl Printer {
             }
             return Ok(());
         }
-        // Too wide for this terminal: a block a row.
+        // Too wide for the terminal: print each row as a block.
         let name = headings.iter().map(|heading| heading.len()).max().unwrap_or_default();
         for (index, row) in rows.iter().enumerate() {
             if index > 0 {
@@ -150,7 +148,7 @@ impl Printer {
         Ok(())
     }
 
-    /// How wide the terminal is, where stdout is one.
+    /// The terminal's width, if stdout is a terminal.
     fn columns(&self) -> Option<usize> {
         if !self.to_terminal {
             return None;
@@ -158,7 +156,7 @@ impl Printer {
         terminal_size::terminal_size_of(std::io::stdout()).map(|(width, _)| width.0.into())
     }
 
-    /// What a job wrote, as data.
+    /// Prints a job's log to stdout.
     pub(crate) fn log(&self, text: &str) -> Result<()> {
         let mut out = std::io::stdout().lock();
         for line in text.lines() {
@@ -168,20 +166,20 @@ impl Printer {
         Ok(())
     }
 
-    /// What a job writes while it runs: not data of this command.
+    /// Echoes a running job's output to stderr.
     pub(crate) fn live(&self, line: &str) {
         let line = if self.errors_to_terminal { safe(line) } else { Cow::Borrowed(line) };
-        self.soon(Stream::Err, self.message(&line));
+        self.queue_line(Stream::Err, self.message(&line));
     }
 
-    /// A line about jobs that run, for people; it holds nobody up.
+    /// Prints a status message to stderr without blocking.
     pub(crate) fn news(&self, text: &str) {
-        self.soon(Stream::Err, self.message(&safe(text)));
+        self.queue_line(Stream::Err, self.message(&safe(text)));
     }
 
-    /// A line about jobs that run, for programs; it holds nobody up.
+    /// Prints a JSON event to stdout without blocking.
     pub(crate) fn json_news(&self, value: &impl Serialize) -> Result<()> {
-        self.soon(Stream::Out, self.json_line(value)?);
+        self.queue_line(Stream::Out, self.json_line(value)?);
         Ok(())
     }
 
@@ -198,19 +196,19 @@ impl Printer {
         serde_json::json!({ "timestamp": SystemClock.now(), "level": level, "message": message, "target": "orchestrator" }).to_string()
     }
 
-    fn soon(&self, stream: Stream, line: String) {
-        let _ = self.live.get_or_init(Live::start).lines.try_send((stream, line));
+    fn queue_line(&self, stream: Stream, line: String) {
+        let _ = self.live.get_or_init(BackgroundWriter::start).lines.try_send((stream, line));
     }
 
     /// Waits until everything is printed.
     pub(crate) fn finish(&mut self) {
-        if let Some(Live { lines, thread }) = self.live.take() {
+        if let Some(BackgroundWriter { lines, thread }) = self.live.take() {
             drop(lines);
             let _ = thread.join();
         }
     }
 
-    /// Something to know, or to complain about.
+    /// Prints a notice, warning or error to stderr.
     pub(crate) fn complain(&self, text: &str) {
         for line in text.lines() {
             let _ = writeln!(std::io::stderr().lock(), "{}", self.message(&safe(line)));
@@ -219,14 +217,14 @@ impl Printer {
 }
 
 /// Whether a character could move the cursor, change colours or turn the reading direction.
-fn is_hostile(character: char) -> bool {
+fn needs_escape(character: char) -> bool {
     let is_tab = character == '\t';
     (character.is_control() && !is_tab)
         || matches!(character, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 fn escaped(text: &str, escape: fn(char) -> String) -> String {
-    let each = |character| if is_hostile(character) { escape(character) } else { String::from(character) };
+    let each = |character| if needs_escape(character) { escape(character) } else { String::from(character) };
     text.chars().map(each).collect()
 }
 
@@ -234,9 +232,9 @@ fn json_escape(character: char) -> String {
     format!("\\u{:04x}", u32::from(character))
 }
 
-/// The text, with every character that a terminal would obey written out.
+/// Escapes terminal control characters.
 pub(crate) fn safe(text: &str) -> Cow<'_, str> {
-    if text.chars().any(is_hostile) {
+    if text.chars().any(needs_escape) {
         Cow::Owned(escaped(text, |character| character.escape_unicode().collect()))
     } else {
         Cow::Borrowed(text)
@@ -248,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_that_a_terminal_obeys_is_left() {
+    fn control_characters_are_escaped() {
         assert_eq!(safe("a\u{1b}[2J\u{9b}1m\u{202e}b\r\n"), "a\\u{1b}[2J\\u{9b}1m\\u{202e}b\\u{d}\\u{a}");
         assert_eq!(safe("名前\tü"), "名前\tü");
     }

@@ -1,4 +1,4 @@
-//! From arguments, environment and the settings file to what the commands work with.
+//! Resolves settings from flags, the environment and the settings file.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::args::{Args, QueueArgs};
 use crate::exit::{Exit, Fault};
 use crate::printer::Printer;
 
-/// The settings file, in the folder that the command is called in.
+/// The settings file, in the working directory.
 const FILE: &str = "orchestrator.toml";
 
-/// Where the ledger is, and what keeps it.
+/// The resolved configuration.
 #[derive(Debug)]
 pub(crate) struct Settings {
     root: PathBuf,
@@ -38,7 +38,7 @@ pub(crate) enum Origin {
 }
 
 impl Origin {
-    /// In a word, for people and programs.
+    /// The name shown by `config show`.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Flag => "flag",
@@ -49,7 +49,7 @@ impl Origin {
     }
 }
 
-/// What the settings file may say.
+/// The contents of the settings file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SettingsFile {
@@ -78,7 +78,7 @@ pub(crate) fn with_home(path: &Path) -> PathBuf {
 }
 
 impl Settings {
-    /// Reads what all commands share.
+    /// Resolves the global options.
     pub(crate) fn of(args: &Args, matches: &ArgMatches, printer: &Printer) -> Result<Self> {
         let file = read_file(Path::new(FILE))?;
         let given = |name| match matches.value_source(name) {
@@ -90,14 +90,14 @@ impl Settings {
             (None, Some(root)) => (with_home(&root), Origin::File),
             (None, None) => (PathBuf::from(".orchestrator"), Origin::Default),
         };
-        let told = args.provider.as_ref().filter(|provider| !provider.is_empty());
-        let (provider, provider_from) = match (told, file.provider) {
+        let explicit = args.provider.as_ref().filter(|provider| !provider.is_empty());
+        let (provider, provider_from) = match (explicit, file.provider) {
             (Some(provider), _) => (provider.clone(), given("provider")),
             (None, Some(provider)) => (provider, Origin::File),
             (None, None) => ("sqlite".to_owned(), Origin::Default),
         };
-        let told = args.database_url.as_ref().filter(|url| !url.is_empty());
-        let (database, database_from) = match (told, &file.database_url) {
+        let explicit = args.database_url.as_ref().filter(|url| !url.is_empty());
+        let (database, database_from) = match (explicit, &file.database_url) {
             (Some(url), _) => (Some(url), given("database_url")),
             (None, Some(url)) => (Some(url), Origin::File),
             (None, None) => (None, Origin::Default),
@@ -107,12 +107,12 @@ impl Settings {
             ("file", _) => (Address::File(root.clone()), Origin::Default),
             ("postgres", Some(url)) => (Address::Postgres(Box::new(url.parse()?)), database_from),
             ("postgres", None) => {
-                let hint = "say DATABASE_URL=postgres://USER:PASSWORD@HOST/DATABASE";
-                return Err(Fault::new(Exit::Usage, "no database is named").hint(hint).into());
+                let hint = "set DATABASE_URL=postgres://USER:PASSWORD@HOST/DATABASE";
+                return Err(Fault::new(Exit::Usage, "the postgres provider requires a database URL").hint(hint).into());
             }
             (other, _) => {
-                let message = format!("provider {:?} is not known", acta_store::redacted(other));
-                return Err(Fault::new(Exit::Usage, message).hint("it is sqlite, file or postgres").into());
+                let message = format!("unknown provider {:?}", acta_store::redacted(other));
+                return Err(Fault::new(Exit::Usage, message).hint("use sqlite, file or postgres").into());
             }
         };
         // An explicit provider overrides a URL from the environment or the file without a warning.
@@ -143,40 +143,37 @@ impl Settings {
         acta::Ledger::by_clock(store, Arc::clone(&self.clock))
     }
 
-    /// Every setting, its value, and where that comes from.
+    /// Each setting's name, value and source.
     pub(crate) fn origins(&self) -> &[(&'static str, String, Origin)] {
         &self.origins
     }
 
-    /// The instant now.
     pub(crate) fn now(&self) -> Timestamp {
         self.clock.now()
     }
 
-    /// What tells the time.
     pub(crate) fn clock(&self) -> &Arc<dyn Clock> {
         &self.clock
     }
 
-    /// Where the ledger is.
     pub(crate) fn address(&self) -> &Address {
         &self.address
     }
 
-    /// Opens the ledger to put something in; an absent one is made.
+    /// Opens the ledger, creating it if needed.
     pub(crate) async fn open_or_make(&self) -> Result<Arc<dyn Store>> {
         Ok(self.open_at(&self.address).await?)
     }
 
-    /// Opens the ledger that is there. An absent one is empty, and stays absent.
+    /// Opens the ledger. A missing ledger reads as empty and is not created.
     pub(crate) async fn open(&self, printer: &Printer) -> Result<Arc<dyn Store>> {
         if self.address.exists().await? {
             return self.open_or_make().await;
         }
         let hint = if self.root.join("acta.db").exists() {
-            "; there is one of --provider sqlite"
+            "; use --provider sqlite to open the ledger in this folder"
         } else if self.root.join("queues").exists() {
-            "; there is one of --provider file"
+            "; use --provider file to open the ledger in this folder"
         } else {
             ""
         };
@@ -194,7 +191,7 @@ impl Settings {
         self.root.join("logs")
     }
 
-    /// The folder of the job definitions, where none are named.
+    /// The default folder for job definitions.
     pub(crate) fn jobdefs(&self) -> PathBuf {
         self.root.join("jobdefs")
     }
@@ -203,14 +200,14 @@ impl Settings {
 fn read_file(path: &Path) -> Result<SettingsFile> {
     let text = match acta_ops::text::read(path) {
         Ok(text) => text,
-        Err(fault) if fault.kind() == std::io::ErrorKind::NotFound => return Ok(SettingsFile::default()),
-        Err(fault) => return Err(Fault::new(Exit::Usage, format!("{}: {fault}", path.display())).into()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(SettingsFile::default()),
+        Err(error) => return Err(Fault::new(Exit::Usage, format!("{}: {error}", path.display())).into()),
     };
-    toml::from_str(&text).map_err(|fault| {
-        let before = fault.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+    toml::from_str(&text).map_err(|error| {
+        let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
-        let message = format!("{}: line {line}, column {column}: {}", path.display(), fault.message());
+        let message = format!("{}: line {line}, column {column}: {}", path.display(), error.message());
         Fault::new(Exit::Usage, message)
             .hint("the settings are root, provider, database_url and [[outbox]]; put a Windows path in single quotes")
             .into()
@@ -218,7 +215,7 @@ fn read_file(path: &Path) -> Result<SettingsFile> {
 }
 
 impl QueueArgs {
-    /// The namespace that the flags name, if any does.
+    /// The selected queue, if any.
     pub(crate) fn namespace(&self) -> Result<Option<Namespace>> {
         let named = |flag: &Option<String>, make: fn(&str) -> acta_core::Result<Namespace>| {
             flag.as_deref().map(make).transpose()
@@ -228,11 +225,11 @@ impl QueueArgs {
             .or(named(&self.namespace, Namespace::plain)?))
     }
 
-    /// The namespace that the flags name; one of them must.
+    /// The selected queue. Fails if no flag selects one.
     pub(crate) fn the_namespace(&self) -> Result<Namespace> {
         let missing = || {
-            let hint = "say --queue QUEUE, --transactions QUEUE or --namespace NAME";
-            Fault::new(Exit::Usage, "no queue is named").hint(hint)
+            let hint = "pass --queue QUEUE, --transactions QUEUE or --namespace NAME";
+            Fault::new(Exit::Usage, "no queue specified").hint(hint)
         };
         Ok(self.namespace()?.ok_or_else(missing)?)
     }

@@ -1,4 +1,4 @@
-//! `jobs cancel`, `pause`, `resume`, `restart` and `signal`: an operator's act on jobs, by id or by filter.
+//! `jobs cancel`, `pause`, `resume`, `restart` and `signal`, by id or by filter.
 
 use std::io::{BufRead, IsTerminal, Write};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::printer::Printer;
 use crate::settings::Settings;
 
 #[derive(Serialize)]
-struct Told<'a> {
+struct ActionOutput<'a> {
     id: &'a JobId,
     #[serde(flatten)]
     operated: Operated,
@@ -32,19 +32,19 @@ pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActAr
     };
     let mut exit = super::unreadable(printer, &unreadable);
     if args.dry_run {
-        pretend(printer, &action, &targets)?;
+        print_dry_run(printer, &action, &targets)?;
         return Ok(exit);
     }
     if by_filter && targets.is_empty() {
-        printer.complain("no such jobs; nothing was done");
+        printer.complain("no matching jobs; nothing was changed");
         return Ok(exit);
     }
     if by_filter && !args.yes && !is_confirmed(printer, &action, targets.len())? {
-        printer.complain("nothing was done");
+        printer.complain("nothing was changed");
         return Ok(Exit::Done);
     }
     jobs::apply(&*store, targets, &action, &author, |id, result| match result {
-        Ok(operated) => tell(printer, &action, id, operated),
+        Ok(operated) => print_result(printer, &action, id, operated),
         Err(error) => {
             exit = complain(printer, &error);
             Ok(())
@@ -54,7 +54,7 @@ pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActAr
     Ok(exit)
 }
 
-/// Who acts, for the history.
+/// The actor to record in the history.
 pub(super) fn actor(given: Option<&str>) -> Result<Option<Label>> {
     Ok(given.filter(|actor| !actor.is_empty()).map(|actor| Label::new("actor", actor)).transpose()?)
 }
@@ -77,7 +77,7 @@ async fn named(settings: &Settings, printer: &Printer, args: &ActArgs) -> Result
     Ok((store, targets))
 }
 
-/// The jobs that the filters take and that the act can be done to, oldest first.
+/// The jobs that match the filters and allow the action, oldest first.
 async fn filtered(
     settings: &Settings,
     printer: &Printer,
@@ -86,8 +86,8 @@ async fn filtered(
     unreadable: &mut Vec<Error>,
 ) -> Result<(Arc<dyn Store>, Vec<Target>)> {
     if args.which.conditions()? == Filter::default() {
-        let hint = "name jobs by their ids, or say which with --queue, --status, --lane, --key or --since";
-        return Err(Fault::new(Exit::Usage, "no jobs are named").hint(hint).into());
+        let hint = "pass job ids, or filter with --queue, --status, --lane, --key or --since";
+        return Err(Fault::new(Exit::Usage, "no jobs specified").hint(hint).into());
     }
     let query = args.which.filter(settings, 1)?;
     let store = settings.open(printer).await?;
@@ -96,7 +96,7 @@ async fn filtered(
     Ok((store, targets))
 }
 
-fn pretend(printer: &Printer, action: &Action, targets: &[Target]) -> Result<Exit> {
+fn print_dry_run(printer: &Printer, action: &Action, targets: &[Target]) -> Result<Exit> {
     for Target { id, state, .. } in targets {
         if printer.is_json() {
             printer.json(&serde_json::json!({ "id": id, "state": state }))?;
@@ -104,7 +104,7 @@ fn pretend(printer: &Printer, action: &Action, targets: &[Target]) -> Result<Exi
             printer.line(&format!("{id}: {state}"))?;
         }
     }
-    printer.complain(&format!("{} would be {}; nothing was done", jobs(targets.len()), done(action)));
+    printer.complain(&format!("{} would be {}; nothing was changed", jobs(targets.len()), past_tense(action)));
     Ok(Exit::Done)
 }
 
@@ -112,47 +112,48 @@ fn jobs(count: usize) -> String {
     if count == 1 { "1 job".into() } else { format!("{count} jobs") }
 }
 
-/// Asks on a terminal; elsewhere nobody could answer.
+/// Prompts for confirmation. Fails without a terminal.
 fn is_confirmed(printer: &Printer, action: &Action, count: usize) -> Result<bool> {
-    let question = format!("{} will be {}", jobs(count), done(action));
+    let question = format!("{} will be {}", jobs(count), past_tense(action));
     if !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
-        let hint = "--yes does it without asking, --dry-run shows which";
-        return Err(Fault::new(Exit::Usage, format!("{question}; nobody is there to confirm it")).hint(hint).into());
+        let hint = "pass --yes to confirm, or --dry-run to list the jobs";
+        return Err(Fault::new(Exit::Usage, format!("{question}; cannot ask for confirmation without a terminal"))
+            .hint(hint)
+            .into());
     }
-    printer.complain(&format!("{question}. Go on? [y/N]"));
+    printer.complain(&format!("{question}. Continue? [y/N]"));
     std::io::stderr().flush()?;
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer)?;
     Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
-fn tell(printer: &Printer, action: &Action, id: &JobId, operated: Operated) -> Result<()> {
+fn print_result(printer: &Printer, action: &Action, id: &JobId, operated: Operated) -> Result<()> {
     if printer.is_json() {
-        return printer.json(&Told { id, operated });
+        return printer.json(&ActionOutput { id, operated });
     }
     let state = operated.state;
     if operated.cancel_requested && matches!(action, Action::Cancel { .. } | Action::Skip) {
-        printer.line(&format!("{id}: its robot was asked to stop; its next heartbeat tells it"))?;
-        printer.complain(&format!("hint: `jobs cancel --force {id}` ends the job now and fences the robot off"));
+        printer.line(&format!("{id}: cancellation requested; the robot is notified at its next heartbeat"))?;
+        printer.complain(&format!("hint: `jobs cancel --force {id}` cancels the job without waiting for the robot"));
     } else if operated.changed {
-        let state = if done(action) == state.word() { String::new() } else { format!(" ({state})") };
-        printer.line(&format!("{id}: {}{state}", done(action)))?;
+        let state = if past_tense(action) == state.word() { String::new() } else { format!(" ({state})") };
+        printer.line(&format!("{id}: {}{state}", past_tense(action)))?;
     } else {
         printer.line(&format!("{id}: nothing to do; it is {state}"))?;
     }
     Ok(())
 }
 
-fn complain(printer: &Printer, fault: &Error) -> Exit {
-    printer.complain(&format!("error: {fault}"));
-    if let Some(hint) = fault.hint() {
+fn complain(printer: &Printer, error: &Error) -> Exit {
+    printer.complain(&format!("error: {error}"));
+    if let Some(hint) = error.hint() {
         printer.complain(&format!("hint: {hint}"));
     }
-    exit_of(fault)
+    exit_of(error)
 }
 
-/// What was done, in a word.
-fn done(action: &Action) -> &'static str {
+fn past_tense(action: &Action) -> &'static str {
     match action {
         Action::Cancel { .. } | Action::Skip => "cancelled",
         Action::Pause => "paused",
@@ -164,15 +165,20 @@ fn done(action: &Action) -> &'static str {
     }
 }
 
-/// Ends the item at the head of a lane, or says which one it would be.
+/// `lanes skip`: cancels the head of a lane.
 pub(super) async fn skip(settings: &Settings, printer: &mut Printer, args: &crate::args::SkipArgs) -> Result<Exit> {
     let (namespace, lane) = (args.lane.queue.the_namespace()?, Label::new("lane", &args.lane.lane)?);
     let store = settings.open(printer).await?;
     let head = jobs::lane_head(&*store, namespace, &lane).await?;
     if args.dry_run {
-        return pretend(printer, &Action::Skip, &[head]);
+        return print_dry_run(printer, &Action::Skip, &[head]);
     }
     let id = head.id.clone();
-    tell(printer, &Action::Skip, &id, jobs::apply_one(&*store, head, &Action::Skip, &args.why.author()?).await?)?;
+    print_result(
+        printer,
+        &Action::Skip,
+        &id,
+        jobs::apply_one(&*store, head, &Action::Skip, &args.why.author()?).await?,
+    )?;
     Ok(Exit::Done)
 }

@@ -1,4 +1,4 @@
-//! Who works on a queue, and how much happens there.
+//! A queue's throughput and worker tables.
 
 use acta_core::State;
 use acta_core::vitals::{Flow, WorkerView};
@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::printer::Printer;
 
-/// Prints what there is.
+/// Prints the tables that have data.
 pub(super) fn print(printer: &Printer, activity: &acta_ops::queues::QueueActivity) -> Result<()> {
     let rates = &activity.rates;
     if !rates.last_hour.is_nothing() {
@@ -17,12 +17,12 @@ pub(super) fn print(printer: &Printer, activity: &acta_ops::queues::QueueActivit
             row("last hour", rates.last_hour),
         ];
         let ends = [State::Succeeded, State::Failed, State::Cancelled].map(|state| state.word().to_ascii_uppercase());
-        printer.table(&["IN THE", "ADDED", "CLAIMED", &ends[0], &ends[1], &ends[2]], &rows)?;
+        printer.table(&["PERIOD", "ADDED", "CLAIMED", &ends[0], &ends[1], &ends[2]], &rows)?;
     }
     if !activity.workers.is_empty() {
         printer.line("")?;
         let rows: Vec<_> = activity.workers.iter().map(worker).collect();
-        printer.table(&["WORKER", "IS", "RUNS", "HOST", "PID", "VERSION", "SINCE", "SEEN"], &rows)?;
+        printer.table(&["WORKER", "STATUS", "RUNNING", "HOST", "PID", "VERSION", "STARTED", "LAST SEEN"], &rows)?;
     }
     Ok(())
 }
@@ -38,7 +38,7 @@ fn worker(view: &WorkerView) -> Vec<String> {
     let card = &worker.card;
     vec![
         card.robot.to_string(),
-        if *lost { "lost" } else { "here" }.into(),
+        if *lost { "lost" } else { "active" }.into(),
         format!("{} of {}", card.running, card.concurrency),
         card.host.to_string(),
         card.pid.to_string(),

@@ -1,4 +1,4 @@
-//! `config show`, `completions`, `man`: what the program says of itself.
+//! `config show`, `completions` and `man`.
 
 use std::io::Write;
 use std::path::Path;
@@ -21,7 +21,7 @@ pub(crate) fn show(settings: &Settings, printer: &Printer) -> Result<Exit> {
     let row = |(name, value, origin): &(&str, String, crate::settings::Origin)| {
         vec![(*name).to_owned(), value.clone(), origin.word().to_owned()]
     };
-    printer.table(&["SETTING", "VALUE", "FROM"], &settings.origins().iter().map(row).collect::<Vec<_>>())?;
+    printer.table(&["SETTING", "VALUE", "SOURCE"], &settings.origins().iter().map(row).collect::<Vec<_>>())?;
     Ok(Exit::Done)
 }
 
@@ -33,13 +33,13 @@ pub(crate) fn completions(shell: clap_complete::Shell) -> Result<Exit> {
 }
 
 pub(crate) fn man(printer: &Printer, folder: &Path) -> Result<Exit> {
-    let wrong = || folder.display().to_string();
-    std::fs::create_dir_all(folder).with_context(wrong)?;
-    clap_mangen::generate_to(Args::command(), folder).with_context(wrong)?;
+    let location = || folder.display().to_string();
+    std::fs::create_dir_all(folder).with_context(location)?;
+    clap_mangen::generate_to(Args::command(), folder).with_context(location)?;
     printer.complain(&format!(
-        "the manual pages are in {}; `man -l {}/orchestrator.1` shows the first",
-        wrong(),
-        wrong()
+        "wrote the manual pages to {}; start with `man -l {}/orchestrator.1`",
+        location(),
+        location()
     ));
     Ok(Exit::Done)
 }

@@ -10,24 +10,24 @@ use crate::settings::Settings;
 pub(crate) async fn explain(settings: &Settings, printer: &mut Printer, id: &str) -> Result<Exit> {
     let (store, found) = super::find(settings, printer, id).await?;
     let diagnosis = acta_ops::explain::diagnose(&settings.ledger(store), &found).await?;
-    let told = &diagnosis.explanation;
+    let explanation = &diagnosis.explanation;
     if printer.is_json() {
         printer.json(&diagnosis)?;
         return Ok(Exit::Done);
     }
-    printer.line(&format!("{} is {}: {}", told.id, told.state, reason(told)))?;
-    if let Some(since) = told.since {
+    printer.line(&format!("{} is {}: {}", explanation.id, explanation.state, reason(explanation)))?;
+    if let Some(since) = explanation.since {
         printer.line(&format!("since    {since}"))?;
     }
-    if let Some(until) = told.until {
+    if let Some(until) = explanation.until {
         printer.line(&format!("until    {until}"))?;
     }
-    if let Some(blocker) = &told.blocker {
+    if let Some(blocker) = &explanation.blocker {
         let mut text = format!("blocker  {}, {}", blocker.id, blocker.state);
         let mut add = |before: &str, value: Option<String>| {
             text.extend(value.map(|value| format!("{before}{value}")));
         };
-        add(", held by ", blocker.holder.as_ref().map(ToString::to_string));
+        add(", claimed by ", blocker.holder.as_ref().map(ToString::to_string));
         add(" since ", blocker.since.map(|since| since.to_string()));
         add(" until ", blocker.until.map(|until| until.to_string()));
         add(", paused", blocker.paused.then(String::new));
@@ -36,23 +36,23 @@ pub(crate) async fn explain(settings: &Settings, printer: &mut Printer, id: &str
     for cause in diagnosis.causes.iter().filter(|_| diagnosis.causes.len() > 1) {
         printer.line(&format!("cause    {}", cause.message))?;
     }
-    printer.line(&format!("advice   {}", told.advice))?;
+    printer.line(&format!("advice   {}", explanation.advice))?;
     Ok(Exit::Done)
 }
 
-fn reason(told: &Explanation) -> &'static str {
-    match told.reason {
+fn reason(explanation: &Explanation) -> &'static str {
+    match explanation.reason {
         Reason::Next => "it is first in its queue",
-        Reason::BehindOthers => "other candidates come before it",
-        Reason::BehindHead => "the head of its lane comes before it",
+        Reason::BehindOthers => "other ready jobs are ahead of it",
+        Reason::BehindHead => "an earlier job in its lane has not finished",
         Reason::QueuePaused => "its queue is paused",
         Reason::LanePaused => "its lane is paused",
         Reason::Paused => "it is paused",
-        Reason::Deferred => "its time has not come",
-        Reason::WaitingForSignal => "it waits for a signal",
+        Reason::Deferred => "it is scheduled for later",
+        Reason::WaitingForSignal => "it is waiting for a signal",
         Reason::Expired => "it has expired",
-        Reason::Held => "a robot has it",
-        Reason::LeaseLapsed => "its robot let the lease lapse",
-        Reason::Ended => "it has ended",
+        Reason::Held => "a robot has claimed it",
+        Reason::LeaseLapsed => "its lease has expired",
+        Reason::Ended => "it has finished",
     }
 }

@@ -15,8 +15,8 @@ pub(crate) async fn lanes(settings: &Settings, printer: &mut Printer, command: L
     match command {
         LanesCommand::List(args) => list(settings, printer, &args).await,
         LanesCommand::Show(args) => show(settings, printer, &args).await,
-        LanesCommand::Pause(args) => hold(settings, printer, &args, true).await,
-        LanesCommand::Resume(args) => hold(settings, printer, &args, false).await,
+        LanesCommand::Pause(args) => set_paused(settings, printer, &args, true).await,
+        LanesCommand::Resume(args) => set_paused(settings, printer, &args, false).await,
         LanesCommand::Skip(args) => act::skip(settings, printer, &args).await,
     }
 }
@@ -25,7 +25,7 @@ async fn list(settings: &Settings, printer: &Printer, args: &LanesListArgs) -> R
     let limit = usize::from(args.limit);
     let filter = LaneFilter { limit: limit + 1, ..LaneFilter::all(args.queue.the_namespace()?) };
     let mut views = settings.open(printer).await?.lanes(filter).await?;
-    let are_more = views.len() > limit;
+    let has_more = views.len() > limit;
     views.truncate(limit);
     if printer.is_json() {
         for view in &views {
@@ -34,15 +34,15 @@ async fn list(settings: &Settings, printer: &Printer, args: &LanesListArgs) -> R
         return Ok(Exit::Done);
     }
     if views.is_empty() {
-        printer.complain("no lane has live items, and none is paused");
+        printer.complain("no lane is paused or has unfinished items");
         return Ok(Exit::Done);
     }
     printer.table(
-        &["LANE", "LIVE", "PAUSED", "HEAD", "STATE", "HELD BY", "UNTIL"],
+        &["LANE", "UNFINISHED", "PAUSED", "HEAD", "STATE", "CLAIMED BY", "UNTIL"],
         &views.iter().map(row).collect::<Vec<_>>(),
     )?;
-    if are_more {
-        printer.complain(&format!("these are the first {limit}; --limit shows more"));
+    if has_more {
+        printer.complain(&format!("showing the first {limit}; raise --limit to see more"));
     }
     Ok(Exit::Done)
 }
@@ -68,8 +68,8 @@ async fn view(store: &dyn Store, namespace: &Namespace, lane: &Label) -> Result<
     let filter = LaneFilter { name: Some(lane.clone()), ..LaneFilter::all(namespace.clone()) };
     let view = store.lanes(filter).await?.pop();
     Ok(view.ok_or_else(|| {
-        let fault = Error::not_found("lane", lane.as_str()).to_string();
-        Fault::new(Exit::NotFound, fault).hint("a lane is there while it has live items, or is paused")
+        let message = Error::not_found("lane", lane.as_str()).to_string();
+        Fault::new(Exit::NotFound, message).hint("a lane exists only while it is paused or has unfinished items")
     })?)
 }
 
@@ -85,7 +85,7 @@ async fn show(settings: &Settings, printer: &Printer, args: &LaneArgs) -> Result
         return Ok(Exit::Done);
     }
     let paused = view.pause.as_ref().map(|pause| format!(", {pause}")).unwrap_or_default();
-    printer.complain(&format!("live items: {}{paused}", view.live));
+    printer.complain(&format!("unfinished items: {}{paused}", view.live));
     let row = |found: &Found| {
         let standing = &found.job.standing;
         let holder = standing.claimed_by.as_ref().filter(|_| standing.state.is_held());
@@ -98,12 +98,14 @@ async fn show(settings: &Settings, printer: &Printer, args: &LaneArgs) -> Result
             or_none(standing.due_at().as_ref()),
         ]
     };
-    printer
-        .table(&["ID", "STATE", "ATTEMPTS", "KEY", "HELD BY", "UNTIL"], &members.iter().map(row).collect::<Vec<_>>())?;
+    printer.table(
+        &["ID", "STATE", "ATTEMPTS", "KEY", "CLAIMED BY", "UNTIL"],
+        &members.iter().map(row).collect::<Vec<_>>(),
+    )?;
     Ok(Exit::Done)
 }
 
-/// The live items of a lane, in order.
+/// The unfinished items of a lane, in order.
 async fn members(store: &dyn Store, namespace: &Namespace, lane: &Label, live: u64) -> Result<Vec<Found>> {
     let mut filter = JobFilter {
         namespace: Some(namespace.clone()),
@@ -125,7 +127,7 @@ async fn members(store: &dyn Store, namespace: &Namespace, lane: &Label, live: u
     Ok(members)
 }
 
-async fn hold(settings: &Settings, printer: &Printer, args: &LaneWhyArgs, paused: bool) -> Result<Exit> {
+async fn set_paused(settings: &Settings, printer: &Printer, args: &LaneWhyArgs, paused: bool) -> Result<Exit> {
     let lane = Label::new("lane", &args.lane.lane)?;
     let hold = Hold {
         namespace: args.lane.queue.the_namespace()?,
@@ -138,8 +140,8 @@ async fn hold(settings: &Settings, printer: &Printer, args: &LaneWhyArgs, paused
     if printer.is_json() {
         printer.json(&serde_json::json!({ "lane": lane, "paused": paused }))?;
     } else {
-        let word = if paused { "paused" } else { "open again" };
-        printer.line(&format!("the lane {:?} is {word}", lane.as_str()))?;
+        let status = if paused { "paused" } else { "resumed" };
+        printer.line(&format!("lane {:?} is {status}", lane.as_str()))?;
     }
     Ok(Exit::Done)
 }

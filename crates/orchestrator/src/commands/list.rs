@@ -11,10 +11,10 @@ use crate::settings::Settings;
 
 pub(crate) async fn list(settings: &Settings, printer: &mut Printer, args: &ListArgs) -> Result<Exit> {
     let limit = usize::from(args.limit);
-    // One more than is shown tells whether there are more.
+    // Fetch one extra row to detect truncation.
     let filter = args.which.filter(settings, limit + 1)?;
     let mut page = settings.open(printer).await?.search(filter).await?;
-    let are_more = page.jobs.len() > limit || (page.jobs.len() == limit && page.next.is_some());
+    let has_more = page.jobs.len() > limit || (page.jobs.len() == limit && page.next.is_some());
     page.jobs.truncate(limit);
     if printer.is_json() {
         for found in &page.jobs {
@@ -23,25 +23,25 @@ pub(crate) async fn list(settings: &Settings, printer: &mut Printer, args: &List
         return Ok(super::unreadable(printer, &page.unreadable));
     }
     if page.jobs.is_empty() {
-        printer.complain("no such jobs");
+        printer.complain("no matching jobs");
         return Ok(super::unreadable(printer, &page.unreadable));
     }
     printer.table(
-        &["ID", "STATUS", "STATE", "ATTEMPTS", "LANE", "KEY", "CLAIMED BY", "CREATED", "TOOK"],
+        &["ID", "STATUS", "STATE", "ATTEMPTS", "LANE", "KEY", "CLAIMED BY", "CREATED", "DURATION"],
         &page.jobs.iter().map(row).collect::<Vec<_>>(),
     )?;
-    if are_more {
-        printer.complain(&format!("these are the newest {}; --limit shows more, the filters fewer", args.limit));
+    if has_more {
+        printer.complain(&format!("showing the newest {}; raise --limit or add filters", args.limit));
     }
     Ok(super::unreadable(printer, &page.unreadable))
 }
 
-/// The ledger's own state where it says more, and whether the job is held back.
+/// The detailed state, with the pause or cancellation flag.
 fn state(item: &Item) -> String {
     let state = item.state.map_or("-", acta_core::State::word);
     match (item.paused, item.cancel_requested) {
         (Some(true), _) => format!("{state}, paused"),
-        (_, Some(true)) => format!("{state}, to stop"),
+        (_, Some(true)) => format!("{state}, cancel requested"),
         _ => state.to_owned(),
     }
 }

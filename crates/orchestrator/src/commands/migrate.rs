@@ -1,4 +1,4 @@
-//! `migrate`: brings the ledger's schema to this release.
+//! `migrate`: creates or upgrades the ledger's schema.
 
 use anyhow::Result;
 
@@ -16,13 +16,13 @@ pub(crate) async fn migrate(settings: &Settings, printer: &Printer, args: &Migra
         }
         return Ok(Exit::Done);
     }
-    let (word, migrations) = if args.dry_run {
+    let (status, migrations) = if args.dry_run {
         ("would be applied", address.pending().await?.migrations)
     } else {
         ("applied", address.migrate().await?)
     };
     for migration in &migrations {
-        printer.line(&format!("{word}: {} {}", migration.version, migration.name))?;
+        printer.line(&format!("{status}: {} {}", migration.version, migration.name))?;
     }
     if migrations.is_empty() {
         printer.line(&format!("{address} is current"))?;

@@ -1,4 +1,4 @@
-//! One file a command. Each is thin: arguments in, a verb of the store, words out.
+//! One module per command. Each converts arguments, calls the store and prints the result.
 
 mod act;
 mod activity;
@@ -35,7 +35,6 @@ use crate::exit::{Exit, exit_of};
 use crate::printer::Printer;
 use crate::settings::Settings;
 
-/// Runs the command that the arguments name.
 pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Printer) -> Result<Exit> {
     match command {
         Command::Run(args) => run::run(settings, printer, &args).await,
@@ -103,15 +102,15 @@ async fn buildout(settings: &Settings, printer: &mut Printer, command: BuildoutC
     }
 }
 
-/// Complains about namespaces that can't be read; the others were shown.
-fn unreadable(printer: &Printer, faults: &[Error]) -> Exit {
-    for fault in faults {
-        printer.complain(&format!("error: {fault}"));
+/// Reports the queues that a listing could not read.
+fn unreadable(printer: &Printer, errors: &[Error]) -> Exit {
+    for error in errors {
+        printer.complain(&format!("error: {error}"));
     }
-    faults.first().map_or(Exit::Done, exit_of)
+    errors.first().map_or(Exit::Done, exit_of)
 }
 
-/// The job that a person means, by its id or by the job id of its run, and the ledger that it is in.
+/// Opens the ledger and finds a job by its item id or the job id assigned by `run`.
 async fn find(settings: &Settings, printer: &Printer, text: &str) -> Result<(Arc<dyn Store>, Found)> {
     JobId::new(text)?;
     let store = settings.open(printer).await?;

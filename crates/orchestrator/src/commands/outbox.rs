@@ -1,4 +1,4 @@
-//! `outbox`: rows of applications' databases on their way into the ledger.
+//! `outbox`: schema, relay, status and quarantine commands.
 
 use std::sync::Arc;
 
@@ -55,14 +55,14 @@ async fn relay(settings: &Settings, printer: &Printer, args: &RelayArgs) -> Resu
     let store = settings.open_or_make().await?;
     let ledger = Ledger::by_clock(store, Arc::clone(settings.clock()));
     for source in &sources {
-        // What is wrong from the beginning is told at once; later it is waited for.
+        // Fail fast at startup. The relay retries later errors.
         source.id().await?;
     }
     let relay =
         sources.into_iter().fold(Relay::new(&ledger).hold(args.hold).until_idle(args.until_idle), Relay::source);
-    printer.news(if args.until_idle { "carrying what is there" } else { "carrying; interrupt to end" });
+    printer.news(if args.until_idle { "relaying until idle" } else { "relaying; press Ctrl-C to stop" });
     relay.run(interrupts.next()).await?;
-    printer.news("ended: what was in hand is delivered");
+    printer.news("relay stopped; in-flight rows were delivered");
     Ok(Exit::Done)
 }
 
@@ -102,16 +102,16 @@ fn which(args: &QuarantineArgs) -> Result<Which> {
     Ok(Which { namespace, lane: args.lane.clone(), ids: args.ids.clone(), after: 0, limit: args.limit.into() })
 }
 
-async fn found(args: &QuarantineArgs) -> Result<(Arc<dyn Source>, Vec<Quarantined>)> {
+async fn find_quarantined(args: &QuarantineArgs) -> Result<(Arc<dyn Source>, Vec<Quarantined>)> {
     let source = outbox::open(&args.source, &TableName::new(&args.table)?)?;
     let rows = source.quarantined(&which(args)?).await?;
     Ok((source, rows))
 }
 
-/// A row that was discarded, for programs.
+/// JSON output for a discarded row.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Gone<'r> {
+struct DiscardedOutput<'r> {
     #[serde(flatten)]
     row: QuarantinedRow,
     discarded_at: Timestamp,
@@ -138,13 +138,13 @@ fn print(printer: &Printer, rows: &[Quarantined]) -> Result<()> {
             or_none(of.fault.as_deref()),
         ]
     };
-    printer.table(&["ROW", "QUEUE", "LANE", "STAGED", "REASON"], &rows.iter().map(row).collect::<Vec<_>>())
+    printer.table(&["ROW", "QUEUE", "LANE", "STAGED", "ERROR"], &rows.iter().map(row).collect::<Vec<_>>())
 }
 
 fn print_discarded(printer: &Printer, rows: &[Discarded]) -> Result<()> {
     if printer.is_json() {
         return rows.iter().try_for_each(|Discarded { quarantined, discarded_at, why }| {
-            printer.json(&Gone {
+            printer.json(&DiscardedOutput {
                 row: QuarantinedRow::of(quarantined),
                 discarded_at: *discarded_at,
                 discarded_by: why.actor.as_deref(),
@@ -163,7 +163,7 @@ fn print_discarded(printer: &Printer, rows: &[Discarded]) -> Result<()> {
             or_none(why.reason.as_deref()),
         ]
     };
-    let headings = ["ROW", "QUEUE", "LANE", "REASON", "DISCARDED", "BY", "BECAUSE"];
+    let headings = ["ROW", "QUEUE", "LANE", "ERROR", "DISCARDED", "BY", "REASON"];
     printer.table(&headings, &rows.iter().map(row).collect::<Vec<_>>())
 }
 
@@ -174,28 +174,33 @@ async fn list(printer: &Printer, args: &QuarantineListArgs) -> Result<Exit> {
         if !rows.is_empty() {
             print_discarded(printer, &rows)?;
         }
-        (rows.len(), "nothing was discarded")
+        (rows.len(), "no matching discarded rows")
     } else {
-        let (_, rows) = found(&args.which).await?;
+        let (_, rows) = find_quarantined(&args.which).await?;
         if !rows.is_empty() {
             print(printer, &rows)?;
         }
-        (rows.len(), "nothing is in quarantine")
+        (rows.len(), "no matching rows in quarantine")
     };
     if count == 0 {
-        printer.complain(&format!("{none}, of what was asked for"));
+        printer.complain(none);
     } else if count >= usize::from(args.which.limit) {
-        printer.complain(&format!("these are the first {}; --limit shows more", args.which.limit));
+        printer.complain(&format!("showing the first {}; raise --limit to see more", args.which.limit));
     }
     Ok(Exit::Done)
 }
 
-async fn release(settings: &Settings, printer: &Printer, args: &ReleaseArgs, gone: Option<Why>) -> Result<Exit> {
-    let (source, rows) = found(&args.which).await?;
+async fn release(
+    settings: &Settings,
+    printer: &Printer,
+    args: &ReleaseArgs,
+    discard_audit: Option<Why>,
+) -> Result<Exit> {
+    let (source, rows) = find_quarantined(&args.which).await?;
     if rows.is_empty() {
-        return Err(Fault::new(Exit::NotFound, "nothing is in quarantine, of what was asked for").into());
+        return Err(Fault::new(Exit::NotFound, "no matching rows in quarantine").into());
     }
-    let what = if gone.is_none() { "delivered again" } else { "removed for good" };
+    let what = if discard_audit.is_none() { "requeued" } else { "discarded" };
     if args.dry_run || !args.yes {
         print(printer, &rows)?;
         let count = rows.len();
@@ -204,19 +209,22 @@ async fn release(settings: &Settings, printer: &Printer, args: &ReleaseArgs, gon
             return Ok(Exit::Done);
         }
         let fault = Fault::new(Exit::Usage, format!("{count} would be {what}; nothing was changed"));
-        return Err(fault.hint("say --yes to do it").into());
+        return Err(fault.hint("pass --yes to confirm").into());
     }
     let ledger = Ledger::by_clock(settings.open_or_make().await?, Arc::clone(settings.clock()));
-    let released = match gone {
+    let released = match discard_audit {
         None => outbox::requeue(&ledger, source.as_ref(), &rows).await?,
         Some(why) => outbox::discard(&ledger, source.as_ref(), &rows, &why).await?,
     };
     printer.complain(&format!("{} {what}", released.done));
     if released.arrived > 0 {
-        printer.complain(&format!("{} had arrived in the ledger after all, and went", released.arrived));
+        printer.complain(&format!("{} already in the ledger and removed from the outbox", released.arrived));
     }
     if rows.len() >= usize::from(args.which.limit) {
-        printer.complain(&format!("these were the first {}; there may be more: say it again, or --limit", rows.len()));
+        printer.complain(&format!(
+            "processed the first {}; repeat the command or raise --limit for any others",
+            rows.len()
+        ));
     }
     Ok(Exit::Done)
 }

@@ -16,8 +16,8 @@ pub(crate) async fn queues(settings: &Settings, printer: &mut Printer, command: 
     match command {
         QueuesCommand::List => list(settings, printer).await,
         QueuesCommand::Show(args) => show(settings, printer, &args).await,
-        QueuesCommand::Pause(args) => hold(settings, printer, &args, true).await,
-        QueuesCommand::Resume(args) => hold(settings, printer, &args, false).await,
+        QueuesCommand::Pause(args) => set_paused(settings, printer, &args, true).await,
+        QueuesCommand::Resume(args) => set_paused(settings, printer, &args, false).await,
         QueuesCommand::Set(args) => set(settings, printer, args).await,
         QueuesCommand::Delete { target, force } => {
             let namespace = target.queue.the_namespace()?;
@@ -60,8 +60,8 @@ async fn show(settings: &Settings, printer: &Printer, args: &QueueArgs) -> Resul
     let line = |name: &str, value: &dyn std::fmt::Display| printer.line(&format!("{name:<12} {value}"));
     line("queue", &queue.namespace)?;
     match &queue.pause {
-        Some(pause) => line("is", pause)?,
-        None => line("is", &if queue.paused { "paused" } else { "open" })?,
+        Some(pause) => line("status", pause)?,
+        None => line("status", &if queue.paused { "paused" } else { "open" })?,
     }
     for (name, value) in serde_json::json!(queue.settings).as_object().into_iter().flatten() {
         line(name, &value.to_string().trim_matches('"'))?;
@@ -91,7 +91,7 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Resu
     show(settings, printer, &args.target.queue).await
 }
 
-async fn hold(settings: &Settings, printer: &Printer, args: &QueueWhyArgs, paused: bool) -> Result<Exit> {
+async fn set_paused(settings: &Settings, printer: &Printer, args: &QueueWhyArgs, paused: bool) -> Result<Exit> {
     let namespace = args.queue.the_namespace()?;
     let hold = Hold {
         namespace: namespace.clone(),
@@ -104,7 +104,7 @@ async fn hold(settings: &Settings, printer: &Printer, args: &QueueWhyArgs, pause
     if printer.is_json() {
         printer.json(&serde_json::json!({ "namespace": namespace, "paused": paused }))?;
     } else {
-        printer.line(&format!("{namespace} is {}", if paused { "paused" } else { "open again" }))?;
+        printer.line(&format!("{namespace} is {}", if paused { "paused" } else { "resumed" }))?;
     }
     Ok(Exit::Done)
 }

@@ -20,7 +20,7 @@ pub(crate) async fn show(settings: &Settings, printer: &mut Printer, id: &str) -
         printer.line(&format!("{name:<12} {value}"))?;
     }
     for entry in &history {
-        printer.line(&format!("{:<12} {}", "history", happening(entry)))?;
+        printer.line(&format!("{:<12} {}", "history", describe_entry(entry)))?;
     }
     Ok(Exit::Done)
 }
@@ -32,9 +32,9 @@ fn lines(namespace: &str, item: &Item) -> Vec<(&'static str, String)> {
             lines.push((name, value));
         }
     };
-    let when = |instant: Option<Timestamp>| instant.map(|instant| instant.to_string());
+    let when = |timestamp: Option<Timestamp>| timestamp.map(|timestamp| timestamp.to_string());
     add("id", Some(item.id.to_string()));
-    add("in", Some(namespace.to_owned()));
+    add("queue", Some(namespace.to_owned()));
     let status = match item.state {
         Some(state) => format!("{} ({state})", item.status),
         None => item.status.to_owned(),
@@ -65,19 +65,19 @@ fn lines(namespace: &str, item: &Item) -> Vec<(&'static str, String)> {
     let took = item.claimed_at.zip(item.finished_at).map(|(start, end)| seconds(end.since_ms(start)));
     add("took", took);
     add("progress", item.progress.clone());
-    add("payload", Some(on_a_line(&item.payload)));
-    add("output", item.output.as_ref().map(on_a_line));
+    add("payload", Some(single_line(&item.payload)));
+    add("output", item.output.as_ref().map(single_line));
     if let Some(exception) = &item.exception {
         let code = exception.code.as_ref().map(|code| format!(" [{code}]")).unwrap_or_default();
         let kind = format!("{:?}", exception.kind).to_lowercase();
         add("exception", Some(format!("{kind}{code}: {}", exception.message)));
-        add("details", exception.details.as_ref().map(on_a_line));
+        add("details", exception.details.as_ref().map(single_line));
     }
     lines
 }
 
-/// A line break can only stand between tokens, where a space means the same.
-fn on_a_line(json: &Json) -> String {
+/// JSON allows raw line breaks only between tokens, so spaces can replace them.
+fn single_line(json: &Json) -> String {
     json.as_str().replace(['\n', '\r'], " ")
 }
 
@@ -90,19 +90,19 @@ fn flags(item: &Item) -> Option<String> {
         flags.push("cancel requested".to_owned());
     }
     if let Some(wait) = &item.wait {
-        flags.push(format!("waits for the signal {}", wait.signal));
+        flags.push(format!("waiting for signal {}", wait.signal));
     }
     (!flags.is_empty()).then(|| flags.join(", "))
 }
 
-fn happening(entry: &Entry) -> String {
+fn describe_entry(entry: &Entry) -> String {
     let mut text = format!("{} {}", entry.at, words(&format!("{:?}", entry.event)));
     let mut add = |name: &str, value: Option<String>| {
         text.extend(value.map(|value| format!(", {name} {value}")));
     };
     add("claim", entry.fence.map(|fence| fence.to_string()));
     add("by", entry.actor.as_ref().map(ToString::to_string));
-    add("again at", entry.run_at.map(|at| at.to_string()));
+    add("next attempt at", entry.run_at.map(|at| at.to_string()));
     add("because", entry.reason.clone());
     add("exception", entry.exception.as_ref().map(ToString::to_string));
     text
@@ -120,7 +120,7 @@ fn words(name: &str) -> String {
     words
 }
 
-/// A while in seconds, for people.
+/// Formats a duration in seconds.
 pub(crate) fn seconds(millis: i64) -> String {
     format!("{}.{:03} s", millis / 1_000, (millis % 1_000).abs())
 }

@@ -1,4 +1,4 @@
-//! What a job gives its process: how the payload of a run is written and read.
+//! Encodes and decodes the job id and input passed to a job's process.
 
 use acta_core::job::Identity;
 use acta_core::{Json, Result};
@@ -11,7 +11,7 @@ pub(crate) struct Given {
     pub(crate) input: Json,
 }
 
-/// The payload of what `orchestrator run` has enqueued.
+/// The payload of a job enqueued by `orchestrator run`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Payload {
@@ -25,8 +25,8 @@ impl Given {
         Json::new(format!(r#"{{"jobId":"{}","input":{}}}"#, self.job_id, self.input))
     }
 
-    /// What a claimed job gives. A run is known by its deduplication key, which is its job id; what somebody else has
-    /// enqueued is all input, whatever it looks like, and has no id but the item's.
+    /// Unwraps a job enqueued by `run`, recognised by a deduplication key equal to its job id. For any other job, the
+    /// input is the whole payload and the job id is the item id.
     pub(crate) fn of(identity: &Identity) -> Self {
         let key = identity.dedup_key.as_ref().map(acta_core::Label::as_str);
         match serde_json::from_str::<Payload>(identity.payload.as_str()) {
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_s_input_is_unwrapped_and_any_other_payload_is_the_input() {
+    fn only_payloads_from_run_are_unwrapped() {
         let input = Json::new("{ \"total\": 1.10 }").unwrap();
         let run = Given { job_id: "job-a-1-2".into(), input };
         let text = run.payload().unwrap().to_string();

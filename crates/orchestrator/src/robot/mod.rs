@@ -1,4 +1,4 @@
-//! Robots: what runs the command of a job definition under a claim.
+//! Runs a job definition's command for a claimed job.
 
 mod ending;
 mod given;
@@ -19,7 +19,7 @@ pub(crate) use watch::{Order, Orders, STOPPING, Stop};
 pub(crate) use wave::run_wave;
 pub(crate) use work::{Scratch, Work, Worked};
 
-/// The name to claim under: the one that was given, or the machine's name and the process's number.
+/// The robot name, which defaults to the host name and process id.
 pub(crate) fn robot_name(given: Option<&str>) -> Result<Label> {
     if let Some(name) = given {
         return Ok(Label::new("robot", name)?);

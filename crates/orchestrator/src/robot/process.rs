@@ -1,4 +1,4 @@
-//! A process of its own group: started with a clean environment, listened to, and ended as a group.
+//! A child process with its own process group, a clean environment and captured output.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,12 +13,12 @@ use tokio::time::Instant;
 
 use crate::platform::{Group, INHERITED_VARIABLES};
 
-/// How long a closed process's output may still come from its children.
+/// How long to keep reading output from descendants after the process exits.
 const DRAIN: Duration = Duration::from_secs(1);
-/// Longer lines are cut, with a mark. A settlement line with the largest output fits.
-const MOST_LINE: usize = 4 << 20;
+/// Longer lines are truncated and marked. A settlement line with the largest output fits.
+const MAX_LINE_BYTES: usize = 4 << 20;
 
-/// What to start.
+/// The parameters of a new process.
 #[derive(Debug)]
 pub(crate) struct Start {
     pub(crate) program: String,
@@ -28,13 +28,13 @@ pub(crate) struct Start {
     pub(crate) stdin: String,
 }
 
-/// A running process and what it writes.
+/// A running process and its output.
 #[derive(Debug)]
 pub(crate) struct Process {
     child: Child,
     group: Group,
     lines: mpsc::Receiver<Line>,
-    is_silent: bool,
+    is_output_closed: bool,
 }
 
 /// A line of output.
@@ -44,7 +44,7 @@ pub(crate) struct Line {
     pub(crate) is_error: bool,
 }
 
-/// What happened next.
+/// A process event.
 #[derive(Debug)]
 pub(crate) enum Next {
     /// It wrote a line.
@@ -68,10 +68,10 @@ impl Process {
             .stderr(Stdio::piped())
             .kill_on_drop(true);
         let (mut child, group) = Group::spawn(&mut command)
-            .with_context(|| format!("{:?} can't be started in {}", start.program, start.cwd.display()))?;
+            .with_context(|| format!("{:?} cannot be started in {}", start.program, start.cwd.display()))?;
         if let Some(mut stdin) = child.stdin.take() {
             tokio::spawn(async move {
-                // A process that does not read its input is no fault.
+                // The process need not read its input.
                 let _ = stdin.write_all(start.stdin.as_bytes()).await;
             });
         }
@@ -82,28 +82,28 @@ impl Process {
         if let Some(stderr) = child.stderr.take() {
             tokio::spawn(pump(stderr, true, sender));
         }
-        Ok(Self { child, group, lines, is_silent: false })
+        Ok(Self { child, group, lines, is_output_closed: false })
     }
 
     /// Waits for the next line or the process's end, whichever comes first: its children may hold its output open.
     pub(crate) async fn next(&mut self) -> Result<Next> {
         loop {
             tokio::select! {
-                line = self.lines.recv(), if !self.is_silent => match line {
+                line = self.lines.recv(), if !self.is_output_closed => match line {
                     Some(line) => return Ok(Next::Wrote(line)),
-                    None => self.is_silent = true,
+                    None => self.is_output_closed = true,
                 },
                 status = self.child.wait() => return Ok(Next::Ended(status?)),
             }
         }
     }
 
-    /// How it ended, if it has.
+    /// The exit status, if the process has exited.
     pub(crate) fn has_ended(&mut self) -> Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
     }
 
-    /// Waits until nobody of the group is left, for so long at the most.
+    /// Waits up to `within` for every process in the group to exit.
     pub(crate) async fn group_is_gone(&self, within: Duration) {
         let end = Instant::now() + within;
         while self.group.is_alive() && Instant::now() < end {
@@ -111,7 +111,7 @@ impl Process {
         }
     }
 
-    /// What came after the end, for a moment.
+    /// Collects output that arrives shortly after the exit.
     pub(crate) async fn last_lines(&mut self) -> Vec<Line> {
         let end = Instant::now() + DRAIN;
         let mut last = Vec::new();
@@ -131,13 +131,13 @@ impl Process {
         self.group.kill();
     }
 
-    /// The next line while anybody of the group is alive, at most until `end`.
+    /// The next line while any process in the group is alive, at most until `end`.
     pub(crate) async fn line_of_group(&mut self, end: Instant) -> Option<Line> {
         while self.group.is_alive() && Instant::now() < end {
             tokio::select! {
-                line = self.lines.recv(), if !self.is_silent => match line {
+                line = self.lines.recv(), if !self.is_output_closed => match line {
                     Some(line) => return Some(line),
-                    None => self.is_silent = true,
+                    None => self.is_output_closed = true,
                 },
                 () = tokio::time::sleep(Duration::from_millis(20)) => {}
             }
@@ -146,8 +146,7 @@ impl Process {
     }
 }
 
-/// Nobody waits for it any more: its group ends with it. One that has ended is left alone, for its number may be
-/// somebody else's by now.
+/// Kills the group, unless the leader was already reaped: its id may have been reused.
 impl Drop for Process {
     fn drop(&mut self) {
         if self.child.id().is_some() {
@@ -156,7 +155,7 @@ impl Drop for Process {
     }
 }
 
-/// Reads lines until the end; what is no UTF-8 is replaced, what is too long is cut.
+/// Forwards lines until EOF, replacing invalid UTF-8 and truncating long lines.
 async fn pump(from: impl AsyncRead + Unpin, is_error: bool, to: mpsc::Sender<Line>) {
     let mut reader = BufReader::new(from);
     let mut bytes = Vec::new();
@@ -172,24 +171,24 @@ async fn pump(from: impl AsyncRead + Unpin, is_error: bool, to: mpsc::Sender<Lin
     }
 }
 
-/// One line into `bytes`, at most [`MOST_LINE`] of it; `None` at the end.
+/// Reads up to [`MAX_LINE_BYTES`] of one line into `bytes`. Returns `None` at EOF.
 async fn read_line(reader: &mut BufReader<impl AsyncRead + Unpin>, bytes: &mut Vec<u8>) -> Option<()> {
     loop {
         let available = reader.fill_buf().await.ok()?;
         if available.is_empty() {
             return (!bytes.is_empty()).then_some(());
         }
-        let (end, is_whole) = match available.iter().position(|&byte| byte == b'\n') {
+        let (end, is_complete) = match available.iter().position(|&byte| byte == b'\n') {
             Some(index) => (index + 1, true),
             None => (available.len(), false),
         };
-        let room = MOST_LINE.saturating_sub(bytes.len());
+        let room = MAX_LINE_BYTES.saturating_sub(bytes.len());
         bytes.extend_from_slice(&available[..end.min(room)]);
-        if end > room && bytes.len() == MOST_LINE {
+        if end > room && bytes.len() == MAX_LINE_BYTES {
             bytes.extend_from_slice(b" [line cut at 4 MiB]");
         }
         reader.consume(end);
-        if is_whole {
+        if is_complete {
             return Some(());
         }
     }

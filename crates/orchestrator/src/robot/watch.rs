@@ -1,4 +1,4 @@
-//! A process under a claim, from its start until it and its group are gone.
+//! Supervises a job's process until its group has exited.
 
 use std::time::Duration;
 
@@ -11,53 +11,52 @@ use super::process::{Line, Next, Process};
 
 /// How long a process group has between TERM and KILL.
 const GRACE: Duration = Duration::from_secs(5);
-/// How long the system has to clear away a group that was killed.
-const CLEARING: Duration = Duration::from_secs(1);
-/// How long it takes at the most until a group that is to stop is gone, and everything that it wrote is kept.
+/// How long to wait for a killed group to exit.
+const KILL_TIMEOUT: Duration = Duration::from_secs(1);
+/// An upper bound on stopping a group and collecting its output.
 pub(crate) const STOPPING: Duration = Duration::from_secs(8);
 
-/// Why a process was ended.
+/// Why a process was stopped.
 #[derive(Debug)]
 pub(crate) enum Stop {
     /// It took longer than its timeout.
     TimedOut(Span),
     /// A signal to the robot.
     Interrupted,
-    /// The robot is shutting down and waits no longer.
+    /// The shutdown grace period has expired.
     ShutDown,
-    /// A cancel from elsewhere.
+    /// The job's cancellation was requested.
     CancelRequested,
-    /// The claim is somebody else's.
+    /// The claim was lost.
     Lost,
 }
 
-/// What the robot is told while the process runs.
+/// A request to stop the process.
 #[derive(Debug)]
 pub(crate) enum Order {
-    /// End it: TERM, and KILL after the grace.
+    /// Send TERM, then KILL after the grace period.
     Stop(Stop),
     /// Kill it now.
     Kill(Stop),
 }
 
-/// Where orders come from. Nothing is lost where a wait for the next one is given up.
+/// A source of stop requests. `next` must be cancellation safe.
 pub(crate) trait Orders {
-    /// Waits for the next order.
     fn next(&mut self) -> impl Future<Output = Order> + Send;
 }
 
 /// How a process ended.
 #[derive(Debug)]
 pub(super) struct Watched {
-    /// By itself, or after its timeout.
+    /// The exit status or timeout.
     pub(super) ending: Ending,
-    /// Why it was ended, if it was.
+    /// Why it was stopped, if it was.
     pub(super) stop: Option<Stop>,
     /// The last line that it wrote to its standard error.
     pub(super) last_words: Option<String>,
 }
 
-/// What watches.
+/// The supervisor of one process.
 pub(super) struct Watch<'a, O> {
     /// Receives each line of output.
     pub(super) output: &'a mut (dyn FnMut(&Line) + Send),
@@ -66,8 +65,8 @@ pub(super) struct Watch<'a, O> {
 }
 
 impl<O: Orders> Watch<'_, O> {
-    /// Reads what the process writes until it has ended; ends its whole group when there is a reason to, with some grace
-    /// in which it is still read and its claim is still kept.
+    /// Reads output until the process exits. A stop request or timeout terminates the whole group; output is still read
+    /// and the claim is kept during the grace period.
     pub(super) async fn until_the_end(mut self, process: &mut Process) -> Result<Watched> {
         let limit = self.timeout.map(|limit| (Instant::now() + limit.to_std(), limit));
         let mut stop: Option<Stop> = None;
@@ -75,7 +74,7 @@ impl<O: Orders> Watch<'_, O> {
         let mut last_words = None;
         let status = loop {
             let order = tokio::select! {
-                // Output comes last: one that never stops writing is stopped all the same.
+                // Poll output last, so that constant output cannot starve a stop request.
                 biased;
                 order = self.orders.next() => order,
                 limit = expiry(limit), if stop.is_none() => Order::Stop(Stop::TimedOut(limit)),
@@ -92,7 +91,7 @@ impl<O: Orders> Watch<'_, O> {
                     Next::Ended(status) => break status,
                 },
             };
-            // A job that has ended was not stopped.
+            // A process that has already exited keeps its own result.
             if stop.is_none()
                 && let Some(status) = process.has_ended()?
             {
@@ -113,14 +112,14 @@ impl<O: Orders> Watch<'_, O> {
                 process.terminate();
                 kill_at = Some(Instant::now() + GRACE);
             }
-            // The first reason is the reason, unless the job turns out to be somebody else's.
+            // Keep the first reason, unless the claim was lost.
             stop = match stop.take() {
                 Some(first) if !matches!(reason, Stop::Lost) => Some(first),
                 Some(_) | None => Some(reason),
             };
         };
         if stop.is_some() {
-            // Its leader is gone; the others of the group still have their grace, and are still heard.
+            // The leader has exited. The rest of the group gets the remaining grace period.
             let end = kill_at.unwrap_or_else(Instant::now);
             while let Some(line) = process.line_of_group(end).await {
                 self.keep(&line, &mut last_words);
@@ -147,7 +146,7 @@ impl<O: Orders> Watch<'_, O> {
     }
 }
 
-/// Waits for an instant; for ever where there is none.
+/// Sleeps until the deadline, or forever if there is none.
 async fn at(instant: Option<Instant>) {
     match instant {
         Some(instant) => tokio::time::sleep_until(instant).await,
@@ -155,7 +154,7 @@ async fn at(instant: Option<Instant>) {
     }
 }
 
-/// Waits for a timeout; which one it was.
+/// Waits for the timeout and returns its duration.
 async fn expiry(limit: Option<(Instant, Span)>) -> Span {
     match limit {
         Some((end, limit)) => {
@@ -169,5 +168,5 @@ async fn expiry(limit: Option<(Instant, Span)>) -> Span {
 /// Kills what is left of a failed attempt, so that it cannot overlap the retry or the lane's next job.
 pub(super) async fn clear(process: &mut Process) {
     process.kill();
-    process.group_is_gone(CLEARING).await;
+    process.group_is_gone(KILL_TIMEOUT).await;
 }

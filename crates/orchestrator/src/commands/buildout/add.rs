@@ -21,14 +21,14 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     let namespace = args.queue.the_namespace()?;
     let flags = flags(args)?;
     if args.unique && args.key.is_none() && args.from.is_none() {
-        return Err(Fault::new(Exit::Usage, "--unique needs a --key to be unique by").into());
+        return Err(Fault::new(Exit::Usage, "--unique requires --key").into());
     }
     let (jobs, source) = match &args.from {
         None => (vec![flags.into_job(settings.now())?], None),
         Some(path) => (read(settings, printer, path, args, flags)?, Some(path.display().to_string())),
     };
     if jobs.is_empty() {
-        printer.complain("there are no items in it; nothing was added");
+        printer.complain("the input has no items; nothing was added");
         return Ok(Exit::Done);
     }
     if args.dry_run {
@@ -40,8 +40,8 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     let waiting = spinner(jobs.len());
     let added = ledger.store().enqueue(Enqueue { namespace: namespace.clone(), jobs }).await;
     waiting.finish_and_clear();
-    let added = added.map_err(|fault| placed(fault, source.as_deref()))?;
-    tell(printer, &added).context("all were added, but their ids could not be printed")?;
+    let added = added.map_err(|error| with_location(error, source.as_deref()))?;
+    print_added(printer, &added).context("the items were added, but their ids could not be printed")?;
     let unique = keys.into_iter().zip(added).filter_map(|(key, added)| Some((key?, added.into())));
     // The items are added, so a failed check must not fail the command.
     for warning in
@@ -69,19 +69,19 @@ fn flags(args: &AddArgs) -> Result<NewItem> {
     })
 }
 
-/// An error about one of many items names which.
-fn placed(fault: Error, source: Option<&str>) -> anyhow::Error {
-    match (fault, source) {
+/// Adds the file name and item number to a batch error.
+fn with_location(error: Error, source: Option<&str>) -> anyhow::Error {
+    match (error, source) {
         (Error::At { index, source: inner }, Some(name)) => {
             let message = format!("{name}: item {}: {inner}", index + 1);
-            Fault::new(Exit::Usage, message).hint("nothing was added; mend the file and add it again").into()
+            Fault::new(Exit::Usage, message).hint("nothing was added; fix the file and add it again").into()
         }
         (Error::At { source: inner, .. }, None) => (*inner).into(),
-        (fault, _) => fault.into(),
+        (error, _) => error.into(),
     }
 }
 
-fn tell(printer: &Printer, added: &[Enqueued]) -> Result<()> {
+fn print_added(printer: &Printer, added: &[Enqueued]) -> Result<()> {
     let mut differing = 0;
     for item in added {
         differing += usize::from(item.payload_differs);
@@ -89,10 +89,10 @@ fn tell(printer: &Printer, added: &[Enqueued]) -> Result<()> {
     }
     let duplicates = added.iter().filter(|added| !added.created).count();
     if duplicates > 0 {
-        printer.complain(&format!("already there, by key: {duplicates} of {}", added.len()));
+        printer.complain(&format!("skipped as duplicate keys: {duplicates} of {}", added.len()));
     }
     if differing > 0 {
-        printer.complain(&format!("of these with another payload than the item that is there: {differing}"));
+        printer.complain(&format!("duplicates whose payload differs from the existing item: {differing}"));
     }
     Ok(())
 }
@@ -158,12 +158,12 @@ fn read(settings: &Settings, printer: &Printer, path: &Path, args: &AddArgs, def
     Ok(imported.jobs)
 }
 
-/// Turns while many items are written, on a terminal.
+/// A terminal spinner, shown only for large batches.
 fn spinner(count: usize) -> ProgressBar {
     if count < 1_000 {
         return ProgressBar::hidden();
     }
-    let spinner = ProgressBar::new_spinner().with_message(format!("adding {count} items, all or none"));
+    let spinner = ProgressBar::new_spinner().with_message(format!("adding {count} items"));
     spinner.enable_steady_tick(Duration::from_millis(100));
     spinner
 }

@@ -25,7 +25,7 @@ pub(crate) async fn claim(settings: &Settings, printer: &mut Printer, args: &Cla
             for job in &jobs {
                 let id = &job.identity.id;
                 printer.json(&Item::new(&namespace, job)).with_context(|| {
-                    format!("{id} was claimed, but could not be printed; `buildout release` gives it back")
+                    format!("{id} was claimed, but could not be printed; `buildout release` returns it to the queue")
                 })?;
             }
             Ok(Exit::Done)
@@ -43,28 +43,28 @@ pub(crate) async fn claim(settings: &Settings, printer: &mut Printer, args: &Cla
         ClaimOutcome::Mismatch { expected, found } => {
             let message = match &found {
                 Some(found) => format!("the next item of {namespace} is {found}, not {expected}; neither was claimed"),
-                None => format!("{namespace} has no item to claim, so not {expected} either"),
+                None => format!("cannot claim {expected}: {namespace} has no claimable item"),
             };
-            let hint = format!("`jobs explain {expected}` tells what is before it");
+            let hint = format!("`jobs explain {expected}` shows what is ahead of it");
             Err(Fault::new(Exit::ClaimFailure, message).hint(hint).into())
         }
     }
 }
 
-/// The reason, for people.
+/// Describes why a claim returned no jobs.
 fn why(namespace: &Namespace, nothing: Option<Nothing>) -> String {
-    let Some(Nothing { why, next_at, .. }) = nothing else { return format!("{namespace} has no candidate") };
+    let Some(Nothing { why, next_at, .. }) = nothing else { return format!("{namespace} has no claimable item") };
     let reason = match why {
-        Why::NoSuchQueue => format!("there is no {namespace}"),
+        Why::NoSuchQueue => format!("{namespace} does not exist"),
         Why::QueuePaused => format!("{namespace} is paused"),
-        Why::Empty => format!("{namespace} has no open item"),
-        Why::OtherNames => "all that could come is of other definitions".into(),
-        Why::Leased => "robots have all that could come".into(),
-        Why::Deferred => "all that could come waits for its time".into(),
-        Why::Held => "all that could come is paused or waits for a signal".into(),
+        Why::Empty => format!("{namespace} has no unfinished items"),
+        Why::OtherNames => "all eligible jobs have other job names".into(),
+        Why::Leased => "all eligible jobs are already claimed".into(),
+        Why::Deferred => "all eligible jobs are scheduled for later".into(),
+        Why::Held => "all eligible jobs are paused or waiting for a signal".into(),
     };
     match next_at {
-        Some(at) => format!("{reason}; the next may come at {at}"),
+        Some(at) => format!("{reason}; the next job may be ready at {at}"),
         None => reason,
     }
 }

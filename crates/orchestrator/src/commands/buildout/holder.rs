@@ -1,4 +1,4 @@
-//! `buildout start`, `heartbeat`, `progress`, `complete`, `fail` and `release`: what a holder says of its item.
+//! `buildout start`, `heartbeat`, `progress`, `complete`, `fail` and `release`: updates to a claimed item.
 
 use acta_core::job::FailureKind;
 use acta_core::store::{Claimant, Failure, Heartbeats, News, Outcome, Report, Settlement, Wave};
@@ -11,12 +11,12 @@ use crate::exit::Exit;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
-/// An answer, with the item that it is about.
+/// JSON output: a store result with the item's id.
 #[derive(Serialize)]
-struct Told<'a, T> {
+struct ItemOutput<'a, T> {
     id: &'a acta_core::JobId,
     #[serde(flatten)]
-    answer: T,
+    result: T,
 }
 
 fn claimant(args: &HolderArgs) -> Result<Claimant> {
@@ -49,19 +49,19 @@ pub(crate) async fn settle(
     let (store, found) = crate::commands::find(settings, printer, &args.id).await?;
     let id = found.job.identity.id;
     let settlements = vec![Settlement { id: id.clone(), claimant, outcome }];
-    for answer in store.settle(Wave { namespace: found.namespace, settlements }).await? {
-        let answer = answer?;
+    for result in store.settle(Wave { namespace: found.namespace, settlements }).await? {
+        let result = result?;
         if printer.is_json() {
-            printer.json(&Told { id: &id, answer })?;
+            printer.json(&ItemOutput { id: &id, result })?;
             continue;
         }
-        let again = answer.run_at.map(|at| format!(", and may come again at {at}")).unwrap_or_default();
-        printer.line(&format!("{id}: {}{again}", answer.state))?;
+        let again = result.run_at.map(|at| format!(", next attempt at {at}")).unwrap_or_default();
+        printer.line(&format!("{id}: {}{again}", result.state))?;
     }
     Ok(Exit::Done)
 }
 
-/// Passes on what a holder says.
+/// Records that an item has started or made progress.
 pub(crate) async fn report(settings: &Settings, printer: &mut Printer, args: &HolderArgs, news: News) -> Result<Exit> {
     let claimant = claimant(args)?;
     let (store, found) = crate::commands::find(settings, printer, &args.id).await?;
@@ -86,12 +86,12 @@ pub(crate) async fn heartbeat(settings: &Settings, printer: &mut Printer, args: 
     for beat in store.heartbeat(beats).await? {
         let beat = beat?;
         if printer.is_json() {
-            printer.json(&Told { id: &id, answer: beat })?;
+            printer.json(&ItemOutput { id: &id, result: beat })?;
             continue;
         }
-        printer.line(&format!("{id} is held until {}", beat.lease_expires_at))?;
+        printer.line(&format!("{id}: lease extended until {}", beat.lease_expires_at))?;
         if beat.cancel_requested {
-            printer.complain("somebody wants it stopped: stop, and say how it ended");
+            printer.complain("cancellation requested: stop work, then complete, fail or release the item");
         }
     }
     Ok(Exit::Done)

@@ -1,4 +1,4 @@
-//! `buildout`: items into a queue, and a robot's words about the items that it has claimed.
+//! `buildout`: adds, claims and settles items.
 
 mod add;
 mod claim;

@@ -56,59 +56,58 @@ pub(crate) async fn run(settings: &Settings, printer: &mut Printer, args: &RunAr
         is_interrupted: false,
         waits: args.wait,
     };
-    run.work_off().await
+    run.execute().await
 }
 
-/// What a claim came to.
+/// The result of claiming the run's job.
 enum Claimed {
-    /// The job is ours.
     Ours(Box<Job>),
-    /// It ended meanwhile, by somebody else's hand.
+    /// Another process finished or cancelled the job.
     Ended(State),
 }
 
-/// How an attempt went on.
+/// The result of one attempt.
 enum Attempt {
     Settled(Outcome, SettleAnswer),
     Interrupted,
     Cancelled,
     Lost(Error),
-    /// It has an outcome that the ledger could not be told.
+    /// The outcome could not be written to the ledger.
     Unsettled(Error),
 }
 
 impl Run<'_> {
-    async fn work_off(&mut self) -> Result<Exit> {
+    async fn execute(&mut self) -> Result<Exit> {
         Scratch::create()?;
         let id = self.enqueue().await?;
         loop {
             let stays = || format!("{id} stays queued");
-            // Made before the claim: what can't be made costs no attempt.
+            // Created before the claim, so that a failure here costs no attempt.
             let scratch = Scratch::create().with_context(stays)?;
             let job = match self.claim_in_turn(&id).await? {
-                None => return self.give_up(&id).await,
+                None => return self.cancel_waiting(&id).await,
                 Some(Claimed::Ours(job)) => job,
-                Some(Claimed::Ended(State::Succeeded)) => return self.tell(&id, Exit::Done).await,
-                Some(Claimed::Ended(_)) => return self.tell(&id, Exit::Failed).await,
+                Some(Claimed::Ended(State::Succeeded)) => return self.print_result(&id, Exit::Done).await,
+                Some(Claimed::Ended(_)) => return self.print_result(&id, Exit::Failed).await,
             };
             match self.attempt_or_release(&job, scratch).await? {
-                Attempt::Settled(outcome, answer) if answer.state.is_final() => {
+                Attempt::Settled(outcome, settled) if settled.state.is_final() => {
                     let is_done = matches!(outcome, Outcome::Succeeded(_));
-                    return self.tell(&id, if is_done { Exit::Done } else { Exit::Failed }).await;
+                    return self.print_result(&id, if is_done { Exit::Done } else { Exit::Failed }).await;
                 }
-                Attempt::Settled(outcome, answer) => {
-                    self.tell_retry(&outcome, answer);
-                    if self.is_interrupted || self.wait_until(answer.run_at).await {
-                        return self.give_up(&id).await;
+                Attempt::Settled(outcome, settled) => {
+                    self.print_retry(&outcome, settled);
+                    if self.is_interrupted || self.wait_until(settled.run_at).await {
+                        return self.cancel_waiting(&id).await;
                     }
                 }
-                Attempt::Interrupted => return self.tell(&id, Exit::Interrupted).await,
-                Attempt::Cancelled => return self.tell(&id, Exit::Failed).await,
-                Attempt::Lost(fault) => return Err(fault.into()),
-                Attempt::Unsettled(fault) => {
+                Attempt::Interrupted => return self.print_result(&id, Exit::Interrupted).await,
+                Attempt::Cancelled => return self.print_result(&id, Exit::Failed).await,
+                Attempt::Lost(error) => return Err(error.into()),
+                Attempt::Unsettled(error) => {
                     let context =
-                        format!("{id} has ended, but stays claimed until its lease lapses and then runs again");
-                    return Err(anyhow::Error::from(fault).context(context));
+                        format!("{id} finished, but its result was not saved; it runs again after its lease expires");
+                    return Err(anyhow::Error::from(error).context(context));
                 }
             }
         }
@@ -125,7 +124,7 @@ impl Run<'_> {
         self.store.define(Define::Job(definition)).await?;
         let added = self.store.enqueue(Enqueue { namespace: self.namespace.clone(), jobs: vec![job] }).await?;
         let first = added.into_iter().next();
-        first.map(|added| added.id).ok_or_else(|| Fault::new(Exit::Unavailable, "the ledger gave no id").into())
+        first.map(|added| added.id).ok_or_else(|| Fault::new(Exit::Unavailable, "the ledger returned no id").into())
     }
 
     /// With `--wait`, repeats a failed claim. Returns `None` if interrupted meanwhile.
@@ -158,13 +157,13 @@ impl Run<'_> {
             ClaimOutcome::Mismatch { found, .. } => found,
             ClaimOutcome::Claimed(_) | ClaimOutcome::Nothing(_) => None,
         };
-        // What has become of our own tells more than what stands before it.
-        let told = self.store.explain(id.clone()).await?;
+        // The job's own state explains more than the job ahead of it.
+        let explanation = self.store.explain(id.clone()).await?;
         match found {
-            _ if told.state.is_final() => Ok(Claimed::Ended(told.state)),
-            Some(other) if !told.state.is_held() => {
+            _ if explanation.state.is_final() => Ok(Claimed::Ended(explanation.state)),
+            Some(other) if !explanation.state.is_held() => {
                 let message = format!(
-                    "claim failure: expected {id}, but {other} comes before it in {}; both are unharmed, and {id} stays queued",
+                    "claim failure: expected {id}, but {other} is ahead of it in {}; neither was claimed, and {id} stays queued",
                     self.namespace
                 );
                 let hint = format!(
@@ -174,21 +173,21 @@ impl Run<'_> {
                 Err(Fault::new(Exit::ClaimFailure, message).hint(hint).into())
             }
             Some(_) | None => {
-                let message = format!("claim failure: {id} can't be claimed now, it is {}", told.state);
-                Err(Fault::new(Exit::ClaimFailure, message).hint(told.advice).into())
+                let message = format!("claim failure: {id} cannot be claimed while it is {}", explanation.state);
+                Err(Fault::new(Exit::ClaimFailure, message).hint(explanation.advice).into())
             }
         }
     }
 
-    /// Whatever goes wrong on this machine, the job does not stay with a robot that has stopped.
+    /// Releases the claim if a local error stops the attempt.
     async fn attempt_or_release(&mut self, job: &Job, scratch: Scratch) -> Result<Attempt> {
         match self.attempt(job, scratch).await {
-            Err(fault) => {
+            Err(error) => {
                 if let Err(other) = self.settle_once(job, Outcome::Release).await {
                     let id = &job.identity.id;
-                    self.printer.complain(&format!("warning: {id} stays claimed until its lease lapses: {other}"));
+                    self.printer.complain(&format!("warning: {id} stays claimed until its lease expires: {other}"));
                 }
-                Err(fault)
+                Err(error)
             }
             attempt => attempt,
         }
@@ -210,11 +209,12 @@ impl Run<'_> {
             claimant: claimant.clone(),
             news: News::Started,
         };
-        if let Err(fault) = self.store.report(started).await {
-            return lost_or(fault);
+        if let Err(error) = self.store.report(started).await {
+            return lost_or(error);
         }
-        let mut heart = Heartbeat::start(Arc::clone(&self.store), self.namespace.clone(), std::slice::from_ref(job));
-        let mut orders = RunOrders::new(self.printer, &mut heart, &mut self.interrupts);
+        let mut heartbeat =
+            Heartbeat::start(Arc::clone(&self.store), self.namespace.clone(), std::slice::from_ref(job));
+        let mut orders = RunOrders::new(self.printer, &mut heartbeat, &mut self.interrupts);
         let work = Work { jobdef: &self.jobdef, namespace: &self.namespace, robot: &self.robot, store: &self.store };
         let worked = work.run(job, scratch, &mut orders, Some(self.printer)).await?;
         self.is_interrupted = orders.is_interrupted;
@@ -224,13 +224,13 @@ impl Run<'_> {
             Worked::Stopped(Stop::Lost) => return Ok(Attempt::Lost(orders.lost(id))),
             Worked::Stopped(_) => Outcome::Cancelled,
         };
-        // The heart goes on beating until this has an answer.
+        // Heartbeats continue until the settlement returns.
         match self.settle(job, outcome.clone()).await {
             Ok(_) if is_stopped => Ok(Attempt::Interrupted),
-            Ok(answer) if answer.state == State::Cancelled => Ok(Attempt::Cancelled),
-            Ok(answer) => Ok(Attempt::Settled(outcome, answer)),
-            Err(fault) if fault.is_lease_lost() => Ok(Attempt::Lost(fault)),
-            Err(fault) => Ok(Attempt::Unsettled(fault)),
+            Ok(settled) if settled.state == State::Cancelled => Ok(Attempt::Cancelled),
+            Ok(settled) => Ok(Attempt::Settled(outcome, settled)),
+            Err(error) if error.is_lease_lost() => Ok(Attempt::Lost(error)),
+            Err(error) => Ok(Attempt::Unsettled(error)),
         }
     }
 
@@ -238,20 +238,20 @@ impl Run<'_> {
         Claimant { fence: Some(job.standing.fence), robot: Some(self.robot.clone()) }
     }
 
-    /// Settles; while the ledger is out of reach, again, until the lease would lapse or somebody interrupts.
+    /// Settles the job. Retries during an outage, for up to one lease or until interrupted.
     async fn settle(&mut self, job: &Job, outcome: Outcome) -> Result<SettleAnswer, Error> {
         let end = Instant::now() + self.jobdef.lease().to_std();
         let mut pause = Duration::from_millis(100);
         loop {
             match self.settle_once(job, outcome.clone()).await {
-                Err(fault) if fault.is_unavailable() && Instant::now() + pause < end => {
-                    self.printer.complain(&format!("warning: not settled yet: {fault}"));
+                Err(error) if error.is_unavailable() && Instant::now() + pause < end => {
+                    self.printer.complain(&format!("warning: result not saved yet: {error}"));
                     tokio::select! {
                         () = tokio::time::sleep(pause) => pause = (pause * 2).min(Duration::from_secs(5)),
-                        () = self.interrupts.next() => return Err(fault),
+                        () = self.interrupts.next() => return Err(error),
                     }
                 }
-                answer => return answer,
+                settled => return settled,
             }
         }
     }
@@ -259,23 +259,23 @@ impl Run<'_> {
     async fn settle_once(&self, job: &Job, outcome: Outcome) -> Result<SettleAnswer, Error> {
         let settlement = Settlement { id: job.identity.id.clone(), claimant: self.claimant(job), outcome };
         let wave = Wave { namespace: self.namespace.clone(), settlements: vec![settlement] };
-        let none = || Error::Unavailable { place: "the ledger".into(), why: "gave no answer".into() };
+        let none = || Error::Unavailable { place: "the ledger".into(), why: "returned no result".into() };
         self.store.settle(wave).await?.pop().unwrap_or_else(|| Err(none()))
     }
 
-    fn tell_retry(&self, outcome: &Outcome, answer: SettleAnswer) {
+    fn print_retry(&self, outcome: &Outcome, settled: SettleAnswer) {
         let why = match outcome {
             Outcome::Failed(failure) => failure.message.clone(),
-            _ => "it was put back".into(),
+            _ => "the job was requeued".into(),
         };
-        let when = answer.run_at.map_or_else(|| "now".into(), |at| at.to_string());
-        self.printer.complain(&format!("failed: {why}; again at {when}"));
+        let when = settled.run_at.map_or_else(|| "now".into(), |at| at.to_string());
+        self.printer.complain(&format!("failed: {why}; next attempt at {when}"));
     }
 
     /// Waits out the back-off; true if interrupted.
     async fn wait_until(&mut self, run_at: Option<Timestamp>) -> bool {
         let left = run_at.map_or(0, |at| at.since_ms(self.settings.now())).max(0);
-        // A millisecond more, so that the instant has come by the ledger's clock.
+        // One extra millisecond ensures that the job is due by the ledger's clock.
         let end = Instant::now() + Duration::from_millis(left.unsigned_abs() + 1);
         tokio::select! {
             () = tokio::time::sleep_until(end) => false,
@@ -284,25 +284,25 @@ impl Run<'_> {
     }
 
     /// Cancels the job that waits for its next attempt.
-    async fn give_up(&self, id: &JobId) -> Result<Exit> {
+    async fn cancel_waiting(&self, id: &JobId) -> Result<Exit> {
         let operation = Operation {
             namespace: self.namespace.clone(),
             ids: vec![id.clone()],
             action: Action::Cancel { force: false },
             actor: Some(self.robot.clone()),
-            reason: Some("interrupted while it waited for its next attempt".into()),
+            reason: Some("interrupted while waiting for its next attempt".into()),
         };
-        for answer in self.store.operate(operation).await? {
-            answer?;
+        for settled in self.store.operate(operation).await? {
+            settled?;
         }
-        self.tell(id, Exit::Interrupted).await
+        self.print_result(id, Exit::Interrupted).await
     }
 
-    /// Prints how the job ended; the exit code stays what it is where nobody reads that.
-    async fn tell(&self, id: &JobId, exit: Exit) -> Result<Exit> {
+    /// Prints the job's result. A broken pipe does not change the exit code.
+    async fn print_result(&self, id: &JobId, exit: Exit) -> Result<Exit> {
         let found = self.store.job(id.clone()).await?;
         match self.print(&Item::new(&found.namespace, &found.job)) {
-            Err(fault) if !is_broken_pipe(&fault) => Err(fault),
+            Err(error) if !is_broken_pipe(&error) => Err(error),
             _ => Ok(exit),
         }
     }
@@ -325,6 +325,6 @@ impl Run<'_> {
     }
 }
 
-fn lost_or(fault: Error) -> Result<Attempt> {
-    if fault.is_lease_lost() { Ok(Attempt::Lost(fault)) } else { Err(fault.into()) }
+fn lost_or(error: Error) -> Result<Attempt> {
+    if error.is_lease_lost() { Ok(Attempt::Lost(error)) } else { Err(error.into()) }
 }

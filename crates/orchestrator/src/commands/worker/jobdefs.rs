@@ -1,4 +1,4 @@
-//! The definitions that a worker has: read before anything is claimed.
+//! Loads a worker's job definitions.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use crate::jobdef::Jobdef;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
-/// The definitions of the queue's jobs, of the paths that were named or of the root's folder.
+/// The definitions for one queue, from the given paths or the default folder.
 pub(super) fn load(
     settings: &Settings,
     printer: &Printer,
@@ -28,15 +28,15 @@ pub(super) fn load(
         }
     }
     if ours.is_empty() {
-        let message = format!("there is no job definition whose queue is {}", namespace.name());
+        let message = format!("no job definition uses queue {}", namespace.name());
         return Err(Fault::new(Exit::Usage, message).hint(HINT).into());
     }
     Ok(ours)
 }
 
-const HINT: &str = "name job definitions, or folders of them, with --jobdefs";
+const HINT: &str = "pass job definition files or folders with --jobdefs";
 
-/// The files that the paths stand for, each once.
+/// Expands folders into their files and removes duplicates.
 fn expand(named: &[PathBuf]) -> Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     let mut seen = std::collections::BTreeSet::new();
@@ -48,7 +48,7 @@ fn expand(named: &[PathBuf]) -> Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Each `*.json` of a folder, by name.
+/// A folder's `*.json` files, sorted by name.
 fn files_of(folder: &Path) -> Result<Vec<PathBuf>> {
     let list = || -> std::io::Result<Vec<PathBuf>> {
         let mut paths = Vec::new();
@@ -61,7 +61,7 @@ fn files_of(folder: &Path) -> Result<Vec<PathBuf>> {
         paths.sort();
         Ok(paths)
     };
-    list().map_err(|fault| Fault::new(Exit::Usage, format!("{}: {fault}", folder.display())).hint(HINT).into())
+    list().map_err(|error| Fault::new(Exit::Usage, format!("{}: {error}", folder.display())).hint(HINT).into())
 }
 
 /// The jobdefs in the named files and folders, or else in the default folder.
@@ -70,7 +70,7 @@ pub(crate) fn all(settings: &Settings, named: &[PathBuf]) -> Result<Vec<(PathBuf
     let paths = match named {
         [] if folder.is_dir() => files_of(&folder)?,
         [] => {
-            let message = format!("{}: there is no such folder", folder.display());
+            let message = format!("{}: no such folder", folder.display());
             return Err(Fault::new(Exit::Usage, message).hint(HINT).into());
         }
         named => expand(named)?,
@@ -80,7 +80,7 @@ pub(crate) fn all(settings: &Settings, named: &[PathBuf]) -> Result<Vec<(PathBuf
         let jobdef = Jobdef::read(&path, "nothing was claimed")?;
         if let Some((other, _)) = found.get(jobdef.name.as_str()) {
             let message = format!("{} and {} both define {}", other.display(), path.display(), jobdef.name);
-            return Err(Fault::new(Exit::Usage, message).hint("a name has one definition").into());
+            return Err(Fault::new(Exit::Usage, message).hint("rename or remove one of the definitions").into());
         }
         found.insert(jobdef.name.to_string(), (path, jobdef));
     }

@@ -1,6 +1,6 @@
-//! `worker`: work off a queue with robots on this machine.
+//! `worker`: processes a queue on this machine.
 //!
-//! The library's worker claims, keeps leases and settles; what runs a job here is a process for each.
+//! The library's worker claims jobs, renews leases and settles. Each job runs as a child process.
 
 pub(super) mod jobdefs;
 mod news;
@@ -25,10 +25,10 @@ use crate::printer::Printer;
 use crate::robot::{Interrupts, STOPPING, robot_name};
 use crate::settings::Settings;
 
-/// How long a job runs without a heartbeat at the most: a cancel reaches it that soon.
+/// The maximum heartbeat interval, which bounds how long a cancellation takes to arrive.
 const HEARTBEAT: Duration = Duration::from_secs(2);
-/// How long the ledger may take to hear that jobs were given back, once everything was killed.
-const LAST_WORDS: Duration = Duration::from_secs(3);
+/// How long to wait for the ledger to release jobs after their processes are killed.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &WorkerArgs) -> Result<Exit> {
     let printer = &*printer;
@@ -38,10 +38,10 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let mut interrupts = Interrupts::listen()?;
     let store = settings.open_or_make().await?;
     for jobdef in &jobdefs {
-        // Before the first claim: its lease is what the definition says.
+        // Register before the first claim, which takes its lease from the definition.
         store.define(Define::Job(jobdef.definition())).await?;
     }
-    let (news, mut hear) = mpsc::unbounded_channel();
+    let (news, mut events) = mpsc::unbounded_channel();
     let (kill, is_over) = watch::channel(false);
     let ledger = Ledger::by_clock(store, Arc::clone(settings.clock()));
     let runner =
@@ -54,33 +54,33 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let worker = if args.once { worker.until_idle() } else { worker };
     let (shut_down, shutting_down) = oneshot::channel();
     let mut running = pin!(worker.run(async { drop(shutting_down.await) }));
-    let mut teller = Teller::new(printer, Arc::clone(settings.clock()));
+    let mut reporter = Teller::new(printer, Arc::clone(settings.clock()));
     let mut shut_down = Some(shut_down);
     let mut give_up_at: Option<Instant> = None;
     let ended = loop {
         tokio::select! {
             ended = &mut running => break ended,
-            Some(news) = hear.recv() => teller.tell(news)?,
+            Some(news) = events.recv() => reporter.tell(news)?,
             () = interrupts.next() => if let Some(shut_down) = shut_down.take() {
-                let (running, grace) = (teller.running(), args.grace);
-                printer.news(&format!("shutting down: {running} running, {grace} to finish (once more to kill)"));
-                // It is heard, or the worker has ended.
+                let (running, grace) = (reporter.running(), args.grace);
+                printer.news(&format!("shutting down: {running} running, {grace} to finish (interrupt again to kill)"));
+                // Fails only if the worker has already stopped.
                 let _ = shut_down.send(());
             } else {
                 kill.send_replace(true);
-                give_up_at = give_up_at.or(Some(Instant::now() + LAST_WORDS));
+                give_up_at = give_up_at.or(Some(Instant::now() + RELEASE_TIMEOUT));
             },
             () = tokio::time::sleep_until(give_up_at.unwrap_or_else(Instant::now)), if give_up_at.is_some() => {
                 break Ok(());
             }
         }
     };
-    while let Ok(news) = hear.try_recv() {
-        teller.tell(news)?;
+    while let Ok(news) = events.try_recv() {
+        reporter.tell(news)?;
     }
     ended?;
-    let had_nothing = teller.began() == 0;
-    teller.close()?;
+    let had_nothing = reporter.began() == 0;
+    reporter.close()?;
     Ok(match give_up_at {
         Some(_) => Exit::Interrupted,
         None if args.once && shut_down.is_some() && had_nothing => Exit::Nothing,

@@ -1,4 +1,4 @@
-//! What a worker tells whoever watches it: a line per job that it started, and one per end.
+//! A worker's output: one line when a job starts and one when it ends.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,26 +12,26 @@ use serde::Serialize;
 
 use crate::printer::Printer;
 
-/// How many characters of a message are told; the whole one is in the ledger.
-const MOST_MESSAGE: usize = 200;
+/// Printed messages are truncated to this length. The ledger keeps the full text.
+const MAX_MESSAGE_CHARS: usize = 200;
 
-/// What has happened.
+/// An event to print.
 #[derive(Debug)]
 pub(super) enum News {
-    /// Work on a job has begun.
+    /// A job started.
     Began { ticket: Ticket, name: Name, attempt: u32, lost: u32, of: u32 },
-    /// Its process is gone.
+    /// The job's process exited.
     Returned(Ticket),
-    /// What the worker noted.
+    /// An event from the library's worker.
     Note(Note),
-    /// Something to know.
+    /// A problem that does not stop the worker.
     Warning(String),
 }
 
-/// A line for programs.
+/// One line of `--json` output.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Line<'a> {
+struct EventOutput<'a> {
     at: Timestamp,
     event: &'static str,
     id: &'a JobId,
@@ -51,15 +51,15 @@ struct Line<'a> {
     message: Option<&'a str>,
 }
 
-/// A job that was begun and whose end is not told yet.
+/// A started job whose result has not been printed yet.
 struct Running {
     name: Name,
     since: Instant,
-    /// Why its claim is over, if it is.
+    /// Why the claim was lost, if it was.
     lost: Option<String>,
 }
 
-/// Tells the news.
+/// Prints worker events.
 pub(super) struct Teller<'a> {
     printer: &'a Printer,
     clock: Arc<dyn Clock>,
@@ -72,12 +72,12 @@ impl<'a> Teller<'a> {
         Self { printer, clock, running: HashMap::new(), began: 0 }
     }
 
-    /// How many jobs were begun so far.
+    /// The number of jobs started.
     pub(super) fn began(&self) -> u64 {
         self.began
     }
 
-    /// How many have not ended yet.
+    /// The number of jobs still running.
     pub(super) fn running(&self) -> usize {
         self.running.len()
     }
@@ -97,7 +97,7 @@ impl<'a> Teller<'a> {
         }
     }
 
-    /// Nothing more will be told: what has not ended is left to its lease.
+    /// Reports the remaining jobs as abandoned. Their leases will expire.
     pub(super) fn close(mut self) -> Result<()> {
         let left: Vec<Ticket> = self.running.keys().cloned().collect();
         for ticket in left {
@@ -110,7 +110,8 @@ impl<'a> Teller<'a> {
         self.began += 1;
         let at = self.clock.now();
         if self.printer.is_json() {
-            let line = Line { attempt: Some(attempt), max_attempts: Some(of), ..line(at, "started", &ticket, &name) };
+            let line =
+                EventOutput { attempt: Some(attempt), max_attempts: Some(of), ..line(at, "started", &ticket, &name) };
             self.printer.json_news(&line)?;
         } else {
             let id = &ticket.id;
@@ -124,32 +125,32 @@ impl<'a> Teller<'a> {
 
     fn note(&mut self, note: Note) -> Result<()> {
         match note {
-            Note::Settled(ticket, outcome, answer) => {
+            Note::Settled(ticket, outcome, settled) => {
                 let message = match &outcome {
                     Outcome::Failed(failure) => Some(failure.message.as_str()),
                     _ => None,
                 };
-                self.end(&ticket, word(&outcome, answer), answer.run_at, message)
+                self.end(&ticket, outcome_name(&outcome, settled), settled.run_at, message)
             }
-            // Its process is still to be ended; what that does until then is told as the job's end.
-            Note::Lost(ticket, fault) => {
+            // Printed once the process has exited.
+            Note::Lost(ticket, error) => {
                 if let Some(running) = self.running.get_mut(&ticket) {
-                    running.lost = Some(fault.to_string());
+                    running.lost = Some(error.to_string());
                 }
                 Ok(())
             }
-            Note::Dropped(ticket, _, fault) => {
-                let is_lost = fault.is_lease_lost() || fault.is_not_found();
-                self.end(&ticket, if is_lost { "lost" } else { "dropped" }, None, Some(&fault.to_string()))
+            Note::Dropped(ticket, _, error) => {
+                let is_lost = error.is_lease_lost() || error.is_not_found();
+                self.end(&ticket, if is_lost { "lost" } else { "dropped" }, None, Some(&error.to_string()))
             }
             Note::Abandoned(ticket) => self.end(&ticket, "abandoned", None, None),
-            Note::Failing(fault, again_in_ms) => {
+            Note::Failing(error, again_in_ms) => {
                 let seconds = super::super::show::seconds(i64::try_from(again_in_ms).unwrap_or(i64::MAX));
-                self.printer.news(&format!("warning: {fault}; trying again in {seconds}"));
+                self.printer.news(&format!("warning: {error}; trying again in {seconds}"));
                 Ok(())
             }
             Note::Recovered => {
-                self.printer.news("the ledger answers again");
+                self.printer.news("the ledger is available again");
                 Ok(())
             }
         }
@@ -162,27 +163,27 @@ impl<'a> Teller<'a> {
         run_at: Option<Timestamp>,
         message: Option<&str>,
     ) -> Result<()> {
-        // What was given back unworked has not been told as begun either.
+        // A job released before it started has no start line either.
         let Some(Running { name, since, .. }) = self.running.remove(ticket) else { return Ok(()) };
         let took_ms = i64::try_from(since.elapsed().as_millis()).unwrap_or(i64::MAX);
         let at = self.clock.now();
-        let message: Option<String> = message.map(|text| text.chars().take(MOST_MESSAGE).collect());
+        let message: Option<String> = message.map(|text| text.chars().take(MAX_MESSAGE_CHARS).collect());
         if self.printer.is_json() {
             let message = message.as_deref();
             let ended = line(at, "ended", ticket, &name);
-            let line = Line { outcome: Some(outcome), took_ms: Some(took_ms), run_at, message, ..ended };
+            let line = EventOutput { outcome: Some(outcome), took_ms: Some(took_ms), run_at, message, ..ended };
             return self.printer.json_news(&line);
         }
         let (id, took) = (&ticket.id, super::super::show::seconds(took_ms));
-        let again = run_at.map(|at| format!(", again at {at}")).unwrap_or_default();
+        let again = run_at.map(|at| format!(", next attempt at {at}")).unwrap_or_default();
         let why = message.map(|message| format!(": {message}")).unwrap_or_default();
         self.printer.news(&format!("{at} {outcome} {id} {name} in {took}{again}{why}"));
         Ok(())
     }
 }
 
-fn line<'a>(at: Timestamp, event: &'static str, ticket: &'a Ticket, name: &'a Name) -> Line<'a> {
-    Line {
+fn line<'a>(at: Timestamp, event: &'static str, ticket: &'a Ticket, name: &'a Name) -> EventOutput<'a> {
+    EventOutput {
         at,
         event,
         id: &ticket.id,
@@ -197,9 +198,8 @@ fn line<'a>(at: Timestamp, event: &'static str, ticket: &'a Ticket, name: &'a Na
     }
 }
 
-/// What became of a job, in a word.
-fn word(outcome: &Outcome, answer: SettleAnswer) -> &'static str {
-    match (answer.state, outcome) {
+fn outcome_name(outcome: &Outcome, settled: SettleAnswer) -> &'static str {
+    match (settled.state, outcome) {
         (State::Cancelled, _) => "cancelled",
         (State::Succeeded, _) => "succeeded",
         (State::Failed, _) => "failed",

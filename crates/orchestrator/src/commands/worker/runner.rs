@@ -1,4 +1,4 @@
-//! What the handlers of a worker share: each runs one process at a time for one job.
+//! The worker's job handler, which runs one process per job.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,40 +13,39 @@ use super::news::News;
 use crate::jobdef::Jobdef;
 use crate::robot::{Order, Orders, Scratch, Stop, Work, Worked};
 
-/// How long a job waits that could not be begun on this machine: long enough that it does not come back at once, again
-/// and again.
-const PUT_OFF: Duration = Duration::from_secs(10);
+/// Delays a job that could not start on this machine, to avoid a tight retry loop.
+const SNOOZE_DELAY: Duration = Duration::from_secs(10);
 
-/// Where jobs come from and where their logs and news go.
+/// State shared by a worker's handlers.
 pub(super) struct Runner {
     pub(super) namespace: Namespace,
     pub(super) robot: Label,
     pub(super) store: Arc<dyn acta_core::Store>,
-    /// True once everything is to be killed.
+    /// Set when all processes must be killed.
     pub(super) is_over: watch::Receiver<bool>,
     pub(super) news: mpsc::UnboundedSender<News>,
 }
 
 impl Runner {
-    /// Works on one claimed job; what became of it.
+    /// Runs one claimed job.
     pub(super) async fn work(&self, jobdef: &Jobdef, context: Context) -> Outcome {
         let job = context.job();
         let ticket = Ticket::of(job);
         let (attempt, of) = (job.standing.attempts, job.standing.max_attempts);
-        self.say(News::Began {
+        self.emit(News::Began {
             ticket: ticket.clone(),
             name: jobdef.name.clone(),
             attempt,
             lost: job.standing.lost_leases,
             of,
         });
-        let outcome = self.attempt(jobdef, &context).await.unwrap_or_else(|fault| {
-            // The machine's fault, not the job's: no attempt is spent, and another machine may do better.
-            let until = context.after(PUT_OFF);
-            self.say(News::Warning(format!("{}: {fault:#}; it is put off until {until}", ticket.id)));
+        let outcome = self.attempt(jobdef, &context).await.unwrap_or_else(|error| {
+            // A local error costs no attempt: the job may succeed on another machine.
+            let until = context.after(SNOOZE_DELAY);
+            self.emit(News::Warning(format!("{}: {error:#}; postponed until {until}", ticket.id)));
             Outcome::Snooze(until)
         });
-        self.say(News::Returned(ticket));
+        self.emit(News::Returned(ticket));
         outcome
     }
 
@@ -55,46 +54,46 @@ impl Runner {
         let mut orders = RunnerOrders { context, known: None, is_over: self.is_over.clone(), is_killed: false };
         tokio::select! {
             biased;
-            order = orders.next() => return Ok(instead_of(&order)),
-            told = context.started() => match told {
-                // What it settles is refused, too, and told.
-                Err(fault) if !fault.is_unavailable() => return Ok(Outcome::Release),
-                told => told?,
+            order = orders.next() => return Ok(outcome_before_start(&order)),
+            result = context.started() => match result {
+                // The ledger rejects this release too, and the worker reports that.
+                Err(error) if !error.is_unavailable() => return Ok(Outcome::Release),
+                result => result?,
             },
         }
         let work = Work { jobdef, namespace: &self.namespace, robot: &self.robot, store: &self.store };
         Ok(match work.run(context.job(), scratch, &mut orders, None).await? {
             Worked::Ended(outcome) => outcome,
-            Worked::Stopped(stop) => after(&stop),
+            Worked::Stopped(stop) => outcome_after_stop(&stop),
         })
     }
 
-    fn say(&self, news: News) {
-        // Nobody listens any more once the worker has ended.
+    fn emit(&self, news: News) {
+        // The receiver is gone once the worker has stopped.
         let _ = self.news.send(news);
     }
 }
 
-/// What becomes of a job whose process was not started because of an order.
-fn instead_of(order: &Order) -> Outcome {
+/// The outcome of a job stopped before its process started.
+fn outcome_before_start(order: &Order) -> Outcome {
     match order {
-        Order::Stop(stop) | Order::Kill(stop) => after(stop),
+        Order::Stop(stop) | Order::Kill(stop) => outcome_after_stop(stop),
     }
 }
 
-/// What becomes of a job whose process was stopped, however that ended: it was not its own end.
-fn after(stop: &Stop) -> Outcome {
+/// The outcome of a job whose process was stopped. Its exit status is ignored.
+fn outcome_after_stop(stop: &Stop) -> Outcome {
     match stop {
         Stop::CancelRequested => Outcome::Cancelled,
-        // Of a lost claim nothing is settled; a process that took too long has an outcome of its own.
+        // A lost claim is never settled, and timeouts are handled earlier.
         Stop::ShutDown | Stop::Interrupted | Stop::Lost | Stop::TimedOut(_) => Outcome::Release,
     }
 }
 
-/// What the worker tells a handler, and the end of all patience.
+/// Stop requests from the worker and from a forced shutdown.
 struct RunnerOrders<'a> {
     context: &'a Context,
-    /// What was told already.
+    /// The last stop reason delivered.
     known: Option<StopReason>,
     is_over: watch::Receiver<bool>,
     is_killed: bool,
@@ -116,7 +115,7 @@ impl Orders for RunnerOrders<'_> {
                 self.known = Some(reason);
                 match reason {
                     StopReason::Cancel => Order::Stop(Stop::CancelRequested),
-                    // Somebody else may be running the job already.
+                    // Another robot may be running the job already.
                     StopReason::Lost => Order::Kill(Stop::Lost),
                     StopReason::Stop => Order::Stop(Stop::ShutDown),
                 }
