@@ -1,4 +1,4 @@
-//! The ledger in memory: one namespace, every verb, no I/O.
+//! One namespace held in memory, with no I/O.
 
 mod common;
 
@@ -21,10 +21,9 @@ use crate::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use crate::state::State;
 use crate::vitals::{Flow, Minute, Registered, Vitals};
 
-/// One namespace's jobs as plain values: the executable specification that every substrate is held to.
+/// One namespace's jobs as plain values: the reference model that every store is tested against.
 ///
-/// It answers by looking at every job, so that it shows what an index must find without having one. Call the verbs
-/// through [`crate::Rules`].
+/// Queries scan every job, which defines what an indexed store must return. Run operations through [`crate::Rules`].
 #[derive(Clone, Debug)]
 pub struct Book {
     contents: Contents,
@@ -36,16 +35,16 @@ pub struct Book {
     beside: Beside,
 }
 
-/// What is kept of workers and minutes, as far as the book knows it.
+/// The worker registry and throughput buckets loaded into or added by this book.
 #[derive(Clone, Debug, Default)]
 struct Beside {
     vitals: Vitals,
-    /// It is all that is kept, not only what this book has added.
+    /// Whether the stored statistics were loaded. If not, these are only additions.
     is_all: bool,
     is_changed: bool,
 }
 
-/// Everything that a ledger keeps of one namespace.
+/// All stored data of one namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contents {
     /// The namespace.
@@ -56,27 +55,27 @@ pub struct Contents {
     pub lanes: BTreeMap<LaneNumber, Lane>,
     /// Its deduplication keys.
     pub keys: BTreeMap<Label, KeyRecord>,
-    /// Its record, oldest first.
+    /// Its history, oldest first.
     pub history: Vec<Entry>,
-    /// Kept signals by the row of their job, oldest first.
+    /// Undelivered signals by job row, oldest first.
     pub signals: BTreeMap<u64, VecDeque<(Name, Json)>>,
     /// Results of steps and waits by the row of their job, oldest first.
     pub steps: BTreeMap<u64, Vec<(String, Json)>>,
-    /// What somebody else has put there; it means nothing here, and is kept.
+    /// Unknown JSON fields, preserved but not interpreted.
     pub foreign: Foreign,
 }
 
-/// Members of a namespace and of its jobs that the ledger does not know, in their order.
+/// Unknown JSON fields of a namespace and its jobs, in their original order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Foreign {
-    /// Of the namespace.
+    /// Fields of the namespace.
     pub of_queue: Vec<(String, Json)>,
-    /// Of jobs, by row.
+    /// Fields of jobs, by row.
     pub of_jobs: BTreeMap<u64, Vec<(String, Json)>>,
 }
 
 impl Contents {
-    /// A job that somebody has in hands, and until when.
+    /// Returns a leased job, if there is one, and its lease expiry.
     pub fn held(&self, now: Timestamp) -> Option<(JobId, Timestamp)> {
         self.jobs.values().find_map(|job| {
             let until = job.standing.lease_expires_at.filter(|&until| until > now)?;
@@ -106,19 +105,19 @@ impl Book {
         Self::open(Contents::new(queue), Common::default())
     }
 
-    /// The book of what was kept.
+    /// Builds a book from stored data.
     pub fn open(contents: Contents, common: Common) -> Self {
         let ids = contents.jobs.values().map(|job| (job.identity.id.clone(), job.row)).collect();
         let lane_numbers = contents.lanes.values().map(|lane| (lane.name.clone(), lane.number)).collect();
         Self { contents, common, ids, lane_numbers, is_changed: false, is_woken: false, beside: Beside::default() }
     }
 
-    /// What is to be kept.
+    /// The data to store.
     pub fn contents(&self) -> &Contents {
         &self.contents
     }
 
-    /// The same, and the end of the book.
+    /// Consumes the book and returns the data to store.
     pub fn into_contents(self) -> Contents {
         self.contents
     }
@@ -128,34 +127,34 @@ impl Book {
         self.is_changed
     }
 
-    /// Hands in what is kept of workers and minutes, to be looked at or removed. Minutes are added without.
+    /// Loads the stored workers and throughput buckets, for reading or pruning. Adding throughput does not require
+    /// this.
     pub fn lend_vitals(&mut self, vitals: Vitals) {
         self.beside = Beside { vitals, is_all: true, is_changed: false };
     }
 
-    /// What is to be kept of workers and minutes, if they have changed; `false` says that it is only what comes to the kept
-    /// minutes.
+    /// The statistics to store, if they changed. `false` means that they are increments to the stored buckets.
     pub fn changed_vitals(&mut self) -> Option<(Vitals, bool)> {
         let Beside { vitals, is_all, is_changed } = std::mem::take(&mut self.beside);
         is_changed.then_some((vitals, is_all))
     }
 
-    /// Sets what the queue says about its jobs.
+    /// Sets the queue's job defaults.
     pub fn set_settings(&mut self, settings: QueueSettings) {
         self.changed().queue.settings = settings;
     }
 
-    /// What it has in common with the other books of its ledger.
+    /// The ledger-wide data shared by all namespaces.
     pub fn common(&self) -> &Common {
         &self.common
     }
 
-    /// Whether a claim may find something that it did not find before the book was opened.
+    /// Whether a job may have become claimable since the book was opened.
     pub fn is_woken(&self) -> bool {
         self.is_woken
     }
 
-    /// The same, to be swapped or changed.
+    /// Mutable access to the ledger-wide data.
     pub fn common_mut(&mut self) -> &mut Common {
         &mut self.common
     }
@@ -165,12 +164,12 @@ impl Book {
         self.ids.get(id).and_then(|row| self.contents.jobs.get(row))
     }
 
-    /// The record of the job in `row`, oldest first.
+    /// The history of the job in `row`, oldest first.
     pub fn history(&self, row: u64) -> impl Iterator<Item = &Entry> {
         self.contents.history.iter().filter(move |entry| entry.row == Some(row))
     }
 
-    /// The contents, to be changed.
+    /// Marks the book as changed and returns its contents.
     fn changed(&mut self) -> &mut Contents {
         self.is_changed = true;
         &mut self.contents
@@ -189,7 +188,7 @@ impl Book {
         self.changed().jobs.get_mut(&row).ok_or_else(|| missing(row))
     }
 
-    /// Live jobs of the lane, by place.
+    /// Live jobs of the lane, by position.
     fn members(&self, number: LaneNumber) -> Vec<&Job> {
         let in_lane = |job: &&Job| job.standing.lane == Some(number);
         let mut members: Vec<&Job> = self.contents.jobs.values().filter(in_lane).collect();

@@ -1,4 +1,4 @@
-//! What can go wrong, said once for every substrate.
+//! The error type shared by all stores.
 
 use crate::id::JobId;
 use crate::state::State;
@@ -6,37 +6,37 @@ use crate::state::State;
 /// The result of every fallible call of this crate and of the stores.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why a call changed nothing.
+/// The reason a call failed.
 ///
-/// A refused call of one job leaves that job, and every other one, as it was. Match on the predicates
-/// ([`Error::is_lease_lost`] and its kin) rather than on the variants where only the kind matters.
+/// A rejected call changes no job. When only the kind of error matters, prefer predicates such as
+/// [`Error::is_lease_lost`] to matching on variants.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// An argument that can never be accepted; the text says which and why.
+    /// An invalid argument.
     #[error("{what} {given:?} {why}")]
     Invalid {
         /// The argument's name.
         what: &'static str,
-        /// What was given, cut to a line.
+        /// The value, truncated to one line.
         given: String,
         /// What is wrong with it.
         why: String,
     },
-    /// A name that an existing one equals but for upper and lower case.
+    /// A name differs from an existing one only by case.
     #[error("{what} {given:?} differs from the existing {existing:?} only by case")]
     CaseDiffers {
         /// Which kind of name it is.
         what: &'static str,
-        /// What was given.
+        /// The requested name.
         given: String,
-        /// The one that exists.
+        /// The existing name.
         existing: String,
     },
     /// There is no such job (or lane, or queue).
     #[error("there is no {what} {given:?}")]
     NotFound {
-        /// What was looked for.
+        /// The kind of object.
         what: &'static str,
         /// Its id or name as given.
         given: String,
@@ -48,7 +48,7 @@ pub enum Error {
         id: JobId,
         /// Its state now.
         state: State,
-        /// What was asked, and why it is refused.
+        /// The request and the reason it was rejected.
         why: String,
     },
     /// The caller no longer holds the job, or never did. Nothing was changed.
@@ -56,13 +56,13 @@ pub enum Error {
     LeaseLost {
         /// The job.
         id: JobId,
-        /// What the caller named: a fence, a robot, or both.
+        /// The fence, robot name or both that the caller supplied.
         given: String,
         /// The job's current fence.
         fence: u64,
         /// Its state now.
         state: State,
-        /// Who claimed it last.
+        /// The robot that claimed the job last.
         holder: Option<String>,
     },
     /// One element of a batch was refused, and with it the whole batch.
@@ -70,18 +70,18 @@ pub enum Error {
     At {
         /// Its position, from 0.
         index: usize,
-        /// What is wrong with it.
+        /// The element's error.
         source: Box<Error>,
     },
-    /// The ledger takes no writes: it was copied, or is being copied.
+    /// The ledger is read-only: it was copied, or is being copied.
     #[error("{place} {why}")]
     Closed {
-        /// The ledger.
+        /// The ledger's path or address.
         place: String,
-        /// Why, and what to do.
+        /// The reason and the fix.
         why: String,
     },
-    /// What a substrate holds can't be understood: a foreign, newer or damaged ledger.
+    /// The stored data is corrupt, from a newer release, or not a ledger.
     #[error("{place}: {why}")]
     Unreadable {
         /// File, row or column.
@@ -89,20 +89,20 @@ pub enum Error {
         /// What is wrong, and what to do.
         why: String,
     },
-    /// The substrate could not do it now. The call is not done and may be repeated.
+    /// The store is temporarily unavailable. The call failed and may be retried.
     #[error("{place}: {why}")]
     Unavailable {
         /// File or address.
         place: String,
-        /// What it said.
+        /// The underlying error message.
         why: String,
     },
-    /// Somebody else has what this call needs; calls that need something else are served. It is not done and may be repeated.
+    /// A resource that the call needs is locked. Other calls are unaffected, and this one may be retried.
     #[error("{place}: {why}")]
     Busy {
         /// File or address.
         place: String,
-        /// What somebody else has.
+        /// A description of the locked resource.
         why: String,
     },
     /// The current state of a queue, lane or other resource does not allow this.
@@ -130,7 +130,7 @@ fn held_by(holder: Option<&str>) -> String {
     holder.map(|robot| format!(" by {robot:?}")).unwrap_or_default()
 }
 
-/// Cuts what a caller gave to something that fits a line of an error.
+/// Truncates a value to fit one line of an error message.
 fn shortened(given: &str) -> String {
     const MOST: usize = 80;
     if given.chars().count() <= MOST {
@@ -141,12 +141,12 @@ fn shortened(given: &str) -> String {
 }
 
 impl Error {
-    /// An argument that can never be accepted.
+    /// Creates an [`Error::Invalid`].
     pub fn invalid(what: &'static str, given: &str, why: impl Into<String>) -> Self {
         Self::Invalid { what, given: shortened(given), why: why.into() }
     }
 
-    /// There is no such thing.
+    /// Creates an [`Error::NotFound`].
     pub fn not_found(what: &'static str, given: &str) -> Self {
         Self::NotFound { what, given: shortened(given) }
     }
@@ -176,12 +176,12 @@ impl Error {
         Self::Misconfigured { place: place.into(), why: why.into() }
     }
 
-    /// The same error, said of one element of a batch.
+    /// Adds the index of the batch element that caused the error.
     pub fn at(self, index: usize) -> Self {
         Self::At { index, source: Box::new(self) }
     }
 
-    /// The error without the batch position around it: for whoever knows of no batch.
+    /// Removes the batch index, for callers that submitted a single element.
     pub fn alone(self) -> Self {
         match self {
             Self::At { source, .. } => source.alone(),
@@ -189,7 +189,6 @@ impl Error {
         }
     }
 
-    /// The same, borrowed.
     fn root(&self) -> &Self {
         match self {
             Self::At { source, .. } => source.root(),
@@ -197,7 +196,7 @@ impl Error {
         }
     }
 
-    /// It concerns what was asked of one job, not the substrate: the rest of a batch goes on.
+    /// Whether the error concerns one job rather than the store, so the rest of a batch can continue.
     pub fn is_of_one_job(&self) -> bool {
         !self.is_permanent() && !self.is_unavailable()
     }
@@ -212,12 +211,12 @@ impl Error {
         matches!(self.root(), Self::LeaseLost { .. })
     }
 
-    /// The ledger was copied, or is being copied, and takes no writes.
+    /// The ledger was copied, or is being copied, and is read-only.
     pub fn is_closed(&self) -> bool {
         matches!(self.root(), Self::Closed { .. })
     }
 
-    /// The job's state does not allow it.
+    /// Whether the job's state forbids the operation.
     pub fn is_refused(&self) -> bool {
         matches!(self.root(), Self::Refused { .. } | Self::Conflict { .. })
     }
@@ -227,22 +226,22 @@ impl Error {
         matches!(self.root(), Self::NotFound { .. })
     }
 
-    /// The argument can never be accepted.
+    /// Whether an argument is invalid.
     pub fn is_invalid(&self) -> bool {
         matches!(self.root(), Self::Invalid { .. } | Self::CaseDiffers { .. })
     }
 
-    /// The substrate is out of reach or busy: the same call may succeed later.
+    /// Whether the store is unreachable or busy, so a retry may succeed.
     pub fn is_unavailable(&self) -> bool {
         matches!(self.root(), Self::Unavailable { .. } | Self::Busy { .. } | Self::Misconfigured { .. })
     }
 
-    /// Somebody else has what the call needs, while others are served.
+    /// Whether a resource that the call needs is locked.
     pub fn is_busy(&self) -> bool {
         matches!(self.root(), Self::Busy { .. })
     }
 
-    /// What to do about it, where there is something to do.
+    /// A suggested fix, if there is one.
     pub fn hint(&self) -> Option<String> {
         match self.root() {
             Self::CaseDiffers { existing, .. } => Some(format!("write {existing:?}")),

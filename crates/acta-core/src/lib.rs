@@ -1,9 +1,8 @@
 //! The rules of the Acta ledger.
 //!
-//! Everything that decides what may happen to a job stands in this crate, and nothing in it does I/O or reads a
-//! clock: instants and randomness are handed in. [`Rules`] holds the verbs, written once over [`Rows`], the few
-//! indexed reads and writes that a substrate offers. [`Book`] is the substrate that lives in memory; the SQLite
-//! provider is another one. [`Store`] is the seam that applications see.
+//! This crate defines the job lifecycle. It does no I/O, and callers supply the time and randomness. [`Rules`]
+//! implements each operation on top of [`Rows`], a small set of indexed reads and writes. [`Book`] implements those in
+//! memory, and the SQLite store implements them in SQL. Applications use the [`Store`] trait.
 
 pub mod audit;
 pub mod book;

@@ -1,4 +1,4 @@
-//! What a queue or a job definition says about its jobs, and the back-off between attempts.
+//! Limits, job defaults and the back-off between attempts.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,35 +9,35 @@ use crate::error::Error;
 use crate::name::{Family, Label, Name};
 use crate::random::Random;
 
-/// How many lost leases in a row a job survives. The next one ends it, so that an input which kills its robot
-/// can't do so for ever.
+/// The number of consecutive lost leases that a job survives. The next one fails it, so that an input that crashes its
+/// robot is not retried forever.
 pub const MOST_LOST_LEASES: u32 = 5;
-/// How many due jobs one claim or recover brings in at the most.
+/// The maximum number of due jobs that one claim or recover processes.
 pub const MOST_DUE: usize = 1_000;
 /// How many jobs one call may claim, settle or operate on.
 pub const MOST_PER_CALL: usize = 10_000;
-/// How many jobs one call may enqueue: all of a file or none of it.
+/// The maximum number of jobs in one enqueue, large enough to import a file atomically.
 pub const MOST_ENQUEUED: usize = 250_000;
-/// The priority of a job that does not say one.
+/// The priority of a job that sets none.
 pub const DEFAULT_PRIORITY: u8 = 50;
 /// The highest priority.
 pub const MOST_PRIORITY: u8 = 100;
 /// How long a finished job is kept unless its definition or queue says otherwise.
 pub const RETENTION: Span = Span(30 * 86_400_000);
-/// How long after a job's end its deduplication key still answers.
+/// How long a deduplication key stays reserved after its job finishes.
 pub const TOMBSTONE: Span = Span(90 * 86_400_000);
-/// How often a worker tells the ledger that it is there, if it has nothing else to tell.
+/// The heartbeat interval of an idle worker.
 pub const WORKER_PAUSE: Span = Span(30_000);
-/// After what silence a worker is taken for dead: three of these pauses.
+/// The time without a heartbeat after which a worker is considered dead: three intervals.
 pub const WORKER_LOST: Span = Span(3 * WORKER_PAUSE.0);
-/// After what silence a worker is forgotten.
+/// The time without a heartbeat after which a worker is removed from the registry.
 pub const WORKER_KEPT: Span = Span(86_400_000);
-/// How many minutes are kept of what happened: a day.
+/// The number of one-minute throughput buckets retained: one day.
 pub const MINUTES_KEPT: usize = 24 * 60;
 /// How many workers of a namespace are shown.
 pub const MOST_WORKERS: usize = 1_000;
 
-/// Refuses a priority where there are none, and one beyond the highest.
+/// Rejects a priority that is out of range or that the kind of queue does not support.
 pub fn check_priority(family: Family, priority: u8) -> Result<(), Error> {
     if !family.has_priority() {
         let why = "is refused here: a queue works in insertion order, only a plain namespace has priorities";
@@ -50,7 +50,7 @@ pub fn check_priority(family: Family, priority: u8) -> Result<(), Error> {
     Ok(())
 }
 
-/// Refuses a budget without an attempt.
+/// Rejects a maximum of zero attempts.
 pub fn check_budget(max_attempts: Option<u32>) -> Result<(), Error> {
     match max_attempts {
         Some(0) => Err(Error::invalid("maxAttempts", "0", "leaves no attempt at all")),
@@ -58,7 +58,7 @@ pub fn check_budget(max_attempts: Option<u32>) -> Result<(), Error> {
     }
 }
 
-/// Refuses a lease of no length: it would have lapsed when it is handed out.
+/// Rejects a zero lease, which would expire as soon as it was granted.
 pub fn check_lease(lease: Option<Span>) -> Result<(), Error> {
     match lease {
         Some(lease) if lease.as_millis() == 0 => Err(Error::invalid("lease", &lease.to_string(), "is no time at all")),
@@ -75,12 +75,12 @@ impl Span {
         [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
     const MOST_MS: i64 = 365_000 * 86_400_000;
 
-    /// `millis` milliseconds, cut to the range.
+    /// Converts from milliseconds, clamping to the valid range.
     pub fn from_millis(millis: i64) -> Self {
         Self(millis.clamp(0, Self::MOST_MS))
     }
 
-    /// The same length, to the millisecond, cut to the range.
+    /// Converts a duration, truncating to milliseconds and clamping to the valid range.
     pub const fn of(duration: std::time::Duration) -> Self {
         let millis = duration.as_millis();
         #[expect(clippy::cast_possible_truncation, reason = "it is within the range")]
@@ -92,7 +92,7 @@ impl Span {
         self.0
     }
 
-    /// Its length for a timer.
+    /// Converts to a standard duration.
     pub fn to_std(self) -> std::time::Duration {
         std::time::Duration::from_millis(self.0.unsigned_abs())
     }
@@ -145,16 +145,16 @@ impl<'de> Deserialize<'de> for Span {
     }
 }
 
-/// The delay before a failed job is a candidate again: `initial`, doubling to `max`, each ± 10 %; or none.
+/// The delay before a failed job is retried: none, or `initial` doubling up to `max` with ±10% jitter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Backoff {
-    /// At once.
+    /// Retry immediately.
     None,
-    /// Doubling.
+    /// Exponential back-off.
     Doubling {
-        /// After the first attempt.
+        /// The delay after the first attempt.
         initial: Span,
-        /// Never more than this (before the ± 10 %).
+        /// The maximum delay, before jitter.
         max: Span,
     },
 }
@@ -192,7 +192,7 @@ fn jitter_ms(base: i64, random: &mut dyn Random) -> i64 {
     i64::try_from(random.next_u64() % width).unwrap_or_default() - tenth
 }
 
-/// A delay that somebody asked for, spread so that many do not come back at once: never earlier, at most a tenth later.
+/// Adds up to 10% to a requested delay, so that retries are spread out but never early.
 pub(crate) fn asked_delay_ms(asked: Span, random: &mut dyn Random) -> i64 {
     asked.0 + jitter_ms(asked.0, random).abs()
 }
@@ -231,7 +231,7 @@ impl<'de> Deserialize<'de> for Backoff {
     }
 }
 
-/// What a job definition says about its jobs. An enqueue that names the definition gets what it leaves open from here.
+/// Defaults for jobs of one name. They apply to the options that an enqueue leaves unset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Definition {
@@ -243,10 +243,10 @@ pub struct Definition {
     /// Their priority; plain namespaces only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<u8>,
-    /// How many claims count against their budget.
+    /// The maximum number of attempts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_attempts: Option<u32>,
-    /// Whether a failure may go back to the queue.
+    /// Whether a failed job may be retried.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retryable: Option<bool>,
     /// The delay between attempts.
@@ -276,7 +276,7 @@ impl Definition {
     }
 }
 
-/// What a queue says about its jobs, after the job itself and its definition.
+/// A queue's job defaults. The job's own options and its definition take precedence.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct QueueSettings {
@@ -294,7 +294,7 @@ mod tests {
     use crate::random::Seeded;
 
     #[test]
-    fn a_span_is_a_number_with_a_unit() {
+    fn span_parses_number_and_unit() {
         for (text, millis) in [("90s", 90_000), ("10m", 600_000), ("2h", 7_200_000), ("250ms", 250), ("0s", 0)] {
             let span: Span = text.parse().unwrap();
             assert_eq!(span.as_millis(), millis);

@@ -1,4 +1,4 @@
-//! The diagram of the states in the documentation is made from the function that decides them.
+//! Checks the documented state diagram against the transition function.
 
 use std::collections::BTreeMap;
 use std::path::Path;

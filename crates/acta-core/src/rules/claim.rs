@@ -1,4 +1,4 @@
-//! Handing out jobs.
+//! Claiming jobs.
 
 use super::Rules;
 use crate::error::{Error, Result};
@@ -11,11 +11,10 @@ use crate::state::State;
 use crate::store::{Claim, ClaimAnswer, ClaimOutcome, LeftOut, Nothing, Trace, Why};
 use crate::transition::Event;
 
-/// How many jobs a trace names as left out.
 const MOST_TRACED: usize = 100;
 
 impl<R: Rows> Rules<'_, R> {
-    /// Takes up to `count` jobs: brings in what is due, then picks by priority and place.
+    /// Processes due jobs, then claims up to `count` by priority and position.
     pub fn claim(&mut self, claim: &Claim) -> Result<ClaimAnswer> {
         claim.check()?;
         for name in claim.names.iter().flatten() {
@@ -67,7 +66,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(ClaimOutcome::Claimed(jobs))
     }
 
-    /// What the claim asks for, else the job, its definition, its queue, its family.
+    /// The first lease duration set by the claim, the job, its definition, its queue or the kind of queue.
     pub(super) fn lease_of(&mut self, asked: Option<Span>, identity: &Identity) -> Result<Span> {
         if let Some(lease) = asked.or(identity.lease) {
             return Ok(lease);
@@ -129,7 +128,7 @@ impl<R: Rows> Rules<'_, R> {
         rows.iter().map(|&row| Ok((self.rows.identity(row)?.id, self.rows.standing(row)?.state))).collect()
     }
 
-    /// What a claim looked at, which has just come to `outcome` after it had `brought_in` what was due.
+    /// Builds the trace of a claim from its `outcome` and the due jobs that it processed.
     pub fn trace(&mut self, brought_in: Vec<(JobId, State)>, claim: &Claim, outcome: &ClaimOutcome) -> Result<Trace> {
         let mut trace = Trace { brought_in, ..Trace::default() };
         if let ClaimOutcome::Claimed(jobs) = outcome {
@@ -160,7 +159,7 @@ impl<R: Rows> Rules<'_, R> {
 }
 
 impl Claim {
-    /// Refuses what no ledger could answer.
+    /// Validates the request without reading the ledger.
     pub fn check(&self) -> Result<()> {
         if !(1..=MOST_PER_CALL).contains(&self.count) {
             let why = format!("is not between 1 and {MOST_PER_CALL}");

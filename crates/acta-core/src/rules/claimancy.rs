@@ -1,4 +1,4 @@
-//! The guard of every write that ends or extends a claim.
+//! Fencing: the ownership check before every write that ends or extends a claim.
 
 use crate::error::{Error, Result};
 use crate::id::JobId;
@@ -7,7 +7,7 @@ use crate::name::Label;
 use crate::state::State;
 use crate::store::Claimant;
 
-/// How a claimant stands to a job.
+/// A claimant's relation to a job.
 pub(super) enum Claimancy {
     /// It holds the job.
     Holds,
@@ -29,7 +29,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// The error that says so, of the job `id`, which is in `state` after `fence` claims, the last one by `holder`.
+    /// Builds the error for job `id` from its current state, fence and last holder.
     pub fn error(self, id: &JobId, state: State, fence: u64, holder: Option<&Label>, claimant: &Claimant) -> Error {
         let refused = |why: &str| Error::Refused { id: id.clone(), state, why: why.into() };
         match self {
@@ -51,9 +51,9 @@ impl Refusal {
     }
 }
 
-/// Whether `claimant` may act on the job: the one guard of every write that ends or extends a claim.
+/// Checks that `claimant` may act on the job.
 ///
-/// A lapsed lease that nobody has taken over is still its holder's: expiry changes no row.
+/// An expired lease remains valid until the job is reclaimed, because expiry alone changes no row.
 pub(super) fn claimancy(id: &JobId, standing: &Standing, claimant: &Claimant) -> Result<Claimancy> {
     if claimant.fence.is_none() && claimant.robot.is_none() {
         return Err(Refusal::NamesNothing.of(id, standing, claimant));

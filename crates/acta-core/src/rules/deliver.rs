@@ -1,4 +1,4 @@
-//! Jobs that come from an outbox: each once, and never after its delivery was closed.
+//! Outbox deliveries. Each adds at most one job, and none once it is closed.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -14,11 +14,11 @@ use crate::rows::{KeyRecord, Rows};
 use crate::state::State;
 use crate::store::{Dedup, Delivered, Deliveries, Enqueued, NewJob};
 
-/// What stands for the job where a delivery is closed, in the state of one that was cancelled.
+/// The placeholder job id of a closed delivery, recorded with the cancelled state.
 const CLOSED: &str = "closed";
 
 impl Deliveries {
-    /// Refuses more than one call may have.
+    /// Rejects a batch that exceeds the size limit.
     pub fn check(&self) -> Result<()> {
         let size = match self {
             Self::Arrive(arrivals) => arrivals.len(),
@@ -29,7 +29,7 @@ impl Deliveries {
 }
 
 impl Delivered {
-    /// What the record of a delivery's key says. None where it may arrive.
+    /// The result recorded under a delivery key, or `None` if the delivery can still be accepted.
     pub fn of(record: &KeyRecord, now: Timestamp) -> Option<Self> {
         match record {
             record if record.expires_at.is_some_and(|expires| expires <= now) => None,
@@ -37,17 +37,17 @@ impl Delivered {
         }
     }
 
-    /// What is answered where the delivery's key stands for this already.
+    /// The result for a delivery whose key already belongs to this job.
     pub fn before(id: JobId, state: State) -> Self {
         if state == State::Cancelled && id.as_str() == CLOSED { Self::Closed } else { Self::Before(id) }
     }
 
-    /// What became of one that has just been enqueued.
+    /// The result for a delivery that was just enqueued.
     pub fn now(answer: Enqueued) -> Self {
         Self::Now { id: answer.id, created: answer.created, state: answer.state }
     }
 
-    /// What is answered to who says the same again.
+    /// The result that a repeat of this delivery gets.
     pub fn again(&self) -> Self {
         match self {
             Self::Now { id, .. } => Self::Before(id.clone()),
@@ -55,7 +55,7 @@ impl Delivered {
         }
     }
 
-    /// The record that keeps this answer as long as a tombstone lives; none where there is nothing to keep.
+    /// The tombstone that preserves this result, if one is needed.
     pub fn record(&self, now: Timestamp) -> Option<KeyRecord> {
         let (id, state) = match self {
             Self::Now { id, .. } => (id.clone(), State::Succeeded),
@@ -67,7 +67,7 @@ impl Delivered {
 }
 
 impl<R: Rows> Rules<'_, R> {
-    /// Takes or closes deliveries.
+    /// Accepts or closes deliveries.
     pub fn deliver(&mut self, deliveries: &Deliveries) -> Result<Vec<Delivered>> {
         deliveries.check()?;
         match deliveries {
@@ -77,7 +77,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     fn arrive(&mut self, arrivals: &[(Label, NewJob)]) -> Result<Vec<Delivered>> {
-        // Of what is said twice in one call, the first one counts, here as between calls.
+        // For a key repeated within one call, the first occurrence wins, as it does across calls.
         let mut known: HashMap<&Label, Option<Delivered>> = HashMap::with_capacity(arrivals.len());
         let mut new = Vec::with_capacity(arrivals.len());
         let records = self.rows.keys(&arrivals.iter().map(|(key, _)| key).collect::<Vec<_>>())?;
@@ -105,8 +105,8 @@ impl<R: Rows> Rules<'_, R> {
         Ok(answers)
     }
 
-    /// Adds a job under the key of its delivery. One that has a key of its own may be there already, or end before another that has it:
-    /// then the delivery is known by a record that stands for itself.
+    /// Adds a job under its delivery key. A job with its own deduplication key may already exist or may release that
+    /// key, so its delivery gets a separate record.
     fn take(&mut self, key: &Label, job: &NewJob, lanes: &mut Lanes) -> Result<Delivered> {
         let job = &*self.policy()?.apply(job);
         if job.dedup.is_some() {

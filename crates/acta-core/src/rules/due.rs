@@ -1,4 +1,4 @@
-//! What time alone brings about: due instants, lapsed leases, expiries. Claim and recover share it.
+//! Time-driven transitions, shared by claim and recover: schedules, lease expiry and job expiry.
 
 use super::Rules;
 use crate::clock::Timestamp;
@@ -10,7 +10,7 @@ use crate::policy::MOST_DUE;
 use crate::rows::Rows;
 use crate::transition::Event;
 
-/// What has come due for a job at `now`, if anything has.
+/// The transition that is due for a job at `now`, if any.
 pub(super) fn judge(standing: &Standing, now: Timestamp, queue_paused: bool, max_lost: u32) -> Option<Event> {
     let has_come = |instant: Option<Timestamp>| instant.is_some_and(|at| at <= now);
     if standing.is_expired(now) {
@@ -42,12 +42,12 @@ pub(super) fn judge(standing: &Standing, now: Timestamp, queue_paused: bool, max
 }
 
 impl<R: Rows> Rules<'_, R> {
-    /// Brings in what has become due, at most 1,000 jobs by instant, then place; the rows that changed.
+    /// Processes up to 1,000 due jobs, by due time and then position. Returns the changed rows.
     pub fn recover(&mut self) -> Result<Vec<u64>> {
         let paused = self.rows.queue().paused;
         let mut changed = Vec::new();
         for (row, _) in self.rows.due(self.now, !paused, MOST_DUE)? {
-            // Read again: what an earlier one ended may have promoted this one.
+            // Reload the job: finishing an earlier one may have promoted it.
             let mut standing = self.rows.standing(row)?;
             if let Some(event) = judge(&standing, self.now, paused, self.policy()?.lost_lease_limit()) {
                 self.bring_in(row, &mut standing, event)?;
@@ -93,7 +93,7 @@ impl<R: Rows> Rules<'_, R> {
         }
     }
 
-    /// Keeps what a wait came to as the job's next `wait:<n>` step, so that a handler that runs again finds it.
+    /// Saves a wait's result as the job's next `wait:<n>` step, for the handler's next run.
     pub(super) fn end_wait(&mut self, row: u64, standing: &mut Standing, payload: Option<&Json>) -> Result<()> {
         let signal = if standing.has_detail { self.rows.detail(row)?.wait } else { None };
         let Some(signal) = signal else { return Ok(()) };
@@ -101,7 +101,7 @@ impl<R: Rows> Rules<'_, R> {
         self.change_detail(row, standing, |detail| detail.wait = None)
     }
 
-    /// The step of a wait for `signal` that ended: with its payload, or timed out.
+    /// Saves the step for a finished wait: the signal's payload, or a timeout.
     pub(super) fn keep_wait(&mut self, row: u64, signal: &str, payload: Option<&Json>) -> Result<()> {
         let earlier = self.rows.steps(row)?.iter().filter(|(name, _)| name.starts_with("wait:")).count();
         let value = match payload {

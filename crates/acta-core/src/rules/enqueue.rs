@@ -19,7 +19,7 @@ use crate::state::State;
 use crate::store::{Dedup, Enqueue, Enqueued, NewJob};
 
 impl<R: Rows> Rules<'_, R> {
-    /// Adds jobs, all or none.
+    /// Adds jobs, atomically.
     pub fn enqueue(&mut self, jobs: &[NewJob]) -> Result<Vec<Enqueued>> {
         check_size(jobs)?;
         self.check_all(jobs.iter().enumerate())?;
@@ -30,8 +30,7 @@ impl<R: Rows> Rules<'_, R> {
         added
     }
 
-    /// Judges jobs of one call, each with its place there: all before the first is written, so that a refused batch leaves nothing
-    /// behind.
+    /// Validates every job before any is written, so that a rejected batch changes nothing.
     pub(super) fn check_all<'j>(&mut self, jobs: impl Iterator<Item = (usize, &'j NewJob)>) -> Result<()> {
         let mut names = BTreeMap::new();
         for (index, job) in jobs {
@@ -53,7 +52,7 @@ impl<R: Rows> Rules<'_, R> {
         }
     }
 
-    /// Adds a job; its lane is among the `lanes` of the call behind it, to be saved when all have been added.
+    /// Adds a job. Its lane is updated in `lanes`, which the caller saves at the end of the batch.
     pub(super) fn enqueue_one(&mut self, new: &NewJob, lanes: &mut Lanes) -> Result<Enqueued> {
         if let Some(dedup) = &new.dedup
             && let Some(duplicate) = self.duplicate(dedup, &new.payload)?
@@ -63,7 +62,7 @@ impl<R: Rows> Rules<'_, R> {
         self.add(new, new.dedup.as_ref(), lanes)
     }
 
-    /// Adds a job whose key, if it has any, nobody holds.
+    /// Adds a job whose deduplication key, if any, is free.
     pub(super) fn add(&mut self, new: &NewJob, dedup: Option<&Dedup>, lanes: &mut Lanes) -> Result<Enqueued> {
         let definition = self.definition_of(new)?;
         let definition = definition.as_ref();
@@ -163,7 +162,7 @@ impl<R: Rows> Rules<'_, R> {
         lanes.0.values().try_for_each(|lane| self.rows.save_lane(lane))
     }
 
-    /// The answer to a job whose key is taken.
+    /// The result for a job whose deduplication key is taken.
     fn duplicate(&mut self, dedup: &Dedup, payload: &Json) -> Result<Option<Enqueued>> {
         let Some(record) = self.rows.key(&dedup.key)? else { return Ok(None) };
         if record.expires_at.is_some_and(|expires| expires <= self.now) {
@@ -182,7 +181,7 @@ impl<R: Rows> Rules<'_, R> {
 #[derive(Debug, Default)]
 pub(super) struct Lanes(BTreeMap<Label, Lane>);
 
-/// A job joins a lane: its head where nobody is alive in it, blocked otherwise.
+/// Adds a job to a lane: as the head if the lane is empty, otherwise blocked.
 fn join(lane: &mut Lane, standing: &mut Standing) {
     standing.lane = Some(lane.number);
     if lane.live > 0 {
@@ -198,14 +197,14 @@ fn check_size(jobs: &[NewJob]) -> Result<()> {
 }
 
 impl Enqueue {
-    /// Refuses more than one call may add.
+    /// Rejects a batch that exceeds the size limit.
     pub fn check(&self) -> Result<()> {
         check_size(&self.jobs)
     }
 }
 
 impl NewJob {
-    /// Refuses what no ledger accepts in a namespace of this family; `definition` is what it knows under the job's name.
+    /// Validates the job for this kind of queue. `definition` is the one registered under the job's name.
     pub fn check(&self, family: Family, definition: Option<&Definition>) -> Result<()> {
         if let Some(priority) = self.priority.or(definition.and_then(|definition| definition.priority)) {
             check_priority(family, priority)?;
@@ -230,7 +229,7 @@ fn is_ahead(instant: Option<Timestamp>, now: Timestamp) -> bool {
     instant.is_some_and(|at| at > now)
 }
 
-/// Eight bytes of the SHA-256 of a text: equal for equal texts on every substrate and release.
+/// Eight bytes of the SHA-256 of a text: equal for equal texts on every store and release.
 pub fn digest(json: &Json) -> i64 {
     digest_text(json.as_str())
 }

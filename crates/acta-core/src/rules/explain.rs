@@ -1,4 +1,4 @@
-//! Why a job is where it is: read from the same facts as a claim, and nothing else.
+//! Explains a job's state from the same data that a claim uses.
 
 use std::cmp::Reverse;
 
@@ -16,7 +16,7 @@ use crate::state::State;
 use crate::transition::Event;
 
 impl<R: Rows> Rules<'_, R> {
-    /// What holds the job, since when, until when, and what to do.
+    /// Explains what the job is waiting for, since and until when, and how to unblock it.
     pub fn explain(&mut self, id: &JobId) -> Result<Explanation> {
         let (row, standing) = self.find(id)?;
         let mut told = Explanation {
@@ -108,7 +108,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(())
     }
 
-    /// Since when a lane is paused, and how it goes on.
+    /// When the lane was paused and how to resume it.
     fn resume_lane(&mut self, lane: &Label) -> Result<(Option<Timestamp>, String)> {
         let (word, flag) = (shell_word(lane.as_str()), self.rows.queue().namespace.flag());
         let pause = self.pause(Some(lane))?;
@@ -117,7 +117,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok((pause.map(|pause| pause.since), advice))
     }
 
-    /// Since when the queue is paused, and how it goes on.
+    /// When the queue was paused and how to resume it.
     fn resume_queue(&mut self) -> Result<(Option<Timestamp>, String)> {
         let namespace = self.rows.queue().namespace.clone();
         let pause = self.pause(None)?;
@@ -126,7 +126,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok((pause.map(|pause| pause.since), advice))
     }
 
-    /// The job that the next claim takes: the first of the candidates and of what that claim would bring in.
+    /// The job that the next claim would take, including jobs that have become due.
     fn next_taken(&mut self) -> Result<Option<(u64, Standing)>> {
         let max_lost = self.policy()?.lost_lease_limit();
         let ready = self

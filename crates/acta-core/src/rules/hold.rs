@@ -7,7 +7,7 @@ use crate::rows::{Lane, Rows};
 use crate::store::Hold;
 
 impl Hold {
-    /// Refuses what no ledger would take.
+    /// Validates the request without reading the ledger.
     pub fn check(&self) -> Result<()> {
         super::operate::check_reason(self.reason.as_deref())
     }
@@ -26,7 +26,7 @@ impl<R: Rows> Rules<'_, R> {
             Some(name) => {
                 let lane = match self.rows.lane(name)? {
                     Some(lane) => lane,
-                    // A lane can be paused before its first job comes, but what is not there can't be resumed.
+                    // A lane can be paused before its first job arrives, but a missing lane cannot be resumed.
                     None if hold.paused => self.rows.add_lane(name)?,
                     None => return Err(Error::not_found("lane", name.as_str())),
                 };

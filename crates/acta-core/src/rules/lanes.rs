@@ -1,4 +1,4 @@
-//! Looking at lanes.
+//! Listing lanes.
 
 use super::Rules;
 use crate::error::Result;

@@ -1,7 +1,7 @@
-//! The verbs of the ledger, written once over [`Rows`].
+//! The operations of the ledger, written once over [`Rows`].
 //!
-//! Each verb judges what was asked (what may happen?), lets [`crate::transition`] decide the step, and carries its
-//! effects out on the rows. A provider calls one verb inside one atomic operation of its own.
+//! Each operation validates the request, gets the next state from [`crate::transition`] and applies the effects to the
+//! rows. A store must run each operation atomically.
 
 mod claim;
 mod claimancy;
@@ -37,7 +37,7 @@ use crate::rows::Rows;
 use crate::transition::{Effect, Event, transition};
 use crate::vitals::{Flow, minute_of};
 
-/// Refuses more of something than one call, or one job, may have.
+/// Rejects a size above its limit.
 fn check_size(what: &'static str, size: usize, most: usize) -> Result<()> {
     if size <= most {
         return Ok(());
@@ -45,7 +45,7 @@ fn check_size(what: &'static str, size: usize, most: usize) -> Result<()> {
     Err(Error::invalid(what, &size.to_string(), format!("is more than the {most} allowed")))
 }
 
-/// The verbs over one namespace's rows, at one instant.
+/// The operations on one namespace's rows at a fixed time.
 pub struct Rules<'a, R: Rows> {
     rows: &'a mut R,
     now: Timestamp,
@@ -55,7 +55,7 @@ pub struct Rules<'a, R: Rows> {
 }
 
 impl<'a, R: Rows> Rules<'a, R> {
-    /// The verbs over `rows` at the instant `now`.
+    /// The operations over `rows` at the time `now`.
     pub fn new(rows: &'a mut R, now: Timestamp, random: &'a mut dyn Random) -> Self {
         Self { rows, now, random, policy: None }
     }
@@ -87,7 +87,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         )))
     }
 
-    /// One whole job.
+    /// Loads a job.
     pub fn job(&mut self, id: &JobId) -> Result<Job> {
         let (row, standing) = self.find(id)?;
         let identity = self.rows.identity(row)?;
@@ -95,24 +95,23 @@ impl<'a, R: Rows> Rules<'a, R> {
         Ok(Job { row, identity, standing, detail })
     }
 
-    /// The job that holds a deduplication key, if its row is still there.
+    /// The job that owns a deduplication key, unless it has been pruned.
     pub fn key_holder(&mut self, key: &Label) -> Result<Option<JobId>> {
         let record = self.rows.key(key)?;
         Ok(record.filter(|record| record.expires_at.is_none()).map(|record| record.id))
     }
 
-    /// The kept results of a job's steps and waits.
+    /// The saved results of a job's steps and waits.
     pub fn steps(&mut self, id: &JobId) -> Result<Vec<(String, Json)>> {
         let (row, _) = self.find(id)?;
         self.rows.steps(row)
     }
 
-    /// Finds a job by its id.
     fn find(&mut self, id: &JobId) -> Result<(u64, Standing)> {
         self.rows.find(id)?.ok_or_else(|| Error::not_found("job", id.as_str()))
     }
 
-    /// Judges the event, carries out its step, keeps the row, and lets the lane go on where a head has ended.
+    /// Applies the event's transition and saves the row. If a lane head finishes, promotes the next job.
     fn advance(&mut self, row: u64, standing: &mut Standing, event: Event, facts: &Facts<'_>) -> Result<()> {
         let Some(step) = transition(standing.state, event) else {
             let id = self.rows.identity(row)?.id;
@@ -140,7 +139,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         }
     }
 
-    /// Moves one job from one count to another, and notes in what minute it did.
+    /// Moves one job between counters and records the change in the current throughput bucket.
     fn count(&mut self, from: Option<Tally>, to: Option<Tally>) {
         self.rows.count(from, to);
         let flow = Flow::of(from, to);
@@ -149,7 +148,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         }
     }
 
-    /// What an end does besides the state: the retention starts, a key held while live is freed, the lane is left.
+    /// Starts a finished job's retention, frees a while-live key and removes the job from its lane.
     fn finish(&mut self, row: u64, standing: &mut Standing) -> Result<Option<LaneNumber>> {
         standing.prune_at = Some(standing.pruned_from(&self.rows.queue().settings, self.now));
         if standing.key_hold == KeyHold::WhileLive {
@@ -163,7 +162,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         Ok(standing.lane.take())
     }
 
-    /// One live member less; after the head, the next one is the head.
+    /// Removes a member from a lane. If it was the head, promotes the next job.
     fn leave_lane(&mut self, number: LaneNumber, promote: bool) -> Result<()> {
         let mut lane = self.rows.lane_numbered(number)?;
         lane.live = lane.live.saturating_sub(1);
@@ -180,7 +179,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         Ok(())
     }
 
-    /// Changes the detail of a job whose standing will be saved after it.
+    /// Changes a job's detail. The caller must save `standing` afterwards.
     fn change_detail(&mut self, row: u64, standing: &mut Standing, change: impl FnOnce(&mut Detail)) -> Result<()> {
         let before = if standing.has_detail { self.rows.detail(row)? } else { Detail::default() };
         let mut after = before.clone();
@@ -192,7 +191,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         Ok(())
     }
 
-    /// Ends a job by a failure that no holder reported.
+    /// Fails a job for a reason that the ledger detected itself.
     fn end_with(&mut self, row: u64, standing: &mut Standing, event: Event, code: &str, message: String) -> Result<()> {
         let exception = Exception { kind: FailureKind::System, message, code: Some(code.into()), details: None };
         self.change_detail(row, standing, |detail| detail.exception = Some(exception))?;

@@ -1,4 +1,4 @@
-//! Operators' acts on jobs.
+//! Operator actions on jobs.
 
 use super::Rules;
 use crate::error::{Error, Result};
@@ -13,7 +13,7 @@ use crate::store::{Action, Operated, Operation};
 use crate::transition::{Event, transition};
 
 impl Action {
-    /// Whether the act makes sense for a job in this state; it may be refused there for other reasons.
+    /// Whether the action applies to a job in this state. It may still be rejected for other reasons.
     pub fn applies_to(&self, state: State) -> bool {
         let is_possible = |event| transition(state, event).is_some();
         match self {
@@ -30,7 +30,7 @@ impl Action {
 }
 
 impl<R: Rows> Rules<'_, R> {
-    /// Does the same to each of the jobs; one answer each.
+    /// Applies an operator action to each job. Returns one result per job, in order.
     pub fn operate(&mut self, operation: &Operation) -> Result<Vec<Result<Operated>>> {
         super::check_size("number of jobs", operation.ids.len(), MOST_PER_CALL)?;
         check_reason(operation.reason.as_deref())?;
@@ -102,7 +102,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(Operated { state: standing.state, changed, cancel_requested: standing.cancel_requested })
     }
 
-    /// Ends a job nobody works on at once; otherwise asks its holder, unless forced.
+    /// Cancels an unclaimed job immediately. For a claimed job, asks its holder to stop, unless `force` is set.
     fn cancel(
         &mut self,
         id: &JobId,
@@ -174,8 +174,8 @@ impl<R: Rows> Rules<'_, R> {
         self.advance(row, standing, event, facts)
     }
 
-    /// A restarted job holds its key again, unless another one has it: a live one is in the way, and an ended one, or its
-    /// tombstone, goes on answering for it.
+    /// Gives a restarted job its deduplication key back. A live owner prevents the restart; a finished or pruned owner
+    /// keeps the key.
     fn take_key_again(&mut self, identity: &Identity, key: &Label, state: State) -> Result<()> {
         if let Some(record) = self.rows.key(key)?
             && record.id != identity.id
@@ -192,7 +192,7 @@ impl<R: Rows> Rules<'_, R> {
         self.rows.save_key(key, &record)
     }
 
-    /// From the beginning: a new place at the end of the order and of its lane; fence and keys stay.
+    /// Restarts a job at the back of its queue and lane, keeping its fence and keys.
     fn restart(&mut self, id: &JobId, row: u64, standing: &mut Standing, operation: &Operation) -> Result<()> {
         if !matches!(standing.state, State::Failed | State::Cancelled) {
             return Err(refused(id, standing, "only a failed or cancelled job can be restarted"));
@@ -222,7 +222,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 }
 
-/// Refuses a reason that is no line for people any more.
+/// Validates the reason given for an operator action.
 pub(super) fn check_reason(reason: Option<&str>) -> Result<()> {
     const MOST_REASON: usize = 4 * 1024;
     match reason {

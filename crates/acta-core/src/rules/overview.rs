@@ -1,4 +1,4 @@
-//! What a namespace is like: how many jobs, who works, how much happens.
+//! Namespace statistics: job counts, workers and throughput.
 
 use super::Rules;
 use crate::error::Result;

@@ -1,4 +1,4 @@
-//! Forgetting what ended long ago.
+//! Deleting data whose retention has passed.
 
 use super::Rules;
 use crate::error::Result;
@@ -7,8 +7,8 @@ use crate::rows::{KeyRecord, Rows};
 use crate::vitals::first_minute;
 
 impl<R: Rows> Rules<'_, R> {
-    /// Removes ended jobs after their retention, and keys after their tombstone; how many of each. What is kept of minutes
-    /// and of workers goes with them, as many at the most.
+    /// Deletes up to `limit` finished jobs past their retention and up to `limit` expired tombstones, and returns both
+    /// counts. Also prunes throughput buckets and workers older than a day.
     pub fn prune(&mut self, limit: usize) -> Result<(usize, usize)> {
         let ended = self.rows.prunable(self.now, limit)?;
         for (row, standing) in &ended {

@@ -1,4 +1,4 @@
-//! What a holder says while it works.
+//! Heartbeats and progress reports for claimed jobs.
 
 use super::Rules;
 use super::claimancy::{Claimancy, Refusal, claimancy};
@@ -15,7 +15,7 @@ use crate::vitals::{Card, Presence, Registered};
 const MOST_PROGRESS: usize = 4 * 1024;
 
 impl Heartbeats {
-    /// Refuses a lease of no length, and more than one call may extend.
+    /// Validates the request without reading the ledger.
     pub fn check(&self) -> Result<()> {
         check_lease(self.lease)?;
         super::check_size("number of heartbeats", self.beats.len(), MOST_PER_CALL)
@@ -23,7 +23,7 @@ impl Heartbeats {
 }
 
 impl<R: Rows> Rules<'_, R> {
-    /// Takes note of the worker, and extends leases; a lost one is told, and changes nothing.
+    /// Registers the worker and extends leases. A lost lease yields an error for that job and changes nothing.
     pub fn heartbeat(&mut self, beats: &Heartbeats) -> Result<Vec<Result<Beat>>> {
         beats.check()?;
         match &beats.worker {
@@ -53,20 +53,20 @@ impl<R: Rows> Rules<'_, R> {
         Ok(answers)
     }
 
-    /// Takes note that a worker is there.
+    /// Records that a worker is alive.
     fn see(&mut self, card: &Card) -> Result<()> {
         let started_at = self.rows.worker(&card.id)?.map_or(self.now, |known| known.started_at);
         self.rows.save_worker(&Registered { card: card.clone(), started_at, seen_at: self.now })
     }
 
-    /// Start, progress, steps.
+    /// Records the start, progress or a step result of a claimed job.
     pub fn report(&mut self, report: &Report) -> Result<()> {
         report.news.check()?;
         let (row, mut standing) = self.held(&report.id, &report.claimant)?;
         let now = self.now;
         match &report.news {
             News::Started => {
-                // Saying it again is no second start.
+                // A repeated start report has no effect.
                 if standing.state == crate::State::Running {
                     return Ok(());
                 }
@@ -90,7 +90,7 @@ impl<R: Rows> Rules<'_, R> {
         }
     }
 
-    /// The job, if the claimant holds it. Whoever has settled does not hold it any more.
+    /// Loads the job if the claimant holds it and has not settled it.
     fn held(&mut self, id: &JobId, claimant: &Claimant) -> Result<(u64, Standing)> {
         let (row, standing) = self.find(id)?;
         match claimancy(id, &standing, claimant)? {

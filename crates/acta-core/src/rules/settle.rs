@@ -1,4 +1,4 @@
-//! Ending claims.
+//! Settling claimed jobs.
 
 use super::Rules;
 use super::claimancy::{Claimancy, Refusal, claimancy};
@@ -13,20 +13,21 @@ use crate::rows::Rows;
 use crate::store::{Claim, ClaimAnswer, Failure, Outcome, SettleAnswer, Settlement, Wave};
 use crate::transition::Event;
 
-/// The longest message of a failure, in bytes; what is over is cut, since refusing it would lose the failure.
+/// The maximum length of a failure message, in bytes. Longer ones are truncated, because rejecting them would lose the
+/// failure.
 const MOST_MESSAGE: usize = 64 * 1024;
-/// The longest code of a failure, likewise.
+/// The maximum length of a failure code, in bytes. Longer ones are truncated.
 const MOST_CODE: usize = 1024;
 
 impl<R: Rows> Rules<'_, R> {
-    /// Settles a wave: the good ones are applied, the refused ones named.
+    /// Settles a batch. Valid settlements are applied, and each rejected one gets an error.
     pub fn settle(&mut self, settlements: &[Settlement]) -> Result<Vec<Result<SettleAnswer>>> {
         check_wave(settlements)?;
         self.rows.prefetch(&mut settlements.iter().map(|settlement| &settlement.id))?;
         let mut answers = Vec::with_capacity(settlements.len());
         for settlement in settlements {
             match self.settle_one(settlement) {
-                // A substrate that fails takes the whole wave with it.
+                // A store failure aborts the whole batch.
                 Err(fault) if !fault.is_of_one_job() => return Err(fault),
                 answer => answers.push(answer),
             }
@@ -73,14 +74,14 @@ impl<R: Rows> Rules<'_, R> {
             Event::Wait => facts.wait_until,
             _ => None,
         };
-        // The state is known before the step is taken: it is part of the row that the step saves.
+        // Compute the next state first, because it is part of the row that the transition saves.
         let to = crate::transition::transition(standing.state, event).map_or(standing.state, |step| step.to);
         standing.settled = Some(Settled { mark, state: to, run_at });
         self.advance(row, standing, event, &facts)?;
         Ok(SettleAnswer { state: to, run_at })
     }
 
-    /// Which event an outcome is. A success under a valid fence wins over a requested cancel; nothing else does.
+    /// Maps an outcome to an event. Only a success under a valid fence overrides a requested cancellation.
     fn judge(&mut self, row: u64, standing: &Standing, outcome: &Outcome, facts: &mut Facts<'_>) -> Result<Event> {
         let later = |at: Option<Timestamp>, now| at.filter(|&at| at > now);
         Ok(match outcome {
@@ -125,7 +126,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(backoff.delay_ms(standing.attempts, self.random))
     }
 
-    /// What the outcome leaves in the row's detail and in the record.
+    /// Writes the outcome to the job's detail and history.
     fn write_outcome(
         &mut self,
         row: u64,
@@ -191,14 +192,14 @@ fn check_wave(settlements: &[Settlement]) -> Result<()> {
 }
 
 impl Wave {
-    /// Refuses more than one call may settle.
+    /// Rejects a batch that exceeds the size limit.
     pub fn check(&self) -> Result<()> {
         check_wave(&self.settlements)
     }
 }
 
 impl Failure {
-    /// What is kept of it in the job.
+    /// The form in which the failure is stored with the job.
     pub fn exception(&self) -> Exception {
         Exception {
             kind: self.kind,
@@ -210,7 +211,7 @@ impl Failure {
 }
 
 impl Outcome {
-    /// Refuses what could never end.
+    /// Rejects a wait that could never end.
     pub fn check(&self) -> Result<()> {
         match self {
             Self::Wait { until: None, signal: None } => {
@@ -220,7 +221,7 @@ impl Outcome {
         }
     }
 
-    /// A digest of it in 60 bits, to know a repeated settle by. The commonest one costs nothing.
+    /// A 60-bit digest, used to recognise a repeated settlement. The most common outcome needs no hashing.
     pub fn mark(&self) -> i64 {
         match self {
             Self::Succeeded(None) => 0,
@@ -237,7 +238,7 @@ fn cut(text: &str, most: usize) -> String {
     format!("{}…", &text[..end])
 }
 
-/// An outcome as a text that every release and language can write: a JSON array of its word and its parts.
+/// The canonical form of an outcome, stable across releases and languages: a JSON array of its name and fields.
 fn written(outcome: &Outcome) -> String {
     let text = match outcome {
         Outcome::Succeeded(output) => serde_json::to_string(&("succeeded", output)),
@@ -249,6 +250,6 @@ fn written(outcome: &Outcome) -> String {
         Outcome::Release => serde_json::to_string(&("release",)),
         Outcome::Cancelled => serde_json::to_string(&("cancelled",)),
     };
-    // Texts and numbers alone can always be written.
+    // Serialising strings and numbers cannot fail.
     text.unwrap_or_default()
 }

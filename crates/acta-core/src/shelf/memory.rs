@@ -15,14 +15,14 @@ use crate::random::Random;
 use crate::store::{Finding, log};
 use crate::vitals::Vitals;
 
-/// A ledger in memory: the specification as a store. It ends with its process.
+/// An in-memory store built on the reference model. Its data is lost when the process exits.
 #[derive(Debug)]
 pub struct MemoryStore {
     shelf: Mutex<Shelf<Memory>>,
     changes: Arc<Changes>,
 }
 
-/// What a ledger in memory keeps.
+/// The data of an in-memory store.
 #[derive(Debug, Default)]
 pub struct Memory {
     books: BTreeMap<Namespace, Contents>,

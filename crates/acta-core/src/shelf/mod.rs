@@ -1,4 +1,4 @@
-//! A ledger of whole books: every verb of [`crate::Store`], over something that keeps books.
+//! The operations of [`crate::Store`] for backends that load and save whole namespaces.
 
 mod admin;
 mod memory;
@@ -30,33 +30,33 @@ use crate::vitals::Vitals;
 pub use memory::{Memory, MemoryStore};
 pub use shared::{Access, Shared};
 
-/// Keeps the books of one ledger, each as a whole.
+/// A backend that loads and saves whole namespaces.
 pub trait Keeper {
-    /// The namespaces that there are.
+    /// Lists the namespaces.
     fn namespaces(&mut self) -> Result<Vec<Namespace>>;
-    /// What a namespace holds; `None` if there is none of exactly this name.
+    /// Loads a namespace; `None` if none has exactly this name.
     fn load(&mut self, namespace: &Namespace) -> Result<Option<Contents>>;
-    /// Keeps a namespace; durable when it returns.
+    /// Saves a namespace; durable when it returns.
     fn save(&mut self, contents: Contents) -> Result<()>;
-    /// Whether what was loaded last is to be kept even if no verb changes it: it was completed while it was read.
+    /// Whether the namespace was repaired on loading, and so must be saved even if no operation changes it.
     fn wants_saving(&self, _namespace: &Namespace) -> bool {
         false
     }
-    /// Takes back what it has loaded and nobody has changed.
+    /// Returns unchanged contents to the backend.
     fn put_back(&mut self, contents: Contents);
-    /// What is kept of a namespace's workers and minutes.
+    /// Loads a namespace's workers and throughput buckets.
     fn vitals(&mut self, namespace: &Namespace) -> Result<Vitals>;
-    /// Keeps it. It may be lost where the machine fails; nothing else may be with it.
+    /// Saves workers and throughput buckets. A power failure may lose them but must not affect other data.
     fn save_vitals(&mut self, namespace: &Namespace, vitals: Vitals) -> Result<()>;
-    /// What all books have in common.
+    /// The ledger-wide data shared by all namespaces.
     fn common(&mut self) -> Result<Common>;
     /// The ledger's name, for errors.
     fn place(&self) -> String;
-    /// Writes all that is kept to `path`, where nothing may be yet.
+    /// Copies all data to `path`, which must not exist.
     fn backup(&mut self, path: &Path) -> Result<()>;
-    /// What is wrong with what keeps the books.
+    /// Checks the underlying storage for problems.
     fn examine(&mut self) -> Result<Vec<Finding>>;
-    /// Keeps it; durable when it returns.
+    /// Saves the ledger-wide data durably.
     fn save_common(&mut self, common: &Common) -> Result<()>;
     /// Deletes a queue and its statistics.
     fn remove(&mut self, _namespace: &Namespace) -> Result<()> {
@@ -76,11 +76,11 @@ pub trait Keeper {
     }
 }
 
-/// The verbs of a ledger over a [`Keeper`].
+/// The operations of a ledger over a [`Keeper`].
 ///
-/// Whoever calls them sees to it that nobody else uses the same books meanwhile, if only one that writes.
+/// The caller must ensure that a writer has exclusive access to the data.
 pub struct Shelf<K> {
-    /// What keeps the books.
+    /// The storage backend.
     pub keeper: K,
     clock: Arc<dyn Clock>,
     random: Box<dyn Random>,
@@ -94,17 +94,17 @@ impl<K: std::fmt::Debug> std::fmt::Debug for Shelf<K> {
 }
 
 impl<K: Keeper> Shelf<K> {
-    /// The ledger of a keeper.
+    /// Creates a ledger on a backend.
     pub fn new(keeper: K, clock: Arc<dyn Clock>, random: Box<dyn Random>) -> Self {
         Self { keeper, clock, random, changes: Arc::default() }
     }
 
-    /// Who waits for changes of these books.
+    /// The notifier for workers that wait on this ledger.
     pub fn changes(&self) -> &Arc<Changes> {
         &self.changes
     }
 
-    /// The book of a namespace, if there is one. A name that differs from another only by case is refused.
+    /// Loads a namespace, if it exists. Rejects a name that differs from an existing one only by case.
     fn find(&mut self, namespace: &Namespace) -> Result<Option<Book>> {
         if let Some(contents) = self.keeper.load(namespace)? {
             return Ok(Some(Book::open(contents, self.keeper.common()?)));
@@ -131,7 +131,7 @@ impl<K: Keeper> Shelf<K> {
         Ok((Book::open(Contents::new(queue), self.keeper.common()?), true))
     }
 
-    /// The book that the job is in.
+    /// Loads the namespace that contains the job.
     fn locate(&mut self, id: &JobId) -> Result<Book> {
         let mut namespaces = self.keeper.namespaces()?;
         // An id begins with the name of the queue that it was made for.
@@ -144,14 +144,14 @@ impl<K: Keeper> Shelf<K> {
             match self.find(&namespace) {
                 Ok(Some(book)) if book.job(id).is_some() => return Ok(book),
                 Ok(book) => book.into_iter().for_each(|book| self.keeper.put_back(book.into_contents())),
-                // It may be in there; or in another one, which goes on.
+                // The job may be in the unreadable namespace, but keep searching the others.
                 Err(fault) => unreadable = unreadable.or(Some(fault)),
             }
         }
         Err(unreadable.unwrap_or_else(|| Error::not_found("job", id.as_str())))
     }
 
-    /// Runs a verb; what it did to a book is kept if it succeeds, and only then.
+    /// Runs an operation and saves its changes only if it succeeds.
     fn run<T>(
         &mut self,
         mut book: Book,
@@ -162,7 +162,7 @@ impl<K: Keeper> Shelf<K> {
         before.openness.check(self.keeper.place())?;
         let answer = verb(&mut Rules::new(&mut book, self.clock.now(), self.random.as_mut()))?;
         if *book.common() != before {
-            // First: a number that was given and not used is no harm, one that is given twice is.
+            // Save the counter first: skipping a number is harmless, but reusing one is not.
             self.keeper.save_common(book.common())?;
         }
         let namespace = book.contents().queue.namespace.clone();
@@ -173,7 +173,7 @@ impl<K: Keeper> Shelf<K> {
             if is_woken {
                 self.changes.note(&namespace);
             }
-            // What was done to the jobs is done, whether it could be counted or not.
+            // The jobs are already saved, so a failure to save statistics must not fail the call.
             let _ = self.keep_vitals(&namespace, vitals);
         } else {
             self.keeper.put_back(book.into_contents());
@@ -194,7 +194,7 @@ impl<K: Keeper> Shelf<K> {
         }
     }
 
-    /// The book of a namespace with what is kept of its workers and minutes.
+    /// Loads a namespace with its workers and throughput buckets.
     fn vital_book(&mut self, namespace: &Namespace) -> Result<Book> {
         let mut book = self.book(namespace)?;
         book.lend_vitals(self.keeper.vitals(namespace)?);
@@ -311,7 +311,7 @@ impl<K: Keeper> Shelf<K> {
         Ok(Found { namespace, job })
     }
 
-    /// Runs a verb that changes nothing.
+    /// Runs an operation that changes nothing.
     fn look<T>(&mut self, mut book: Book, verb: impl FnOnce(&mut Rules<'_, Book>) -> Result<T>) -> Result<T> {
         let answer = verb(&mut Rules::new(&mut book, self.clock.now(), self.random.as_mut()))?;
         self.keeper.put_back(book.into_contents());
@@ -357,7 +357,7 @@ impl<K: Keeper> Shelf<K> {
         let rank = |row: u64| if query.oldest_first { row } else { u64::MAX - row };
         page.jobs.sort_by_key(|found| rank(found.job.row));
         let limit = query.page_size();
-        // Jobs that share a number, in files that were put together by hand, are not torn apart.
+        // Manually merged files can repeat a row number. Keep such jobs on the same page.
         let last = page.jobs.get(limit - 1).map(|last| last.job.row);
         page.jobs.retain(|found| last.is_none_or(|last| rank(found.job.row) <= rank(last)));
         page.next = last;
@@ -407,7 +407,7 @@ impl<K: Keeper> Shelf<K> {
                 Err(fault) => overview.unreadable.push(fault),
             }
         }
-        // By path, as a database would sort it, upper and lower case alike.
+        // Sort by path, ignoring case, as the databases do.
         overview.queues.sort_by_key(|(queue, _)| queue.namespace.to_string().to_ascii_lowercase());
         Ok(overview)
     }

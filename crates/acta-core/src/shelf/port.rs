@@ -1,4 +1,4 @@
-//! Whole ledgers: copies, backups, and what is wrong.
+//! Copying, backing up and checking a whole ledger.
 
 use std::path::Path;
 
@@ -25,7 +25,7 @@ impl<K: Keeper> Shelf<K> {
         openness.check_arriving(self.keeper.place())?;
         let mut common: Common = parcel.common;
         common.openness = openness;
-        // Numbers first, as ever.
+        // Save the counter first: skipping a number is harmless, but reusing one is not.
         self.keeper.save_common(&common)?;
         match parcel.contents {
             Some(contents) if self.find(&contents.queue.namespace)?.is_none() => {

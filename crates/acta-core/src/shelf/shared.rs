@@ -1,4 +1,4 @@
-//! A shelf that many callers share is a store.
+//! Implements [`Store`] for backends that serialise access to whole namespaces.
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -20,21 +20,21 @@ use crate::store::{
     SettleAnswer, Store, Wave,
 };
 
-/// What a verb does to the books.
+/// The access that an operation needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// It reads them.
+    /// Read-only access.
     Look,
-    /// It may change them: nobody else may meanwhile.
+    /// Exclusive write access.
     Change,
 }
 
-/// Lets many callers use one shelf, one after the other. Whatever does is a [`Store`].
+/// Serialises concurrent callers' access to a backend. Every implementor is a [`Store`].
 pub trait Shared: Send + Sync {
-    /// What keeps the books.
+    /// The storage backend.
     type Keeper: Keeper + 'static;
 
-    /// Runs one verb.
+    /// Runs one operation.
     fn run<T: Send + 'static>(
         &self,
         access: Access,

@@ -9,49 +9,49 @@ use crate::name::{Label, Name, Namespace};
 use crate::policy::Span;
 use crate::state::State;
 
-/// Who takes how many of what.
+/// A request to claim jobs.
 #[derive(Clone, Debug)]
 pub struct Claim {
-    /// Where from.
+    /// The namespace.
     pub namespace: Namespace,
-    /// Who.
+    /// The claimant's name.
     pub robot: Label,
-    /// At most how many, 1 to 10,000.
+    /// The maximum number of jobs, 1 to 10,000.
     pub count: usize,
-    /// For how long, where the claim says it.
+    /// The lease duration, overriding the defaults.
     pub lease: Option<Span>,
     /// Only jobs of these definitions.
     pub names: Option<Vec<Name>>,
-    /// Only if this job is the first candidate.
+    /// Claim only if this job is next in order.
     pub expect: Option<JobId>,
-    /// Work out why there is nothing, if there is nothing.
+    /// Whether to compute the reason when no job is claimable.
     pub why: bool,
-    /// Tell what was looked at.
+    /// Whether to return a [`Trace`].
     pub trace: bool,
 }
 
 impl Claim {
-    /// A claim of one job, of any name, under the lease that job or queue says.
+    /// A claim for one job of any name, with the default lease.
     pub fn one(namespace: Namespace, robot: Label) -> Self {
         Self { namespace, robot, count: 1, lease: None, names: None, expect: None, why: false, trace: false }
     }
 }
 
-/// The answer to a claim.
+/// The result of a claim.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClaimAnswer {
-    /// What came of it.
+    /// The claimed jobs, or the reason there are none.
     pub outcome: ClaimOutcome,
-    /// The rows it looked at, if that was asked for.
+    /// The jobs considered, if a trace was requested.
     pub trace: Option<Trace>,
 }
 
-/// What came of a claim.
+/// The claimed jobs, or the reason there are none.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ClaimOutcome {
-    /// These jobs are held now, each under its fence.
+    /// The claimed jobs, each with its new fence.
     Claimed(Vec<Job>),
-    /// There is no candidate; the reason, if it was asked for.
+    /// No job is claimable. Includes the reason if it was requested.
     Nothing(Option<Nothing>),
     /// The first candidate is not the expected job. Nothing was claimed.
     Mismatch {
@@ -62,45 +62,45 @@ pub enum ClaimOutcome {
     },
 }
 
-/// Why there is no candidate.
+/// The explanation of an empty claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Nothing {
-    /// The first reason that holds.
+    /// The first reason that applies.
     pub why: Why,
-    /// When that was, by the ledger's clock.
+    /// The time of the claim, by the ledger's clock.
     #[serde(skip)]
     pub at: Timestamp,
-    /// The earliest instant at which that may change by itself.
+    /// The earliest time at which that may change by itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_at: Option<Timestamp>,
 }
 
-/// The reasons, in their precedence.
+/// The reasons for an empty claim, in order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Why {
-    /// Nobody has put anything there.
+    /// The namespace does not exist.
     NoSuchQueue,
     /// The namespace is paused.
     QueuePaused,
     /// No live job.
     Empty,
-    /// All that could come is of other definitions.
+    /// All eligible jobs belong to other definitions.
     OtherNames,
-    /// A robot has it; `next_at` is the end of a lease, unless something comes earlier.
+    /// Eligible jobs are already claimed. `next_at` is a lease expiry, unless a job is due earlier.
     Leased,
-    /// It waits for an instant.
+    /// Jobs are scheduled for later.
     Deferred,
-    /// It is paused, or waits for a signal.
+    /// Jobs are paused or waiting for a signal.
     Held,
 }
 
-/// What a claim looked at.
+/// The jobs that a claim considered.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Trace {
-    /// Due jobs, and the state that they were brought into.
+    /// Due jobs and their new states.
     pub brought_in: Vec<(JobId, State)>,
     /// The jobs taken, in order.
     pub taken: Vec<JobId>,
@@ -110,11 +110,11 @@ pub struct Trace {
     pub blocked: u64,
 }
 
-/// Why a claim left a job alone.
+/// Why a claim skipped a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LeftOut {
-    /// A candidate, behind those taken.
+    /// Claimable, but behind the claimed jobs.
     LaterInOrder,
     /// Of a definition that the claim does not run.
     OtherName,
@@ -122,14 +122,14 @@ pub enum LeftOut {
     Paused,
     /// Held under a lease.
     Leased,
-    /// Its instant is still to come.
+    /// Scheduled for later.
     Deferred,
     /// It waits for a signal.
     Waiting,
 }
 
 impl ClaimAnswer {
-    /// The answer of a queue that is not there.
+    /// The result for a queue that does not exist.
     pub fn no_such_queue(claim: &Claim) -> Self {
         let outcome = match &claim.expect {
             Some(expected) => ClaimOutcome::Mismatch { expected: expected.clone(), found: None },

@@ -1,4 +1,4 @@
-//! What an outbox hands over.
+//! Deliveries from an outbox.
 
 use super::NewJob;
 use crate::id::JobId;
@@ -7,30 +7,29 @@ use crate::state::State;
 
 /// Jobs that come from an outbox, each under the key of its delivery.
 ///
-/// A job that brings no [`Dedup`](super::Dedup) of its own has the key of its delivery as that: it holds as long as the job is there, and
-/// as long as a tombstone lives beyond. Where a job has a key of its own, that of its delivery is kept beside it for as long as a
-/// tombstone lives.
+/// A job without its own [`Dedup`](super::Dedup) uses the delivery key, which stays reserved until the job's tombstone
+/// expires. For a job with its own key, the delivery key is stored separately for the lifetime of a tombstone.
 #[derive(Clone, Debug)]
 pub struct Deliver {
-    /// Where to.
+    /// The namespace.
     pub namespace: Namespace,
-    /// What is to be done.
+    /// The deliveries to accept or close.
     pub deliveries: Deliveries,
 }
 
-/// What is to be done with deliveries, all or none; one answer each, in order.
+/// An atomic batch of deliveries. Each gets one result, in order.
 #[derive(Clone, Debug)]
 pub enum Deliveries {
-    /// Add these jobs, but for those whose delivery has arrived before, or is closed.
+    /// Adds these jobs, skipping deliveries that were already accepted or closed.
     Arrive(Vec<(Label, NewJob)>),
-    /// Let none of these arrive any more; what has arrived is told.
+    /// Blocks future deliveries with these keys, and reports those already accepted.
     Close(Vec<Label>),
 }
 
-/// What became of a delivery.
+/// The result of a delivery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Delivered {
-    /// It has arrived just now.
+    /// Accepted by this call.
     Now {
         /// Its job, or the one that holds the job's deduplication key.
         id: JobId,
@@ -39,8 +38,8 @@ pub enum Delivered {
         /// The state of that job.
         state: State,
     },
-    /// It had arrived before, as this job.
+    /// Accepted earlier, as this job.
     Before(JobId),
-    /// It may not arrive.
+    /// Closed, so it can no longer be accepted.
     Closed,
 }

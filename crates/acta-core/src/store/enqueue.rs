@@ -11,24 +11,24 @@ use crate::traceparent::Traceparent;
 /// Jobs to add.
 #[derive(Clone, Debug)]
 pub struct Enqueue {
-    /// Where to.
+    /// The namespace.
     pub namespace: Namespace,
-    /// What; at most 250,000 a call.
+    /// The jobs, at most 250,000 per call.
     pub jobs: Vec<NewJob>,
 }
 
-/// A job to add. What is left open comes from its definition, then its queue, then its family.
+/// A job to add. Unset options default from its definition, then its queue, then the kind of queue.
 #[derive(Clone, Debug)]
 pub struct NewJob {
     /// The job definition.
     pub name: Option<Name>,
-    /// What to work on.
+    /// The job's input.
     pub payload: Json,
-    /// An ordered line to stand in.
+    /// The lane, whose jobs run one at a time in order.
     pub lane: Option<Label>,
     /// 0 to 100, higher first; plain namespaces only.
     pub priority: Option<u8>,
-    /// No candidate before.
+    /// The earliest time at which the job can be claimed.
     pub run_at: Option<Timestamp>,
     /// Failed if not claimed by then.
     pub expires_at: Option<Timestamp>,
@@ -38,9 +38,9 @@ pub struct NewJob {
     pub key: Option<Label>,
     /// At most one job of this key.
     pub dedup: Option<Dedup>,
-    /// How many claims may count.
+    /// The maximum number of attempts.
     pub max_attempts: Option<u32>,
-    /// Whether a failure may go back to the queue.
+    /// Whether a failed job may be retried.
     pub retryable: Option<bool>,
     /// The delay between attempts.
     pub backoff: Option<Backoff>,
@@ -49,7 +49,7 @@ pub struct NewJob {
 }
 
 impl NewJob {
-    /// A job with this payload and all else open.
+    /// A job with this payload and no options set.
     pub fn new(payload: Json) -> Self {
         Self {
             name: None,
@@ -78,7 +78,7 @@ pub struct Dedup {
     pub while_live: bool,
 }
 
-/// What became of a job to add.
+/// The result of enqueuing a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Enqueued {
     /// Its id, or the id of the job that holds its key.
@@ -87,6 +87,6 @@ pub struct Enqueued {
     pub created: bool,
     /// The state of that job.
     pub state: State,
-    /// Whether the holder of the key has another payload.
+    /// Whether the existing job with this key has a different payload.
     pub payload_differs: bool,
 }

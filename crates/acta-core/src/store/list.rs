@@ -1,4 +1,4 @@
-//! Looking at jobs.
+//! Listing jobs, lanes and queues.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::rows::{Queue, Tallies};
 use crate::state::State;
 use crate::vitals::Activity;
 
-/// A job and where it is.
+/// A job and its namespace.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Found {
     /// Its namespace.
@@ -25,7 +25,7 @@ pub struct Found {
 pub struct JobFilter {
     /// In this namespace.
     pub namespace: Option<Namespace>,
-    /// With this status: a family's word or a state.
+    /// With this status: a state name, or a status name of the kind of queue.
     pub status: Option<String>,
     /// In this lane.
     pub lane: Option<Label>,
@@ -33,9 +33,9 @@ pub struct JobFilter {
     pub key: Option<Label>,
     /// Enqueued at or after.
     pub since: Option<Timestamp>,
-    /// From after this row on, as [`Page::next`] says.
+    /// The pagination cursor, from [`Page::next`].
     pub after_row: Option<u64>,
-    /// At most so many.
+    /// The maximum number of results.
     pub limit: usize,
 }
 
@@ -47,7 +47,7 @@ impl JobFilter {
             .is_none_or(|word| word == state.word() || word == namespace.family().word(state, business))
     }
 
-    /// All words that [`JobFilter::status`] may be.
+    /// The valid values of [`JobFilter::status`].
     pub fn status_words() -> Vec<&'static str> {
         let mut words: Vec<&str> = Vec::new();
         for family in [Family::JobQueue, Family::TransactionQueue, Family::Plain] {
@@ -63,7 +63,7 @@ impl JobFilter {
         words
     }
 
-    /// The states that a word may stand for, in one family or another.
+    /// The states that a status name can mean in any kind of queue.
     pub fn states_of(word: &str) -> Vec<State> {
         let families = [Family::JobQueue, Family::TransactionQueue, Family::Plain];
         let means = |state: State| {
@@ -74,7 +74,7 @@ impl JobFilter {
         State::ALL.into_iter().filter(|state| means(*state)).collect()
     }
 
-    /// Refuses a word that no job can have.
+    /// Rejects an unknown status.
     pub fn check(&self) -> Result<()> {
         match self.status.as_deref() {
             Some(word) if !Self::status_words().contains(&word) => {
@@ -93,20 +93,20 @@ pub struct Page {
     pub jobs: Vec<Found>,
     /// Where the next page begins, if there may be one.
     pub next: Option<u64>,
-    /// Namespaces that can't be read, and why; the jobs of the others are here all the same.
+    /// Errors for unreadable namespaces. Jobs from the others are still listed.
     pub unreadable: Vec<Error>,
 }
 
 /// Which lanes of a namespace to list, by name.
 #[derive(Clone, Debug)]
 pub struct LaneFilter {
-    /// Where.
+    /// The namespace.
     pub namespace: Namespace,
-    /// This one only.
+    /// Only this lane.
     pub name: Option<Label>,
-    /// From after this name on.
+    /// Start after this name.
     pub after: Option<Label>,
-    /// At most so many.
+    /// The maximum number of results.
     pub limit: usize,
 }
 
@@ -117,12 +117,12 @@ impl LaneFilter {
     }
 }
 
-/// What to tell of which namespaces.
+/// Selects the namespaces and details of an overview.
 #[derive(Clone, Debug, Default)]
 pub struct QueueFilter {
-    /// Of this one only.
+    /// Only this namespace.
     pub namespace: Option<Namespace>,
-    /// What goes on there, too: the workers, and so many of the last minutes, at most those of a day.
+    /// Include workers and this many minutes of throughput, up to one day.
     pub activity: Option<usize>,
 }
 
@@ -132,7 +132,7 @@ impl QueueFilter {
         Self { namespace: Some(namespace), activity: Some(60) }
     }
 
-    /// Whether it is about this namespace.
+    /// Whether the filter matches this namespace.
     pub fn takes(&self, namespace: &Namespace) -> bool {
         self.namespace.as_ref().is_none_or(|wanted| wanted == namespace)
     }
@@ -143,9 +143,9 @@ impl QueueFilter {
 pub struct Overview {
     /// Each with its counts, by path.
     pub queues: Vec<(Queue, Tallies)>,
-    /// Who paused those that are paused.
+    /// The pause details of paused namespaces.
     pub pauses: BTreeMap<Namespace, Pause>,
-    /// What goes on in them, where that was asked for.
+    /// Workers and throughput, if requested.
     pub activity: BTreeMap<Namespace, Activity>,
     /// Namespaces that can't be read, and why.
     pub unreadable: Vec<Error>,

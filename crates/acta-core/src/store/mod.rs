@@ -1,4 +1,4 @@
-//! The seam: what every ledger offers, whatever it is kept in.
+//! The interface that every store implements.
 
 mod claim;
 mod deliver;
@@ -37,70 +37,69 @@ pub use record::Record;
 pub use report::{Beat, Heartbeats, News, Report};
 pub use settle::{Claimant, Failure, Outcome, SettleAnswer, Settlement, Wave};
 
-/// A durable ledger. Each verb is one atomic operation: it has happened, durably, when it answers, or not at all.
+/// A durable ledger. Each operation is atomic, and durable once it returns successfully.
 #[async_trait]
 pub trait Store: Send + Sync {
-    /// Adds jobs, all or none; one answer a job, in order. The first use of a namespace makes it.
+    /// Adds jobs atomically, creating the namespace if needed. Returns one result per job, in order.
     async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>>;
-    /// Takes what comes from an outbox, each delivery once; or closes deliveries. One answer each, in order.
+    /// Accepts outbox deliveries, each at most once, or closes them. Returns one result each, in order.
     async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>>;
-    /// Takes up to `count` jobs.
+    /// Claims up to `count` jobs.
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer>;
-    /// Settles a wave: each settlement is judged by its own fence, one answer each, in order.
+    /// Settles a batch, checking each settlement's fence separately. Returns one result each, in order.
     async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>>;
     /// Settles a wave and claims, in one commit.
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)>;
-    /// Extends leases; one answer each, in order. Tells that a worker is there, or has ended.
+    /// Extends leases, and registers or deregisters the worker. Returns one result per lease, in order.
     async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>>;
-    /// Start, progress and steps of a held job.
+    /// Records the start, progress or a step result of a claimed job.
     async fn report(&self, report: Report) -> Result<()>;
-    /// An operator's act on jobs; one answer each, in order.
+    /// Applies an operator action to each job. Returns one result per job, in order.
     async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>>;
     /// Pauses or resumes a namespace or a lane.
     async fn hold(&self, hold: Hold) -> Result<()>;
-    /// Brings in what is due, as a claim would, without claiming; how many jobs changed.
+    /// Processes due jobs and expired leases without claiming. Returns the number of jobs changed.
     async fn recover(&self, namespace: Namespace) -> Result<usize>;
-    /// Removes ended jobs after their retention and expired tombstones; how many jobs and keys went, at most
-    /// `limit` of each. Minutes and workers of more than a day ago go, too.
+    /// Deletes up to `limit` finished jobs past their retention and up to `limit` expired tombstones, and returns both
+    /// counts. Also prunes throughput buckets and workers older than a day.
     async fn prune(&self, namespace: Namespace, limit: usize) -> Result<(usize, usize)>;
-    /// Registers a job definition, or what a queue says about its jobs.
+    /// Registers a job definition or a queue's job defaults.
     async fn define(&self, define: Define) -> Result<()>;
-    /// Waits until a claim in the namespace may find something that it did not find before.
+    /// Waits until a job in the namespace may have become claimable.
     ///
-    /// With `None` it answers at once: with a number that stands for how things are now. With such a number it answers
-    /// once another one stands for them. The numbers of one store mean nothing to another, and have no order. It may
-    /// answer early, and what time alone brings about it does not tell; where changes can't be noticed it may answer late:
-    /// whoever waits looks by itself now and then.
+    /// With `None`, returns the current change token immediately. With a token, returns once the current one differs.
+    /// Tokens are unordered and specific to one store. The call may return spuriously, does not report jobs that become
+    /// due with time, and may return late if the store cannot detect changes, so callers must also poll.
     async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64>;
 
-    /// One job.
+    /// Loads a job.
     async fn job(&self, id: JobId) -> Result<Found>;
-    /// The job that holds a deduplication key, if its row is still there.
+    /// The job that owns a deduplication key, unless it has been pruned.
     async fn key_holder(&self, namespace: Namespace, key: Label) -> Result<Option<JobId>>;
     /// Jobs, newest first, a page at a time.
     async fn jobs(&self, filter: JobFilter) -> Result<Page>;
-    /// The record of a job, oldest first.
+    /// A job's history, oldest first.
     async fn history(&self, id: JobId) -> Result<Vec<Entry>>;
-    /// The kept results of a job's steps and waits.
+    /// The saved results of a job's steps and waits.
     async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>>;
-    /// Why a job is where it is, and what will move it.
+    /// Explains a job's state and what will change it.
     async fn explain(&self, id: JobId) -> Result<Explanation>;
     /// The lanes of a namespace that have live members or are paused, by name.
     async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>>;
-    /// Namespaces with their counts, and with what goes on in them.
+    /// Namespaces with their job counts and activity.
     async fn queues(&self, filter: QueueFilter) -> Result<Overview>;
 
-    /// A namespace with all that is kept of it, or only what all namespaces have in common.
+    /// Exports a namespace, or only the ledger-wide data if none is given.
     async fn export(&self, namespace: Option<Namespace>) -> Result<Parcel>;
-    /// Takes in a part of a copy, wholly or not at all; one that is there already stays as it is.
+    /// Imports one part of a copy atomically. A part that already exists is left unchanged.
     async fn import(&self, parcel: Parcel) -> Result<()>;
-    /// Takes a step of a copy.
+    /// Moves the ledger to another phase of a copy.
     async fn mark(&self, mark: Mark) -> Result<()>;
-    /// Writes a copy of the whole ledger as it is now to `path`, where nothing may be yet, while others work with it.
+    /// Writes a snapshot of the ledger to `path`, which must not exist. The ledger can stay in use.
     async fn backup(&self, path: PathBuf) -> Result<()>;
-    /// What is wrong with the substrate itself.
+    /// Checks the underlying storage for problems.
     async fn examine(&self) -> Result<Vec<Finding>>;
-    /// Whether calls that are made at the same time go on at the same time, rather than one after the other.
+    /// Whether concurrent calls run in parallel rather than one at a time.
     fn is_parallel(&self) -> bool;
 
     /// Like [`Store::jobs`], with more conditions.

@@ -1,4 +1,4 @@
-//! Operators' acts, pauses, definitions.
+//! Operator actions, pauses and definitions.
 
 use serde::Serialize;
 
@@ -10,89 +10,89 @@ use crate::name::{Label, Name, Namespace};
 use crate::policy::{Definition, MOST_PRIORITY, QueueSettings, check_budget, check_lease};
 use crate::state::State;
 
-/// An operator's act on jobs of one namespace.
+/// An operator action on jobs of one namespace.
 #[derive(Clone, Debug)]
 pub struct Operation {
-    /// Where.
+    /// The namespace.
     pub namespace: Namespace,
-    /// Which.
+    /// The jobs.
     pub ids: Vec<JobId>,
-    /// What.
+    /// The action to apply.
     pub action: Action,
-    /// Who.
+    /// The actor to record in the history.
     pub actor: Option<Label>,
-    /// Why.
+    /// The reason to record in the history.
     pub reason: Option<String>,
 }
 
-/// What operators do to jobs.
+/// An operator action on a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// End it: at once where nobody works on it, else by asking its holder; `force` does not ask.
+    /// Cancels an unclaimed job immediately. For a claimed job, asks its holder to stop, unless `force` is set.
     Cancel {
-        /// At once, fencing the holder off.
+        /// Cancel immediately and revoke the holder's lease.
         force: bool,
     },
-    /// End it, if it is the head of its lane.
+    /// Ends the job if it is the head of its lane.
     Skip,
-    /// Hold it.
+    /// Pauses the job.
     Pause,
-    /// Let it go on.
+    /// Resumes the job.
     Resume,
-    /// Another priority.
+    /// Changes the priority.
     Reprioritise(u8),
-    /// Another `runAt`; its place stays.
+    /// Changes `runAt`, keeping the job's position.
     Postpone(Timestamp),
-    /// From the beginning, at the end of the order.
+    /// Restarts the job at the back of the queue.
     Restart,
-    /// Tell it something; kept until it waits for it.
+    /// Sends a signal, which is stored until the job waits for it.
     Signal {
         /// The signal's name.
         name: Name,
-        /// What comes with it.
+        /// The signal's payload.
         payload: Json,
     },
 }
 
-/// What an act came to.
+/// The result of an operator action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Operated {
     /// The job's state after it.
     pub state: State,
-    /// Whether anything changed; an act repeated changes nothing.
+    /// Whether anything changed. Repeating an action changes nothing.
     pub changed: bool,
     /// The holder was asked to stop and has not answered yet.
     pub cancel_requested: bool,
 }
 
-/// A pause, or its end.
+/// A request to pause or resume.
 #[derive(Clone, Debug)]
 pub struct Hold {
-    /// Where.
+    /// The namespace.
     pub namespace: Namespace,
     /// Which lane; the whole namespace otherwise.
     pub lane: Option<Label>,
     /// Pause, or resume.
     pub paused: bool,
-    /// Who.
+    /// The actor to record in the history.
     pub actor: Option<Label>,
-    /// Why.
+    /// The reason to record in the history.
     pub reason: Option<String>,
 }
 
-/// Something to register.
+/// A definition or queue settings to register.
 #[derive(Clone, Debug)]
 pub enum Define {
     /// A job definition; replaces the one of its name.
     Job(Definition),
-    /// What a queue says about its jobs; replaces what it said.
+    /// Replaces a queue's job defaults.
     Queue(Namespace, QueueSettings),
 }
 
 impl Define {
-    /// Refuses what no job of it could be run with.
+    /// Rejects invalid settings.
     pub fn check(&self) -> Result<()> {
         let (lease, max_attempts, priority) = match self {
             Self::Job(definition) => (definition.lease, definition.max_attempts, definition.priority),

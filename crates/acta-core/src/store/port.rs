@@ -1,4 +1,4 @@
-//! A whole ledger on its way: copies, backups, and what is wrong with it.
+//! Copying, backing up and checking a whole ledger.
 
 use std::fmt;
 
@@ -11,74 +11,74 @@ use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::id::JobId;
 
-/// A part of a ledger, to be carried to another.
+/// An exported part of a ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parcel {
-    /// What all namespaces have in common.
+    /// The ledger-wide data shared by all namespaces.
     pub common: Common,
-    /// One namespace; none where only what they have in common is carried.
+    /// One namespace, or `None` if only ledger-wide data was exported.
     pub contents: Option<Contents>,
 }
 
-/// Whether a ledger takes writes.
+/// Whether a ledger accepts writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "camelCase")]
 pub enum Openness {
-    /// It does.
+    /// Writable.
     #[default]
     Open,
-    /// It was copied: its jobs are elsewhere now.
+    /// Read-only, because it was copied to another ledger.
     Moved {
-        /// Where they are.
+        /// The target's address.
         to: String,
     },
-    /// It is being copied into, and not whole yet.
+    /// The target of an unfinished copy.
     Arriving {
-        /// Where its jobs come from.
+        /// The source's address.
         from: String,
     },
-    /// It does, and is a whole copy.
+    /// Writable, and the target of a finished copy.
     Arrived {
-        /// Where its jobs came from.
+        /// The source's address.
         from: String,
     },
 }
 
-/// A step of a copy.
+/// A phase change in a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mark {
-    /// The ledger is about to be copied away.
+    /// The ledger becomes the source of a copy.
     Leaving {
-        /// Where to.
+        /// The target's address.
         to: String,
     },
-    /// The ledger is about to be copied into.
+    /// The ledger becomes the target of a copy.
     Arriving {
-        /// Where from.
+        /// The source's address.
         from: String,
     },
-    /// It has all that was to come.
+    /// The target has received all data.
     Arrived,
-    /// Nothing will come after all: it is open if it is still empty.
+    /// The copy was called off. The target becomes writable if it is still empty.
     Withdrawn,
-    /// The copy to there is given up: the ledger takes writes again.
+    /// The copy was abandoned, and the source becomes writable again.
     Staying {
-        /// Where it was to go.
+        /// The target's address.
         to: String,
     },
 }
 
-/// What a step of a copy has to know of the ledger.
+/// The facts about a ledger that a phase change depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Evidence {
-    /// It holds something.
+    /// Whether the ledger contains data.
     pub is_used: bool,
-    /// A job in somebody's hands, and until when.
+    /// A leased job and its lease expiry.
     pub held: Option<(JobId, Timestamp)>,
 }
 
 impl Openness {
-    /// Refuses a write where there is to be none; `place` is the ledger.
+    /// Fails unless the ledger is writable. `place` names the ledger in the error.
     pub fn check(&self, place: impl fmt::Display) -> Result<()> {
         let why = match self {
             Self::Open | Self::Arrived { .. } => return Ok(()),
@@ -90,8 +90,7 @@ impl Openness {
         Err(Error::Closed { place: place.to_string(), why })
     }
 
-    /// What a step of a copy makes of it. A step that was taken is taken again without harm, so that an interrupted copy is
-    /// resumed by doing it again.
+    /// The mode after a phase change. Changes are idempotent, so running an interrupted copy again resumes it.
     pub fn after(&self, mark: &Mark, evidence: &Evidence, place: impl fmt::Display) -> Result<Self> {
         let refuse = |why: String| Err(Error::Closed { place: place.to_string(), why });
         match (self, mark) {
@@ -121,7 +120,7 @@ impl Openness {
         }
     }
 
-    /// Refuses a part of a copy where none is expected.
+    /// Fails unless the ledger is the target of an unfinished copy.
     pub fn check_arriving(&self, place: impl fmt::Display) -> Result<()> {
         match self {
             Self::Arriving { .. } => Ok(()),
@@ -151,7 +150,7 @@ impl Finding {
     }
 }
 
-/// Refuses what a copy would refuse of its source, and what a target could not take, without changing anything.
+/// Checks, without changing anything, that the source can be copied and that a target could accept its data.
 pub async fn may_leave(from: &dyn Store, now: Timestamp) -> Result<()> {
     let overview = from.queues(QueueFilter::default()).await?;
     if let Some(fault) = overview.unreadable.first() {
@@ -175,10 +174,9 @@ pub async fn may_leave(from: &dyn Store, now: Timestamp) -> Result<()> {
     Ok(())
 }
 
-/// Copies all of a ledger into an empty one; how many namespaces and jobs. `names` are the two ledgers' addresses.
+/// Copies a ledger into an empty one and returns the numbers of namespaces and jobs. `names` are the two addresses.
 ///
-/// The source takes no more writes from then on. Done again after an interruption, it goes on where it was; done again
-/// after that, it changes nothing.
+/// The source becomes read-only. Calling this again resumes an interrupted copy, and does nothing after a finished one.
 pub async fn copy(from: &dyn Store, to: &dyn Store, names: (&str, &str), now: Timestamp) -> Result<(usize, usize)> {
     let (source, target) = (openness(from).await?, openness(to).await?);
     let has_left = source == Openness::Moved { to: names.1.to_owned() };
@@ -216,9 +214,9 @@ pub async fn copy(from: &dyn Store, to: &dyn Store, names: (&str, &str), now: Ti
     Ok((overview.queues.len(), usize::try_from(jobs).unwrap_or(usize::MAX)))
 }
 
-/// Gives an unfinished copy up: the source takes writes again. The target, where there is one, is to be thrown away.
+/// Abandons an unfinished copy and makes the source writable again. The target, if any, should be discarded.
 ///
-/// Only a target that is not whole lets it: from any other the jobs may be handed out, or have gone on from there.
+/// Fails if the target is complete, because its jobs may already have been claimed or copied elsewhere.
 pub async fn give_up_copy(from: &dyn Store, to: Option<&dyn Store>, names: (&str, &str)) -> Result<()> {
     if let Some(to) = to {
         let is_unfinished = match openness(to).await? {

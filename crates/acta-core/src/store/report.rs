@@ -1,4 +1,4 @@
-//! What a holder says while it works.
+//! Heartbeats and progress reports for claimed jobs.
 
 use serde::Serialize;
 
@@ -10,51 +10,51 @@ use crate::name::Namespace;
 use crate::policy::Span;
 use crate::vitals::Presence;
 
-/// Leases to extend, of one namespace, and the worker that holds them: it may show itself though it holds none.
+/// Leases to extend in one namespace. A worker without leases can send this to stay registered.
 #[derive(Clone, Debug)]
 pub struct Heartbeats {
-    /// Where.
+    /// The namespace.
     pub namespace: Namespace,
-    /// Which.
+    /// The jobs and their claimants.
     pub beats: Vec<(JobId, Claimant)>,
-    /// By how much from now on; never shortens. Otherwise what job or queue says.
+    /// The new lease, counted from now; defaults to the job's or queue's. A lease is never shortened.
     pub lease: Option<Span>,
-    /// The worker that they are from, where it shows itself.
+    /// The worker to register or deregister.
     pub worker: Option<Presence>,
 }
 
-/// The answer to a heartbeat.
+/// The result of a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Beat {
-    /// Until when the job is held now.
+    /// The new lease expiry.
     pub lease_expires_at: Timestamp,
-    /// Somebody wants it stopped: stop, and settle.
+    /// Whether cancellation was requested. If so, the holder should stop and settle.
     pub cancel_requested: bool,
 }
 
-/// Something that a holder says about its job.
+/// A holder's report on its job.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// Where.
+    /// The namespace.
     pub namespace: Namespace,
-    /// Which.
+    /// The job.
     pub id: JobId,
-    /// Who.
+    /// The proof of the claim.
     pub claimant: Claimant,
-    /// What.
+    /// The update.
     pub news: News,
 }
 
-/// What a holder says.
+/// An update on a claimed job.
 #[derive(Clone, Debug)]
 pub enum News {
-    /// It started.
+    /// Work has started.
     Started,
-    /// How far it is; at most 4 KiB.
+    /// A progress message of at most 4 KiB.
     Progress(String),
-    /// A step's result, kept once: the first result of a name stays.
+    /// A step's result. The first result saved under a name wins.
     Step {
         /// Its name, unique in the job.
         name: String,

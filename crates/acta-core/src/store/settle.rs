@@ -1,4 +1,4 @@
-//! Ending claims.
+//! Settling claimed jobs.
 
 use serde::Serialize;
 
@@ -11,7 +11,7 @@ use crate::name::{Label, Name, Namespace};
 use crate::policy::Span;
 use crate::state::State;
 
-/// What a caller shows to act on a held job: the fence of its claim, its name, or both.
+/// Proof of a claim: its fence, the robot's name, or both.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claimant {
     /// The fence that the claim handed out.
@@ -26,7 +26,7 @@ impl Claimant {
         Self { fence: Some(fence), robot: None }
     }
 
-    /// Whoever claimed under this name.
+    /// The robot that claimed under this name.
     pub fn robot(robot: Label) -> Self {
         Self { fence: None, robot: Some(robot) }
     }
@@ -35,9 +35,9 @@ impl Claimant {
 /// Settlements of one namespace.
 #[derive(Clone, Debug)]
 pub struct Wave {
-    /// Where.
+    /// The namespace.
     pub namespace: Namespace,
-    /// What; at most 10,000 a call.
+    /// The settlements, at most 10,000 per call.
     pub settlements: Vec<Settlement>,
 }
 
@@ -46,7 +46,7 @@ pub struct Wave {
 pub struct Settlement {
     /// The job.
     pub id: JobId,
-    /// Who settles.
+    /// The proof of the claim.
     pub claimant: Claimant,
     /// How it ended.
     pub outcome: Outcome,
@@ -55,37 +55,37 @@ pub struct Settlement {
 /// How a claim ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Done, with a result.
+    /// The job succeeded, with an optional output.
     Succeeded(Option<Json>),
-    /// Not done.
+    /// The attempt failed.
     Failed(Failure),
-    /// A durable wait. Without a signal it is for `until` alone. Gives the attempt back.
+    /// A durable wait for a signal, a deadline or both. Does not use up an attempt.
     Wait {
         /// The deadline.
         until: Option<Timestamp>,
         /// The signal.
         signal: Option<Name>,
     },
-    /// Put off until an instant. Gives the attempt back.
+    /// Postpones the job. Does not use up an attempt.
     Snooze(Timestamp),
-    /// Given back unworked. Gives the attempt back.
+    /// Returns the job unprocessed. Does not use up an attempt.
     Release,
-    /// Ended on somebody's wish.
+    /// The job stopped because it was cancelled.
     Cancelled,
 }
 
-/// Why it was not done.
+/// The reason an attempt failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// Business or system.
     pub kind: FailureKind,
-    /// For people.
+    /// A human-readable message.
     pub message: String,
-    /// For programs.
+    /// A machine-readable code.
     pub code: Option<String>,
-    /// More, as JSON.
+    /// Additional data.
     pub details: Option<Json>,
-    /// Not again before this has passed; in place of the back-off.
+    /// The minimum delay before a retry, replacing the back-off.
     pub retry_after: Option<Span>,
 }
 
@@ -96,20 +96,20 @@ impl Failure {
     }
 }
 
-/// Where a settle led.
+/// The result of a settlement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SettleAnswer {
     /// The job's state after it.
     pub state: State,
-    /// When it is a candidate again, where the settle set it.
+    /// When the job becomes claimable again, if the settlement scheduled it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run_at: Option<Timestamp>,
 }
 
 impl Wave {
-    /// The answers of a queue that is not there.
+    /// The result for a queue that does not exist.
     pub fn no_such_queue(&self) -> Vec<Result<SettleAnswer>> {
         let missing = |settlement: &Settlement| Err(Error::not_found("job", settlement.id.as_str()));
         self.settlements.iter().map(missing).collect()

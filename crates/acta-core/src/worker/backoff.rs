@@ -1,9 +1,9 @@
-//! How long a worker waits before it repeats a call that was not done. It never gives up.
+//! Back-off for failed store calls. A worker retries indefinitely.
 
 use crate::policy::{Backoff, Span};
 use crate::random::Random;
 
-/// Calls that fail one after the other, and when the next may be made.
+/// Tracks consecutive failures and the time of the next retry.
 #[derive(Debug)]
 pub(super) struct Retry {
     policy: Backoff,
@@ -12,12 +12,12 @@ pub(super) struct Retry {
 }
 
 impl Retry {
-    /// For a substrate that is out of reach: soon at first, so that a restart is hardly noticed.
+    /// For an unreachable store. The first retries are quick, so that a restart causes little delay.
     pub(super) fn of_outage() -> Self {
         Self::doubling(100, 5_000)
     }
 
-    /// For what was refused and will be until somebody changes something.
+    /// For rejected calls, which keep failing until an operator intervenes.
     pub(super) fn of_refusal() -> Self {
         Self::doubling(5_000, 60_000)
     }
@@ -27,7 +27,7 @@ impl Retry {
         Self { policy, failures: 0, next_ms: 0 }
     }
 
-    /// A call was not done; in how many milliseconds the next may be made.
+    /// Records a failure and returns the retry delay in milliseconds.
     pub(super) fn failed(&mut self, now_ms: u64, random: &mut dyn Random) -> u64 {
         self.failures = self.failures.saturating_add(1);
         let delay_ms = self.policy.delay_ms(self.failures, random).unsigned_abs();
@@ -35,18 +35,18 @@ impl Retry {
         delay_ms
     }
 
-    /// A call was done; whether the one before was not.
+    /// Records a success and returns whether the previous call failed.
     pub(super) fn succeeded(&mut self) -> bool {
         self.next_ms = 0;
         std::mem::take(&mut self.failures) > 0
     }
 
-    /// Whether the last call was not done.
+    /// Whether the last call failed.
     pub(super) fn is_failing(&self) -> bool {
         self.failures > 0
     }
 
-    /// From when on the next call may be made.
+    /// The earliest time of the next call.
     pub(super) fn next_ms(&self) -> u64 {
         self.next_ms
     }

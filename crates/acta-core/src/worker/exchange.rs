@@ -1,4 +1,4 @@
-//! Settling and claiming: one call does both.
+//! Exchanges: store calls that settle finished jobs and claim new ones.
 
 use super::shutdown::Phase;
 use super::{Action, Exchanged, Note, Ticket, Worker};
@@ -6,7 +6,7 @@ use crate::error::{Error, Result};
 use crate::random::Random;
 use crate::store::Outcome;
 
-/// It looks no more often than this because of an instant that it was told: the ledger's clock may be behind ours.
+/// The minimum delay before polling for a due job, because the ledger's clock may lag behind ours.
 const LEAST_POLL_MS: u64 = 10;
 
 /// A result that waits to be settled.
@@ -14,11 +14,11 @@ const LEAST_POLL_MS: u64 = 10;
 pub(super) struct Pending {
     pub(super) ticket: Ticket,
     pub(super) outcome: Outcome,
-    /// When the job may be somebody else's: until then it is tried again.
+    /// The lease expiry. Settling is retried until then.
     pub(super) lapses_at_ms: u64,
 }
 
-/// An exchange under way.
+/// An exchange in flight.
 #[derive(Debug)]
 pub(super) struct Flight {
     settlements: Vec<Pending>,
@@ -27,12 +27,12 @@ pub(super) struct Flight {
 }
 
 impl Worker {
-    /// Keeps a result for the next exchange.
+    /// Queues a result for the next exchange.
     pub(super) fn owe(&mut self, ticket: Ticket, outcome: Outcome, lapses_at_ms: u64) {
         self.pending.push(Pending { ticket, outcome, lapses_at_ms });
     }
 
-    /// Begins exchanges as long as there is a reason for one.
+    /// Starts as many exchanges as are needed and allowed.
     pub(super) fn exchange(&mut self, now_ms: u64, random: &mut dyn Random) {
         while self.phase != Phase::Ended
             && self.flights.len() < self.most_flights()
@@ -41,17 +41,17 @@ impl Worker {
         {}
     }
 
-    /// How many may be under way: while calls fail it is one, so that there are moments without any, in which a shutdown may end.
+    /// The limit on concurrent exchanges. It is one while calls fail, which leaves gaps in which a shutdown can finish.
     fn most_flights(&self) -> usize {
         if self.outage.is_failing() { 1 } else { self.settings.flights }
     }
 
-    /// Whether there was a reason for one.
+    /// Starts an exchange if one is needed, and returns whether it did.
     fn begin_exchange(&mut self, now_ms: u64, random: &mut dyn Random) -> bool {
-        // Each has its share of the work, so that the ledger is busy with one while the jobs of another run.
+        // Split the slots between exchanges, so that the ledger processes one while another's jobs run.
         let share = self.settings.slots.div_ceil(self.settings.flights);
         let wanted = self.wanted(now_ms).min(share);
-        // Results take the claim along: it costs little in the same commit, and what they end may promote another.
+        // Always claim when settling: it is cheap in the same commit, and a finished job may unblock another.
         if self.pending.is_empty() && (wanted == 0 || !(self.is_hungry || now_ms >= self.poll_at_ms)) {
             return false;
         }
@@ -112,7 +112,7 @@ impl Worker {
             if self.phase == Phase::Working {
                 self.start(job, flight.began_ms);
             } else {
-                // Claimed by a call that was begun before the shutdown: nobody has begun to work on it.
+                // The claim was sent before the shutdown began, and the job has not started.
                 let held = super::Held::of(&job, flight.began_ms);
                 self.owe(Ticket::of(&job), Outcome::Release, held.lapses_at_ms());
             }
@@ -120,8 +120,8 @@ impl Worker {
     }
 
     fn take_not_done(&mut self, now_ms: u64, flight: Flight, fault: &Error, random: &mut dyn Random) {
-        // Refused is what was asked, not the ledger's health: with a claim it may have been the claim, and results
-        // are tried without it at once.
+        // The store is healthy but rejected the request. The claim may be the cause, so retry the results immediately
+        // without it.
         let is_of_the_claim = flight.wanted > 0 && !fault.is_unavailable();
         let retry = if is_of_the_claim { &mut self.refusal } else { &mut self.outage };
         let again_in_ms = retry.failed(now_ms, random);
@@ -153,7 +153,7 @@ impl Worker {
     }
 }
 
-/// About so long: a tenth more or less, so that peers do not come all at once.
+/// Adds ±10% jitter, so that workers do not call at the same time.
 fn spread_ms(base_ms: u64, random: &mut dyn Random) -> u64 {
     let tenth = base_ms / 10;
     base_ms - tenth + random.next_u64() % (2 * tenth + 1)

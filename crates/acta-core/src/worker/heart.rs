@@ -1,4 +1,4 @@
-//! Keeping leases: all of a worker's in one call, at a third of the shortest or more often.
+//! Heartbeats. One call extends all of a worker's leases, at least every third of the shortest lease.
 
 use super::backoff::Retry;
 use super::held::Held;
@@ -8,14 +8,14 @@ use crate::error::Result;
 use crate::random::Random;
 use crate::store::Beat;
 
-/// The heartbeat under way, and those that failed.
+/// The heartbeat in flight and its retry state.
 #[derive(Debug)]
 pub(super) struct Heart {
-    /// Whose leases are being extended, and since when.
+    /// The claims being extended, and when the call began.
     flight: Option<(Vec<Ticket>, u64)>,
     retry: Retry,
-    /// No job's lease has to be extended before. A bound that jobs lower as they start, and that is worked out anew when it
-    /// has come: a worker of a thousand slots does not look at all of them each time that one returns.
+    /// A lower bound on the next heartbeat time. Starting a job lowers it, and it is recomputed when reached, which
+    /// avoids scanning every slot whenever a handler returns.
     none_before_ms: u64,
 }
 
@@ -26,12 +26,12 @@ impl Default for Heart {
 }
 
 impl Worker {
-    /// Extends all leases, if the time for one has come.
+    /// Extends all leases if any is due.
     pub(super) fn beat(&mut self, now_ms: u64) {
         if self.heart_alarm_ms().is_none_or(|at_ms| now_ms < at_ms) {
             return;
         }
-        // The job of which that was known may have returned meanwhile.
+        // The job that set the bound may have finished since.
         self.look_when_due();
         if now_ms < self.heart.none_before_ms {
             return;
@@ -62,14 +62,14 @@ impl Worker {
                         self.cancel(ticket);
                     }
                 }
-                // Lost, or gone altogether: either way it is not ours.
+                // The lease was lost or the job deleted. Either way this worker no longer owns it.
                 Err(fault) => self.lose(ticket, fault),
             }
         }
         self.look_when_due();
     }
 
-    /// A job has started whose lease has to be extended in its turn.
+    /// Schedules heartbeats for a job that has just started.
     pub(super) fn beats_for(&mut self, held: &Held) {
         self.heart.none_before_ms = self.heart.none_before_ms.min(held.beat_due_ms(self.settings.beat_ms));
     }
@@ -80,7 +80,7 @@ impl Worker {
         self.heart.none_before_ms = due_ms.unwrap_or(u64::MAX);
     }
 
-    /// When a heartbeat may be due; none is before.
+    /// The earliest time at which a heartbeat may be due.
     pub(super) fn heart_alarm_ms(&self) -> Option<u64> {
         let has_nothing = self.held.is_empty() || self.heart.none_before_ms == u64::MAX;
         if has_nothing || self.heart.flight.is_some() || self.phase == Phase::Ended {

@@ -10,11 +10,11 @@ use crate::store::Outcome;
 pub(super) struct Held {
     /// How long its lease is.
     pub(super) lease_ms: u64,
-    /// From when on the lease counts at the least: when the call that gave or extended it was begun.
+    /// The start of the call that granted or extended the lease. The lease began no earlier.
     pub(super) since_ms: u64,
-    /// The handler knows that somebody wants the job to end.
+    /// The handler has been notified of a cancellation.
     is_cancelled: bool,
-    /// The job is somebody else's.
+    /// The lease was lost.
     pub(super) is_lost: bool,
     /// The handler was told to stop.
     is_stopped: bool,
@@ -23,7 +23,7 @@ pub(super) struct Held {
 impl Held {
     pub(super) fn of(job: &Job, since_ms: u64) -> Self {
         let standing = &job.standing;
-        // Both instants are of the store's clock; ours may show another time.
+        // Use two of the store's timestamps, because the local clock may differ.
         let lease_ms = match (standing.claimed_at, standing.lease_expires_at) {
             (Some(from), Some(until)) => u64::try_from(until.since_ms(from)).unwrap_or_default(),
             _ => 0,
@@ -50,7 +50,7 @@ impl Worker {
         self.actions.push(Action::Start(Box::new(job)));
     }
 
-    /// Tells a handler, once, that somebody wants its job to end.
+    /// Notifies a handler, once, that cancellation was requested.
     pub(super) fn cancel(&mut self, ticket: &Ticket) {
         if let Some(held) = self.held.get_mut(ticket)
             && !std::mem::replace(&mut held.is_cancelled, true)
@@ -59,7 +59,7 @@ impl Worker {
         }
     }
 
-    /// Tells a handler that its job is somebody else's; what it returns is dropped.
+    /// Notifies a handler that its lease was lost. Its result will be dropped.
     pub(super) fn lose(&mut self, ticket: &Ticket, fault: Error) {
         if let Some(held) = self.held.get_mut(ticket)
             && !std::mem::replace(&mut held.is_lost, true)
@@ -69,7 +69,7 @@ impl Worker {
         }
     }
 
-    /// Tells all handlers that the worker waits no longer.
+    /// Tells all handlers to stop because the grace period is over.
     pub(super) fn stop_handlers(&mut self) {
         for (ticket, held) in &mut self.held {
             if !std::mem::replace(&mut held.is_stopped, true) {
@@ -84,7 +84,7 @@ impl Worker {
         if held.is_lost {
             return;
         }
-        // One that was told to stop and returned with nothing done gives its job back, at no cost to the job.
+        // A handler that gave up because of the shutdown releases its job without using an attempt.
         let has_given_up = match &outcome {
             Outcome::Failed(failure) => failure.kind == FailureKind::System,
             Outcome::Cancelled => !held.is_cancelled,

@@ -1,12 +1,11 @@
-//! The decisions of a worker, pure: what happened goes in, what is to be done comes out.
+//! A worker as a pure state machine: events in, actions out.
 //!
-//! A worker claims jobs of one namespace, runs them, keeps their leases and settles them. [`Worker::step`] takes what
-//! has happened ([`Event`]) and the instant, and answers what to do ([`Action`]); it calls nothing, waits for nothing
-//! and reads no clock. Whatever drives it calls the store, runs the handlers, and comes again with what came of it, or
-//! when [`Worker::alarm_ms`] has come.
+//! A worker claims jobs from one namespace, runs them, extends their leases and settles them. [`Worker::step`] takes
+//! [`Event`]s and the current time and returns [`Action`]s, without I/O. The runtime calls the store, runs the
+//! handlers, and steps again with their results or at [`Worker::alarm_ms`].
 //!
-//! Instants are milliseconds from any fixed one, by a clock that only goes forward; they are compared with nothing that
-//! a store says but lengths of time.
+//! Times are milliseconds on a monotonic clock with an arbitrary origin. They are never compared with the store's
+//! timestamps.
 
 mod backoff;
 mod exchange;
@@ -33,32 +32,32 @@ use heart::Heart;
 use held::Held;
 use shutdown::Phase;
 
-/// How a worker works.
+/// A worker's configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// How many handlers run at once, 1 to 10,000.
     pub slots: usize,
-    /// How many exchanges may be under way at once, at least 1.
+    /// The maximum number of concurrent settle-and-claim calls, at least 1.
     pub flights: usize,
-    /// How long it waits, in milliseconds, before it looks for work though nobody said that there is some.
+    /// The fallback poll interval in milliseconds, used when no notification arrives.
     pub poll_ms: u64,
     /// How long running jobs may go on after the shutdown began, in milliseconds.
     pub grace_ms: u64,
     /// How long handlers have to return after they were told to stop, in milliseconds.
     pub notice_ms: u64,
-    /// How long a job runs without a heartbeat at the most, in milliseconds, however long its lease is: a cancel is
-    /// heard of by a heartbeat.
+    /// The maximum heartbeat interval in milliseconds, whatever the lease. Heartbeats also deliver cancellation
+    /// requests.
     pub beat_ms: u64,
     /// Begin the shutdown as soon as there is nothing to claim and nothing runs.
     pub until_idle: bool,
 }
 
-/// From so many slots on, two exchanges may be under way.
+/// The number of slots at which a worker starts using two concurrent exchanges.
 const SLOTS_OF_TWO_FLIGHTS: usize = 200;
 
 impl Settings {
-    /// The same with so many slots. Where they are many, the ledger takes in the results of half of them while the jobs of the other half
-    /// run; few would only make more calls.
+    /// Sets the number of slots. A large worker settles half of its jobs while the other half run; for a small one that
+    /// would only add calls.
     pub fn with_slots(self, slots: usize) -> Self {
         Self { slots, flights: if slots < SLOTS_OF_TWO_FLIGHTS { 1 } else { 2 }, ..self }
     }
@@ -88,51 +87,51 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    /// The claim that handed this job out.
+    /// The current claim on this job.
     pub fn of(job: &Job) -> Self {
         Self { id: job.identity.id.clone(), fence: job.standing.fence }
     }
 }
 
-/// What came of an exchange.
+/// The result of a settle-and-claim call.
 #[derive(Debug)]
 pub struct Exchanged {
-    /// The answers to its settlements, in order.
+    /// The settlement results, in order.
     pub settled: Vec<Result<SettleAnswer>>,
     /// The jobs it claimed.
     pub claimed: Vec<Job>,
-    /// In how many milliseconds there may be something to claim, where there was nothing and an instant is known.
+    /// After an empty claim, the milliseconds until a job may be claimable, if known.
     pub next_in_ms: Option<u64>,
 }
 
-/// What has happened.
+/// An input to the state machine.
 #[derive(Debug)]
 pub enum Event {
     /// Time has passed.
     Tick,
-    /// A claim may find something.
+    /// A job may have become claimable.
     Changed,
-    /// An exchange was answered, or was not done.
+    /// A settle-and-claim call returned.
     Exchanged {
-        /// Which.
+        /// The number from [`Action::Exchange`].
         number: u64,
-        /// The answer.
+        /// The call's result.
         answer: Result<Exchanged>,
     },
-    /// The heartbeats were answered, in order, or were not done.
+    /// A heartbeat call returned, with one result per lease.
     Beaten(Result<Vec<Result<Beat>>>),
     /// A handler has returned.
     Returned(Ticket, Outcome),
-    /// Claim no more, and end.
+    /// Stop claiming and shut down.
     ShutDown,
 }
 
-/// What to do.
+/// An instruction to the runtime.
 #[derive(Debug)]
 pub enum Action {
-    /// Settle these and claim so many, in one call; only settle where `wanted` is 0.
+    /// Settle and claim in one call, or only settle if `wanted` is 0.
     Exchange {
-        /// Its number, to be told with the answer.
+        /// The number to pass back in [`Event::Exchanged`].
         number: u64,
         /// What to settle.
         settlements: Vec<(Ticket, Outcome)>,
@@ -141,41 +140,41 @@ pub enum Action {
     },
     /// Run the handler of this job.
     Start(Box<Job>),
-    /// Tell a running handler.
+    /// Ask a running handler to stop.
     Tell(Ticket, Word),
     /// Extend these leases.
     Heartbeat(Vec<Ticket>),
-    /// Tell whoever watches the worker.
+    /// Report an event to the worker's listener.
     Note(Note),
-    /// All is done: end. Handlers that still run are not waited for.
+    /// Exit without waiting for handlers that are still running.
     End,
 }
 
-/// What a handler is told.
+/// The reason a handler should stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Word {
-    /// Somebody wants the job to end.
+    /// Cancellation was requested.
     Cancel,
-    /// The job is somebody else's now.
+    /// The lease was lost.
     Lost,
-    /// The worker is shutting down and waits no longer.
+    /// The worker is shutting down and its grace period is over.
     Stop,
 }
 
-/// What is worth a line in a log.
+/// A worker event for logs and listeners.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Note {
-    /// A result was settled; the job's state since then.
+    /// A result was settled. Includes the job's new state.
     Settled(Ticket, Outcome, SettleAnswer),
     /// A claim was lost while its handler ran; its result will be dropped.
     Lost(Ticket, Error),
-    /// A result could not be brought home and is given up. The job is handed out again once its lease has lapsed.
+    /// A result could not be settled and was dropped. The job can be claimed again after its lease expires.
     Dropped(Ticket, Outcome, Error),
-    /// A call failed and is repeated after so many milliseconds.
+    /// A call failed and is repeated after this many milliseconds.
     Failing(Error, u64),
-    /// Calls are answered again.
+    /// Store calls are succeeding again.
     Recovered,
-    /// The handler did not return in time; its job's lease is left to lapse.
+    /// The handler did not return in time; its job's lease is left to expire.
     Abandoned(Ticket),
 }
 
@@ -188,16 +187,16 @@ pub struct Worker {
     held: BTreeMap<Ticket, Held>,
     /// Results that wait for the next exchange.
     pending: Vec<Pending>,
-    /// Exchanges under way, by number.
+    /// Exchanges in flight, by number.
     flights: BTreeMap<u64, Flight>,
     last_flight: u64,
     /// There may be something to claim.
     is_hungry: bool,
-    /// When to look though nobody said anything.
+    /// The time of the next fallback poll.
     poll_at_ms: u64,
-    /// After exchanges that were not done.
+    /// Back-off after failed exchanges.
     outage: Retry,
-    /// After claims that were refused.
+    /// Back-off after rejected claims.
     refusal: Retry,
     heart: Heart,
     actions: Vec<Action>,
@@ -224,9 +223,9 @@ impl Worker {
         }
     }
 
-    /// Takes in what has happened up to `now_ms`, and says what to do.
+    /// Processes the events up to `now_ms` and returns the actions to perform.
     ///
-    /// Events that are there together are given together: their results then travel together.
+    /// Pass all available events at once, so that their results are settled in one call.
     pub fn step(
         &mut self,
         now_ms: u64,
@@ -247,7 +246,8 @@ impl Worker {
             self.take_shutdown(now_ms);
         }
         self.shut_down(now_ms);
-        // Jobs that begin now may be done at once: what was to go goes with their results, in the next step, which is due at once.
+        // Jobs that start now may finish at once. Defer the exchange to the next step, which is due immediately, to
+        // include their results.
         if !self.actions.iter().any(|action| matches!(action, Action::Start(_))) {
             self.exchange(now_ms, random);
         }
@@ -255,17 +255,17 @@ impl Worker {
         std::mem::take(&mut self.actions)
     }
 
-    /// When to come again with [`Event::Tick`], unless something happens before.
+    /// When to send [`Event::Tick`] if no other event occurs first.
     pub fn alarm_ms(&self) -> Option<u64> {
         [self.phase_alarm_ms(), self.exchange_alarm_ms(), self.heart_alarm_ms()].into_iter().flatten().min()
     }
 
-    /// Whether word of a change would make it claim: it has a free slot and knows of nothing to do.
+    /// Whether a notification would trigger a claim: a slot is free and no job is known to be claimable.
     pub fn awaits_changes(&self) -> bool {
         self.phase == Phase::Working && !self.is_hungry && self.free_slots() > 0
     }
 
-    /// Nothing runs, nothing is owed, and the last claim, which nothing has been heard of since, left nothing.
+    /// Whether no job is running or unsettled, the last claim emptied the queue, and no notification has arrived since.
     fn is_idle(&self) -> bool {
         !self.is_hungry && self.held.is_empty() && self.pending.is_empty() && self.flights.is_empty()
     }
@@ -275,7 +275,7 @@ impl Worker {
         self.held.len()
     }
 
-    /// How many more jobs could be run, those that are being claimed taken off.
+    /// The free slots, less those reserved by claims in flight.
     fn free_slots(&self) -> usize {
         let coming: usize = self.flights.values().map(|flight| flight.wanted).sum();
         self.settings.slots.saturating_sub(self.held.len() + coming)

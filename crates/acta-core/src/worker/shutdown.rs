@@ -1,18 +1,18 @@
-//! Ending: claim no more, let jobs finish, then tell them to stop, then go.
+//! Shutdown: stop claiming, let jobs finish, tell the remaining handlers to stop, then exit.
 
 use super::{Action, Note, Worker};
 use crate::error::Error;
 
-/// How far a shutdown is.
+/// The phase of a shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// There is none.
+    /// No shutdown was requested.
     Working,
-    /// Running jobs may finish; at the given instant their handlers are told to stop.
+    /// Running jobs may finish; at the given time their handlers are told to stop.
     Finishing(u64),
-    /// Handlers were told to stop; from the given instant on nobody waits for them.
+    /// Handlers were told to stop, and are abandoned at the given time.
     Stopping(u64),
-    /// Over.
+    /// The shutdown is complete.
     Ended,
 }
 
@@ -23,7 +23,7 @@ impl Worker {
         }
     }
 
-    /// Takes the shutdown as far as it can be at `now_ms`.
+    /// Advances the shutdown to `now_ms`.
     pub(super) fn shut_down(&mut self, now_ms: u64) {
         if let Phase::Finishing(until_ms) = self.phase
             && now_ms >= until_ms
@@ -40,14 +40,14 @@ impl Worker {
         if self.held.is_empty() && is_settled {
             return self.end();
         }
-        // An exchange that was begun is always waited for: what it answers decides what is dropped.
+        // Always wait for an exchange in flight: its result decides which outcomes are dropped.
         let waits_in_vain = self.flights.is_empty() && self.outage.is_failing();
         if is_late && (is_settled || waits_in_vain) {
             self.give_up();
         }
     }
 
-    /// What is not finished by now is left: the leases lapse, and the jobs are handed out again.
+    /// Abandons unfinished jobs. They can be claimed again after their leases expire.
     fn give_up(&mut self) {
         for pending in std::mem::take(&mut self.pending) {
             let why = "the worker ended while the ledger was out of reach".into();
@@ -71,7 +71,7 @@ impl Worker {
         match self.phase {
             Phase::Working | Phase::Ended => None,
             Phase::Finishing(until_ms) => Some(until_ms),
-            // Late already: the answer to what is under way comes by itself.
+            // An exchange in flight needs no timer, because its result triggers the next step.
             Phase::Stopping(until_ms) => self.flights.is_empty().then_some(until_ms),
         }
     }

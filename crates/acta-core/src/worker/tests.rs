@@ -1,4 +1,4 @@
-//! The worker's decisions, by examples.
+//! Example-based tests of the worker state machine.
 
 use super::*;
 use crate::clock::Timestamp;
@@ -8,10 +8,9 @@ use crate::random::Seeded;
 use crate::state::State;
 use crate::store::Failure;
 
-/// How long the leases of these tests are.
 const LEASE_MS: i64 = 30_000;
 
-/// A job that was just handed out under `fence`.
+/// A job that was just claimed under `fence`.
 pub(super) fn job(name: &str, fence: u64) -> Job {
     let now = Timestamp::from_millis(1_000_000);
     let identity = Identity {
@@ -69,7 +68,7 @@ fn closed() -> Error {
     Error::Closed { place: "the ledger".into(), why: "was moved".into() }
 }
 
-/// A worker and its clock, driven by hand.
+/// A worker with a manual clock.
 struct Shop {
     worker: Worker,
     now_ms: u64,
@@ -94,7 +93,7 @@ impl Shop {
         self.on(vec![Event::Tick])
     }
 
-    /// The first claim, answered by these jobs.
+    /// Completes the first claim with these jobs.
     fn begin(&mut self, jobs: Vec<Job>) -> Vec<String> {
         self.on(vec![]);
         self.on(vec![claimed(1, jobs)])
@@ -127,7 +126,7 @@ fn beat(cancel_requested: bool) -> Result<Beat> {
     Ok(Beat { lease_expires_at: Timestamp::from_millis(1), cancel_requested })
 }
 
-/// An action in a word or two.
+/// A short description of an action.
 fn told(action: &Action) -> String {
     let ids = |tickets: Vec<&Ticket>| tickets.iter().map(|ticket| ticket.id.to_string()).collect::<Vec<_>>().join("+");
     match action {
@@ -156,7 +155,7 @@ fn told(action: &Action) -> String {
 }
 
 #[test]
-fn a_claim_fills_the_free_slots_and_results_travel_with_the_next() {
+fn claim_fills_free_slots_and_next_exchange_settles_results() {
     let mut shop = Shop::of(3);
     assert_eq!(shop.on(vec![]), ["settle [] claim 3"]);
     assert!(shop.on(vec![Event::Changed]).is_empty(), "one exchange at a time");
@@ -164,7 +163,7 @@ fn a_claim_fills_the_free_slots_and_results_travel_with_the_next() {
     assert_eq!(shop.on(vec![claimed(1, jobs[..2].to_vec())]), ["start a", "start b"]);
     assert_eq!(shop.worker.alarm_ms(), Some(0), "the next exchange is due, and takes along what these come to at once");
     assert_eq!(shop.on(vec![Event::Tick]), ["settle [] claim 1"]);
-    // What returns while the exchange is under way waits for the next, and travels together.
+    // Results that arrive during an exchange are batched into the next one.
     assert!(shop.on(vec![returned(&jobs[0])]).is_empty());
     assert!(shop.on(vec![returned(&jobs[1])]).is_empty());
     assert_eq!(shop.on(vec![claimed(2, Vec::new())]), ["settle [a b] claim 3"]);
@@ -196,7 +195,7 @@ fn a_full_worker_claims_nothing_until_a_slot_is_free() {
 }
 
 #[test]
-fn it_looks_by_itself_after_the_poll_or_at_the_instant_it_was_told() {
+fn polls_after_interval_or_at_next_due_time() {
     let mut shop = Shop::of(1);
     assert!(shop.begin(vec![]).is_empty());
     let poll_ms = shop.worker.alarm_ms().unwrap();
@@ -223,7 +222,7 @@ fn all_leases_are_extended_in_one_call_at_a_third_of_the_shortest() {
 }
 
 #[test]
-fn a_long_lease_is_extended_as_often_as_cancels_are_to_be_heard_of() {
+fn heartbeat_interval_applies_to_long_leases() {
     let mut shop = Shop::with(Settings { slots: 1, beat_ms: 2_000, ..Settings::default() });
     shop.begin(vec![job("a", 1)]);
     assert_eq!(shop.worker.alarm_ms(), Some(2_000));
@@ -235,7 +234,7 @@ fn a_long_lease_is_extended_as_often_as_cancels_are_to_be_heard_of() {
 }
 
 #[test]
-fn who_works_until_idle_ends_when_a_claim_left_nothing_and_nothing_runs() {
+fn until_idle_exits_when_queue_is_empty_and_no_job_runs() {
     let of_two = || Shop::with(Settings { slots: 2, until_idle: true, ..Settings::default() });
     assert_eq!(of_two().begin(vec![]), ["end"]);
     let mut shop = of_two();
@@ -264,7 +263,7 @@ fn a_requested_cancel_is_passed_on_once() {
 }
 
 #[test]
-fn who_lost_a_lease_is_told_and_its_result_is_dropped() {
+fn lost_lease_notifies_handler_and_drops_result() {
     let mut shop = Shop::of(1);
     shop.begin(vec![job("a", 1)]);
     shop.at(10_000);
@@ -285,7 +284,7 @@ fn only_leases_that_are_still_held_are_extended() {
 }
 
 #[test]
-fn after_a_claim_that_got_all_it_wanted_there_may_be_more() {
+fn full_claim_is_followed_by_another() {
     let mut shop = Shop::with(Settings { slots: 1, poll_ms: 3_600_000, ..Settings::default() });
     shop.begin(vec![job("a", 1)]);
     shop.at(10_000);
@@ -306,7 +305,7 @@ fn heartbeats_that_fail_are_repeated_and_lose_nothing() {
 }
 
 #[test]
-fn an_outage_is_survived_with_a_growing_capped_pause() {
+fn outage_is_retried_with_capped_backoff() {
     let mut shop = Shop::of(1);
     shop.begin(vec![job("a", 1)]);
     let mut pauses = Vec::new();
@@ -323,7 +322,7 @@ fn an_outage_is_survived_with_a_growing_capped_pause() {
 }
 
 #[test]
-fn a_result_is_tried_until_its_lease_would_lapse_and_then_dropped_and_told() {
+fn result_is_retried_until_lease_expiry_then_reported_dropped() {
     let mut shop = Shop::of(1);
     shop.begin(vec![job("a", 1)]);
     shop.on(vec![returned(&job("a", 1))]);
@@ -335,7 +334,7 @@ fn a_result_is_tried_until_its_lease_would_lapse_and_then_dropped_and_told() {
 }
 
 #[test]
-fn a_refused_result_is_dropped_and_told_and_the_others_are_settled() {
+fn rejected_result_is_reported_and_others_are_settled() {
     let mut shop = Shop::of(2);
     let jobs = [job("a", 1), job("b", 1)];
     shop.begin(jobs.to_vec());
@@ -345,7 +344,7 @@ fn a_refused_result_is_dropped_and_told_and_the_others_are_settled() {
 }
 
 #[test]
-fn a_refused_claim_is_repeated_later_and_results_go_without_it() {
+fn rejected_claim_backs_off_without_delaying_results() {
     let mut shop = Shop::of(2);
     shop.begin(vec![job("a", 1)]);
     shop.on(vec![returned(&job("a", 1))]);
@@ -370,7 +369,7 @@ fn a_shutdown_lets_jobs_finish_and_claims_no_more() {
 }
 
 #[test]
-fn what_a_claim_brings_after_the_shutdown_began_is_given_back_unworked() {
+fn jobs_claimed_during_shutdown_are_released() {
     let mut shop = Shop::of(2);
     shop.on(vec![]);
     shop.on(vec![Event::ShutDown]);
@@ -379,7 +378,7 @@ fn what_a_claim_brings_after_the_shutdown_began_is_given_back_unworked() {
 }
 
 #[test]
-fn after_the_grace_handlers_are_told_and_only_those_that_return_are_released() {
+fn grace_expiry_stops_handlers_and_releases_those_that_return() {
     let mut shop = Shop::of(3);
     let jobs = [job("a", 1), job("b", 1), job("c", 1)];
     shop.begin(jobs.to_vec());
@@ -399,7 +398,7 @@ fn after_the_grace_handlers_are_told_and_only_those_that_return_are_released() {
 }
 
 #[test]
-fn a_shutdown_ends_though_two_exchanges_fail_by_turns() {
+fn shutdown_completes_when_two_exchanges_fail_alternately() {
     let settings = Settings { slots: 2, flights: 2, grace_ms: 1_000, notice_ms: 1_000, ..Settings::default() };
     let mut shop = Shop::with(settings);
     let jobs = [job("a", 1), job("b", 1)];
@@ -421,7 +420,7 @@ fn a_shutdown_ends_though_two_exchanges_fail_by_turns() {
 }
 
 #[test]
-fn a_shutdown_in_an_outage_ends_all_the_same() {
+fn shutdown_completes_during_outage() {
     let mut shop = Shop::of(1);
     shop.begin(vec![job("a", 1)]);
     shop.on(vec![Event::ShutDown, returned(&job("a", 1))]);

@@ -1,4 +1,4 @@
-//! The worker's decisions on random walks: whatever happens in whatever order, some things never do.
+//! Property tests of the worker's invariants under random event sequences.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,17 +12,17 @@ use crate::random::Seeded;
 use crate::state::State;
 use crate::store::Failure;
 
-/// What happens next. The numbers choose among what is there.
+/// A random event. Its numbers select among the available targets.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Pass(u64),
     Changed,
-    /// An exchange is answered; so many jobs are there to be claimed.
+    /// An exchange returns, with this many jobs available to claim.
     Answer(usize),
     Fail {
         is_unavailable: bool,
     },
-    /// Heartbeats are answered: the bits say which lease was lost, and which cancel is asked for.
+    /// A heartbeat returns. The bit masks select lost leases and cancellation requests.
     Beat {
         lost: u8,
         cancelled: u8,
@@ -48,7 +48,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The world around a worker, which keeps count.
+/// A simulated runtime that records the worker's actions.
 struct World {
     worker: Worker,
     settings: Settings,
@@ -58,11 +58,11 @@ struct World {
     flights: BTreeMap<u64, (Vec<Ticket>, usize)>,
     beats: Option<Vec<Ticket>>,
     running: BTreeSet<Ticket>,
-    /// What each claim came to in the end.
+    /// The final results of each claim.
     fates: BTreeMap<Ticket, Vec<&'static str>>,
     is_shutting_down: bool,
     has_ended: bool,
-    /// The shutdown's time was over before the handlers began to return.
+    /// The shutdown deadline passed before the handlers began to return.
     is_late: bool,
 }
 
@@ -194,7 +194,7 @@ impl World {
         }
     }
 
-    /// A ledger that answers, and handlers of which only some return: the worker ends.
+    /// Runs the worker to its exit against a healthy ledger.
     fn end(&mut self, returns: bool) {
         let returns = returns && !self.has_ended;
         self.is_late = self.is_shutting_down;
@@ -228,7 +228,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_happens_some_things_never_do(
+    fn invariants_hold_for_random_events(
         slots in 1..5_usize,
         flights in 1..3_usize,
         steps in proptest::collection::vec(step(), 1..80),
