@@ -33,7 +33,6 @@ pub(crate) use worker::WorkerArgs;
 /// Jobs are stored in a ledger: a SQLite file, a PostgreSQL database or a folder of JSON files. An item is a job in a
 /// queue, a robot is a process that claims and runs items, and a jobdef is a JSON file that defines a job's command.
 ///
-///
 /// Exit codes: 0 success, 1 the job failed or `doctor` found a problem, 2 invalid usage or input, 3 claim failure, 4
 /// nothing to claim, 5 not allowed in the current state, 6 not found, 7 ledger unavailable or unreadable, 130
 /// interrupted.
