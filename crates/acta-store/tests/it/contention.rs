@@ -1,4 +1,4 @@
-//! PostgreSQL under everything at once: nobody waits in a circle, no lane is left without a head, nothing ready stays unseen.
+//! All operations run concurrently on PostgreSQL, without deadlocks, headless lanes or missed ready jobs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use acta_testkit::postgres::{Database, Server, sql};
 use tokio::task::JoinSet;
 
 const QUEUE: &str = "busy";
-/// By their bytes they are in another order than in a dictionary.
+/// Names whose byte order differs from their dictionary order.
 const LANES: [&str; 4] = ["a", "B", "c", "D"];
 
 fn queue() -> Namespace {
@@ -28,7 +28,7 @@ fn open(url: &str) -> Arc<PostgresStore> {
     Arc::new(PostgresStore::new(&url.parse().unwrap(), postgres::Options::default()).unwrap())
 }
 
-/// One client that does the same until it is told to stop; how often.
+/// Repeats one operation until stopped, and counts the repetitions.
 struct Client {
     store: Arc<PostgresStore>,
     stop: Arc<AtomicBool>,
@@ -58,7 +58,7 @@ fn in_lane(lane: &str) -> NewJob {
     NewJob { lane: Some(label(lane)), ..NewJob::new(json("{}")) }
 }
 
-/// Enqueues into these lanes, in this order, each call.
+/// Each call enqueues into these lanes, in this order.
 async fn enqueue(client: Client, lanes: Vec<&'static str>) -> Result<(), Error> {
     while client.goes_on() {
         let mut jobs: Vec<NewJob> = lanes.iter().map(|lane| in_lane(lane)).collect();
@@ -69,12 +69,12 @@ async fn enqueue(client: Client, lanes: Vec<&'static str>) -> Result<(), Error> 
     Ok(())
 }
 
-/// Pauses lanes and lets them go on.
+/// Pauses and resumes lanes.
 async fn hold(client: Client) -> Result<(), Error> {
     let hold = async |lane, paused| {
         let hold = Hold { namespace: queue(), lane: Some(label(lane)), paused, actor: None, reason: None };
         match client.store.hold(hold).await {
-            // Its last job has ended, and with it the lane.
+            // The lane was removed when its last job finished.
             Err(Error::NotFound { .. }) if !paused => Ok(()),
             done => done,
         }
@@ -89,7 +89,7 @@ async fn hold(client: Client) -> Result<(), Error> {
     Ok(())
 }
 
-/// Claims, extends, settles: done, failed, given back.
+/// Claims jobs, extends their leases, and completes, fails or releases them.
 async fn work(client: Client, robot: String) -> Result<(), Error> {
     let mut wave: Vec<Settlement> = Vec::new();
     while client.goes_on() {
@@ -142,10 +142,10 @@ async fn tend(client: Client) -> Result<(), Error> {
 }
 
 #[test]
-fn everything_at_once_leads_to_no_circle_and_strands_no_lane() {
+fn concurrent_operations_cause_no_deadlock_or_stranded_lane() {
     let server = Server::shared_url();
     let version: u32 = sql(server, "SHOW server_version_num").unwrap()[0].parse().unwrap();
-    // A database that sorts as people do, where the server can have one without the system's help.
+    // Use a linguistic collation if the server has one that needs no system locale.
     let options = if version >= 150_000 { "LOCALE_PROVIDER icu ICU_LOCALE 'en'" } else { "" };
     let database = Database::speaking(server, options);
     let seconds = if std::env::var_os("ACTA_LONG").is_some() { 60 } else { 5 };
@@ -177,7 +177,7 @@ async fn at_once(url: &str, length: Duration) {
     tasks.spawn(tend(client("tend")));
     tasks.spawn(hold(client("hold")));
     let began = Instant::now();
-    // On a busy machine, go on until every kind of client has had its share.
+    // On a busy machine, continue until every client has made enough calls.
     let is_short = || counts.values().any(|count| count.load(Ordering::Relaxed) <= 20);
     while began.elapsed() < length || (is_short() && began.elapsed() < length * 12) {
         tokio::select! {
@@ -196,7 +196,7 @@ async fn at_once(url: &str, length: Duration) {
     assert_eq!(violations(store.as_ref()).await.unwrap(), Vec::<String>::new());
 }
 
-/// Works off all that is left: every lane must go on to its end.
+/// Processes the remaining jobs. Every lane must drain.
 async fn drain(store: &PostgresStore) {
     let began = Instant::now();
     loop {

@@ -1,4 +1,4 @@
-//! Connections to a PostgreSQL server that can be encrypted, and what the URL says of them.
+//! TLS connections to PostgreSQL and their URL options.
 
 use acta_core::store::QueueFilter;
 use acta_core::{Error, Store};
@@ -6,7 +6,7 @@ use acta_store::{PostgresStore, postgres};
 use acta_testkit::postgres::{Database, Server, sql};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
-/// A server, and in PEM form whoever has signed its certificate, which is for `localhost` alone.
+/// A server whose certificate covers only `localhost`, and its CA certificate as PEM.
 fn encrypted() -> (Server, String) {
     let mut authority = CertificateParams::new(Vec::new()).unwrap();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -24,7 +24,7 @@ async fn try_open(url: &str) -> Result<PostgresStore, Error> {
     Ok(store)
 }
 
-/// Whether the connections of this name are encrypted: all of them are, or none.
+/// Whether the connections with this application name use TLS. They must all agree.
 fn is_encrypted(server: &Server, name: &str) -> bool {
     let count = format!(
         "SELECT DISTINCT s.ssl FROM pg_stat_activity a JOIN pg_stat_ssl s USING (pid) WHERE a.application_name = '{name}'"
@@ -33,7 +33,7 @@ fn is_encrypted(server: &Server, name: &str) -> bool {
 }
 
 #[test]
-fn a_connection_is_as_the_url_says_and_trusts_whom_it_says() {
+fn url_options_control_tls_and_certificate_verification() {
     let (server, authority) = encrypted();
     let folder = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
@@ -64,11 +64,11 @@ fn a_connection_is_as_the_url_says_and_trusts_whom_it_says() {
         }
         try_open(&format!("{by_number}?sslmode=verify-ca&sslrootcert={ours}")).await.unwrap();
         for (url, expected) in [
-            // Nobody whom the system trusts has signed it.
+            // The CA is not in the system's trust store.
             (format!("{by_name}?sslmode=verify-full"), "certificate"),
             (format!("{by_name}?sslmode=verify-full&sslrootcert={another}"), "certificate"),
             (format!("{by_name}?sslmode=require&sslrootcert={another}"), "certificate"),
-            // It is not in this name.
+            // The certificate does not cover this host name.
             (format!("{by_number}?sslmode=verify-full&sslrootcert={ours}"), "certificate"),
             (format!("{by_name}?sslmode=verify-full&sslrootcert={nothing}"), "holds no certificate"),
             (format!("{by_name}?sslmode=verify-full&sslrootcert={nothing}.not"), "nothing.pem.not"),
@@ -82,7 +82,7 @@ fn a_connection_is_as_the_url_says_and_trusts_whom_it_says() {
 }
 
 #[test]
-fn who_wants_encryption_gets_none_less() {
+fn required_tls_never_falls_back_to_plaintext() {
     let database = Database::new(Server::shared_url(), None);
     acta_testkit::block_on(async {
         // The tests' server has no certificate.

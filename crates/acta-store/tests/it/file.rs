@@ -1,10 +1,10 @@
-//! Files keep the rules.
+//! Conformance tests for the file store.
 
 use crate::common;
 
 acta_testkit::conformance!(crate::common::files);
 
-/// Whatever is done, in whatever order: files, SQLite and the specification give the same answers and hold the same items.
+/// For any sequence of operations, the file store, SQLite and the reference model give the same results and items.
 #[test]
 fn random_operations_leave_the_same_ledger_as_the_specification() {
     let cases = acta_testkit::scaled(10, 1_000);

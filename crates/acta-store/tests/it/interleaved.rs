@@ -1,4 +1,4 @@
-//! Two at work on one ledger in PostgreSQL, step by step: what one of them does while the other one waits.
+//! Controlled interleavings of two PostgreSQL sessions, where one acts while the other waits for a lock.
 
 use std::sync::Arc;
 
@@ -13,19 +13,19 @@ fn open(database: &Database) -> Arc<PostgresStore> {
     Arc::new(PostgresStore::new(&database.url().parse().unwrap(), postgres::Options::default()).unwrap())
 }
 
-/// Returns when somebody waits for a lock in this database.
-async fn somebody_waits(session: &Session) {
+/// Returns once a session in this database is waiting for a lock.
+async fn until_blocked(session: &Session) {
     let waiting =
         "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
     while session.one(waiting).await == "0" {}
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_whose_definition_is_registered_meanwhile_is_handed_out() {
+async fn a_job_is_claimable_after_a_concurrent_definition() {
     let database = ledger();
     let (store, session, other) =
         (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
-    // The line of the usual priority is there.
+    // The watermark for the default priority already exists.
     store.enqueue(Enqueue { namespace: namespace("q"), jobs: vec![new_job()] }).await.unwrap();
     session.run("BEGIN; INSERT INTO acta.names (name, is_defined, priority) VALUES ('urgent', true, 70)").await;
     let adding = Arc::clone(&store);
@@ -33,7 +33,7 @@ async fn a_job_whose_definition_is_registered_meanwhile_is_handed_out() {
         let urgent = NewJob { name: Some(Name::new("name", "urgent").unwrap()), ..NewJob::new(json("1")) };
         adding.enqueue(Enqueue { namespace: namespace("q"), jobs: vec![urgent] }).await
     });
-    somebody_waits(&other).await;
+    until_blocked(&other).await;
     session.run("COMMIT").await;
     added.await.unwrap().unwrap();
     let answer = store.claim(Claim { count: 5, ..Claim::one(namespace("q"), label("r")) }).await.unwrap();
@@ -42,7 +42,7 @@ async fn a_job_whose_definition_is_registered_meanwhile_is_handed_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_that_is_paused_while_a_claim_waits_hands_out_nothing() {
+async fn a_blocked_claim_sees_a_concurrent_queue_pause() {
     let database = ledger();
     let (store, session, other) =
         (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
@@ -57,7 +57,7 @@ async fn a_queue_that_is_paused_while_a_claim_waits_hands_out_nothing() {
         let settlements = vec![Settlement { id, claimant, outcome: Outcome::Succeeded(None) }];
         exchanging.exchange(Wave { namespace: namespace("q"), settlements }, claim(10)).await
     });
-    somebody_waits(&other).await;
+    until_blocked(&other).await;
     let hold = |paused| Hold { namespace: namespace("q"), lane: None, paused, actor: None, reason: None };
     store.hold(hold(true)).await.unwrap();
     session.run("COMMIT").await;
@@ -69,9 +69,9 @@ async fn a_queue_that_is_paused_while_a_claim_waits_hands_out_nothing() {
     assert_eq!(rest.len(), 2);
 }
 
-/// Whoever holds the first of two rows can have the second, too, while the wave that names them the other way round waits.
+/// A session that has locked the first row can also lock the second, while a batch that lists them in reverse waits.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wave_takes_hold_of_its_jobs_in_the_order_of_everybody() {
+async fn a_batch_locks_jobs_in_the_global_order() {
     let database = ledger();
     let (store, session, other) =
         (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
@@ -86,13 +86,13 @@ async fn a_wave_takes_hold_of_its_jobs_in_the_order_of_everybody() {
     let wave = Wave { namespace: namespace("q"), settlements: jobs.iter().rev().map(settle).collect() };
     session.run(&format!("BEGIN; SELECT 1 FROM acta.standing WHERE job = {} FOR UPDATE", jobs[0].row)).await;
     let settled = tokio::spawn(async move { store.settle(wave).await });
-    somebody_waits(&other).await;
+    until_blocked(&other).await;
     session.run(&format!("SELECT 1 FROM acta.standing WHERE job = {} FOR UPDATE NOWAIT; COMMIT", jobs[1].row)).await;
     assert!(settled.await.unwrap().unwrap().iter().all(Result::is_ok));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_has_not_joined_its_lane_is_left_to_whoever_holds_that() {
+async fn pending_jobs_are_left_to_the_session_that_locked_their_lane() {
     let database = ledger();
     let (session, other) = (Session::open(&database.url()).await, Session::open(&database.url()).await);
     session.run("SELECT acta.enqueue('q', '1', lane => 'a')").await;
@@ -109,17 +109,17 @@ async fn what_has_not_joined_its_lane_is_left_to_whoever_holds_that() {
     assert_eq!(session.one("SELECT count(*) FROM acta.standing WHERE state = 7").await, "1");
 }
 
-/// A text that the database can't keep would otherwise be a fault of whatever came with it.
+/// Otherwise one unencodable string would fail its whole batch.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_database_that_can_t_keep_every_text_is_refused() {
+async fn a_database_without_utf8_is_rejected() {
     let database = Database::speaking(Server::shared_url(), "ENCODING 'LATIN1' LC_COLLATE 'C' LC_CTYPE 'C'");
     let refused = open(&database).create_or_accept().await.unwrap_err();
     assert!(matches!(&refused, Error::Unreadable { why, .. } if why.contains("LATIN1")), "{refused}");
 }
 
-/// One job that somebody has hold of keeps neither the others of its wave nor later waves back.
+/// A locked job delays neither the rest of its batch nor later batches.
 #[tokio::test(flavor = "multi_thread")]
-async fn pruning_goes_on_beside_a_job_that_is_held() {
+async fn pruning_skips_a_locked_job() {
     let database = ledger();
     let (store, session, other) =
         (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);

@@ -1,4 +1,4 @@
-//! A ledger of an earlier release: refused until it is migrated, and whole afterwards.
+//! A ledger from an earlier release is rejected until migrated, and loses no data.
 
 use crate::common;
 
@@ -7,7 +7,7 @@ use acta_core::{Error, Job, Label, Namespace, Store};
 use acta_store::{Migration, PostgresStore, SqliteStore, postgres, sqlite};
 use acta_testkit::postgres::{Database, Server, sql};
 
-/// One job in each place that a schema's change may touch: ready, held and lapsed, due, to expire, ended, behind another.
+/// One job in each state that a migration may affect: ready, lease expired, due, expiring, finished and blocked.
 const CONTENTS: &str = "
 INSERT INTO acta.namespaces (path) VALUES ('q');
 INSERT INTO acta.lanes (ns, name, live) VALUES (1, 'A', 2);
@@ -23,11 +23,11 @@ VALUES (1, 1, NULL, 1, 0, 15, 0, 0, 1, 50, 256, NULL, NULL, NULL, NULL, NULL, NU
        (5, 5, NULL, 1, 0, 15, 0, 0, 1, 50, 256, NULL, 9,    NULL, NULL, NULL, NULL, NULL),
        (6, 6, NULL, 1, 0, 15, 1, 1, 6, 50, 0,   NULL, NULL, NULL, 'r',  1,    2,    253402128000000);
 SELECT setval('acta.numbers', 6);
--- A function whose arguments and answer have changed since.
+-- A function whose arguments and result have changed since.
 CREATE FUNCTION acta._recover(queue text) RETURNS integer LANGUAGE sql AS 'SELECT 1';
 CREATE FUNCTION acta._now(given bigint) RETURNS text LANGUAGE sql AS $$ SELECT 'now' $$";
 
-/// What there is in the schema, whatever its history.
+/// Describes the schema, for comparing a migrated ledger with a new one.
 const SCHEMA: &str = "
 SELECT c.oid::regclass || ' ' || a.attname || ' ' || format_type(a.atttypid, a.atttypmod) || ' ' || a.attgenerated::text
 FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid WHERE c.relnamespace = 'acta'::regnamespace AND NOT a.attisdropped
@@ -44,7 +44,7 @@ fn claimed(outcome: ClaimOutcome) -> Vec<Job> {
 }
 
 #[test]
-fn an_earlier_ledger_is_migrated_when_told_to_and_loses_nothing() {
+fn migration_preserves_a_postgres_ledger() {
     let database = Database::new(Server::shared_url(), None);
     let role = format!("acta_migrated_{}", std::process::id());
     let all = postgres::pending(None);
@@ -67,7 +67,7 @@ fn an_earlier_ledger_is_migrated_when_told_to_and_loses_nothing() {
         let claim = Claim { count: 10, ..Claim::one(queue.clone(), Label::new("robot", "robot-1").unwrap()) };
         let jobs = claimed(store.claim(claim.clone()).await.unwrap().outcome);
         let fences: Vec<(u64, u64)> = jobs.iter().map(|job| (job.row, job.standing.fence)).collect();
-        // The head of the lane was lost, and is claimed again; the fifth has expired.
+        // The lane's head lost its lease and is claimed again. The fifth job has expired.
         assert_eq!(fences, [(1, 1), (2, 2), (4, 1)]);
         let settle = |job: &Job| Settlement {
             id: job.identity.id.clone(),
@@ -91,7 +91,7 @@ fn an_earlier_ledger_is_migrated_when_told_to_and_loses_nothing() {
 }
 
 #[test]
-fn an_earlier_file_is_migrated_when_told_to_and_loses_nothing() {
+fn migration_preserves_a_sqlite_ledger() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("acta.db");
     let all = SqliteStore::pending(&path).unwrap();
@@ -121,7 +121,7 @@ fn an_earlier_file_is_migrated_when_told_to_and_loses_nothing() {
     });
     let count = |sql: &str| rusqlite::Connection::open(&path).unwrap().query_row(sql, [], |row| row.get::<_, i64>(0));
     assert_eq!(count("SELECT count(*) FROM orders JOIN acta_jobs USING (job)"), Ok(2));
-    // Whoever runs the script by hand gets the same.
+    // Running the script manually gives the same result.
     let by_hand = folder.path().join("by-hand.db");
     let connection = rusqlite::Connection::open(&by_hand).unwrap();
     connection.execute_batch(&format!("BEGIN;\n{}COMMIT;", all.script)).unwrap();

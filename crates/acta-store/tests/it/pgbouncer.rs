@@ -1,4 +1,4 @@
-//! The ledger through `PgBouncer` in transaction mode: whatever a call leaves in its session would be another client's.
+//! `PgBouncer` in transaction mode, where any session state would leak to other clients.
 
 use std::fs;
 use std::net::TcpStream;
@@ -14,7 +14,7 @@ use acta_core::{Job, State, Store};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::postgres::{Server, free_port, not_root};
 
-/// How many tasks share the connections, and how many jobs each brings.
+/// The number of tasks that share the connections, and of jobs per task.
 const TASKS: usize = 16;
 const EACH: usize = 20;
 
@@ -25,7 +25,7 @@ struct Bouncer {
 }
 
 impl Bouncer {
-    /// Starts one in front of the tests' server, if it is installed.
+    /// Starts `PgBouncer` in front of the test server, if it is installed.
     fn start() -> Option<Self> {
         let program = program()?;
         let folder = tempfile::tempdir().unwrap();
@@ -63,7 +63,7 @@ fn program() -> Option<PathBuf> {
     named.or_else(|| Some(PathBuf::from("/usr/sbin/pgbouncer"))).filter(|path| Path::exists(path))
 }
 
-/// Enqueues, beats, exchanges and is told by operators until its share is done; how many jobs it has settled.
+/// Runs a mix of producer, worker and operator calls. Returns the number of jobs settled.
 async fn work(store: Arc<PostgresStore>, task: usize) -> usize {
     add(&*store, (0..EACH).map(|index| numbered(task * EACH + index)).collect()).await.unwrap();
     let claim = Claim { count: 3, ..Claim::one(queue(), label(&format!("w{task}"))) };
@@ -100,7 +100,7 @@ async fn work(store: Arc<PostgresStore>, task: usize) -> usize {
 }
 
 #[test]
-fn sixteen_tasks_on_four_connections_over_two_of_the_server_s() {
+fn sixteen_tasks_share_four_client_and_two_server_connections() {
     let Some(bouncer) = Bouncer::start() else {
         eprintln!("skipped: PgBouncer is not installed; ./test installs it where it may");
         return;
@@ -121,13 +121,13 @@ fn sixteen_tasks_on_four_connections_over_two_of_the_server_s() {
         let session = Session::open(&url).await;
         let left = session.lines("SELECT state, count(*) FROM acta.standing GROUP BY 1").await;
         assert_eq!(left, [format!("6|{}", TASKS * EACH)]);
-        // And the functions for everybody, each in whatever session it gets.
+        // The public SQL functions also work in any session.
         let shop = Session::open(&pooled).await;
         let id = shop.one("SELECT id FROM acta.enqueue('shop', '1')").await;
         assert_eq!(shop.one("SELECT fence FROM acta.claim('shop', 'w')").await, "1");
         assert_eq!(shop.one(&format!("SELECT state FROM acta.complete('shop', '{id}', 1)")).await, "succeeded");
         assert_eq!(store.job(acta_core::JobId::new(&id).unwrap()).await.unwrap().job.standing.state, State::Succeeded);
-        // Whoever goes on calling finds out that its sessions are everybody's, and leaves nothing in them.
+        // After enough calls the store detects the pooler and leaves no session state.
         let begun = Instant::now();
         let mut calls = 0;
         while calls < 100 || begun.elapsed() < Duration::from_millis(500) {

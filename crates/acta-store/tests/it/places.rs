@@ -1,4 +1,4 @@
-//! Where a claim left its rows is only a hint: a settle that has an old one, or none, comes to the same.
+//! A cached ctid is only a hint: settling gives the same result if it is stale or missing.
 
 use crate::common;
 
@@ -19,7 +19,7 @@ fn queue() -> Namespace {
     "places".parse().unwrap()
 }
 
-/// A process that works on the ledger: what it knows of places, no other one knows.
+/// Opens a store with its own ctid cache, like a separate process.
 fn open(database: &Database) -> Arc<PostgresStore> {
     Arc::new(PostgresStore::new(&database.url().parse().unwrap(), postgres::Options::default()).unwrap())
 }
@@ -52,7 +52,7 @@ fn all_succeeded(answers: &[Result<SettleAnswer, Error>]) -> bool {
 }
 
 #[test]
-fn a_row_that_has_moved_since_its_claim_is_settled_all_the_same() {
+fn a_row_that_moved_after_its_claim_is_still_settled() {
     let database = Database::new(Server::shared_url(), Some(common::template()));
     block_on(async {
         let (ours, theirs) = (open(&database), open(&database));
@@ -60,7 +60,7 @@ fn a_row_that_has_moved_since_its_claim_is_settled_all_the_same() {
         add(&ours, plain(10).into_iter().chain(laned).collect()).await;
         let jobs = claim(&ours, 100, None).await;
         assert_eq!(jobs.len(), 12, "ten, and the head of each lane");
-        // Somebody else extends the leases of some, under the same claim, and asks another one to stop.
+        // Another store moves rows by extending some leases and requesting one cancellation.
         let beats =
             jobs[..4].iter().map(|job| (job.identity.id.clone(), Claimant::fence(job.standing.fence))).collect();
         let lease = Some(Span::from_millis(3_600_000));
@@ -71,10 +71,10 @@ fn a_row_that_has_moved_since_its_claim_is_settled_all_the_same() {
             Operation { namespace: queue(), ids, action: Action::Cancel { force: false }, actor: None, reason: None };
         assert!(theirs.operate(cancel).await.unwrap().iter().all(Result::is_ok));
         assert!(all_succeeded(&settle(&ours, &jobs).await));
-        // Once more: the same answers, from a process that knows the places no more, and from one that never did.
+        // Repeats give the same results, both after the cache entries are gone and from a store that never had them.
         assert!(all_succeeded(&settle(&ours, &jobs).await));
         assert!(all_succeeded(&settle(&theirs, &jobs).await));
-        // The lanes have gone on, and all rows stand elsewhere when their holder is back.
+        // The lanes have advanced, and every row moves before its claimant settles it.
         let next = claim(&ours, 100, None).await;
         assert_eq!(next.len(), 2);
         sql(&database.url(), "VACUUM FULL acta.standing").unwrap();
@@ -85,7 +85,7 @@ fn a_row_that_has_moved_since_its_claim_is_settled_all_the_same() {
 }
 
 #[test]
-fn who_has_lost_its_lease_settles_nothing_by_the_place_that_it_remembers() {
+fn a_cached_ctid_does_not_bypass_fencing() {
     let database = Database::new(Server::shared_url(), Some(common::template()));
     block_on(async {
         let (ours, theirs) = (open(&database), open(&database));

@@ -1,6 +1,6 @@
-//! How PostgreSQL goes about the statements of the hot verbs, written down: a scan of a whole table fails the test.
+//! Snapshots of PostgreSQL's query plans for the hot paths. A full table scan fails the test.
 //!
-//! The plans are those of the library's own calls, as the server ran them: `auto_explain` sends each to the client.
+//! `auto_explain` sends the client the plans that the server used for the library's real calls.
 
 mod told;
 mod verbs;
@@ -9,13 +9,13 @@ use acta_testkit::postgres::sql;
 use told::{Plan, Verb};
 use verbs::Stage;
 
-/// Tables that grow with the jobs, the lanes or the time. Others have a row a queue or a definition, or are short because
-/// maintenance empties them: `changes`.
+/// Tables that grow with jobs, lanes or time. The others have one row per queue or definition, or are emptied by
+/// maintenance (`changes`).
 const LARGE: [&str; 9] =
     ["standing", "jobs", "details", "keys", "lanes", "events", "signals", "steps", "foreign_members"];
 
-/// Indexes, and the columns without which a look at one walks over all that a queue has there. The other indexes of a
-/// queue's rows hold little (arrivals, what came late), or are looked at for one row.
+/// Indexes, with the columns that a scan must constrain to avoid reading a whole queue. The other indexes are small or
+/// used for single-row lookups.
 const NARROWED_BY: [(&str, &[&str]); 8] = [
     ("standing_fresh", &["ns", "name", "priority", "place"]),
     ("standing_due", &["ns", "due_at"]),
@@ -27,11 +27,11 @@ const NARROWED_BY: [(&str, &[&str]); 8] = [
     ("lanes_ns_name_key", &["ns", "name"]),
 ];
 
-/// Indexes of which the planner uses the first column alone until it has been told, for the first time, how much is there;
-/// the server sees to that about a minute after the first jobs.
+/// Indexes for which the planner uses only the first column until the first ANALYZE, which autovacuum runs about a
+/// minute after the first jobs.
 const BEFORE_ANALYSE: [&str; 2] = ["keys_pkey", "lanes_ns_name_key"];
 
-/// What is wrong with a plan: scans of a whole table or index that grows.
+/// A plan's full scans of large tables and indexes.
 fn scans(plan: &Plan) -> Vec<String> {
     let mut wrong = Vec::new();
     plan.walk(&mut |node| {
@@ -55,17 +55,17 @@ fn scans(plan: &Plan) -> Vec<String> {
     wrong
 }
 
-/// Whether an index is one of this table; a plan does not always say it.
+/// Whether an index belongs to this table. Plans do not always name the table.
 fn belongs_to(index: Option<&str>, table: &str) -> bool {
     index.and_then(|index| index.strip_prefix(table)).is_some_and(|rest| rest.starts_with('_'))
 }
 
-/// Whether a condition speaks of a column.
+/// Whether a condition references a column.
 fn mentions(condition: &str, column: &str) -> bool {
     condition.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').any(|word| word == column)
 }
 
-/// All that is wrong, each once.
+/// The distinct problems in the plans.
 fn wrong_in(verbs: &[Verb]) -> Vec<String> {
     let mut all = Vec::new();
     for verb in verbs {
@@ -79,7 +79,7 @@ fn wrong_in(verbs: &[Verb]) -> Vec<String> {
     all
 }
 
-/// The hot verbs on a ledger after a script; with the version of the server.
+/// Runs a script and then the hot operations. Returns their plans and the server version.
 fn hot_verbs_after(script: &str) -> (Vec<Verb>, Vec<String>) {
     let _alone = told::alone();
     let stage = Stage::new(script);
@@ -88,13 +88,13 @@ fn hot_verbs_after(script: &str) -> (Vec<Verb>, Vec<String>) {
 }
 
 #[test]
-fn no_statement_of_a_hot_verb_scans_a_table() {
+fn no_hot_path_scans_a_table() {
     let (verbs, version) = hot_verbs_after("ANALYZE");
     assert_eq!(wrong_in(&verbs), Vec::<String>::new());
     for verb in &verbs {
         assert!(!verb.plans.is_empty(), "no plans of {}", verb.name);
     }
-    // Versions differ in words and in what they make of joins; the rule above holds for all of them.
+    // Plan text and join strategies vary by version. The check above applies to all versions.
     if version == ["15"] {
         insta::assert_snapshot!("plans", told::golden(&verbs));
     }
@@ -108,9 +108,9 @@ fn a_ledger_that_was_never_analysed_is_not_scanned_either() {
     assert_eq!(wrong, Vec::<String>::new());
 }
 
-/// What these tests are good for.
+/// The negative control.
 #[test]
-fn a_ledger_without_one_of_its_indexes_is_found_out() {
+fn a_missing_index_is_detected() {
     for index in ["standing_fresh", "standing_due", "standing_prune", "standing_next", "events_job"] {
         let (verbs, _) = hot_verbs_after(&format!("DROP INDEX acta.{index}; ANALYZE"));
         assert_ne!(wrong_in(&verbs), Vec::<String>::new(), "{index} is not missed");

@@ -1,10 +1,10 @@
-//! PostgreSQL keeps the rules.
+//! Conformance tests for PostgreSQL.
 
 use crate::common;
 
 acta_testkit::conformance!(crate::common::postgres);
 
-/// Whatever is done, in whatever order: PostgreSQL answers and keeps what the specification does.
+/// For any sequence of operations, PostgreSQL gives the same results and state as the reference model.
 #[test]
 fn random_operations_leave_the_same_ledger_as_the_specification() {
     let cases = acta_testkit::scaled(8, 1_000);

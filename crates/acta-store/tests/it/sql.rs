@@ -1,4 +1,4 @@
-//! The ledger as programs of any language see it: functions in the database.
+//! The public SQL functions.
 
 use std::fmt::Write as _;
 
@@ -6,9 +6,9 @@ use crate::common::session::{Session, ledger};
 use acta_core::{JobId, Store};
 use acta_store::{PostgresStore, postgres};
 
-/// Runs a test on a ledger of its own, with a connection to it.
+/// Runs a test with a new ledger and a connection to it.
 fn with_ledger<F: Future<Output = ()>>(test: impl FnOnce(String, Session) -> F) {
-    // Dropped, and with it the connections, when the test is over.
+    // Dropping this at the end of the test closes the connections.
     let database = ledger();
     acta_testkit::block_on(async {
         let session = Session::open(&database.url()).await;
@@ -24,7 +24,7 @@ fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
-/// Claims again until the lease that the first holder had has lapsed; the new fence.
+/// Retries a claim until the first lease has expired. Returns the new fence.
 async fn reclaimed(session: &Session, queue: &str) -> String {
     loop {
         if let Some(fence) = session.lines(&format!("SELECT fence FROM acta.claim('{queue}', 'heir')")).await.pop() {
@@ -34,7 +34,7 @@ async fn reclaimed(session: &Session, queue: &str) -> String {
 }
 
 #[test]
-fn every_function_says_what_it_is_and_runs_as_its_caller() {
+fn every_function_is_documented_and_runs_as_its_caller() {
     with_ledger(|_url, session| async move {
         let odd = "SELECT p.oid::regprocedure FROM pg_proc p WHERE pronamespace = 'acta'::regnamespace \
                    AND proname !~ '^_' AND (obj_description(p.oid) IS NULL OR prosecdef \
@@ -89,7 +89,7 @@ fn a_payload_keeps_every_byte() {
             assert_eq!(row[0].as_deref(), Some(payloads[index % payloads.len()]));
             assert_eq!(row[1].as_deref(), (index >= payloads.len()).then_some("é"));
         }
-        // And the text that the ledger keeps is the one that Rust reads.
+        // Rust reads the same stored text.
         let id = session.one("SELECT id FROM acta.jobs ORDER BY job OFFSET 1 LIMIT 1").await;
         let job = store(&url).job(JobId::new(&id).unwrap()).await.unwrap().job;
         assert_eq!(job.identity.payload.as_str(), payloads[1]);
@@ -97,7 +97,7 @@ fn a_payload_keeps_every_byte() {
 }
 
 #[test]
-fn an_enqueue_says_whatever_a_job_may_say() {
+fn enqueue_accepts_every_job_option() {
     with_ledger(|_url, session| async move {
         let shown = "SELECT queue, state, name, lane, priority, payload, max_attempts, retryable, key, dedup_key, run_at, \
                      expires_at FROM acta.job(";
@@ -124,7 +124,7 @@ fn an_enqueue_says_whatever_a_job_may_say() {
 }
 
 #[test]
-fn a_key_that_is_taken_answers_its_holder() {
+fn a_duplicate_key_returns_the_existing_job() {
     with_ledger(|_url, session| async move {
         let add = |payload: &str| {
             format!(
@@ -140,7 +140,7 @@ fn a_key_that_is_taken_answers_its_holder() {
     });
 }
 
-/// Calls that can never be accepted, and what is said of them.
+/// Invalid calls and their error messages.
 #[test]
 fn a_bad_argument_is_named() {
     let long = "x".repeat(513);
@@ -216,14 +216,14 @@ fn a_bad_argument_is_named() {
 }
 
 #[test]
-fn what_a_transaction_enqueues_is_there_after_its_commit_and_not_before() {
+fn enqueued_jobs_become_visible_at_commit() {
     with_ledger(|url, session| async move {
         let shop = Session::open(&url).await;
         let other = Session::open(&url).await;
         shop.run("CREATE TABLE orders (id int)").await;
         shop.run("BEGIN; INSERT INTO orders VALUES (1); SELECT acta.enqueue('q', '1')").await;
         assert_eq!(session.lines("SELECT id FROM acta.claim('q', 'w')").await, Vec::<String>::new());
-        // Of a new namespace only its own name is waited for; this one is another.
+        // Creating a queue blocks only callers that use the same name.
         other.run("SELECT acta.enqueue('p', '1')").await;
         shop.run("ROLLBACK").await;
         assert_eq!(session.one("SELECT count(*) FROM acta.jobs WHERE payload = '1'").await, "1");
@@ -234,14 +234,14 @@ fn what_a_transaction_enqueues_is_there_after_its_commit_and_not_before() {
 }
 
 #[test]
-fn an_open_transaction_delays_nobody_in_its_lane() {
+fn an_open_transaction_does_not_block_its_lane() {
     with_ledger(|url, session| async move {
         let slow = Session::open(&url).await;
         let add = |payload: u32| format!("SELECT acta.enqueue('q', '{payload}', lane => 'a')");
         session.run(&add(1)).await;
         slow.run(&format!("BEGIN; {}; {}", add(11), add(12))).await;
         session.run(&add(2)).await;
-        // The lane goes on while the other transaction is open.
+        // The lane advances while the other transaction is open.
         for payload in ["1", "2"] {
             let claimed = session.lines("SELECT id, payload FROM acta.claim('q', 'w', 10)").await;
             let id = claimed[0].strip_suffix(&format!("|{payload}")).unwrap();
@@ -251,7 +251,7 @@ fn an_open_transaction_delays_nobody_in_its_lane() {
         session.run(&add(3)).await;
         slow.run("COMMIT").await;
         session.run(&add(4)).await;
-        // What was open joins behind what was there when it was admitted, in its own order.
+        // The late commit's jobs join the end of the lane, in their original order.
         let mut order = Vec::new();
         while let Some(row) = session.all("SELECT id, payload FROM acta.claim('q', 'w', 10)").await.pop() {
             session.run(&format!("SELECT acta.complete('q', '{}', 1)", row[0].as_ref().unwrap())).await;
@@ -264,7 +264,7 @@ fn an_open_transaction_delays_nobody_in_its_lane() {
 }
 
 #[test]
-fn a_claim_waits_for_no_lane_that_somebody_holds() {
+fn a_claim_does_not_wait_for_a_locked_lane() {
     with_ledger(|url, session| async move {
         let (one, other) = (Session::open(&url).await, Session::open(&url).await);
         for payload in [1, 2] {
@@ -278,7 +278,7 @@ fn a_claim_waits_for_no_lane_that_somebody_holds() {
         assert_eq!(held.len(), 2);
         one.run(&complete(0)).await;
         other.run(&complete(1)).await;
-        // Both hold a lane now, and in both lanes something arrives: neither may wait for the other's.
+        // Each session has locked one lane, and both lanes get new jobs. Neither session may wait for the other.
         session.run("SELECT acta.enqueue('q', '3', lane => 'a'), acta.enqueue('q', '3', lane => 'b')").await;
         for session in [&one, &other] {
             session.run("SET lock_timeout = '1s'").await;
@@ -287,7 +287,7 @@ fn a_claim_waits_for_no_lane_that_somebody_holds() {
             session.run("COMMIT").await;
         }
         assert_eq!(session.one("SELECT count(*) FROM acta.standing WHERE arriving IS NOT NULL").await, "0");
-        // Nor for one that somebody is making: its jobs come with a later claim.
+        // A claim also skips a lane that is being created. A later claim gets its jobs.
         session.run("SELECT acta.enqueue('new', '1', lane => 'c')").await;
         one.run("BEGIN; SELECT acta.claim('new', 'w')").await;
         session.run("SELECT acta.enqueue('new', '2', lane => 'd')").await;
@@ -298,7 +298,7 @@ fn a_claim_waits_for_no_lane_that_somebody_holds() {
 }
 
 #[test]
-fn a_zombie_s_transaction_leaves_nothing() {
+fn a_stale_claim_rolls_back_its_transaction() {
     with_ledger(|_url, session| async move {
         session.run("CREATE TABLE shipped (n int); SELECT acta.enqueue('q', '1')").await;
         let id = session.one("SELECT id FROM acta.claim('q', 'zombie', lease => '1 millisecond')").await;
@@ -315,7 +315,7 @@ fn a_zombie_s_transaction_leaves_nothing() {
 }
 
 #[test]
-fn a_lapsed_lease_that_nobody_took_is_still_its_holder_s() {
+fn an_expired_lease_is_valid_until_reclaimed() {
     with_ledger(|_url, session| async move {
         session.run("SELECT acta.enqueue('q', '1')").await;
         let id = session.one("SELECT id FROM acta.claim('q', 'w', lease => '1 millisecond')").await;
@@ -325,7 +325,7 @@ fn a_lapsed_lease_that_nobody_took_is_still_its_holder_s() {
 }
 
 #[test]
-fn each_refusal_has_its_state() {
+fn each_error_has_its_sqlstate() {
     with_ledger(|_url, session| async move {
         let id = session.one("SELECT id FROM acta.enqueue('q', '1')").await;
         let verbs = [
@@ -368,7 +368,8 @@ fn each_refusal_has_its_state() {
     });
 }
 
-/// As tools that follow a database make it. PostgreSQL then refuses to change or delete what it can't name.
+/// Change data capture tools create publications. PostgreSQL then rejects updates and deletes on tables without a
+/// replica identity.
 #[test]
 fn a_ledger_can_be_published() {
     with_ledger(|_url, session| async move {

@@ -13,7 +13,7 @@ fn page() -> String {
     fs::read_to_string(path).unwrap()
 }
 
-/// The text of the document's blocks whose first line is this.
+/// The document's code blocks that start with this line.
 fn blocks(fence: &str) -> Vec<String> {
     let page = page();
     let mut blocks = Vec::new();
@@ -35,7 +35,7 @@ fn shop() -> Database {
     database
 }
 
-/// What a program that ends well prints.
+/// The output of a program that must succeed.
 fn output(command: &mut Command, database: &Database) -> String {
     let output = command.env("DATABASE_URL", database.url()).stdin(Stdio::null()).output().unwrap();
     let (out, said) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
@@ -43,12 +43,12 @@ fn output(command: &mut Command, database: &Database) -> String {
     out.into_owned()
 }
 
-/// What ./test prepares for a language.
+/// The path of a tool that `./test` installs.
 fn prepared(variable: &str, what: &str) -> OsString {
     std::env::var_os(variable).unwrap_or_else(|| panic!("{what} is not prepared ({variable} is not set): run ./test"))
 }
 
-/// Orders that were shipped, and jobs that are done: as many each.
+/// Shipped orders and completed jobs must be equal in number.
 fn shipped(database: &Database) -> Vec<String> {
     let all =
         "SELECT count(*) FROM acta.standing WHERE state = 6 UNION ALL SELECT id FROM orders WHERE shipped IS NOT NULL";
@@ -89,7 +89,7 @@ fn the_roles_on_the_page_are_made() {
     let database = shop();
     let script = &blocks("sql roles")[0];
     assert!(script.contains("CREATE ROLE shop "));
-    // Roles belong to the whole server: this one has a name of its own.
+    // Roles are server-wide, so use a unique name.
     let role = format!("shop_{}", std::process::id());
     let script = script.replace("ROLE shop", &format!("ROLE {role}")).replace("'shop'", &format!("'{role}'"));
     let used = format!(
@@ -113,7 +113,7 @@ fn the_example_in_python_does_what_the_page_says() {
 #[test]
 fn the_example_in_node_js_does_what_the_page_says() {
     let database = shop();
-    // Modules are looked for beside the program and above.
+    // Node.js resolves modules from the program's directory and its ancestors.
     let tools = PathBuf::from(prepared("ACTA_TEST_NODE", "Node.js with pg"));
     let folder = tempfile::tempdir_in(tools).unwrap();
     let program = folder.path().join("example.mjs");
@@ -133,7 +133,7 @@ fn every_function_and_every_argument_is_on_the_page() {
     for function in postgres::sql(&database.url(), all).unwrap() {
         let (name, arguments) = function.split_once('\n').unwrap();
         let row = page.lines().find(|line| line.starts_with(&format!("| {name} "))).unwrap_or_else(|| panic!("{name}"));
-        // One row with all that is known of a job needs no list.
+        // The columns of a full job row need not be listed.
         let arguments = arguments.lines().filter(|_| name != "`acta.job`");
         for argument in arguments {
             assert!(

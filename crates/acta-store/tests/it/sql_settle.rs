@@ -1,4 +1,4 @@
-//! Settling, heartbeats and rights, from SQL and from Rust at once.
+//! Settling, heartbeats and privileges, mixing SQL and Rust callers.
 
 use crate::common::child::{add, claim, label, numbered, queue};
 use crate::common::session::{Session, ledger};
@@ -11,7 +11,7 @@ use acta_store::{PostgresStore, postgres};
 const QUEUE: &str = "transactions/q";
 
 fn with_ledger<F: Future<Output = ()>>(test: impl FnOnce(String, Session) -> F) {
-    // Dropped, and with it the connections, when the test is over.
+    // Dropping this at the end of the test closes the connections.
     let database = ledger();
     acta_testkit::block_on(async {
         let session = Session::open(&database.url()).await;
@@ -27,7 +27,7 @@ fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
-/// Every outcome, as SQL says it and as Rust does; `$` stands for queue, id and fence.
+/// Every outcome in its SQL and Rust forms. `$` stands for queue, id and fence.
 fn outcomes() -> Vec<(String, Outcome)> {
     let until: Timestamp = "2100-02-03T04:05:06.789Z".parse().unwrap();
     let odd = "it's \"odd\" \\ / \u{1}\t\r\n\u{8}\u{c}\u{1f}\u{7f} \u{e9}\u{1f600}";
@@ -73,7 +73,7 @@ fn outcomes() -> Vec<(String, Outcome)> {
     ]
 }
 
-/// Settles from Rust; the answer as SQL would print it.
+/// Settles from Rust and formats the result as SQL would.
 async fn settled(store: &PostgresStore, id: &str, outcome: Outcome) -> String {
     let settlements =
         vec![Settlement { id: JobId::new(id).unwrap(), claimant: Claimant::fence(1), outcome: outcome.clone() }];
@@ -87,9 +87,9 @@ async fn settled(store: &PostgresStore, id: &str, outcome: Outcome) -> String {
     format!("{}|{run_at}", answer.state.word())
 }
 
-/// Whoever settles first, SQL or Rust: the other's repeat is known, and what is kept is the same.
+/// Whether SQL or Rust settles first, the other's repeat is recognised and the stored data is the same.
 #[test]
-fn a_repeat_from_either_side_answers_the_same() {
+fn settling_is_idempotent_across_sql_and_rust() {
     with_ledger(|url, session| async move {
         let store = store(&url);
         let kept = |id: &str| {
@@ -111,14 +111,14 @@ fn a_repeat_from_either_side_answers_the_same() {
             let first = settled(&store, &by_rust, outcome).await;
             assert_eq!(session.lines(&say(&by_rust)).await, [first], "{call}: SQL after Rust");
             assert_eq!(session.lines(&kept(&by_sql)).await, session.lines(&kept(&by_rust)).await, "{call}");
-            // Out of the next ones' way.
+            // Keep this job out of later claims.
             session.run("UPDATE acta.standing SET flags = flags | 1 WHERE state < 6").await;
         }
     });
 }
 
 #[test]
-fn what_sql_enqueues_rust_claims_and_the_other_way_round() {
+fn sql_and_rust_claim_jobs_enqueued_by_each_other() {
     with_ledger(|url, session| async move {
         let store = store(&url);
         session.run(&format!("SELECT acta.enqueue('{QUEUE}', '{{\"n\":  1}}', lane => 'a', key => 'k')")).await;
@@ -145,7 +145,7 @@ fn what_sql_enqueues_rust_claims_and_the_other_way_round() {
 }
 
 #[test]
-fn a_wave_is_judged_one_by_one() {
+fn each_settlement_in_a_batch_is_checked_separately() {
     with_ledger(|url, session| async move {
         let store = store(&url);
         add(&store, (0..6).map(numbered).collect()).await.unwrap();
@@ -185,7 +185,7 @@ fn a_wave_is_judged_one_by_one() {
 }
 
 #[test]
-fn a_heartbeat_extends_and_tells() {
+fn a_heartbeat_extends_leases_and_reports_their_status() {
     with_ledger(|url, session| async move {
         let store = store(&url);
         add(&store, (0..4).map(numbered).collect()).await.unwrap();
@@ -227,7 +227,7 @@ fn a_heartbeat_extends_and_tells() {
 }
 
 #[test]
-fn a_role_that_was_granted_the_ledger_uses_it_and_no_more() {
+fn a_granted_role_can_use_but_not_administer_the_ledger() {
     with_ledger(|_url, session| async move {
         let role = format!("acta_user_{}", std::process::id());
         session.run(&format!("CREATE ROLE {role}; GRANT CREATE ON SCHEMA public TO {role}; SET ROLE {role}")).await;
@@ -262,7 +262,7 @@ fn a_role_that_was_granted_the_ledger_uses_it_and_no_more() {
 }
 
 #[test]
-fn a_wake_up_comes_with_the_commit() {
+fn a_notification_is_sent_at_commit() {
     with_ledger(|url, mut session| async move {
         session.run("LISTEN acta").await;
         let shop = Session::open(&url).await;

@@ -1,10 +1,10 @@
-//! SQLite keeps the rules.
+//! Conformance tests for SQLite.
 
 use crate::common;
 
 acta_testkit::conformance!(crate::common::sqlite);
 
-/// Whatever is done, in whatever order: SQLite answers and keeps what the specification does.
+/// For any sequence of operations, SQLite gives the same results and state as the reference model.
 #[test]
 fn random_operations_leave_the_same_ledger_as_the_specification() {
     let cases = acta_testkit::scaled(30, 3_000);

@@ -2,7 +2,7 @@
 
 use crate::common::{Desk, Ended, steady};
 
-fn told(desk: &Desk, arguments: &[&str]) -> String {
+fn transcript(desk: &Desk, arguments: &[&str]) -> String {
     let Ended { code, out, err } = desk.run(arguments);
     let shown: String = arguments.join(" ").escape_debug().collect();
     assert!(!out.contains('\u{1b}') && !err.contains('\u{1b}'), "nothing moves the cursor");
@@ -10,7 +10,7 @@ fn told(desk: &Desk, arguments: &[&str]) -> String {
     steady(&text, desk)
 }
 
-/// The commands that a help page names.
+/// The subcommands listed on a help page.
 fn commands_of(help: &str) -> Vec<String> {
     let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
     let name =
@@ -19,14 +19,14 @@ fn commands_of(help: &str) -> Vec<String> {
 }
 
 #[test]
-fn help_is_written_down() {
+fn help_pages_match_the_snapshot() {
     let desk = Desk::new();
     let mut text = String::new();
     let mut waiting: std::collections::VecDeque<Vec<String>> = [Vec::new()].into();
     let mut pages = 0;
     while let Some(path) = waiting.pop_front() {
         let arguments: Vec<&str> = path.iter().map(String::as_str).chain(["--help"]).collect();
-        let page = told(&desk, &arguments).replace(&format!("{}/root", "[folder]"), "[root]");
+        let page = transcript(&desk, &arguments).replace(&format!("{}/root", "[folder]"), "[root]");
         waiting.extend(commands_of(&page).into_iter().map(|command| [path.clone(), vec![command]].concat()));
         text.push_str(&page);
         text.push('\n');
@@ -37,7 +37,7 @@ fn help_is_written_down() {
 }
 
 #[test]
-fn wrong_usage_is_exit_2_with_a_way_out() {
+fn usage_errors_exit_2_with_a_hint() {
     let desk = Desk::new();
     let mut text = String::new();
     let long = "x".repeat(10_000);
@@ -62,9 +62,9 @@ fn wrong_usage_is_exit_2_with_a_way_out() {
         &["jobs", "signal", "a", "--name", "go", "--payload", "{"],
         &["run", "job.json", "--robot", "a\nb"],
     ] {
-        let told = told(&desk, arguments);
-        assert!(told.contains("code Some(2)"), "{told}");
-        text.push_str(&told);
+        let transcript = transcript(&desk, arguments);
+        assert!(transcript.contains("code Some(2)"), "{transcript}");
+        text.push_str(&transcript);
         text.push('\n');
     }
     let ended = desk.run(&["jobs", "list", "--queue", &long]);
@@ -75,7 +75,7 @@ fn wrong_usage_is_exit_2_with_a_way_out() {
 }
 
 #[test]
-fn what_is_not_there_is_exit_6_and_an_unreadable_ledger_7() {
+fn not_found_exits_6_and_an_unreadable_ledger_7() {
     let desk = Desk::new();
     let mut text = String::new();
     for arguments in [
@@ -86,22 +86,22 @@ fn what_is_not_there_is_exit_6_and_an_unreadable_ledger_7() {
         &["jobs", "list", "--queue", "nobody"],
         &["jobs", "list"],
     ] {
-        text.push_str(&told(&desk, arguments));
+        text.push_str(&transcript(&desk, arguments));
         text.push('\n');
     }
     desk.put("Mail", "1");
-    text.push_str(&told(&desk, &["jobs", "list", "--queue", "mail"]));
+    text.push_str(&transcript(&desk, &["jobs", "list", "--queue", "mail"]));
     std::fs::write(desk.path().join("root/acta.db"), "no ledger at all, but long enough to have a header".repeat(50))
         .unwrap();
     for name in ["acta.db-wal", "acta.db-shm"] {
         let _ = std::fs::remove_file(desk.path().join("root").join(name));
     }
-    text.push_str(&told(&desk, &["jobs", "list"]));
+    text.push_str(&transcript(&desk, &["jobs", "list"]));
     insta::assert_snapshot!("absent", text);
 }
 
 #[test]
-fn an_operator_s_acts_are_told_and_kept() {
+fn operator_actions_are_printed_and_recorded() {
     let desk = Desk::new();
     let id = desk.put("work", r#"{"hostile": "\u001b[2J"}"#);
     let id = id.as_str();
@@ -118,7 +118,7 @@ fn an_operator_s_acts_are_told_and_kept() {
         &["jobs", "restart", id, "--actor", "night shift"],
         &["jobs", "explain", id, "--json"],
     ] {
-        text.push_str(&told(&desk, arguments));
+        text.push_str(&transcript(&desk, arguments));
         text.push('\n');
     }
     let shown = desk.run(&["jobs", "show", id]).out;

@@ -1,4 +1,4 @@
-//! Every command on every substrate: what it says, word for word, and that nobody could tell them apart.
+//! Snapshots of each command's output, which must be identical on all providers.
 
 use std::fmt::Write;
 
@@ -23,7 +23,7 @@ impl All {
         }
     }
 
-    /// Runs a command; `{0}` in it is the first id that was added. All must say the same, but for ids and instants.
+    /// Runs a command, where `{0}` stands for the first id added. Outputs may differ only in ids and timestamps.
     fn run(&mut self, code: i32, arguments: &[&str]) {
         let mut told = Vec::new();
         for (desk, ids) in self.desks.iter().zip(&mut self.ids) {
@@ -46,7 +46,7 @@ impl All {
         writeln!(self.text, "$ orchestrator {shown}\n{}", told[0]).unwrap();
     }
 
-    /// All items of each, in the order of their rows: they must be the same.
+    /// Asserts that all providers have the same items in the same order.
     fn items_are_the_same(&self) {
         let items = |desk: &Desk| {
             let item = |found| serde_json::to_string_pretty(&acta_item(found)).unwrap();
@@ -129,7 +129,7 @@ fn items_are_added_claimed_and_settled() {
 }
 
 #[test]
-fn operators_look_and_act() {
+fn operators_inspect_and_manage_jobs_lanes_and_queues() {
     let mut all = All::new();
     all.write("rows.csv", "id,amount,lane,key,runAt\n1,\"1,50\",a,K1,\n2,,a,K2,\n3,7,b,,2h\n");
     let mut run = |code, arguments: &[&str]| all.run(code, arguments);
@@ -251,7 +251,7 @@ fn settings_come_from_flags_then_environment_then_file() {
 }
 
 #[test]
-fn a_ledger_is_copied_backed_up_and_looked_after() {
+fn a_ledger_is_copied_backed_up_and_checked() {
     let desk = Desk::on("file");
     desk.put("inv", "1");
     let mut text = String::new();
@@ -302,9 +302,8 @@ fn a_ledger_is_copied_backed_up_and_looked_after() {
     insta::assert_snapshot!("whole", text);
 }
 
-/// Completions and manual pages are made of the same definitions as the help.
 #[test]
-fn completions_and_manual_pages_know_every_command() {
+fn completions_and_manual_pages_cover_every_command() {
     let desk = Desk::new();
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let script = desk.run(&["completions", shell]).out;
@@ -319,9 +318,8 @@ fn completions_and_manual_pages_know_every_command() {
     }
 }
 
-/// A narrow terminal, no colour, nobody at the terminal: plain words in lines.
 #[test]
-fn no_terminal_and_no_colour_is_plain_text() {
+fn output_without_a_terminal_is_plain_text() {
     let desk = Desk::new();
     desk.put("inv", r#"{"hostile": "\u001b[2J"}"#);
     for (name, value) in [("NO_COLOR", "1"), ("COLUMNS", "20"), ("TERM", "dumb")] {
@@ -333,9 +331,9 @@ fn no_terminal_and_no_colour_is_plain_text() {
     }
 }
 
-/// A table that is too wide for the terminal is a block a row: nothing is cut, nothing wraps.
+/// A table wider than the terminal is neither truncated nor wrapped.
 #[test]
-fn a_narrow_terminal_gets_a_block_a_row() {
+fn a_narrow_terminal_gets_one_block_per_row() {
     let desk = Desk::new();
     let id = desk.put("inv", r#"{"hostile": "\u001b[2J"}"#);
     let binary = env!("CARGO_BIN_EXE_orchestrator");
@@ -344,7 +342,7 @@ fn a_narrow_terminal_gets_a_block_a_row() {
     let output = script.args(["-qec", &line, "/dev/null"]).current_dir(desk.path()).output();
     let text = String::from_utf8_lossy(&output.unwrap().stdout).replace('\r', "");
     assert!(text.contains(&format!("ID          {id}\nSTATUS      queued\n")), "{text}");
-    // Where colours could be, they are wanted or not.
+    // On a terminal, colour follows the user's setting.
     for (no_color, is_coloured) in [("", true), ("NO_COLOR=1 ", false)] {
         let line = format!("TERM=xterm {no_color}{binary} jobs lst");
         let mut script = std::process::Command::new("script");
@@ -353,9 +351,9 @@ fn a_narrow_terminal_gets_a_block_a_row() {
     }
 }
 
-/// Killed while it adds a hundred thousand items: all of them are there, or none.
+/// The command is killed while adding 100,000 items.
 #[test]
-fn a_command_that_is_killed_while_it_adds_has_added_all_or_none() {
+fn a_killed_import_adds_all_items_or_none() {
     let total: usize = acta_testkit::scaled(8_000, 100_000);
     let mut rows = String::new();
     for row in 0..total {

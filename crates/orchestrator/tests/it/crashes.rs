@@ -37,7 +37,7 @@ fn a_hangup_is_ignored_under_nohup() {
 }
 
 #[test]
-fn of_simultaneous_runs_the_first_one_runs_and_with_wait_all_do() {
+fn the_first_concurrent_run_succeeds_and_with_wait_all_do() {
     let desk = Desk::on("postgres");
     desk.shell("true", "");
     let codes = |arguments: &[&str]| [(); 3].map(|()| desk.start(arguments)).map(|run| wait(run).code.unwrap());
@@ -49,7 +49,7 @@ fn of_simultaneous_runs_the_first_one_runs_and_with_wait_all_do() {
 }
 
 #[test]
-fn the_hint_after_a_killed_run_clears_the_way() {
+fn the_hint_after_a_killed_run_unblocks_the_queue() {
     let desk = Desk::new();
     desk.shell(GATED, r#", "lease": "1s""#);
     let run = Running(desk.start(&["run", "job.json"]));

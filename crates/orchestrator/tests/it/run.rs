@@ -1,4 +1,4 @@
-//! `orchestrator run`: a job through the queue, whatever becomes of it.
+//! `orchestrator run`: success, failure, cancellation and lost claims.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command};
@@ -28,7 +28,7 @@ fn until_says(child: &mut Child, text: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_job_runs_and_its_outcome_output_log_and_timing_are_told() {
+fn a_run_reports_outcome_output_log_and_timing() {
     let desk = Desk::new();
     desk.shell(
         r#"read input; echo "got $input"; echo "attempt $ACTA_ATTEMPT of $ACTA_QUEUE by $ACTA_ROBOT" >&2
@@ -62,7 +62,7 @@ fn a_job_runs_and_its_outcome_output_log_and_timing_are_told() {
 }
 
 #[test]
-fn the_environment_is_clean_but_for_what_the_definition_says() {
+fn the_environment_is_clean_except_for_defined_variables() {
     let desk = Desk::new();
     desk.shell("env", r#", "env": {"COLOUR": "blue"}"#);
     let mut command = desk.command(&["run", "job.json"]);
@@ -78,7 +78,7 @@ fn the_environment_is_clean_but_for_what_the_definition_says() {
 }
 
 #[test]
-fn a_wrong_definition_enqueues_nothing() {
+fn an_invalid_definition_enqueues_nothing() {
     let desk = Desk::new();
     desk.write("bad.json", "{\n  \"name\": \"work\",\n  \"comand\": [\"true\"]\n}\n");
     let ended = desk.run(&["run", "bad.json"]);
@@ -91,7 +91,7 @@ fn a_wrong_definition_enqueues_nothing() {
 }
 
 #[test]
-fn another_item_at_the_head_is_a_claim_failure_that_harms_neither() {
+fn an_earlier_item_causes_a_claim_failure_and_both_stay_queued() {
     let desk = Desk::new();
     desk.shell("echo ran", "");
     let first = desk.put("work", "1");
@@ -136,7 +136,7 @@ fn failures_have_their_kind_and_exit_code_1() {
 }
 
 #[test]
-fn a_failed_attempt_is_waited_out_and_tried_again() {
+fn a_failed_attempt_is_retried_after_its_backoff() {
     let desk = Desk::new();
     let more = r#", "maxAttempts": 3, "backoff": {"initial": "50ms", "max": "1s"}"#;
     desk.shell("echo attempt $ACTA_ATTEMPT; test $ACTA_ATTEMPT = 3 || exit 1", more);
@@ -206,7 +206,7 @@ fn c018_c023_a_job_longer_than_its_lease_runs_once() {
     let store = desk.store();
     let namespace = acta_core::Namespace::job_queue("work").unwrap();
     let thief = acta_core::Label::new("robot", "thief").unwrap();
-    // Somebody tries to take it over all the time.
+    // Another robot keeps trying to claim the job.
     while child.try_wait().unwrap().is_none() {
         let claim = Claim::one(namespace.clone(), thief.clone());
         block_on(store.claim(claim)).unwrap();
@@ -216,7 +216,7 @@ fn c018_c023_a_job_longer_than_its_lease_runs_once() {
     assert_eq!(std::fs::read_to_string(desk.path().join("runs")).unwrap(), "run\n");
 }
 
-/// Stops a process while it has no write under way: one that is stopped in the middle of a write keeps SQLite's lock.
+/// Suspends a process between writes, so that it does not keep SQLite's write lock.
 fn stop_between_writes(desk: &Desk, child: &Child) {
     let stop = || {
         signal(child, "-STOP");
@@ -239,7 +239,7 @@ fn stop_between_writes(desk: &Desk, child: &Child) {
 }
 
 #[test]
-fn c018_a_job_that_is_being_stopped_is_still_held() {
+fn c018_a_stopping_job_keeps_its_lease() {
     let desk = Desk::new();
     desk.shell(
         "trap 'echo cleaning up; sleep 1; echo clean; exit 0' TERM; echo started; sleep 300 & wait",
@@ -263,7 +263,7 @@ fn c018_a_job_that_is_being_stopped_is_still_held() {
 }
 
 #[test]
-fn an_interrupt_while_a_timeout_ends_the_job_ends_the_run() {
+fn an_interrupt_during_a_timeout_ends_the_run() {
     let desk = Desk::new();
     let more = r#", "timeout": "100ms", "maxAttempts": 3, "backoff": {"initial": "1h", "max": "1h"}"#;
     desk.shell("trap 'echo ending' TERM; while :; do sleep 0.05; done", more);
@@ -276,7 +276,7 @@ fn an_interrupt_while_a_timeout_ends_the_job_ends_the_run() {
 }
 
 #[test]
-fn what_the_group_writes_after_its_leader_is_kept() {
+fn output_after_the_group_leader_exits_is_logged() {
     let desk = Desk::new();
     let script =
         "(trap 'sleep 0.3; echo worker is done; exit' TERM; while :; do sleep 0.05; done) & echo started; wait";
@@ -299,7 +299,7 @@ fn a_robot_without_a_temporary_folder_enqueues_nothing() {
 }
 
 #[test]
-fn a_cancel_between_attempts_is_an_end_and_no_claim_failure() {
+fn a_cancel_between_attempts_is_not_a_claim_failure() {
     let desk = Desk::new();
     desk.shell("exit 1", r#", "maxAttempts": 2, "backoff": {"initial": "1s", "max": "1s"}"#);
     let mut child = desk.start(&["run", "job.json"]);
@@ -312,7 +312,7 @@ fn a_cancel_between_attempts_is_an_end_and_no_claim_failure() {
 }
 
 #[test]
-fn a_failed_job_is_a_failure_though_nobody_reads_its_outcome() {
+fn a_broken_pipe_does_not_hide_a_failed_job() {
     let desk = Desk::new();
     desk.shell("exit 3", "");
     let mut child = desk.start(&["run", "job.json"]);
@@ -331,7 +331,7 @@ fn one_item_is_one_line_of_json() {
 }
 
 #[test]
-fn c013_a_robot_that_was_away_is_fenced_off() {
+fn c013_a_suspended_robot_is_fenced_off() {
     let desk = Desk::new();
     desk.shell("echo started; sleep 300", r#", "lease": "200ms""#);
     let mut child = desk.start(&["run", "job.json"]);
@@ -356,7 +356,7 @@ fn c013_a_robot_that_was_away_is_fenced_off() {
 }
 
 #[test]
-fn what_a_job_writes_is_kept_but_does_not_reach_a_terminal_unescaped() {
+fn job_output_is_logged_verbatim_and_escaped_on_a_terminal() {
     let desk = Desk::new();
     desk.shell(r"printf 'a\033[2Jb\nlast'; printf '\377\n' >&2; exit 65", "");
     let ended = desk.run(&["run", "job.json"]);

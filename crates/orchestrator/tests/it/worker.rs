@@ -1,4 +1,4 @@
-//! `orchestrator worker`: real workers, real processes, whatever becomes of them.
+//! `orchestrator worker`, with real worker and job processes.
 
 use crate::common;
 
@@ -12,7 +12,7 @@ use acta_core::store::{Dedup, Enqueue, NewJob};
 use acta_core::{Job, JobId, Json, Label, Name, Namespace, State};
 use acta_testkit::block_on;
 
-/// A worker that runs, and what it says.
+/// A running worker and its output.
 struct Running {
     child: Child,
     lines: Lines<BufReader<ChildStderr>>,
@@ -37,13 +37,13 @@ impl Running {
         assert!(sent.success());
     }
 
-    /// Waits for its end; what it said in all.
+    /// Waits for the worker to exit and returns all its output.
     fn end(mut self) -> (ExitStatus, String) {
         self.said.extend(self.lines.by_ref().map(Result::unwrap));
         (self.child.wait().unwrap(), self.said.join("\n"))
     }
 
-    /// Ends it politely, with nothing that runs.
+    /// Shuts down an idle worker gracefully.
     fn stop(self) {
         self.signal("-TERM");
         let (status, said) = self.end();
@@ -53,13 +53,13 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // Only a test that failed has left it; a stopped one hears this, too.
+        // Clean up after a failed test. This also kills a suspended worker.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// A desk with a folder of definitions.
+/// A fixture with a folder of job definitions.
 struct Shop {
     desk: Desk,
 }
@@ -117,13 +117,13 @@ impl Shop {
         self.job(id).standing.state
     }
 
-    /// What has happened to a job beside its happy path, in words.
+    /// The job's history events, as text.
     fn history(&self, id: &JobId) -> Vec<String> {
         let entries: Vec<Entry> = block_on(self.desk.store().history(id.clone())).unwrap();
         entries.iter().map(|entry| format!("{:?} {:?}", entry.event, entry.fence)).collect()
     }
 
-    /// A pipe with a name, for a job to say something, or to wait for something.
+    /// Creates a named pipe for synchronising with a job.
     fn pipe(&self, name: &str) -> PathBuf {
         let path = self.desk.path().join(name);
         assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
@@ -139,7 +139,7 @@ impl Shop {
         std::fs::read_to_string(self.desk.path().join(name)).unwrap()
     }
 
-    /// Tells the ledger the definitions: attempts and back-off are a job's from its enqueuing on.
+    /// Registers the definitions first, because a job's attempts and back-off are fixed at enqueue.
     fn register(&self) {
         assert_eq!(self.once("1").code, Some(4));
     }
@@ -149,13 +149,13 @@ impl Shop {
     }
 }
 
-/// Whether a process is there and no zombie.
+/// Whether a process exists and is not a zombie.
 fn is_alive(pid: &str) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit(") ").next().is_some_and(|rest| !rest.is_empty() && !rest.starts_with('Z'))
 }
 
-/// What `queues show` tells of the workers of `work`.
+/// The workers that `queues show` lists for `work`.
 fn workers(shop: &Shop) -> Vec<serde_json::Value> {
     let shown = shop.desk.run(&["queues", "show", "--queue", "work", "--json"]);
     assert_eq!(shown.code, Some(0), "{}", shown.err);
@@ -163,7 +163,7 @@ fn workers(shop: &Shop) -> Vec<serde_json::Value> {
     told["workers"].as_array().unwrap().clone()
 }
 
-/// The same, once there are some: a worker shows itself while it begins.
+/// Waits until a worker has registered, and returns the list.
 fn listed(shop: &Shop) -> Vec<serde_json::Value> {
     let began = std::time::Instant::now();
     loop {
@@ -177,7 +177,7 @@ fn listed(shop: &Shop) -> Vec<serde_json::Value> {
 }
 
 #[test]
-fn a_queue_shows_its_workers_until_they_have_ended() {
+fn a_queue_lists_its_workers_until_they_exit() {
     let shop = Shop::new();
     shop.define("quick", "exit 0", "");
     let job = shop.put("quick", "1");
@@ -191,7 +191,7 @@ fn a_queue_shows_its_workers_until_they_have_ended() {
     assert!(shown.contains("last hour") && shown.contains(" here "), "{shown}");
     worker.stop();
     assert!(workers(&shop).is_empty(), "it said that it ended");
-    // One that is killed says nothing: it is there until its silence has lasted long enough.
+    // A killed worker stays listed until its registration times out.
     let mut killed = shop.start(&["--robots", "1"]);
     let job = shop.put("quick", "2");
     killed.until_says(&["succeeded", job.as_str()]);
@@ -202,7 +202,7 @@ fn a_queue_shows_its_workers_until_they_have_ended() {
 }
 
 #[test]
-fn each_end_has_its_outcome_and_a_line_of_its_own() {
+fn each_outcome_is_printed_on_its_own_line() {
     let shop = Shop::new();
     let script = r#"read code; echo "code $code" >&2; echo "[$code]" > "$ACTA_RESULT_FILE"; exit $code"#;
     shop.define("exits", script, "");
@@ -225,7 +225,7 @@ fn each_end_has_its_outcome_and_a_line_of_its_own() {
 }
 
 #[test]
-fn for_programs_each_line_is_json_and_hostile_text_stays_text() {
+fn json_output_has_one_event_per_line_and_escapes_text() {
     let shop = Shop::new();
     shop.define("bad", r#"printf '{"message": "a\\u001b[2J\\nb"}' > "$ACTA_RESULT_FILE"; exit 1"#, "");
     let id = shop.put("bad", "null");
@@ -246,11 +246,11 @@ fn for_programs_each_line_is_json_and_hostile_text_stays_text() {
 }
 
 #[test]
-fn the_process_gets_what_run_would_give_it() {
+fn a_process_gets_the_same_input_as_under_run() {
     let shop = Shop::new();
     let script = r#"read input; echo "$ACTA_JOB_ID|$ACTA_ITEM_ID|$ACTA_QUEUE|$ACTA_ROBOT|$ACTA_ATTEMPT|$ACTA_FENCE|$input|$COLOUR|$SECRET""#;
     shop.define("show", script, r#", "input": "the definition's", "env": {"COLOUR": "blue"}"#);
-    // What `run` has enqueued and nobody ran: its own input, not the definition's of now.
+    // A job left by `run` keeps its original input, even if the definition has changed.
     let run_id = "job-work-abc-def";
     let dedup = Dedup { key: Label::new("job id", run_id).unwrap(), while_live: false };
     let payload = Json::new(format!(r#"{{"jobId":"{run_id}","input":{{ "a": 1.0 }}}}"#)).unwrap();
@@ -266,9 +266,9 @@ fn the_process_gets_what_run_would_give_it() {
 }
 
 #[test]
-fn several_run_at_once_and_never_more_than_the_robots() {
+fn concurrency_reaches_but_never_exceeds_the_robot_count() {
     let shop = Shop::new();
-    // Each says that it is there and waits until it is let go, by pipes of its own.
+    // Each job reports its start and then blocks, using its own pipes.
     shop.define("meet", "read n; echo here > ../../there-$n; read line < ../../go-$n", "");
     let pipes = ["1", "2", "3"].map(|n| (shop.pipe(&format!("there-{n}")), shop.pipe(&format!("go-{n}"))));
     let ids = ["1", "2", "3"].map(|n| shop.put("meet", n));
@@ -312,7 +312,7 @@ fn a_lane_keeps_its_order_through_retries() {
 }
 
 #[test]
-fn attempts_end_and_then_it_is_failed() {
+fn a_job_fails_after_its_last_attempt() {
     let shop = Shop::new();
     shop.define("fails", "echo $ACTA_ATTEMPT $ACTA_FENCE; exit 1", r#", "maxAttempts": 3, "backoff": "none""#);
     shop.register();
@@ -324,7 +324,7 @@ fn attempts_end_and_then_it_is_failed() {
 }
 
 #[test]
-fn a_timeout_ends_the_group_though_it_never_stops_writing() {
+fn a_timeout_stops_a_group_that_writes_continuously() {
     let shop = Shop::new();
     shop.define("writes", "sleep 300 & echo $! > ../../pid; yes", r#", "timeout": "300ms""#);
     let id = shop.put("writes", "null");
@@ -355,7 +355,7 @@ fn a_cancel_from_another_process_ends_the_group_and_nothing_else() {
     worker.stop();
 }
 
-/// Stops a worker while it has no write under way: one that is stopped in the middle of a write keeps SQLite's lock.
+/// Suspends a worker between writes, so that it does not keep SQLite's write lock.
 fn stop_between_writes(shop: &Shop, worker: &Running) {
     let halt = || {
         worker.signal("-STOP");
@@ -377,13 +377,13 @@ fn stop_between_writes(shop: &Shop, worker: &Running) {
             halt();
             lock.execute_batch("COMMIT").unwrap();
         }
-        // A server's locks go with the statement, which ends without its client.
+        // A database server finishes the statement and releases its locks without the client.
         _ => halt(),
     }
 }
 
 #[test]
-fn c013_a_worker_that_was_away_kills_its_process_and_settles_nothing() {
+fn c013_a_worker_that_lost_its_lease_kills_its_process_and_settles_nothing() {
     let shop = Shop::new();
     let (there, go) = (shop.pipe("there"), shop.pipe("go"));
     let script = r"echo $$ > ../../there; test $ACTA_FENCE = 1 && sleep 300; read line < ../../go";
@@ -412,7 +412,7 @@ fn c013_a_worker_that_was_away_kills_its_process_and_settles_nothing() {
 }
 
 #[test]
-fn a_job_of_a_worker_that_was_killed_is_taken_by_the_next() {
+fn another_worker_takes_over_after_a_kill() {
     let shop = Shop::new();
     let there = shop.pipe("there");
     let script = r"test $ACTA_FENCE = 1 || exit 0; echo $$ > ../../there; exec sleep 300";
@@ -432,7 +432,7 @@ fn a_job_of_a_worker_that_was_killed_is_taken_by_the_next() {
 }
 
 #[test]
-fn asked_to_end_it_claims_no_more_and_lets_jobs_finish() {
+fn shutdown_stops_claiming_and_lets_jobs_finish() {
     let shop = Shop::new();
     let (there, go) = (shop.pipe("there"), shop.pipe("go"));
     shop.define("waits", "echo here > ../../there; read line < ../../go", "");
@@ -450,10 +450,10 @@ fn asked_to_end_it_claims_no_more_and_lets_jobs_finish() {
 }
 
 #[test]
-fn beyond_the_grace_the_group_is_ended_and_only_then_the_job_is_given_back() {
+fn after_the_grace_period_the_group_is_killed_before_the_job_is_released() {
     let shop = Shop::new();
     let there = shop.pipe("there");
-    // It refuses to end, and notes that it is alive as long as it is.
+    // The job ignores TERM and keeps recording that it is alive.
     let script = "trap '' TERM; echo $$ > ../../there; while :; do echo alive >> ../../alive; sleep 0.02; done";
     shop.define("stays", script, r#", "maxAttempts": 1"#);
     let id = shop.put("stays", "null");
@@ -487,7 +487,7 @@ fn a_second_signal_kills_at_once() {
 }
 
 #[test]
-fn once_ends_when_there_is_nothing_more_and_says_where_there_was_nothing() {
+fn once_exits_when_idle_and_reports_an_empty_queue() {
     let shop = Shop::new();
     shop.define("work", "true", "");
     assert_eq!(shop.once("2").code, Some(4), "no such queue yet");
@@ -520,7 +520,7 @@ fn two_workers_share_a_queue_by_names() {
 }
 
 #[test]
-fn wrong_definitions_are_refused_before_anything_is_claimed() {
+fn invalid_definitions_are_rejected_before_any_claim() {
     let shop = Shop::new();
     let worker = |arguments: &[&str]| {
         let ended = shop.desk.run(&[&["worker", "--queue", "work", "--robots", "1", "--once"], arguments].concat());

@@ -1,4 +1,4 @@
-//! Providers for the testkit, and children for the tests of processes. Each test uses some of it.
+//! Store providers for the testkit, and shared test helpers.
 
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
@@ -9,7 +9,7 @@ use acta_store::{FileStore, PostgresStore, SqliteStore, file, postgres};
 use acta_testkit::desk::Given;
 use acta_testkit::postgres::{Database, Server, sql};
 
-/// An empty ledger in a folder of its own.
+/// An empty SQLite ledger in a temporary folder.
 pub(crate) fn sqlite(given: Given) -> (Arc<dyn Store>, Box<dyn Any + Send + Sync>) {
     let folder = tempfile::tempdir().unwrap();
     let options = Options { synchronous: Synchronous::Normal, clock: given.clock, random: Some(given.random) };
@@ -17,7 +17,7 @@ pub(crate) fn sqlite(given: Given) -> (Arc<dyn Store>, Box<dyn Any + Send + Sync
     (Arc::new(store), Box::new(folder))
 }
 
-/// The same, in files.
+/// An empty file ledger in a temporary folder.
 pub(crate) fn files(given: Given) -> (Arc<dyn Store>, Box<dyn Any + Send + Sync>) {
     let folder = tempfile::tempdir().unwrap();
     let options = file::Options { clock: given.clock, random: Some(given.random) };
@@ -25,7 +25,7 @@ pub(crate) fn files(given: Given) -> (Arc<dyn Store>, Box<dyn Any + Send + Sync>
     (Arc::new(store), Box::new(folder))
 }
 
-/// The same, in a database of its own.
+/// An empty PostgreSQL ledger in a new database.
 pub(crate) fn postgres(given: Given) -> (Arc<dyn Store>, Box<dyn Any + Send + Sync>) {
     let database = Database::new(Server::shared_url(), Some(template()));
     let options =
@@ -34,7 +34,7 @@ pub(crate) fn postgres(given: Given) -> (Arc<dyn Store>, Box<dyn Any + Send + Sy
     (Arc::new(store), Box::new(Checked(database)))
 }
 
-/// A database whose rows are looked at when its test is over: what the functions keep twice agrees.
+/// A database whose denormalised data is checked for consistency when the test ends.
 struct Checked(Database);
 
 impl Drop for Checked {
@@ -46,13 +46,13 @@ impl Drop for Checked {
     }
 }
 
-/// A database with an empty ledger, to be copied.
+/// A template database with an empty ledger.
 pub(crate) fn template() -> &'static Database {
     static TEMPLATE: OnceLock<Database> = OnceLock::new();
     TEMPLATE.get_or_init(|| {
         let database = Database::new(Server::shared_url(), None);
         let url = database.url();
-        // On a thread of its own: the caller may be on a runtime already.
+        // Use a separate thread, because the caller may already be in a runtime.
         std::thread::spawn(move || {
             acta_testkit::block_on(async {
                 PostgresStore::new(&url.parse().unwrap(), postgres::Options::default())

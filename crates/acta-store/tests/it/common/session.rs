@@ -1,11 +1,11 @@
-//! Connections that programs of other languages would have: statements as text, rows as text, errors by their state.
+//! A plain SQL client that returns rows as text and errors with their SQLSTATE.
 
 use std::time::Duration;
 
 use acta_testkit::postgres::{Database, Server};
 use tokio_postgres::{AsyncMessage, Client, NoTls, SimpleQueryMessage};
 
-/// Why a statement was refused.
+/// A statement's error.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Refused {
     pub(crate) state: String,
@@ -21,13 +21,13 @@ pub(crate) struct Session {
     notified: tokio::sync::mpsc::UnboundedReceiver<(String, String)>,
 }
 
-/// A database of its own, with an empty ledger.
+/// A new database with an empty ledger.
 pub(crate) fn ledger() -> Database {
     Database::new(Server::shared_url(), Some(super::template()))
 }
 
 impl Session {
-    /// A connection to this database. A statement that has to wait for another one's lock fails.
+    /// Connects with a lock timeout, so that a blocked statement fails.
     pub(crate) async fn open(url: &str) -> Self {
         let (client, mut connection) = tokio_postgres::connect(url, NoTls).await.unwrap();
         let (sender, notified) = tokio::sync::mpsc::unbounded_channel();
@@ -58,12 +58,12 @@ impl Session {
         Ok(messages.into_iter().filter_map(row).collect())
     }
 
-    /// The rows of a script that is accepted.
+    /// The rows of a script that must succeed.
     pub(crate) async fn all(&self, script: &str) -> Vec<Row> {
         self.try_all(script).await.unwrap_or_else(|fault| panic!("{script}: {fault:?}"))
     }
 
-    /// Its rows, each as one line.
+    /// A script's rows, one string each.
     pub(crate) async fn lines(&self, script: &str) -> Vec<String> {
         let line = |row: Row| row.into_iter().map(Option::unwrap_or_default).collect::<Vec<_>>().join("|");
         self.all(script).await.into_iter().map(line).collect()
@@ -81,7 +81,7 @@ impl Session {
         self.all(script).await;
     }
 
-    /// Why a script is refused.
+    /// The error of a script that must fail.
     pub(crate) async fn refused(&self, script: &str) -> Refused {
         match self.try_all(script).await {
             Err(fault) => fault,

@@ -1,4 +1,4 @@
-//! Plans that the server tells the client, and what is written down of them.
+//! Captures query plans from the server and formats them for snapshots.
 
 use std::fmt::Write;
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 use log::{LevelFilter, Log, Metadata, Record};
 use serde_json::Value;
 
-/// The settings of a database that make the server tell all plans, as notices, to every client.
+/// Database settings that send every plan to the client as a notice.
 pub(crate) const SETTINGS: [&str; 6] = [
     "session_preload_libraries = 'auto_explain'",
     "auto_explain.log_min_duration = 0",
@@ -19,7 +19,7 @@ pub(crate) const SETTINGS: [&str; 6] = [
 static TOLD: Mutex<Vec<String>> = Mutex::new(Vec::new());
 static ALONE: Mutex<()> = Mutex::new(());
 
-/// The driver writes notices to the process's log, whoever's connection it is.
+/// The driver sends notices from all connections to the global logger.
 struct Listener;
 
 impl Log for Listener {
@@ -41,7 +41,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Listens, and sees to it that one test at a time does.
+/// Installs the listener and gives one test exclusive use of it.
 pub(crate) fn alone() -> MutexGuard<'static, ()> {
     static ONCE: Once = Once::new();
     let alone = locked(&ALONE);
@@ -52,14 +52,14 @@ pub(crate) fn alone() -> MutexGuard<'static, ()> {
     alone
 }
 
-/// What was told since the last time, of tables of the ledger.
+/// The plans on ledger tables captured since the last call.
 pub(crate) fn take() -> Vec<Plan> {
     let told = std::mem::take(&mut *locked(&TOLD));
     let plans = told.iter().map(|plan| Plan(serde_json::from_str(plan).unwrap()));
     plans.filter(Plan::is_of_the_ledger).collect()
 }
 
-/// A call, and the plans of the statements that it came to, each once, in their order.
+/// An operation and the distinct plans of its statements, in order.
 pub(crate) struct Verb {
     pub(crate) name: &'static str,
     pub(crate) plans: Vec<Plan>,
@@ -72,7 +72,7 @@ pub(crate) struct Plan(Value);
 pub(crate) struct Node<'p>(&'p Value);
 
 impl Plan {
-    /// The statement, as much as tells it from others.
+    /// Enough of the statement's text to identify it.
     pub(crate) fn query(&self) -> String {
         let text = self.0["Query Text"].as_str().unwrap_or_default();
         let one_line = text.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -90,7 +90,7 @@ impl Plan {
         down(&self.0["Plan"], visit);
     }
 
-    /// Whether it looks at a table, other than the server's own.
+    /// Whether the plan uses a table outside the system catalogs.
     fn is_of_the_ledger(&self) -> bool {
         let mut is_of_it = false;
         self.walk(&mut |node| {
@@ -99,7 +99,7 @@ impl Plan {
         is_of_it
     }
 
-    /// The steps that touch tables or sort; joins may be carried out in several ways, all of which are good.
+    /// The nodes that access tables or sort. Joins are omitted, since any strategy is acceptable.
     fn lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
         self.walk(&mut |node| {
@@ -113,12 +113,12 @@ impl Plan {
 }
 
 impl<'p> Node<'p> {
-    /// What the plan says under this key.
+    /// The node's value for `key`.
     pub(crate) fn text(&self, key: &str) -> Option<&'p str> {
         self.0[key].as_str()
     }
 
-    /// What kind of step it is.
+    /// The node type.
     pub(crate) fn kind(&self) -> &'p str {
         self.text("Node Type").unwrap_or_default()
     }
@@ -165,7 +165,7 @@ fn without_values(condition: &str) -> String {
     text
 }
 
-/// All of it, to be kept: each statement once a verb.
+/// The snapshot text, with each statement once per operation.
 pub(crate) fn golden(verbs: &[Verb]) -> String {
     let mut golden = String::new();
     for verb in verbs {

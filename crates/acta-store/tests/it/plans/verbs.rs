@@ -1,4 +1,4 @@
-//! A ledger with some thousand rows of each kind, and all that applications and workers do on it.
+//! Runs the producer and worker operations on a ledger with thousands of rows of each kind.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,7 +15,7 @@ use super::told::{self, Verb};
 use crate::common::session::ledger;
 
 const LANES: usize = 2_000;
-/// Jobs whose ids are not the ledger's own, as a copy from elsewhere may have them.
+/// Jobs with external ids, as an imported ledger may have.
 const FOREIGN: &str = "
     INSERT INTO acta.jobs (job, created_at, ns, is_foreign, id, payload)
     SELECT nextval('acta.numbers'), 0, n.ns, true, 'theirs-' || i, '{}'
@@ -23,7 +23,7 @@ const FOREIGN: &str = "
     INSERT INTO acta.standing (job, place, ns, name, max_attempts, state, priority, flags, finished_at)
     SELECT j.job, j.job, j.ns, 0, 1, 6, 50, 0, 0 FROM acta.jobs j WHERE j.is_foreign";
 
-/// A ledger that tells its plans.
+/// A ledger that reports its query plans.
 pub(crate) struct Stage {
     store: PostgresStore,
     clock: Arc<ManualClock>,
@@ -63,7 +63,7 @@ fn signal() -> Outcome {
     Outcome::Wait { until: None, signal: Some(Name::new("signal", "paid").unwrap()) }
 }
 
-/// A database with a ledger that is filled, to be copied.
+/// A template database with a populated ledger.
 fn filled() -> &'static Database {
     static FILLED: OnceLock<Database> = OnceLock::new();
     FILLED.get_or_init(|| {
@@ -88,12 +88,12 @@ impl Stage {
 
     fn over(database: Database) -> Self {
         let url = database.url();
-        // What the planner knows changes when a test says so.
+        // Only the tests update planner statistics.
         let still = "SELECT format('ALTER TABLE %s SET (autovacuum_enabled = off)', c.oid::regclass) FROM pg_class c
                      WHERE c.relnamespace = 'acta'::regnamespace AND c.relkind = 'r'";
         sql(&url, &sql(&url, still).unwrap().join(";")).unwrap();
-        // The functions for all languages go by the database's clock. It is an hour behind this one, so that nothing is due for
-        // them, however long the test takes.
+        // The public SQL functions use the database's clock. It is an hour behind this one, so no job becomes due for
+        // them during the test.
         let clock = Arc::new(ManualClock::new(SystemClock.now().plus_ms(3_600_000)));
         let options = postgres::Options {
             clock: Some(Arc::clone(&clock) as _),
@@ -162,7 +162,7 @@ impl Stage {
         }
     }
 
-    /// Adds jobs before all others, and claims so many.
+    /// Adds jobs at the front of the queue and claims the given number.
     async fn fresh(&self, count: usize, claimed: usize, of: impl Fn(usize) -> NewJob) -> Vec<Job> {
         self.add(jobs(count, |number| NewJob { priority: Some(100), ..of(number) })).await;
         self.claim(claimed).await
@@ -180,7 +180,7 @@ impl Stage {
         }
     }
 
-    /// The verbs, each with the plans of its statements.
+    /// Runs the hot operations and collects their plans.
     pub(crate) async fn hot_verbs(&self) -> Vec<Verb> {
         let mut verbs = Vec::new();
         let mut told = |name| verbs.push(Verb { name, plans: told::take() });
@@ -205,7 +205,7 @@ impl Stage {
 
         let plain_ones = self.fresh(100, 100, plain).await;
         let exchanged = self.fresh(100, 100, plain).await;
-        // Lanes that go on, and lanes that end.
+        // Some lanes advance and others become empty.
         let heads = self.fresh(100, 60, |number| in_lane(LANES + number % 60)).await;
         let keyed = self.fresh(50, 50, |number| with_key(2 * number + 10_000)).await;
         told::take();
@@ -242,7 +242,7 @@ impl Stage {
         verbs
     }
 
-    /// What programs of other languages call, in transactions of their own.
+    /// Calls the public SQL functions, as a client in another language would.
     async fn in_sql(&self) {
         let (client, connection) = tokio_postgres::connect(&self.url(), NoTls).await.unwrap();
         tokio::spawn(connection);

@@ -1,4 +1,4 @@
-//! A root of its own for each test, and the binary run in it.
+//! Runs the binary in a temporary root for each test.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -18,7 +18,7 @@ pub(crate) struct Desk {
     database: Option<Database>,
 }
 
-/// How a command ended.
+/// A command's exit code and output.
 #[derive(Debug)]
 pub(crate) struct Ended {
     pub(crate) code: Option<i32>,
@@ -27,7 +27,7 @@ pub(crate) struct Ended {
 }
 
 impl Desk {
-    /// On SQLite, or on what `ACTA_TEST_PROVIDER` says.
+    /// Uses the provider in `ACTA_TEST_PROVIDER`, or SQLite.
     pub(crate) fn new() -> Self {
         Self::on(match std::env::var("ACTA_TEST_PROVIDER").as_deref() {
             Ok("file") => "file",
@@ -36,13 +36,13 @@ impl Desk {
         })
     }
 
-    /// The same, with the ledger on a certain substrate.
+    /// Uses the given provider.
     pub(crate) fn on(provider: &'static str) -> Self {
         let database = (provider == "postgres").then(|| Database::new(Server::shared_url(), None));
         Self { folder: tempfile::tempdir().unwrap(), provider, database }
     }
 
-    /// The same in a database of this PostgreSQL server.
+    /// Uses a database on the given PostgreSQL server.
     pub(crate) fn on_server(url: &str) -> Self {
         let database = Some(Database::new(url, None));
         Self { folder: tempfile::tempdir().unwrap(), provider: "postgres", database }
@@ -61,14 +61,13 @@ impl Desk {
         self.folder.path()
     }
 
-    /// Writes a file.
     pub(crate) fn write(&self, name: &str, text: &str) -> PathBuf {
         let path = self.path().join(name);
         std::fs::write(&path, text).unwrap();
         path
     }
 
-    /// A definition of a shell command, with more fields.
+    /// Writes a job definition for a shell command, with extra fields.
     pub(crate) fn shell(&self, script: &str, more: &str) -> PathBuf {
         let script = serde_json::to_string(script).unwrap();
         let text = format!(r#"{{"name": "work", "command": ["sh", "-c", {script}]{more}}}"#);
@@ -107,7 +106,7 @@ impl Desk {
         self.ok(&format!("{line} --json")).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
-    /// Starts a command and goes on.
+    /// Starts a command without waiting for it.
     pub(crate) fn start(&self, arguments: &[&str]) -> Child {
         self.command(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     }
@@ -130,7 +129,7 @@ impl Desk {
         jobs
     }
 
-    /// Puts a job into a queue, past the command line.
+    /// Enqueues a job directly through the store.
     pub(crate) fn put(&self, queue: &str, payload: &str) -> JobId {
         let namespace = Namespace::job_queue(queue).unwrap();
         let jobs = vec![NewJob::new(Json::new(payload).unwrap())];
@@ -151,7 +150,7 @@ pub(crate) fn ended(output: Output) -> Ended {
     }
 }
 
-/// Replaces what differs from run to run: ids, instants, lengths of time, the machine's name, folders.
+/// Masks values that vary between runs: ids, timestamps, durations, the host name and paths.
 pub(crate) fn steady(text: &str, desk: &Desk) -> String {
     let text = text.replace(desk.path().to_str().unwrap(), "[folder]");
     let text = text.replace("sqlite:[folder]/root/acta.db", "[ledger]").replace("file:[folder]/root", "[ledger]");
@@ -159,7 +158,7 @@ pub(crate) fn steady(text: &str, desk: &Desk) -> String {
         Some(database) => text.replace(&database.url().replace("postgres@", ""), "[ledger]"),
         None => text,
     };
-    let text: String = without_instants(&text).split_inclusive('\n').map(without_minutes).collect();
+    let text: String = without_timestamps(&text).split_inclusive('\n').map(without_minutes).collect();
     let mut words = Vec::new();
     for word in text.split_inclusive([' ', '\n', '"', ',', ':', '`', '}']) {
         let end = word.trim_end_matches([' ', '\n', '"', ',', ':', '`', '}']);
@@ -168,7 +167,7 @@ pub(crate) fn steady(text: &str, desk: &Desk) -> String {
     words.concat()
 }
 
-/// A test may begin in one minute and end in the next: what happened in which is left out.
+/// Masks per-minute counts, because a test may cross a minute boundary.
 fn without_minutes(line: &str) -> String {
     match line.split_once(" minute ") {
         Some((which @ ("this" | "last"), _)) => format!("{which} minute  [counts]\n"),
@@ -176,8 +175,8 @@ fn without_minutes(line: &str) -> String {
     }
 }
 
-/// Every `2026-10-03T09:12:00.000Z` as a word.
-fn without_instants(text: &str) -> String {
+/// Replaces each timestamp with a placeholder.
+fn without_timestamps(text: &str) -> String {
     const SHAPE: &str = "0000-00-00T00:00:00.000Z";
     let is_one = |part: &str| {
         let fits = |(real, shape): (u8, u8)| if shape == b'0' { real.is_ascii_digit() } else { real == shape };
