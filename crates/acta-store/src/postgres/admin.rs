@@ -39,7 +39,7 @@ impl PostgresStore {
             let (ns, _) = existing(&hold.namespace, session.namespace(&hold.namespace)?)?;
             if let Some(lane) = &hold.lane {
                 let params = params![ns => INT4, lane.as_str() => TEXT];
-                // What is not there can't be held, and might be made by an enqueue before the rules look.
+                // A missing row cannot be locked, and a concurrent enqueue could create it before the rules read it.
                 let statement = if hold.paused { statement!("add_lane") } else { statement!("hold_lane") };
                 if session.all(statement, params)?.is_empty() {
                     hold.check()?;

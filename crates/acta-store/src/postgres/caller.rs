@@ -1,4 +1,4 @@
-//! Enqueues in a transaction of the caller's: the function that programs of any language call, on the caller's connection.
+//! Enqueues in the caller's transaction by calling the public SQL function on the caller's connection.
 
 use acta_core::store::{Enqueue, Enqueued, NewJob};
 use acta_core::{Backoff, Error, Family, JobId, Json, Label, Name, Result, Span, State, Timestamp, Traceparent};
@@ -7,14 +7,13 @@ use serde::Serialize;
 use super::PostgresStore;
 use super::session::statement;
 
-/// The statement that adds jobs: its parameters are the namespace and the jobs as JSON, both as text, and its rows what [`read`]
-/// takes.
+/// The enqueue statement. Its text parameters are the namespace and the jobs as JSON. [`read`] decodes its rows.
 pub(super) const STATEMENT: &str = statement!("enqueue_many");
 
-/// The most attempts that the function takes. Nobody counts so far.
+/// The largest attempt limit that the SQL function accepts.
 const MOST_ATTEMPTS: u32 = 999_999_999;
 
-/// A job as the function takes it.
+/// A job in the SQL function's input format.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Told<'j> {
@@ -69,13 +68,13 @@ impl<'j> Told<'j> {
     }
 }
 
-/// The jobs as the statement takes them.
+/// Encodes jobs as the statement's JSON parameter.
 pub(super) fn written(enqueue: &Enqueue) -> Result<String> {
     let told: Vec<Told<'_>> = enqueue.jobs.iter().map(Told::of).collect();
     serde_json::to_string(&told).map_err(|fault| Error::invalid("jobs", "", format!("can't be written: {fault}")))
 }
 
-/// An answer.
+/// Decodes one result row.
 pub(super) fn read((id, created, state, payload_differs): (&str, bool, &str, bool)) -> Result<Enqueued> {
     let unknown = || Error::Unreadable { place: id.to_owned(), why: format!("is in the unknown state {state:?}") };
     Ok(Enqueued {
@@ -86,7 +85,7 @@ pub(super) fn read((id, created, state, payload_differs): (&str, bool, &str, boo
     })
 }
 
-/// What a caller's connection needs to know of the ledger.
+/// The ledger details needed to enqueue on a caller's connection.
 pub(super) struct Scene {
     pub(super) place: String,
     pub(super) family: Option<Family>,

@@ -1,4 +1,4 @@
-//! What changes of a job, as the values of a statement.
+//! A job's mutable state as statement parameters.
 
 use acta_core::{Label, Span, Standing, Timestamp};
 use tokio_postgres::types::{ToSql, Type};
@@ -7,7 +7,7 @@ use super::codec;
 use super::connection::Param;
 use super::session::count_of;
 
-/// The values of a standing, in the order in which every statement that writes one names them.
+/// The state columns, in the order that all writing statements use.
 pub(super) struct Cells<'j> {
     state: i16,
     place: i64,
@@ -32,7 +32,7 @@ pub(super) struct Cells<'j> {
     due_at: Option<i64>,
 }
 
-/// An instant as a database value.
+/// A timestamp as a database value.
 pub(super) fn millis(instant: Option<Timestamp>) -> Option<i64> {
     instant.map(Timestamp::as_millis)
 }
@@ -64,7 +64,7 @@ impl<'j> Cells<'j> {
         }
     }
 
-    /// The same as parameters, behind those that come first.
+    /// Appends these values to the leading parameters.
     pub(super) fn behind<'p>(&'p self, first: &[Param<'p>]) -> Vec<Param<'p>> {
         let mut all = first.to_vec();
         let mut add = |value: &'p (dyn ToSql + Sync), of: Type| all.push((value, of));

@@ -1,4 +1,4 @@
-//! Rows of the database to values of the rules, and back.
+//! Converts between database rows and core types.
 
 use std::cmp::Reverse;
 
@@ -11,18 +11,18 @@ use acta_core::{
 use tokio_postgres::Row;
 use tokio_postgres::types::FromSql;
 
-/// How many columns of `acta.whole` are the standing, its row number before it included.
+/// The number of leading columns in `acta.whole` for the row number and the mutable state.
 const STANDING_WIDTH: usize = 21;
-/// How many more are the identity.
+/// The number of immutable columns that follow.
 const IDENTITY_WIDTH: usize = 10;
-/// Where the namespace's number stands in `acta.whole`.
+/// The index of the namespace id in `acta.whole`.
 pub(super) const NAMESPACE: usize = STANDING_WIDTH + IDENTITY_WIDTH + 5;
 
 fn unfit(column: usize, why: impl std::fmt::Display) -> Error {
     Error::Unreadable { place: format!("column {column} of an answer of PostgreSQL"), why: why.to_string() }
 }
 
-/// A value of a row.
+/// Reads one column.
 pub(crate) fn get<'r, T: FromSql<'r>>(row: &'r Row, column: usize) -> Result<T> {
     row.try_get(column).map_err(|fault| unfit(column, fault))
 }
@@ -55,8 +55,7 @@ pub(super) fn state_of(code: i16) -> Result<State> {
     State::from_code(i64::from(code)).ok_or_else(|| unfit(0, format!("{code} is not the code of a state")))
 }
 
-/// The bits of the column `flags`. The bits 256, of jobs that are ready since their enqueue, and 512, of
-/// those that are pruned as a wave, are the functions' own.
+/// The bits of the `flags` column. Only the SQL functions use 256 (ready since enqueue) and 512 (pruned as a batch).
 mod flag {
     pub(super) const PAUSED: i16 = 1;
     pub(super) const LANE_PAUSED: i16 = 2;
@@ -68,7 +67,7 @@ mod flag {
     pub(super) const KEY_WHILE_LIVE: i16 = 128;
 }
 
-/// The flags of a standing.
+/// Encodes the `flags` column.
 pub(super) fn flags_of(standing: &Standing) -> i16 {
     let bit = |is: bool, bit: i16| if is { bit } else { 0 };
     bit(standing.paused, flag::PAUSED)
@@ -86,7 +85,7 @@ pub(super) fn packed(settled: Settled) -> i64 {
     settled.mark << 4 | i64::from(settled.state.code())
 }
 
-/// Row number and standing, from the first columns of `acta.whole` on.
+/// Decodes the row number and mutable state from the leading columns of `acta.whole`.
 pub(super) fn row_and_standing(row: &Row, from: usize) -> Result<(u64, Standing)> {
     let at = |offset: usize| from + offset;
     let settled = match get::<Option<i64>>(row, at(19))? {
@@ -120,7 +119,7 @@ pub(super) fn row_and_standing(row: &Row, from: usize) -> Result<(u64, Standing)
     Ok((number(row, at(0))?, standing))
 }
 
-/// A standing of which nothing is known but its state and flags.
+/// A `Standing` with only its state and flags set.
 fn flagged(state: State, flags: i16) -> Standing {
     let is = |bit: i16| flags & bit != 0;
     Standing {
@@ -164,7 +163,7 @@ fn lane_number(row: &Row, column: usize) -> Result<Option<LaneNumber>> {
     Ok(get::<Option<i64>>(row, column)?.map(|number| LaneNumber(number.cast_unsigned())))
 }
 
-/// The identity, in the columns of `acta.whole` that begin at `from`.
+/// Decodes the immutable fields, starting at column `from`.
 pub(super) fn identity(row: &Row, from: usize) -> Result<Identity> {
     let at = |offset: usize| from + offset;
     let backoff: Option<&str> = get(row, at(7))?;
@@ -176,14 +175,14 @@ pub(super) fn identity(row: &Row, from: usize) -> Result<Identity> {
         dedup_key: label(row, at(4))?,
         payload: json(row, at(5))?,
         created_at: Timestamp::from_millis(get(row, at(6))?),
-        // One that can't be read is as good as none: it stops no claim.
+        // Ignore a corrupt value, so that it cannot block claims.
         backoff: backoff.and_then(|text| serde_json::from_str(text).ok()),
         lease: span(row, at(8))?,
         traceparent: get::<Option<&str>>(row, at(9))?.map(Traceparent::trusted),
     })
 }
 
-/// The detail, likewise.
+/// Decodes the detail columns.
 pub(super) fn detail(row: &Row, from: usize) -> Result<Detail> {
     let at = |offset: usize| from + offset;
     let exception: Option<&str> = get(row, at(4))?;
@@ -196,7 +195,7 @@ pub(super) fn detail(row: &Row, from: usize) -> Result<Detail> {
     })
 }
 
-/// A whole job, in the columns of `acta.whole` that begin at `from`.
+/// Decodes a job from the `acta.whole` columns starting at `from`.
 pub(super) fn job(row: &Row, from: usize) -> Result<Job> {
     let (number, standing) = row_and_standing(row, from)?;
     let identity = identity(row, from + STANDING_WIDTH)?;
@@ -205,18 +204,18 @@ pub(super) fn job(row: &Row, from: usize) -> Result<Job> {
     Ok(Job { row: number, identity, standing, detail })
 }
 
-/// The jobs that an exchange has just claimed, row by row. What every claim sets is not told again.
+/// Decodes newly claimed jobs. The rows omit the fields that every claim sets.
 pub(super) fn claimed(rows: &[Row], robot: &Label) -> Result<Vec<Job>> {
     rows.iter().map(|row| claimed_one(row, robot)).collect()
 }
 
-/// Claimed jobs, the foremost first.
+/// Sorts jobs into claim order.
 pub(super) fn in_claim_order(mut jobs: Vec<Job>) -> Vec<Job> {
     jobs.sort_unstable_by_key(|job| (Reverse(job.standing.priority), job.standing.place));
     jobs
 }
 
-/// A detail as JSON: wait, progress, started, output, exception; those that are JSON themselves as text.
+/// Decodes details sent as JSON: wait, progress, started, output, exception. Nested JSON is encoded as text.
 fn told_detail(told: &str) -> serde_json::Result<Detail> {
     type Told = (Option<String>, Option<String>, Option<i64>, Option<String>, Option<String>);
     let (wait, progress, started_at, output, exception): Told = serde_json::from_str(told)?;
@@ -229,7 +228,7 @@ fn told_detail(told: &str) -> serde_json::Result<Detail> {
     })
 }
 
-/// An entry of the record: job, `at`, kind, lane, fence, actor, reason, `run_at`, exception.
+/// Decodes a history entry: job, `at`, kind, lane, fence, actor, reason, `run_at`, exception.
 pub(super) fn entry(row: &Row) -> Result<Entry> {
     let kind: &str = get(row, 2)?;
     let event = serde_json::from_value(kind.into()).map_err(|_| unfit(2, format!("{kind:?} is no happening")))?;
@@ -246,12 +245,12 @@ pub(super) fn entry(row: &Row) -> Result<Entry> {
     })
 }
 
-/// How much higher the counter of a business failure stands than that of its state.
+/// The offset from a state's counter to its business failure counter.
 const BUSINESS: i16 = 16;
-/// How many counters a namespace has.
+/// The number of counters per namespace.
 const COUNTERS: usize = 24;
 
-/// What a row of changes holds for these changes of the counts.
+/// Encodes count deltas for a row of `acta.changes`.
 pub(super) fn amounts<'t>(changes: impl Iterator<Item = (&'t Tally, &'t i64)>) -> Vec<i32> {
     let mut amounts = vec![0; COUNTERS];
     for (Tally(state, business), change) in changes {
@@ -261,7 +260,7 @@ pub(super) fn amounts<'t>(changes: impl Iterator<Item = (&'t Tally, &'t i64)>) -
     amounts
 }
 
-/// The tally of a counter.
+/// Maps a counter index to its key.
 pub(super) fn tally(counter: i16) -> Result<Tally> {
     Ok(Tally(state_of(counter % BUSINESS)?, counter >= BUSINESS))
 }

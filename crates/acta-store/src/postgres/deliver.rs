@@ -1,5 +1,5 @@
-//! What comes from an outbox: what is new is added, and then the keys of its deliveries, in one transaction. Of two that add the same
-//! at a time the second one is refused at the keys, and begins anew.
+//! Delivers outbox rows: inserts the new jobs and then their delivery keys, in one transaction. If two calls deliver
+//! the same row concurrently, the second conflicts on the key and retries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::enqueue::{Columns, enqueued};
 use super::session::{NamespaceNumber, Session, params, statement};
 use super::{PostgresStore, codec, fault, transaction};
 
-/// What is known of each delivery.
+/// Returns the status of each delivery.
 type Known = BTreeMap<Label, Delivered>;
 
 impl PostgresStore {
@@ -27,7 +27,7 @@ impl PostgresStore {
         let mut tries = 1;
         let answers = loop {
             let (deliver, clock, stems) = (Arc::clone(&deliver), clock.clone(), stems.clone());
-            // A caller's open transaction may have a key that one of them needs; the other queues are not to wait for it.
+            // An application's open transaction may have locked a needed key. That must not delay other queues.
             let done = self.write_briefly(move |session| {
                 session.all(statement!("begin"), &[])?;
                 let (ns, _) = session.ensure_namespace(&deliver.namespace)?;
@@ -48,7 +48,7 @@ impl PostgresStore {
     }
 }
 
-/// How often a call is tried that somebody else has come before with the same deliveries.
+/// The maximum attempts when concurrent calls deliver the same rows.
 const TRIES: usize = 5;
 const CONTENDED: &str = "somebody else delivers the same just now";
 
@@ -56,7 +56,7 @@ fn is_contended(fault: &Error) -> bool {
     matches!(fault, Error::Unavailable { why, .. } if why == CONTENDED)
 }
 
-/// A transaction, the namespace that it works on, and its instant.
+/// A transaction with its namespace and timestamp.
 struct Desk<'s> {
     session: &'s Session,
     ns: NamespaceNumber,
@@ -86,7 +86,7 @@ impl Desk<'_> {
         answers(&keys, known, changed)
     }
 
-    /// What is known of each; nothing is held by that.
+    /// Looks up each delivery without taking locks.
     fn known(&self, keys: &[&Label]) -> Result<Known> {
         let texts: Vec<&str> = keys.iter().map(|key| key.as_str()).collect();
         let rows = self.session.all(statement!("known_deliveries"), params![self.ns => INT4, texts => TEXT_ARRAY])?;
@@ -99,7 +99,7 @@ impl Desk<'_> {
         Ok(known)
     }
 
-    /// Keeps the keys. Who comes second has looked too early: nothing of its call counts.
+    /// Stores the keys. A conflict means that the lookup was stale, and fails the whole call.
     fn keep(&self, kept: &[(Label, KeyRecord)]) -> Result<()> {
         if kept.is_empty() {
             return Ok(());
@@ -109,7 +109,7 @@ impl Desk<'_> {
         let ids: Vec<&str> = kept.iter().map(|(_, record)| record.id.as_str()).collect();
         let states: Vec<i16> = kept.iter().map(|(_, record)| i16::from(record.state.code())).collect();
         let expiries: Vec<Option<i64>> = kept.iter().map(|(_, record)| millis(record.expires_at)).collect();
-        // A key that does not expire is that of a job which is there.
+        // A key without an expiry belongs to an existing job.
         let job = |(_, record): &(_, KeyRecord)| record.id.row().filter(|_| record.expires_at.is_none());
         let jobs: Vec<Option<i64>> = kept.iter().map(|kept| job(kept).map(u64::cast_signed)).collect();
         let params = params![
@@ -129,7 +129,7 @@ impl Desk<'_> {
     }
 }
 
-/// The answers in the order of the keys: each new one once, and from then on as known.
+/// The results in key order. Repeats of a new key are reported as known.
 fn answers(keys: &[&Label], mut known: Known, mut changed: Known) -> Result<Vec<Delivered>> {
     let answer = |key: &&Label| {
         let answer = changed.remove(*key).inspect(|answer| {
@@ -140,9 +140,9 @@ fn answers(keys: &[&Label], mut known: Known, mut changed: Known) -> Result<Vec<
     keys.iter().map(answer).collect()
 }
 
-/// What is new of a call, each delivery once.
+/// The distinct new deliveries of a call.
 struct Arrivals<'a> {
-    /// Its place in the call.
+    /// Their indexes in the call.
     places: Vec<usize>,
     keys: Vec<&'a Label>,
     jobs: Vec<NewJob>,
@@ -162,8 +162,8 @@ impl<'a> Arrivals<'a> {
         new
     }
 
-    /// What became of each, and the keys that are to be kept: those by which a delivery is known besides its job's own, and those of
-    /// its job, where the call has brought no others.
+    /// Adds the jobs. Returns each result and the keys to store: a delivery's additional keys, or its job's keys if it
+    /// has no others.
     fn add(
         self,
         session: &Session,
@@ -186,7 +186,7 @@ impl<'a> Arrivals<'a> {
         let columns = Columns::of(&enqueue, stems, given).free(are_free);
         let family = Some(deliver.namespace.family());
         let rows = session.all_in(family, statement!("enqueue"), &columns.params());
-        // The place of a refused one is told as in the whole call.
+        // Report the index within the original call.
         let rows = rows.map_err(|fault| match fault {
             Error::At { index, source } => source.at(places.get(index).copied().unwrap_or(index)),
             other => other,
@@ -202,7 +202,7 @@ impl<'a> Arrivals<'a> {
                 _ => None,
             };
             kept.extend(record.map(|record| (key.clone(), record)));
-            // Somebody may have come before since the look, with the delivery or with its closing.
+            // Another call may have delivered or closed the row since the lookup.
             let has_come_before = !has_own && !answer.created;
             let answer =
                 if has_come_before { Delivered::before(answer.id, answer.state) } else { Delivered::now(answer) };

@@ -1,4 +1,4 @@
-//! The schema's versions.
+//! Schema migrations.
 
 use acta_core::{Error, Result};
 use deadpool_postgres::Client;
@@ -25,7 +25,7 @@ static MIGRATIONS: [Migration; 11] = [
 const BEFORE_UPGRADE: &str = concat!(include_str!("sql/save_grants.sql"), include_str!("sql/functions/clear.sql"));
 const AFTER_UPGRADE: &str = include_str!("sql/restore_grants.sql");
 
-/// The functions, all of which are made anew behind every migration. A release that changes any has a migration, if only an empty one.
+/// The SQL functions, recreated after every migration. Changing one requires a migration, even an empty one.
 const FUNCTIONS: [&str; 15] = [
     query!("postgres/functions/common"),
     query!("postgres/functions/transition"),
@@ -44,7 +44,7 @@ const FUNCTIONS: [&str; 15] = [
     query!("postgres/functions/grants"),
 ];
 
-/// How the database keeps its text.
+/// The required database encoding.
 const UTF8: &str = "UTF8";
 /// Excludes other migrations, then all writers: they lock tables in their own order and would deadlock with DDL.
 pub(crate) const BEGIN_MIGRATION: &str = concat!(
@@ -57,7 +57,7 @@ fn newest() -> i64 {
     MIGRATIONS.last().map_or(0, |migration| migration.version)
 }
 
-/// What is to be done for a migration, as a script.
+/// The script that applies and records a migration.
 fn script_of(migration: &Migration) -> String {
     let Migration { version, name, sql } = migration;
     // `IF NOT EXISTS` would need the CREATE privilege on the database even where the schema exists.
@@ -72,12 +72,12 @@ fn script_of(migration: &Migration) -> String {
     )
 }
 
-/// What a ledger of `version` lacks: migrations, and the functions made anew behind them.
+/// The migrations after `version`, with a script that applies them and recreates the functions.
 pub fn pending(version: Option<i64>) -> Pending {
     let migrations = behind(&MIGRATIONS, version);
     let mut script = String::new();
     if !migrations.is_empty() {
-        // The functions may have been what a table depends on.
+        // Drop the old functions first, since they can have dependencies on the tables.
         script.push_str(if version.is_some() { BEFORE_UPGRADE } else { "" });
         script.extend(migrations.iter().map(|migration| script_of(migration)));
         script.extend(FUNCTIONS);
@@ -86,7 +86,7 @@ pub fn pending(version: Option<i64>) -> Pending {
     Pending { migrations, script }
 }
 
-/// The version of the ledger in the database; `None` if there is none. Refuses one that is not ours, or newer.
+/// The schema version, or `None` without a ledger. Rejects an unrelated or newer schema.
 pub(super) async fn inspect(db: &Connections, client: &Client) -> Result<Option<i64>> {
     let there = db
         .all_on(
@@ -134,7 +134,7 @@ pub(super) async fn inspect(db: &Connections, client: &Client) -> Result<Option<
     version.map(Some).ok_or_else(|| db.unreadable("schema acta", "is half there: its record of versions is empty"))
 }
 
-/// Makes an absent ledger; accepts a current one; refuses any other.
+/// Creates the ledger if it is missing. An existing ledger must have the current version.
 pub(super) async fn create_or_accept(db: &Connections) -> Result<()> {
     let version = inspect(db, &db.get().await?).await?;
     match version {
@@ -147,7 +147,7 @@ pub(super) async fn create_or_accept(db: &Connections) -> Result<()> {
     }
 }
 
-/// Brings the ledger to this release's schema; what was applied.
+/// Upgrades the schema and returns the migrations applied.
 pub(super) async fn migrate(db: &Connections) -> Result<Vec<&'static Migration>> {
     let client = db.get().await?;
     let run = |sql: String| {
@@ -155,7 +155,7 @@ pub(super) async fn migrate(db: &Connections) -> Result<Vec<&'static Migration>>
         async move { client.batch_execute(&sql).await.map_err(|fault| db.fault(None, &fault)) }
     };
     run(BEGIN_MIGRATION.into()).await?;
-    // Somebody else may have done it while this one waited.
+    // Another process may have migrated while this one waited for the lock.
     let done = async {
         let pending = pending(inspect(db, &client).await?);
         run(pending.script).await?;

@@ -1,7 +1,7 @@
 //! A ledger in a PostgreSQL database, for any number of machines.
 //!
-//! The verbs that applications and workers live on are functions in the database (see `sql/functions`), so that any language has
-//! them; `calls` calls them. What operators do is carried out by the rules themselves, on the rows of one transaction.
+//! Producer and worker operations are SQL functions (see `sql/functions`), so any language can call them. Operator
+//! actions run the rules of `acta-core` on rows inside one transaction.
 
 mod admin;
 #[cfg(any(feature = "sqlx-postgres", feature = "tokio-postgres"))]
@@ -36,7 +36,7 @@ mod transaction;
 mod url;
 mod vitals;
 
-/// Connections and values, for the outboxes in PostgreSQL.
+/// Shared with the PostgreSQL outbox.
 pub(crate) mod client {
     pub(crate) use super::codec::get;
     pub(crate) use super::connection::{Connections, Param};
@@ -71,16 +71,16 @@ pub(crate) use migrate::BEGIN_MIGRATION;
 pub use migrate::pending;
 pub use url::Url;
 
-/// How many connections a process opens at the most, unless told otherwise.
+/// The default connection limit per store.
 pub const CONNECTIONS: usize = 4;
 
-/// How a ledger is opened.
+/// Options for opening a ledger.
 pub struct Options {
-    /// At most so many connections, one of which listens for word from other processes.
+    /// The maximum number of connections, including one that listens for notifications.
     pub connections: usize,
-    /// What tells the time; the database's own clock, if nothing is said, which all machines then share.
+    /// The clock. Defaults to the database's clock, which all machines share.
     pub clock: Option<Arc<dyn Clock>>,
-    /// Where ids and jitter come from; this machine and the database, if nothing is said.
+    /// The random source for ids and jitter. Defaults to those of this machine and the database.
     pub random: Option<Box<dyn Random>>,
 }
 
@@ -92,23 +92,24 @@ impl Default for Options {
 
 /// A ledger in the schema `acta` of a PostgreSQL database.
 ///
-/// Open it once a process and share it. It reconnects by itself; a call that meets a lost connection says that it is not done.
+/// Open it once per process and share it. It reconnects automatically; a call that loses its connection returns an
+/// error.
 #[derive(Debug)]
 pub struct PostgresStore {
     db: Arc<Connections>,
     notifier: Arc<Notifier>,
     clock: Option<Arc<dyn Clock>>,
     randoms: Option<Mutex<RandomBuffer>>,
-    /// What makes ids where no source is handed in; a call does not keep it from others.
+    /// Generates ids when no random source is injected. It is locked only briefly.
     rng: std::sync::Mutex<Seeded>,
     reports: Arc<Batcher<Report, ()>>,
 }
 
 impl PostgresStore {
-    /// The ledger in the database that `url` names. Nothing is opened and nothing looked at before the first call; see
+    /// A store for the database at `url`. It does not connect until the first call; see
     /// [`PostgresStore::create_or_accept`].
     pub fn new(url: &Url, options: Options) -> Result<Self> {
-        // One of them listens.
+        // Reserve one connection for LISTEN.
         let db = Arc::new(Connections::new(url, options.connections.saturating_sub(1))?);
         Ok(Self {
             notifier: Arc::new(Notifier::new(Arc::clone(&db), url)),
@@ -120,12 +121,12 @@ impl PostgresStore {
         })
     }
 
-    /// Makes the ledger if there is none; refuses an older, newer, half-made or foreign one.
+    /// Creates the ledger if it is missing. Rejects an older, newer, incomplete or unrelated schema.
     pub async fn create_or_accept(&self) -> Result<()> {
         migrate::create_or_accept(&self.db).await
     }
 
-    /// Brings the ledger to this release's schema, making it if there is none; the migrations that were applied.
+    /// Creates or upgrades the schema and returns the migrations applied.
     pub async fn migrate(&self) -> Result<Vec<&'static Migration>> {
         migrate::migrate(&self.db).await
     }
@@ -140,24 +141,24 @@ impl PostgresStore {
         migrate::inspect(&self.db, &self.db.get().await?).await
     }
 
-    /// Whoever waits for work in the namespace, in any process, may look: a transaction that is not this store's has put something
-    /// there. The word is out when this answers; what becomes of it is nobody's concern, since everybody polls, too.
+    /// Notifies the namespace's workers in all processes, after an external transaction has added jobs. Returns once
+    /// the notification is sent. Errors are ignored, because workers also poll.
     pub async fn wake(&self, namespace: &Namespace) {
         self.notifier.note(namespace);
         self.notifier.tell_now(namespace).await;
     }
 
-    /// The instant that a call is to count as its own, where a clock is handed in.
+    /// The current time, if a clock is injected.
     fn given_now(&self) -> Option<i64> {
         self.clock.as_ref().map(|clock| clock.now().as_millis())
     }
 
-    /// The ids of so many new jobs, but for the numbers of their rows.
+    /// Generates ids for new jobs, without their row numbers.
     fn stems(&self, randoms: &mut RandomValues<'_>, namespace: &Namespace, count: usize) -> Vec<String> {
         let now = self.clock.as_ref().map_or_else(|| SystemClock.now(), |clock| clock.now());
         let stem = |word| JobId::stem(namespace.name(), now, word);
         randoms.peek(count, stem).unwrap_or_else(|| {
-            // Nobody panics while holding it.
+            // No code panics while holding this lock.
             let mut rng = self.rng.lock().unwrap_or_else(PoisonError::into_inner);
             (0..count).map(|_| stem(rng.next_u64())).collect()
         })
@@ -171,7 +172,7 @@ impl PostgresStore {
         }
     }
 
-    /// An error that a call meets before it is sent; a queue that is not there is the greater one.
+    /// The error for a call that fails validation. A missing queue takes precedence.
     async fn refuse<T>(&self, namespace: &Namespace, fault: Error) -> Result<T> {
         match self.look(namespace, |_| Ok(())).await? {
             Some(()) => Err(fault),
@@ -206,7 +207,7 @@ impl Store for PostgresStore {
             return self.refuse(&wave.namespace, fault).await;
         }
         let (answers, _) = self.settle_wave(&wave, &[]).await?;
-        // A lane may go on, a job may be back: here nobody claims it in the same breath.
+        // Settling may advance a lane or requeue a job, and this call claims neither.
         if answers.iter().any(Result::is_ok) {
             self.notifier.tell(&wave.namespace);
         }
@@ -228,7 +229,7 @@ impl Store for PostgresStore {
             }
             Err(fault) => Err(fault),
             Ok((settled, answer)) => {
-                // What became ready and was not claimed here is somebody else's to claim.
+                // Other workers can claim the ready jobs that this call left.
                 if settled.iter().flatten().any(|settled| settled.state == State::Ready) {
                     self.notifier.tell(&wave.namespace);
                 } else {

@@ -1,4 +1,4 @@
-//! Whole ledgers: copies, and what is wrong with the database.
+//! Export, import and database diagnostics.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::session::{NamespaceNumber, Session, params, statement};
 use super::transaction::now;
 use super::{admin, records};
 
-/// What the ledger keeps of a namespace, or only what all have in common.
+/// Exports one namespace, or only the ledger-wide data.
 pub(super) fn export(session: &Session, namespace: Option<&Namespace>) -> Result<Parcel> {
     let common = common(session)?;
     let Some(namespace) = namespace else { return Ok(Parcel { common, contents: None }) };
@@ -75,7 +75,7 @@ fn common(session: &Session) -> Result<Common> {
     Ok(common)
 }
 
-/// Takes a step of a copy. Nobody else writes meanwhile.
+/// Advances the copy phase while excluding other writers.
 pub(super) fn mark(session: &Session, mark: &Mark, clock: Option<&dyn Clock>) -> Result<()> {
     session.command("SET LOCAL lock_timeout = '10s'")?;
     session.all(statement!("close"), &[])?;
@@ -102,7 +102,7 @@ pub(super) fn mark(session: &Session, mark: &Mark, clock: Option<&dyn Clock>) ->
     Ok(())
 }
 
-/// Lets all that has arrived join its lanes: a copy knows of none that is on its way.
+/// Attaches all pending jobs to their lanes, since an export cannot represent pending jobs.
 fn admit_all(session: &Session, now: Timestamp) -> Result<()> {
     for (ns, _) in session.namespaces()? {
         while get(&session.one(statement!("has_arrivals"), params![ns => INT4])?, 0)? {
@@ -112,7 +112,7 @@ fn admit_all(session: &Session, now: Timestamp) -> Result<()> {
     Ok(())
 }
 
-/// Takes in a part of a copy.
+/// Imports one chunk of a copy.
 pub(super) fn import(session: &Session, parcel: &Parcel) -> Result<()> {
     session.openness()?.check_arriving(session.place())?;
     for name in parcel.common.names() {
@@ -134,7 +134,7 @@ pub(super) fn import(session: &Session, parcel: &Parcel) -> Result<()> {
     if let Some(policy) = parcel.common.policies.get(namespace) {
         admin::write_policy(session, namespace, &QueuePolicy::default(), policy)?;
     }
-    // Counted at no instant: what comes with a copy has not happened here.
+    // No timestamp: imported jobs must not count as throughput.
     let mut rows = PgRows::new(session, ns, queue, Timestamp::MIN);
     if contents.queue.paused {
         rows.set_queue_paused(true)?;
@@ -184,7 +184,7 @@ fn import_foreign(session: &Session, ns: NamespaceNumber, contents: &Contents) -
     Ok(())
 }
 
-/// What is wrong with the database, as far as it concerns the ledger.
+/// Finds database problems that affect the ledger.
 pub(super) fn examine(session: &Session) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     let place = session.place();

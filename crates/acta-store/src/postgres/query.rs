@@ -1,4 +1,4 @@
-//! Looks at the ledger that change nothing.
+//! Read-only queries.
 
 use acta_core::history::Entry;
 use acta_core::store::{Found, Overview, QueueFilter};
@@ -29,7 +29,7 @@ fn namespace_of(session: &Session, ns: NamespaceNumber) -> Result<Namespace> {
 }
 
 impl PostgresStore {
-    /// Runs a verb of the rules that changes nothing; `None` where there is no such namespace.
+    /// Runs a read-only operation of the rules. Returns `None` if the namespace does not exist.
     pub(super) async fn look<T: Send + 'static>(
         &self,
         namespace: &Namespace,
@@ -39,7 +39,7 @@ impl PostgresStore {
         self.read(move |session| with_rules(session, clock.as_deref(), &namespace, verb)).await
     }
 
-    /// The same on the namespace of a job.
+    /// Runs a read-only operation in a job's namespace.
     pub(super) async fn look_at<T: Send + 'static>(
         &self,
         id: JobId,

@@ -1,17 +1,17 @@
-//! Randomness that is handed in: the functions of the database use of it what they need.
+//! Passes injected random values to the SQL functions, which consume as many as they need.
 
 use std::collections::VecDeque;
 
 use acta_core::Random;
 use tokio::sync::MutexGuard;
 
-/// Numbers of a source that were randoms, and perhaps not used yet.
+/// Values drawn from the source but not yet consumed.
 pub(super) struct RandomBuffer {
     source: Box<dyn Random>,
     kept: VecDeque<u64>,
 }
 
-/// The numbers of a call. Where no source is handed in there are none, and the database draws its own.
+/// The values for one call. Without an injected source, the database generates its own.
 pub(super) struct RandomValues<'s>(pub(super) Option<MutexGuard<'s, RandomBuffer>>);
 
 impl std::fmt::Debug for RandomBuffer {
@@ -27,7 +27,7 @@ impl RandomBuffer {
 }
 
 impl RandomValues<'_> {
-    /// The next `count` numbers, which stay the next ones until they are taken.
+    /// The next `count` values, without consuming them.
     pub(super) fn peek<T>(&mut self, count: usize, of: impl Fn(u64) -> T) -> Option<Vec<T>> {
         let randoms = self.0.as_mut()?;
         while randoms.kept.len() < count {
@@ -37,7 +37,7 @@ impl RandomValues<'_> {
         Some(randoms.kept.iter().take(count).map(|&word| of(word)).collect())
     }
 
-    /// The first `count` numbers were used.
+    /// Consumes the first `count` values.
     pub(super) fn take(&mut self, count: usize) {
         if let Some(randoms) = &mut self.0 {
             let count = count.min(randoms.kept.len());

@@ -1,4 +1,4 @@
-//! The rules' looks and writes as statements.
+//! Implements the rules' reads and writes in SQL.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ impl<'s> PgRows<'s> {
         Self { session, ns, queue, now, counts: BTreeMap::new() }
     }
 
-    /// Writes how the counts have changed; to be called at the end.
+    /// Writes the count deltas. Call it last.
     pub(super) fn finish(&mut self) -> Result<()> {
         let counts = std::mem::take(&mut self.counts);
         if counts.values().all(|change| *change == 0) {
@@ -47,7 +47,7 @@ impl<'s> PgRows<'s> {
         Ok(())
     }
 
-    /// Adds a job of any age.
+    /// Inserts a job in any state.
     pub(super) fn insert_whole(&mut self, job: &Job) -> Result<()> {
         let Job { row, identity, standing, .. } = job;
         let backoff = identity.backoff.as_ref().map(written).transpose();
@@ -240,7 +240,7 @@ impl Rows for PgRows<'_> {
         Ok(tallies)
     }
 
-    /// The changes of the counts say it.
+    /// Throughput is derived from the count deltas.
     fn flow(&mut self, _minute: Timestamp, _flow: Flow) {}
 
     fn minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>> {

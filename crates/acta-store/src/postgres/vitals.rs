@@ -1,4 +1,4 @@
-//! Workers and minutes as rows.
+//! The worker registry and per-minute throughput.
 
 use acta_core::vitals::{Card, Flow, Minute, Presence, Registered};
 use acta_core::{Label, Result, Timestamp};
@@ -8,10 +8,9 @@ use super::codec::{self, get};
 use super::rows::{PgRows, most};
 use super::session::{params, statement};
 
-/// One minute.
 const MINUTE_MS: i64 = 60_000;
 
-/// What a function of the database is told of a worker.
+/// Encodes a worker's registration for the SQL functions.
 pub(super) fn told(worker: &Presence) -> serde_json::Result<String> {
     match worker {
         Presence::Here(card) => serde_json::to_string(card),
@@ -47,7 +46,7 @@ fn worker(row: &Row) -> Result<Registered> {
 }
 
 impl PgRows<'_> {
-    /// What is folded, and what has changed since.
+    /// The aggregated minutes, plus the deltas not yet aggregated.
     pub(super) fn kept_minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>> {
         let params = params![self.ns => INT4, from.as_millis() / MINUTE_MS => INT8];
         self.session.all(statement!("minutes"), params)?.iter().map(minute).collect()

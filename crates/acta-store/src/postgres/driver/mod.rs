@@ -1,4 +1,4 @@
-//! The drivers whose connections a caller's transaction may be on.
+//! The drivers supported for enqueueing in a caller's transaction.
 
 #[cfg(feature = "sqlx-postgres")]
 mod sqlx;

@@ -30,7 +30,7 @@ impl Caller for PgConnection {
 async fn call(connection: &mut PgConnection, store: &PostgresStore, enqueue: &Enqueue) -> Result<Vec<Enqueued>> {
     let (queue, jobs) = (enqueue.namespace.to_string(), caller::written(enqueue)?);
     let scene = Scene::new(store, enqueue);
-    // A statement with a name would outlive the transaction; a pooler gives the next one another session.
+    // A named statement would outlive the transaction, and a pooler may use another session for the next one.
     let rows = sqlx::query(STATEMENT).persistent(false).bind(queue).bind(jobs).fetch_all(connection).await;
     let rows = rows.map_err(|fault| translate(&scene, &fault))?;
     rows.iter().map(|row| read(row).map_err(|fault| translate(&scene, &fault))?).collect()

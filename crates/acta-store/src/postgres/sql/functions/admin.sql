@@ -1,5 +1,5 @@
--- Takes hold of everything that an operator's act on these jobs may touch, in the order of all calls: keys, lanes, rows. What
--- has arrived in their lanes joins them first. `makes` says that jobs may be put into lanes and take keys again.
+-- Locks everything that an operator action on these jobs may touch, in the global order: keys, lanes, rows. Pending
+-- jobs are attached to their lanes first. `makes` means that the jobs may rejoin lanes and reacquire keys.
 CREATE OR REPLACE FUNCTION acta._lock_jobs(queue text, rows bigint[], ids text[], makes boolean, now_ms bigint) RETURNS void
 LANGUAGE plpgsql {STABLE_PLANS} AS $$
 DECLARE
@@ -39,7 +39,7 @@ BEGIN
     PERFORM 1 FROM acta.standing s WHERE s.job = ANY (found_jobs) ORDER BY s.job FOR UPDATE;
 END $$;
 
--- Takes away keys and lanes of these jobs that were made to be held, and then not used.
+-- Deletes the unused keys and lanes that were created only to be locked.
 CREATE OR REPLACE FUNCTION acta._let_go(queue text, rows bigint[], ids text[]) RETURNS void
 LANGUAGE plpgsql {STABLE_PLANS} AS $$
 DECLARE

@@ -1,14 +1,13 @@
--- The ledger for programs of any language. What begins with an underscore is for these functions, and may change with any
--- release; the others stay. docs/POSTGRES.md says how they are used. No rule is written here: they check what they are given
--- and call what the other functions are.
+-- The public SQL API. Names that start with an underscore are internal and may change in any release; the others are
+-- stable. These functions validate their input and delegate to the internal ones.
 
 CREATE OR REPLACE FUNCTION acta._state_name(state smallint) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$
     SELECT ('{blocked,ready,scheduled,claimed,running,waiting,succeeded,failed,cancelled}'::text[])[state + 1]
 $$;
 
--- Checks jobs and adds them in the caller's transaction. The arrays stand side by side; `prefix` is what stands before an
--- argument's name in a refusal, with %s for the job's number.
+-- Validates jobs and adds them in the caller's transaction. The arrays are parallel. `prefix` precedes an argument's
+-- name in an error, with %s for the job's index.
 CREATE OR REPLACE FUNCTION acta._enqueue_checked(
     queue text, prefix text, payloads text[], names text[], lanes text[], priorities integer[], run_ats timestamptz[],
     expiries timestamptz[], leases bigint[], keys text[], dedup_keys text[], while_live boolean[], budgets integer[],
@@ -50,7 +49,7 @@ BEGIN
     IF FOUND THEN
         PERFORM acta._demand(format(prefix, bad.at) || bad.what, bad.given, bad.why);
     END IF;
-    -- A column that no job has anything in costs nothing if it is left out.
+    -- Omit columns that are null for every job, which is cheaper.
     RETURN QUERY
     SELECT e.id, e.created, acta._state_name(e.state), e.payload_differs
     FROM acta._enqueue(queue, false, payloads,
@@ -142,8 +141,8 @@ END $$;
 COMMENT ON FUNCTION acta.enqueue_many(text, json)
 IS 'Adds jobs, all or none, in the caller''s transaction: an array of objects; one answer each, in order.';
 
--- Takes hold of those lanes that nobody else has hold of, and lets what has arrived there join them. A claim in somebody's
--- transaction may hold lanes already, in any order: it must not wait for others.
+-- Attaches pending jobs to the lanes that can be locked immediately. The caller's transaction may already hold lane
+-- locks in any order, so waiting could deadlock.
 CREATE OR REPLACE FUNCTION acta._admit_at_hand(of_ns integer, now_ms bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -152,7 +151,7 @@ BEGIN
     IF arrived IS NULL THEN
         RETURN;
     END IF;
-    -- Who makes a lane that another one is just making would wait for that one's commit.
+    -- Inserting a lane that another transaction is creating would wait for its commit.
     INSERT INTO acta.lanes (ns, name, live)
     SELECT of_ns, m.name, 0
     FROM (SELECT a AS name FROM unnest(arrived) a
@@ -198,7 +197,7 @@ END $$;
 COMMENT ON FUNCTION acta.claim(text, text, integer, interval, text[])
 IS 'Hands out up to `count` jobs, each under a fence that its holder shows from then on.';
 
--- The numbers that stand in the ids of jobs.
+-- The row numbers of these job ids.
 CREATE OR REPLACE FUNCTION acta._rows_of(ids text[]) RETURNS bigint[]
 LANGUAGE sql IMMUTABLE AS $$
     SELECT array_agg(acta._row_of(i.id) ORDER BY i.nth) FROM unnest(ids) WITH ORDINALITY i (id, nth)
@@ -231,7 +230,7 @@ END $$;
 COMMENT ON FUNCTION acta.heartbeat(text, text[], bigint[], interval)
 IS 'Extends leases from now on, never shortens them. `lost`: stop working on it. `busy`: somebody is changing it, ask again.';
 
--- The first bytes of a text, for what is too long to be kept whole.
+-- Truncates text to a byte limit.
 CREATE OR REPLACE FUNCTION acta._cut(given text, most integer) RETURNS text
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
@@ -241,14 +240,14 @@ BEGIN
         RETURN given;
     END IF;
     bytes := convert_to(given, 'UTF8');
-    -- Not within a character.
+    -- Cut at a character boundary.
     WHILE get_byte(bytes, most) & 192 = 128 LOOP
         most := most - 1;
     END LOOP;
     RETURN convert_from(substr(bytes, 1, most), 'UTF8') || '…';
 END $$;
 
--- A length of time as every substrate writes it.
+-- Formats a duration as the other stores do.
 CREATE OR REPLACE FUNCTION acta._span_text(ms bigint) RETURNS text
 LANGUAGE sql IMMUTABLE STRICT AS $$
     SELECT CASE WHEN ms = 0 THEN '0s'
@@ -258,8 +257,8 @@ LANGUAGE sql IMMUTABLE STRICT AS $$
                       WHERE ms % u.length = 0 ORDER BY u.nth LIMIT 1) END
 $$;
 
--- How a claim ended, in the form that `_settle` takes: `mark` knows a repeated one, and is the digest of the text that every
--- substrate writes of an outcome (acta-core: Outcome::mark), so that a repeat may come from anywhere.
+-- Encodes an outcome for `_settle`. `mark` is the digest that detects a repeated settlement. It must equal
+-- Outcome::mark in acta-core, because the repeat may come from Rust.
 CREATE OR REPLACE FUNCTION acta._outcome(
     word text, output text, kind text, message text, code text, details text, retry_ms bigint, until timestamptz, signal text,
     OUT fault_of text, OUT fault text, OUT outcome smallint, OUT mark bigint, OUT told text, OUT instant bigint
@@ -270,7 +269,7 @@ DECLARE
     at_text text;
 BEGIN
     IF word = 'succeeded' AND output IS NULL THEN
-        -- Nearly all.
+        -- The common case.
         outcome := {SUCCESS};
         mark := 0;
         RETURN;
@@ -329,7 +328,7 @@ BEGIN
     mark := acta._digest(written) >> 4;
 END $$;
 
--- Settles one claim; what is refused is an error, so that nothing of the caller's transaction stays.
+-- Settles one claim. A rejection raises an error, which aborts the caller's transaction.
 CREATE OR REPLACE FUNCTION acta._settle_single(
     queue text, id text, fence bigint, word text, output text, kind text, message text, code text, details text,
     retry_ms bigint, until timestamptz, signal text, OUT state text, OUT run_at timestamptz

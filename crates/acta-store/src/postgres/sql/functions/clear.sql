@@ -1,4 +1,4 @@
--- The functions of an earlier release: their arguments and answers may have changed, and what they depend on.
+-- Drops an earlier release's functions, whose signatures and dependencies may have changed.
 DO $$
 DECLARE
     old regprocedure;

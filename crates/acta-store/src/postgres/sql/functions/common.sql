@@ -1,19 +1,19 @@
--- What several functions share. Names that begin with an underscore are for the others, and may change with any release.
+-- Shared helpers. Names that start with an underscore are internal and may change in any release.
 
--- The instant that an operation counts as its own, in milliseconds: the database's, unless one is handed in.
+-- The operation's time in milliseconds: the supplied value, or the database's clock.
 CREATE OR REPLACE FUNCTION acta._now(given bigint) RETURNS bigint
 LANGUAGE sql VOLATILE AS $$
     SELECT coalesce(given, floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint)
 $$;
 
--- An instant as people and drivers know it.
+-- Converts milliseconds to a timestamp.
 CREATE OR REPLACE FUNCTION acta._instant(ms bigint) RETURNS timestamptz
 LANGUAGE sql IMMUTABLE AS $$ SELECT timestamptz 'epoch' + ms * interval '1 millisecond' $$;
 
 CREATE OR REPLACE FUNCTION acta._ms(instant timestamptz) RETURNS bigint
 LANGUAGE sql IMMUTABLE AS $$ SELECT floor(extract(epoch FROM instant) * 1000)::bigint $$;
 
--- Refuses a call. Programs read the state and the detail, people the message.
+-- Raises an error with a machine-readable SQLSTATE and detail.
 CREATE OR REPLACE FUNCTION acta._refuse(code text, message text, what text DEFAULT NULL, given text DEFAULT NULL,
                                         existing text DEFAULT NULL, at_index integer DEFAULT NULL, hint text DEFAULT NULL)
 RETURNS void
@@ -28,10 +28,10 @@ BEGIN
         HINT = coalesce(hint, '');
 END $$;
 
--- Takes part in the ledger's writes until the transaction ends: the lock is shared among them; a copy takes it for itself, and floors
--- are moved by who holds it. `own` says that the caller ends its transaction at once.
+-- Takes the ledger's write lock in shared mode until the transaction ends. A copy takes it exclusively, and watermarks
+-- advance according to who holds it. `own` means that the caller ends its transaction immediately.
 --
--- It answers so that a caller can assign it, which costs less than a statement.
+-- Returns a value because an assignment is cheaper than PERFORM.
 CREATE OR REPLACE FUNCTION acta._lock_ledger(own boolean) RETURNS text
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -43,7 +43,7 @@ BEGIN
     RETURN pg_advisory_xact_lock_shared({LEDGER_LOCK}, CASE WHEN own THEN 1 ELSE 2 END);
 END $$;
 
--- Every write begins with this, or with both of its parts. It answers as `_lock_ledger` does.
+-- Every write starts with this function or with both of its steps. Returns a value, like `_lock_ledger`.
 CREATE OR REPLACE FUNCTION acta._begin(own boolean) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -56,7 +56,7 @@ BEGIN
     RETURN true;
 END $$;
 
--- What a namespace's family says where nobody else does (acta-core: Family).
+-- The defaults for each kind of queue (acta-core: Family).
 CREATE OR REPLACE FUNCTION acta._family(path text, OUT queue text, OUT max_attempts integer, OUT lease_ms bigint,
                                         OUT has_priority boolean, OUT business_is_final boolean)
 LANGUAGE plpgsql IMMUTABLE AS $$
@@ -78,7 +78,7 @@ LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN path LIKE 'queues/%' THEN 600000 WHEN path LIKE 'transactions/%' THEN 300000 ELSE 180000 END::bigint
 $$;
 
--- Refuses what can't be the path of a queue.
+-- Rejects an invalid queue path.
 CREATE OR REPLACE FUNCTION acta._check_queue(wanted text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -103,7 +103,7 @@ BEGIN
     RETURN found_one;
 END $$;
 
--- The same, made if it is not there.
+-- The namespace of this path, created if it is missing.
 CREATE OR REPLACE FUNCTION acta._ensure_namespace(wanted text) RETURNS acta.namespaces
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -131,7 +131,7 @@ BEGIN
     RETURN digits;
 END $$;
 
--- The row number that an id of the ledger's own making carries; compare the whole id.
+-- The row number encoded in a generated id. Callers must still compare the full id.
 CREATE OR REPLACE FUNCTION acta._row_of(id text) RETURNS bigint
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
@@ -154,7 +154,7 @@ BEGIN
     RETURN CASE WHEN number < 9223372036854775808 THEN number::bigint END;
 END $$;
 
--- Eight bytes of the SHA-256 of a text, as every substrate computes it.
+-- Eight bytes of the SHA-256 of a text, as every store computes it.
 CREATE OR REPLACE FUNCTION acta._digest(given text) RETURNS bigint
 LANGUAGE sql IMMUTABLE STRICT AS $$
     SELECT ('x' || encode(substr(sha256(convert_to(given, 'UTF8')), 1, 8), 'hex'))::bit(64)::bigint
@@ -206,7 +206,7 @@ LANGUAGE sql STABLE AS $$
     LIMIT 1
 $$;
 
--- Why a claimant is not the one of a job's latest claim; null if it is.
+-- Why a claimant does not match the job's latest claim; null if it matches.
 CREATE OR REPLACE FUNCTION acta._fence_fault(fence bigint, holder text, given_fence bigint, robot text) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN fence IS NULL THEN 'missing'

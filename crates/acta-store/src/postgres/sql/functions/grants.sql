@@ -27,7 +27,7 @@ DECLARE
 BEGIN
     PERFORM grant_read_to(role);
     EXECUTE format('GRANT USAGE ON ALL SEQUENCES IN SCHEMA acta TO %I', role);
-    -- The schema's version, and whether the ledger takes writes, are the owner's.
+    -- Only the owner may change the schema version or the write mode.
     FOR entry IN SELECT c.relname FROM pg_catalog.pg_class c
                  WHERE c.relnamespace = 'acta'::regnamespace AND c.relkind = 'r' AND c.relname NOT IN ('migrations', 'ledger')
     LOOP

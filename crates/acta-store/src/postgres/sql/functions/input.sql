@@ -1,7 +1,7 @@
--- What callers in SQL hand in, judged in one place and by the same limits as everywhere else (acta-core: name, json, policy).
+-- Validates input from SQL callers, with the same limits as acta-core (name, json, policy).
 --
--- A `_…_fault` says what is wrong with a value; null if nothing is. Those are single expressions of immutable parts, which
--- PostgreSQL takes into the statement that uses them: a call for a thousand jobs is one pass over them.
+-- Each `_…_fault` function returns an error message, or null for a valid value. They are single immutable expressions
+-- that PostgreSQL inlines, so a batch is validated in one pass.
 
 CREATE OR REPLACE FUNCTION acta._name_fault(given text) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$
@@ -22,7 +22,7 @@ LANGUAGE sql IMMUTABLE AS $$
         THEN 'is not 1 to 200 letters, digits, dots, underscores or hyphens, the first not a dot' END
 $$;
 
--- Whether a JSON text is nested deeper than 128. Few have so many brackets that it has to be looked at closely.
+-- Whether JSON is nested deeper than 128. Only text with that many brackets needs a full scan.
 CREATE OR REPLACE FUNCTION acta._is_deep(given text) RETURNS boolean
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
@@ -45,7 +45,7 @@ LANGUAGE sql IMMUTABLE AS $$
                 THEN 'is nested deeper than 128' END
 $$;
 
--- The text of a JSON value; white space around it is not part of it.
+-- A JSON value's text without surrounding whitespace.
 CREATE OR REPLACE FUNCTION acta._json_text(given json) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$ SELECT btrim(given::text, E' \t\n\r') $$;
 
@@ -55,7 +55,7 @@ LANGUAGE sql IMMUTABLE AS $$
         THEN 'is outside 1970 to 9999' END
 $$;
 
--- The instant that a text in RFC 3339 names; null if it names none. Without a zone it would be another one elsewhere.
+-- Parses an RFC 3339 timestamp; null if invalid. The zone is required, so that sessions agree on the result.
 CREATE OR REPLACE FUNCTION acta._instant_of(written text) RETURNS timestamptz
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -69,12 +69,12 @@ END $$;
 
 CREATE OR REPLACE FUNCTION acta._interval_ms(given interval) RETURNS bigint
 LANGUAGE sql IMMUTABLE AS $$
-    -- Without the condition nothing would be the longest time of all: least() passes over nulls.
+    -- least() ignores nulls, so without the condition a null would become the maximum duration.
     SELECT CASE WHEN given IS NOT NULL
         THEN greatest(-1, least(31536000000000, floor(extract(epoch FROM given) * 1000)))::bigint END
 $$;
 
--- What is wrong with a back-off: "none", or two lengths of time.
+-- Validates a back-off: "none", or two durations.
 CREATE OR REPLACE FUNCTION acta._backoff_fault(given text) RETURNS text
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
@@ -92,21 +92,21 @@ BEGIN
     RETURN NULL;
 END $$;
 
--- What is wrong with the trace that a job is to belong to (acta-core: Traceparent).
+-- Validates a traceparent (acta-core: Traceparent).
 CREATE OR REPLACE FUNCTION acta._traceparent_fault(given text) RETURNS text
 LANGUAGE sql IMMUTABLE STRICT AS $$
     SELECT CASE WHEN given !~ '^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$' OR given ~ '^ff|-0{32}-|-0{16}-'
         THEN 'is not of the form 00-<32 digits>-<16 digits>-<2 digits>, in lower-case hexadecimal' END
 $$;
 
--- As it is kept.
+-- A back-off in its stored form.
 CREATE OR REPLACE FUNCTION acta._backoff_text(given text) RETURNS text
 LANGUAGE sql IMMUTABLE STRICT AS $$
     SELECT CASE json_typeof(given::json) WHEN 'string' THEN '"none"'
         ELSE format('{"initial":"%s","max":"%s"}', given::json ->> 'initial', given::json ->> 'max') END
 $$;
 
--- Refuses an argument that has a fault.
+-- Raises an error if an argument failed validation.
 CREATE OR REPLACE FUNCTION acta._demand(what text, given text, fault text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -116,8 +116,8 @@ BEGIN
     END IF;
 END $$;
 
--- The members of a list of objects, as texts: `kinds` says what each may be, and is what is known. A member that is null is as
--- good as none.
+-- Extracts the fields of an array of objects as text. `kinds` lists the allowed fields and their types. A null field
+-- counts as absent.
 CREATE OR REPLACE FUNCTION acta._members(what text, list json, most integer, kinds jsonb, OUT size integer, OUT nths bigint[],
                                          OUT keys text[], OUT vals text[])
 LANGUAGE plpgsql STABLE AS $$
@@ -133,8 +133,8 @@ BEGIN
     IF size > most THEN
         PERFORM acta._demand('number of ' || what, size::text, format('is more than the %s allowed', most));
     END IF;
-    -- PostgreSQL takes no object apart that holds an escape of something which its texts can't hold, even in a value that is
-    -- only passed on. So escapes are hidden while it does.
+    -- PostgreSQL cannot split an object that contains an escape which text cannot represent, even in a value that is
+    -- only passed through. Mask the escapes during parsing.
     IF whole ~* '\\u(0000|d[89a-f])' THEN
         FOR i IN 0 .. length(whole) LOOP
             marker := format('~%s~', i);

@@ -1,4 +1,4 @@
--- Forgets jobs with all that is kept of them, but for their keys.
+-- Deletes jobs and all their data except their keys.
 CREATE OR REPLACE FUNCTION acta._forget(of_jobs bigint[]) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -12,8 +12,8 @@ BEGIN
     DELETE FROM acta.foreign_members m WHERE m.job = ANY (of_jobs);
 END $$;
 
--- Removes jobs that ended long enough ago, and expired keys, at most so many of each; how many went. Never waits: what
--- somebody else has hold of goes another time.
+-- Deletes a limited number of jobs past their retention and of expired keys, and returns how many. Locked rows are
+-- skipped until a later call.
 CREATE OR REPLACE FUNCTION acta._prune(queue text, most bigint, now_ms bigint, OUT pruned integer, OUT freed integer)
 LANGUAGE plpgsql {STABLE_PLANS} AS $$
 DECLARE

@@ -1,8 +1,8 @@
--- Who works, and how much happens: beside the jobs, and no part of them.
+-- The worker registry and throughput statistics.
 
--- What a row of changes says has happened (acta-core: Flow). That it can be told from the sums of a row is so because no write
--- does two of these things in one row that would cancel each other out: only an enqueue makes jobs, only a claim makes more of them
--- claimed, and no row ends some jobs and brings others back from the same end.
+-- Derives throughput from a row of count deltas (acta-core: Flow). This works because deltas in one row never cancel
+-- out: only an enqueue creates jobs, only a claim raises the claimed count, and no row moves jobs both into and out of
+-- the same final state.
 CREATE OR REPLACE FUNCTION acta._flow(amounts integer[], OUT added bigint, OUT claimed bigint, OUT succeeded bigint,
                                       OUT failed bigint, OUT cancelled bigint)
 LANGUAGE sql IMMUTABLE AS $$
@@ -10,8 +10,8 @@ LANGUAGE sql IMMUTABLE AS $$
            greatest(amounts[{FAILED} + 1], 0)::bigint + greatest(amounts[{FAILED} + {BUSINESS} + 1], 0), greatest(amounts[{CANCELLED} + 1], 0)::bigint
 $$;
 
--- Extends leases as `_heartbeat` does, behind taking note of the worker that they are from. `worker` is what it says about itself,
--- or `{"gone": <id>}` where it has ended.
+-- Records the worker, then extends leases like `_heartbeat`. `worker` is its metadata, or `{"gone": <id>}` once it has
+-- stopped.
 CREATE OR REPLACE FUNCTION acta._heartbeat_of(
     worker json, queue text, rows bigint[], ids text[], fences bigint[], robots text[], lease bigint, now_ms bigint
 ) RETURNS TABLE (fault text, state smallint, fence bigint, holder text, lease_expires_at bigint, cancel_requested boolean)
@@ -36,7 +36,7 @@ BEGIN
     RETURN QUERY SELECT * FROM acta._heartbeat(queue, rows, ids, fences, robots, lease, now_ms);
 END $$;
 
--- Forgets minutes and workers of more than a day ago, at most so many of each, without waiting.
+-- Deletes a limited number of throughput buckets and workers older than a day, skipping locked rows.
 CREATE OR REPLACE FUNCTION acta._forget_vitals(of_ns integer, most bigint, now_ms bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -48,6 +48,6 @@ BEGIN
         ORDER BY o.id LIMIT most FOR UPDATE SKIP LOCKED));
 END $$;
 
--- The first minute that is kept: of a day, the present one among them.
+-- The oldest minute retained: one day, including the current minute.
 CREATE OR REPLACE FUNCTION acta._first_minute(now_ms bigint) RETURNS bigint
 LANGUAGE sql IMMUTABLE AS $$ SELECT now_ms / 60000 - 1439 $$;
