@@ -1,4 +1,4 @@
-//! Where a ledger is, as a URL: `sqlite:<file>`, `file:<folder>` or `postgres://…`.
+//! Ledger addresses: `sqlite:<file>`, `file:<folder>` or `postgres://…`.
 
 use std::fmt;
 #[cfg(any(feature = "sqlite", feature = "file"))]
@@ -10,13 +10,13 @@ use acta_core::{Clock, Error, Result, Store};
 
 use crate::migration::{Migration, Pending};
 
-/// Where a ledger is, and what it is kept in.
+/// A ledger's location and kind of store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Address {
     /// An SQLite file.
     #[cfg(feature = "sqlite")]
     Sqlite(PathBuf),
-    /// A folder of JSON files.
+    /// A directory of JSON files.
     #[cfg(feature = "file")]
     File(PathBuf),
     /// A PostgreSQL database.
@@ -24,13 +24,13 @@ pub enum Address {
     Postgres(Box<crate::postgres::Url>),
 }
 
-/// A ledger that was opened, and what it is kept in: for what only some substrates can do.
+/// An open ledger with its concrete store type, for store-specific operations.
 #[derive(Clone, Debug)]
 pub enum Opened {
     /// In an SQLite file.
     #[cfg(feature = "sqlite")]
     Sqlite(Arc<crate::SqliteStore>),
-    /// In a folder of JSON files.
+    /// In a directory of JSON files.
     #[cfg(feature = "file")]
     File(Arc<crate::FileStore>),
     /// In a PostgreSQL database.
@@ -39,7 +39,7 @@ pub enum Opened {
 }
 
 impl Opened {
-    /// The ledger with the verbs that all have.
+    /// The ledger as a generic store.
     pub fn store(&self) -> Arc<dyn Store> {
         match self {
             #[cfg(feature = "sqlite")]
@@ -51,21 +51,21 @@ impl Opened {
         }
     }
 
-    /// What is wrong with a connection of a caller's to a database of a kind that the ledger is not in.
+    /// The error for a caller's connection to a different kind of database than the ledger's.
     pub fn is_elsewhere(connection: &str) -> Error {
         Error::invalid("connection to", connection, "does not lead to the ledger, which is kept in something else")
     }
 }
 
 impl Address {
-    /// Opens the ledger there, with its default options; one that is not there is made, now or by the first change.
+    /// Opens the ledger with default options. A missing ledger is created, either now or on the first write.
     ///
-    /// A ledger in PostgreSQL goes by the database's clock, which all its machines share, not by `clock`.
+    /// A PostgreSQL ledger ignores `clock` and uses the database's clock, which all its clients share.
     pub async fn open(&self, clock: Arc<dyn Clock>) -> Result<Arc<dyn Store>> {
         Ok(self.opened(clock).await?.store())
     }
 
-    /// The same, by what it is kept in.
+    /// Like [`Address::open`], but returns the concrete store type.
     pub async fn opened(&self, clock: Arc<dyn Clock>) -> Result<Opened> {
         Ok(match self {
             #[cfg(feature = "sqlite")]
@@ -89,7 +89,7 @@ impl Address {
 }
 
 impl Address {
-    /// The same place, whatever folder it is named from.
+    /// Makes a relative path absolute.
     pub fn absolute(self) -> Self {
         #[cfg(any(feature = "sqlite", feature = "file"))]
         let absolute = |path: PathBuf| std::path::absolute(&path).unwrap_or(path);
@@ -103,7 +103,7 @@ impl Address {
         }
     }
 
-    /// Whether there is anything yet.
+    /// Whether the ledger exists.
     pub async fn exists(&self) -> Result<bool> {
         match self {
             #[cfg(feature = "sqlite")]
@@ -117,7 +117,7 @@ impl Address {
 }
 
 impl Address {
-    /// What the ledger there lacks of this release's schema. Files have none.
+    /// The ledger's pending migrations. The file store has no schema.
     pub async fn pending(&self) -> Result<Pending> {
         match self {
             #[cfg(feature = "sqlite")]
@@ -147,7 +147,7 @@ impl Address {
         Ok((!script.is_empty()).then(|| format!("{begin}{script}{end}")))
     }
 
-    /// Brings it to this release's schema, making it if there is none; the migrations that were applied.
+    /// Creates or upgrades the ledger and returns the migrations applied.
     pub async fn migrate(&self) -> Result<Vec<&'static Migration>> {
         match self {
             #[cfg(feature = "sqlite")]
@@ -172,7 +172,7 @@ impl FromStr for Address {
         if matches!(scheme, "postgres" | "postgresql") {
             return Ok(Self::Postgres(Box::new(url.parse()?)));
         }
-        // `sqlite://dir/x` and `sqlite:///x` are written, too.
+        // Also accept `sqlite://dir/x` and `sqlite:///x`.
         let path = path.strip_prefix("//").unwrap_or(path);
         if path.is_empty() {
             return Err(wrong("names no path"));

@@ -1,4 +1,4 @@
-//! What a ledger needs of the file system that it is on.
+//! File system checks and helpers.
 
 use std::path::Path;
 #[cfg(any(feature = "sqlite", feature = "file"))]
@@ -10,16 +10,16 @@ use acta_core::{Error, Result};
 
 use crate::platform;
 
-/// Makes the folders above `path`.
+/// Creates the parent directories of `path`.
 pub fn make_parents(path: &Path) -> Result<()> {
     let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) else { return Ok(()) };
     std::fs::create_dir_all(parent)
         .map_err(|fault| Error::Unavailable { place: parent.display().to_string(), why: fault.to_string() })
 }
 
-/// Refuses a folder on a network file system, where it can be told.
+/// Rejects a path on a network file system, if the platform can detect one.
 pub fn refuse_network(path: &Path) -> Result<()> {
-    // What is not there yet will be on the file system of what is above it.
+    // A missing path will be created on the file system of its nearest existing ancestor.
     let here = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     match here.ancestors().skip(1).find(|above| above.exists()).and_then(platform::network_file_system) {
         Some(name) => Err(Error::Unavailable {
@@ -32,7 +32,7 @@ pub fn refuse_network(path: &Path) -> Result<()> {
     }
 }
 
-/// A path that can't be written, if that is so.
+/// Reports a path that is not writable.
 #[cfg(any(feature = "sqlite", feature = "file"))]
 pub(crate) fn unwritable(path: &Path) -> Option<Finding> {
     let fault = platform::check_writable(path).err()?;
@@ -43,7 +43,7 @@ pub(crate) fn unwritable(path: &Path) -> Option<Finding> {
     Some(Finding::new(path.display(), format!("can't be written: {fault}"), fix))
 }
 
-/// Refuses a place where there is something.
+/// Fails if the path exists.
 #[cfg(any(feature = "sqlite", feature = "file"))]
 pub(crate) fn refuse_existing(path: &Path) -> Result<()> {
     if std::fs::symlink_metadata(path).is_ok() {
@@ -53,7 +53,7 @@ pub(crate) fn refuse_existing(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Gives what was made the name `to`, if there is nothing of that name.
+/// Renames `from` to `to`, unless `to` exists.
 #[cfg(any(feature = "sqlite", feature = "file"))]
 pub(crate) fn rename_new(from: &Path, to: &Path) -> Result<()> {
     refuse_existing(to)?;
@@ -61,7 +61,7 @@ pub(crate) fn rename_new(from: &Path, to: &Path) -> Result<()> {
         .map_err(|error| Error::Unavailable { place: to.display().to_string(), why: error.to_string() })
 }
 
-/// Where something is made before it takes the name `path`; by everybody in another place.
+/// A unique temporary path next to `path`.
 #[cfg(any(feature = "sqlite", feature = "file"))]
 pub(crate) fn beside(path: &Path) -> PathBuf {
     static NEXT: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);

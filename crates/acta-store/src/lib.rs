@@ -1,7 +1,7 @@
-//! The substrates of the Acta ledger.
+//! The stores of the Acta ledger.
 //!
-//! Every provider implements [`acta_core::Store`] and lets [`acta_core::Rules`] decide; what differs is where the
-//! rows are kept and how a change becomes durable.
+//! Every store implements [`acta_core::Store`] with the semantics of [`acta_core::Rules`]. They differ in where rows
+//! are stored and how changes become durable.
 
 /// The text of a named query, such as `"sqlite/find"`. See `build.rs`.
 #[cfg(any(feature = "sqlite", feature = "postgres", feature = "mysql"))]

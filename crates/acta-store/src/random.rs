@@ -1,8 +1,8 @@
-//! Randomness from the machine.
+//! Randomness from the operating system.
 
 use acta_core::{Error, Result, Seeded};
 
-/// A source of random numbers that starts from the operating system's.
+/// A random number generator seeded by the operating system.
 pub fn system_random() -> Result<Seeded> {
     let mut seed = [0_u8; 8];
     getrandom::fill(&mut seed)

@@ -1,4 +1,4 @@
-//! Random operations through the specification and a provider: every answer and the whole ledger compared.
+//! Model-based testing: runs random operations on the reference model and on stores, and compares results and contents.
 
 use std::fmt::Write;
 
@@ -15,14 +15,14 @@ use proptest::test_runner::{Config, TestCaseError, TestRunner};
 use crate::desk::{Desk, Provider, block_on, book, json, label, namespace};
 use crate::invariants::{all_jobs, violations};
 
-/// The namespaces that operations are about: both queue families and a plain one.
+/// One namespace of each kind.
 const PATHS: [&str; 3] = ["queues/a", "transactions/a", "plain"];
 const NAMES: [&str; 3] = ["report", "import", "export"];
 
-/// A number that stands for one of the jobs there are.
+/// A number that selects an existing job.
 type Pick = u16;
 
-/// One operation, in numbers that are bent to what there is when it runs.
+/// One operation. Its numbers are mapped to existing jobs and namespaces when it runs.
 #[derive(Clone, Debug)]
 pub enum Step {
     /// Replaces a queue's policy, limits included.
@@ -31,21 +31,21 @@ pub enum Step {
     Wave(usize, Vec<(ClaimantShape, OutcomeShape)>),
     /// Adds jobs.
     Enqueue(usize, Vec<JobShape>),
-    /// Takes or closes deliveries of an outbox.
+    /// Accepts or closes outbox deliveries.
     Deliver(usize, u8, Vec<(u8, JobShape)>),
     /// Claims; some by name, some expecting a job, some with reason and trace.
     Claim(usize, ClaimShape),
-    /// Settles a wave, and perhaps claims.
+    /// Settles a batch and optionally claims.
     Settle(usize, Vec<(Pick, ClaimantShape, OutcomeShape)>, Option<ClaimShape>),
-    /// Extends leases, and shows a worker or its end.
+    /// Extends leases, and registers or deregisters a worker.
     Heartbeat(usize, Vec<(Pick, ClaimantShape)>, Option<u8>, Option<(u8, u8)>),
-    /// Start, progress, a step.
+    /// Reports a start, progress or a step result.
     Report(usize, Pick, ClaimantShape, u8),
-    /// An operator's act.
+    /// An operator action.
     Operate(usize, Vec<Pick>, u8, i8),
-    /// A pause or its end, of a namespace or a lane.
+    /// Pauses or resumes a namespace or lane.
     Hold(usize, Option<u8>, bool),
-    /// Brings in what is due.
+    /// Processes due jobs.
     Recover(usize),
     /// Prunes.
     Prune(usize, u8),
@@ -82,7 +82,7 @@ pub struct ClaimShape {
     told: bool,
 }
 
-/// Who says that it holds a job.
+/// How a claimant identifies itself.
 #[derive(Clone, Copy, Debug)]
 pub enum ClaimantShape {
     /// By the current fence, less this.
@@ -184,7 +184,7 @@ pub fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..most)
 }
 
-/// Runs random sequences through the specification and all of the providers; `cases` of them, of at most `most` steps.
+/// Runs `cases` random sequences of up to `most` steps on the reference model and every provider.
 ///
 /// A difference panics with the shortest sequence that shows it and the seed that it came from.
 pub fn compare(providers: &[Provider], cases: u32, most: usize) {
@@ -255,7 +255,7 @@ async fn seen(desk: &Desk) -> String {
     without_lane_numbers(&ledger(desk.store.as_ref()).await)
 }
 
-/// Which number a lane has is its ledger's own business.
+/// Removes lane numbers, which may differ between stores.
 fn without_lane_numbers(text: &str) -> String {
     let mut parts = text.split("LaneNumber(");
     let mut cut = parts.next().unwrap_or_default().to_owned();
@@ -271,7 +271,7 @@ fn is_refusal(answer: &str) -> bool {
     answer.starts_with("Err(")
 }
 
-/// Does a step; the answer, in words.
+/// Runs a step and returns its result as text.
 async fn apply(desk: &Desk, step: &Step) -> String {
     let store = desk.store.as_ref();
     match step {
@@ -388,7 +388,7 @@ fn seconds(count: u8) -> Span {
     Span::from_millis(i64::from(count) * 1_000)
 }
 
-/// An instant some seconds from now.
+/// A time some seconds from now.
 fn in_seconds(now: Timestamp, count: i8) -> Timestamp {
     now.plus_ms(i64::from(count) * 500)
 }
@@ -399,7 +399,7 @@ fn name(number: u8) -> Name {
     Name::new("name", text).unwrap_or_else(|fault| panic!("{fault}"))
 }
 
-/// A worker that runs so many jobs; with none it has ended.
+/// A worker with `running` jobs. Zero means that it has exited.
 fn presence(number: u8, running: u8) -> Presence {
     let id = label(&format!("worker {number}"));
     if running == 0 {
@@ -415,7 +415,7 @@ fn new_job(shape: &JobShape, path: usize, now: Timestamp) -> NewJob {
     NewJob {
         name: shape.name.map(name),
         lane: shape.lane.map(|lane| label(&format!("lane {lane}"))),
-        // Refused in the queue families, so seldom given there.
+        // Only plain namespaces accept a priority, so rarely set one elsewhere.
         priority: shape.priority.filter(|priority| is_plain || *priority > 250).map(|priority| priority % 104),
         run_at: shape.run_in.map(|count| in_seconds(now, count)),
         expires_at: shape.expires_in.map(|count| in_seconds(now, count)),
@@ -519,7 +519,7 @@ fn picked(ids: &[JobId], pick: Pick) -> JobId {
     if ids.is_empty() { unknown() } else { ids[usize::from(pick) % ids.len()].clone() }
 }
 
-/// Everything that can be seen of a ledger, in words.
+/// A ledger's observable state as text.
 async fn ledger(store: &dyn Store) -> String {
     let mut text = String::new();
     let jobs = all_jobs(store).await.unwrap_or_else(|fault| panic!("{fault}"));

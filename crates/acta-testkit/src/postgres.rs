@@ -1,4 +1,4 @@
-//! A PostgreSQL server to throw away: started from the installed binaries, in a folder of its own, and gone with the test.
+//! A temporary PostgreSQL server, started from the installed binaries and removed after the test.
 
 #![expect(clippy::disallowed_methods, reason = "a process that starts or stops tells nobody when it is ready")]
 
@@ -21,8 +21,7 @@ const PATIENCE: Duration = Duration::from_mins(1);
 
 /// A running server, or one that a test has stopped.
 ///
-/// A shell of its own watches it: when the test's process is gone, however it went, the server is stopped and its folder
-/// removed.
+/// A watchdog shell stops the server and removes its directory when the test process exits, even after a crash.
 #[derive(Debug)]
 pub struct Server {
     folder: PathBuf,
@@ -32,18 +31,18 @@ pub struct Server {
     watched: Mutex<Option<(Child, ChildStdin)>>,
 }
 
-/// Which way a server is stopped.
+/// A shutdown mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// In order: sessions are ended, all is written.
+    /// A clean shutdown that ends sessions and flushes all data.
     Fast,
     /// As if it had crashed.
     Immediate,
 }
 
 impl Server {
-    /// The server that the tests of this process share: that of the environment's `ACTA_TEST_POSTGRES`, else one of its own.
-    /// It lives in memory where that can be had: what a process leaves behind when it dies is there all the same.
+    /// The server shared by this process's tests: `ACTA_TEST_POSTGRES` if set, otherwise a new one. Its files are on a
+    /// RAM disk if possible, which still preserves them when a process is killed.
     pub fn shared_url() -> &'static str {
         static URL: OnceLock<String> = OnceLock::new();
         static SERVER: OnceLock<Server> = OnceLock::new();
@@ -58,7 +57,7 @@ impl Server {
         Self::start_in(&std::env::temp_dir(), settings)
     }
 
-    /// The same with a certificate and its key, both in PEM form: it takes encrypted connections.
+    /// Starts a TLS server with this PEM certificate and key.
     pub fn start_encrypted(certificate: &str, key: &str) -> Self {
         let settings = ["ssl=on", "ssl_cert_file=../server.crt", "ssl_key_file=../server.key"];
         Self::start_with(&std::env::temp_dir(), &settings, &[("server.crt", certificate), ("server.key", key)])
@@ -68,7 +67,7 @@ impl Server {
         Self::start_with(parent, settings, &[])
     }
 
-    /// Starts it beside files of its own, which are nobody else's to read.
+    /// Starts a server with extra files that only its user can read.
     fn start_with(parent: &Path, settings: &[&str], files: &[(&str, &str)]) -> Self {
         let binaries = binaries().unwrap_or_else(|why| panic!("no PostgreSQL: {why}"));
         let folder = parent.join(format!("acta-postgres-{}-{}", std::process::id(), next()));
@@ -108,7 +107,7 @@ impl Server {
         self.port
     }
 
-    /// Starts it again after a stop; returns when it takes connections.
+    /// Restarts a stopped server and waits until it accepts connections.
     pub fn resume(&self) {
         let script = r#""$@" & cat > /dev/null; [ -f "$ACTA_DATA/postmaster.pid" ] && kill -QUIT "$(head -n 1 "$ACTA_DATA/postmaster.pid")"; wait; [ -n "$(ls "$ACTA_FOLDER/keep" 2> /dev/null)" ] || rm -rf "$ACTA_FOLDER""#;
         let postgres = self.command("postgres");
@@ -137,7 +136,7 @@ impl Server {
         self.wait();
     }
 
-    /// Stops it; returns when it is gone.
+    /// Stops the server and waits for it to exit.
     pub fn stop(&self, how: Stop) {
         let pid = fs::read_to_string(self.data().join("postmaster.pid")).unwrap_or_default();
         let Some(pid) = pid.lines().next() else { return };
@@ -151,7 +150,7 @@ impl Server {
             assert!(began.elapsed() < PATIENCE, "the server does not stop");
             std::thread::sleep(Duration::from_millis(5));
         }
-        // The shell still waits for its own end, which comes with the next line or with this process.
+        // The watchdog shell keeps running until it reads another line or this process exits.
         let keep = self.folder.join("keep");
         let _ = fs::create_dir_all(&keep).and_then(|()| fs::write(keep.join("it"), ""));
         let watched = self.watched.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take();
@@ -205,12 +204,12 @@ pub struct Database {
 }
 
 impl Database {
-    /// A new database of the server whose URL, of any of its databases, is given: a copy of `template`, or an empty one.
+    /// Creates an empty database or a copy of `template`. `server` is the URL of any database on the server.
     pub fn new(server: &str, template: Option<&Self>) -> Self {
         Self::made(server, &format!("TEMPLATE {}", template.map_or("template0", |template| &template.name)))
     }
 
-    /// An empty one that keeps its text as these options of `CREATE DATABASE` say.
+    /// Creates an empty database with these `CREATE DATABASE` encoding and locale options.
     pub fn speaking(server: &str, options: &str) -> Self {
         Self::made(server, &format!("TEMPLATE template0 {options}"))
     }
@@ -219,7 +218,7 @@ impl Database {
         let name = format!("acta_{}_{}", std::process::id(), next());
         let create = format!("CREATE DATABASE {name} {options}");
         let began = Instant::now();
-        // Somebody's last connection to the template may be on its way out.
+        // Another connection to the template may still be closing.
         while let Err(fault) = sql(server, &create) {
             assert!(began.elapsed() < PATIENCE, "{create}: {fault}");
             std::thread::sleep(Duration::from_millis(10));
@@ -240,7 +239,7 @@ impl Drop for Database {
     }
 }
 
-/// Runs a script on a connection of its own; the first column of its rows, as text.
+/// Runs a script on a new connection and returns the first column as text.
 pub fn sql(url: &str, script: &str) -> Result<Vec<String>, String> {
     let (url, script) = (url.to_owned(), script.to_owned());
     // On a thread of its own: the caller may be on a runtime already.
@@ -271,8 +270,7 @@ pub fn program(name: &str) -> PathBuf {
     binaries().unwrap_or_else(|why| panic!("no PostgreSQL: {why}")).join(name)
 }
 
-/// A program that refuses to run as root, as PostgreSQL's do: then it runs as the user that Debian's packages make, or as
-/// nobody.
+/// A command for a program that refuses to run as root. Under root it runs as Debian's PostgreSQL user, or as `nobody`.
 pub fn not_root(program: &Path) -> Command {
     if !is_root() {
         return Command::new(program);
@@ -282,14 +280,14 @@ pub fn not_root(program: &Path) -> Command {
     command
 }
 
-/// A port on 127.0.0.1 that nobody has.
+/// An unused port on 127.0.0.1.
 pub fn free_port() -> u16 {
     let port =
         TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).map(|address| address.port());
     port.unwrap_or_else(|fault| panic!("no free port: {fault}"))
 }
 
-/// A folder that is no disk, if there is one with room.
+/// A directory on a RAM disk, if one has enough space.
 pub(crate) fn in_memory() -> PathBuf {
     let shared = Path::new("/dev/shm");
     let free = Command::new("df").args(["--output=avail", "-k"]).arg(shared).output();
@@ -312,7 +310,7 @@ fn user() -> &'static str {
     if exists { "postgres" } else { "nobody" }
 }
 
-/// Where the server's programs are: the newest version of Debian's packages, or what is in the path.
+/// The directory of the server binaries: the newest Debian package, or else from `PATH`.
 fn binaries() -> Result<PathBuf, String> {
     let mut versions: Vec<(u32, PathBuf)> = Vec::new();
     for entry in fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten() {

@@ -1,4 +1,4 @@
-//! What a handler knows of its job, and can do about it.
+//! The context passed to a job handler.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -18,11 +18,11 @@ use tokio::time::{Instant, sleep};
 use crate::error::JobError;
 use crate::told::Told;
 
-/// What a handler knows of its job, and can do about it. Cheap to clone.
+/// Gives a handler access to its job, cancellation, durable steps and waits. Cheap to clone.
 ///
-/// A handler whose job waits ([`Context::sleep`], [`Context::wait_signal`]) ends and later runs again *from its
-/// beginning*, perhaps in another process. What it did before is not forgotten if it did it in a [`Context::step`];
-/// sleeps and waits are told apart by their order, so a handler must come to them in the same order each time.
+/// A handler that waits ([`Context::sleep`], [`Context::wait_signal`]) returns and later runs again *from the
+/// beginning*, possibly in another process. Wrap work in [`Context::step`] to avoid repeating it. Sleeps and waits are
+/// identified by their order, which must be the same on every run.
 #[derive(Clone, Debug)]
 pub struct Context {
     inner: Arc<Inner>,
@@ -33,13 +33,13 @@ struct Inner {
     desk: Desk,
     job: acta_core::Job,
     told: Arc<Told>,
-    /// What earlier runs have kept, once somebody asked for it.
+    /// The saved step results, loaded on first use.
     kept: OnceCell<Mutex<BTreeMap<String, Json>>>,
     sleeps: AtomicUsize,
     waits: AtomicUsize,
 }
 
-/// Where the job is, and what tells the time there.
+/// A queue's store, namespace and clock.
 #[derive(Clone)]
 pub(crate) struct Desk {
     pub(crate) store: Arc<dyn Store>,
@@ -53,7 +53,7 @@ impl std::fmt::Debug for Desk {
     }
 }
 
-/// What a wait came to, as the ledger keeps it.
+/// The stored result of a wait.
 #[derive(Deserialize)]
 struct WaitEnd<T> {
     signal: String,
@@ -61,9 +61,9 @@ struct WaitEnd<T> {
     payload: Option<T>,
 }
 
-/// The prefix of the steps in which sleeps are kept.
+/// The name prefix of the steps that record sleeps.
 const SLEEP: &str = "sleep:";
-/// How long the first pause before a report is repeated is, and the longest.
+/// The initial and maximum delay before a failed report is retried.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
 impl Context {
@@ -82,8 +82,8 @@ impl Context {
         self.inner.job.standing.attempts
     }
 
-    /// The number of this claim; it only grows, with every claim of the job. Give it to what the handler changes
-    /// elsewhere, so that a late one can be told from the present one.
+    /// The fencing token of this claim, which increases with every claim of the job. Pass it to external systems so
+    /// that they can reject writes from an outdated attempt.
     pub fn fence(&self) -> u64 {
         self.inner.job.standing.fence
     }
@@ -93,20 +93,19 @@ impl Context {
         &self.inner.job
     }
 
-    /// The trace that the job belongs to, if whoever enqueued it was in one: what a header `traceparent` would hold.
+    /// The `traceparent` header value captured when the job was enqueued, if any.
     pub fn traceparent(&self) -> Option<&Traceparent> {
         self.inner.job.identity.traceparent.as_ref()
     }
 
-    /// The instant now, by the clock of the ledger.
+    /// The current time by the ledger's clock.
     pub fn now(&self) -> Timestamp {
-        // The claim was stamped by the store; a clock of ours that is behind must not take time back.
+        // Never return a time before the claim, even if the local clock lags behind the store's.
         let now = self.inner.desk.clock.now();
         self.inner.job.standing.claimed_at.map_or(now, |claimed_at| now.max(claimed_at))
     }
 
-    /// Why the handler should stop, if it should: a cancel was requested, the lease was lost, or the worker waits no
-    /// longer.
+    /// The reason the handler should stop, if any: cancellation, a lost lease or the end of the shutdown grace period.
     pub fn stop_reason(&self) -> Option<Word> {
         self.inner.told.word()
     }
@@ -121,39 +120,38 @@ impl Context {
         self.cancelled_otherwise(None).await
     }
 
-    /// Resolves once the handler should stop for another reason than the one that is `known`: a job whose cancel was
-    /// requested may be lost as well before its handler has returned.
+    /// Resolves when the stop reason differs from `known`. For example, a job that is being cancelled may also lose its
+    /// lease.
     pub async fn cancelled_otherwise(&self, known: Option<Word>) -> Word {
         self.inner.told.other_than(known).await
     }
 
-    /// Tells that work has begun: the job is `running` from now on, `processing` in a transaction queue. It is a write,
-    /// and nothing depends on it.
+    /// Marks the job as `running`, or `processing` in a transaction queue. This is optional and costs one write.
     pub async fn started(&self) -> Result<()> {
         self.report(News::Started).await
     }
 
-    /// Tells how far the job is: a line for people, at most 4 KiB.
+    /// Saves a human-readable progress message of at most 4 KiB.
     pub async fn progress(&self, text: impl Into<String>) -> Result<(), JobError> {
         Ok(self.report(News::Progress(text.into())).await?)
     }
 
-    /// Sleeps for so long, durably: the slot is given back and the handler runs again when the time has passed.
+    /// Sleeps durably. The worker slot is freed, and the handler runs again after `duration`.
     pub async fn sleep(&self, duration: Duration) -> Result<(), JobError> {
         self.sleep_until(self.after(duration)).await
     }
 
-    /// Sleeps until the instant, durably: the slot is given back and the handler runs again when it has come.
+    /// Sleeps durably. The worker slot is freed, and the handler runs again at `until`.
     ///
-    /// The instant of the first run counts; later runs find it kept.
+    /// The first run's deadline is saved, and later runs reuse it.
     pub async fn sleep_until(&self, until: Timestamp) -> Result<(), JobError> {
         let number = self.inner.sleeps.fetch_add(1, Ordering::SeqCst) + 1;
         let until: Timestamp = self.keep(&format!("{SLEEP}{number}"), async || Ok(until)).await?;
         if self.now() >= until { Ok(()) } else { Err(JobError::wait(Outcome::Snooze(until))) }
     }
 
-    /// Waits for a signal, durably: the slot is given back and the handler runs again when the signal has come, with
-    /// its payload, or when `until` has passed, with `None`.
+    /// Waits durably for a signal, freeing the worker slot. When the handler runs again, this returns the signal's
+    /// payload, or `None` if `until` passed first.
     ///
     /// A signal that came before its wait is not lost; each is consumed by one wait.
     pub async fn wait_signal<T: DeserializeOwned>(
@@ -176,10 +174,10 @@ impl Context {
         Ok(end.payload)
     }
 
-    /// Does something once: its result is kept in the ledger, and later runs of the handler get it from there.
+    /// Runs `work` and saves its result in the ledger. Later runs of the handler get the saved result.
     ///
-    /// The name is unique in the job, 1 to 200 bytes, and begins with neither `wait:` nor `sleep:`. If the process dies
-    /// between the end of `work` and the keeping, `work` is done again.
+    /// The name must be unique in the job, 1 to 200 bytes long, and not start with `wait:` or `sleep:`. If the process
+    /// dies before the result is saved, `work` runs again.
     pub async fn step<T, W>(&self, name: &str, work: W) -> Result<T, JobError>
     where
         T: Serialize + DeserializeOwned,
@@ -191,7 +189,7 @@ impl Context {
         self.keep(name, work).await
     }
 
-    /// The instant after so long.
+    /// The current time plus `duration`.
     pub fn after(&self, duration: Duration) -> Timestamp {
         self.now().plus_ms(Span::of(duration).as_millis())
     }
@@ -213,10 +211,10 @@ impl Context {
         Ok(result)
     }
 
-    /// What an earlier run, or an earlier step of this one, has kept under a name.
+    /// The step result saved under `name` by this run or an earlier one.
     async fn kept(&self, name: &str) -> Result<Option<Json>, JobError> {
         let load = || async {
-            // Nobody has run under the first claim yet.
+            // The first claim has no earlier run.
             let steps = if self.fence() == 1 { Vec::new() } else { self.patiently(|| self.steps()).await? };
             Ok::<_, Error>(Mutex::new(steps.into_iter().collect()))
         };
@@ -238,7 +236,7 @@ impl Context {
         .await
     }
 
-    /// Repeats a call while the ledger is out of reach and a lease lasts at the most.
+    /// Retries a call while the ledger is unreachable, for at most the length of a lease.
     async fn patiently<T, F: Future<Output = Result<T>>>(&self, call: impl Fn() -> F) -> Result<T> {
         let standing = &self.inner.job.standing;
         let lease = standing.claimed_at.zip(standing.lease_expires_at).map_or(0, |(from, until)| until.since_ms(from));
@@ -254,7 +252,7 @@ impl Context {
     }
 }
 
-/// Reads what was kept; tells the field and the type where it can't be read.
+/// Decodes a saved value. An error names the field and the type.
 fn decode<T: DeserializeOwned>(what: &str, json: &Json) -> Result<T, JobError> {
     let mut text = serde_json::Deserializer::from_str(json.as_str());
     serde_path_to_error::deserialize(&mut text).map_err(|fault| {

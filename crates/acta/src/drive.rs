@@ -1,4 +1,4 @@
-//! What carries a worker's decisions out: calls, handlers, timers.
+//! The worker runtime: performs the state machine's store calls, handlers and timers.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -21,14 +21,14 @@ use crate::prefetch::Prefetched;
 use crate::presence::Shown;
 use crate::told::Told;
 
-/// What a task has brought.
+/// The result of a spawned task.
 enum Came {
     Event(Event),
-    /// How the namespace is now.
+    /// The namespace's current change token.
     Seen(Result<u64>),
 }
 
-/// What a task is for, to be known should it die.
+/// A task's purpose, needed to report its failure if it panics.
 enum Errand {
     Handler(Ticket),
     Exchange(u64),
@@ -36,15 +36,15 @@ enum Errand {
     Watch,
 }
 
-/// How long nobody watches after a watch has failed; the worker polls meanwhile.
+/// The delay before a failed watch is retried. The worker polls in the meantime.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
-/// How long results wait for handlers that have not begun, unless these keep all threads busy.
+/// How long results are held for handlers that have not started, unless those handlers occupy every thread.
 const MOMENT: Duration = Duration::from_millis(5);
 
-/// Whoever hears what is noteworthy.
+/// A callback for worker events.
 pub(crate) type Listener = Arc<dyn Fn(&Note) + Send + Sync>;
 
-/// A worker at work.
+/// A running worker.
 pub(crate) struct Drive {
     ledger: Ledger,
     desk: Desk,
@@ -58,16 +58,15 @@ pub(crate) struct Drive {
     random: Box<dyn Random>,
     tasks: JoinSet<Came>,
     errands: HashMap<Id, Errand>,
-    /// How running handlers are told.
+    /// The stop signals of running handlers.
     told: HashMap<Ticket, Arc<Told>>,
-    /// Every handler that has not begun yet listens to it.
+    /// Each handler holds a receiver until it starts.
     beginning: watch::Sender<()>,
-    /// The last number that stood for how the namespace is; whether somebody waits for another, and whether the last
-    /// wait failed.
+    /// The last change token. The next fields record whether a watch is running and whether the last one failed.
     seen: Option<u64>,
     is_watching: bool,
     has_failed: bool,
-    /// When the worker's time began.
+    /// The origin of the state machine's clock.
     start: Instant,
 }
 
@@ -105,7 +104,7 @@ impl Drive {
         })
     }
 
-    /// Works until the shutdown is over. Whatever still runs then is aborted.
+    /// Runs until the shutdown completes, then aborts any remaining tasks.
     pub(crate) async fn run(mut self, shutdown: impl Future<Output = ()>) {
         let mut shutdown = pin!(shutdown);
         let mut is_shutting_down = false;
@@ -152,8 +151,8 @@ impl Drive {
         }
     }
 
-    /// Whatever else is there goes into the same decision, and its results into the same exchange. Handlers that have not begun yet may
-    /// be as quick as those that have returned: they get their turn, and a moment, first.
+    /// Collects all ready events, so that their results share one store call. Briefly waits for handlers that have not
+    /// started, since they may finish just as quickly.
     async fn gather(&mut self, events: &mut Vec<Event>) {
         let over = Instant::now() + MOMENT;
         loop {
@@ -200,7 +199,7 @@ impl Drive {
         self.errands.insert(id, errand);
     }
 
-    /// What a task has brought, as an event. One that died is answered for.
+    /// Converts a task's result or panic to an event.
     fn take(&mut self, came: Result<(Id, Came), JoinError>, events: &mut Vec<Event>) {
         let id = match &came {
             Ok((id, _)) => *id,
@@ -235,7 +234,7 @@ impl Drive {
         }
     }
 
-    /// Waits for word of a change, from how the namespace was when a change was last heard of.
+    /// Waits for a change after the last token seen.
     fn watch(&mut self) {
         self.is_watching = true;
         let (desk, seen, has_failed) = (self.desk.clone(), self.seen, self.has_failed);
@@ -287,7 +286,7 @@ impl Drive {
     fn tell(&self, note: &Note) {
         let namespace = &self.desk.namespace;
         match note {
-            // A job that ends as it should is counted, and costs no line.
+            // Normal completions are counted in metrics but not logged.
             Note::Settled(..) => {}
             Note::Lost(ticket, fault) => {
                 tracing::warn!(%namespace, job = %ticket.id, fence = ticket.fence, %fault, "lease lost while running");
@@ -310,7 +309,7 @@ impl Drive {
     }
 }
 
-/// One call: settles these and claims so many.
+/// Settles and claims in one store call.
 async fn exchange(
     desk: &Desk,
     robot: Label,
@@ -336,7 +335,7 @@ async fn exchange(
     } else {
         store.exchange(wave, claim).await?
     };
-    // Both instants are of the ledger's clock; this machine's may show another time.
+    // Use two of the ledger's timestamps, because the local clock may differ.
     let until =
         |Nothing { at, next_at, .. }: Nothing| next_at.map(|next| u64::try_from(next.since_ms(at)).unwrap_or_default());
     let (claimed, next_in_ms) = match answer.outcome {

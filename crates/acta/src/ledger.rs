@@ -1,4 +1,4 @@
-//! A ledger as an application sees it.
+//! The application's handle to a ledger.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,7 +16,7 @@ use crate::job::{Job, definition_of, namespace_of};
 use crate::prepare::{Prepared, new_jobs};
 use crate::traced::Traces;
 
-/// A ledger. Cheap to clone; all clones are the same.
+/// A handle to a ledger. Cheap to clone; clones share one store.
 #[derive(Clone)]
 pub struct Ledger {
     inner: Arc<Inner>,
@@ -29,7 +29,7 @@ struct Inner {
     traces: Traces,
     /// Definitions that this process has registered, or is about to.
     defined: Mutex<HashMap<&'static str, Arc<OnceCell<()>>>>,
-    /// The ledger itself, for what only some substrates can do; none, where the application has brought a store of its own.
+    /// The concrete store, for store-specific operations. `None` if the application supplied its own.
     #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
     #[allow(dead_code, reason = "asked for by the drivers of callers' transactions, none of which may be wanted")]
     opened: Option<acta_store::Opened>,
@@ -56,7 +56,7 @@ impl std::fmt::Debug for Ledger {
 }
 
 impl Ledger {
-    /// Opens a ledger by its address: `sqlite:<file>`, `file:<folder>` or `postgres://…`. One that is not there is made.
+    /// Opens a ledger, creating it if needed. The address is `sqlite:<file>`, `file:<folder>` or `postgres://…`.
     ///
     /// Its calls are counted, timed and traced ([`crate::Observed`]).
     #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
@@ -68,49 +68,49 @@ impl Ledger {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// The ledger of any store, by the machine's clock.
+    /// Wraps any store, using the system clock.
     pub fn over(store: Arc<dyn Store>) -> Self {
         Self::by_clock(store, Arc::new(SystemClock))
     }
 
-    /// The ledger of any store that goes by this clock.
+    /// Wraps any store that uses this clock.
     pub fn by_clock(store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
         Self { inner: Arc::new(Inner::new(store, clock)) }
     }
 
-    /// Asks `source` for the trace of whoever enqueues: the value of a header `traceparent`, as OpenTelemetry's propagator writes it.
-    /// One that is malformed counts as none. To be said once, where the ledger is opened.
+    /// Sets a function that returns the current `traceparent` header value, as written by OpenTelemetry's propagator.
+    /// Malformed values are ignored. Call this once, after opening the ledger.
     ///
-    /// The trace is kept with the job ([`Context::traceparent`](crate::Context::traceparent)); what its handler enqueues belongs to
-    /// it, too, unless the source says otherwise.
+    /// The trace is stored with the job ([`Context::traceparent`](crate::Context::traceparent)). Jobs that its handler
+    /// enqueues inherit the trace, unless `source` returns another.
     pub fn traced_by(self, source: impl Fn() -> Option<String> + Send + Sync + 'static) -> Self {
         self.inner.traces.ask(move || source().and_then(|header| Traceparent::new(&header).ok()));
         self
     }
 
-    /// The trace that a job belongs to which is enqueued here and now.
+    /// The trace context for a job enqueued by the current task.
     pub(crate) fn traceparent(&self) -> Option<Traceparent> {
         self.inner.traces.current()
     }
 
-    /// The store itself, with all its verbs.
+    /// The underlying store, for lower-level operations.
     pub fn store(&self) -> &Arc<dyn Store> {
         &self.inner.store
     }
 
-    /// What tells the time.
+    /// The source of the current time.
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.inner.clock
     }
 
-    /// Enqueues a job. It is durable when this answers. Concurrent calls of one process share round trips.
+    /// Enqueues a job, which is durable when this returns. Concurrent calls in one process share round trips.
     ///
-    /// A second job of the same deduplication key is not added; the answer is the first one's.
+    /// If the deduplication key is taken, no job is added and the result describes the existing one.
     pub async fn enqueue<J: Job>(&self, job: &J) -> Result<Enqueued> {
         self.prepare(job).enqueue().await
     }
 
-    /// Enqueues jobs, all or none; one answer each, in order.
+    /// Enqueues jobs, atomically; one result each, in order.
     pub async fn enqueue_many<'j, J: Job>(&self, jobs: impl IntoIterator<Item = &'j J>) -> Result<Vec<Enqueued>> {
         let jobs = new_jobs(self.traceparent().as_ref(), jobs)?;
         if jobs.is_empty() {
@@ -120,12 +120,13 @@ impl Ledger {
         self.inner.store.enqueue(Enqueue { namespace: namespace_of::<J>()?, jobs }).await
     }
 
-    /// A job to be enqueued, about which more can be said before.
+    /// Returns a builder for setting a job's options before enqueuing it.
     pub fn prepare<J: Job>(&self, job: &J) -> Prepared<'_, J> {
         Prepared::new(self, job)
     }
 
-    /// Registers what the type's constants say; once per process and type. Enqueues and workers do it by themselves.
+    /// Registers the definition given by the type's constants, once per process. Enqueues and workers call this
+    /// automatically.
     pub async fn define<J: Job>(&self) -> Result<()> {
         let cell = self.defined_cell(J::NAME);
         cell.get_or_try_init(|| async { self.register(definition_of::<J>()?).await }).await.copied()
@@ -136,13 +137,13 @@ impl Ledger {
         Arc::clone(defined.entry(name).or_default())
     }
 
-    /// Whether this process has registered what the type's constants say.
+    /// Whether this process has registered the type's definition.
     #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
     pub(crate) fn is_defined<J: Job>(&self) -> bool {
         self.defined_cell(J::NAME).initialized()
     }
 
-    /// The ledger itself, for what only some substrates can do.
+    /// The concrete store, for store-specific operations.
     #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
     pub(crate) fn opened(&self) -> Result<&acta_store::Opened> {
         self.inner.opened.as_ref().ok_or_else(|| {
@@ -169,7 +170,7 @@ impl Ledger {
         Desk { store: Arc::clone(&self.inner.store), clock: Arc::clone(&self.inner.clock), namespace }
     }
 
-    /// A job and where it stands.
+    /// Loads a job and its current state.
     pub async fn job(&self, id: &JobId) -> Result<Found> {
         self.inner.store.job(id.clone()).await
     }
@@ -193,14 +194,14 @@ impl Ledger {
         }
     }
 
-    /// Tells a job something; kept until it waits for it.
+    /// Sends a signal to a job. It is stored until the job waits for it.
     pub async fn signal(&self, id: &JobId, name: &str, payload: &impl Serialize) -> Result<Operated> {
         let name = Name::new("signal", name)?;
         let text = serde_json::to_string(payload).map_err(|fault| unwritable("payload", &fault))?;
         self.operate(id, Action::Signal { name, payload: Json::new(text)? }).await
     }
 
-    /// Ends a job: at once where nobody works on it; else its handler is told ([`crate::Context::cancelled`]).
+    /// Cancels an unclaimed job immediately, or asks a running handler to stop ([`crate::Context::cancelled`]).
     pub async fn cancel(&self, id: &JobId) -> Result<Operated> {
         self.operate(id, Action::Cancel { force: false }).await
     }
@@ -214,7 +215,7 @@ impl Ledger {
     }
 }
 
-/// A value of the application's that is no JSON.
+/// The error for a value that cannot be serialised as JSON.
 pub(crate) fn unwritable(what: &'static str, fault: &serde_json::Error) -> Error {
     Error::invalid(what, "", format!("can't be written as JSON: {fault}"))
 }

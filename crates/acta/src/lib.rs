@@ -1,8 +1,8 @@
 //! Background jobs for Rust applications, on a durable ledger.
 //!
-//! A job is a type that implements [`Job`]. [`Ledger::enqueue`] puts one into a ledger; a [`Worker`] takes jobs out,
-//! runs a handler for each and settles them. Workers are peers: run as many as you like, in as many processes, and
-//! nobody coordinates them. Execution is *at least once*: a job whose worker died runs again.
+//! A job is a type that implements [`Job`]. [`Ledger::enqueue`] adds one to a ledger; a [`Worker`] claims jobs, runs a
+//! handler for each and records the results. Any number of workers can run in any number of processes, with no
+//! coordinator. Execution is *at least once*: a job whose worker died runs again.
 //!
 #![doc = include_str!("../../../docs/LIBRARY.md")]
 

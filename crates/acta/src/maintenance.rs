@@ -1,5 +1,5 @@
-//! What workers do for the ledger beside their jobs. Each does it, nobody leads: whoever comes first leaves nothing to do
-//! for the others, and that costs them one look.
+//! Background maintenance. Every worker runs it, with no leader: the first does the work, and the others pay for one
+//! query that finds nothing.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use tokio::time::sleep;
 use crate::context::Desk;
 use crate::ledger::Ledger;
 
-/// How many ended jobs one call removes at the most: little, so that nobody waits long for its turn.
+/// The maximum number of jobs pruned per call. It is small so that other writers are not blocked for long.
 const MOST_PRUNED: usize = 100;
-/// How many such calls follow each other.
+/// The maximum number of consecutive prune calls.
 const MOST_CALLS: usize = 10;
 
-/// About once a second, at instants of its own: peers do not come all at once.
+/// An interval of about one second, jittered so that workers do not run together.
 pub(crate) struct Pace(Seeded);
 
 impl Pace {
@@ -28,7 +28,7 @@ impl Pace {
     }
 }
 
-/// Brings in what is due and removes what has been kept long enough, now and then, until it is aborted.
+/// Periodically processes due jobs and prunes old ones, until aborted.
 pub(crate) async fn maintain(desk: Desk, mut pace: Pace) {
     let mut health = Health::new(format!("maintenance of {}", desk.namespace));
     loop {
@@ -52,7 +52,7 @@ async fn maintain_once(store: &dyn Store, namespace: &Namespace) -> Result<()> {
     Ok(())
 }
 
-/// Registers definitions, each as often as it takes.
+/// Registers definitions, retrying each until it succeeds.
 pub(crate) async fn register(ledger: Ledger, definitions: Vec<Definition>) {
     const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_mins(1));
     for definition in definitions {

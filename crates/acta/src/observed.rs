@@ -1,4 +1,4 @@
-//! Spans and metrics, added once to whatever store there is.
+//! A wrapper that adds spans and metrics to any store.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -22,8 +22,8 @@ use tracing::Instrument as _;
 
 /// A store whose calls are counted, timed and traced.
 ///
-/// Every call is a span `acta` at the debug level with its `verb` and `namespace`; a failed one ends in an event with the
-/// `fault`. The metrics, whatever recorder the application has set up:
+/// Every call has a debug-level span named `acta` with `verb` and `namespace` fields. A failed call also emits an event
+/// with a `fault` field. These metrics go to the application's recorder:
 ///
 /// | metric | kind | labels |
 /// | --- | --- | --- |
@@ -34,7 +34,7 @@ use tracing::Instrument as _;
 /// | `acta_jobs_claimed_total` | counter | `namespace` |
 /// | `acta_jobs_settled_total` | counter | `namespace`, `outcome` |
 ///
-/// A wait for changes ([`Store::changed`]) is no work, and is not counted.
+/// Waiting for changes ([`Store::changed`]) is not counted.
 pub struct Observed {
     store: Arc<dyn Store>,
 }
@@ -52,7 +52,7 @@ impl Observed {
     }
 }
 
-/// One call, observed.
+/// Runs a call inside a span and records its metrics.
 async fn call<T>(
     verb: &'static str,
     namespace: Option<&Namespace>,
@@ -74,7 +74,7 @@ fn count_enqueued(namespace: &Namespace, created: usize) {
     metrics::counter!("acta_jobs_enqueued_total", "namespace" => namespace.to_string()).increment(created as u64);
 }
 
-/// What a settle is counted as.
+/// The `outcome` label of a settlement.
 fn word_of(outcome: &Outcome) -> &'static str {
     match outcome {
         Outcome::Succeeded(_) => "succeeded",

@@ -1,5 +1,4 @@
-//! How a worker shows the ledger that it is there: with each heartbeat of its jobs, now and then while it has none, and by a last
-//! word when it ends.
+//! Worker registration: refreshed by job heartbeats, or periodically while idle, and removed on exit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -16,20 +15,20 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::context::Desk;
 
-/// How soon it shows itself again where it was not taken note of, at first.
+/// The initial delay before a failed registration is retried.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// How long its end waits for the last word to be heard.
+/// The timeout for deregistering on exit.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What a worker shows. Cheap to clone.
+/// A worker's registration. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Shown {
     card: Card,
     names: Arc<[Name]>,
     running: Arc<AtomicU32>,
-    /// Milliseconds since `start` when it was last taken note of; 0 if it never was.
+    /// The time of the last successful registration, in milliseconds since `start`; 0 if there was none.
     heard_ms: Arc<AtomicU64>,
-    /// Read by heartbeats while they are under way; its end waits for them.
+    /// Heartbeats in flight hold a read lock, so that deregistration can wait for them.
     under_way: Arc<RwLock<()>>,
     start: Instant,
 }
@@ -61,17 +60,16 @@ impl Shown {
         })
     }
 
-    /// How many jobs it runs now.
     pub(crate) fn set_running(&self, running: usize) {
         self.running.store(u32::try_from(running).unwrap_or(u32::MAX), Ordering::Relaxed);
     }
 
-    /// What goes with a heartbeat.
+    /// The worker details to send with a heartbeat.
     pub(crate) fn presence(&self) -> Presence {
         Presence::Here(Card { running: self.running.load(Ordering::Relaxed), ..self.card.clone() })
     }
 
-    /// Sends a heartbeat that shows it.
+    /// Sends a heartbeat that refreshes the registration.
     pub(crate) async fn send(&self, desk: &Desk, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
         let _guard = self.under_way.read().await;
         let answer = desk.store.heartbeat(beats).await;
@@ -82,13 +80,13 @@ impl Shown {
         answer
     }
 
-    /// When it is to show itself again, if it was ever taken note of.
+    /// When the registration next needs refreshing, if it has ever succeeded.
     fn due(&self) -> Option<Instant> {
         let heard_ms = self.heard_ms.load(Ordering::Relaxed);
         (heard_ms > 0).then(|| self.start + Duration::from_millis(heard_ms) + WORKER_PAUSE.to_std())
     }
 
-    /// Shows it now and then, until this is dropped. A heartbeat of its jobs will do.
+    /// Refreshes the registration until dropped. Job heartbeats count as refreshes.
     pub(crate) async fn keep(self, desk: Desk) {
         let mut pause = FIRST_PAUSE;
         let mut health = Health::new(format!("worker heartbeat in {}", desk.namespace));
@@ -120,10 +118,10 @@ impl Shown {
         }
     }
 
-    /// Says that it ends. If nobody hears that, it is lost after a while.
+    /// Deregisters the worker. If this fails, the worker is eventually listed as lost.
     pub(crate) async fn end(&self, desk: &Desk) {
         let last_word = async {
-            // It must not be shown again behind it.
+            // A heartbeat in flight must not register the worker again afterwards.
             let _guard = self.under_way.write().await;
             desk.store.heartbeat(nothing_but(desk, Presence::Gone(self.card.id.clone()))).await
         };

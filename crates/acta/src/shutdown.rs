@@ -1,6 +1,6 @@
-//! When a process is asked to end.
+//! Shutdown signals.
 
-/// Resolves when the process is asked to end: by SIGTERM, or by Ctrl-C.
+/// Resolves on SIGTERM or Ctrl-C.
 ///
 /// From the first poll on, the signals no longer end the process by themselves.
 pub async fn shutdown_signal() {

@@ -1,4 +1,4 @@
-//! A worker, as an application sets it up.
+//! The worker builder.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::handler::Handlers;
 use crate::job::Job;
 use crate::ledger::Ledger;
 
-/// Takes jobs of one queue, runs a handler for each and settles them.
+/// Claims jobs from one queue, runs a handler for each and settles them.
 ///
 /// Any number of workers, in any number of processes, may work on one queue.
 #[must_use = "nothing is run before `run` is called"]
@@ -30,7 +30,7 @@ pub struct Worker {
     robot: Option<String>,
     version: Option<String>,
     listener: Option<Listener>,
-    /// What was wrong with the set-up, told by `run`.
+    /// A configuration error, reported by `run`.
     fault: Option<Error>,
 }
 
@@ -63,10 +63,10 @@ impl Worker {
         }
     }
 
-    /// Runs jobs of a type by this handler. Jobs of types without one are left to other workers.
+    /// Registers the handler for a job type. Jobs of other types are left to other workers.
     ///
-    /// What it returns is kept as the job's output. A panic is a failure like any other. The handler runs as a task of
-    /// its own: work that keeps a thread busy belongs into `tokio::task::spawn_blocking`.
+    /// The return value is stored as the job's output, and a panic counts as a failure. Each handler runs in its own
+    /// task; put blocking work in `tokio::task::spawn_blocking`.
     pub fn handle<J, T, F>(mut self, handler: impl Fn(J, Context) -> F + Send + Sync + 'static) -> Self
     where
         J: Job,
@@ -83,8 +83,8 @@ impl Worker {
         self
     }
 
-    /// Runs jobs of this definition's name by a handler that knows no type: it reads the payload itself
-    /// ([`Context::job`]) and says in the ledger's own words what became of the job. Otherwise as [`Worker::handle`].
+    /// Like [`Worker::handle`], but untyped: the handler reads the payload from [`Context::job`] and returns the
+    /// outcome directly.
     pub fn handle_raw<F>(
         mut self,
         definition: Definition,
@@ -97,7 +97,7 @@ impl Worker {
         self
     }
 
-    /// How many handlers run at once, 1 to 10,000; 10 if nothing is said.
+    /// How many handlers run at once, 1 to 10,000; 10 by default.
     pub fn concurrency(mut self, handlers: usize) -> Self {
         self.settings = self.settings.with_slots(handlers);
         self
@@ -113,62 +113,62 @@ impl Worker {
         self
     }
 
-    /// How long running jobs may go on after the shutdown began; 25 s if nothing is said. After that their handlers are
-    /// told to stop.
+    /// How long running jobs may continue after the shutdown begins; 25 s by default. Their handlers are then told to
+    /// stop.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.settings.grace_ms = millis(grace);
         self
     }
 
-    /// How long handlers have to return after they were told to stop; 3 s if nothing is said. Those that do not are
-    /// aborted; their leases lapse, and their jobs are handed out again.
+    /// How long handlers have to return after they were told to stop; 3 s by default. Those that do not are aborted;
+    /// their leases expire, and their jobs are handed out again.
     pub fn notice(mut self, notice: Duration) -> Self {
         self.settings.notice_ms = millis(notice);
         self
     }
 
-    /// How long it waits before it looks for work though nobody said that there is some; 1 s if nothing is said.
+    /// The fallback poll interval, used when no notification arrives; 1 s by default.
     pub fn poll(mut self, poll: Duration) -> Self {
         self.settings.poll_ms = millis(poll).max(1);
         self
     }
 
-    /// How long a running job goes without a heartbeat at the most; a third of its lease if nothing is said, and never
-    /// longer than that. A heartbeat is how a requested cancel is heard of.
+    /// The maximum interval between a running job's heartbeats. The default and upper limit is a third of the lease.
+    /// Heartbeats also deliver cancellation requests.
     pub fn heartbeat(mut self, pause: Duration) -> Self {
         self.settings.beat_ms = millis(pause).max(1);
         self
     }
 
-    /// Ends by itself once there is nothing to claim and nothing runs, without waiting for what is put off.
+    /// Exits once no job is running or claimable, without waiting for jobs scheduled for later.
     pub fn until_idle(mut self) -> Self {
         self.settings.until_idle = true;
         self
     }
 
-    /// Hears what is noteworthy: results that were settled or dropped, leases that were lost, calls that fail. It is
-    /// called between the worker's decisions, and must not block.
+    /// Sets a listener for worker events: settled or dropped results, lost leases and failed calls. It runs in the
+    /// worker's loop and must not block.
     pub fn on_note(mut self, listener: impl Fn(&Note) + Send + Sync + 'static) -> Self {
         self.listener = Some(Arc::new(listener));
         self
     }
 
-    /// The name under which it claims; the machine's, the process's number and the worker's, if nothing is said.
+    /// The name under which the worker claims. Defaults to the host name, process id and worker number.
     pub fn named(mut self, robot: &str) -> Self {
         self.robot = Some(robot.to_owned());
         self
     }
 
-    /// The version that whoever looks at the queue's workers is shown; this library's, if nothing is said.
+    /// The version shown in the worker list. Defaults to this library's version.
     pub fn version(mut self, version: &str) -> Self {
         self.version = Some(version.to_owned());
         self
     }
 
-    /// Works until `shutdown` resolves and what was begun has ended.
+    /// Runs until `shutdown` resolves and running jobs have ended.
     ///
-    /// No failure of the ledger ends it: calls are repeated, with growing pauses, until they are answered. Only a set-up
-    /// that could never work is refused, before anything is claimed.
+    /// Ledger failures do not stop the worker: calls are retried with back-off. The only error is an invalid
+    /// configuration, reported before any job is claimed.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<()> {
         let (handlers, namespace) = self.set_up()?;
         let robot = match &self.robot {
@@ -189,7 +189,7 @@ impl Worker {
         Ok(())
     }
 
-    /// The handlers and where their jobs are, if all was set up as it must be.
+    /// Validates the configuration and returns the handlers and their queue.
     pub(crate) fn set_up(&self) -> Result<(Handlers, Namespace)> {
         if let Some(fault) = &self.fault {
             return Err(fault.clone());

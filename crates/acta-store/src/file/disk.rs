@@ -1,4 +1,4 @@
-//! How a file is replaced so that it is there whole, before and after, whatever dies.
+//! The write lock and crash-safe file replacement.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Write};
@@ -10,10 +10,10 @@ use acta_core::{Error, Result};
 use crate::failpoint::failpoint;
 use crate::turn::PATIENCE;
 
-/// How long it sleeps between two looks. Only one looks at a time: the others wait for their turn.
+/// The interval between lock attempts. Only one process polls at a time; the others queue behind it.
 const PAUSE: Duration = Duration::from_micros(200);
 
-/// The tick lock: whoever has it is the only one that changes files of this root. It goes with its process.
+/// The exclusive write lock on a ledger directory. It is released when its process exits.
 #[derive(Debug)]
 pub(super) struct Tick {
     file: File,
@@ -21,20 +21,20 @@ pub(super) struct Tick {
 }
 
 impl Tick {
-    /// Where the lock of `root` is.
+    /// The path of the lock file.
     pub(super) fn path(root: &Path) -> PathBuf {
         root.join(".lock")
     }
 
-    /// For how long it is held.
+    /// How long the lock has been held.
     pub(super) fn held_for(&self) -> Duration {
         self.since.elapsed()
     }
 
-    /// Waits for the lock of `root`, a folder that is there.
+    /// Waits for the lock. `root` must exist.
     pub(super) fn take(root: &Path) -> Result<Self> {
         let path = Self::path(root);
-        // Never renamed or removed: all lock the same file.
+        // The file is never renamed or removed, so every process locks the same one.
         let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
         let file = file.map_err(|fault| unavailable(&path, fault))?;
         let start = Instant::now();
@@ -52,7 +52,7 @@ impl Tick {
     }
 }
 
-/// What tells a file from the one that took its place: when it was written, how long it is, which one it is.
+/// Modification time, size and file id, which together detect a replaced file.
 pub(super) type Stamp = (Option<SystemTime>, u64, u64);
 
 /// The stamp of the file at `path`, if there is one.
@@ -64,7 +64,7 @@ pub(super) fn stamp(path: &Path) -> Option<Stamp> {
 
 impl Drop for Tick {
     fn drop(&mut self) {
-        // It would go with the file's handle, too.
+        // Closing the file would also release the lock.
         let _ = self.file.unlock();
     }
 }
@@ -82,9 +82,9 @@ pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>> {
     }
 }
 
-/// Replaces what is in a file, durably; only who has the lock may.
+/// Replaces a file durably. The caller must hold the lock.
 pub(super) fn replace(path: &Path, bytes: &[u8], _tick: &Tick) -> Result<()> {
-    // A link stays one: what it leads to is replaced.
+    // Preserve a symbolic link by replacing its target.
     let target = std::fs::canonicalize(path);
     let path = target.as_deref().unwrap_or(path);
     let folder = path.parent().unwrap_or(Path::new("."));
@@ -92,7 +92,7 @@ pub(super) fn replace(path: &Path, bytes: &[u8], _tick: &Tick) -> Result<()> {
     let beside = beside(path);
     let written = write_new(&beside, bytes, path);
     if written.is_err() {
-        // What could not be written whole is of no use.
+        // Remove the partially written file.
         let _ = std::fs::remove_file(&beside);
     }
     written.map_err(|fault| unavailable(&beside, fault))?;
@@ -103,14 +103,14 @@ pub(super) fn replace(path: &Path, bytes: &[u8], _tick: &Tick) -> Result<()> {
     Ok(())
 }
 
-/// Replaces what is in a file without waiting for the disk: after a failure of the machine it may be empty.
+/// Replaces a file without syncing. It may be empty after a power failure.
 pub(super) fn replace_lightly(path: &Path, bytes: &[u8], _tick: &Tick) -> Result<()> {
     let beside = beside(path);
     let written = std::fs::write(&beside, bytes).and_then(|()| std::fs::rename(&beside, path));
     written.map_err(|fault| unavailable(path, fault))
 }
 
-/// Where the new contents of a file are written before they take its place.
+/// The temporary path used to replace a file.
 fn beside(path: &Path) -> PathBuf {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     path.with_file_name(format!(".{name}.new"))
@@ -140,7 +140,7 @@ pub(super) fn sync_folder(folder: &Path) -> Result<()> {
     crate::platform::sync_folder(folder).map_err(|fault| unavailable(folder, fault))
 }
 
-/// Makes a folder and those above it, each of them durably.
+/// Creates a directory and its parents durably.
 pub(super) fn make_folder(folder: &Path) -> Result<()> {
     if folder.as_os_str().is_empty() || folder.is_dir() {
         return Ok(());

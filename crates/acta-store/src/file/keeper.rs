@@ -1,4 +1,4 @@
-//! Books kept as files of one root.
+//! Loads and saves namespaces as files under one directory.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -22,13 +22,13 @@ use super::text::{self, Flaw};
 use super::vitals;
 use crate::turn::Turn;
 
-/// The families, and the folder in which each has its files.
+/// The subdirectory for each kind of queue.
 const FOLDERS: [(Family, &str); 3] =
     [(Family::JobQueue, "queues"), (Family::TransactionQueue, "transactions"), (Family::Plain, "")];
-/// What all files have in common. No namespace has such a name.
+/// The file of ledger-wide data. Its name cannot collide with a namespace.
 const COMMON: &str = ".ledger.json";
 
-/// How often files of namespaces were read and written.
+/// Counts of namespace file reads and writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// Whole files read.
@@ -37,7 +37,7 @@ pub struct Traffic {
     pub writes: u64,
 }
 
-/// The files of a root.
+/// The files of one ledger directory.
 #[derive(Debug)]
 pub struct Files {
     root: PathBuf,
@@ -46,33 +46,32 @@ pub struct Files {
     tick: Option<Tick>,
     common: Option<Kept>,
     seen: BTreeMap<Namespace, Seen>,
-    /// The files of namespaces that somebody waits for, as they were at the last look.
+    /// The stamps of watched namespace files at the last poll.
     stamps: BTreeMap<Namespace, Option<Stamp>>,
-    /// Workers and minutes, as they were read or written last, and the text that they were.
+    /// The statistics last read or written, with their serialised form.
     vitals: BTreeMap<Namespace, (Vec<u8>, Vitals)>,
     pub(super) traffic: Traffic,
 }
 
-/// What was read or written last, and the text that it was.
+/// The ledger-wide data last read or written, with its serialised form.
 #[derive(Debug)]
 struct Kept {
     text: Option<Vec<u8>>,
     common: Common,
-    /// Numbers were given that the file does not know of yet.
+    /// Row numbers have been allocated but not yet saved.
     is_ahead: bool,
 }
 
-/// A namespace as it was read or written last. A file that still says the same need not be understood anew; the contents
-/// are lent out while a verb is at them.
+/// A cached namespace, which avoids parsing an unchanged file. The contents are taken out during an operation.
 #[derive(Debug)]
 struct Seen {
     text: Vec<u8>,
     contents: Option<Contents>,
-    /// It was completed while it was read: the next change writes that down.
+    /// The namespace was repaired on loading. The next write saves the repairs.
     is_mended: bool,
 }
 
-/// What all files have in common, as a text.
+/// The file format of the ledger-wide data.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct CommonText {
@@ -110,7 +109,7 @@ impl Files {
         }
     }
 
-    /// For how long this process has had the lock, if it has it.
+    /// How long this process has held the lock, if it holds it.
     pub(super) fn locked_for(&self) -> Option<Duration> {
         self.tick.as_ref().map(Tick::held_for)
     }
@@ -131,11 +130,11 @@ impl Files {
         Ok(())
     }
 
-    /// Gives the lock back.
+    /// Releases the lock.
     pub(super) fn unlock(&mut self) {
         self.tick = None;
         if self.common.as_ref().is_some_and(|kept| kept.is_ahead) {
-            // Numbers that nobody has written down are nobody's: another process may give them, too.
+            // Unsaved row numbers are not reserved: another process may allocate them.
             self.common = None;
             self.seen.clear();
         }
@@ -146,19 +145,19 @@ impl Files {
         self.root.join(folder.map_or("", |(_, folder)| folder)).join(format!("{}.json", namespace.name()))
     }
 
-    /// No namespace has a file of such a name.
+    /// The name cannot collide with a namespace's file.
     fn vitals_path(&self, namespace: &Namespace) -> PathBuf {
         self.path(namespace).with_file_name(format!(".{}.vitals.json", namespace.name()))
     }
 
-    /// Whether the namespace's file is another one than at the last look; at the first look it is not.
+    /// Whether the namespace's file was replaced since the last poll. Always false on the first poll.
     pub(super) fn is_replaced(&mut self, namespace: &Namespace) -> bool {
         let stamp = disk::stamp(&self.path(namespace));
         let before = self.stamps.insert(namespace.clone(), stamp);
         before.is_some_and(|before| before != stamp)
     }
 
-    /// What all files have in common, as it is now.
+    /// The current ledger-wide data.
     fn kept(&mut self) -> Result<&mut Kept> {
         let path = self.root.join(COMMON);
         let text = disk::read(&path)?;
@@ -172,7 +171,7 @@ impl Files {
         self.common.as_mut().ok_or_else(|| unavailable(&self.root, "has nothing in common"))
     }
 
-    /// What the namespaces' files have in common, where the file that says it is not there: as high a number as any.
+    /// Rebuilds missing ledger-wide data from the namespace files, using the highest number found.
     fn gathered(&mut self) -> Result<Common> {
         let mut common = Common::default();
         for namespace in self.namespaces()? {
@@ -188,7 +187,7 @@ impl Files {
         Ok(common)
     }
 
-    /// What has to be completed in a file.
+    /// Reports the repairs that a file needs.
     fn look_at(&mut self, namespace: &Namespace) -> Result<Vec<String>> {
         let path = self.path(namespace);
         let Some(text) = disk::read(&path)? else { return Ok(Vec::new()) };
@@ -204,7 +203,7 @@ impl Files {
     }
 }
 
-/// How many completions of one file are told.
+/// The maximum number of repairs reported per file.
 const MOST_MENDED: usize = 20;
 
 fn parse(namespace: &Namespace, path: &Path, text: &[u8], common: &mut Common, now: Timestamp) -> Result<Read> {
@@ -247,7 +246,7 @@ fn unreadable_finding(fault: Error, fix: &str) -> Finding {
 }
 
 fn utf8(bytes: &[u8]) -> Result<&str, Flaw> {
-    // Some editors put a mark in front that says that it is UTF-8.
+    // Some editors write a UTF-8 byte order mark.
     let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     std::str::from_utf8(bytes).map_err(|fault| {
         let read = String::from_utf8_lossy(&bytes[..fault.valid_up_to()]);
@@ -263,7 +262,7 @@ fn utf8(bytes: &[u8]) -> Result<&str, Flaw> {
     })
 }
 
-/// A file that is not what it should be; it is never written over.
+/// The error for a malformed file. Such a file is never overwritten.
 fn unreadable(path: &Path, Flaw { line, column, why }: Flaw) -> Error {
     Error::Unreadable { place: format!("{}: line {line}, column {column}", path.display()), why }
 }
@@ -329,7 +328,7 @@ impl Keeper for Files {
         }
         let namespace = contents.queue.namespace.clone();
         let path = self.path(&namespace);
-        // Whoever edits a file by hand takes no lock.
+        // Manual edits do not take the lock.
         let before = self.seen.remove(&namespace).map(|seen| seen.text);
         if disk::read(&path)? != before {
             return Err(unavailable(&path, "was changed by somebody else just now"));
@@ -338,7 +337,7 @@ impl Keeper for Files {
         let replaced = disk::stamp(&path);
         self.write(&path, &text)?;
         if let Some(stamp) = self.stamps.get_mut(&namespace).filter(|stamp| **stamp == replaced) {
-            // Our own changes are told by the verbs that make them.
+            // This process's own writes already notify waiters.
             *stamp = disk::stamp(&path);
         }
         self.traffic.writes += 1;

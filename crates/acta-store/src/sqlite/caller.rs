@@ -1,9 +1,8 @@
-//! Enqueues in a transaction of the caller's, on a connection that may be any driver's.
+//! Enqueues inside the application's transaction, through any supported driver.
 //!
-//! To enqueue, the rules look at little: a namespace, a few names, lanes and keys. That is read into a book, the rules run on it as
-//! on every book, and what they have changed is written back, all by the caller's connection. SQLite has one writer, and from the
-//! first statement on that is the caller: what was read stays true until it is written, and for everybody else all of it happens
-//! with the caller's commit.
+//! An enqueue reads only a namespace and a few names, lanes and keys. These are loaded into an in-memory book, the
+//! rules run on it, and the changes are written back, all on the caller's connection. The first statement takes
+//! SQLite's write lock, so the loaded data stays current. Other connections see the jobs when the caller commits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -23,7 +22,7 @@ use super::session::World;
 use super::standings::Added;
 use super::vitals::flow_cells;
 
-/// A value of a row.
+/// A column value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Value {
     Null,
@@ -33,7 +32,7 @@ pub(super) enum Value {
 
 /// A caller's connection.
 pub(super) trait Hand {
-    /// Runs a statement; its rows.
+    /// Runs a statement and returns its rows.
     fn ask(
         &mut self,
         statement: Statement,
@@ -41,7 +40,7 @@ pub(super) trait Hand {
     ) -> impl Future<Output = Result<Vec<Vec<Value>>>> + Send;
 }
 
-/// Adds jobs, all or none. The caller undoes what an error leaves behind.
+/// Adds jobs. After an error, the caller must roll back.
 ///
 /// `definition` is registered with them, unless the ledger knows it already.
 pub(super) async fn enqueue(
@@ -52,7 +51,7 @@ pub(super) async fn enqueue(
 ) -> Result<Vec<Enqueued>> {
     let mut page = Page::read(hand, path, enqueue, definition).await?;
     let answers = {
-        // Nobody panics while holding it, and a half-used source of random numbers is as good as any.
+        // Ignore poisoning: a random number generator is valid in any state.
         let mut random = world.random.lock().unwrap_or_else(PoisonError::into_inner);
         Rules::new(&mut page.book, world.clock.now(), random.as_mut()).enqueue(&enqueue.jobs)?
     };
@@ -60,14 +59,14 @@ pub(super) async fn enqueue(
     Ok(answers)
 }
 
-/// What an enqueue looks at, and what was there before it.
+/// The data that an enqueue reads, as it was before the enqueue.
 struct Page {
     book: Book,
     ns: i64,
     last_number: u64,
-    /// The numbers of the names that the ledger has seen.
+    /// The row ids of existing job names.
     names: BTreeMap<Name, i64>,
-    /// To be registered.
+    /// The definition to register.
     definition: Option<Definition>,
     lanes: BTreeSet<LaneNumber>,
     keys: BTreeMap<Label, KeyRecord>,
@@ -80,7 +79,7 @@ impl Page {
         enqueue: &Enqueue,
         definition: Option<&Definition>,
     ) -> Result<Self> {
-        // First of all: a transaction that has read can't wait for another writer any more.
+        // Take the write lock first: a transaction that has already read cannot wait for another writer.
         let held = one(hand, statement!("hold_last_number"), &[]).await;
         check_file(hand, path).await?;
         let mut common = Common::default();
@@ -155,7 +154,7 @@ impl Page {
             hand.ask(statement!("save_definition"), &[Cell::Integer(of), Cell::Text(&told)]).await?;
         }
         let contents = self.book.into_contents();
-        // The book has given new lanes numbers of its own.
+        // Map the book's temporary lane numbers to the database's.
         let mut numbers = BTreeMap::new();
         for (of_book, changed) in &contents.lanes {
             let mut kept = *of_book;
@@ -194,14 +193,14 @@ async fn insert(hand: &mut impl Hand, job: Job, ns: i64, names: &BTreeMap<Name, 
     Ok(())
 }
 
-/// Refuses a connection to another file: the jobs would be where nobody of this ledger looks.
+/// Rejects a connection to another file, where no worker of this ledger would see the jobs.
 async fn check_file(hand: &mut impl Hand, path: &Path) -> Result<()> {
     let row = one(hand, statement!("main_file"), &[]).await?;
     let file = match cell(&row, 0)? {
         Value::Text(file) => file.as_str(),
         Value::Null | Value::Integer(_) => "",
     };
-    // Which of its names a file was opened by does not matter.
+    // The same file may be opened through different paths.
     let same = |path: &Path| std::fs::canonicalize(path).ok();
     if same(Path::new(file)).is_some_and(|file| Some(file) == same(path)) {
         return Ok(());
@@ -210,7 +209,7 @@ async fn check_file(hand: &mut impl Hand, path: &Path) -> Result<()> {
     Err(Error::invalid("connection to", if file.is_empty() { ":memory:" } else { file }, why))
 }
 
-/// Refuses a ledger that is of another release by now, and one that takes no writes.
+/// Rejects a ledger that is read-only or whose schema version has changed.
 async fn check_ledger(hand: &mut impl Hand, path: &Path) -> Result<()> {
     let row = one(hand, statement!("newest_version"), &[]).await?;
     let (version, ours) = (number(&row, 0)?, migrate::newest());
@@ -222,7 +221,7 @@ async fn check_ledger(hand: &mut impl Hand, path: &Path) -> Result<()> {
     openness.check(path.display())
 }
 
-/// The namespace, which is made if it is not there.
+/// Loads the namespace, creating it if needed.
 async fn namespace(hand: &mut impl Hand, namespace: &Namespace) -> Result<(i64, Queue)> {
     let path = namespace.to_string();
     let found = first(hand, statement!("namespace"), &[Cell::Text(&path)]).await?;
@@ -247,8 +246,8 @@ async fn lane(hand: &mut impl Hand, ns: i64, name: &Label) -> Result<Option<Lane
     Ok(Some(Lane { number: number_of, name: name.clone(), live, paused: number(&row, 2)? != 0 }))
 }
 
-/// Who holds a key. The row of a live holder is not read: its record says the state that it is in now, as that of a pruned one
-/// does, which is all that the rules ask for.
+/// Loads a key's owner. The record includes a live owner's current state, as a tombstone would, so the rules do not
+/// need the job's row.
 async fn key_record(hand: &mut impl Hand, ns: i64, key: &Label) -> Result<Option<KeyRecord>> {
     let found = first(hand, statement!("key"), &[Cell::Integer(ns), Cell::Text(key.as_str())]).await?;
     let Some(row) = found else { return Ok(None) };

@@ -1,4 +1,4 @@
-//! Rows of the database to values of the rules, and back.
+//! Conversion between database rows and core types.
 
 use acta_core::job::{KeyHold, Settled, Tally};
 use acta_core::rows::KeyRecord;
@@ -8,9 +8,9 @@ use rusqlite::{Error, Result, Row, ToSql, params_from_iter};
 
 use acta_core::job::LaneNumber;
 
-/// How many columns a standing takes up in a statement's answer.
+/// The number of result columns for a job's mutable state.
 pub(super) const STANDING_WIDTH: usize = 20;
-/// How many columns an identity takes up.
+/// The number of result columns for a job's immutable fields.
 pub(super) const IDENTITY_WIDTH: usize = 10;
 
 fn unfit(column: usize, why: &str) -> Error {
@@ -72,12 +72,12 @@ fn flags_of(standing: &Standing) -> i64 {
         | bit(standing.key_hold == KeyHold::WhileLive, flag::KEY_WHILE_LIVE)
 }
 
-/// The standing whose columns begin at `from`, in the order that every statement names them in.
+/// Decodes a job's mutable state, starting at column `from`. Every statement uses the same column order.
 pub(super) fn standing(row: &Row<'_>, from: usize) -> Result<Standing> {
     let at = |offset: usize| from + offset;
     let flags: i64 = row.get(at(4))?;
     let is = |bit: i64| flags & bit != 0;
-    // What claims have left is not looked for in a job that was never claimed: most claims are of such jobs.
+    // Skip the claim columns of a job that was never claimed, which is the common case.
     let fence = number(row, at(7))?;
     let was_claimed = fence > 0;
     let instant_of_claim = |column| if was_claimed { instant(row, column) } else { Ok(None) };
@@ -122,7 +122,7 @@ pub(super) fn standing(row: &Row<'_>, from: usize) -> Result<Standing> {
     })
 }
 
-/// What `save_key` takes.
+/// The parameters of `save_key`.
 pub(super) fn key_cells<'k>(ns: i64, key: &'k Label, record: &'k KeyRecord) -> [Cell<'k>; 6] {
     [
         Cell::Integer(ns),
@@ -134,17 +134,17 @@ pub(super) fn key_cells<'k>(ns: i64, key: &'k Label, record: &'k KeyRecord) -> [
     ]
 }
 
-/// Row number, standing and identity: a whole candidate.
+/// Decodes a claim candidate: row number, state and immutable fields.
 pub(super) fn candidate(row: &Row<'_>) -> Result<(u64, Standing, Identity)> {
     Ok((number(row, 0)?, standing(row, 1)?, identity(row, 1 + STANDING_WIDTH)?))
 }
 
-/// Row number and standing: the shape of most answers.
+/// Decodes a row number and job state.
 pub(super) fn row_and_standing(row: &Row<'_>) -> Result<(u64, Standing)> {
     Ok((number(row, 0)?, standing(row, 1)?))
 }
 
-/// The identity whose columns begin at `from`.
+/// Decodes a job's immutable fields, starting at column `from`.
 pub(super) fn identity(row: &Row<'_>, from: usize) -> Result<Identity> {
     let at = |offset: usize| from + offset;
     let backoff: Option<String> = row.get(at(7))?;
@@ -156,7 +156,7 @@ pub(super) fn identity(row: &Row<'_>, from: usize) -> Result<Identity> {
         dedup_key: label(row, at(4))?,
         payload: json(row, at(5))?,
         created_at: Timestamp::from_millis(row.get(at(6))?),
-        // One that can't be read is as good as none: it stops no claim.
+        // Ignore an unreadable back-off, so that it does not block claims.
         backoff: backoff.and_then(|text| serde_json::from_str(&text).ok()),
         lease: span(row, at(8))?,
         traceparent: row
@@ -167,7 +167,7 @@ pub(super) fn identity(row: &Row<'_>, from: usize) -> Result<Identity> {
     })
 }
 
-/// A database value that is borrowed from what it is made of.
+/// A borrowed database value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cell<'a> {
     Null,
@@ -185,10 +185,10 @@ impl ToSql for Cell<'_> {
     }
 }
 
-/// How many columns of a standing are written: those of an answer but for the lane, and those that belong to an index.
+/// The number of state columns written: those that are read, without the lane, plus the derived index columns.
 pub(super) const CELLS: usize = STANDING_WIDTH - 1 + 7;
 
-/// The columns of a standing that change, in the order of [`standing_cells`].
+/// The updatable state columns, in the order of [`standing_cells`].
 pub(super) const COLUMNS: [&str; CELLS] = [
     "state",
     "place",
@@ -221,7 +221,7 @@ pub(super) const COLUMNS: [&str; CELLS] = [
 /// Which of [`COLUMNS`] a new job has; the others are at their defaults.
 pub(super) const NEW: [usize; 14] = [0, 1, 2, 3, 5, 8, 9, 15, 19, 20, 21, 22, 23, 24];
 
-/// The values of [`COLUMNS`] for a standing.
+/// The values of [`COLUMNS`] for a job's state.
 pub(super) fn standing_cells(standing: &Standing) -> [Cell<'_>; CELLS] {
     let whole = |number: u64| Cell::Integer(number.cast_signed());
     let at = |instant: Option<Timestamp>| instant.map_or(Cell::Null, |at| Cell::Integer(at.as_millis()));
@@ -250,7 +250,7 @@ pub(super) fn standing_cells(standing: &Standing) -> [Cell<'_>; CELLS] {
         standing.settled.map_or(Cell::Null, packed),
         at(standing.settled.and_then(|settled| settled.run_at)),
         only(standing.is_candidate(), whole(standing.place)),
-        // Lapses, due instants and expiries each have an index of their own, so that each is one look.
+        // Lease expiry, due time and job expiry have separate indexes, so that each takes one lookup.
         at(standing.moves_at()),
         at(standing.expires_by()),
         only(standing.is_aside(), Cell::Integer(1)),
@@ -265,7 +265,7 @@ pub(super) fn bind<T: ToSql>(values: impl IntoIterator<Item = T>) -> impl rusqli
     params_from_iter(values)
 }
 
-/// An entry of the record.
+/// Decodes a history entry.
 pub(super) fn entry(row: &Row<'_>) -> Result<acta_core::history::Entry> {
     let kind: String = row.get(2)?;
     let event = serde_json::from_value(serde_json::Value::String(kind)).map_err(|_| unfit(2, "is no happening"))?;
@@ -282,22 +282,21 @@ pub(super) fn entry(row: &Row<'_>) -> Result<acta_core::history::Entry> {
     })
 }
 
-/// How much higher the counter of a business failure stands than that of its state.
+/// The offset of a business failure's counter from its state's counter.
 const BUSINESS: i64 = 16;
 
-/// Which counter of its namespace a tally is.
+/// Encodes a counter key as a number.
 pub(super) fn counter(Tally(state, business): Tally) -> i64 {
     i64::from(state.code()) + if business { BUSINESS } else { 0 }
 }
 
-/// The tally of a counter.
+/// Decodes a counter key.
 pub(super) fn tally(row: &Row<'_>, column: usize) -> Result<Tally> {
     let counter: i64 = row.get(column)?;
     let state = State::from_code(counter % BUSINESS).ok_or_else(|| unfit(column, "is not the counter of a state"))?;
     Ok(Tally(state, counter >= BUSINESS))
 }
 
-/// A lane.
 pub(super) fn lane(row: &Row<'_>) -> Result<acta_core::rows::Lane> {
     Ok(acta_core::rows::Lane {
         number: LaneNumber(number(row, 0)?),

@@ -1,4 +1,4 @@
-//! Connections: pragmas, statements, and the names that failpoints and plans know them by.
+//! Connection set-up and named statements.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -13,17 +13,17 @@ use super::fault::translate;
 use crate::failpoint::failpoint;
 use crate::turn;
 
-/// When a commit is on disk.
+/// When a commit reaches the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Synchronous {
-    /// Before it is acknowledged: nothing acknowledged is lost, whatever fails.
+    /// Before it is acknowledged, so acknowledged commits survive a power failure.
     #[default]
     Full,
-    /// Soon after: a power failure may lose the last commits, whole and in order; a crashed process loses none.
+    /// Shortly afterwards. A power failure may lose the latest commits, but a process crash loses none.
     Normal,
 }
 
-/// A statement and its name: the name of its file.
+/// A statement and the name that failpoints and plan tests refer to it by.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Statement {
     pub(super) name: &'static str,
@@ -37,7 +37,7 @@ macro_rules! statement {
 }
 pub(super) use statement;
 
-/// A connection that knows its ledger's name.
+/// A connection, with the ledger's name for errors.
 #[derive(Debug)]
 pub(super) struct Db {
     pub(super) raw: Connection,
@@ -50,7 +50,7 @@ pub(super) struct Db {
     inserts: RefCell<HashMap<(&'static str, usize), String>>,
 }
 
-/// How many pages of 4 KiB the write-ahead log holds before they go into the file.
+/// The number of 4 KiB pages in the write-ahead log that triggers a checkpoint.
 const WAL_PAGES: i64 = 4_000;
 
 /// How many of `left` rows one statement inserts: few sizes, so that few statements are prepared.
@@ -63,11 +63,10 @@ pub(super) fn chunk_of(left: usize) -> usize {
     }
 }
 
-/// How many jobs one statement looks up or changes at the most.
+/// How many jobs one statement looks up or changes at most.
 const MOST_LISTED: usize = 512;
 
-/// Fills a list of jobs up to a power of two by naming its last one again, which changes nothing: few sizes, so that few
-/// statements are prepared.
+/// Pads a list of jobs to a power of two by repeating the last, so that few distinct statements are prepared.
 fn padded(jobs: &[i64]) -> impl ExactSizeIterator<Item = i64> {
     let last = jobs.len().saturating_sub(1);
     (0..jobs.len().next_power_of_two()).map(move |index| jobs[index.min(last)])
@@ -77,15 +76,15 @@ fn marks(count: usize) -> String {
     vec!["?"; count].join(", ")
 }
 
-/// The statement that finds so many jobs.
+/// The statement that finds this many jobs.
 pub(super) fn find_of(jobs: usize) -> String {
     let one = query!("sqlite/find");
     one.replace("s.job = ?1 AND s.ns = ?2", &format!("s.ns = ? AND s.job IN ({})", marks(jobs)))
 }
 
-/// The statement that writes the columns of a mask, of so many jobs.
+/// The statement that updates the columns in `mask` for this many jobs.
 ///
-/// It needs no journal of its own: an operation with a failed statement is undone as a whole.
+/// It needs no statement journal, because a failed statement rolls back the whole operation.
 pub(super) fn update_of(mask: u64, jobs: usize) -> String {
     let columns = (0..codec::CELLS).filter(|index| mask & 1 << index != 0);
     let assignments: Vec<String> = columns.map(|index| format!("{} = ?", codec::COLUMNS[index])).collect();
@@ -105,9 +104,9 @@ impl Db {
         let prepare = || -> rusqlite::Result<()> {
             db.raw.busy_handler(Some(turn::look_again))?;
             db.raw.set_prepared_statement_cache_capacity(256);
-            // A plan does not depend on the values that are bound: no statement is prepared twice.
+            // Make plans independent of bound values, so that no statement is prepared twice.
             db.raw.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
-            // Enough for what a group touches. More would cost: a commit walks the whole table of cached pages.
+            // Enough for one group commit. A larger cache is slower, because each commit scans all cached pages.
             db.raw.pragma_update(None, "cache_size", -4_096)?;
             db.raw.pragma_update(None, "temp_store", "memory")?;
             // On macOS, a plain fsync leaves data in the drive's cache. Other systems ignore this.
@@ -119,7 +118,7 @@ impl Db {
                     Synchronous::Normal => "normal",
                 };
                 db.raw.pragma_update(None, "synchronous", word)?;
-                // Each checkpoint waits for the disk three times; most of what is written twice in between is then written once.
+                // A checkpoint syncs three times. Rarer checkpoints also merge repeated writes to a page.
                 db.raw.pragma_update_and_check(None, "wal_autocheckpoint", WAL_PAGES, |_| Ok(()))?;
             } else {
                 db.raw.pragma_update(None, "query_only", true)?;
@@ -139,17 +138,17 @@ impl Db {
         translate(&self.place, fault)
     }
 
-    /// The transaction is gone.
+    /// The error for a transaction that SQLite rolled back.
     pub(super) fn rolled_back(&self) -> Error {
         Error::Unavailable { place: self.place.clone(), why: "SQLite rolled the transaction back".into() }
     }
 
-    /// What is in the ledger but can't be.
+    /// The error for invalid stored data.
     pub(super) fn unreadable(&self, what: &str, why: impl std::fmt::Display) -> Error {
         Error::Unreadable { place: format!("{}: {what}", self.place), why: why.to_string() }
     }
 
-    /// Runs a statement that changes rows; how many.
+    /// Runs a statement and returns the number of rows changed.
     pub(super) fn execute(&self, statement: Statement, params: impl Params) -> Result<usize> {
         let run = || self.raw.prepare_cached(statement.sql)?.execute(params);
         let changed = run().map_err(|fault| self.fault(&fault))?;
@@ -157,7 +156,7 @@ impl Db {
         Ok(changed)
     }
 
-    /// The first row of a statement's answer.
+    /// The first row of a query.
     pub(super) fn first<T>(
         &self,
         statement: Statement,
@@ -170,7 +169,7 @@ impl Db {
         Ok(found)
     }
 
-    /// All rows of a statement's answer.
+    /// All rows of a query.
     pub(super) fn all<T>(
         &self,
         statement: Statement,
@@ -195,9 +194,9 @@ impl Db {
         Ok(())
     }
 
-    /// Inserts several rows by the statement for one; as many as [`chunk_of`] says, all their cells in a line.
+    /// Expands a single-row insert to the number of rows chosen by [`chunk_of`]. The values are in row order.
     ///
-    /// It needs no journal of its own, like [`update_of`].
+    /// Like [`update_of`], it needs no statement journal.
     pub(super) fn insert_many(&self, statement: Statement, rows: usize, cells: &[Cell<'_>]) -> Result<()> {
         let mut inserts = self.inserts.borrow_mut();
         let sql = inserts.entry((statement.name, rows)).or_insert_with(|| {

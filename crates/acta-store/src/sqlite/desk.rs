@@ -1,7 +1,7 @@
-//! The one thread of a process that writes, and the one that reads.
+//! A store's writer thread and reader thread.
 //!
-//! Whatever waits when the writer comes round goes into one transaction, each operation in a savepoint of its own, and
-//! all are answered when that transaction has committed: concurrent callers share the price of one commit.
+//! The writer uses group commit: it runs all queued operations in one transaction, each in its own savepoint, and
+//! replies after the commit. Concurrent callers therefore share the cost of one commit.
 
 use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
@@ -17,16 +17,16 @@ use super::wal::{self, Wal};
 use crate::failpoint::failpoint;
 use crate::turn::Turn;
 
-/// How many operations share a commit at the most.
+/// How many operations share a commit at most.
 const MOST_OPERATIONS: usize = 256;
-/// How long a group goes on taking operations in, so that other processes get their turn.
+/// How long a group accepts more operations. The limit lets other processes take the write lock.
 const MOST_TIME: Duration = Duration::from_millis(20);
 
-/// An operation on its way: first run inside a transaction, then answered when that transaction's fate is known.
+/// A queued operation. It runs inside a transaction and replies after the commit or rollback.
 trait Work: Send {
-    /// An error here is that of the whole transaction, which is gone with everything in it.
+    /// An error means that the whole transaction was rolled back.
     fn run(&mut self, session: &mut Session<'_>) -> Result<()>;
-    /// Tells the caller: its own answer if the transaction has committed, else why it has not.
+    /// Sends the operation's result if the transaction committed, and the transaction's error otherwise.
     fn answer(self: Box<Self>, committed: Result<()>);
 }
 
@@ -61,7 +61,7 @@ where
     }
 }
 
-/// Nothing to do but to come round.
+/// An empty operation that wakes the thread.
 struct Nudge;
 
 impl Work for Nudge {
@@ -112,9 +112,9 @@ impl Desk {
         Self::spawn(path, "acta-reader", move |receiver| reader.work(&receiver))
     }
 
-    /// Lets the thread look whether anybody waits.
+    /// Wakes the thread so that it checks for waiting workers.
     pub(super) fn nudge(&self) {
-        // Where the thread has ended, the next operation is told.
+        // If the thread has exited, the next operation reports it.
         let _ = self.sender.send(Box::new(Nudge));
     }
 
@@ -146,8 +146,7 @@ impl Desk {
     }
 }
 
-/// How long a thread looks for the next operation before it sleeps: whoever calls again as soon as it is answered finds
-/// it awake, and spares both the price of a wake-up.
+/// How long a thread spins before it sleeps. A caller that sends its next operation immediately avoids a wake-up.
 const MOST_LOOKING: Duration = Duration::from_micros(100);
 
 /// The next operation; `None` when nobody can send one any more. Calls `maintain` first, and regularly while idle.
@@ -158,7 +157,7 @@ fn next(receiver: &Receiver<Box<dyn Work>>, mut maintain: impl FnMut()) -> Optio
         match receiver.try_recv() {
             Ok(work) => return Some(work),
             Err(TryRecvError::Disconnected) => return None,
-            // Whoever else has work goes first.
+            // Let other threads run.
             Err(TryRecvError::Empty) => std::thread::yield_now(),
         }
     }
@@ -187,7 +186,7 @@ impl Writer {
             if outcome.is_err() {
                 self.memory = Memory::default();
                 if !self.db.raw.is_autocommit() {
-                    // Whatever failed may have left the transaction open; nothing of it may stay.
+                    // The failure may have left the transaction open.
                     let _ = self.db.command("ROLLBACK");
                 }
             }
@@ -199,7 +198,7 @@ impl Writer {
         wal.checkpoint(&self.db);
     }
 
-    /// One transaction with the first of the group and all that waits, within bounds.
+    /// Runs the first operation and those queued behind it in one transaction, up to the group limits.
     fn commit(&mut self, group: &mut Vec<Box<dyn Work>>, receiver: &Receiver<Box<dyn Work>>) -> Result<()> {
         let Self { db, turn, memory, world, changes } = self;
         let mut session = turn.take(|| Session::begin(db, memory, world, "BEGIN IMMEDIATE"))?;
@@ -229,14 +228,14 @@ impl Writer {
     }
 }
 
-/// How often the reader looks for commits of other processes while somebody waits for work.
+/// How often the reader polls for other processes' commits while a worker is waiting.
 const LOOK: Duration = Duration::from_millis(25);
 
 struct Reader {
     db: Db,
     world: Arc<World>,
     changes: Arc<Changes>,
-    /// Stands for all commits that were seen, whoever made them.
+    /// The last `data_version` seen.
     version: i64,
     looked: Instant,
 }
@@ -265,15 +264,15 @@ impl Reader {
     fn read(&self, memory: &mut Memory, mut work: Box<dyn Work>) {
         let begun = Session::begin(&self.db, memory, &self.world, "BEGIN");
         let outcome = begun.and_then(|mut session| work.run(&mut session));
-        // Nothing was written; this only lets the snapshot go.
+        // Nothing was written; this only releases the snapshot.
         let _ = self.db.command("ROLLBACK");
         work.answer(outcome);
     }
 
-    /// The number is that of this process's own commits, too: they wake more often than they have to.
+    /// Notifies waiters if the database changed. This process's own commits count too, which causes spurious wake-ups.
     fn look(&mut self) {
         self.looked = Instant::now();
-        // Whoever waits has a poll of its own, should this fail.
+        // Ignore errors: workers also poll.
         if let Ok(version) = self.db.data_version()
             && version != self.version
         {

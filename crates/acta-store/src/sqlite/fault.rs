@@ -1,14 +1,14 @@
-//! SQLite's errors in the ledger's words.
+//! Translates SQLite errors to ledger errors.
 
 use acta_core::Error;
 use rusqlite::ErrorCode;
 
-/// What an error of SQLite means for the caller; `place` is the ledger's file.
+/// Translates a rusqlite error. `place` is the ledger's file.
 pub(super) fn translate(place: &str, fault: &rusqlite::Error) -> Error {
     of_code(place, fault.sqlite_error_code(), fault)
 }
 
-/// The same, of an error that any driver has told; without a code it is about what was read.
+/// Translates an error from any driver. An error without a code is a decoding failure.
 pub(super) fn of_code(place: &str, code: Option<ErrorCode>, fault: &dyn std::fmt::Display) -> Error {
     let place = place.to_owned();
     match code {

@@ -1,4 +1,4 @@
-//! The schema's versions.
+//! Schema migrations.
 
 use acta_core::Result;
 
@@ -19,14 +19,14 @@ pub(crate) const MIGRATION_FRAME: (&str, &str) = (
     "COMMIT;\nPRAGMA foreign_keys = ON;\n",
 );
 
-/// What is in a file.
+/// The schema found in a file.
 enum Schema {
     Absent,
     Current,
     Older(i64),
 }
 
-/// Makes an absent ledger; accepts a current one; refuses any other.
+/// Creates a missing ledger, accepts a current one and rejects any other.
 pub(super) fn create_or_accept(db: &Db) -> Result<()> {
     match inspect(db)? {
         Schema::Current => Ok(()),
@@ -39,11 +39,11 @@ pub(super) fn create_or_accept(db: &Db) -> Result<()> {
     }
 }
 
-/// Brings the ledger to this release's schema, making it if there is none; what was applied.
+/// Creates or upgrades the ledger and returns the migrations applied.
 ///
-/// All of it is one transaction, so that a schema is never half there.
+/// All migrations run in one transaction, so a schema is never partly upgraded.
 pub(super) fn migrate(db: &Db) -> Result<Vec<&'static Migration>> {
-    // Tables of the application's that refer to one of the ledger's are not to follow when that is made anew.
+    // Rebuilding a ledger table must not affect application tables that reference it.
     db.command("PRAGMA foreign_keys = OFF")?;
     let done = migrate_at_once(db);
     db.command("PRAGMA foreign_keys = ON")?;
@@ -52,7 +52,7 @@ pub(super) fn migrate(db: &Db) -> Result<Vec<&'static Migration>> {
 
 fn migrate_at_once(db: &Db) -> Result<Vec<&'static Migration>> {
     db.command("BEGIN IMMEDIATE")?;
-    // Another process may have done it while this one waited.
+    // Another process may have migrated the ledger while this one waited.
     let done = pending(db).and_then(|pending| {
         db.raw.execute_batch(&pending.script).map_err(|fault| db.fault(&fault))?;
         crate::failpoint::failpoint("migrate");
@@ -67,7 +67,7 @@ fn migrate_at_once(db: &Db) -> Result<Vec<&'static Migration>> {
     }
 }
 
-/// What the ledger lacks.
+/// The ledger's pending migrations.
 pub(super) fn pending(db: &Db) -> Result<Pending> {
     Ok(behind_version(match inspect(db)? {
         Schema::Absent => None,
@@ -76,7 +76,7 @@ pub(super) fn pending(db: &Db) -> Result<Pending> {
     }))
 }
 
-/// What a ledger of this version lacks.
+/// The migrations pending for this schema version.
 pub(super) fn behind_version(version: Option<i64>) -> Pending {
     let migrations = behind(&MIGRATIONS, version);
     let script_of = |migration: &&Migration| {

@@ -1,4 +1,4 @@
-//! A ledger in an SQLite file, safe among the processes of one machine.
+//! A ledger in an SQLite file, which processes on one machine can share.
 
 mod admin;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite"))]
@@ -51,11 +51,11 @@ use crate::turn::Turn;
 
 /// How a ledger is opened.
 pub struct Options {
-    /// When a commit is on disk.
+    /// When a commit reaches the disk.
     pub synchronous: Synchronous,
-    /// What tells the time.
+    /// The source of the current time.
     pub clock: Arc<dyn Clock>,
-    /// Where ids and jitter come from; the operating system, if nothing is said.
+    /// The source of ids and jitter. Defaults to one seeded by the operating system.
     pub random: Option<Box<dyn Random>>,
 }
 
@@ -67,8 +67,8 @@ impl Default for Options {
 
 /// A ledger in an SQLite file.
 ///
-/// Open it once a process and share it: all writes of one store go through one thread and share commits. Other
-/// processes may have the same file open. Dropping the store checkpoints and closes the file.
+/// Open it once per process and share it: its writes go through one thread and share commits. Other processes may open
+/// the same file. Dropping the store checkpoints and closes the file.
 #[derive(Debug)]
 pub struct SqliteStore {
     path: PathBuf,
@@ -80,9 +80,9 @@ pub struct SqliteStore {
 }
 
 impl SqliteStore {
-    /// Opens the ledger in `path`; makes file and folders if they are not there.
+    /// Opens the ledger at `path`, creating the file and its directories if needed.
     ///
-    /// Refuses a network file system, a newer or foreign schema, and a file that is no database.
+    /// Rejects a network file system, a newer or unrelated schema, and a file that is not a database.
     pub fn open(path: impl AsRef<Path>, options: Options) -> Result<Self> {
         let path = path.as_ref();
         filesystem::make_parents(path)?;
@@ -93,13 +93,13 @@ impl SqliteStore {
         };
         let world = Arc::new(World { clock: options.clock, random: Mutex::new(random) });
         let turn = Turn::of(path)?;
-        // Making the file a write-ahead one takes a lock that does not wait: one process at a time.
+        // Switching to WAL mode does not wait for its lock, so only one process may try at a time.
         let db = turn.take(|| {
             let db = Db::open(path, options.synchronous, true)?;
             migrate::create_or_accept(&db)?;
             Ok(db)
         })?;
-        // Reading draws no random numbers; a source of its own spares it the writer's lock.
+        // Reads use no random numbers. A separate generator avoids the writer's mutex.
         let beside = World { clock: Arc::clone(&world.clock), random: Mutex::new(Box::new(Seeded::new(0))) };
         let changes = Arc::new(Changes::default());
         let writer = Desk::writer(path, db, turn, Arc::clone(&world), Arc::clone(&changes))?;
@@ -107,7 +107,7 @@ impl SqliteStore {
         Ok(Self { path: path.to_owned(), world, reader, writer, changes })
     }
 
-    /// What the ledger in `path` lacks of this release's schema; all of it where there is no file.
+    /// The pending migrations of the ledger at `path`: all of them if the file does not exist.
     pub fn pending(path: impl AsRef<Path>) -> Result<Pending> {
         let path = path.as_ref();
         if path.exists() {
@@ -117,7 +117,7 @@ impl SqliteStore {
         }
     }
 
-    /// Brings the ledger in `path` to this release's schema, making it if there is none; the migrations that were applied.
+    /// Creates or upgrades the ledger at `path` and returns the migrations applied.
     pub fn migrate(path: impl AsRef<Path>) -> Result<Vec<&'static Migration>> {
         let path = path.as_ref();
         filesystem::make_parents(path)?;
@@ -130,14 +130,14 @@ impl SqliteStore {
         &self.path
     }
 
-    /// Whoever waits for work in the namespace may look: a transaction that is not this store's has put something there.
+    /// Notifies waiting workers after an application's transaction added jobs to the namespace.
     ///
-    /// Other processes see for themselves that somebody has committed.
+    /// Other processes detect the commit themselves.
     pub fn wake(&self, namespace: &Namespace) {
         self.changes.note(namespace);
     }
 
-    /// A write, if the ledger takes any.
+    /// Runs a write, unless the ledger is read-only.
     async fn write<T: Send + 'static>(
         &self,
         operation: impl FnOnce(&mut Session<'_>) -> Result<T> + Send + 'static,
@@ -150,7 +150,7 @@ impl SqliteStore {
             .await
     }
 
-    /// A verb that changes a namespace, which must exist.
+    /// An operation that changes a namespace, which must exist.
     async fn change<T: Send + 'static>(
         &self,
         namespace: Namespace,
@@ -160,7 +160,7 @@ impl SqliteStore {
     }
 }
 
-/// A verb on the rows of a namespace that must exist.
+/// An operation on the rows of a namespace that must exist.
 fn existing<T>(
     session: &mut Session<'_>,
     namespace: &Namespace,

@@ -1,4 +1,4 @@
-//! How SQLite goes about each statement, written down: a full scan of a table fails the test.
+//! Snapshots of the query plans. A full table scan fails the test.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -17,7 +17,7 @@ fn statements() -> Vec<(String, String)> {
     all
 }
 
-/// Statements that may look at a whole table, and why: it is small, it is a page of the newest, or all is what is wanted.
+/// Statements that may scan a table, because it is small, they read only its newest rows, or they need all of it.
 const MAY_SCAN: &[&str] = &[
     "logged_jobs",
     "export_records",
@@ -50,7 +50,7 @@ const MAY_SCAN: &[&str] = &[
 /// a queue.
 const MAY_SORT: [&str; 5] = ["search_key", "search_status", "heads", "steps", "workers"];
 
-/// Lines of a plan that scan no table of ours.
+/// Plan lines that do not scan a ledger table.
 const SMALL: [&str; 7] =
     ["SCAN blocks", "SCAN hits", "SCAN g", "SCAN q ", "SCAN json_each", "SCAN CONSTANT ROW", "SCAN (subquery"];
 
@@ -99,7 +99,7 @@ fn indented(text: &str) -> String {
 }
 
 #[test]
-fn plans_do_not_change_with_what_the_planner_learns() {
+fn plans_do_not_depend_on_statistics() {
     let (_folder, db) = ledger();
     let before: Vec<String> = statements().iter().map(|statement| plan(&db, &statement.1)).collect();
     db.raw

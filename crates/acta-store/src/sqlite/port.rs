@@ -1,4 +1,4 @@
-//! Whole ledgers: copies, backups, and what is wrong with the file.
+//! Copying, backing up and checking a whole ledger.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -19,7 +19,7 @@ use super::standings::insert_whole;
 use super::{admin, records};
 use crate::filesystem;
 
-/// What the ledger keeps of a namespace, or only what all have in common.
+/// Exports a namespace, or only the ledger-wide data.
 pub(super) fn export(session: &mut Session<'_>, namespace: Option<&Namespace>) -> Result<Parcel> {
     let common = common(session)?;
     let Some(namespace) = namespace else { return Ok(Parcel { common, contents: None }) };
@@ -91,7 +91,7 @@ fn common(session: &mut Session<'_>) -> Result<Common> {
     Ok(common)
 }
 
-/// Takes a step of a copy.
+/// Moves the ledger to another phase of a copy.
 pub(super) fn mark(session: &mut Session<'_>, mark: &Mark, now: Timestamp) -> Result<()> {
     let db = session.db;
     let is_used = db.first(statement!("is_used"), [], |row| row.get(0))?.unwrap_or(false);
@@ -112,7 +112,7 @@ pub(super) fn mark(session: &mut Session<'_>, mark: &Mark, now: Timestamp) -> Re
     Ok(())
 }
 
-/// Takes in a part of a copy.
+/// Imports one part of a copy.
 pub(super) fn import(session: &mut Session<'_>, parcel: &Parcel) -> Result<()> {
     session.openness()?.check_arriving(session.db.place())?;
     for name in parcel.common.names() {
@@ -201,7 +201,7 @@ pub(super) fn backup(from: &Path, to: &Path) -> Result<()> {
     let unavailable =
         |fault: std::io::Error| Error::Unavailable { place: to.display().to_string(), why: fault.to_string() };
     let beside = filesystem::beside(to);
-    // A connection of its own: SQLite copies one snapshot, and others go on writing.
+    // A separate connection copies one snapshot without blocking writers.
     let db = Db::open(from, Synchronous::Full, true)?;
     db.execute(statement!("vacuum_into"), [beside.display().to_string()])?;
     File::options().write(true).open(&beside).and_then(|file| file.sync_all()).map_err(unavailable)?;
@@ -210,7 +210,7 @@ pub(super) fn backup(from: &Path, to: &Path) -> Result<()> {
     crate::platform::sync_folder(folder).map_err(unavailable)
 }
 
-/// What is wrong with the file.
+/// Checks the file for problems.
 pub(super) fn examine(session: &mut Session<'_>, path: &Path) -> Result<Vec<Finding>> {
     let place = path.display().to_string();
     let mut findings = Vec::new();

@@ -1,4 +1,4 @@
-//! The rules' looks and writes as statements.
+//! Implements [`Rows`] with SQL statements.
 
 use std::collections::HashMap;
 
@@ -23,11 +23,9 @@ pub(super) struct SqlRows<'s, 'a> {
     pub(super) session: &'s mut Session<'a>,
     pub(super) ns: NamespaceNumber,
     pub(super) queue: Queue,
-    /// Keys to be saved.
     keys: Vec<(Label, KeyRecord)>,
 }
 
-/// An instant as a database value.
 fn millis(instant: Option<Timestamp>) -> Option<i64> {
     instant.map(Timestamp::as_millis)
 }
@@ -55,14 +53,14 @@ impl<'s, 'a> SqlRows<'s, 'a> {
         self.session.db.unreadable(&format!("job row {row}"), "is not there")
     }
 
-    /// Writes what was changed; to be called before any look into an index, and at the end.
+    /// Writes buffered changes. Call it before any index query and at the end of the operation.
     pub(super) fn flush(&mut self) -> Result<()> {
         self.flush_keys()?;
         self.session.memory.standings.flush(self.session.db)
     }
 
     fn flush_keys(&mut self) -> Result<()> {
-        // In the order of the index: what is staged in one millisecond is in no order of its own.
+        // Insert in index order. Keys staged in the same millisecond arrive unordered.
         self.keys.sort_by(|(one, _), (other, _)| one.cmp(other));
         let mut rest = &self.keys[..];
         while !rest.is_empty() {
@@ -129,7 +127,7 @@ impl<'s, 'a> SqlRows<'s, 'a> {
         Ok(numbers)
     }
 
-    /// The earliest instant that a statement finds, over all jobs or those of some definitions.
+    /// The earliest time that a statement finds, over all jobs or those of some definitions.
     fn earliest(&mut self, all: Statement, of_one: Statement, names: Option<&[Name]>) -> Result<Option<Timestamp>> {
         self.flush()?;
         let read = |row: &Row<'_>| row.get::<_, i64>(0).map(Timestamp::from_millis);
@@ -250,7 +248,7 @@ impl Rows for SqlRows<'_, '_> {
         let standings = &self.session.memory.standings;
         let unknown = |id: &JobId| id.row().filter(|&row| standings.get_by_id(row, id).is_none());
         let rows: Vec<i64> = ids.filter_map(unknown).map(u64::cast_signed).collect();
-        // The number alone proves nothing: the whole id is kept, to be compared with the one that is asked for.
+        // A matching row number is not enough, so cache the full id for comparison.
         for (row, id, standing) in self.session.db.find_many(self.ns, &rows)? {
             self.session.memory.standings.remember(row, Some(&id), &standing);
         }
@@ -258,7 +256,7 @@ impl Rows for SqlRows<'_, '_> {
     }
 
     fn identity(&mut self, row: u64) -> Result<Identity> {
-        // What changes of a job is in another table; only new ones have to be there.
+        // Job state is in another table, so only buffered inserts need flushing.
         self.session.memory.standings.insert(self.session.db)?;
         let read = |row: &Row<'_>| codec::identity(row, 0);
         let found = self.session.db.first(statement!("identity"), [row.cast_signed()], read)?;
@@ -533,7 +531,7 @@ impl Rows for SqlRows<'_, '_> {
     fn keys(&mut self, keys: &[&Label]) -> Result<Vec<Option<KeyRecord>>> {
         let (Some(first), Some(last)) = (keys.iter().min(), keys.iter().max()) else { return Ok(Vec::new()) };
         self.flush_keys()?;
-        // Keys of deliveries begin with the instant of their staging, so that mostly none is there yet between the first and the last.
+        // Delivery keys start with their staging time, so the range from the first to the last is usually empty.
         let few = keys.len() / 4;
         let between = (self.ns, first.as_str(), last.as_str(), count_of(few + 1));
         let read = |row: &Row<'_>| Ok((row.get::<_, String>(4)?, key_record(row)?));

@@ -1,4 +1,4 @@
-//! One transaction's view of the ledger: what it has looked up, and what it writes once at its end.
+//! One transaction: its caches and the writes deferred to its commit.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
@@ -22,7 +22,7 @@ use super::vitals::flow_cells;
 /// The number of a namespace in its ledger.
 pub(super) type NamespaceNumber = i64;
 
-/// What does not change often, remembered between transactions while no other process commits.
+/// Data cached between transactions, until another process commits.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     namespaces: HashMap<Namespace, (NamespaceNumber, Queue)>,
@@ -41,19 +41,19 @@ struct Pending {
     last_number: Option<u64>,
 }
 
-/// A transaction: several operations, each of which happens wholly or not at all.
+/// A transaction containing several atomic operations.
 pub(super) struct Session<'a> {
     pub(super) db: &'a Db,
     pub(super) memory: &'a mut Memory,
     pending: Pending,
-    /// Namespaces in which somebody who waits may find something once this has committed.
+    /// The namespaces whose waiters to notify after the commit.
     pub(super) woken: Vec<Namespace>,
     is_fresh: bool,
     begin: &'static str,
     world: &'a World,
 }
 
-/// What is handed in: time and randomness.
+/// The injected clock and random number generator.
 pub(super) struct World {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) random: Mutex<Box<dyn Random>>,
@@ -76,10 +76,10 @@ impl<'a> Session<'a> {
         Ok(Self { db, memory, pending: Pending::default(), woken: Vec::new(), is_fresh: true, begin, world })
     }
 
-    /// Runs one operation: a refused one leaves nothing behind, and nothing of the others is undone with it.
+    /// Runs one operation. If it fails, only its own changes are rolled back.
     ///
-    /// The first needs no savepoint of its own, since there is nothing before it to keep. The outer error means that
-    /// the whole transaction is gone: SQLite rolls everything back when the disk is full.
+    /// The first operation needs no savepoint. The outer error means that the whole transaction was rolled back, as
+    /// happens when the disk is full.
     pub(super) fn operation<T>(&mut self, run: impl FnOnce(&mut Self) -> Result<T>) -> Result<Result<T>> {
         let is_first = std::mem::replace(&mut self.is_fresh, false);
         if !is_first {
@@ -87,7 +87,7 @@ impl<'a> Session<'a> {
         }
         let before = self.pending.clone();
         match run(self) {
-            // Any statement may have met an error that SQLite answers by rolling back, even one that was dealt with.
+            // SQLite may have rolled back on an error that the operation handled.
             Ok(_) if self.db.raw.is_autocommit() => Err(self.db.rolled_back()),
             Ok(answer) => {
                 if !is_first {
@@ -108,21 +108,21 @@ impl<'a> Session<'a> {
                     self.db.command("RELEASE operation")?;
                 }
                 self.pending = before;
-                // Names, lanes or numbers may have been given in what is undone now.
+                // The cache may contain names, lanes or numbers that were just rolled back.
                 *self.memory = Memory { data_version: self.memory.data_version, ..Memory::default() };
                 Ok(Err(fault))
             }
         }
     }
 
-    /// Whoever waits for work in the namespace is told once this has committed. If it is undone, they look in vain.
+    /// Notifies the namespace's waiters after the commit. If the operation is rolled back, the wake-up is spurious.
     pub(super) fn wake(&mut self, namespace: &Namespace) {
         if !self.woken.contains(namespace) {
             self.woken.push(namespace.clone());
         }
     }
 
-    /// Writes what was kept for the end.
+    /// Performs the deferred writes.
     pub(super) fn finish(&mut self) -> Result<()> {
         let pending = std::mem::take(&mut self.pending);
         for ((ns, tally), change) in pending.counts {
@@ -140,7 +140,7 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Runs a verb of the rules on a namespace that exists; `Ok(None)` where it does not.
+    /// Runs an operation of the rules on a namespace. Returns `Ok(None)` if the namespace does not exist.
     pub(super) fn rules<T>(
         &mut self,
         namespace: &Namespace,
@@ -148,7 +148,7 @@ impl<'a> Session<'a> {
     ) -> Result<Option<T>> {
         let Some((ns, queue)) = self.namespace(namespace)? else { return Ok(None) };
         let world = self.world;
-        // Nobody panics while holding it, and a half-used source of random numbers is as good as any.
+        // Ignore poisoning: a random number generator is valid in any state.
         let mut random = world.random.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         let mut rows = SqlRows::new(self, ns, queue);
         let answer = verb(&mut Rules::new(&mut rows, world.clock.now(), random.as_mut()))?;
@@ -172,7 +172,7 @@ impl<'a> Session<'a> {
         Ok(Some((ns, queue)))
     }
 
-    /// Makes the namespace if it is not there.
+    /// Creates the namespace if needed.
     pub(super) fn ensure_namespace(&mut self, namespace: &Namespace) -> Result<()> {
         if self.namespace(namespace)?.is_none() {
             self.db.execute(statement!("add_namespace"), [namespace.to_string()])?;
@@ -180,7 +180,7 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// What a row of the namespaces says.
+    /// Decodes a row of `acta_namespaces`.
     pub(super) fn queue_of(
         &self,
         (ns, path, settings, paused): (NamespaceNumber, String, String, bool),
@@ -221,7 +221,7 @@ impl<'a> Session<'a> {
         Ok((number, definition))
     }
 
-    /// The number of a name, given now if it is new.
+    /// The number of a name, which is inserted if it is new.
     pub(super) fn ensure_name(&mut self, name: &Name) -> Result<i64> {
         if let Some((number, _)) = self.name(name)? {
             return Ok(number);
@@ -241,7 +241,7 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Sets what a queue says about its jobs; makes it if it is not there.
+    /// Sets a queue's job defaults, creating the queue if needed.
     pub(super) fn configure(&mut self, namespace: &Namespace, settings: &QueueSettings) -> Result<()> {
         self.ensure_namespace(namespace)?;
         let text = serde_json::to_string(settings).map_err(|fault| self.db.unreadable("settings", fault))?;
@@ -252,7 +252,7 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// The last number that was given.
+    /// The last allocated row number or position.
     pub(super) fn last_number(&self) -> Result<u64> {
         match self.pending.last_number.or(self.memory.last_number) {
             Some(last) => Ok(last),
@@ -269,7 +269,7 @@ impl<'a> Session<'a> {
         Ok(next)
     }
 
-    /// Numbers go on after this one.
+    /// Makes allocation continue after `last`.
     pub(super) fn raise_last_number(&mut self, last: u64) {
         self.pending.last_number = Some(last);
         self.memory.last_number = Some(last);
@@ -280,14 +280,14 @@ impl<'a> Session<'a> {
         serde_json::from_str(text.as_deref().unwrap_or("{}")).map_err(|error| self.db.unreadable("policy", error))
     }
 
-    /// Whether the ledger takes writes.
+    /// Whether the ledger accepts writes.
     pub(super) fn openness(&self) -> Result<Openness> {
         let text: Option<String> = self.db.first(statement!("openness"), [], |row| row.get(0))?;
         let text = text.ok_or_else(|| self.db.unreadable("acta_ledger", "has no row"))?;
         serde_json::from_str(&text).map_err(|fault| self.db.unreadable("acta_ledger", fault))
     }
 
-    /// Refuses a write into a ledger that takes none.
+    /// Fails if the ledger is read-only.
     pub(super) fn check_open(&mut self) -> Result<()> {
         let openness = match self.memory.openness.take() {
             Some(openness) => openness,

@@ -1,9 +1,8 @@
-//! The standings of one namespace that were read and changed.
+//! A write-back cache of one namespace's job states.
 //!
-//! Nobody else writes within a transaction, and what the last one left is still true in the next as long as no other
-//! process has committed: a job that was claimed here is settled without being read again. What is changed is written
-//! when the operation next looks into an index, or ends. Jobs that changed in the same way, as those of a claim or a
-//! wave mostly do, are then written by one statement.
+//! Entries stay valid across transactions until another process commits, so a job claimed here is settled without being
+//! read again. Changes are flushed before an index query and at the end of the operation. Jobs with identical changes,
+//! as is usual in a batch, are written by one statement.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -13,7 +12,7 @@ use super::codec::{self, CELLS, Cell};
 use super::connection::{Db, chunk_of, statement};
 use super::session::NamespaceNumber;
 
-/// A standing as it was read, and as it is now.
+/// A job's stored state and its unsaved change.
 #[derive(Debug)]
 struct Kept {
     id: Option<JobId>,
@@ -21,10 +20,10 @@ struct Kept {
     changed: Option<Standing>,
 }
 
-/// How many jobs are remembered from one operation to the next.
+/// The maximum number of jobs cached between operations.
 const MOST_KEPT: usize = 4_096;
 
-/// The standings of one namespace, by row.
+/// The cached job states of one namespace, by row.
 #[derive(Debug, Default)]
 pub(super) struct Standings {
     ns: NamespaceNumber,
@@ -34,7 +33,7 @@ pub(super) struct Standings {
     added: Vec<Added>,
 }
 
-/// A job to insert, and what its row says besides.
+/// A job to insert, with its namespace and name numbers.
 #[derive(Debug)]
 pub(super) struct Added {
     row: u64,
@@ -52,7 +51,7 @@ impl Added {
         Self { row, ns, name, identity, backoff, standing }
     }
 
-    /// What `insert_job` takes.
+    /// The parameters of `insert_job`.
     pub(super) fn identity_cells(&self) -> [Cell<'_>; 13] {
         let Added { row, ns, identity, backoff, .. } = self;
         [
@@ -72,7 +71,7 @@ impl Added {
         ]
     }
 
-    /// What `insert_standing` takes.
+    /// The parameters of `insert_standing`.
     pub(super) fn standing_cells(&self) -> [Cell<'_>; 17] {
         let all = codec::standing_cells(&self.standing);
         let mut cells = [Cell::Null; 17];
@@ -83,7 +82,7 @@ impl Added {
     }
 }
 
-/// What a change writes: the columns, and the values in them.
+/// A column mask and the new values of those columns.
 type Change<'s> = (u64, Vec<Cell<'s>>);
 
 impl Standings {
@@ -97,18 +96,18 @@ impl Standings {
         }
     }
 
-    /// The standing of the job in `row`, if it is known.
+    /// The cached state of the job in `row`.
     pub(super) fn get(&self, row: u64) -> Option<&Standing> {
         self.kept.get(&row).map(|kept| kept.changed.as_ref().unwrap_or(&kept.read))
     }
 
-    /// The same, if the job is known to have this id.
+    /// The cached state of the job in `row`, if its cached id matches.
     pub(super) fn get_by_id(&self, row: u64, id: &JobId) -> Option<&Standing> {
         self.kept.get(&row).filter(|kept| kept.id.as_ref() == Some(id))?;
         self.get(row)
     }
 
-    /// Remembers what was read; what is known already stays.
+    /// Caches a state that was read, without replacing an existing entry.
     pub(super) fn remember(&mut self, row: u64, id: Option<&JobId>, standing: &Standing) {
         let kept = self.kept.entry(row).or_insert_with(|| Kept { id: None, read: standing.clone(), changed: None });
         if kept.id.is_none() {
@@ -116,12 +115,12 @@ impl Standings {
         }
     }
 
-    /// Keeps a job to insert; `name` is the number of its definition's name.
+    /// Buffers a job for insertion. `name` is the number of its definition's name.
     pub(super) fn add(&mut self, job: Job, ns: NamespaceNumber, name: i64) {
         self.added.push(Added::new(job, ns, name));
     }
 
-    /// Remembers a change; false if the job was never read.
+    /// Buffers a change. Returns false if the job is not cached.
     pub(super) fn change(&mut self, row: u64, standing: &Standing) -> bool {
         let Some(kept) = self.kept.get_mut(&row) else { return false };
         if kept.changed.is_none() {
@@ -131,7 +130,6 @@ impl Standings {
         true
     }
 
-    /// Forgets a job.
     pub(super) fn forget(&mut self, row: u64) {
         self.kept.remove(&row);
         self.dirty.retain(|dirty| *dirty != row);
@@ -170,7 +168,7 @@ impl Standings {
 }
 
 impl Standings {
-    /// Inserts what was added.
+    /// Inserts the buffered new jobs.
     pub(super) fn insert(&mut self, db: &Db) -> Result<()> {
         let mut rest = &self.added[..];
         while !rest.is_empty() {
@@ -192,7 +190,7 @@ impl Standings {
     }
 }
 
-/// Inserts a job of any age, as it comes with a copy.
+/// Inserts an imported job, which may be in any state.
 pub(super) fn insert_whole(db: &Db, job: Job, ns: NamespaceNumber, name: i64) -> Result<()> {
     let added = Added::new(job, ns, name);
     db.insert_many(statement!("insert_job"), 1, &added.identity_cells())?;
@@ -206,7 +204,7 @@ fn text(label: Option<&Label>) -> Cell<'_> {
     label.map_or(Cell::Null, |label| Cell::Text(label.as_str()))
 }
 
-/// The columns that differ, and their new values: an index over others is not touched.
+/// The changed columns and their new values. Writing only these leaves other indexes untouched.
 fn change_between<'s>(before: &Standing, after: &'s Standing) -> Change<'s> {
     let (old, new) = (codec::standing_cells(before), codec::standing_cells(after));
     let mut mask = 0;

@@ -1,4 +1,4 @@
-//! Workers and minutes as rows.
+//! The worker registry and per-minute throughput.
 
 use acta_core::vitals::{Card, Flow, Minute, Registered};
 use acta_core::{Label, Result, Timestamp};
@@ -9,10 +9,9 @@ use super::connection::statement;
 use super::rows::SqlRows;
 use super::session::NamespaceNumber;
 
-/// One minute.
 const MINUTE_MS: i64 = 60_000;
 
-/// What `add_minute` takes.
+/// The parameters of `add_minute`.
 pub(super) fn flow_cells(ns: NamespaceNumber, minute: Timestamp, flow: Flow) -> [Cell<'static>; 7] {
     let Flow { added, claimed, succeeded, failed, cancelled } = flow;
     let [added, claimed, succeeded, failed, cancelled] =

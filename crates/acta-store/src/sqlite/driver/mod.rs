@@ -1,4 +1,4 @@
-//! The drivers whose connections a caller's transaction may be on.
+//! Drivers that support enqueuing in the application's transaction.
 
 #[cfg(feature = "rusqlite")]
 mod rusqlite;
@@ -10,7 +10,7 @@ use acta_core::Error;
 
 use super::fault;
 
-/// An error on a caller's connection. Who waits there, and for how long, is the caller's to say.
+/// Translates an error on the caller's connection, whose busy timeout the caller controls.
 fn of_caller(place: &str, code: Option<ErrorCode>, told: &dyn std::fmt::Display) -> Error {
     match code {
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => Error::Unavailable {

@@ -1,4 +1,4 @@
-//! rusqlite: calls that block, on the thread of the caller.
+//! rusqlite: blocking calls on the caller's thread.
 
 use std::future::Future;
 use std::pin::pin;
@@ -16,9 +16,10 @@ use crate::sqlite::codec::{self, Cell};
 use crate::sqlite::connection::Statement;
 
 impl SqliteStore {
-    /// Adds jobs, all or none, in this transaction, which must be on the ledger's file; one answer a job, in order.
+    /// Adds jobs atomically in this transaction, which must be on the ledger's file. Returns one result per job, in
+    /// order.
     ///
-    /// `definition` is registered with them, unless the ledger knows it already. What is refused leaves the transaction as it was.
+    /// `definition` is registered too, unless it already is. A rejected call leaves the transaction unchanged.
     pub fn enqueue_on(
         &self,
         transaction: &Transaction<'_>,
@@ -74,7 +75,7 @@ fn translate(place: &str, fault: &rusqlite::Error) -> Error {
     of_caller(place, fault.sqlite_error_code(), fault)
 }
 
-/// What becomes of something that waits for nothing.
+/// Runs a future that is ready on its first poll.
 fn at_once<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(answer) => answer,

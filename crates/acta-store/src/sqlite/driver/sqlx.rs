@@ -39,13 +39,13 @@ async fn enqueue_on(
 ) -> Result<Vec<Enqueued>> {
     let place = store.path().display().to_string();
     let told = |fault: sqlx::Error| translate(&place, &fault);
-    // A savepoint in the caller's transaction. It is undone, too, if the caller stops waiting.
+    // A savepoint in the caller's transaction, also rolled back if the future is dropped.
     let mut inner = connection.begin().await.map_err(told)?;
     let mut hand = Connection { raw: &mut inner, place: &place };
     match caller::enqueue(&mut hand, (store.path(), &store.world), enqueue, definition).await {
         Ok(added) => inner.commit().await.map(|()| added).map_err(told),
         Err(fault) => {
-            // Where this does not work either, there is nothing left to undo.
+            // If the rollback fails too, there is nothing left to undo.
             let _ = inner.rollback().await;
             Err(fault)
         }
@@ -98,7 +98,7 @@ fn translate(place: &str, fault: &sqlx::Error) -> Error {
             let code = said.code().and_then(|code| code.parse().ok());
             of_caller(place, code.map(|code| rusqlite::ffi::Error::new(code).code), fault)
         }
-        // The connection is gone, or of no use.
+        // The connection is closed or unusable.
         _ => Error::Unavailable { place: place.to_owned(), why: fault.to_string() },
     }
 }
