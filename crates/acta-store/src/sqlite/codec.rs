@@ -8,6 +8,9 @@ use rusqlite::{Error, Result, Row, ToSql, params_from_iter};
 
 use acta_core::job::LaneNumber;
 
+/// The number of a namespace in its ledger.
+pub(super) type NamespaceNumber = i64;
+
 /// The number of result columns for a job's mutable state.
 pub(super) const STANDING_WIDTH: usize = 20;
 /// The number of result columns for a job's immutable fields.
@@ -120,6 +123,10 @@ pub(super) fn standing(row: &Row<'_>, from: usize) -> Result<Standing> {
         },
         has_detail: is(flag::HAS_DETAIL),
     })
+}
+
+pub(super) fn key_record(row: &Row<'_>) -> rusqlite::Result<KeyRecord> {
+    Ok(KeyRecord { id: id(row, 0)?, state: state(row, 1)?, digest: row.get(2)?, expires_at: instant(row, 3)? })
 }
 
 /// The parameters of `save_key`.

@@ -17,6 +17,7 @@ mod plans;
 mod port;
 mod records;
 mod rows;
+mod rules;
 mod session;
 mod standings;
 mod vitals;

@@ -11,10 +11,10 @@ use acta_core::store::{Evidence, Finding, Mark, Parcel};
 use acta_core::{Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueuePolicy, Result, Timestamp};
 use rusqlite::Row;
 
-use super::codec;
+use super::codec::{self, NamespaceNumber};
 use super::connection::{Db, Synchronous, statement};
 use super::rows::SqlRows;
-use super::session::{NamespaceNumber, Session, queue_columns};
+use super::session::{Session, queue_columns};
 use super::standings::insert_whole;
 use super::{admin, records};
 use crate::filesystem;

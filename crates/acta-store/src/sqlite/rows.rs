@@ -1,8 +1,6 @@
 //! Implements [`Rows`] with SQL statements.
 
-use std::collections::HashMap;
-
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use acta_core::history::Entry;
 use acta_core::job::{LaneNumber, Tally};
@@ -14,9 +12,10 @@ use acta_core::{
 };
 use rusqlite::Row;
 
-use super::codec;
+use super::codec::{self, NamespaceNumber, key_record};
 use super::connection::{Statement, chunk_of, statement};
-use super::session::{NamespaceNumber, Session};
+use super::session::Session;
+use super::vitals;
 
 /// One namespace inside one transaction.
 pub(super) struct SqlRows<'s, 'a> {
@@ -28,15 +27,6 @@ pub(super) struct SqlRows<'s, 'a> {
 
 fn millis(instant: Option<Timestamp>) -> Option<i64> {
     instant.map(Timestamp::as_millis)
-}
-
-fn key_record(row: &Row<'_>) -> rusqlite::Result<KeyRecord> {
-    Ok(KeyRecord {
-        id: codec::id(row, 0)?,
-        state: codec::state(row, 1)?,
-        digest: row.get(2)?,
-        expires_at: codec::instant(row, 3)?,
-    })
 }
 
 fn count_of(limit: usize) -> i64 {
@@ -366,31 +356,31 @@ impl Rows for SqlRows<'_, '_> {
     }
 
     fn minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>> {
-        self.kept_minutes(from)
+        vitals::minutes(self.session.db, self.ns, from)
     }
 
     fn remove_minutes(&mut self, before: Timestamp, limit: usize) -> Result<()> {
-        self.forget_minutes(before, count_of(limit))
+        vitals::remove_minutes(self.session.db, self.ns, before, count_of(limit))
     }
 
     fn worker(&mut self, id: &Label) -> Result<Option<Registered>> {
-        self.kept_worker(id)
+        vitals::worker(self.session.db, self.ns, id)
     }
 
     fn workers(&mut self, limit: usize) -> Result<Vec<Registered>> {
-        self.kept_workers(count_of(limit))
+        vitals::workers(self.session.db, self.ns, count_of(limit))
     }
 
     fn save_worker(&mut self, worker: &Registered) -> Result<()> {
-        self.keep_worker(worker)
+        vitals::save_worker(self.session.db, self.ns, worker)
     }
 
     fn remove_worker(&mut self, id: &Label) -> Result<()> {
-        self.forget_worker(id)
+        vitals::remove_worker(self.session.db, self.ns, id)
     }
 
     fn remove_workers(&mut self, before: Timestamp, limit: usize) -> Result<()> {
-        self.forget_workers(before, count_of(limit))
+        vitals::remove_workers(self.session.db, self.ns, before, count_of(limit))
     }
 
     fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, Standing)>> {

@@ -8,19 +8,13 @@ use acta_core::random::Random;
 use acta_core::rows::Queue;
 use acta_core::store::Openness;
 use acta_core::vitals::Flow;
-use acta_core::{
-    Clock, Definition, Error, JobId, Name, Namespace, QueuePolicy, QueueSettings, Result, Rules, Timestamp,
-};
+use acta_core::{Clock, Definition, Error, JobId, Name, Namespace, QueuePolicy, QueueSettings, Result, Timestamp};
 use rusqlite::Row;
 
-use super::codec;
+use super::codec::{self, NamespaceNumber};
 use super::connection::{Db, statement};
-use super::rows::SqlRows;
 use super::standings::Standings;
 use super::vitals::flow_cells;
-
-/// The number of a namespace in its ledger.
-pub(super) type NamespaceNumber = i64;
 
 /// Data cached between transactions, until another process commits.
 #[derive(Debug, Default)]
@@ -50,7 +44,7 @@ pub(super) struct Session<'a> {
     pub(super) woken: Vec<Namespace>,
     is_fresh: bool,
     begin: &'static str,
-    world: &'a World,
+    pub(super) world: &'a World,
 }
 
 /// The injected clock and random number generator.
@@ -138,22 +132,6 @@ impl<'a> Session<'a> {
             self.db.execute(statement!("save_last_number"), [last.cast_signed()])?;
         }
         Ok(())
-    }
-
-    /// Runs an operation of the rules on a namespace. Returns `Ok(None)` if the namespace does not exist.
-    pub(super) fn rules<T>(
-        &mut self,
-        namespace: &Namespace,
-        verb: impl FnOnce(&mut Rules<'_, SqlRows<'_, 'a>>) -> Result<T>,
-    ) -> Result<Option<T>> {
-        let Some((ns, queue)) = self.namespace(namespace)? else { return Ok(None) };
-        let world = self.world;
-        // Ignore poisoning: a random number generator is valid in any state.
-        let mut random = world.random.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        let mut rows = SqlRows::new(self, ns, queue);
-        let answer = verb(&mut Rules::new(&mut rows, world.clock.now(), random.as_mut()))?;
-        rows.flush()?;
-        Ok(Some(answer))
     }
 
     /// The namespace's number and row, if it exists.

@@ -8,9 +8,8 @@ use std::collections::{BTreeMap, HashMap};
 
 use acta_core::{Identity, Job, JobId, Label, Result, Standing};
 
-use super::codec::{self, CELLS, Cell};
+use super::codec::{self, CELLS, Cell, NamespaceNumber};
 use super::connection::{Db, chunk_of, statement};
-use super::session::NamespaceNumber;
 
 /// A job's stored state and its unsaved change.
 #[derive(Debug)]

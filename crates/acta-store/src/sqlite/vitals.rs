@@ -4,10 +4,8 @@ use acta_core::vitals::{Card, Flow, Minute, Registered};
 use acta_core::{Label, Result, Timestamp};
 use rusqlite::Row;
 
-use super::codec::{self, Cell};
-use super::connection::statement;
-use super::rows::SqlRows;
-use super::session::NamespaceNumber;
+use super::codec::{self, Cell, NamespaceNumber};
+use super::connection::{Db, statement};
 
 const MINUTE_MS: i64 = 60_000;
 
@@ -19,7 +17,7 @@ pub(super) fn flow_cells(ns: NamespaceNumber, minute: Timestamp, flow: Flow) -> 
     [ns, minute.as_millis() / MINUTE_MS, added, claimed, succeeded, failed, cancelled].map(Cell::Integer)
 }
 
-fn minute(row: &Row<'_>) -> rusqlite::Result<Minute> {
+fn decode_minute(row: &Row<'_>) -> rusqlite::Result<Minute> {
     let flow = Flow {
         added: codec::number(row, 1)?,
         claimed: codec::number(row, 2)?,
@@ -30,7 +28,7 @@ fn minute(row: &Row<'_>) -> rusqlite::Result<Minute> {
     Ok(Minute { at: Timestamp::from_millis(row.get::<_, i64>(0)?.saturating_mul(MINUTE_MS)), flow })
 }
 
-fn worker(row: &Row<'_>) -> rusqlite::Result<Registered> {
+fn decode_worker(row: &Row<'_>) -> rusqlite::Result<Registered> {
     let label = |column| Ok::<_, rusqlite::Error>(Label::trusted(row.get::<_, String>(column)?));
     let card = Card {
         id: label(0)?,
@@ -45,51 +43,49 @@ fn worker(row: &Row<'_>) -> rusqlite::Result<Registered> {
     Ok(Registered { card, started_at: instant(7)?, seen_at: instant(8)? })
 }
 
-impl SqlRows<'_, '_> {
-    pub(super) fn kept_minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>> {
-        self.session.db.all(statement!("minutes"), (self.ns, from.as_millis() / MINUTE_MS), minute)
-    }
+pub(super) fn minutes(db: &Db, ns: NamespaceNumber, from: Timestamp) -> Result<Vec<Minute>> {
+    db.all(statement!("minutes"), (ns, from.as_millis() / MINUTE_MS), decode_minute)
+}
 
-    pub(super) fn forget_minutes(&mut self, before: Timestamp, most: i64) -> Result<()> {
-        self.session.db.execute(statement!("remove_minutes"), (self.ns, before.as_millis() / MINUTE_MS, most))?;
-        Ok(())
-    }
+pub(super) fn remove_minutes(db: &Db, ns: NamespaceNumber, before: Timestamp, limit: i64) -> Result<()> {
+    db.execute(statement!("remove_minutes"), (ns, before.as_millis() / MINUTE_MS, limit))?;
+    Ok(())
+}
 
-    pub(super) fn kept_worker(&mut self, id: &Label) -> Result<Option<Registered>> {
-        self.session.db.first(statement!("worker"), (self.ns, id.as_str()), worker)
-    }
+pub(super) fn worker(db: &Db, ns: NamespaceNumber, id: &Label) -> Result<Option<Registered>> {
+    db.first(statement!("worker"), (ns, id.as_str()), decode_worker)
+}
 
-    pub(super) fn kept_workers(&mut self, most: i64) -> Result<Vec<Registered>> {
-        self.session.db.all(statement!("workers"), (self.ns, most), worker)
-    }
+pub(super) fn workers(db: &Db, ns: NamespaceNumber, limit: i64) -> Result<Vec<Registered>> {
+    db.all(statement!("workers"), (ns, limit), decode_worker)
+}
 
-    pub(super) fn keep_worker(&mut self, worker: &Registered) -> Result<()> {
-        let Registered { card, started_at, seen_at } = worker;
-        self.session.db.execute(
-            statement!("save_worker"),
-            (
-                self.ns,
-                card.id.as_str(),
-                card.robot.as_str(),
-                card.host.as_str(),
-                card.pid,
-                card.version.as_str(),
-                card.concurrency,
-                card.running,
-                started_at.as_millis(),
-                seen_at.as_millis(),
-            ),
-        )?;
-        Ok(())
-    }
+pub(super) fn save_worker(db: &Db, ns: NamespaceNumber, worker: &Registered) -> Result<()> {
+    let Registered { card, started_at, seen_at } = worker;
+    db.execute(
+        statement!("save_worker"),
+        (
+            ns,
+            card.id.as_str(),
+            card.robot.as_str(),
+            card.host.as_str(),
+            card.pid,
+            card.version.as_str(),
+            card.concurrency,
+            card.running,
+            started_at.as_millis(),
+            seen_at.as_millis(),
+        ),
+    )?;
+    Ok(())
+}
 
-    pub(super) fn forget_worker(&mut self, id: &Label) -> Result<()> {
-        self.session.db.execute(statement!("remove_worker"), (self.ns, id.as_str()))?;
-        Ok(())
-    }
+pub(super) fn remove_worker(db: &Db, ns: NamespaceNumber, id: &Label) -> Result<()> {
+    db.execute(statement!("remove_worker"), (ns, id.as_str()))?;
+    Ok(())
+}
 
-    pub(super) fn forget_workers(&mut self, before: Timestamp, most: i64) -> Result<()> {
-        self.session.db.execute(statement!("remove_workers"), (self.ns, before.as_millis(), most))?;
-        Ok(())
-    }
+pub(super) fn remove_workers(db: &Db, ns: NamespaceNumber, before: Timestamp, limit: i64) -> Result<()> {
+    db.execute(statement!("remove_workers"), (ns, before.as_millis(), limit))?;
+    Ok(())
 }
