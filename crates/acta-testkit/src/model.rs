@@ -1,5 +1,7 @@
 //! Model-based testing: runs random operations on the reference model and on stores, and compares results and contents.
 
+mod generators;
+
 use std::fmt::Write;
 
 use acta_core::job::FailureKind;
@@ -14,175 +16,8 @@ use proptest::test_runner::{Config, TestCaseError, TestRunner};
 
 use crate::desk::{Desk, Provider, block_on, book, json, label, namespace};
 use crate::invariants::{all_jobs, violations};
-
-/// One namespace of each kind.
-const PATHS: [&str; 3] = ["queues/a", "transactions/a", "plain"];
-const NAMES: [&str; 3] = ["report", "import", "export"];
-
-/// A number that selects an existing job.
-type Pick = u16;
-
-/// One operation. Its numbers are mapped to existing jobs and namespaces when it runs.
-#[derive(Clone, Debug)]
-pub enum Step {
-    /// Replaces a queue's policy, limits included.
-    Policy(usize, u8),
-    /// Claims up to 200 jobs and settles them in one wave, with some repeats.
-    Wave(usize, Vec<(ClaimantShape, OutcomeShape)>),
-    /// Adds jobs.
-    Enqueue(usize, Vec<JobShape>),
-    /// Accepts or closes outbox deliveries.
-    Deliver(usize, u8, Vec<(u8, JobShape)>),
-    /// Claims; some by name, some expecting a job, some with reason and trace.
-    Claim(usize, ClaimShape),
-    /// Settles a batch and optionally claims.
-    Settle(usize, Vec<(Pick, ClaimantShape, OutcomeShape)>, Option<ClaimShape>),
-    /// Extends leases, and registers or deregisters a worker.
-    Heartbeat(usize, Vec<(Pick, ClaimantShape)>, Option<u8>, Option<(u8, u8)>),
-    /// Reports a start, progress or a step result.
-    Report(usize, Pick, ClaimantShape, u8),
-    /// An operator action.
-    Operate(usize, Vec<Pick>, u8, i8),
-    /// Pauses or resumes a namespace or lane.
-    Hold(usize, Option<u8>, bool),
-    /// Processes due jobs.
-    Recover(usize),
-    /// Prunes.
-    Prune(usize, u8),
-    /// Registers a definition or settings.
-    Define(u8, u8),
-    /// Time passes, in milliseconds.
-    Pass(u32),
-}
-
-/// A job to add: small numbers for each field.
-#[derive(Clone, Debug)]
-pub struct JobShape {
-    name: Option<u8>,
-    lane: Option<u8>,
-    priority: Option<u8>,
-    run_in: Option<i8>,
-    expires_in: Option<i8>,
-    key: Option<(u8, bool)>,
-    max_attempts: Option<u8>,
-    retryable: Option<bool>,
-    at_once: bool,
-    lease: Option<u8>,
-    payload: u8,
-}
-
-/// A claim.
-#[derive(Clone, Debug)]
-pub struct ClaimShape {
-    count: usize,
-    names: Option<Vec<u8>>,
-    expect: Option<Pick>,
-    lease: Option<u8>,
-    robot: u8,
-    told: bool,
-}
-
-/// How a claimant identifies itself.
-#[derive(Clone, Copy, Debug)]
-pub enum ClaimantShape {
-    /// By the current fence, less this.
-    Fence(u8),
-    /// By name.
-    Robot(u8),
-    /// By both.
-    Both(u8, u8),
-}
-
-/// How a claim ended.
-#[derive(Clone, Copy, Debug)]
-pub struct OutcomeShape {
-    kind: u8,
-    number: u8,
-}
-
-fn job_shape() -> impl Strategy<Value = JobShape> {
-    let first = (
-        prop::option::weighted(0.3, 0..3_u8),
-        prop::option::weighted(0.6, 0..3_u8),
-        prop::option::weighted(0.2, any::<u8>()),
-        prop::option::weighted(0.3, any::<i8>()),
-        prop::option::weighted(0.2, any::<i8>()),
-        prop::option::weighted(0.3, (0..4_u8, any::<bool>())),
-    );
-    let second = (
-        prop::option::weighted(0.3, 0..4_u8),
-        prop::option::weighted(0.2, any::<bool>()),
-        any::<bool>(),
-        prop::option::weighted(0.3, 0..20_u8),
-        0..3_u8,
-    );
-    (first, second).prop_map(|((name, lane, priority, run_in, expires_in, key), rest)| {
-        let (max_attempts, retryable, at_once, lease, payload) = rest;
-        JobShape { name, lane, priority, run_in, expires_in, key, max_attempts, retryable, at_once, lease, payload }
-    })
-}
-
-fn claim_shape() -> impl Strategy<Value = ClaimShape> {
-    (
-        prop_oneof![4 => 1..4_usize, 1 => 0..12_usize],
-        prop::option::weighted(0.3, prop::collection::vec(0..4_u8, 0..3)),
-        prop::option::weighted(0.2, any::<Pick>()),
-        prop::option::weighted(0.5, 0..20_u8),
-        0..3_u8,
-        any::<bool>(),
-    )
-        .prop_map(|(count, names, expect, lease, robot, told)| ClaimShape {
-            count,
-            names,
-            expect,
-            lease,
-            robot,
-            told,
-        })
-}
-
-fn claimant_shape() -> impl Strategy<Value = ClaimantShape> {
-    prop_oneof![
-        6 => Just(ClaimantShape::Fence(0)),
-        1 => (0..3_u8).prop_map(ClaimantShape::Fence),
-        1 => (0..3_u8).prop_map(ClaimantShape::Robot),
-        1 => (0..2_u8, 0..3_u8).prop_map(|(less, robot)| ClaimantShape::Both(less, robot)),
-    ]
-}
-
-fn outcome_shape() -> impl Strategy<Value = OutcomeShape> {
-    (0..10_u8, any::<u8>()).prop_map(|(kind, number)| OutcomeShape { kind, number })
-}
-
-/// Sequences of operations.
-pub fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
-    let path = || 0..PATHS.len();
-    let wave = prop::collection::vec((any::<Pick>(), claimant_shape(), outcome_shape()), 0..4);
-    let step = prop_oneof![
-        6 => (path(), prop::collection::vec(job_shape(), 0..4)).prop_map(|(path, jobs)| Step::Enqueue(path, jobs)),
-        3 => (path(), 0..6_u8, prop::collection::vec((0..5_u8, job_shape()), 0..4))
-            .prop_map(|(path, what, jobs)| Step::Deliver(path, what, jobs)),
-        8 => (path(), claim_shape()).prop_map(|(path, claim)| Step::Claim(path, claim)),
-        8 => (path(), wave, prop::option::weighted(0.3, claim_shape()))
-            .prop_map(|(path, wave, claim)| Step::Settle(path, wave, claim)),
-        2 => (path(), prop::collection::vec((any::<Pick>(), claimant_shape()), 0..3), prop::option::of(0..20_u8),
-              prop::option::of((0..3_u8, 0..4_u8)))
-            .prop_map(|(path, beats, lease, worker)| Step::Heartbeat(path, beats, lease, worker)),
-        2 => (path(), any::<Pick>(), claimant_shape(), any::<u8>())
-            .prop_map(|(path, pick, claimant, news)| Step::Report(path, pick, claimant, news)),
-        6 => (path(), prop::collection::vec(any::<Pick>(), 1..3), 0..10_u8, any::<i8>())
-            .prop_map(|(path, picks, action, number)| Step::Operate(path, picks, action, number)),
-        2 => (path(), prop::option::weighted(0.7, 0..3_u8), any::<bool>())
-            .prop_map(|(path, lane, paused)| Step::Hold(path, lane, paused)),
-        1 => path().prop_map(Step::Recover),
-        2 => (path(), any::<u8>()).prop_map(|(path, bits)| Step::Policy(path, bits)),
-        2 => (path(), wave_shape(5)).prop_map(|(path, wave)| Step::Wave(path, wave)),
-        1 => (path(), 0..4_u8).prop_map(|(path, limit)| Step::Prune(path, limit)),
-        1 => (any::<u8>(), any::<u8>()).prop_map(|(what, number)| Step::Define(what, number)),
-        5 => prop_oneof![8 => 0..15_000_u32, 1 => any::<u32>()].prop_map(Step::Pass),
-    ];
-    prop::collection::vec(step, 1..most)
-}
+pub use generators::{ClaimShape, ClaimantShape, JobShape, OutcomeShape, Step, steps};
+use generators::{NAMES, PATHS, Pick, backlog_steps};
 
 /// Runs `cases` random sequences of up to `most` steps on the reference model and every provider.
 ///
@@ -551,30 +386,6 @@ fn difference(one: &str, other: &str) -> String {
         Some((one, other)) => format!("  specification: {one}\n  provider:      {other}"),
         None => format!("  one has {} lines, the other {}", one.lines().count(), other.lines().count()),
     }
-}
-
-fn wave_shape(size: usize) -> impl Strategy<Value = Vec<(ClaimantShape, OutcomeShape)>> {
-    prop::collection::vec((claimant_shape(), outcome_shape()), size)
-}
-
-/// Sequences that start with a backlog and settle it in mixed waves of up to `size`, under changing policies.
-fn backlog_steps(size: usize) -> impl Strategy<Value = Vec<Step>> {
-    let rounds =
-        prop::collection::vec((wave_shape(size + size / 9), 0..8_000_u32, any::<u8>()), if size < 200 { 8 } else { 1 });
-    (0..PATHS.len(), prop::collection::vec(job_shape(), size + 30), rounds).prop_map(|(path, mut jobs, rounds)| {
-        for (index, job) in jobs.iter_mut().enumerate() {
-            // One invalid job would refuse them all, and most must be claimable.
-            (job.priority, job.lease, job.max_attempts, job.name) =
-                (None, None, job.max_attempts.map(|count| count.max(1)), job.name.map(|name| name % 2));
-            if index % 8 > 0 {
-                (job.lane, job.key, job.run_in, job.expires_in) = (None, None, None, None);
-            }
-        }
-        let round = |(wave, ms, bits): (Vec<_>, _, _)| {
-            [Step::Wave(path, wave.clone()), Step::Pass(ms), Step::Policy(path, bits), Step::Wave(path, wave)]
-        };
-        std::iter::once(Step::Enqueue(path, jobs)).chain(rounds.into_iter().flat_map(round)).collect()
-    })
 }
 
 fn policy(bits: u8) -> acta_core::QueuePolicy {
