@@ -21,8 +21,7 @@ pub fn contradictions(contents: &Contents, counted: &Tallies) -> Vec<Finding> {
     let namespace = &contents.queue.namespace;
     let mut found = Vec::new();
     let mut add = |place: &dyn std::fmt::Display, what: String| {
-        let fix =
-            "this is a fault of the program or of a change by hand: keep a backup, and mend or restore the ledger";
+        let fix = "this is caused by a bug or a manual edit: make a backup, then repair or restore the ledger";
         found.push(Finding::new(place, what, fix));
     };
     let (mut ids, mut positions, mut tallies) = (BTreeSet::new(), BTreeSet::new(), Tallies::new());
@@ -30,10 +29,10 @@ pub fn contradictions(contents: &Contents, counted: &Tallies) -> Vec<Finding> {
     for job in contents.jobs.values() {
         let Job { identity, standing, .. } = job;
         if !ids.insert(&identity.id) {
-            add(&identity.id, "is there twice".into());
+            add(&identity.id, "appears twice".into());
         }
         if !positions.insert(standing.place) {
-            add(&identity.id, format!("has the place {} of another job", standing.place));
+            add(&identity.id, format!("shares position {} with another job", standing.place));
         }
         if standing.fence < u64::from(standing.attempts) {
             add(&identity.id, "has more attempts than claims".into());
@@ -49,14 +48,17 @@ pub fn contradictions(contents: &Contents, counted: &Tallies) -> Vec<Finding> {
     }
     for (lane, (heads, live)) in &lanes {
         if *heads != 1 {
-            add(namespace, format!("the lane {lane:?} has {heads} heads among {live} live members"));
+            add(namespace, format!("lane {lane:?} has {heads} heads among {live} unfinished jobs"));
         }
     }
     for lane in contents.lanes.values() {
         let live = lanes.get(lane.name.as_str()).map_or(0, |(_, live)| *live);
         if live != lane.live {
             let stored = lane.live;
-            add(namespace, format!("the lane {:?} has {live} live members, but counts {stored}", lane.name.as_str()));
+            add(
+                namespace,
+                format!("lane {:?} has {live} unfinished jobs, but its stored count is {stored}", lane.name.as_str()),
+            );
         }
     }
     if tallies != *counted {
@@ -65,7 +67,11 @@ pub fn contradictions(contents: &Contents, counted: &Tallies) -> Vec<Finding> {
         };
         add(
             namespace,
-            format!("it has {}, but counts {}", describe(&tallies).join(", "), describe(counted).join(", ")),
+            format!(
+                "it has {}, but its stored counts are {}",
+                describe(&tallies).join(", "),
+                describe(counted).join(", ")
+            ),
         );
     }
     found
@@ -86,17 +92,16 @@ impl Whole {
         let mut found = Vec::new();
         if let Some(other) = self.paths.insert(namespace.to_string().to_ascii_lowercase(), namespace.clone()) {
             let what = format!("differs from {other} only by case");
-            found.push(Finding::new(namespace, what, "give one of them another name"));
+            found.push(Finding::new(namespace, what, "rename one of them"));
         }
         for job in contents.jobs.values() {
             let id = &job.identity.id;
             if let Some(other) = self.ids.insert(id.clone(), namespace.clone()) {
                 let what = format!("is in {other} and in {namespace}");
-                found.push(Finding::new(id, what, "take one of them out, or give it another id"));
+                found.push(Finding::new(id, what, "remove one of them, or change its id"));
             } else if let Some(other) = self.rows.insert(job.row, namespace.clone()) {
-                let what = format!("has the number {} of a job in {other}", job.row);
-                let fix =
-                    "it came from another ledger: give it an id of your own making, and it gets a number of its own";
+                let what = format!("shares row number {} with a job in {other}", job.row);
+                let fix = "it came from another ledger: give it a custom id, and it will be assigned a new row number";
                 found.push(Finding::new(id, what, fix));
             }
         }
@@ -118,11 +123,11 @@ pub fn concerns(contents: &Contents, now: Timestamp) -> Vec<Finding> {
                 let holder = standing.claimed_by.as_ref().map_or("a robot", |robot| robot.as_str());
                 let until = standing.lease_expires_at.map(|at| at.to_string()).unwrap_or_default();
                 let fix = if queue.paused || standing.lane_paused {
-                    "nothing is reclaimed while its queue or lane is paused: resume that"
+                    "jobs are not reclaimed while their queue or lane is paused; resume it"
                 } else {
-                    "the next claim in this queue takes it over; is a worker running?"
+                    "the next claim in this queue reclaims it; check that a worker is running"
                 };
-                found.push(Finding::new(id, format!("its lease, of {holder:?}, lapsed at {until}"), fix));
+                found.push(Finding::new(id, format!("the lease of {holder:?} expired at {until}"), fix));
             }
         }
         let timestamps = [Some(identity.created_at), standing.claimed_at, standing.finished_at];
@@ -131,22 +136,22 @@ pub fn concerns(contents: &Contents, now: Timestamp) -> Vec<Finding> {
         }
     }
     if expired > MOST_TOLD {
-        let what = format!("{} more leases have lapsed", expired - MOST_TOLD);
-        found.push(Finding::new(&queue.namespace, what, "are workers running?"));
+        let what = format!("{} more leases have expired", expired - MOST_TOLD);
+        found.push(Finding::new(&queue.namespace, what, "check that workers are running"));
     }
     if ahead > 0 {
-        let what = format!("{ahead} jobs have instants that are still to come: a clock was, or is, wrong");
-        let fix = "compare this machine's clock with the right time; leases and delays count by it";
+        let what = format!("{ahead} jobs have timestamps in the future: a clock is or was wrong");
+        let fix = "check this machine's clock; leases and delays depend on it";
         found.push(Finding::new(&queue.namespace, what, fix));
     }
     for lane in contents.lanes.values().filter(|lane| lane.paused && lane.live > 0) {
-        let what = format!("the lane {:?} is paused; live items: {}", lane.name.as_str(), lane.live);
+        let what = format!("lane {:?} is paused; unfinished items: {}", lane.name.as_str(), lane.live);
         let (name, flag) = (shell_word(lane.name.as_str()), queue.namespace.flag());
-        let fix = format!("`lanes resume {name} {flag}` lets it go on, if that is wanted");
+        let fix = format!("to resume it, run `lanes resume {name} {flag}`");
         found.push(Finding::new(&queue.namespace, what, fix));
     }
     if queue.paused {
-        let fix = format!("`queues resume {}` lets it go on, if that is wanted", queue.namespace.flag());
+        let fix = format!("to resume it, run `queues resume {}`", queue.namespace.flag());
         found.push(Finding::new(&queue.namespace, "the queue is paused", fix));
     }
     found

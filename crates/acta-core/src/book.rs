@@ -202,7 +202,7 @@ impl Book {
 }
 
 fn missing(row: u64) -> Error {
-    Error::Unreadable { place: format!("row {row}"), why: "is not there".into() }
+    Error::Unreadable { place: format!("row {row}"), why: "does not exist".into() }
 }
 
 fn is_named(job: &Job, names: Option<&[Name]>) -> bool {
@@ -251,8 +251,8 @@ impl Rows for Book {
     fn next_number(&mut self) -> Result<u64> {
         let next = self.common.last_number.checked_add(1);
         self.common.last_number = next.ok_or_else(|| Error::Unreadable {
-            place: "the last number".into(),
-            why: "is the highest that there is".into(),
+            place: "the row counter".into(),
+            why: "has reached its maximum".into(),
         })?;
         Ok(self.common.last_number)
     }

@@ -246,10 +246,11 @@ impl Error {
         match self.root() {
             Self::CaseDiffers { existing, .. } => Some(format!("write {existing:?}")),
             Self::LeaseLost { .. } => {
-                Some("somebody else may have the job now: stop this work, do not repeat its effects".into())
+                Some("another robot may have claimed the job: stop working on it, and do not repeat its side effects".into())
             }
-            Self::NotFound { what: "job", .. } => Some("a pruned job is gone; `jobs list` shows what is there".into()),
-_ if self.is_outcome_unknown() => Some("a write may have been committed: check before repeating it; an add with --key and --unique, or a settle with --fence, is safe to repeat".into()),
+            Self::NotFound { what: "job", .. } => Some("check the id with `jobs list`; finished jobs are deleted after their retention period".into()),
+            Self::NotFound { what: "queue", .. } => Some("`queues list` shows the existing queues".into()),
+            _ if self.is_outcome_unknown() => Some("a write may have been committed: check before repeating it; an add with --key and --unique, or a settle with --fence, is safe to repeat".into()),
             Self::Unavailable { .. } | Self::Busy { .. } => Some("nothing was changed; try again".into()),
             Self::Invalid { .. }
             | Self::NotFound { .. }

@@ -25,7 +25,7 @@ impl JobId {
         if (1..=200).contains(&text.len()) && text.bytes().all(legal) && !text.starts_with('.') {
             return Ok(Self(text.into()));
         }
-        let why = "is not 1 to 200 letters, digits, dots, underscores or hyphens, the first not a dot";
+        let why = "must be 1 to 200 letters, digits, dots, underscores or hyphens, and must not start with a dot";
         Err(Error::invalid("id", text, why))
     }
 

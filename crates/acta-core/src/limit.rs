@@ -215,7 +215,7 @@ impl QueuePolicy {
                     "overlaps the limit {}; a queue may have one overall limit, and each job one more",
                     other.name
                 ),
-                None if index == MAX_LIMITS => format!("is past the {MAX_LIMITS} limits that a queue may have"),
+                None if index == MAX_LIMITS => format!("exceeds the maximum of {MAX_LIMITS} limits per queue"),
                 None => continue,
             };
             return Err(Error::invalid("limit", limit.name.as_str(), why));

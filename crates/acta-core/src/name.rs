@@ -24,7 +24,7 @@ impl Name {
         if good {
             return Ok(Self(text.into()));
         }
-        let why = "is not 1 to 100 letters, digits, dots, underscores or hyphens, the first a letter or digit";
+        let why = "must be 1 to 100 letters, digits, dots, underscores or hyphens, starting with a letter or digit";
         Err(Error::invalid(what, text, why))
     }
 

@@ -40,7 +40,7 @@ pub const MOST_WORKERS: usize = 1_000;
 /// Rejects a priority that is out of range or that the kind of queue does not support.
 pub fn check_priority(family: Family, priority: u8) -> Result<(), Error> {
     if !family.has_priority() {
-        let why = "is refused here: a queue works in insertion order, only a plain namespace has priorities";
+        let why = "is only supported in plain queues; job and transaction queues run in insertion order";
         return Err(Error::invalid("priority", &priority.to_string(), why));
     }
     if priority > MOST_PRIORITY {
@@ -53,7 +53,7 @@ pub fn check_priority(family: Family, priority: u8) -> Result<(), Error> {
 /// Rejects a maximum of zero attempts.
 pub fn check_budget(max_attempts: Option<u32>) -> Result<(), Error> {
     match max_attempts {
-        Some(0) => Err(Error::invalid("maxAttempts", "0", "leaves no attempt at all")),
+        Some(0) => Err(Error::invalid("maxAttempts", "0", "must be at least 1")),
         _ => Ok(()),
     }
 }
@@ -61,7 +61,9 @@ pub fn check_budget(max_attempts: Option<u32>) -> Result<(), Error> {
 /// Rejects a zero lease, which would expire as soon as it was granted.
 pub fn check_lease(lease: Option<Span>) -> Result<(), Error> {
     match lease {
-        Some(lease) if lease.as_millis() == 0 => Err(Error::invalid("lease", &lease.to_string(), "is no time at all")),
+        Some(lease) if lease.as_millis() == 0 => {
+            Err(Error::invalid("lease", &lease.to_string(), "must be greater than zero"))
+        }
         _ => Ok(()),
     }
 }
@@ -225,7 +227,7 @@ impl<'de> Deserialize<'de> for Backoff {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match BackoffText::deserialize(deserializer)? {
             BackoffText::Word(word) if word == "none" => Ok(Self::None),
-            BackoffText::Word(_) => Err(serde::de::Error::custom("the only word for a back-off is \"none\"")),
+            BackoffText::Word(_) => Err(serde::de::Error::custom("the only string allowed as a back-off is \"none\"")),
             BackoffText::Doubling(DoublingText { initial, max }) => Ok(Self::Doubling { initial, max }),
         }
     }

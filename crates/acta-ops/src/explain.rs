@@ -82,7 +82,7 @@ pub async fn diagnose(ledger: &Ledger, found: &Found) -> Result<Diagnosis> {
     let delay = if job.detail.exception.is_some() {
         "it is backing off before its next attempt"
     } else {
-        "its start time has not come"
+        "it is scheduled for later"
     };
     let causes = [
         state.is_expired(now).then(|| Cause::new(CauseCode::Expired, "it was not claimed before it expired")),

@@ -53,7 +53,7 @@ impl Opened {
 
     /// The error for a caller's connection to a different kind of database than the ledger's.
     pub fn is_elsewhere(connection: &str) -> Error {
-        Error::invalid("connection to", connection, "does not lead to the ledger, which is kept in something else")
+        Error::invalid("connection to", connection, "cannot be used: the ledger is stored by a different provider")
     }
 }
 
@@ -166,7 +166,7 @@ impl FromStr for Address {
     fn from_str(url: &str) -> Result<Self> {
         let wrong = |why: &str| Error::invalid("ledger", &crate::redacted(url), why);
         let Some((scheme, path)) = url.split_once(':') else {
-            return Err(wrong("is no URL like sqlite:FILE, file:FOLDER or postgres://HOST/DATABASE"));
+            return Err(wrong("is not a URL like sqlite:FILE, file:FOLDER or postgres://HOST/DATABASE"));
         };
         #[cfg(feature = "postgres")]
         if matches!(scheme, "postgres" | "postgresql") {
@@ -175,14 +175,14 @@ impl FromStr for Address {
         // Also accept `sqlite://dir/x` and `sqlite:///x`.
         let path = path.strip_prefix("//").unwrap_or(path);
         if path.is_empty() {
-            return Err(wrong("names no path"));
+            return Err(wrong("has no path"));
         }
         match scheme {
             #[cfg(feature = "sqlite")]
             "sqlite" => Ok(Self::Sqlite(path.into())),
             #[cfg(feature = "file")]
             "file" => Ok(Self::File(path.into())),
-            _ => Err(wrong("is none of sqlite:FILE, file:FOLDER, postgres://HOST/DATABASE")),
+            _ => Err(wrong("must be one of sqlite:FILE, file:FOLDER, postgres://HOST/DATABASE")),
         }
     }
 }

@@ -22,12 +22,10 @@ pub fn refuse_network(path: &Path) -> Result<()> {
     // A missing path will be created on the file system of its nearest existing ancestor.
     let here = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     match here.ancestors().skip(1).find(|above| above.exists()).and_then(platform::network_file_system) {
-        Some(name) => Err(Error::Unavailable {
-            place: path.display().to_string(),
-            why: format!(
-                "is on {name}, a network file system, whose locks can't be relied on; put the ledger on a local disk"
-            ),
-        }),
+        Some(name) => Err(Error::misconfigured(
+            path.display().to_string(),
+            format!("is on {name}, a network file system with unreliable locking; put the ledger on a local disk"),
+        )),
         None => Ok(()),
     }
 }
@@ -39,15 +37,15 @@ pub(crate) fn unwritable(path: &Path) -> Option<Finding> {
     if fault.kind() == std::io::ErrorKind::NotFound {
         return None;
     }
-    let fix = "let the user that runs this write there, or run this as the one who may";
-    Some(Finding::new(path.display(), format!("can't be written: {fault}"), fix))
+    let fix = "grant the current user write access, or run as a user who has it";
+    Some(Finding::new(path.display(), format!("cannot be serialised: {fault}"), fix))
 }
 
 /// Fails if the path exists.
 #[cfg(any(feature = "sqlite", feature = "file"))]
 pub(crate) fn refuse_existing(path: &Path) -> Result<()> {
     if std::fs::symlink_metadata(path).is_ok() {
-        let why = "is there already; a backup writes over nothing, name another path";
+        let why = "already exists; choose a new path for the backup";
         return Err(Error::invalid("path", &path.display().to_string(), why));
     }
     Ok(())

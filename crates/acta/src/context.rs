@@ -184,7 +184,7 @@ impl Context {
         W: AsyncFnOnce() -> Result<T, JobError>,
     {
         if name.starts_with(SLEEP) {
-            return Err(Error::invalid("step", name, "begins with \"sleep:\", as the steps of sleeps do").into());
+            return Err(Error::invalid("step", name, "starts with the reserved prefix \"sleep:\"").into());
         }
         self.keep(name, work).await
     }

@@ -299,11 +299,11 @@ impl Drive {
                 metrics::counter!("acta_results_dropped_total", "namespace" => namespace.to_string()).increment(1);
             }
             Note::Failing(fault, again_in_ms) => {
-                tracing::warn!(%namespace, %fault, again_in_ms, "the ledger does not answer; trying again");
+                tracing::warn!(%namespace, %fault, again_in_ms, "the ledger is unavailable; retrying");
             }
-            Note::Recovered => tracing::info!(%namespace, "the ledger answers again"),
+            Note::Recovered => tracing::info!(%namespace, "the ledger is available again"),
             Note::Abandoned(ticket) => {
-                tracing::warn!(%namespace, job = %ticket.id, "its handler did not stop in time; the lease will lapse");
+                tracing::warn!(%namespace, job = %ticket.id, "the handler did not stop in time; its lease will expire");
             }
         }
     }

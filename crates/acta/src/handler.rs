@@ -99,7 +99,7 @@ fn decode<J: Job>(payload: &Json) -> Result<J, Failure> {
     let mut text = serde_json::Deserializer::from_str(payload.as_str());
     serde_path_to_error::deserialize(&mut text).map_err(|fault| {
         let (path, why) = (fault.path(), fault.inner());
-        let message = format!("the payload is no {}: at {path}: {why}", std::any::type_name::<J>());
+        let message = format!("the payload is not a valid {}: at {path}: {why}", std::any::type_name::<J>());
         Failure { code: Some("undecodable".into()), ..Failure::new(FailureKind::Business, message) }
     })
 }
@@ -116,7 +116,10 @@ fn outcome_of<T: Serialize>(result: Result<T, JobError>) -> Outcome {
             Ok(output) => Outcome::Succeeded(Some(output)),
             Err(fault) => Outcome::Failed(Failure {
                 code: Some("output".into()),
-                ..Failure::new(FailureKind::System, format!("done, but the output can't be kept: {fault}"))
+                ..Failure::new(
+                    FailureKind::System,
+                    format!("the handler succeeded, but its output cannot be stored: {fault}"),
+                )
             }),
         },
         Err(error) => error.into_outcome(),
@@ -129,7 +132,7 @@ pub(crate) fn panicked(panic: tokio::task::JoinError) -> Outcome {
         Ok(cause) => {
             let text = cause.downcast_ref::<&str>().map(ToString::to_string);
             let text = text.or_else(|| cause.downcast_ref::<String>().cloned());
-            format!("the handler panicked: {}", text.unwrap_or_else(|| "it did not say why".into()))
+            format!("the handler panicked: {}", text.unwrap_or_else(|| "no panic message".into()))
         }
         Err(_) => "the handler was aborted".into(),
     };
@@ -138,5 +141,5 @@ pub(crate) fn panicked(panic: tokio::task::JoinError) -> Outcome {
 
 /// The error for a ledger call whose task panicked or was aborted.
 pub(crate) fn died(task: &tokio::task::JoinError) -> Error {
-    Error::Unavailable { place: "the ledger".into(), why: format!("the call died: {task}") }
+    Error::Unavailable { place: "the ledger".into(), why: format!("the call's task failed: {task}") }
 }

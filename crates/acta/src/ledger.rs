@@ -31,7 +31,7 @@ struct Inner {
     defined: Mutex<HashMap<&'static str, Arc<OnceCell<()>>>>,
     /// The concrete store, for store-specific operations. `None` if the application supplied its own.
     #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
-    #[allow(dead_code, reason = "asked for by the drivers of callers' transactions, none of which may be wanted")]
+    #[allow(dead_code, reason = "used only by the optional database drivers")]
     opened: Option<acta_store::Opened>,
 }
 
@@ -147,7 +147,7 @@ impl Ledger {
     #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
     pub(crate) fn opened(&self) -> Result<&acta_store::Opened> {
         self.inner.opened.as_ref().ok_or_else(|| {
-            let why = "is a store of the application's own, whose database nobody knows here; open it by its address";
+            let why = "is a custom store, so its database is unknown; open the ledger by its address";
             Error::invalid("ledger", "", why)
         })
     }
@@ -217,7 +217,7 @@ impl Ledger {
 
 /// The error for a value that cannot be serialised as JSON.
 pub(crate) fn unwritable(what: &'static str, fault: &serde_json::Error) -> Error {
-    Error::invalid(what, "", format!("can't be written as JSON: {fault}"))
+    Error::invalid(what, "", format!("cannot be serialised as JSON: {fault}"))
 }
 
 /// Enqueues the jobs of different callers in one call. If one of them is refused, each is sent alone.

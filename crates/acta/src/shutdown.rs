@@ -6,7 +6,7 @@
 pub async fn shutdown_signal() {
     let interrupt = async {
         if let Err(fault) = tokio::signal::ctrl_c().await {
-            tracing::error!(%fault, "Ctrl-C can't be listened to");
+            tracing::error!(%fault, "cannot install the Ctrl-C handler");
             std::future::pending::<()>().await;
         }
     };
@@ -24,7 +24,7 @@ async fn terminate() {
             terminations.recv().await;
         }
         Err(fault) => {
-            tracing::error!(%fault, "SIGTERM can't be listened to");
+            tracing::error!(%fault, "cannot install the SIGTERM handler");
             std::future::pending::<()>().await;
         }
     }

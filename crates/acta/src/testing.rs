@@ -114,7 +114,8 @@ impl TestLedger {
             |job: &acta_core::Job| !job.standing.state.is_final() && job.identity.name.as_ref() == Some(&name);
         let read = |job: &acta_core::Job| {
             let payload = job.identity.payload.as_str();
-            serde_json::from_str(payload).unwrap_or_else(|fault| panic!("{payload} is no {}: {fault}", J::NAME))
+            serde_json::from_str(payload)
+                .unwrap_or_else(|fault| panic!("{payload} is not a valid {}: {fault}", J::NAME))
         };
         Ok(found.iter().rev().filter(|job| is_wanted(job)).map(read).collect())
     }

@@ -76,7 +76,7 @@ impl Worker {
         let added = if J::QUEUE == self.queue {
             self.handlers.add(handler)
         } else {
-            let why = format!("is not the queue of this worker, {}, so that no job of it would ever come", self.queue);
+            let why = format!("differs from this worker's queue, {}, so the handler would never run", self.queue);
             Err(Error::invalid("queue", J::QUEUE, why))
         };
         self.fault = self.fault.or(added.err());

@@ -65,11 +65,13 @@ impl std::fmt::Display for Reason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Malformed(what) => write!(f, "malformed: {what}"),
-            Self::Refused(what) => write!(f, "refused {MOST_REFUSALS} times, at last: {what}"),
-            Self::Closed => write!(f, "closed: it was being put aside or discarded before, and has not arrived"),
+            Self::Refused(what) => write!(f, "refused {MOST_REFUSALS} times; last error: {what}"),
+            Self::Closed => {
+                write!(f, "closed: an earlier attempt to quarantine or discard this row blocked its delivery")
+            }
             Self::OutcomeUnknown => write!(
                 f,
-                "outcome unknown: it may have arrived more than {} days ago, and the ledger has forgotten by now whether it has",
+                "outcome unknown: the row may have been delivered more than {} days ago, and the ledger keeps no delivery records that old",
                 KNOWN_FOR.as_millis() / 86_400_000
             ),
         }

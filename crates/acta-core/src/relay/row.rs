@@ -108,11 +108,11 @@ impl Row {
             None => Options::default(),
             // Serde would accept an array as positional fields.
             Some(text) if !text.trim_start().starts_with('{') => {
-                return Err(Error::invalid("options", text, "is no JSON object"));
+                return Err(Error::invalid("options", text, "is not a JSON object"));
             }
             Some(text) => {
                 let error_of =
-                    |fault: serde_json::Error| Error::invalid("options", text, format!("can't be read: {fault}"));
+                    |fault: serde_json::Error| Error::invalid("options", text, format!("cannot be parsed: {fault}"));
                 serde_json::from_str(text).map_err(error_of)?
             }
         };

@@ -33,9 +33,9 @@ impl Refusal {
     pub fn error(self, id: &JobId, state: State, fence: u64, holder: Option<&Label>, claimant: &Claimant) -> Error {
         let refused = |why: &str| Error::Refused { id: id.clone(), state, why: why.into() };
         match self {
-            Self::NamesNothing => Error::invalid("claimant", "", "names neither a fence nor a robot"),
+            Self::NamesNothing => Error::invalid("claimant", "", "requires a fence or a robot name"),
             Self::NeverClaimed => refused("it was never claimed"),
-            Self::OtherOutcome => refused("this claim was settled already, with another outcome"),
+            Self::OtherOutcome => refused("this claim was already settled with a different outcome"),
             Self::LeaseLost => Error::LeaseLost {
                 id: id.clone(),
                 given: said_by(claimant),
@@ -77,7 +77,7 @@ fn said_by(claimant: &Claimant) -> String {
     match (claimant.fence, &claimant.robot) {
         (Some(fence), Some(robot)) => format!("fence {fence} by {:?}", robot.as_str()),
         (Some(fence), None) => format!("fence {fence}"),
-        (None, Some(robot)) => format!("the name {:?}", robot.as_str()),
+        (None, Some(robot)) => format!("robot name {:?}", robot.as_str()),
         (None, None) => "nothing".into(),
     }
 }

@@ -76,7 +76,7 @@ impl<R: Rows> Rules<'_, R> {
             Event::LapseCancelled => {
                 self.note(row, Happening::LeaseLost, |entry| lost(entry, standing))?;
                 self.note(row, Happening::Cancelled, |_| {})?;
-                let message = "cancelled; its holder's lease lapsed".to_owned();
+                let message = "cancelled; the lease expired".to_owned();
                 self.end_with(row, standing, event, "cancelled", message)
             }
             Event::Due if standing.wait_until.is_some() => {

@@ -37,11 +37,11 @@ impl<R: Rows> Rules<'_, R> {
             }
             State::Succeeded => {
                 told.since = standing.finished_at;
-                told.advice = "it is done".into();
+                told.advice = "it succeeded; no action is needed".into();
             }
             State::Failed | State::Cancelled => {
                 told.since = standing.finished_at;
-                told.advice = format!("it ended; `jobs show {id}` tells how, `jobs restart {id}` runs it anew");
+                told.advice = format!("`jobs show {id}` shows the outcome; `jobs restart {id}` runs it again");
             }
         }
         Ok(told)
@@ -49,14 +49,14 @@ impl<R: Rows> Rules<'_, R> {
 
     fn explain_blocked(&mut self, standing: &Standing, told: &mut Explanation) -> Result<()> {
         told.reason = Reason::BehindHead;
-        told.advice = "it comes when the jobs in front of it in its lane have ended".into();
+        told.advice = "it runs after the earlier jobs in its lane have finished".into();
         let Some(number) = standing.lane else { return Ok(()) };
         let lane = self.rows.lane_numbered(number)?;
         if let Some((row, head)) = self.rows.lane_head(number)? {
             let blocker = self.blocker(row, &head)?;
             let id = &blocker.id;
             told.advice = format!(
-                "the head of its lane is {id}: `jobs explain {id}` tells what holds that one, `jobs cancel {id}` lets the lane go on"
+                "the head of its lane is {id}: `jobs explain {id}` shows what that job is waiting for; `jobs cancel {id}` unblocks the lane"
             );
             if lane.paused {
                 told.advice = format!("{}; {id} is its head", self.resume_lane(&lane.name)?.1);
@@ -74,10 +74,10 @@ impl<R: Rows> Rules<'_, R> {
         if standing.is_expired(self.now) {
             told.reason = Reason::Expired;
             told.since = standing.expires_at;
-            told.advice = "it was not claimed in time; the next claim ends it as failed".into();
+            told.advice = "it was not claimed in time; the next claim marks it as failed".into();
         } else if standing.paused {
             told.reason = Reason::Paused;
-            told.advice = format!("somebody paused it; `jobs resume {id}` lets it go on");
+            told.advice = format!("it is paused; `jobs resume {id}` resumes it");
         } else if standing.lane_paused {
             told.reason = Reason::LanePaused;
             let lane = self.rows.identity(row)?.lane.unwrap_or_else(|| Label::trusted("?"));
@@ -91,19 +91,19 @@ impl<R: Rows> Rules<'_, R> {
             told.until = standing.wait_until;
             told.advice = match signal {
                 Some(signal) => {
-                    format!("it waits for the signal {signal}; `jobs signal {id} --name {signal}` sends it")
+                    format!("it is waiting for the signal {signal}; `jobs signal {id} --name {signal}` sends it")
                 }
-                None => format!("it waits for a signal; `jobs cancel {id}` ends it"),
+                None => format!("it is waiting for a signal; `jobs cancel {id}` cancels it"),
             };
         } else if standing.state == State::Scheduled && standing.run_at.is_some_and(|at| at > self.now) {
             told.reason = Reason::Deferred;
             told.until = standing.run_at;
-            told.advice = "it is a candidate from that instant on".into();
+            told.advice = "it can be claimed from its scheduled time".into();
         } else {
             self.explain_candidate(row, told)?;
         }
         if let Some(at) = standing.run_at.filter(|&at| at > self.now && told.reason != Reason::Deferred) {
-            told.advice = format!("{}; its own time comes at {at}", told.advice);
+            told.advice = format!("{}; it is scheduled for {at}", told.advice);
         }
         Ok(())
     }
@@ -113,7 +113,7 @@ impl<R: Rows> Rules<'_, R> {
         let (word, flag) = (shell_word(lane.as_str()), self.rows.queue().namespace.flag());
         let pause = self.pause(Some(lane))?;
         let told = pause.as_ref().map_or_else(|| "paused".into(), ToString::to_string);
-        let advice = format!("its lane is {told}; `lanes resume {word} {flag}` lets it go on");
+        let advice = format!("its lane is {told}; `lanes resume {word} {flag}` resumes it");
         Ok((pause.map(|pause| pause.since), advice))
     }
 
@@ -122,7 +122,7 @@ impl<R: Rows> Rules<'_, R> {
         let namespace = self.rows.queue().namespace.clone();
         let pause = self.pause(None)?;
         let told = pause.as_ref().map_or_else(|| "paused".into(), ToString::to_string);
-        let advice = format!("{namespace} is {told}; `queues resume {}` lets it go on", namespace.flag());
+        let advice = format!("{namespace} is {told}; `queues resume {}` resumes it", namespace.flag());
         Ok((pause.map(|pause| pause.since), advice))
     }
 
@@ -149,13 +149,13 @@ impl<R: Rows> Rules<'_, R> {
                 let blocker = self.blocker(first, &standing)?;
                 let id = &blocker.id;
                 told.advice = format!(
-                    "other jobs come before it, the first of them {id}; a worker, or `jobs cancel {id}`, clears the way"
+                    "other jobs are ahead of it, starting with {id}; run a worker, or cancel that job with `jobs cancel {id}`"
                 );
                 told.blocker = Some(blocker);
             }
             _ => {
                 told.reason = Reason::Next;
-                told.advice = "the next claim takes it; is a worker running?".into();
+                told.advice = "it is next to be claimed; check that a worker is running".into();
             }
         }
         Ok(())
@@ -169,19 +169,23 @@ impl<R: Rows> Rules<'_, R> {
             told.reason = Reason::LeaseLapsed;
             let queue_paused = self.rows.queue().paused;
             let then = match judge(standing, self.now, queue_paused, max_lost) {
-                Some(Event::LapseCancelled) => "the next claim ends the job as cancelled",
-                Some(Event::LapseExhausted) => "the next claim ends the job: it was lost too often",
-                Some(_) if standing.paused => "the next claim puts the job back, paused",
+                Some(Event::LapseCancelled) => "the next claim marks the job as cancelled",
+                Some(Event::LapseExhausted) => {
+                    "the next claim marks the job as failed, because it lost too many leases"
+                }
+                Some(_) if standing.paused => "the next claim requeues the job as paused",
                 Some(_) => "the next claim takes the job over",
-                None => "nobody takes the job over while its queue or lane is paused; resume that",
+                None => "the job is not reclaimed until its queue and lane are resumed",
             };
-            told.advice = format!("{robot:?} let its lease lapse; {then}");
+            told.advice = format!("the lease of {robot:?} has expired; {then}");
         } else if standing.cancel_requested {
             told.reason = Reason::Held;
-            told.advice = format!("{robot:?} was asked to stop; its next heartbeat tells it, or its lease lapses");
+            told.advice = format!(
+                "{robot:?} was asked to stop; this takes effect at its next heartbeat or when its lease expires"
+            );
         } else {
             told.reason = Reason::Held;
-            told.advice = format!("{robot:?} works on it; `jobs cancel {}` asks it to stop", told.id);
+            told.advice = format!("{robot:?} is working on it; `jobs cancel {}` asks it to stop", told.id);
         }
     }
 

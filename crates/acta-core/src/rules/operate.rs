@@ -119,7 +119,7 @@ impl<R: Rows> Rules<'_, R> {
             State::Claimed | State::Running => Event::RequestCancel,
             State::Cancelled => return Ok(()),
             State::Succeeded | State::Failed => {
-                return Err(refused(id, standing, "it has ended; there is nothing to cancel"));
+                return Err(refused(id, standing, "a finished job cannot be cancelled"));
             }
         };
         if event == Event::RequestCancel {
@@ -164,10 +164,10 @@ impl<R: Rows> Rules<'_, R> {
     ) -> Result<()> {
         if crate::transition::transition(standing.state, event).is_none() {
             let why = match standing.state {
-                State::Claimed | State::Running => "a robot has it; cancel it, or wait",
-                State::Waiting => "it waits for a signal; signal or cancel it",
-                State::Succeeded | State::Failed | State::Cancelled => "it has ended",
-                State::Blocked | State::Ready | State::Scheduled => "it is not possible now",
+                State::Claimed | State::Running => "a robot has claimed it; cancel it, or wait",
+                State::Waiting => "it is waiting for a signal; signal or cancel it",
+                State::Succeeded | State::Failed | State::Cancelled => "it has already finished",
+                State::Blocked | State::Ready | State::Scheduled => "the action is not allowed in this state",
             };
             return Err(refused(id, standing, why));
         }
@@ -182,7 +182,7 @@ impl<R: Rows> Rules<'_, R> {
             && record.expires_at.is_none_or(|expires| expires > self.now)
         {
             if record.expires_at.is_none() && !self.find(&record.id)?.1.state.is_final() {
-                let why = format!("its key {:?} is held by the live job {}", key.as_str(), record.id);
+                let why = format!("its key {:?} is in use by the unfinished job {}", key.as_str(), record.id);
                 return Err(Error::Refused { id: identity.id.clone(), state, why });
             }
             return Ok(());

@@ -113,7 +113,7 @@ impl News {
             }
             Self::Step { name, .. } => {
                 if name.is_empty() || name.len() > 200 || name.contains('\0') || name.starts_with("wait:") {
-                    let why = "is not 1 to 200 bytes, or begins with the ledger's own \"wait:\"";
+                    let why = "must be 1 to 200 bytes and must not start with the reserved prefix \"wait:\"";
                     return Err(Error::invalid("step", name, why));
                 }
             }

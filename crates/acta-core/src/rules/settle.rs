@@ -155,7 +155,7 @@ impl<R: Rows> Rules<'_, R> {
                     Outcome::Failed(failure) => failure.exception(),
                     _ => Failure {
                         code: Some("cancelled".into()),
-                        ..Failure::new(FailureKind::System, "cancelled; its holder stopped")
+                        ..Failure::new(FailureKind::System, "cancelled; the robot stopped")
                     }
                     .exception(),
                 });
@@ -215,7 +215,7 @@ impl Outcome {
     pub fn check(&self) -> Result<()> {
         match self {
             Self::Wait { until: None, signal: None } => {
-                Err(Error::invalid("wait", "", "has neither a time nor a signal: nothing could end it"))
+                Err(Error::invalid("wait", "", "requires a deadline or a signal"))
             }
             _ => Ok(()),
         }

@@ -106,8 +106,8 @@ impl Keeper for Memory {
     }
 
     fn backup(&mut self, path: &Path) -> Result<()> {
-        let why = "books in memory have no files";
-        Err(Error::Unavailable { place: path.display().to_string(), why: why.into() })
+        let why = "an in-memory ledger cannot be backed up";
+        Err(Error::misconfigured(path.display().to_string(), why))
     }
 
     fn examine(&mut self) -> Result<Vec<Finding>> {

@@ -78,7 +78,7 @@ impl JobFilter {
     pub fn check(&self) -> Result<()> {
         match self.status.as_deref() {
             Some(word) if !Self::status_words().contains(&word) => {
-                let why = format!("is none of {}", Self::status_words().join(", "));
+                let why = format!("must be one of {}", Self::status_words().join(", "));
                 Err(Error::invalid("status", word, why))
             }
             _ => Ok(()),

@@ -82,9 +82,9 @@ impl Openness {
     pub fn check(&self, place: impl fmt::Display) -> Result<()> {
         let why = match self {
             Self::Open | Self::Arrived { .. } => return Ok(()),
-            Self::Moved { to } => format!("was moved to {to} and takes no more writes; work there"),
+            Self::Moved { to } => format!("was moved to {to} and is read-only; use the new ledger"),
             Self::Arriving { from } => {
-                format!("is not whole yet: the copy from {from} was not finished; run the same command again")
+                format!("is incomplete: the copy from {from} did not finish; run the same `copy` command to resume it")
             }
         };
         Err(Error::Closed { place: place.to_string(), why })
@@ -96,13 +96,13 @@ impl Openness {
         match (self, mark) {
             (Self::Open | Self::Arrived { .. }, Mark::Leaving { to }) => match &evidence.held {
                 Some((id, until)) => refuse(format!(
-                    "can't be copied while a robot has a job: {id} is held until {until}; settle or cancel it, or wait"
+                    "cannot be copied while a job is claimed: {id} is leased until {until}; settle or cancel it, or wait"
                 )),
                 None => Ok(Self::Moved { to: to.clone() }),
             },
             (Self::Moved { to }, Mark::Leaving { to: again }) if to == again => Ok(self.clone()),
             (Self::Open | Self::Arrived { .. }, Mark::Arriving { .. }) if evidence.is_used => {
-                refuse("is not empty; copy into a ledger that is, or one that is not there".into())
+                refuse("is not empty; copy into an empty or new ledger".into())
             }
             (Self::Open | Self::Arrived { .. }, Mark::Arriving { from }) => Ok(Self::Arriving { from: from.clone() }),
             (Self::Arriving { from }, Mark::Arriving { from: again }) if from == again => Ok(self.clone()),
@@ -110,7 +110,7 @@ impl Openness {
             (Self::Arriving { .. }, Mark::Withdrawn) if !evidence.is_used => Ok(Self::Open),
             (Self::Moved { to }, Mark::Staying { to: again }) if to == again => Ok(Self::Open),
             (Self::Open | Self::Arrived { .. }, Mark::Staying { to }) => {
-                refuse(format!("was not copied to {to}: there is nothing to give up"))
+                refuse(format!("was not copied to {to}: there is no copy to abort"))
             }
             (Self::Open | Self::Arrived { .. }, Mark::Arrived) | (_, Mark::Withdrawn) => Ok(self.clone()),
             (Self::Moved { .. } | Self::Arriving { .. }, _) => {
@@ -124,9 +124,10 @@ impl Openness {
     pub fn check_arriving(&self, place: impl fmt::Display) -> Result<()> {
         match self {
             Self::Arriving { .. } => Ok(()),
-            Self::Open | Self::Moved { .. } | Self::Arrived { .. } => {
-                Err(Error::Closed { place: place.to_string(), why: "does not expect a copy".into() })
-            }
+            Self::Open | Self::Moved { .. } | Self::Arrived { .. } => Err(Error::Closed {
+                place: place.to_string(),
+                why: "is not the destination of a copy in progress".into(),
+            }),
         }
     }
 }
@@ -167,7 +168,7 @@ pub async fn may_leave(from: &dyn Store, now: Timestamp) -> Result<()> {
         let mut found = audit::contradictions(&contents, &tallies);
         found.extend(whole.add(&contents));
         if let Some(Finding { place, what, .. }) = found.into_iter().next() {
-            let why = format!("can't be copied: {what}; `doctor` tells what to do");
+            let why = format!("cannot be copied: {what}; run `doctor` for a fix");
             return Err(Error::Closed { place, why });
         }
     }
@@ -225,7 +226,10 @@ pub async fn give_up_copy(from: &dyn Store, to: Option<&dyn Store>, names: (&str
             Openness::Moved { .. } | Openness::Arrived { .. } => false,
         };
         if !is_unfinished {
-            let why = format!("is no unfinished copy of {}: its jobs may be at work there, or have gone on", names.0);
+            let why = format!(
+                "is not an unfinished copy of {}: its jobs may already have run or been copied elsewhere",
+                names.0
+            );
             return Err(Error::Closed { place: names.1.to_owned(), why });
         }
     }

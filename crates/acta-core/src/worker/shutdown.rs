@@ -50,7 +50,7 @@ impl Worker {
     /// Abandons unfinished jobs. They can be claimed again after their leases expire.
     fn give_up(&mut self) {
         for pending in std::mem::take(&mut self.pending) {
-            let why = "the worker ended while the ledger was out of reach".into();
+            let why = "the worker stopped while the ledger was unavailable".into();
             let fault = Error::Unavailable { place: "the ledger".into(), why };
             self.note(Note::Dropped(pending.ticket, pending.outcome, fault));
         }

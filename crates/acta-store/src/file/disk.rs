@@ -43,7 +43,7 @@ impl Tick {
                 Ok(()) => return Ok(Self { file, since: Instant::now() }),
                 Err(TryLockError::WouldBlock) if start.elapsed() < PATIENCE => std::thread::park_timeout(PAUSE),
                 Err(TryLockError::WouldBlock) => {
-                    let why = format!("another process has kept the lock for {} s", PATIENCE.as_secs());
+                    let why = format!("another process has held the lock for {} s", PATIENCE.as_secs());
                     return Err(Error::Unavailable { place: path.display().to_string(), why });
                 }
                 Err(TryLockError::Error(fault)) => return Err(unavailable(&path, fault)),

@@ -37,7 +37,7 @@ pub(super) struct Read {
 pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, text: &str) -> Result<Read, Flaw> {
     let mut members: Fields<'_> = text::read(text, text)?;
     let Some(items) = members.take(text, "items")? else {
-        return Err(Flaw::at(text, text.trim_start(), "there are no \"items\""));
+        return Err(Flaw::at(text, text.trim_start(), "missing field \"items\""));
     };
     let items_part = items;
     let items: Vec<Fields<'_>> = text::read(text, items_part)?;
@@ -62,14 +62,14 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
             return Err(Flaw::at(text, start_of(index), "the item has no \"id\""));
         };
         if rows.insert(id.clone(), 0).is_some() {
-            return Err(Flaw::at(text, start_of(index), format!("the id {id} is there twice")));
+            return Err(Flaw::at(text, start_of(index), format!("duplicate id {id}")));
         }
         let aside = metadata.remove(&id).unwrap_or_default();
         if [aside.row, aside.place].into_iter().flatten().any(|number| number > MOST_NUMBER) {
             return Err(Flaw::at(
                 text,
                 start_of(index),
-                format!("a number of {id} in \"ledger\" is out of all bounds"),
+                format!("a number in the \"ledger\" field of {id} is out of range"),
             ));
         }
         let job = line::read(&contents.queue, text, &id, &mut fields, &aside, now, &mut mended)?;

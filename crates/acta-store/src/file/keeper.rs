@@ -168,7 +168,7 @@ impl Files {
             };
             self.common = Some(Kept { text, common, is_ahead: false });
         }
-        self.common.as_mut().ok_or_else(|| unavailable(&self.root, "has nothing in common"))
+        self.common.as_mut().ok_or_else(|| unavailable(&self.root, "the ledger's metadata is not loaded"))
     }
 
     /// Rebuilds missing ledger-wide data from the namespace files, using the highest number found.
@@ -198,7 +198,7 @@ impl Files {
     fn write(&self, path: &Path, bytes: &[u8]) -> Result<()> {
         match &self.tick {
             Some(tick) => disk::replace(path, bytes, tick),
-            None => Err(unavailable(path, "is not written without the lock")),
+            None => Err(unavailable(path, "cannot be written without the lock")),
         }
     }
 }
@@ -331,7 +331,7 @@ impl Keeper for Files {
         // Manual edits do not take the lock.
         let before = self.seen.remove(&namespace).map(|seen| seen.text);
         if disk::read(&path)? != before {
-            return Err(unavailable(&path, "was changed by somebody else just now"));
+            return Err(unavailable(&path, "was modified by another program during this operation"));
         }
         let text = document::write(&contents).map_err(|fault| unavailable(&path, fault))?;
         let replaced = disk::stamp(&path);
@@ -379,18 +379,18 @@ impl Keeper for Files {
     fn examine(&mut self) -> Result<Vec<Finding>> {
         let mut findings = Vec::new();
         if let Err(fault) = self.kept() {
-            findings.push(unreadable_finding(fault, "mend it by hand at that place, or restore it from a backup"));
+            findings.push(unreadable_finding(fault, "correct the file at that position, or restore it from a backup"));
         }
         for namespace in self.namespaces()? {
             match self.look_at(&namespace) {
                 Err(fault) => {
-                    let fix = "mend it by hand at that place, or restore it from a backup; nothing is written over it";
+                    let fix =
+                        "correct the file at that position, or restore it from a backup; it will not be overwritten";
                     findings.push(unreadable_finding(fault, fix));
                 }
                 Ok(mended) => {
                     let place = self.path(&namespace).display().to_string();
-                    let fix =
-                        "after a change by hand that is as it should be: the next change of the queue writes it down";
+                    let fix = "this is expected after a manual edit; the next write to the queue saves the repair";
                     let findings_of = mended.into_iter().take(MOST_MENDED).map(|what| Finding::new(&place, what, fix));
                     findings.extend(findings_of);
                 }
@@ -418,7 +418,7 @@ impl Keeper for Files {
         let text = vitals::write(&vitals).map_err(|fault| unavailable(&path, fault))?;
         match &self.tick {
             Some(tick) => disk::replace_lightly(&path, &text, tick)?,
-            None => return Err(unavailable(&path, "is not written without the lock")),
+            None => return Err(unavailable(&path, "cannot be written without the lock")),
         }
         self.vitals.insert(namespace.clone(), (text, vitals));
         Ok(())

@@ -50,7 +50,7 @@ pub(super) fn read(
             Some(part) => Json::new(part).map_err(|fault| Flaw::at(text, part, fault))?,
         },
         created_at: fields.read(text, "createdAt")?.unwrap_or_else(|| {
-            repairs.push(format!("{id}: it had no createdAt"));
+            repairs.push(format!("{id}: added the missing createdAt"));
             now
         }),
         name: fields.read(text, "name")?,
@@ -108,7 +108,7 @@ pub(super) fn read(
     // `prune_at` is usually derived rather than stored, so filling it in is not a repair.
     before.prune_at = job.standing.prune_at;
     if job.standing != before {
-        repairs.push(format!("{id}: what belongs to its status was completed"));
+        repairs.push(format!("{id}: filled in the fields that its status requires"));
     }
     Ok(job)
 }
@@ -117,7 +117,7 @@ fn lease(text: &str, fields: &mut Fields<'_>) -> Result<Option<Span>, Flaw> {
     let Some(part) = fields.take(text, "lease")? else { return Ok(None) };
     let lease: Option<Span> = text::read(text, part)?;
     match lease {
-        Some(lease) if lease.as_millis() == 0 => Err(Flaw::at(text, part, "a lease of 0 is no time at all")),
+        Some(lease) if lease.as_millis() == 0 => Err(Flaw::at(text, part, "lease must be greater than zero")),
         lease => Ok(lease),
     }
 }
@@ -125,7 +125,7 @@ fn lease(text: &str, fields: &mut Fields<'_>) -> Result<Option<Span>, Flaw> {
 fn max_attempts(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<u32, Flaw> {
     let Some(part) = fields.take(text, "maxAttempts")? else { return Ok(family.max_attempts()) };
     match text::read(text, part)? {
-        0 => Err(Flaw::at(text, part, "maxAttempts 0 leaves no attempt at all")),
+        0 => Err(Flaw::at(text, part, "maxAttempts must be at least 1")),
         limit => Ok(limit),
     }
 }
@@ -159,7 +159,7 @@ fn state(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<(State, 
             STATE_PRECEDENCE.iter().flat_map(|&state| [false, true].map(|is| family.word(state, is))).collect();
         statuses.sort_unstable();
         statuses.dedup();
-        return Err(Flaw::at(text, part, format!("status {word:?} is none of {}", statuses.join(", "))));
+        return Err(Flaw::at(text, part, format!("status {word:?} must be one of {}", statuses.join(", "))));
     };
     Ok((state, family.word(state, false) != word))
 }
@@ -171,7 +171,7 @@ fn priority(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<u8, F
         return Err(Flaw::at(text, part, format!("priority {priority} is more than {MOST_PRIORITY}")));
     }
     if !family.has_priority() && priority != DEFAULT_PRIORITY {
-        return Err(Flaw::at(text, part, "an item of this queue has no priority: first in, first out"));
+        return Err(Flaw::at(text, part, "this queue runs in insertion order and does not support priority"));
     }
     Ok(priority)
 }

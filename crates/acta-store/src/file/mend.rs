@@ -48,7 +48,7 @@ pub(super) fn number<'a>(
     for job in &mut jobs {
         if job.row == 0 {
             job.row = next();
-            repairs.push(format!("{}: it had no number", job.identity.id));
+            repairs.push(format!("{}: assigned a row number", job.identity.id));
         }
         if job.standing.place == 0 {
             // As in an enqueue, a new item's position equals its row number.
@@ -65,7 +65,7 @@ pub(super) fn number<'a>(
     for (job, place) in jobs.into_iter().zip(positions) {
         let previous = std::mem::replace(&mut job.standing.place, place);
         if previous != place && previous > 0 {
-            repairs.push(format!("{}: it was moved in the order", job.identity.id));
+            repairs.push(format!("{}: updated its position in the queue", job.identity.id));
         }
     }
     repairs
@@ -84,14 +84,14 @@ pub(super) fn keys(contents: &mut Contents, rows: &HashMap<JobId, u64>, now: Tim
             return true;
         }
         if !is_held {
-            repairs.push(format!("{}: it holds the key {:?} no more", record.id, key.as_str()));
+            repairs.push(format!("{}: released the key {:?}", record.id, key.as_str()));
         }
         is_held
     });
     for job in contents.jobs.values() {
         let Some(key) = &job.identity.dedup_key else { continue };
         if holds(job) && !contents.keys.contains_key(key) {
-            repairs.push(format!("{}: it holds the key {:?}", job.identity.id, key.as_str()));
+            repairs.push(format!("{}: acquired the key {:?}", job.identity.id, key.as_str()));
             let record = KeyRecord {
                 id: job.identity.id.clone(),
                 state: job.standing.state,
@@ -122,7 +122,7 @@ pub(super) fn lanes(contents: &mut Contents, paused: &BTreeSet<Label>, now: Time
             Some(lane) => members.entry(lane.clone()).or_default().push(job.row),
             None if job.standing.state == State::Blocked => {
                 unblock(job, now);
-                repairs.push(format!("{}: nothing is before it any more", job.identity.id));
+                repairs.push(format!("{}: unblocked, because no job is ahead of it", job.identity.id));
             }
             None => {}
         }
@@ -148,7 +148,7 @@ pub(super) fn lanes(contents: &mut Contents, paused: &BTreeSet<Label>, now: Time
                 _ => {}
             }
             if job.standing.state != before {
-                repairs.push(format!("{}: its lane goes on in another order", job.identity.id));
+                repairs.push(format!("{}: updated the order of its lane", job.identity.id));
             }
         }
         let live = u64::try_from(rows.len()).unwrap_or(u64::MAX);

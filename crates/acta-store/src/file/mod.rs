@@ -78,7 +78,7 @@ impl FileStore {
         std::thread::Builder::new()
             .name("acta-files".into())
             .spawn(move || work(shelf, &receiver))
-            .map_err(|fault| disk::unavailable(&root, format!("no thread: {fault}")))?;
+            .map_err(|fault| disk::unavailable(&root, format!("cannot start a thread: {fault}")))?;
         Ok(Self { root, changes, sender })
     }
 
@@ -93,7 +93,7 @@ impl FileStore {
     }
 
     fn thread_ended(&self) -> Error {
-        disk::unavailable(&self.root, "its thread has ended")
+        disk::unavailable(&self.root, "the store's thread has stopped")
     }
 }
 

@@ -71,7 +71,7 @@ impl<'t> Fields<'t> {
         let found = self.members[index].1.take();
         let is_duplicate = |(member, raw): &&(Cow<'_, str>, Option<&RawValue>)| raw.is_some() && member == name;
         match self.members.iter().find(is_duplicate) {
-            Some((_, Some(second))) => Err(Flaw::at(text, second.get(), format!("\"{name}\" is there twice"))),
+            Some((_, Some(second))) => Err(Flaw::at(text, second.get(), format!("duplicate field \"{name}\""))),
             _ => Ok(found.map(RawValue::get)),
         }
     }
@@ -150,7 +150,7 @@ mod tests {
         assert_eq!((flaw.line, flaw.column), (2, 17), "{}", flaw.why);
         let mut fields: Fields<'_> = read("", "{\"a\": 1, \"b\": \"x\",\n \"a\": 2}").unwrap();
         assert_eq!(fields.members.len(), 3);
-        assert!(fields.take("", "a").unwrap_err().why.contains("twice"));
+        assert!(fields.take("", "a").unwrap_err().why.contains("duplicate field"));
     }
 
     #[test]

@@ -50,7 +50,7 @@ impl PostgresOutbox {
             let mut why =
                 fault.as_db_error().map_or_else(|| fault.to_string(), |db_error| db_error.message().to_owned());
             if fault.code() == Some(&tokio_postgres::error::SqlState::UNDEFINED_TABLE) {
-                why.push_str("; `orchestrator outbox ddl --for postgres` prints what makes it");
+                why.push_str("; create it with the script from `orchestrator outbox ddl --for postgres`");
             }
             // A table in a publication has no replica identity.
             if fault.code() == Some(&tokio_postgres::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE) {

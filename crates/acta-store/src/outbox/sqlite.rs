@@ -112,7 +112,7 @@ impl Inner {
     fn unavailable(&self, why: &str) -> Error {
         let place = format!("the outbox {} in {}", self.table.as_str(), self.path.display());
         let hint = if why.contains("no such table") {
-            "; `orchestrator outbox ddl --for sqlite` prints what makes it"
+            "; create it with the script from `orchestrator outbox ddl --for sqlite`"
         } else {
             ""
         };

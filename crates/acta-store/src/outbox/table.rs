@@ -22,8 +22,8 @@ impl TableName {
         if parts.len() <= 2 && parts.iter().all(|part| is_identifier(part)) {
             return Ok(Self(text.to_owned()));
         }
-        let why = "is not 1 to 48 lower-case letters, digits and underscores, the first no digit, perhaps behind a schema of such \
-                   a name and a dot";
+        let why = "must be TABLE or SCHEMA.TABLE, each 1 to 48 lower-case letters, digits and underscores, not \
+                   starting with a digit";
         Err(Error::invalid("table", text, why))
     }
 

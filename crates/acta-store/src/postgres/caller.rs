@@ -71,7 +71,7 @@ impl<'j> Told<'j> {
 /// Encodes jobs as the statement's JSON parameter.
 pub(super) fn written(enqueue: &Enqueue) -> Result<String> {
     let told: Vec<Told<'_>> = enqueue.jobs.iter().map(Told::of).collect();
-    serde_json::to_string(&told).map_err(|fault| Error::invalid("jobs", "", format!("can't be written: {fault}")))
+    serde_json::to_string(&told).map_err(|fault| Error::invalid("jobs", "", format!("cannot be serialised: {fault}")))
 }
 
 /// Decodes one result row.

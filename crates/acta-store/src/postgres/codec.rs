@@ -19,7 +19,7 @@ const IDENTITY_WIDTH: usize = 10;
 pub(super) const NAMESPACE: usize = STANDING_WIDTH + IDENTITY_WIDTH + 5;
 
 fn unfit(column: usize, why: impl std::fmt::Display) -> Error {
-    Error::Unreadable { place: format!("column {column} of an answer of PostgreSQL"), why: why.to_string() }
+    Error::Unreadable { place: format!("column {column} of a PostgreSQL result"), why: why.to_string() }
 }
 
 /// Reads one column.
@@ -52,7 +52,7 @@ pub(super) fn json(row: &Row, column: usize) -> Result<Json> {
 }
 
 pub(super) fn state_of(code: i16) -> Result<State> {
-    State::from_code(i64::from(code)).ok_or_else(|| unfit(0, format!("{code} is not the code of a state")))
+    State::from_code(i64::from(code)).ok_or_else(|| unfit(0, format!("{code} is not a valid state code")))
 }
 
 /// The bits of the `flags` column. Only the SQL functions use 256 (ready since enqueue) and 512 (pruned as a batch).
@@ -91,7 +91,7 @@ pub(super) fn row_and_standing(row: &Row, from: usize) -> Result<(u64, Standing)
     let settled = match get::<Option<i64>>(row, at(19))? {
         Some(packed) => Some(Settled {
             mark: packed >> 4,
-            state: State::from_code(packed & 15).ok_or_else(|| unfit(at(19), "holds no state"))?,
+            state: State::from_code(packed & 15).ok_or_else(|| unfit(at(19), "has no valid state"))?,
             run_at: instant(row, at(20))?,
         }),
         None => None,
@@ -231,7 +231,8 @@ fn told_detail(told: &str) -> serde_json::Result<Detail> {
 /// Decodes a history entry: job, `at`, kind, lane, fence, actor, reason, `run_at`, exception.
 pub(super) fn entry(row: &Row) -> Result<Entry> {
     let kind: &str = get(row, 2)?;
-    let event = serde_json::from_value(kind.into()).map_err(|_| unfit(2, format!("{kind:?} is no happening")))?;
+    let event =
+        serde_json::from_value(kind.into()).map_err(|_| unfit(2, format!("{kind:?} is not a valid event kind")))?;
     Ok(Entry {
         row: get::<Option<i64>>(row, 0)?.map(i64::cast_unsigned),
         at: Timestamp::from_millis(get(row, 1)?),

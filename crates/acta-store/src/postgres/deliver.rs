@@ -50,7 +50,7 @@ impl PostgresStore {
 
 /// The maximum attempts when concurrent calls deliver the same rows.
 const TRIES: usize = 5;
-const CONTENDED: &str = "somebody else delivers the same just now";
+const CONTENDED: &str = "another relay is delivering the same rows";
 
 fn is_contended(fault: &Error) -> bool {
     matches!(fault, Error::Unavailable { why, .. } if why == CONTENDED)

@@ -102,13 +102,14 @@ pub(super) async fn inspect(db: &Connections, client: &Client) -> Result<Option<
         None => (false, false, UTF8),
     };
     if encoding != UTF8 {
-        let why =
-            format!("keeps text as {encoding}, which not every payload fits into; a ledger needs a database in {UTF8}");
+        let why = format!(
+            "uses the encoding {encoding}, which cannot store every payload; a ledger needs a database in {UTF8}"
+        );
         return Err(db.unreadable("the database", why));
     }
     if !has_record {
         return if has_jobs {
-            let why = "is half there: it has tables of a ledger, but no record of their version";
+            let why = "is incomplete: it has ledger tables but no migration history";
             Err(db.unreadable("schema acta", why))
         } else {
             Ok(None)
@@ -122,16 +123,19 @@ pub(super) async fn inspect(db: &Connections, client: &Client) -> Result<Option<
         match MIGRATIONS.get(index) {
             Some(known) if known.version == found && known.name == name => version = Some(found),
             _ if found > newest() => {
-                let why = format!("is version {found}, newer than the {} known here; use a newer release", newest());
+                let why =
+                    format!("is version {found}, but this release supports up to {}; use a newer release", newest());
                 return Err(db.unreadable("schema acta", why));
             }
             _ => {
-                let why = format!("version {found} is {name:?}, which is not ours; is it another product's schema?");
+                let why = format!(
+                    "version {found} is the unknown migration {name:?}; the schema may belong to another product"
+                );
                 return Err(db.unreadable("schema acta", why));
             }
         }
     }
-    version.map(Some).ok_or_else(|| db.unreadable("schema acta", "is half there: its record of versions is empty"))
+    version.map(Some).ok_or_else(|| db.unreadable("schema acta", "is incomplete: its migration history is empty"))
 }
 
 /// Creates the ledger if it is missing. An existing ledger must have the current version.
@@ -141,7 +145,7 @@ pub(super) async fn create_or_accept(db: &Connections) -> Result<()> {
         None => migrate(db).await.map(|_| ()),
         Some(version) if version == newest() => Ok(()),
         Some(version) => {
-            let why = format!("is version {version}; `orchestrator migrate` brings it to version {}", newest());
+            let why = format!("is version {version}; `orchestrator migrate` upgrades it to version {}", newest());
             Err(db.unreadable("schema acta", why))
         }
     }

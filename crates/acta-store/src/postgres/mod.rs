@@ -337,8 +337,7 @@ impl Store for PostgresStore {
     }
 
     async fn backup(&self, _path: PathBuf) -> Result<()> {
-        let why =
-            "a database is backed up by its own means: `pg_dump --schema=acta`, or the copies of the whole server";
+        let why = "is not supported on PostgreSQL; use `pg_dump --schema=acta` or a server backup";
         Err(Error::invalid("backup", self.db.place(), why))
     }
 

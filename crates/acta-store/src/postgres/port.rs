@@ -95,7 +95,8 @@ pub(super) fn mark(session: &Session, mark: &Mark, clock: Option<&dyn Clock>) ->
         if matches!(mark, Mark::Leaving { .. }) {
             admit_all(session, now)?;
         }
-        let text = serde_json::to_string(&after).map_err(|fault| session.unreadable("its openness", fault))?;
+        let text =
+            serde_json::to_string(&after).map_err(|fault| session.unreadable("the ledger's write mode", fault))?;
         let is_open = matches!(after, Openness::Open | Openness::Arrived { .. });
         session.execute(statement!("save_openness"), params![text => TEXT, is_open => BOOL])?;
     }
@@ -192,27 +193,26 @@ pub(super) fn examine(session: &Session) -> Result<Vec<Finding>> {
     let (version, durable, fsync, oldest): (i32, &str, &str, i64) =
         (get(&row, 0)?, get(&row, 1)?, get(&row, 2)?, get(&row, 3)?);
     if version < 140_000 {
-        let what = format!("the server is version {}; 14 is the oldest that is supported", version / 10_000);
+        let what = format!("the server is version {}; version 14 or later is required", version / 10_000);
         findings.push(Finding::new(place, what, "use a newer server"));
     }
     if durable == "off" {
-        let fix = "set it to on, at least for the role that the ledger is used by";
-        findings.push(Finding::new(place, "synchronous_commit is off: a crash loses what was acknowledged", fix));
+        let fix = "set it to on, at least for the role that uses the ledger";
+        findings.push(Finding::new(place, "synchronous_commit is off: a crash can lose acknowledged writes", fix));
     }
     if fsync == "off" {
         let fix = "set fsync to on: without it a crash may destroy the whole database";
         findings.push(Finding::new(place, "the server does not write durably", fix));
     }
     if oldest > 600 {
-        let what =
-            format!("a transaction has been open for {oldest} s: what is deleted can't be cleared away behind it");
+        let what = format!("a transaction has been open for {oldest} s, which prevents vacuum from removing dead rows");
         let fix = "find it in pg_stat_activity by its xact_start, and end it";
         findings.push(Finding::new(place, what, fix));
     }
     let drifted: i64 = get(&session.one(statement!("drifted"), &[])?, 0)?;
     if drifted > 0 {
-        let what = format!("{drifted} jobs have instants that do not go with their state");
-        findings.push(Finding::new(place, what, "report it: the ledger has written them so"));
+        let what = format!("{drifted} jobs have timestamps that are inconsistent with their state");
+        findings.push(Finding::new(place, what, "this is a bug in Acta; please report it"));
     }
     Ok(findings)
 }

@@ -25,7 +25,9 @@ pub(super) fn locate(session: &Session, id: &JobId) -> Result<(NamespaceNumber, 
 
 fn namespace_of(session: &Session, ns: NamespaceNumber) -> Result<Namespace> {
     let found = session.namespaces()?.into_iter().find(|(number, _)| *number == ns);
-    found.map(|(_, queue)| queue.namespace).ok_or_else(|| session.unreadable("namespaces", format!("no number {ns}")))
+    found
+        .map(|(_, queue)| queue.namespace)
+        .ok_or_else(|| session.unreadable("namespaces", format!("unknown namespace id {ns}")))
 }
 
 impl PostgresStore {

@@ -102,7 +102,7 @@ impl<'s> PgRows<'s> {
     }
 
     fn missing(&self, row: u64) -> acta_core::Error {
-        self.session.unreadable(&format!("job row {row}"), "is not there")
+        self.session.unreadable(&format!("job row {row}"), "does not exist")
     }
 
     /// The row of the job with this id, in this namespace.
@@ -330,12 +330,12 @@ impl Rows for PgRows<'_> {
 
     fn lane_numbered(&mut self, number: LaneNumber) -> Result<Lane> {
         let found = self.one_lane(statement!("lane_numbered"), params![number.0.cast_signed() => INT8])?;
-        found.ok_or_else(|| self.session.unreadable(&format!("lane {}", number.0), "is not there"))
+        found.ok_or_else(|| self.session.unreadable(&format!("lane {}", number.0), "does not exist"))
     }
 
     fn add_lane(&mut self, name: &Label) -> Result<Lane> {
         let made = self.one_lane(statement!("add_lane"), params![self.ns => INT4, name.as_str() => TEXT])?;
-        made.ok_or_else(|| self.session.unreadable(&format!("lane {name}"), "was not made"))
+        made.ok_or_else(|| self.session.unreadable(&format!("lane {name}"), "was not created"))
     }
 
     fn save_lane(&mut self, lane: &Lane) -> Result<()> {

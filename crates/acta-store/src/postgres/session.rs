@@ -213,7 +213,7 @@ impl Session {
     /// Whether the ledger takes writes.
     pub(super) fn openness(&self) -> Result<Openness> {
         let row = self.one(statement!("openness"), &[])?;
-        serde_json::from_str(get(&row, 0)?).map_err(|fault| self.unreadable("its openness", fault))
+        serde_json::from_str(get(&row, 0)?).map_err(|fault| self.unreadable("the ledger's write mode", fault))
     }
 
     /// The database's own instant.

@@ -161,7 +161,7 @@ impl Page {
             if !self.lanes.contains(of_book) {
                 hand.ask(statement!("add_lane"), &[ns, Cell::Text(changed.name.as_str())]).await?;
                 let made = lane(hand, self.ns, &changed.name).await?;
-                kept = made.map(|lane| lane.number).ok_or_else(|| unreadable("a new lane", "is not there"))?;
+                kept = made.map(|lane| lane.number).ok_or_else(|| unreadable("a new lane", "does not exist"))?;
             }
             numbers.insert(*of_book, kept);
             let values = [kept.0.cast_signed(), changed.live.cast_signed(), i64::from(changed.paused)];
@@ -205,7 +205,7 @@ async fn check_file(hand: &mut impl Hand, path: &Path) -> Result<()> {
     if same(Path::new(file)).is_some_and(|file| Some(file) == same(path)) {
         return Ok(());
     }
-    let why = format!("is not the ledger's file, {}: one transaction is of one file", path.display());
+    let why = format!("is not the ledger's file, {}; the transaction must be on the same database", path.display());
     Err(Error::invalid("connection to", if file.is_empty() { ":memory:" } else { file }, why))
 }
 
@@ -214,7 +214,7 @@ async fn check_ledger(hand: &mut impl Hand, path: &Path) -> Result<()> {
     let row = one(hand, statement!("newest_version"), &[]).await?;
     let (version, ours) = (number(&row, 0)?, migrate::newest());
     if version != ours {
-        return Err(unreadable("schema", format!("is version {version}, not the {ours} known here")));
+        return Err(unreadable("schema", format!("is version {version}, but this release requires version {ours}")));
     }
     let row = one(hand, statement!("openness"), &[]).await?;
     let openness: Openness = serde_json::from_str(text(&row, 0)?).map_err(|fault| unreadable("acta_ledger", fault))?;
@@ -261,7 +261,7 @@ async fn key_record(hand: &mut impl Hand, ns: i64, key: &Label) -> Result<Option
             (number(&holder, 0)?, Timestamp::from_millis(i64::MAX))
         }
     };
-    let state = State::from_code(state).ok_or_else(|| unreadable(id.as_str(), "is in no state"))?;
+    let state = State::from_code(state).ok_or_else(|| unreadable(id.as_str(), "has no valid state"))?;
     Ok(Some(KeyRecord { id, state, digest, expires_at: Some(expires_at) }))
 }
 
@@ -282,13 +282,13 @@ fn unreadable(what: &str, why: impl std::fmt::Display) -> Error {
 }
 
 fn cell(row: &[Value], column: usize) -> Result<&Value> {
-    row.get(column).ok_or_else(|| unreadable("a row", "is too short"))
+    row.get(column).ok_or_else(|| unreadable("a row", "has too few columns"))
 }
 
 fn number(row: &[Value], column: usize) -> Result<i64> {
     match cell(row, column)? {
         Value::Integer(number) => Ok(*number),
-        other => Err(unreadable("a row", format!("has {other:?} where a number belongs"))),
+        other => Err(unreadable("a row", format!("has {other:?} where a number is expected"))),
     }
 }
 
@@ -299,6 +299,6 @@ fn whole(row: &[Value], column: usize) -> Result<u64> {
 fn text(row: &[Value], column: usize) -> Result<&str> {
     match cell(row, column)? {
         Value::Text(text) => Ok(text),
-        other => Err(unreadable("a row", format!("has {other:?} where text belongs"))),
+        other => Err(unreadable("a row", format!("has {other:?} where text is expected"))),
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn instant(row: &Row<'_>, column: usize) -> Result<Option<Timestamp>>
 }
 
 pub(super) fn state(row: &Row<'_>, column: usize) -> Result<State> {
-    State::from_code(row.get(column)?).ok_or_else(|| unfit(column, "is not the code of a state"))
+    State::from_code(row.get(column)?).ok_or_else(|| unfit(column, "is not a valid state code"))
 }
 
 fn label(row: &Row<'_>, column: usize) -> Result<Option<Label>> {
@@ -87,7 +87,7 @@ pub(super) fn standing(row: &Row<'_>, from: usize) -> Result<Standing> {
     let settled = match if was_claimed { row.get::<_, Option<i64>>(at(18))? } else { None } {
         Some(packed) => Some(Settled {
             mark: packed >> 4,
-            state: State::from_code(packed & 15).ok_or_else(|| unfit(at(18), "holds no state"))?,
+            state: State::from_code(packed & 15).ok_or_else(|| unfit(at(18), "has no valid state"))?,
             run_at: instant(row, at(19))?,
         }),
         None => None,
@@ -275,7 +275,8 @@ pub(super) fn bind<T: ToSql>(values: impl IntoIterator<Item = T>) -> impl rusqli
 /// Decodes a history entry.
 pub(super) fn entry(row: &Row<'_>) -> Result<acta_core::history::Entry> {
     let kind: String = row.get(2)?;
-    let event = serde_json::from_value(serde_json::Value::String(kind)).map_err(|_| unfit(2, "is no happening"))?;
+    let event =
+        serde_json::from_value(serde_json::Value::String(kind)).map_err(|_| unfit(2, "is not a valid event kind"))?;
     Ok(acta_core::history::Entry {
         row: row.get::<_, Option<i64>>(0)?.map(i64::cast_unsigned),
         at: Timestamp::from_millis(row.get(1)?),
@@ -300,7 +301,7 @@ pub(super) fn counter(Tally(state, business): Tally) -> i64 {
 /// Decodes a counter key.
 pub(super) fn tally(row: &Row<'_>, column: usize) -> Result<Tally> {
     let counter: i64 = row.get(column)?;
-    let state = State::from_code(counter % BUSINESS).ok_or_else(|| unfit(column, "is not the counter of a state"))?;
+    let state = State::from_code(counter % BUSINESS).ok_or_else(|| unfit(column, "is not a valid state counter"))?;
     Ok(Tally(state, counter >= BUSINESS))
 }
 

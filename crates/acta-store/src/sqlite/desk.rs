@@ -128,7 +128,10 @@ impl Desk {
                 work(receiver);
                 drop(running);
             })
-            .map_err(|fault| Error::Unavailable { place: place.clone(), why: format!("no thread: {fault}") })?;
+            .map_err(|fault| Error::Unavailable {
+                place: place.clone(),
+                why: format!("cannot start a thread: {fault}"),
+            })?;
         Ok(Self { sender, place, closed: Mutex::new(closed) })
     }
 
@@ -140,7 +143,7 @@ impl Desk {
     ) -> Result<T> {
         let (sender, receiver) = oneshot::channel();
         let call = Call { operation: Some(operation), answer: None, sender };
-        let gone = || Error::Unavailable { place: self.place.clone(), why: "its thread has ended".into() };
+        let gone = || Error::Unavailable { place: self.place.clone(), why: "the store's thread has stopped".into() };
         self.sender.send(Box::new(call)).map_err(|_| gone())?;
         receiver.await.map_err(|_| gone())?
     }

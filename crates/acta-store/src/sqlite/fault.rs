@@ -16,11 +16,11 @@ pub(super) fn of_code(place: &str, code: Option<ErrorCode>, fault: &dyn std::fmt
             Error::Unreadable { place, why: format!("{fault}; restore it from a backup, nothing was written") }
         }
         Some(ErrorCode::ConstraintViolation) => {
-            Error::Unreadable { place, why: format!("the ledger would contradict itself: {fault}") }
+            Error::Unreadable { place, why: format!("a ledger constraint was violated: {fault}") }
         }
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => Error::Unavailable {
             place,
-            why: format!("another process has held it for {} s ({fault})", crate::turn::PATIENCE.as_secs()),
+            why: format!("another process has held the lock for {} s ({fault})", crate::turn::PATIENCE.as_secs()),
         },
         Some(ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => Error::misconfigured(place, fault.to_string()),
         Some(_) => Error::Unavailable { place, why: fault.to_string() },

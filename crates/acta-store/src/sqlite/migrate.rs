@@ -33,7 +33,7 @@ pub(super) fn create_or_accept(db: &Db) -> Result<()> {
         Schema::Absent => migrate(db).map(|_| ()),
         Schema::Older(version) => {
             let why =
-                format!("its schema is version {version}; `orchestrator migrate` brings it to version {}", newest());
+                format!("its schema is version {version}; `orchestrator migrate` upgrades it to version {}", newest());
             Err(db.unreadable("schema", why))
         }
     }
@@ -102,7 +102,7 @@ fn inspect(db: &Db) -> Result<Schema> {
         return if ours == 0 {
             Ok(Schema::Absent)
         } else {
-            Err(db.unreadable("schema", "is half there: it has tables of a ledger, but no record of their version"))
+            Err(db.unreadable("schema", "is incomplete: it has ledger tables but no migration history"))
         };
     }
     let read = || -> rusqlite::Result<Vec<(i64, String)>> {
@@ -116,14 +116,14 @@ fn inspect(db: &Db) -> Result<Schema> {
             Some(known) if known.version == *version && known.name == name => {}
             _ if *version > newest() => {
                 let why = format!(
-                    "its schema is version {version}, newer than the {} known here; use a newer release",
+                    "its schema is version {version}, but this release supports up to {}; use a newer release",
                     newest()
                 );
                 return Err(db.unreadable("schema", why));
             }
             _ => {
                 let why = format!(
-                    "version {version} of its schema is {name:?}, which is not ours; is it another product's file?"
+                    "version {version} of its schema is the unknown migration {name:?}; the file may belong to another product"
                 );
                 return Err(db.unreadable("schema", why));
             }
@@ -132,6 +132,6 @@ fn inspect(db: &Db) -> Result<Schema> {
     match applied.last() {
         Some((version, _)) if *version == newest() => Ok(Schema::Current),
         Some((version, _)) => Ok(Schema::Older(*version)),
-        None => Err(db.unreadable("schema", "is half there: its record of versions is empty")),
+        None => Err(db.unreadable("schema", "is incomplete: its migration history is empty")),
     }
 }

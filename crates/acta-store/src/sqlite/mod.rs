@@ -346,7 +346,8 @@ impl Store for SqliteStore {
     async fn backup(&self, path: PathBuf) -> Result<()> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let from = self.path.clone();
-        let gone = || Error::Unavailable { place: self.path.display().to_string(), why: "no thread".into() };
+        let gone =
+            || Error::Unavailable { place: self.path.display().to_string(), why: "the backup thread failed".into() };
         std::thread::Builder::new()
             .name("acta-backup".into())
             .spawn(move || sender.send(port::backup(&from, &path)))

@@ -216,8 +216,8 @@ pub(super) fn examine(session: &mut Session<'_>, path: &Path) -> Result<Vec<Find
     let mut findings = Vec::new();
     let said = session.db.all(statement!("integrity_check"), [], |row| row.get::<_, String>(0))?;
     for what in said.into_iter().filter(|what| what != "ok") {
-        let fix = "stop all that uses the file, keep a copy of it, and restore a backup";
-        findings.push(Finding::new(&place, format!("SQLite finds it damaged: {what}"), fix));
+        let fix = "stop all processes that use the file, keep a copy of it, and restore a backup";
+        findings.push(Finding::new(&place, format!("SQLite reports corruption: {what}"), fix));
     }
     let mode = session.db.all(statement!("journal_mode"), [], |row| row.get::<_, String>(0))?;
     if mode != ["wal"] {

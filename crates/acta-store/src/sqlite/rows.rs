@@ -40,7 +40,7 @@ impl<'s, 'a> SqlRows<'s, 'a> {
     }
 
     pub(super) fn missing(&self, row: u64) -> acta_core::Error {
-        self.session.db.unreadable(&format!("job row {row}"), "is not there")
+        self.session.db.unreadable(&format!("job row {row}"), "does not exist")
     }
 
     /// Writes buffered changes. Call it before any index query and at the end of the operation.
@@ -485,7 +485,7 @@ impl Rows for SqlRows<'_, '_> {
             })
         };
         let found = self.session.db.first(statement!("lane_numbered"), [number.0.cast_signed()], read)?;
-        found.ok_or_else(|| self.session.db.unreadable(&format!("lane {}", number.0), "is not there"))
+        found.ok_or_else(|| self.session.db.unreadable(&format!("lane {}", number.0), "does not exist"))
     }
 
     fn add_lane(&mut self, name: &Label) -> Result<Lane> {

@@ -207,7 +207,7 @@ impl<'a> Session<'a> {
         self.db.execute(statement!("add_name"), [name.as_str()])?;
         self.name(name)?
             .map(|(number, _)| number)
-            .ok_or_else(|| self.db.unreadable("acta_names", "a new name is not there"))
+            .ok_or_else(|| self.db.unreadable("acta_names", "a newly inserted name is missing"))
     }
 
     /// Registers a job definition.
@@ -237,7 +237,7 @@ impl<'a> Session<'a> {
             None => self
                 .db
                 .first(statement!("last_number"), [], |row| codec::number(row, 0))?
-                .ok_or_else(|| self.db.unreadable("acta_counters", "has no last number")),
+                .ok_or_else(|| self.db.unreadable("acta_counters", "has no row counter")),
         }
     }
 
@@ -313,7 +313,8 @@ impl<'a> Session<'a> {
             return Ok(queue.clone());
         }
         let found = self.db.first(statement!("namespace_numbered"), [ns], queue_columns)?;
-        let columns = found.ok_or_else(|| self.db.unreadable("acta_namespaces", format!("no number {ns}")))?;
+        let columns =
+            found.ok_or_else(|| self.db.unreadable("acta_namespaces", format!("unknown namespace id {ns}")))?;
         Ok(self.queue_of(columns)?.1)
     }
 }

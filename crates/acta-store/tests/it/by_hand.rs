@@ -241,22 +241,22 @@ fn c038_c064_malformed_file_affects_only_its_queue() {
         (b"{\"items\": [\n  {\"id\": \"a\" \"payload\": 1}]}", "line 2, column 14"),
         (b"{\"items\": [{\"id\": \"a\", \"payload\": 01}]}", "line 1, column 36"),
         (b"[]", "line 1, column"),
-        (b"{\"item\": []}", "line 1, column 1: there are no \"items\""),
+        (b"{\"item\": []}", "line 1, column 1: missing field \"items\""),
         (b"{\"items\": {}}", "line 1, column 11"),
         (b"{\"items\": [\n\n  {\"payload\": 1}]}", "line 3, column 3: the item has no \"id\""),
         (b"{\"items\": [{\"id\": \"a\"}]}", "the item a has no \"payload\""),
         (b"{\"items\": [{\"id\": \"../a\", \"payload\": 1}]}", "line 1, column 19"),
         (
             b"{\"items\": [{\"id\": \"a\", \"payload\": 1},\n{\"id\": \"a\", \"payload\": 1}]}",
-            "line 2, column 1: the id a is there twice",
+            "line 2, column 1: duplicate id a",
         ),
         (
             b"{\"items\": [{\"id\": \"a\", \"payload\": 1,\n \"status\": \"done\"}]}",
-            "line 2, column 12: status \"done\" is none of",
+            "line 2, column 12: status \"done\" must be one of",
         ),
         (
             b"{\"items\": [{\"id\": \"a\", \"payload\": 1, \"status\": \"pending\", \"status\": \"claimed\"}]}",
-            "\"status\" is there twice",
+            "duplicate field \"status\"",
         ),
         (b"{\"items\": [{\"id\": \"a\", \"payload\": 1, \"claimedAt\": \"yesterday\"}]}", "claimedAt: "),
         (b"{\"items\": [\n\"\xff\"]}", "line 2, column 2: this is not UTF-8"),
@@ -478,7 +478,7 @@ fn concurrent_manual_edit_is_not_overwritten() {
     let options = Options { clock: Arc::new(clock), random: Some(Box::new(Seeded::new(1))) };
     let store = FileStore::open(ledger.folder.path(), options).unwrap();
     let fault = block_on(claim(&store, "r", 1)).unwrap_err();
-    assert!(fault.is_unavailable() && fault.to_string().contains("was changed by somebody else just now"), "{fault}");
+    assert!(fault.is_unavailable() && fault.to_string().contains("was modified by another program"), "{fault}");
     assert!(ledger.text().contains("\"payload\": \"edited\""));
     let job = block_on(claim(&store, "r", 1)).unwrap().remove(0);
     assert_eq!((job.identity.payload.as_str(), job.standing.fence), ("\"edited\"", 1));
@@ -521,10 +521,10 @@ fn out_of_range_numbers_are_rejected() {
         (r#"{"items": [{"id": "a", "payload": 1, "fence": 18446744073709551615}]}"#, "fence"),
         (
             r#"{"items": [{"id": "a", "payload": 1}], "ledger": {"a": {"place": 18446744073709551615}}}"#,
-            "a number of a",
+            "field of a is out of range",
         ),
-        (r#"{"items": [{"id": "a", "payload": 1, "lease": "0s"}]}"#, "is no time at all"),
-        (r#"{"items": [{"id": "a", "payload": 1, "maxAttempts": 0}]}"#, "leaves no attempt"),
+        (r#"{"items": [{"id": "a", "payload": 1, "lease": "0s"}]}"#, "must be greater than zero"),
+        (r#"{"items": [{"id": "a", "payload": 1, "maxAttempts": 0}]}"#, "must be at least 1"),
         (r#"{"items": [{}]}"#, "line 1, column 12: the item has no \"id\""),
     ] {
         let ledger = Ledger::new();

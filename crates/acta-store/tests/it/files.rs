@@ -137,9 +137,9 @@ fn c053_c056_concurrent_duplicates_create_one_job() {
 fn incompatible_schema_is_rejected() {
     let cases = [
         ("INSERT INTO acta_migrations VALUES (99, 'later', 0)", "use a newer release"),
-        ("UPDATE acta_migrations SET name = 'other'", "another product's"),
-        ("DROP TABLE acta_migrations", "half there"),
-        ("DELETE FROM acta_migrations", "half there"),
+        ("UPDATE acta_migrations SET name = 'other'", "another product"),
+        ("DROP TABLE acta_migrations", "is incomplete"),
+        ("DELETE FROM acta_migrations", "is incomplete"),
     ];
     for (sql, expected) in cases {
         let folder = tempfile::tempdir().unwrap();

@@ -248,7 +248,7 @@ fn copy_is_refused_with_active_leases_or_a_nonempty_target() {
         let job = block_on(claim(&*desk.open(from), "r", 1)).unwrap().remove(0);
         let fault = desk.copy(from, to).unwrap_err();
         assert!(fault.is_closed(), "{fault}");
-        for part in ["while a robot has a job", job.identity.id.as_str(), "settle or cancel it, or wait"] {
+        for part in ["while a job is claimed", job.identity.id.as_str(), "settle or cancel it, or wait"] {
             assert!(fault.to_string().contains(part), "{fault}");
         }
         assert!(block_on(add(&*desk.open(to), vec![numbered(1)])).is_ok(), "the target should stay writable");
@@ -328,7 +328,7 @@ fn interrupted_copy_can_be_resumed() {
                     target.import(source.export(Some(queue.namespace.clone())).await.unwrap()).await.unwrap();
                 }
                 let fault = add(&*target, vec![numbered(1)]).await.unwrap_err();
-                assert!(fault.is_closed() && fault.to_string().contains("run the same command again"), "{fault}");
+                assert!(fault.is_closed() && fault.to_string().contains("run the same `copy` command"), "{fault}");
             });
             let other = desk.copy("nobody", to).unwrap_err();
             assert!(other.is_closed(), "a copy from another source should be refused: {other}");
@@ -368,7 +368,7 @@ fn backup_is_consistent_under_concurrent_writes() {
         assert_eq!(block_on(all_jobs(&*copy)).unwrap().len(), 500);
         assert!(block_on(add(&*copy, vec![numbered(1)])).is_ok(), "the backup should be writable");
         let fault = block_on(store.backup(desk.path(backup))).unwrap_err();
-        assert!(fault.is_invalid() && fault.to_string().contains("writes over nothing"), "{fault}");
+        assert!(fault.is_invalid() && fault.to_string().contains("already exists"), "{fault}");
         let nowhere =
             block_on(store.backup(desk.path("no/such/folder/x"))).map(|()| desk.path("no/such/folder/x").exists());
         assert_eq!(nowhere, Ok(true), "parent directories should be created");
@@ -380,7 +380,7 @@ fn backup_is_consistent_under_concurrent_writes() {
 fn inconsistent_ledger_is_not_copied() {
     let cases = [
         ("{\"items\": [{\"id\": \"x\", \"payload\": 1}]}", "queues/Q.json", "differs from"),
-        ("{\"items\": [{\"id\": \"q-item-abc-00001\", \"payload\": 1}]}", "queues/r.json", "the number 1 of a job"),
+        ("{\"items\": [{\"id\": \"q-item-abc-00001\", \"payload\": 1}]}", "queues/r.json", "row number 1 with a job"),
         ("{\"items\": [{\"id\": \"x\", \"payload\": 1, \"lane\": \"l\", \"status\": \"claimed\", \"leaseExpiresAt\": \"2000-01-01T00:00:00Z\"},
             {\"id\": \"y\", \"payload\": 1, \"lane\": \"l\", \"status\": \"claimed\", \"leaseExpiresAt\": \"2000-01-01T00:00:00Z\"}]}",
             "queues/l.json", "has 2 heads"),
@@ -420,12 +420,12 @@ fn unfinished_copy_can_be_abandoned() {
             assert!(add(&*target, vec![numbered(2)]).await.unwrap_err().is_closed());
         });
         let fault = block_on(give_up_copy(&*source, None, (from, to))).unwrap_err();
-        assert!(fault.is_closed() && fault.to_string().contains("nothing to give up"), "{fault}");
+        assert!(fault.is_closed() && fault.to_string().contains("no copy to abort"), "{fault}");
         desk.copy(from, "whole").unwrap();
         // A finished copy cannot be abandoned, even after its target has been copied elsewhere.
         for _ in 0..2 {
             let fault = block_on(give_up_copy(&*source, Some(&*desk.open("whole")), (from, "whole"))).unwrap_err();
-            assert!(fault.is_closed() && fault.to_string().contains("is no unfinished copy"), "{fault}");
+            assert!(fault.is_closed() && fault.to_string().contains("is not an unfinished copy"), "{fault}");
             desk.copy("whole", "further.db").unwrap();
         }
         assert!(block_on(add(&*source, vec![numbered(3)])).unwrap_err().is_closed());

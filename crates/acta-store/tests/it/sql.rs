@@ -147,7 +147,7 @@ fn a_bad_argument_is_named() {
     let deep = format!("{}{}", "[".repeat(129), "]".repeat(129));
     let large = format!("\"{}\"", "x".repeat(1_048_575));
     let cases = [
-        ("acta.enqueue('a b', '1')".to_owned(), "queue 'a b' is not 1 to 100"),
+        ("acta.enqueue('a b', '1')".to_owned(), "queue 'a b' must be 1 to 100"),
         ("acta.enqueue(NULL, '1')".into(), "queue NULL is not"),
         ("acta.enqueue('q', NULL)".into(), "payload NULL is missing"),
         (format!("acta.enqueue('q', '{deep}')"), "is nested deeper than 128"),
@@ -155,23 +155,23 @@ fn a_bad_argument_is_named() {
         (format!("acta.enqueue('q', '1', lane => '{long}')"), "has 513 bytes; 1 to 512 are allowed"),
         ("acta.enqueue('q', '1', lane => '')".into(), "lane '' has 0 bytes"),
         ("acta.enqueue('q', '1', key => E'a\\u0085')".into(), "contains a control character"),
-        ("acta.enqueue('q', '1', name => 'a/b')".into(), "name 'a/b' is not 1 to 100"),
+        ("acta.enqueue('q', '1', name => 'a/b')".into(), "name 'a/b' must be 1 to 100"),
         ("acta.enqueue('q', '1', priority => 101)".into(), "priority '101' is not between 0 and 100"),
-        ("acta.enqueue('queues/q', '1', priority => 1)".into(), "only a plain namespace has priorities"),
+        ("acta.enqueue('queues/q', '1', priority => 1)".into(), "only supported in plain queues"),
         ("acta.enqueue('q', '1', run_at => 'infinity')".into(), "runAt 'infinity' is outside 1970 to 9999"),
-        ("acta.enqueue('q', '1', lease => '0s')".into(), "lease '0' is no time at all"),
-        ("acta.enqueue('q', '1', while_live => true)".into(), "says nothing without a dedup key"),
-        ("acta.enqueue('q', '1', max_attempts => 0)".into(), "leaves no attempt at all"),
+        ("acta.enqueue('q', '1', lease => '0s')".into(), "lease '0' must be greater than zero"),
+        ("acta.enqueue('q', '1', while_live => true)".into(), "requires a dedup key"),
+        ("acta.enqueue('q', '1', max_attempts => 0)".into(), "must be at least 1"),
         ("acta.enqueue('q', '1', backoff => '{\"initial\": \"1s\"}')".into(), "is neither \"none\" nor"),
         ("acta.enqueue('q', '1', backoff => '\"soon\"')".into(), "is neither \"none\" nor"),
         ("acta.enqueue('q', '1', traceparent => '00-abc')".into(), "traceparent '00-abc' is not of the form"),
-        ("acta.enqueue_many('q', '{}')".into(), "is no JSON array of objects"),
-        ("acta.enqueue_many('q', '[{\"payload\": 1}, 2]')".into(), "jobs[1] is no JSON object"),
+        ("acta.enqueue_many('q', '{}')".into(), "is not a JSON array of objects"),
+        ("acta.enqueue_many('q', '[{\"payload\": 1}, 2]')".into(), "jobs[1] is not a JSON object"),
         ("acta.enqueue_many('q', '[{\"payload\": 1}, {}]')".into(), "jobs[1].payload NULL is missing"),
-        ("acta.enqueue_many('q', '[{\"payload\": 1, \"laen\": 2}]')".into(), "jobs[0].laen 2 is not known"),
-        ("acta.enqueue_many('q', '[{\"payload\": 1, \"payload\": 2}]')".into(), "jobs[0].payload  stands there twice"),
-        ("acta.enqueue_many('q', '[{\"payload\": 1, \"lane\": 2}]')".into(), "jobs[0].lane 2 is no string"),
-        ("acta.enqueue_many('q', '[{\"payload\": 1, \"priority\": 1.5}]')".into(), "is no whole number"),
+        ("acta.enqueue_many('q', '[{\"payload\": 1, \"laen\": 2}]')".into(), "jobs[0].laen 2 is unknown"),
+        ("acta.enqueue_many('q', '[{\"payload\": 1, \"payload\": 2}]')".into(), "jobs[0].payload  appears twice"),
+        ("acta.enqueue_many('q', '[{\"payload\": 1, \"lane\": 2}]')".into(), "jobs[0].lane 2 is not a string"),
+        ("acta.enqueue_many('q', '[{\"payload\": 1, \"priority\": 1.5}]')".into(), "is not an integer"),
         ("acta.enqueue_many('q', '[{\"payload\": 1, \"retryable\": 1}]')".into(), "is neither true nor false"),
         ("acta.enqueue_many('q', '[{\"payload\": 1, \"lease\": \"1 h\"}]')".into(), "is not a number with a unit"),
         ("acta.enqueue_many('q', '[{\"payload\": 1, \"runAt\": \"2026-03-01T10:00:00\"}]')".into(), "is not RFC 3339"),
@@ -181,17 +181,17 @@ fn a_bad_argument_is_named() {
         ("acta.claim('q', NULL)".into(), "worker NULL is missing"),
         ("acta.claim('q', 'w', 0)".into(), "count '0' is not between 1 and 10000"),
         ("acta.claim('q', 'w', 10001)".into(), "count '10001' is not between 1 and 10000"),
-        ("acta.claim('q', 'w', lease => '-1s')".into(), "is no time at all"),
+        ("acta.claim('q', 'w', lease => '-1s')".into(), "must be greater than zero"),
         ("acta.claim('q', 'w', names => '{a b}')".into(), "name 'a b' is not"),
-        ("acta.heartbeat('q', '{a}', '{}')".into(), "number of fences '0' is not that of the ids"),
+        ("acta.heartbeat('q', '{a}', '{}')".into(), "number of fences '0' must equal the number of ids"),
         ("acta.heartbeat('q', '{a}', '{NULL}')".into(), "id 'a' has no fence"),
         ("acta.complete('q', '.a', 1)".into(), "id '.a' is not"),
         ("acta.complete('q', 'a', NULL)".into(), "fence NULL is missing"),
         (format!("acta.complete('q', 'a', 1, '{deep}')"), "is nested deeper"),
         ("acta.fail('q', 'a', 1, NULL)".into(), "message NULL is missing"),
         ("acta.fail('q', 'a', 1, 'm', 'odd')".into(), "kind 'odd' is neither business nor system"),
-        ("acta.fail('q', 'a', 1, 'm', retry_after => '-1s')".into(), "is before now"),
-        ("acta.wait('q', 'a', 1)".into(), "nothing could end the wait"),
+        ("acta.fail('q', 'a', 1, 'm', retry_after => '-1s')".into(), "is in the past"),
+        ("acta.wait('q', 'a', 1)".into(), "requires a deadline or a signal"),
         ("acta.wait('q', 'a', 1, 'a b')".into(), "signal 'a b' is not"),
         ("acta.snooze('q', 'a', 1, NULL)".into(), "until NULL is missing"),
         ("acta.snooze('q', 'a', 1, 'infinity')".into(), "until 'infinity' is outside"),
@@ -352,7 +352,7 @@ fn each_error_has_its_sqlstate() {
         session.run(&format!("SELECT {}", verbs[0])).await;
         for verb in &verbs[1..] {
             let refused = session.refused(&format!("SELECT {verb}")).await;
-            assert!(refused.state == "ACTA4" && refused.message.contains("with another outcome"), "{refused:?}");
+            assert!(refused.state == "ACTA4" && refused.message.contains("with a different outcome"), "{refused:?}");
         }
         for level in ["REPEATABLE READ", "SERIALIZABLE"] {
             let calls =

@@ -50,8 +50,8 @@ impl<'l> Call<'l> {
         let ledger = ledger.opened()?;
         #[cfg(feature = "file")]
         if let Opened::File(_) = ledger {
-            let why = "is kept in files, which no transaction of a database reaches: enqueue behind the commit, or keep the \
-                       ledger in the database";
+            let why = "uses the file provider, which cannot join a database transaction; enqueue after the commit, or \
+                       store the ledger in the database";
             return Err(Error::invalid("ledger", "file:", why));
         }
         let (enqueue, definition) = (Enqueue { namespace: namespace_of::<J>()?, jobs }, definition_of::<J>()?);
@@ -70,6 +70,6 @@ impl<'l> Call<'l> {
 
 /// Extracts the result of a single-job enqueue.
 fn only((results, wake): (Vec<Enqueued>, Wake)) -> Result<(Enqueued, Wake)> {
-    let missing = || Error::Unreadable { place: "the ledger".into(), why: "has answered for no job".into() };
+    let missing = || Error::Unreadable { place: "the ledger".into(), why: "returned no result for the job".into() };
     results.into_iter().next().map(|added| (added, wake)).ok_or_else(missing)
 }

@@ -55,8 +55,8 @@ impl Ledger {
             Opened::Postgres(_) => {
                 let limit = std::time::Duration::from_secs(5);
                 tokio::time::timeout(limit, self.define::<J>()).await.unwrap_or_else(|_| {
-                    let why = "its definition can't be registered: somebody's open transaction, perhaps this one, has used the \
-                               name for the first time; call `Ledger::define` before it begins";
+                    let why = "cannot register the definition: an open transaction, possibly this one, is the first to \
+                               use the name; call `Ledger::define` before the transaction begins";
                     Err(Error::Unavailable { place: J::NAME.into(), why: why.into() })
                 })
             }

@@ -183,14 +183,14 @@ impl SourceRelay {
         if self.held.is_some() {
             let released = timeout(PATIENCE, self.source.let_go(&self.relay)).await;
             if let Err(fault) = released.unwrap_or_else(|_| Err(timed_out())) {
-                tracing::warn!(%fault, "the outbox waits until this relay's time is over");
+                tracing::warn!(%fault, "cannot release the relay lease; delivery resumes when it expires");
             }
         }
     }
 }
 
 fn timed_out() -> Error {
-    Error::Unavailable { place: "the outbox".into(), why: "did not answer".into() }
+    Error::Unavailable { place: "the outbox".into(), why: "did not respond".into() }
 }
 
 async fn remove(source: &dyn Source, to_remove: &[Row]) -> Result<u64> {

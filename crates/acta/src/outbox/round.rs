@@ -129,7 +129,7 @@ impl Round<'_> {
     }
 
     async fn with_deadline<T>(&self, result: impl Future<Output = Result<T>>) -> Result<T> {
-        let late = || Error::Unavailable { place: "the ledger".into(), why: "did not answer in time".into() };
+        let late = || Error::Unavailable { place: "the ledger".into(), why: "did not respond in time".into() };
         timeout_at(self.until, result).await.unwrap_or_else(|_| Err(late()))
     }
 
@@ -192,7 +192,7 @@ impl Round<'_> {
 
     async fn quarantine(&self, row: &Row, reason: &Reason, outcome: &mut RoundResult) -> Result<()> {
         outcome.is_complete = false;
-        tracing::warn!(row = row.id, %reason, "a row of the outbox is put into quarantine");
+        tracing::warn!(row = row.id, %reason, "quarantining an outbox row");
         metrics::counter!("acta_outbox_quarantined_total").increment(1);
         self.source.quarantine(row, reason).await
     }

@@ -10,7 +10,7 @@ pub(crate) enum LimitsCommand {
     /// Add or replace a limit; it also applies to jobs already queued
     #[command(after_help = "Examples:
   orchestrator limits set per-tenant --queue reports --by /tenant --concurrency 2
-  orchestrator limits set api --queue reports --rate 100/1m")]
+  orchestrator limits set api --queue mail --rate 100/1m")]
     Set {
         #[command(flatten)]
         limit: LimitArgs,

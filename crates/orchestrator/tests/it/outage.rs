@@ -58,7 +58,7 @@ fn c058_settle_is_retried_until_the_ledger_is_writable() {
     let folder = tempfile::tempdir().unwrap();
     let (desk, mut child) = start_on_nearly_full_disk(&disk(folder.path()));
     desk.write("go", "");
-    assert!(prints(&mut child, "not settled yet"));
+    assert!(prints(&mut child, "result not saved yet"));
     desk.write("freed", "");
     let ended = wait(child);
     assert!(ended.code == Some(0) && ended.out.starts_with("completed work-item-"), "{ended:?}");

@@ -106,11 +106,11 @@ fn an_earlier_item_causes_a_claim_failure_and_both_stay_queued() {
     }
     assert!(!ended.err.contains("ran"));
     let told = desk.run(&["jobs", "explain", ours.as_str()]);
-    assert!(told.out.contains("other candidates come before it") && told.out.contains(first.as_str()), "{told:?}");
+    assert!(told.out.contains("other ready jobs are ahead of it") && told.out.contains(first.as_str()), "{told:?}");
     let cancelled = desk.run(&["jobs", "cancel", first.as_str(), "--reason", "in the way"]);
     assert_eq!(cancelled.code, Some(0));
     let told = desk.run(&["jobs", "explain", ours.as_str()]);
-    assert!(told.out.contains("it is the next to be claimed"), "{told:?}");
+    assert!(told.out.contains("it is first in its queue"), "{told:?}");
 }
 
 #[test]
@@ -119,8 +119,8 @@ fn failures_have_their_kind_and_exit_code_1() {
         ("echo 'no such customer' >&2; exit 65", "", "business exception: no such customer"),
         ("echo 'disk on fire' >&2; exit 3", "", "system exception: disk on fire"),
         ("kill -9 $$", "", "system exception: killed by signal 9"),
-        ("sleep 60 & sleep 60", r#", "timeout": "200ms""#, "system exception: it was ended after its timeout of 200ms"),
-        ("echo '{' > $ACTA_RESULT_FILE", "", "system exception: its result file"),
+        ("sleep 60 & sleep 60", r#", "timeout": "200ms""#, "system exception: the job exceeded its timeout of 200ms"),
+        ("echo '{' > $ACTA_RESULT_FILE", "", "system exception: invalid result file"),
     ];
     for (script, more, expected) in cases {
         let desk = Desk::new();
@@ -132,7 +132,7 @@ fn failures_have_their_kind_and_exit_code_1() {
     let desk = Desk::new();
     desk.write("job.json", r#"{"name": "work", "command": ["no-such-program"]}"#);
     let ended = desk.run(&["run", "job.json"]);
-    assert!(ended.code == Some(1) && ended.out.contains("\"no-such-program\" can't be started"), "{ended:?}");
+    assert!(ended.code == Some(1) && ended.out.contains("\"no-such-program\" cannot be started"), "{ended:?}");
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn a_failed_attempt_is_retried_after_its_backoff() {
     desk.shell("echo attempt $ACTA_ATTEMPT; test $ACTA_ATTEMPT = 3 || exit 1", more);
     let ended = desk.run(&["run", "job.json"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
-    assert_eq!(ended.err.matches("failed: exit code 1; again at").count(), 2, "{ended:?}");
+    assert_eq!(ended.err.matches("failed: exit code 1; next attempt at").count(), 2, "{ended:?}");
     let job = &desk.jobs()[0].job;
     assert_eq!((job.standing.attempts, job.standing.fence), (3, 3));
     let shown = desk.run(&["jobs", "show", job.identity.id.as_str()]);
@@ -174,7 +174,7 @@ fn ctrl_c_between_attempts_cancels_the_job() {
     let desk = Desk::new();
     desk.shell("exit 1", r#", "maxAttempts": 2, "backoff": {"initial": "1h", "max": "1h"}"#);
     let mut child = desk.start(&["run", "job.json"]);
-    until_says(&mut child, "again at");
+    until_says(&mut child, "next attempt at");
     signal(&child, "-INT");
     let ended = wait(child);
     assert_eq!(ended.code, Some(130), "{ended:?}");
@@ -189,7 +189,7 @@ fn c032_a_cancel_from_elsewhere_reaches_the_robot() {
     until_says(&mut child, "started");
     let id = desk.jobs()[0].job.identity.id.clone();
     let asked = desk.run(&["jobs", "cancel", id.as_str()]);
-    assert!(asked.code == Some(0) && asked.out.contains("asked to stop"), "{asked:?}");
+    assert!(asked.code == Some(0) && asked.out.contains("cancellation requested"), "{asked:?}");
     let ended = wait(child);
     assert_eq!(ended.code, Some(1), "{ended:?}");
     assert_eq!(desk.jobs()[0].job.standing.state, State::Cancelled);
@@ -303,7 +303,7 @@ fn a_cancel_between_attempts_is_not_a_claim_failure() {
     let desk = Desk::new();
     desk.shell("exit 1", r#", "maxAttempts": 2, "backoff": {"initial": "1s", "max": "1s"}"#);
     let mut child = desk.start(&["run", "job.json"]);
-    until_says(&mut child, "again at");
+    until_says(&mut child, "next attempt at");
     let id = desk.jobs()[0].job.identity.id.clone();
     desk.put("work", "2");
     assert_eq!(desk.run(&["jobs", "cancel", id.as_str()]).code, Some(0));

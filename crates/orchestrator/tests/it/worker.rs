@@ -329,7 +329,7 @@ fn a_timeout_stops_a_group_that_writes_continuously() {
     shop.define("writes", "sleep 300 & echo $! > ../../pid; yes", r#", "timeout": "300ms""#);
     let id = shop.put("writes", "null");
     let ended = shop.once("1");
-    assert!(ended.err.contains("it was ended after its timeout of 300ms"), "{ended:?}");
+    assert!(ended.err.contains("the job exceeded its timeout of 300ms"), "{ended:?}");
     assert_eq!(shop.state(&id), State::Failed);
     assert!(!is_alive(shop.read("pid").trim()));
 }
@@ -345,7 +345,7 @@ fn a_cancel_from_another_process_ends_the_group_and_nothing_else() {
     let mut worker = shop.start(&["--robots", "2"]);
     let sleeper = Shop::hear(&there);
     let asked = shop.desk.run(&["jobs", "cancel", id.as_str()]);
-    assert!(asked.code == Some(0) && asked.out.contains("asked to stop"), "{asked:?}");
+    assert!(asked.code == Some(0) && asked.out.contains("cancellation requested"), "{asked:?}");
     worker.until_says(&["cancelled", id.as_str()]);
     assert_eq!(shop.state(&id), State::Cancelled);
     assert!(!is_alive(&sleeper), "it was killed with its group");
@@ -527,7 +527,7 @@ fn invalid_definitions_are_rejected_before_any_claim() {
         assert_eq!(ended.code, Some(2), "{ended:?}");
         ended.err
     };
-    assert!(worker(&[]).contains("no job definition whose queue is work"));
+    assert!(worker(&[]).contains("no job definition uses queue work"));
     let good = shop.define("good", "true", "");
     let id = shop.put("good", "null");
     shop.desk.write("root/jobdefs/bad.json", "{\n  \"name\": \"bad\",\n  \"comand\": [\"true\"]\n}\n");

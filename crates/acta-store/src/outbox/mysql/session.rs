@@ -101,7 +101,7 @@ impl Connections {
         let wrong = |why: String| Error::invalid("source", "mysql://…", why);
         let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
         let opts = options(rest).map_err(|why| wrong(format!("is not a valid MySQL URL: {why}")))?;
-        let database = opts.db_name().ok_or_else(|| wrong("names no database".into()))?;
+        let database = opts.db_name().ok_or_else(|| wrong("has no database name".into()))?;
         let place = format!("{what} in mysql://{}:{}/{database}", opts.ip_or_hostname(), opts.tcp_port());
         let trusting = opts.ssl_opts().cloned().map(|ssl| ssl.with_root_certs(trusted().map(Into::into).collect()));
         let opts = OptsBuilder::from_opts(opts)
@@ -157,10 +157,10 @@ impl Connections {
         let mut why = match fault {
             Fault::Said(mysql_async::Error::Server(said)) => said.message.clone(),
             Fault::Said(other) => other.to_string(),
-            Fault::Silent => format!("did not answer within {} s", SILENCE.as_secs()),
+            Fault::Silent => format!("did not respond within {} s", SILENCE.as_secs()),
         };
         if fault.code() == Some(NO_SUCH_TABLE) {
-            why.push_str("; `orchestrator outbox ddl --for mysql` prints what makes it");
+            why.push_str("; create it with the script from `orchestrator outbox ddl --for mysql`");
         }
         if fault.code().is_some_and(|code| PERMANENT.contains(&code)) {
             return Error::misconfigured(&self.place, why);

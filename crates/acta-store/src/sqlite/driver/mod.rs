@@ -16,8 +16,8 @@ fn of_caller(place: &str, code: Option<ErrorCode>, told: &dyn std::fmt::Display)
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => Error::Unavailable {
             place: place.to_owned(),
             why: format!(
-                "somebody else is writing ({told}); begin the transaction with BEGIN IMMEDIATE, on a connection with a busy \
-                 timeout, and it waits for its turn"
+                "another connection is writing ({told}); to wait for it, set a busy timeout and start the \
+                 transaction with BEGIN IMMEDIATE"
             ),
         },
         code => fault::of_code(place, code, told),

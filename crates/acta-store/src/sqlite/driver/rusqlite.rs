@@ -79,6 +79,9 @@ fn translate(place: &str, fault: &rusqlite::Error) -> Error {
 fn at_once<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(answer) => answer,
-        Poll::Pending => Err(Error::Unavailable { place: "the connection".into(), why: "has not answered".into() }),
+        Poll::Pending => Err(Error::Unavailable {
+            place: "the connection".into(),
+            why: "did not complete the call synchronously".into(),
+        }),
     }
 }

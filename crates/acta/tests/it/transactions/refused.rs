@@ -50,7 +50,7 @@ fn connection_to_another_database_type_is_rejected() {
         database.begin().await;
         faults.push(database.enqueue(&in_file, &ship("ada", 1)).await.unwrap_err());
         for fault in faults {
-            assert!(fault.is_invalid() && fault.to_string().contains("something else"), "{fault}");
+            assert!(fault.is_invalid() && fault.to_string().contains("a different provider"), "{fault}");
         }
     });
 }
@@ -63,9 +63,9 @@ fn file_and_custom_stores_reject_transactional_enqueue() {
         let in_files = Ledger::open(&format!("file:{}", db.file("root").display())).await.unwrap();
         shop.begin().await;
         let fault = shop.enqueue(&in_files, &ship("ada", 1)).await.unwrap_err();
-        assert!(fault.is_invalid() && fault.to_string().contains("no transaction"), "{fault}");
+        assert!(fault.is_invalid() && fault.to_string().contains("cannot join a database transaction"), "{fault}");
         let fault = shop.enqueue(acta::testing::TestLedger::new().ledger(), &ship("ada", 1)).await.unwrap_err();
-        assert!(fault.is_invalid() && fault.to_string().contains("open it by its address"), "{fault}");
+        assert!(fault.is_invalid() && fault.to_string().contains("open the ledger by its address"), "{fault}");
     });
 }
 

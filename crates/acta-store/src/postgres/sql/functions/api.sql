@@ -22,17 +22,17 @@ BEGIN
     SELECT i.nth - 1 AS at, f.what, f.given, f.why INTO bad
     FROM (
         SELECT u.*, ARRAY[
-            CASE WHEN u.payload IS NULL THEN 'is missing; JSON null is a payload, too' ELSE acta._json_fault(u.payload) END,
+            CASE WHEN u.payload IS NULL THEN 'is missing; pass JSON null for an empty payload' ELSE acta._json_fault(u.payload) END,
             acta._name_fault(u.name),
             acta._label_fault(u.lane),
             CASE WHEN u.priority NOT BETWEEN 0 AND 100 THEN 'is not between 0 and 100' END,
             acta._instant_fault(u.run_at),
             acta._instant_fault(u.expires_at),
-            CASE WHEN u.lease < 1 THEN 'is no time at all' END,
+            CASE WHEN u.lease < 1 THEN 'must be greater than zero' END,
             acta._label_fault(u.key),
             acta._label_fault(u.dedup_key),
-            CASE WHEN u.is_while_live AND u.dedup_key IS NULL THEN 'says nothing without a dedup key' END,
-            CASE WHEN u.budget < 1 THEN 'leaves no attempt at all' END,
+            CASE WHEN u.is_while_live AND u.dedup_key IS NULL THEN 'requires a dedup key' END,
+            CASE WHEN u.budget < 1 THEN 'must be at least 1' END,
             CASE WHEN u.backoff IS NOT NULL THEN acta._backoff_fault(u.backoff) END,
             acta._traceparent_fault(u.traceparent)] AS faults
         FROM unnest(payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys, while_live, budgets, backoffs,
@@ -91,7 +91,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acta.enqueue(text, json, text, text, integer, timestamptz, timestamptz, interval, text, text, boolean,
                                  integer, boolean, json, text)
-IS 'Adds a job in the caller''s transaction: nobody sees it before the commit, and nobody waits for that.';
+IS 'Adds a job in the caller''s transaction. The job becomes visible at commit; workers do not wait for it.';
 
 CREATE OR REPLACE FUNCTION acta.enqueue_many(queue text, jobs json)
 RETURNS TABLE (id text, created boolean, state text, payload_differs boolean)
@@ -139,7 +139,7 @@ BEGIN
                           a.keys, a.dedup_keys, a.while_live, a.budgets, a.retryables, a.backoffs, a.traceparents) e;
 END $$;
 COMMENT ON FUNCTION acta.enqueue_many(text, json)
-IS 'Adds jobs, all or none, in the caller''s transaction: an array of objects; one answer each, in order.';
+IS 'Adds a JSON array of jobs atomically in the caller''s transaction. Returns one row per job, in order.';
 
 -- Attaches pending jobs to the lanes that can be locked immediately. The caller's transaction may already hold lane
 -- locks in any order, so waiting could deadlock.
@@ -177,7 +177,7 @@ BEGIN
     PERFORM _demand('worker', worker, CASE WHEN worker IS NULL THEN 'is missing' ELSE _label_fault(worker) END);
     PERFORM _demand('count', claim.count::text, CASE WHEN (claim.count BETWEEN 1 AND 10000) IS NOT TRUE
                     THEN 'is not between 1 and 10000' END);
-    PERFORM _demand('lease', lease::text, CASE WHEN _interval_ms(lease) < 1 THEN 'is no time at all' END);
+    PERFORM _demand('lease', lease::text, CASE WHEN _interval_ms(lease) < 1 THEN 'must be greater than zero' END);
     FOR bad IN SELECT n, coalesce(_name_fault(n), CASE WHEN n IS NULL THEN 'is missing' END) AS why FROM unnest(names) n LOOP
         PERFORM _demand('name', bad.n, bad.why);
     END LOOP;
@@ -195,7 +195,7 @@ BEGIN
     ORDER BY c.priority DESC, c.place;
 END $$;
 COMMENT ON FUNCTION acta.claim(text, text, integer, interval, text[])
-IS 'Hands out up to `count` jobs, each under a fence that its holder shows from then on.';
+IS 'Claims up to `count` jobs. Pass each job''s fence to later calls for that claim.';
 
 -- The row numbers of these job ids.
 CREATE OR REPLACE FUNCTION acta._rows_of(ids text[]) RETURNS bigint[]
@@ -214,12 +214,12 @@ BEGIN
     PERFORM _check_queue(queue);
     PERFORM _demand('number of ids', cardinality(ids)::text, CASE WHEN cardinality(ids) > 10000 THEN 'is more than the 10000 allowed' END);
     PERFORM _demand('number of fences', cardinality(fences)::text,
-                    CASE WHEN cardinality(fences) IS DISTINCT FROM cardinality(ids) THEN 'is not that of the ids; give one each' END);
-    PERFORM _demand('lease', lease::text, CASE WHEN _interval_ms(lease) < 1 THEN 'is no time at all' END);
+                    CASE WHEN cardinality(fences) IS DISTINCT FROM cardinality(ids) THEN 'must equal the number of ids' END);
+    PERFORM _demand('lease', lease::text, CASE WHEN _interval_ms(lease) < 1 THEN 'must be greater than zero' END);
     SELECT i.id, i.fence INTO bad FROM unnest(ids, fences) i (id, fence)
     WHERE i.fence IS NULL OR _id_fault(i.id) IS NOT NULL LIMIT 1;
     IF FOUND THEN
-        PERFORM _demand('id', bad.id, coalesce(_id_fault(bad.id), 'has no fence; give the one that the claim handed out'));
+        PERFORM _demand('id', bad.id, coalesce(_id_fault(bad.id), 'has no fence; pass the fence returned by the claim'));
     END IF;
     RETURN QUERY
     SELECT ids[h.nth], CASE WHEN h.fault IS NULL THEN _instant(h.lease_expires_at) END,
@@ -228,7 +228,7 @@ BEGIN
          WITH ORDINALITY h (fault, state, fence, holder, lease_expires_at, cancel_requested, nth);
 END $$;
 COMMENT ON FUNCTION acta.heartbeat(text, text[], bigint[], interval)
-IS 'Extends leases from now on, never shortens them. `lost`: stop working on it. `busy`: somebody is changing it, ask again.';
+IS 'Extends leases from now; never shortens them. `lost`: stop working on the job. `busy`: its row is locked, so retry.';
 
 -- Truncates text to a byte limit.
 CREATE OR REPLACE FUNCTION acta._cut(given text, most integer) RETURNS text
@@ -288,12 +288,12 @@ BEGIN
         written := '["succeeded",' || output || ']';
     ELSIF word = 'failed' THEN
         fault_of := CASE WHEN message IS NULL THEN 'message' WHEN kind IN ('business', 'system') THEN 'details' ELSE 'kind' END;
-        fault := CASE fault_of WHEN 'message' THEN 'is missing; say what went wrong'
+        fault := CASE fault_of WHEN 'message' THEN 'is missing; describe the failure'
                                WHEN 'kind' THEN 'is neither business nor system'
                                ELSE acta._json_fault(details) END;
         IF fault IS NULL AND retry_ms < 0 THEN
             fault_of := 'retryAfter';
-            fault := 'is before now';
+            fault := 'is in the past';
         END IF;
         outcome := CASE kind WHEN 'business' THEN {BUSINESS_FAILURE} ELSE {SYSTEM_FAILURE} END;
         told := '{"kind":"' || kind || '","message":' || to_json(acta._cut(message, 65536))
@@ -303,7 +303,7 @@ BEGIN
                    || coalesce(details, 'null') || ',' || coalesce('"' || acta._span_text(retry_ms) || '"', 'null') || ']';
     ELSIF word = 'wait' THEN
         fault_of := CASE WHEN signal IS NULL THEN 'until' ELSE 'signal' END;
-        fault := CASE WHEN signal IS NULL AND until IS NULL THEN 'is missing, and so is a signal: nothing could end the wait'
+        fault := CASE WHEN signal IS NULL AND until IS NULL THEN 'is missing; a wait requires a deadline or a signal'
                       ELSE acta._name_fault(signal) END;
         outcome := {WAIT};
         told := signal;
@@ -323,7 +323,7 @@ BEGIN
         written := '["cancelled"]';
     ELSE
         fault_of := 'outcome';
-        fault := 'is none of succeeded, failed, wait, snooze, release, cancelled';
+        fault := 'must be one of succeeded, failed, wait, snooze, release, cancelled';
     END IF;
     mark := acta._digest(written) >> 4;
 END $$;
@@ -341,7 +341,7 @@ DECLARE
 BEGIN
     PERFORM acta._check_queue(queue);
     PERFORM acta._demand('id', id, acta._id_fault(id));
-    PERFORM acta._demand('fence', NULL, CASE WHEN fence IS NULL THEN 'is missing; give the one that the claim handed out' END);
+    PERFORM acta._demand('fence', NULL, CASE WHEN fence IS NULL THEN 'is missing; pass the fence returned by the claim' END);
     PERFORM acta._demand(o.fault_of, CASE o.fault_of WHEN 'output' THEN output WHEN 'details' THEN details WHEN 'kind' THEN kind
                          WHEN 'signal' THEN signal WHEN 'until' THEN until::text WHEN 'retryAfter' THEN retry_ms || 'ms' END,
                          o.fault);
@@ -352,10 +352,10 @@ BEGIN
     ELSIF a.fault = 'lost' THEN
         PERFORM acta._refuse('lost', format('lease lost: job %s is no longer held under fence %s; it is %s, claim %s by %L', id,
                                             fence, acta._state_name(a.state), a.fence, a.holder), 'job', id,
-                             hint => 'somebody else has it, or it has ended: roll back, and claim something else');
+                             hint => 'the job was reclaimed or has finished: roll back, then claim another job');
     ELSIF a.fault IS NOT NULL THEN
         PERFORM acta._refuse('refused', format('job %s is %s: %s', id, acta._state_name(a.state), CASE a.fault
-            WHEN 'never' THEN 'it was never claimed' ELSE 'this claim was settled already, with another outcome' END), 'job', id);
+            WHEN 'never' THEN 'it was never claimed' ELSE 'this claim was already settled with a different outcome' END), 'job', id);
     END IF;
     state := acta._state_name(a.state);
     run_at := acta._instant(a.run_at);
@@ -369,7 +369,7 @@ SET search_path = acta, pg_temp AS $$
     FROM _settle_single(queue, id, fence, 'succeeded', _json_text(output), NULL, NULL, NULL, NULL, NULL, NULL, NULL) s
 $$;
 COMMENT ON FUNCTION acta.complete(text, text, bigint, json)
-IS 'The job is done. In the transaction that writes its results: both stay, or neither.';
+IS 'Marks the job as succeeded. Call it in the transaction that writes the results, so that both commit together.';
 
 CREATE OR REPLACE FUNCTION acta.fail(
     queue text, id text, fence bigint, message text, kind text DEFAULT 'system', code text DEFAULT NULL,
@@ -382,7 +382,7 @@ SET search_path = acta, pg_temp AS $$
                         NULL, NULL) s
 $$;
 COMMENT ON FUNCTION acta.fail(text, text, bigint, text, text, text, json, interval)
-IS 'The job is not done. It comes again while it is retryable and attempts remain, and has failed otherwise.';
+IS 'Fails the attempt. The job is retried if it is retryable and has attempts left.';
 
 CREATE OR REPLACE FUNCTION acta.snooze(queue text, id text, fence bigint, until timestamptz,
                                        OUT state text, OUT run_at timestamptz)
@@ -392,7 +392,7 @@ SET search_path = acta, pg_temp AS $$
     FROM _settle_single(queue, id, fence, 'snooze', NULL, NULL, NULL, NULL, NULL, NULL, until, NULL) s
 $$;
 COMMENT ON FUNCTION acta.snooze(text, text, bigint, timestamptz)
-IS 'Puts the job off until an instant, and gives its attempt back.';
+IS 'Postpones the job until a timestamp, without using an attempt.';
 
 CREATE OR REPLACE FUNCTION acta.wait(queue text, id text, fence bigint, signal text DEFAULT NULL,
                                      until timestamptz DEFAULT NULL, OUT state text, OUT run_at timestamptz)
@@ -402,7 +402,7 @@ SET search_path = acta, pg_temp AS $$
     FROM _settle_single(queue, id, fence, 'wait', NULL, NULL, NULL, NULL, NULL, NULL, until, signal) s
 $$;
 COMMENT ON FUNCTION acta.wait(text, text, bigint, text, timestamptz)
-IS 'The job waits for a signal, a deadline, or whichever comes first, without a worker, and gets its attempt back.';
+IS 'Suspends the job until a signal or a deadline, whichever comes first. Ends the claim without using an attempt.';
 
 CREATE OR REPLACE FUNCTION acta.release(queue text, id text, fence bigint, OUT state text, OUT run_at timestamptz)
 LANGUAGE sql
@@ -411,7 +411,7 @@ SET search_path = acta, pg_temp AS $$
     FROM _settle_single(queue, id, fence, 'release', NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL) s
 $$;
 COMMENT ON FUNCTION acta.release(text, text, bigint)
-IS 'Gives the job back unworked, with its attempt.';
+IS 'Returns the job to the queue without using an attempt.';
 
 CREATE OR REPLACE FUNCTION acta.cancelled(queue text, id text, fence bigint, OUT state text, OUT run_at timestamptz)
 LANGUAGE sql
@@ -420,7 +420,7 @@ SET search_path = acta, pg_temp AS $$
     FROM _settle_single(queue, id, fence, 'cancelled', NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL) s
 $$;
 COMMENT ON FUNCTION acta.cancelled(text, text, bigint)
-IS 'The job was stopped because somebody had asked for it: see `cancel_requested` of acta.heartbeat.';
+IS 'Confirms that the job stopped after a cancellation request; see `cancel_requested` in acta.heartbeat.';
 
 CREATE OR REPLACE FUNCTION acta.settle(queue text, settlements json)
 RETURNS TABLE (id text, state text, run_at timestamptz, fault text)
@@ -452,7 +452,7 @@ BEGIN
     ), judged AS (
         SELECT n.nth, e.id, e.fence, o.*,
                CASE WHEN _id_fault(e.id) IS NOT NULL THEN 'id ' || _id_fault(e.id)
-                    WHEN e.fence IS NULL THEN 'fence is missing; give the one that the claim handed out'
+                    WHEN e.fence IS NULL THEN 'fence is missing; pass the fence returned by the claim'
                     WHEN o.fault IS NOT NULL THEN o.fault_of || ' ' || o.fault END AS why
         FROM generate_series(1, told.size) n (nth)
         LEFT JOIN each e ON e.nth = n.nth
@@ -477,7 +477,7 @@ BEGIN
          WITH ORDINALITY s (fault, state, run_at, fence, holder, drew, nth);
 END $$;
 COMMENT ON FUNCTION acta.settle(text, json)
-IS 'Settles many claims: each is judged by its own fence, the refused ones are named in `fault`, the others done.';
+IS 'Settles a batch of claims, checking each fence separately. A rejected claim has its error in `fault`; the rest apply.';
 
 CREATE OR REPLACE FUNCTION acta.wake(queue text) RETURNS void
 LANGUAGE plpgsql
@@ -487,7 +487,7 @@ BEGIN
     PERFORM pg_notify('acta', queue);
 END $$;
 COMMENT ON FUNCTION acta.wake(text)
-IS 'Tells workers, when the transaction has committed, that the queue has work. They look by themselves, too, only later.';
+IS 'Notifies the queue''s workers at commit. Without it, they find new jobs at their next poll.';
 
 CREATE OR REPLACE FUNCTION acta.job(job_id text)
 RETURNS TABLE (
@@ -516,4 +516,4 @@ BEGIN
     FROM whole w JOIN namespaces n ON n.ns = w.ns WHERE w.job = at_row;
 END $$;
 COMMENT ON FUNCTION acta.job(text)
-IS 'One job, for people and programs; no row if there is none.';
+IS 'Returns one job, or no row if it does not exist.';

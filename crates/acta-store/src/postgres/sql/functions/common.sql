@@ -36,9 +36,9 @@ CREATE OR REPLACE FUNCTION acta._lock_ledger(own boolean) RETURNS text
 LANGUAGE plpgsql AS $$
 BEGIN
     IF current_setting('transaction_isolation') <> 'read committed' THEN
-        PERFORM acta._refuse('isolation', format('the ledger works in READ COMMITTED transactions only, this one is %s',
+        PERFORM acta._refuse('isolation', format('the ledger requires a READ COMMITTED transaction, but this one is %s',
                              upper(current_setting('transaction_isolation'))),
-                             hint => 'BEGIN ISOLATION LEVEL READ COMMITTED; what is read after a wait must be new');
+                             hint => 'use BEGIN ISOLATION LEVEL READ COMMITTED; reads after a lock wait must see the latest data');
     END IF;
     RETURN pg_advisory_xact_lock_shared({LEDGER_LOCK}, CASE WHEN own THEN 1 ELSE 2 END);
 END $$;
@@ -51,7 +51,7 @@ DECLARE
 BEGIN
     SELECT openness INTO told FROM acta.ledger WHERE NOT is_open;
     IF FOUND THEN
-        PERFORM acta._refuse('closed', 'the ledger takes no writes: ' || told, 'openness', told);
+        PERFORM acta._refuse('closed', 'the ledger is read-only: ' || told, 'openness', told);
     END IF;
     RETURN true;
 END $$;
@@ -83,8 +83,8 @@ CREATE OR REPLACE FUNCTION acta._check_queue(wanted text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
     IF wanted IS NULL OR wanted !~ '^((queues|transactions)/)?[A-Za-z0-9][A-Za-z0-9._-]{0,99}$' THEN
-        PERFORM acta._refuse('invalid', format('queue %L is not 1 to 100 letters, digits, dots, underscores or hyphens, '
-            'the first a letter or digit, with "queues/" or "transactions/" in front or nothing', left(wanted, 200)),
+        PERFORM acta._refuse('invalid', format('queue %L must be 1 to 100 letters, digits, dots, underscores or hyphens, '
+            'starting with a letter or digit, with an optional "queues/" or "transactions/" prefix', left(wanted, 200)),
             'queue', left(wanted, 200));
     END IF;
 END $$;

@@ -8,7 +8,7 @@ DECLARE
 BEGIN
     -- For other roles, GRANT only warns that nothing was granted.
     IF NOT pg_has_role(owner, 'USAGE') THEN
-        PERFORM _refuse('invalid', format('only the owner of the ledger, %s, grants its use', pg_get_userbyid(owner)),
+        PERFORM _refuse('invalid', format('only the owner of the ledger, %s, can grant access to it', pg_get_userbyid(owner)),
                         'role', role::text);
     END IF;
     EXECUTE format('GRANT USAGE ON SCHEMA acta TO %I', role);
@@ -35,4 +35,4 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION acta.grant_to(name)
-IS 'Lets a role use the ledger: everything but to change its schema, to open or to close it.';
+IS 'Lets a role read and write the ledger, but not change its schema or write mode.';

@@ -6,7 +6,7 @@
 CREATE OR REPLACE FUNCTION acta._name_fault(given text) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN given !~ '^[A-Za-z0-9][A-Za-z0-9._-]{0,99}$'
-        THEN 'is not 1 to 100 letters, digits, dots, underscores or hyphens, the first a letter or digit' END
+        THEN 'must be 1 to 100 letters, digits, dots, underscores or hyphens, starting with a letter or digit' END
 $$;
 
 CREATE OR REPLACE FUNCTION acta._label_fault(given text) RETURNS text
@@ -19,7 +19,7 @@ $$;
 CREATE OR REPLACE FUNCTION acta._id_fault(given text) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN given IS NULL OR given !~ '^[A-Za-z0-9_-][A-Za-z0-9._-]{0,199}$'
-        THEN 'is not 1 to 200 letters, digits, dots, underscores or hyphens, the first not a dot' END
+        THEN 'must be 1 to 200 letters, digits, dots, underscores or hyphens, and must not start with a dot' END
 $$;
 
 -- Whether JSON is nested deeper than 128. Only text with that many brackets needs a full scan.
@@ -127,7 +127,7 @@ DECLARE
     odd record;
 BEGIN
     IF list IS NULL OR json_typeof(list) <> 'array' THEN
-        PERFORM acta._demand(what, whole, 'is no JSON array of objects');
+        PERFORM acta._demand(what, whole, 'is not a JSON array of objects');
     END IF;
     size := json_array_length(list);
     IF size > most THEN
@@ -145,7 +145,7 @@ BEGIN
     SELECT e.nth - 1 AS at INTO odd FROM json_array_elements(whole::json) WITH ORDINALITY e (item, nth)
     WHERE json_typeof(e.item) <> 'object' ORDER BY e.nth LIMIT 1;
     IF FOUND THEN
-        PERFORM acta._refuse('invalid', format('%s[%s] is no JSON object', what, odd.at), what, at_index => odd.at::integer);
+        PERFORM acta._refuse('invalid', format('%s[%s] is not a JSON object', what, odd.at), what, at_index => odd.at::integer);
     END IF;
     SELECT array_agg(e.nth), array_agg(m.key),
            array_agg(CASE WHEN marker = '' THEN btrim(m.value::text, E' \t\n\r')
@@ -154,13 +154,13 @@ BEGIN
     FROM json_array_elements(whole::json) WITH ORDINALITY e (item, nth), json_each(e.item) m;
     SELECT m.nth - 1 AS at, m.key, m.val, m.why INTO odd FROM (
         SELECT i.nth, i.key, i.val, CASE
-            WHEN kinds ->> i.key IS NULL THEN 'is not known; known are ' || (SELECT string_agg(k, ', ') FROM jsonb_object_keys(kinds) k)
+            WHEN kinds ->> i.key IS NULL THEN 'is unknown; expected one of ' || (SELECT string_agg(k, ', ') FROM jsonb_object_keys(kinds) k)
             WHEN i.val = 'null' OR kinds ->> i.key IN ('json', 'value') THEN NULL
-            WHEN kinds ->> i.key = 'number' THEN CASE WHEN i.val !~ '^-?[0-9]{1,9}$' THEN 'is no whole number' END
-            WHEN kinds ->> i.key = 'large' THEN CASE WHEN i.val !~ '^[0-9]{1,18}$' THEN 'is no whole number' END
+            WHEN kinds ->> i.key = 'number' THEN CASE WHEN i.val !~ '^-?[0-9]{1,9}$' THEN 'is not an integer' END
+            WHEN kinds ->> i.key = 'large' THEN CASE WHEN i.val !~ '^[0-9]{1,18}$' THEN 'is not an integer' END
             WHEN kinds ->> i.key = 'flag' THEN CASE WHEN i.val NOT IN ('true', 'false') THEN 'is neither true nor false' END
             WHEN kinds ->> i.key = 'backoff' THEN acta._backoff_fault(i.val)
-            WHEN i.val NOT LIKE '"%' THEN 'is no string'
+            WHEN i.val NOT LIKE '"%' THEN 'is not a string'
             WHEN kinds ->> i.key = 'instant' AND acta._instant_of(i.val::json #>> '{}') IS NULL
                 THEN 'is not RFC 3339 with a zone, like 2026-10-03T09:12:00.000Z'
             WHEN kinds ->> i.key = 'span' AND acta._span_of(i.val::json #>> '{}') IS NULL
@@ -168,7 +168,7 @@ BEGIN
             END AS why
         FROM unnest(nths, keys, vals) i (nth, key, val)
         UNION ALL
-        SELECT t.nth, t.key, NULL, 'stands there twice' FROM unnest(nths, keys) t (nth, key) GROUP BY t.nth, t.key
+        SELECT t.nth, t.key, NULL, 'appears twice' FROM unnest(nths, keys) t (nth, key) GROUP BY t.nth, t.key
         HAVING count(*) > 1
     ) m WHERE m.why IS NOT NULL ORDER BY m.nth LIMIT 1;
     IF FOUND THEN

@@ -14,7 +14,7 @@ BEGIN
                    false, NULL, false, NULL, s.fence, s.claimed_by,
                    CASE WHEN s.state = {WAITING} THEN 'wait-timed-out' ELSE nullif(e.code, 'lease-lost') END, NULL,
                    acta._system_exception(e.code, CASE e.code WHEN 'expired' THEN 'not claimed before it expired'
-                                                              WHEN 'cancelled' THEN 'cancelled; its holder''s lease lapsed'
+                                                              WHEN 'cancelled' THEN 'cancelled; the lease expired'
                                                               ELSE 'lease lost ' || s.lost_leases + 1 || ' times' END),
                    NULL)::acta.transition
         FROM acta.standing s CROSS JOIN LATERAL (SELECT CASE

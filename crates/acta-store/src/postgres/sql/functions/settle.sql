@@ -75,7 +75,7 @@ BEGIN
         outcome IN ({WAIT}, {SNOOZE}, {RELEASE}) AND event IS DISTINCT FROM 'cancelled', digest, fence, claimed_by, event,
         CASE WHEN outcome = {SUCCESS} THEN text END,
         CASE WHEN outcome IN ({SYSTEM_FAILURE}, {BUSINESS_FAILURE}) THEN text
-             WHEN event = 'cancelled' THEN _system_exception('cancelled', 'cancelled; its holder stopped') END,
+             WHEN event = 'cancelled' THEN _system_exception('cancelled', 'cancelled; the robot stopped') END,
         CASE WHEN event = 'waited' THEN text END)::transition FROM timed)
     INTO moves;
     PERFORM _apply(space, moves, now_ms);
