@@ -32,15 +32,15 @@ pub struct Book {
     lane_numbers: BTreeMap<Label, LaneNumber>,
     is_changed: bool,
     is_woken: bool,
-    beside: Beside,
+    stats: LoadedStats,
 }
 
 /// The worker registry and throughput buckets loaded into or added by this book.
 #[derive(Clone, Debug, Default)]
-struct Beside {
+struct LoadedStats {
     vitals: Vitals,
     /// Whether the stored statistics were loaded. If not, these are only additions.
-    is_all: bool,
+    is_loaded: bool,
     is_changed: bool,
 }
 
@@ -109,7 +109,7 @@ impl Book {
     pub fn open(contents: Contents, common: Common) -> Self {
         let ids = contents.jobs.values().map(|job| (job.identity.id.clone(), job.row)).collect();
         let lane_numbers = contents.lanes.values().map(|lane| (lane.name.clone(), lane.number)).collect();
-        Self { contents, common, ids, lane_numbers, is_changed: false, is_woken: false, beside: Beside::default() }
+        Self { contents, common, ids, lane_numbers, is_changed: false, is_woken: false, stats: LoadedStats::default() }
     }
 
     /// The data to store.
@@ -130,13 +130,13 @@ impl Book {
     /// Loads the stored workers and throughput buckets, for reading or pruning. Adding throughput does not require
     /// this.
     pub fn lend_vitals(&mut self, vitals: Vitals) {
-        self.beside = Beside { vitals, is_all: true, is_changed: false };
+        self.stats = LoadedStats { vitals, is_loaded: true, is_changed: false };
     }
 
     /// The statistics to store, if they changed. `false` means that they are increments to the stored buckets.
     pub fn changed_vitals(&mut self) -> Option<(Vitals, bool)> {
-        let Beside { vitals, is_all, is_changed } = std::mem::take(&mut self.beside);
-        is_changed.then_some((vitals, is_all))
+        let LoadedStats { vitals, is_loaded, is_changed } = std::mem::take(&mut self.stats);
+        is_changed.then_some((vitals, is_loaded))
     }
 
     /// Sets the queue's job defaults.
@@ -176,8 +176,8 @@ impl Book {
     }
 
     fn changed_of_vitals(&mut self) -> &mut Vitals {
-        self.beside.is_changed = true;
-        &mut self.beside.vitals
+        self.stats.is_changed = true;
+        &mut self.stats.vitals
     }
 
     fn at(&self, row: u64) -> Result<&Job> {
@@ -320,11 +320,11 @@ impl Rows for Book {
     }
 
     fn minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>> {
-        Ok(self.beside.vitals.minutes.range(from..).map(|(&at, &flow)| Minute { at, flow }).collect())
+        Ok(self.stats.vitals.minutes.range(from..).map(|(&at, &flow)| Minute { at, flow }).collect())
     }
 
     fn remove_minutes(&mut self, before: Timestamp, limit: usize) -> Result<()> {
-        let old: Vec<Timestamp> = self.beside.vitals.minutes.range(..before).map(|(at, _)| *at).take(limit).collect();
+        let old: Vec<Timestamp> = self.stats.vitals.minutes.range(..before).map(|(at, _)| *at).take(limit).collect();
         for minute in old {
             self.changed_of_vitals().minutes.remove(&minute);
         }
@@ -332,11 +332,11 @@ impl Rows for Book {
     }
 
     fn worker(&mut self, id: &Label) -> Result<Option<Registered>> {
-        Ok(self.beside.vitals.workers.get(id).cloned())
+        Ok(self.stats.vitals.workers.get(id).cloned())
     }
 
     fn workers(&mut self, limit: usize) -> Result<Vec<Registered>> {
-        let mut workers: Vec<Registered> = self.beside.vitals.workers.values().cloned().collect();
+        let mut workers: Vec<Registered> = self.stats.vitals.workers.values().cloned().collect();
         workers.sort_by_key(|worker| std::cmp::Reverse(worker.seen_at));
         workers.truncate(limit);
         Ok(workers)
@@ -348,7 +348,7 @@ impl Rows for Book {
     }
 
     fn remove_worker(&mut self, id: &Label) -> Result<()> {
-        if self.beside.vitals.workers.contains_key(id) {
+        if self.stats.vitals.workers.contains_key(id) {
             self.changed_of_vitals().workers.remove(id);
         }
         Ok(())
@@ -357,7 +357,7 @@ impl Rows for Book {
     fn remove_workers(&mut self, before: Timestamp, limit: usize) -> Result<()> {
         let is_old = |worker: &&Registered| worker.seen_at < before;
         let old: Vec<Label> = self
-            .beside
+            .stats
             .vitals
             .workers
             .values()

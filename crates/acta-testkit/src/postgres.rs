@@ -17,7 +17,7 @@ use tokio_postgres::NoTls;
 /// The oldest version that is supported.
 const OLDEST: u32 = 14;
 /// How long a server may take to start.
-const PATIENCE: Duration = Duration::from_mins(1);
+const START_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A running server, or one that a test has stopped.
 ///
@@ -147,7 +147,7 @@ impl Server {
         let _ = Command::new("kill").args([signal, pid]).status();
         let began = Instant::now();
         while self.data().join("postmaster.pid").exists() && Path::new("/proc").join(pid).exists() {
-            assert!(began.elapsed() < PATIENCE, "the server does not stop");
+            assert!(began.elapsed() < START_TIMEOUT, "the server does not stop");
             std::thread::sleep(Duration::from_millis(5));
         }
         // The watchdog shell keeps running until it reads another line or this process exits.
@@ -164,7 +164,7 @@ impl Server {
     fn wait(&self) {
         let began = Instant::now();
         while let Err(fault) = sql(&self.url("postgres"), "SELECT 1") {
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > START_TIMEOUT {
                 let mut log = String::new();
                 let _ = fs::File::open(self.folder.join("log")).and_then(|mut file| file.read_to_string(&mut log));
                 panic!("the server does not start: {fault}\n{log}");
@@ -220,7 +220,7 @@ impl Database {
         let began = Instant::now();
         // Another connection to the template may still be closing.
         while let Err(fault) = sql(server, &create) {
-            assert!(began.elapsed() < PATIENCE, "{create}: {fault}");
+            assert!(began.elapsed() < START_TIMEOUT, "{create}: {fault}");
             std::thread::sleep(Duration::from_millis(10));
         }
         Self { server: server.to_owned(), name }

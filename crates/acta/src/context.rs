@@ -64,7 +64,7 @@ struct WaitEnd<T> {
 /// The name prefix of the steps that record sleeps.
 const SLEEP: &str = "sleep:";
 /// The initial and maximum delay before a failed report is retried.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
 impl Context {
     pub(crate) fn new(desk: Desk, job: acta_core::Job, told: Arc<Told>) -> Self {
@@ -215,7 +215,7 @@ impl Context {
     async fn kept(&self, name: &str) -> Result<Option<Json>, JobError> {
         let load = || async {
             // The first claim has no earlier run.
-            let steps = if self.fence() == 1 { Vec::new() } else { self.patiently(|| self.steps()).await? };
+            let steps = if self.fence() == 1 { Vec::new() } else { self.with_retries(|| self.steps()).await? };
             Ok::<_, Error>(Mutex::new(steps.into_iter().collect()))
         };
         let kept = self.inner.kept.get_or_try_init(load).await?;
@@ -229,7 +229,7 @@ impl Context {
     async fn report(&self, news: News) -> Result<()> {
         let Desk { store, namespace, .. } = &self.inner.desk;
         let Ticket { id, fence } = Ticket::of(&self.inner.job);
-        self.patiently(|| {
+        self.with_retries(|| {
             let claimant = Claimant::fence(fence);
             store.report(Report { namespace: namespace.clone(), id: id.clone(), claimant, news: news.clone() })
         })
@@ -237,17 +237,17 @@ impl Context {
     }
 
     /// Retries a call while the ledger is unreachable, for at most the length of a lease.
-    async fn patiently<T, F: Future<Output = Result<T>>>(&self, call: impl Fn() -> F) -> Result<T> {
+    async fn with_retries<T, F: Future<Output = Result<T>>>(&self, call: impl Fn() -> F) -> Result<T> {
         let standing = &self.inner.job.standing;
         let lease = standing.claimed_at.zip(standing.lease_expires_at).map_or(0, |(from, until)| until.since_ms(from));
         let patience = Duration::from_millis(lease.unsigned_abs());
-        let (start, mut pause) = (Instant::now(), PAUSES.0);
+        let (start, mut pause) = (Instant::now(), RETRY_DELAYS.0);
         loop {
             match call().await {
                 Err(fault) if fault.is_unavailable() && start.elapsed() < patience => sleep(pause).await,
                 answer => return answer,
             }
-            pause = (pause * 2).min(PAUSES.1);
+            pause = (pause * 2).min(RETRY_DELAYS.1);
         }
     }
 }

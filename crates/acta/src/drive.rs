@@ -22,14 +22,14 @@ use crate::presence::Shown;
 use crate::told::Told;
 
 /// The result of a spawned task.
-enum Came {
+enum TaskOutput {
     Event(Event),
     /// The namespace's current change token.
     Seen(Result<u64>),
 }
 
 /// A task's purpose, needed to report its failure if it panics.
-enum Errand {
+enum TaskKind {
     Handler(Ticket),
     Exchange(u64),
     Heartbeat,
@@ -39,7 +39,7 @@ enum Errand {
 /// The delay before a failed watch is retried. The worker polls in the meantime.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
 /// How long results are held for handlers that have not started, unless those handlers occupy every thread.
-const MOMENT: Duration = Duration::from_millis(5);
+const BATCH_DELAY: Duration = Duration::from_millis(5);
 
 /// A callback for worker events.
 pub(crate) type Listener = Arc<dyn Fn(&Note) + Send + Sync>;
@@ -56,8 +56,8 @@ pub(crate) struct Drive {
     prefetched: Prefetched,
     listener: Option<Listener>,
     random: Box<dyn Random>,
-    tasks: JoinSet<Came>,
-    errands: HashMap<Id, Errand>,
+    tasks: JoinSet<TaskOutput>,
+    task_kinds: HashMap<Id, TaskKind>,
     /// The stop signals of running handlers.
     told: HashMap<Ticket, Arc<Told>>,
     /// Each handler holds a receiver until it starts.
@@ -94,7 +94,7 @@ impl Drive {
             listener,
             random,
             tasks: JoinSet::new(),
-            errands: HashMap::new(),
+            task_kinds: HashMap::new(),
             told: HashMap::new(),
             beginning: watch::Sender::default(),
             seen: None,
@@ -133,8 +133,8 @@ impl Drive {
             }
             let alarm = self.worker.alarm_ms().map(|at_ms| self.start + Duration::from_millis(at_ms));
             tokio::select! {
-                Some(came) = self.tasks.join_next_with_id() => {
-                    self.take(came, &mut events);
+                Some(output) = self.tasks.join_next_with_id() => {
+                    self.take(output, &mut events);
                     self.gather(&mut events).await;
                 }
                 () = sleep_until(alarm.unwrap_or(self.start)), if alarm.is_some() => {
@@ -154,11 +154,11 @@ impl Drive {
     /// Collects all ready events, so that their results share one store call. Briefly waits for handlers that have not
     /// started, since they may finish just as quickly.
     async fn gather(&mut self, events: &mut Vec<Event>) {
-        let over = Instant::now() + MOMENT;
+        let over = Instant::now() + BATCH_DELAY;
         loop {
             let have_begun = self.beginning.is_closed();
-            while let Some(came) = self.tasks.try_join_next_with_id() {
-                self.take(came, events);
+            while let Some(output) = self.tasks.try_join_next_with_id() {
+                self.take(output, events);
             }
             // Quick handlers work through the prefetched jobs before their results are sent, which keeps batches large.
             let running = self.told.len();
@@ -167,7 +167,7 @@ impl Drive {
                 return;
             }
             tokio::select! {
-                Some(came) = self.tasks.join_next_with_id() => self.take(came, events),
+                Some(output) = self.tasks.join_next_with_id() => self.take(output, events),
                 () = self.beginning.closed() => {}
                 () = sleep_until(over) => {}
             }
@@ -182,9 +182,9 @@ impl Drive {
             self.told.insert(ticket.clone(), Arc::clone(&told));
             let running = self.handlers.run(self.desk.clone(), job, told);
             let begins = self.beginning.subscribe();
-            self.spawn(Errand::Handler(ticket.clone()), async move {
+            self.spawn(TaskKind::Handler(ticket.clone()), async move {
                 drop(begins);
-                Came::Event(Event::Returned(ticket, running.await))
+                TaskOutput::Event(Event::Returned(ticket, running.await))
             });
         }
         self.shown.set_running(self.told.len());
@@ -194,36 +194,36 @@ impl Drive {
         u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn spawn(&mut self, errand: Errand, task: impl Future<Output = Came> + Send + 'static) {
+    fn spawn(&mut self, kind: TaskKind, task: impl Future<Output = TaskOutput> + Send + 'static) {
         let id = self.tasks.spawn(task).id();
-        self.errands.insert(id, errand);
+        self.task_kinds.insert(id, kind);
     }
 
     /// Converts a task's result or panic to an event.
-    fn take(&mut self, came: Result<(Id, Came), JoinError>, events: &mut Vec<Event>) {
-        let id = match &came {
+    fn take(&mut self, output: Result<(Id, TaskOutput), JoinError>, events: &mut Vec<Event>) {
+        let id = match &output {
             Ok((id, _)) => *id,
             Err(task) => task.id(),
         };
-        let errand = self.errands.remove(&id);
-        let came = match (came, errand) {
-            (Ok((_, came)), _) => came,
-            (Err(task), Some(Errand::Handler(ticket))) => Came::Event(Event::Returned(ticket, panicked(task))),
-            (Err(task), Some(Errand::Exchange(number))) => {
-                Came::Event(Event::Exchanged { number, answer: Err(died(&task)) })
+        let kind = self.task_kinds.remove(&id);
+        let output = match (output, kind) {
+            (Ok((_, output)), _) => output,
+            (Err(task), Some(TaskKind::Handler(ticket))) => TaskOutput::Event(Event::Returned(ticket, panicked(task))),
+            (Err(task), Some(TaskKind::Exchange(number))) => {
+                TaskOutput::Event(Event::Exchanged { number, answer: Err(died(&task)) })
             }
-            (Err(task), Some(Errand::Heartbeat)) => Came::Event(Event::Beaten(Err(died(&task)))),
-            (Err(task), Some(Errand::Watch)) => Came::Seen(Err(died(&task))),
+            (Err(task), Some(TaskKind::Heartbeat)) => TaskOutput::Event(Event::Beaten(Err(died(&task)))),
+            (Err(task), Some(TaskKind::Watch)) => TaskOutput::Seen(Err(died(&task))),
             (Err(_), None) => return,
         };
-        match came {
-            Came::Event(event) => {
+        match output {
+            TaskOutput::Event(event) => {
                 if let Event::Returned(ticket, _) = &event {
                     self.told.remove(ticket);
                 }
                 events.push(event);
             }
-            Came::Seen(answer) => {
+            TaskOutput::Seen(answer) => {
                 self.is_watching = false;
                 self.has_failed = answer.is_err();
                 if let Ok(number) = answer {
@@ -238,11 +238,11 @@ impl Drive {
     fn watch(&mut self) {
         self.is_watching = true;
         let (desk, seen, has_failed) = (self.desk.clone(), self.seen, self.has_failed);
-        self.spawn(Errand::Watch, async move {
+        self.spawn(TaskKind::Watch, async move {
             if has_failed {
                 sleep(WATCH_PAUSE).await;
             }
-            Came::Seen(desk.store.changed(desk.namespace, seen).await)
+            TaskOutput::Seen(desk.store.changed(desk.namespace, seen).await)
         });
     }
 
@@ -250,9 +250,9 @@ impl Drive {
         match action {
             Action::Exchange { number, settlements, wanted } => {
                 let (desk, robot, names) = (self.desk.clone(), self.robot.clone(), self.names.clone());
-                self.spawn(Errand::Exchange(number), async move {
+                self.spawn(TaskKind::Exchange(number), async move {
                     let answer = exchange(&desk, robot, names, settlements, wanted).await;
-                    Came::Event(Event::Exchanged { number, answer })
+                    TaskOutput::Event(Event::Exchanged { number, answer })
                 });
             }
             Action::Start(job) => self.prefetched.push(*job),
@@ -269,8 +269,8 @@ impl Drive {
                 let beats = tickets.into_iter().map(|ticket| (ticket.id, Claimant::fence(ticket.fence))).collect();
                 let (namespace, shown) = (desk.namespace.clone(), self.shown.clone());
                 let heartbeats = Heartbeats { namespace, beats, lease: None, worker: Some(shown.presence()) };
-                self.spawn(Errand::Heartbeat, async move {
-                    Came::Event(Event::Beaten(shown.send(&desk, heartbeats).await))
+                self.spawn(TaskKind::Heartbeat, async move {
+                    TaskOutput::Event(Event::Beaten(shown.send(&desk, heartbeats).await))
                 });
             }
             Action::Note(note) => {

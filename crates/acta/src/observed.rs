@@ -75,7 +75,7 @@ fn count_enqueued(namespace: &Namespace, created: usize) {
 }
 
 /// The `outcome` label of a settlement.
-fn word_of(outcome: &Outcome) -> &'static str {
+fn outcome_label(outcome: &Outcome) -> &'static str {
     match outcome {
         Outcome::Succeeded(_) => "succeeded",
         Outcome::Failed(failure) if failure.kind == FailureKind::Business => "business-exception",
@@ -88,7 +88,7 @@ fn word_of(outcome: &Outcome) -> &'static str {
 }
 
 fn words_of(wave: &Wave) -> Vec<&'static str> {
-    wave.settlements.iter().map(|settlement| word_of(&settlement.outcome)).collect()
+    wave.settlements.iter().map(|settlement| outcome_label(&settlement.outcome)).collect()
 }
 
 fn count_settled(namespace: &Namespace, words: &[&'static str], answers: &[Result<SettleAnswer>]) {

@@ -16,9 +16,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::context::Desk;
 
 /// The initial delay before a failed registration is retried.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The timeout for deregistering on exit.
-const PATIENCE: Duration = Duration::from_secs(2);
+const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A worker's registration. Cheap to clone.
 #[derive(Clone)]
@@ -27,9 +27,9 @@ pub(crate) struct Shown {
     names: Arc<[Name]>,
     running: Arc<AtomicU32>,
     /// The time of the last successful registration, in milliseconds since `start`; 0 if there was none.
-    heard_ms: Arc<AtomicU64>,
+    registered_ms: Arc<AtomicU64>,
     /// Heartbeats in flight hold a read lock, so that deregistration can wait for them.
-    under_way: Arc<RwLock<()>>,
+    in_flight: Arc<RwLock<()>>,
     start: Instant,
 }
 
@@ -54,8 +54,8 @@ impl Shown {
             card,
             names: names.into(),
             running: Arc::default(),
-            heard_ms: Arc::default(),
-            under_way: Arc::default(),
+            registered_ms: Arc::default(),
+            in_flight: Arc::default(),
             start: Instant::now(),
         })
     }
@@ -71,24 +71,24 @@ impl Shown {
 
     /// Sends a heartbeat that refreshes the registration.
     pub(crate) async fn send(&self, desk: &Desk, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
-        let _guard = self.under_way.read().await;
+        let _guard = self.in_flight.read().await;
         let answer = desk.store.heartbeat(beats).await;
         if answer.is_ok() {
             let now_ms = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX);
-            self.heard_ms.store(now_ms.max(1), Ordering::Relaxed);
+            self.registered_ms.store(now_ms.max(1), Ordering::Relaxed);
         }
         answer
     }
 
     /// When the registration next needs refreshing, if it has ever succeeded.
     fn due(&self) -> Option<Instant> {
-        let heard_ms = self.heard_ms.load(Ordering::Relaxed);
-        (heard_ms > 0).then(|| self.start + Duration::from_millis(heard_ms) + WORKER_PAUSE.to_std())
+        let registered_ms = self.registered_ms.load(Ordering::Relaxed);
+        (registered_ms > 0).then(|| self.start + Duration::from_millis(registered_ms) + WORKER_PAUSE.to_std())
     }
 
     /// Refreshes the registration until dropped. Job heartbeats count as refreshes.
     pub(crate) async fn keep(self, desk: Desk) {
-        let mut pause = FIRST_PAUSE;
+        let mut pause = FIRST_RETRY_DELAY;
         let mut health = Health::new(format!("worker heartbeat in {}", desk.namespace));
         let mut needs_names = true;
         loop {
@@ -106,7 +106,7 @@ impl Shown {
             match self.send(&desk, nothing_but(&desk, self.presence())).await {
                 Ok(_) => {
                     health.succeeded();
-                    pause = FIRST_PAUSE;
+                    pause = FIRST_RETRY_DELAY;
                     continue;
                 }
                 // The first enqueue creates the queue.
@@ -122,10 +122,10 @@ impl Shown {
     pub(crate) async fn end(&self, desk: &Desk) {
         let last_word = async {
             // A heartbeat in flight must not register the worker again afterwards.
-            let _guard = self.under_way.write().await;
+            let _guard = self.in_flight.write().await;
             desk.store.heartbeat(nothing_but(desk, Presence::Gone(self.card.id.clone()))).await
         };
-        let _ = timeout(PATIENCE, last_word).await;
+        let _ = timeout(DEREGISTER_TIMEOUT, last_word).await;
     }
 }
 

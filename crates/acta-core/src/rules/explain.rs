@@ -19,7 +19,7 @@ impl<R: Rows> Rules<'_, R> {
     /// Explains what the job is waiting for, since and until when, and how to unblock it.
     pub fn explain(&mut self, id: &JobId) -> Result<Explanation> {
         let (row, standing) = self.find(id)?;
-        let mut told = Explanation {
+        let mut explanation = Explanation {
             id: id.clone(),
             state: standing.state,
             reason: Reason::Ended,
@@ -29,81 +29,83 @@ impl<R: Rows> Rules<'_, R> {
             advice: String::new(),
         };
         match standing.state {
-            State::Blocked => self.explain_blocked(&standing, &mut told)?,
-            State::Ready | State::Scheduled | State::Waiting => self.explain_unclaimed(row, &standing, &mut told)?,
+            State::Blocked => self.explain_blocked(&standing, &mut explanation)?,
+            State::Ready | State::Scheduled | State::Waiting => {
+                self.explain_unclaimed(row, &standing, &mut explanation)?
+            }
             State::Claimed | State::Running => {
                 let max_lost = self.policy()?.lost_lease_limit();
-                self.explain_held(&standing, max_lost, &mut told);
+                self.explain_held(&standing, max_lost, &mut explanation);
             }
             State::Succeeded => {
-                told.since = standing.finished_at;
-                told.advice = "it is done".into();
+                explanation.since = standing.finished_at;
+                explanation.advice = "it is done".into();
             }
             State::Failed | State::Cancelled => {
-                told.since = standing.finished_at;
-                told.advice = format!("it ended; `jobs show {id}` tells how, `jobs restart {id}` runs it anew");
+                explanation.since = standing.finished_at;
+                explanation.advice = format!("it ended; `jobs show {id}` tells how, `jobs restart {id}` runs it anew");
             }
         }
-        Ok(told)
+        Ok(explanation)
     }
 
-    fn explain_blocked(&mut self, standing: &Standing, told: &mut Explanation) -> Result<()> {
-        told.reason = Reason::BehindHead;
-        told.advice = "it comes when the jobs in front of it in its lane have ended".into();
+    fn explain_blocked(&mut self, standing: &Standing, explanation: &mut Explanation) -> Result<()> {
+        explanation.reason = Reason::BehindHead;
+        explanation.advice = "it comes when the jobs in front of it in its lane have ended".into();
         let Some(number) = standing.lane else { return Ok(()) };
         let lane = self.rows.lane_numbered(number)?;
         if let Some((row, head)) = self.rows.lane_head(number)? {
             let blocker = self.blocker(row, &head)?;
             let id = &blocker.id;
-            told.advice = format!(
+            explanation.advice = format!(
                 "the head of its lane is {id}: `jobs explain {id}` tells what holds that one, `jobs cancel {id}` lets the lane go on"
             );
             if lane.paused {
-                told.advice = format!("{}; {id} is its head", self.resume_lane(&lane.name)?.1);
+                explanation.advice = format!("{}; {id} is its head", self.resume_lane(&lane.name)?.1);
             } else if self.rows.queue().paused {
-                told.advice = format!("{}; {id} is the head of its lane", self.resume_queue()?.1);
+                explanation.advice = format!("{}; {id} is the head of its lane", self.resume_queue()?.1);
             }
-            told.until = blocker.until;
-            told.blocker = Some(blocker);
+            explanation.until = blocker.until;
+            explanation.blocker = Some(blocker);
         }
         Ok(())
     }
 
-    fn explain_unclaimed(&mut self, row: u64, standing: &Standing, told: &mut Explanation) -> Result<()> {
-        let id = told.id.clone();
+    fn explain_unclaimed(&mut self, row: u64, standing: &Standing, explanation: &mut Explanation) -> Result<()> {
+        let id = explanation.id.clone();
         if standing.is_expired(self.now) {
-            told.reason = Reason::Expired;
-            told.since = standing.expires_at;
-            told.advice = "it was not claimed in time; the next claim ends it as failed".into();
+            explanation.reason = Reason::Expired;
+            explanation.since = standing.expires_at;
+            explanation.advice = "it was not claimed in time; the next claim ends it as failed".into();
         } else if standing.paused {
-            told.reason = Reason::Paused;
-            told.advice = format!("somebody paused it; `jobs resume {id}` lets it go on");
+            explanation.reason = Reason::Paused;
+            explanation.advice = format!("somebody paused it; `jobs resume {id}` lets it go on");
         } else if standing.lane_paused {
-            told.reason = Reason::LanePaused;
+            explanation.reason = Reason::LanePaused;
             let lane = self.rows.identity(row)?.lane.unwrap_or_else(|| Label::trusted("?"));
-            (told.since, told.advice) = self.resume_lane(&lane)?;
+            (explanation.since, explanation.advice) = self.resume_lane(&lane)?;
         } else if self.rows.queue().paused {
-            told.reason = Reason::QueuePaused;
-            (told.since, told.advice) = self.resume_queue()?;
+            explanation.reason = Reason::QueuePaused;
+            (explanation.since, explanation.advice) = self.resume_queue()?;
         } else if standing.state == State::Waiting && standing.wait_until.is_none_or(|at| at > self.now) {
             let signal = self.rows.detail(row)?.wait;
-            told.reason = Reason::WaitingForSignal;
-            told.until = standing.wait_until;
-            told.advice = match signal {
+            explanation.reason = Reason::WaitingForSignal;
+            explanation.until = standing.wait_until;
+            explanation.advice = match signal {
                 Some(signal) => {
                     format!("it waits for the signal {signal}; `jobs signal {id} --name {signal}` sends it")
                 }
                 None => format!("it waits for a signal; `jobs cancel {id}` ends it"),
             };
         } else if standing.state == State::Scheduled && standing.run_at.is_some_and(|at| at > self.now) {
-            told.reason = Reason::Deferred;
-            told.until = standing.run_at;
-            told.advice = "it is a candidate from that instant on".into();
+            explanation.reason = Reason::Deferred;
+            explanation.until = standing.run_at;
+            explanation.advice = "it is a candidate from that instant on".into();
         } else {
-            self.explain_candidate(row, told)?;
+            self.explain_candidate(row, explanation)?;
         }
-        if let Some(at) = standing.run_at.filter(|&at| at > self.now && told.reason != Reason::Deferred) {
-            told.advice = format!("{}; its own time comes at {at}", told.advice);
+        if let Some(at) = standing.run_at.filter(|&at| at > self.now && explanation.reason != Reason::Deferred) {
+            explanation.advice = format!("{}; its own time comes at {at}", explanation.advice);
         }
         Ok(())
     }
@@ -112,8 +114,8 @@ impl<R: Rows> Rules<'_, R> {
     fn resume_lane(&mut self, lane: &Label) -> Result<(Option<Timestamp>, String)> {
         let (word, flag) = (shell_word(lane.as_str()), self.rows.queue().namespace.flag());
         let pause = self.pause(Some(lane))?;
-        let told = pause.as_ref().map_or_else(|| "paused".into(), ToString::to_string);
-        let advice = format!("its lane is {told}; `lanes resume {word} {flag}` lets it go on");
+        let explanation = pause.as_ref().map_or_else(|| "paused".into(), ToString::to_string);
+        let advice = format!("its lane is {explanation}; `lanes resume {word} {flag}` lets it go on");
         Ok((pause.map(|pause| pause.since), advice))
     }
 
@@ -121,8 +123,8 @@ impl<R: Rows> Rules<'_, R> {
     fn resume_queue(&mut self) -> Result<(Option<Timestamp>, String)> {
         let namespace = self.rows.queue().namespace.clone();
         let pause = self.pause(None)?;
-        let told = pause.as_ref().map_or_else(|| "paused".into(), ToString::to_string);
-        let advice = format!("{namespace} is {told}; `queues resume {}` lets it go on", namespace.flag());
+        let explanation = pause.as_ref().map_or_else(|| "paused".into(), ToString::to_string);
+        let advice = format!("{namespace} is {explanation}; `queues resume {}` lets it go on", namespace.flag());
         Ok((pause.map(|pause| pause.since), advice))
     }
 
@@ -142,31 +144,31 @@ impl<R: Rows> Rules<'_, R> {
         Ok(ready.chain(due).min_by_key(|(_, standing)| (Reverse(standing.priority), standing.place)))
     }
 
-    fn explain_candidate(&mut self, row: u64, told: &mut Explanation) -> Result<()> {
+    fn explain_candidate(&mut self, row: u64, explanation: &mut Explanation) -> Result<()> {
         match self.next_taken()? {
             Some((first, standing)) if first != row => {
-                told.reason = Reason::BehindOthers;
+                explanation.reason = Reason::BehindOthers;
                 let blocker = self.blocker(first, &standing)?;
                 let id = &blocker.id;
-                told.advice = format!(
+                explanation.advice = format!(
                     "other jobs come before it, the first of them {id}; a worker, or `jobs cancel {id}`, clears the way"
                 );
-                told.blocker = Some(blocker);
+                explanation.blocker = Some(blocker);
             }
             _ => {
-                told.reason = Reason::Next;
-                told.advice = "the next claim takes it; is a worker running?".into();
+                explanation.reason = Reason::Next;
+                explanation.advice = "the next claim takes it; is a worker running?".into();
             }
         }
         Ok(())
     }
 
-    fn explain_held(&mut self, standing: &Standing, max_lost: u32, told: &mut Explanation) {
-        told.since = standing.claimed_at;
-        told.until = standing.lease_expires_at;
+    fn explain_held(&mut self, standing: &Standing, max_lost: u32, explanation: &mut Explanation) {
+        explanation.since = standing.claimed_at;
+        explanation.until = standing.lease_expires_at;
         let robot = standing.claimed_by.as_ref().map_or("a robot", |robot| robot.as_str());
         if standing.is_lapsed(self.now) {
-            told.reason = Reason::LeaseLapsed;
+            explanation.reason = Reason::LeaseLapsed;
             let queue_paused = self.rows.queue().paused;
             let then = match judge(standing, self.now, queue_paused, max_lost) {
                 Some(Event::LapseCancelled) => "the next claim ends the job as cancelled",
@@ -175,13 +177,14 @@ impl<R: Rows> Rules<'_, R> {
                 Some(_) => "the next claim takes the job over",
                 None => "nobody takes the job over while its queue or lane is paused; resume that",
             };
-            told.advice = format!("{robot:?} let its lease lapse; {then}");
+            explanation.advice = format!("{robot:?} let its lease lapse; {then}");
         } else if standing.cancel_requested {
-            told.reason = Reason::Held;
-            told.advice = format!("{robot:?} was asked to stop; its next heartbeat tells it, or its lease lapses");
+            explanation.reason = Reason::Held;
+            explanation.advice =
+                format!("{robot:?} was asked to stop; its next heartbeat tells it, or its lease lapses");
         } else {
-            told.reason = Reason::Held;
-            told.advice = format!("{robot:?} works on it; `jobs cancel {}` asks it to stop", told.id);
+            explanation.reason = Reason::Held;
+            explanation.advice = format!("{robot:?} works on it; `jobs cancel {}` asks it to stop", explanation.id);
         }
     }
 

@@ -225,7 +225,7 @@ impl Outcome {
     pub fn mark(&self) -> i64 {
         match self {
             Self::Succeeded(None) => 0,
-            other => digest_text(&written(other)) >> 4,
+            other => digest_text(&canonical_text(other)) >> 4,
         }
     }
 }
@@ -239,7 +239,7 @@ fn cut(text: &str, most: usize) -> String {
 }
 
 /// The canonical form of an outcome, stable across releases and languages: a JSON array of its name and fields.
-fn written(outcome: &Outcome) -> String {
+fn canonical_text(outcome: &Outcome) -> String {
     let text = match outcome {
         Outcome::Succeeded(output) => serde_json::to_string(&("succeeded", output)),
         Outcome::Failed(Failure { kind, message, code, details, retry_after }) => {

@@ -135,10 +135,10 @@ impl<K: Keeper> Shelf<K> {
     fn locate(&mut self, id: &JobId) -> Result<Book> {
         let mut namespaces = self.keeper.namespaces()?;
         // An id begins with the name of the queue that it was made for.
-        let may_be_its = |namespace: &Namespace| {
+        let matches_id = |namespace: &Namespace| {
             id.as_str().strip_prefix(namespace.name().as_str()).is_some_and(|rest| rest.starts_with('-'))
         };
-        namespaces.sort_by_key(|namespace| !may_be_its(namespace));
+        namespaces.sort_by_key(|namespace| !matches_id(namespace));
         let mut unreadable = None;
         for namespace in namespaces {
             match self.find(&namespace) {
@@ -195,15 +195,15 @@ impl<K: Keeper> Shelf<K> {
     }
 
     /// Loads a namespace with its workers and throughput buckets.
-    fn vital_book(&mut self, namespace: &Namespace) -> Result<Book> {
+    fn book_with_stats(&mut self, namespace: &Namespace) -> Result<Book> {
         let mut book = self.book(namespace)?;
         book.lend_vitals(self.keeper.vitals(namespace)?);
         Ok(book)
     }
 
-    fn on<T>(&mut self, namespace: &Namespace, verb: impl FnOnce(&mut Rules<'_, Book>) -> Result<T>) -> Result<T> {
+    fn on<T>(&mut self, namespace: &Namespace, operation: impl FnOnce(&mut Rules<'_, Book>) -> Result<T>) -> Result<T> {
         let book = self.book(namespace)?;
-        self.run(book, false, verb)
+        self.run(book, false, operation)
     }
 
     /// [`crate::Store::enqueue`].
@@ -248,7 +248,7 @@ impl<K: Keeper> Shelf<K> {
         if beats.worker.is_none() {
             return self.on(&beats.namespace, |rules| rules.heartbeat(beats));
         }
-        let book = self.vital_book(&beats.namespace)?;
+        let book = self.book_with_stats(&beats.namespace)?;
         self.run(book, false, |rules| rules.heartbeat(beats))
     }
 
@@ -274,7 +274,7 @@ impl<K: Keeper> Shelf<K> {
 
     /// [`crate::Store::prune`].
     pub fn prune(&mut self, namespace: &Namespace, limit: usize) -> Result<(usize, usize)> {
-        let mut book = self.vital_book(namespace)?;
+        let mut book = self.book_with_stats(namespace)?;
         book.common().openness.check(self.keeper.place())?;
         // Logs go first, so that a crash leaves none without a job.
         let now = self.clock.now();

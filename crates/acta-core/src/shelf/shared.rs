@@ -38,7 +38,7 @@ pub trait Shared: Send + Sync {
     fn run<T: Send + 'static>(
         &self,
         access: Access,
-        verb: impl FnOnce(&mut Shelf<Self::Keeper>) -> Result<T> + Send + 'static,
+        operation: impl FnOnce(&mut Shelf<Self::Keeper>) -> Result<T> + Send + 'static,
     ) -> impl Future<Output = Result<T>> + Send;
 
     /// [`Store::changed`].

@@ -7,7 +7,7 @@ use crate::random::Random;
 use crate::store::Outcome;
 
 /// The minimum delay before polling for a due job, because the ledger's clock may lag behind ours.
-const LEAST_POLL_MS: u64 = 10;
+const MIN_POLL_MS: u64 = 10;
 
 /// A result that waits to be settled.
 #[derive(Clone, Debug)]
@@ -106,7 +106,7 @@ impl Worker {
             self.is_hungry = true;
         }
         if let Some(next_in_ms) = next_in_ms {
-            self.poll_at_ms = self.poll_at_ms.min(now_ms.saturating_add(next_in_ms.max(LEAST_POLL_MS)));
+            self.poll_at_ms = self.poll_at_ms.min(now_ms.saturating_add(next_in_ms.max(MIN_POLL_MS)));
         }
         for job in claimed {
             if self.phase == Phase::Working {
@@ -122,8 +122,8 @@ impl Worker {
     fn take_not_done(&mut self, now_ms: u64, flight: Flight, fault: &Error, random: &mut dyn Random) {
         // The store is healthy but rejected the request. The claim may be the cause, so retry the results immediately
         // without it.
-        let is_of_the_claim = flight.wanted > 0 && !fault.is_unavailable();
-        let retry = if is_of_the_claim { &mut self.refusal } else { &mut self.outage };
+        let is_claim_error = flight.wanted > 0 && !fault.is_unavailable();
+        let retry = if is_claim_error { &mut self.refusal } else { &mut self.outage };
         let again_in_ms = retry.failed(now_ms, random);
         self.note(Note::Failing(fault.clone(), again_in_ms));
         self.is_hungry |= flight.wanted > 0;

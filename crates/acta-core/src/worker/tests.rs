@@ -69,13 +69,13 @@ fn closed() -> Error {
 }
 
 /// A worker with a manual clock.
-struct Shop {
+struct Harness {
     worker: Worker,
     now_ms: u64,
     random: Seeded,
 }
 
-impl Shop {
+impl Harness {
     fn with(settings: Settings) -> Self {
         Self { worker: Worker::new(settings), now_ms: 0, random: Seeded::new(7) }
     }
@@ -85,7 +85,7 @@ impl Shop {
     }
 
     fn on(&mut self, events: Vec<Event>) -> Vec<String> {
-        self.worker.step(self.now_ms, events, &mut self.random).iter().map(told).collect()
+        self.worker.step(self.now_ms, events, &mut self.random).iter().map(describe).collect()
     }
 
     fn at(&mut self, now_ms: u64) -> Vec<String> {
@@ -127,7 +127,7 @@ fn beat(cancel_requested: bool) -> Result<Beat> {
 }
 
 /// A short description of an action.
-fn told(action: &Action) -> String {
+fn describe(action: &Action) -> String {
     let ids = |tickets: Vec<&Ticket>| tickets.iter().map(|ticket| ticket.id.to_string()).collect::<Vec<_>>().join("+");
     match action {
         Action::Exchange { settlements, wanted, .. } => {
@@ -156,283 +156,291 @@ fn told(action: &Action) -> String {
 
 #[test]
 fn claim_fills_free_slots_and_next_exchange_settles_results() {
-    let mut shop = Shop::of(3);
-    assert_eq!(shop.on(vec![]), ["settle [] claim 3"]);
-    assert!(shop.on(vec![Event::Changed]).is_empty(), "one exchange at a time");
+    let mut harness = Harness::of(3);
+    assert_eq!(harness.on(vec![]), ["settle [] claim 3"]);
+    assert!(harness.on(vec![Event::Changed]).is_empty(), "one exchange at a time");
     let jobs = [job("a", 1), job("b", 1), job("c", 1)];
-    assert_eq!(shop.on(vec![claimed(1, jobs[..2].to_vec())]), ["start a", "start b"]);
-    assert_eq!(shop.worker.alarm_ms(), Some(0), "the next exchange is due, and takes along what these come to at once");
-    assert_eq!(shop.on(vec![Event::Tick]), ["settle [] claim 1"]);
+    assert_eq!(harness.on(vec![claimed(1, jobs[..2].to_vec())]), ["start a", "start b"]);
+    assert_eq!(
+        harness.worker.alarm_ms(),
+        Some(0),
+        "the next exchange is due, and takes along what these come to at once"
+    );
+    assert_eq!(harness.on(vec![Event::Tick]), ["settle [] claim 1"]);
     // Results that arrive during an exchange are batched into the next one.
-    assert!(shop.on(vec![returned(&jobs[0])]).is_empty());
-    assert!(shop.on(vec![returned(&jobs[1])]).is_empty());
-    assert_eq!(shop.on(vec![claimed(2, Vec::new())]), ["settle [a b] claim 3"]);
-    assert_eq!(shop.on(vec![settled(3, vec![done(), done()])]), ["settled a", "settled b"]);
-    assert!(shop.worker.awaits_changes());
-    assert_eq!(shop.on(vec![Event::Changed]), ["settle [] claim 3"]);
+    assert!(harness.on(vec![returned(&jobs[0])]).is_empty());
+    assert!(harness.on(vec![returned(&jobs[1])]).is_empty());
+    assert_eq!(harness.on(vec![claimed(2, Vec::new())]), ["settle [a b] claim 3"]);
+    assert_eq!(harness.on(vec![settled(3, vec![done(), done()])]), ["settled a", "settled b"]);
+    assert!(harness.worker.awaits_changes());
+    assert_eq!(harness.on(vec![Event::Changed]), ["settle [] claim 3"]);
 }
 
 #[test]
 fn two_exchanges_share_the_slots() {
-    let mut shop = Shop::with(Settings { flights: 2, ..Settings::default().with_slots(4) });
+    let mut harness = Harness::with(Settings { flights: 2, ..Settings::default().with_slots(4) });
     let jobs = [job("a", 1), job("b", 1), job("c", 1), job("d", 1)];
-    assert_eq!(shop.on(vec![]), ["settle [] claim 2"]);
-    assert_eq!(shop.on(vec![claimed(1, jobs[..2].to_vec())]), ["start a", "start b"]);
-    assert_eq!(shop.on(vec![Event::Tick]), ["settle [] claim 2"], "there is more, as it seems");
-    assert_eq!(shop.on(vec![returned(&jobs[0]), returned(&jobs[1])]), ["settle [a b] claim 2"], "beside the other one");
-    shop.on(vec![claimed(2, jobs[2..].to_vec())]);
+    assert_eq!(harness.on(vec![]), ["settle [] claim 2"]);
+    assert_eq!(harness.on(vec![claimed(1, jobs[..2].to_vec())]), ["start a", "start b"]);
+    assert_eq!(harness.on(vec![Event::Tick]), ["settle [] claim 2"], "there is more, as it seems");
+    assert_eq!(
+        harness.on(vec![returned(&jobs[0]), returned(&jobs[1])]),
+        ["settle [a b] claim 2"],
+        "beside the other one"
+    );
+    harness.on(vec![claimed(2, jobs[2..].to_vec())]);
     let three = vec![returned(&jobs[2]), returned(&jobs[3]), settled(3, vec![done(), done()])];
-    assert_eq!(shop.on(three), ["settled a", "settled b", "settle [c d] claim 2"]);
+    assert_eq!(harness.on(three), ["settled a", "settled b", "settle [c d] claim 2"]);
 }
 
 #[test]
 fn a_full_worker_claims_nothing_until_a_slot_is_free() {
-    let mut shop = Shop::of(1);
-    assert_eq!(shop.begin(vec![job("a", 1)]), ["start a"]);
-    assert!(shop.on(vec![Event::Changed]).is_empty());
-    assert!(!shop.worker.awaits_changes());
-    assert_eq!(shop.on(vec![returned(&job("a", 1))]), ["settle [a] claim 1"]);
+    let mut harness = Harness::of(1);
+    assert_eq!(harness.begin(vec![job("a", 1)]), ["start a"]);
+    assert!(harness.on(vec![Event::Changed]).is_empty());
+    assert!(!harness.worker.awaits_changes());
+    assert_eq!(harness.on(vec![returned(&job("a", 1))]), ["settle [a] claim 1"]);
 }
 
 #[test]
 fn polls_after_interval_or_at_next_due_time() {
-    let mut shop = Shop::of(1);
-    assert!(shop.begin(vec![]).is_empty());
-    let poll_ms = shop.worker.alarm_ms().unwrap();
+    let mut harness = Harness::of(1);
+    assert!(harness.begin(vec![]).is_empty());
+    let poll_ms = harness.worker.alarm_ms().unwrap();
     assert!((900..=1_100).contains(&poll_ms), "{poll_ms}");
-    assert!(shop.at(poll_ms - 1).is_empty());
-    assert_eq!(shop.at(poll_ms), ["settle [] claim 1"]);
+    assert!(harness.at(poll_ms - 1).is_empty());
+    assert_eq!(harness.at(poll_ms), ["settle [] claim 1"]);
     let answer = Exchanged { settled: Vec::new(), claimed: Vec::new(), next_in_ms: Some(300) };
-    shop.on(vec![Event::Exchanged { number: 2, answer: Ok(answer) }]);
-    assert_eq!(shop.worker.alarm_ms(), Some(poll_ms + 300));
+    harness.on(vec![Event::Exchanged { number: 2, answer: Ok(answer) }]);
+    assert_eq!(harness.worker.alarm_ms(), Some(poll_ms + 300));
 }
 
 #[test]
 fn all_leases_are_extended_in_one_call_at_a_third_of_the_shortest() {
-    let mut shop = Shop::of(2);
+    let mut harness = Harness::of(2);
     let mut short = job("short", 1);
     short.standing.lease_expires_at = Some(Timestamp::from_millis(1_000_000 + 9_000));
-    assert_eq!(shop.begin(vec![job("a", 1), short]), ["start a", "start short"]);
-    assert_eq!(shop.worker.alarm_ms(), Some(3_000));
-    assert!(shop.at(2_999).is_empty());
-    assert_eq!(shop.at(3_000), ["beat a+short"]);
-    assert!(shop.at(5_000).is_empty());
-    shop.on(vec![Event::Beaten(Ok(vec![beat(false), beat(false)]))]);
-    assert_eq!(shop.worker.alarm_ms(), Some(6_000), "counted from when the call began");
+    assert_eq!(harness.begin(vec![job("a", 1), short]), ["start a", "start short"]);
+    assert_eq!(harness.worker.alarm_ms(), Some(3_000));
+    assert!(harness.at(2_999).is_empty());
+    assert_eq!(harness.at(3_000), ["beat a+short"]);
+    assert!(harness.at(5_000).is_empty());
+    harness.on(vec![Event::Beaten(Ok(vec![beat(false), beat(false)]))]);
+    assert_eq!(harness.worker.alarm_ms(), Some(6_000), "counted from when the call began");
 }
 
 #[test]
 fn heartbeat_interval_applies_to_long_leases() {
-    let mut shop = Shop::with(Settings { slots: 1, beat_ms: 2_000, ..Settings::default() });
-    shop.begin(vec![job("a", 1)]);
-    assert_eq!(shop.worker.alarm_ms(), Some(2_000));
-    assert_eq!(shop.at(2_000), ["beat a"]);
-    let mut shop = Shop::with(Settings { slots: 1, beat_ms: 20_000, ..Settings::default() });
-    shop.begin(vec![job("a", 1)]);
-    assert!(shop.at(9_999).is_empty());
-    assert_eq!(shop.at(10_000), ["beat a"], "never later than at a third");
+    let mut harness = Harness::with(Settings { slots: 1, beat_ms: 2_000, ..Settings::default() });
+    harness.begin(vec![job("a", 1)]);
+    assert_eq!(harness.worker.alarm_ms(), Some(2_000));
+    assert_eq!(harness.at(2_000), ["beat a"]);
+    let mut harness = Harness::with(Settings { slots: 1, beat_ms: 20_000, ..Settings::default() });
+    harness.begin(vec![job("a", 1)]);
+    assert!(harness.at(9_999).is_empty());
+    assert_eq!(harness.at(10_000), ["beat a"], "never later than at a third");
 }
 
 #[test]
 fn until_idle_exits_when_queue_is_empty_and_no_job_runs() {
-    let of_two = || Shop::with(Settings { slots: 2, until_idle: true, ..Settings::default() });
+    let of_two = || Harness::with(Settings { slots: 2, until_idle: true, ..Settings::default() });
     assert_eq!(of_two().begin(vec![]), ["end"]);
-    let mut shop = of_two();
-    shop.begin(vec![job("a", 1)]);
-    assert_eq!(shop.on(vec![returned(&job("a", 1))]), ["settle [a] claim 2"], "it may have promoted another");
+    let mut harness = of_two();
+    harness.begin(vec![job("a", 1)]);
+    assert_eq!(harness.on(vec![returned(&job("a", 1))]), ["settle [a] claim 2"], "it may have promoted another");
     let promoted = Exchanged { settled: vec![done()], claimed: vec![job("b", 1)], next_in_ms: None };
-    assert_eq!(shop.on(vec![Event::Exchanged { number: 2, answer: Ok(promoted) }]), ["settled a", "start b"]);
-    assert_eq!(shop.on(vec![returned(&job("b", 1))]), ["settle [b] claim 2"]);
-    assert_eq!(shop.on(vec![failed(3, unavailable())]), ["failing"], "a call that was not done says nothing");
-    let again_ms = shop.worker.alarm_ms().unwrap();
-    assert_eq!(shop.at(again_ms), ["settle [b] claim 2"]);
+    assert_eq!(harness.on(vec![Event::Exchanged { number: 2, answer: Ok(promoted) }]), ["settled a", "start b"]);
+    assert_eq!(harness.on(vec![returned(&job("b", 1))]), ["settle [b] claim 2"]);
+    assert_eq!(harness.on(vec![failed(3, unavailable())]), ["failing"], "a call that was not done says nothing");
+    let again_ms = harness.worker.alarm_ms().unwrap();
+    assert_eq!(harness.at(again_ms), ["settle [b] claim 2"]);
     let put_off = Exchanged { settled: vec![done()], claimed: Vec::new(), next_in_ms: Some(5_000) };
     let answer = Event::Exchanged { number: 4, answer: Ok(put_off) };
-    assert_eq!(shop.on(vec![answer]), ["recovered", "settled b", "end"], "what is put off is not waited for");
+    assert_eq!(harness.on(vec![answer]), ["recovered", "settled b", "end"], "what is put off is not waited for");
 }
 
 #[test]
 fn a_requested_cancel_is_passed_on_once() {
-    let mut shop = Shop::of(1);
-    shop.begin(vec![job("a", 1)]);
-    shop.at(10_000);
-    assert_eq!(shop.on(vec![Event::Beaten(Ok(vec![beat(true)]))]), ["tell a Cancel"]);
-    shop.at(20_000);
-    assert!(shop.on(vec![Event::Beaten(Ok(vec![beat(true)]))]).is_empty());
-    assert_eq!(shop.on(vec![returned(&job("a", 1))]), ["settle [a] claim 1"], "its success still counts");
+    let mut harness = Harness::of(1);
+    harness.begin(vec![job("a", 1)]);
+    harness.at(10_000);
+    assert_eq!(harness.on(vec![Event::Beaten(Ok(vec![beat(true)]))]), ["tell a Cancel"]);
+    harness.at(20_000);
+    assert!(harness.on(vec![Event::Beaten(Ok(vec![beat(true)]))]).is_empty());
+    assert_eq!(harness.on(vec![returned(&job("a", 1))]), ["settle [a] claim 1"], "its success still counts");
 }
 
 #[test]
 fn lost_lease_notifies_handler_and_drops_result() {
-    let mut shop = Shop::of(1);
-    shop.begin(vec![job("a", 1)]);
-    shop.at(10_000);
+    let mut harness = Harness::of(1);
+    harness.begin(vec![job("a", 1)]);
+    harness.at(10_000);
     let fault = lost(&Ticket::of(&job("a", 1)));
-    assert_eq!(shop.on(vec![Event::Beaten(Ok(vec![Err(fault)]))]), ["tell a Lost", "lost a"]);
-    assert!(shop.at(40_000).is_empty(), "it is not renewed, and its handler has the slot");
-    assert_eq!(shop.on(vec![returned(&job("a", 1))]), ["settle [] claim 1"]);
+    assert_eq!(harness.on(vec![Event::Beaten(Ok(vec![Err(fault)]))]), ["tell a Lost", "lost a"]);
+    assert!(harness.at(40_000).is_empty(), "it is not renewed, and its handler has the slot");
+    assert_eq!(harness.on(vec![returned(&job("a", 1))]), ["settle [] claim 1"]);
 }
 
 #[test]
 fn only_leases_that_are_still_held_are_extended() {
-    let mut shop = Shop::of(2);
-    shop.begin(vec![job("a", 1), job("b", 1)]);
-    shop.at(10_000);
+    let mut harness = Harness::of(2);
+    harness.begin(vec![job("a", 1), job("b", 1)]);
+    harness.at(10_000);
     let fault = lost(&Ticket::of(&job("a", 1)));
-    shop.on(vec![Event::Beaten(Ok(vec![Err(fault), beat(false)]))]);
-    assert_eq!(shop.at(20_000), ["beat b"]);
+    harness.on(vec![Event::Beaten(Ok(vec![Err(fault), beat(false)]))]);
+    assert_eq!(harness.at(20_000), ["beat b"]);
 }
 
 #[test]
 fn full_claim_is_followed_by_another() {
-    let mut shop = Shop::with(Settings { slots: 1, poll_ms: 3_600_000, ..Settings::default() });
-    shop.begin(vec![job("a", 1)]);
-    shop.at(10_000);
+    let mut harness = Harness::with(Settings { slots: 1, poll_ms: 3_600_000, ..Settings::default() });
+    harness.begin(vec![job("a", 1)]);
+    harness.at(10_000);
     let fault = lost(&Ticket::of(&job("a", 1)));
-    shop.on(vec![Event::Beaten(Ok(vec![Err(fault)]))]);
-    assert_eq!(shop.on(vec![returned(&job("a", 1))]), ["settle [] claim 1"], "long before the poll");
+    harness.on(vec![Event::Beaten(Ok(vec![Err(fault)]))]);
+    assert_eq!(harness.on(vec![returned(&job("a", 1))]), ["settle [] claim 1"], "long before the poll");
 }
 
 #[test]
 fn heartbeats_that_fail_are_repeated_and_lose_nothing() {
-    let mut shop = Shop::of(1);
-    shop.begin(vec![job("a", 1)]);
-    shop.at(10_000);
-    assert_eq!(shop.on(vec![Event::Beaten(Err(unavailable()))]), ["failing"]);
-    let again_ms = shop.worker.alarm_ms().unwrap();
+    let mut harness = Harness::of(1);
+    harness.begin(vec![job("a", 1)]);
+    harness.at(10_000);
+    assert_eq!(harness.on(vec![Event::Beaten(Err(unavailable()))]), ["failing"]);
+    let again_ms = harness.worker.alarm_ms().unwrap();
     assert!((10_090..=10_110).contains(&again_ms), "{again_ms}");
-    assert_eq!(shop.at(again_ms), ["beat a"]);
+    assert_eq!(harness.at(again_ms), ["beat a"]);
 }
 
 #[test]
 fn outage_is_retried_with_capped_backoff() {
-    let mut shop = Shop::of(1);
-    shop.begin(vec![job("a", 1)]);
+    let mut harness = Harness::of(1);
+    harness.begin(vec![job("a", 1)]);
     let mut pauses = Vec::new();
-    shop.on(vec![returned(&job("a", 1))]);
+    harness.on(vec![returned(&job("a", 1))]);
     for number in 2..12 {
-        assert_eq!(shop.on(vec![failed(number, unavailable())]), ["failing"]);
-        let again_ms = shop.worker.alarm_ms().unwrap();
-        pauses.push(again_ms - shop.now_ms);
-        assert!(shop.at(again_ms - 1).is_empty());
-        assert_eq!(shop.at(again_ms), ["settle [a] claim 1"]);
+        assert_eq!(harness.on(vec![failed(number, unavailable())]), ["failing"]);
+        let again_ms = harness.worker.alarm_ms().unwrap();
+        pauses.push(again_ms - harness.now_ms);
+        assert!(harness.at(again_ms - 1).is_empty());
+        assert_eq!(harness.at(again_ms), ["settle [a] claim 1"]);
     }
     assert!(pauses[0] <= 110 && pauses[9] > 4_000 && pauses.iter().all(|pause| *pause <= 5_500), "{pauses:?}");
-    assert_eq!(shop.on(vec![settled(12, vec![done()])]), ["recovered", "settled a"]);
+    assert_eq!(harness.on(vec![settled(12, vec![done()])]), ["recovered", "settled a"]);
 }
 
 #[test]
 fn result_is_retried_until_lease_expiry_then_reported_dropped() {
-    let mut shop = Shop::of(1);
-    shop.begin(vec![job("a", 1)]);
-    shop.on(vec![returned(&job("a", 1))]);
-    shop.now_ms = LEASE_MS.unsigned_abs() - 1;
-    assert_eq!(shop.on(vec![failed(2, unavailable())]), ["failing"]);
-    let again_ms = shop.worker.alarm_ms().unwrap();
-    assert_eq!(shop.at(again_ms), ["settle [a] claim 1"], "one more, though it is late");
-    assert_eq!(shop.on(vec![failed(3, unavailable())]), ["failing", "dropped a"]);
+    let mut harness = Harness::of(1);
+    harness.begin(vec![job("a", 1)]);
+    harness.on(vec![returned(&job("a", 1))]);
+    harness.now_ms = LEASE_MS.unsigned_abs() - 1;
+    assert_eq!(harness.on(vec![failed(2, unavailable())]), ["failing"]);
+    let again_ms = harness.worker.alarm_ms().unwrap();
+    assert_eq!(harness.at(again_ms), ["settle [a] claim 1"], "one more, though it is late");
+    assert_eq!(harness.on(vec![failed(3, unavailable())]), ["failing", "dropped a"]);
 }
 
 #[test]
 fn rejected_result_is_reported_and_others_are_settled() {
-    let mut shop = Shop::of(2);
+    let mut harness = Harness::of(2);
     let jobs = [job("a", 1), job("b", 1)];
-    shop.begin(jobs.to_vec());
-    assert_eq!(shop.on(vec![returned(&jobs[0]), returned(&jobs[1])]), ["settle [a b] claim 2"]);
+    harness.begin(jobs.to_vec());
+    assert_eq!(harness.on(vec![returned(&jobs[0]), returned(&jobs[1])]), ["settle [a b] claim 2"]);
     let answers = vec![Err(lost(&Ticket::of(&jobs[0]))), done()];
-    assert_eq!(shop.on(vec![settled(2, answers)]), ["dropped a", "settled b"]);
+    assert_eq!(harness.on(vec![settled(2, answers)]), ["dropped a", "settled b"]);
 }
 
 #[test]
 fn rejected_claim_backs_off_without_delaying_results() {
-    let mut shop = Shop::of(2);
-    shop.begin(vec![job("a", 1)]);
-    shop.on(vec![returned(&job("a", 1))]);
-    assert_eq!(shop.on(vec![failed(2, closed())]), ["failing", "settle [a] claim 0"]);
-    assert_eq!(shop.on(vec![settled(3, vec![done()])]), ["settled a"]);
-    let again_ms = shop.worker.alarm_ms().unwrap();
+    let mut harness = Harness::of(2);
+    harness.begin(vec![job("a", 1)]);
+    harness.on(vec![returned(&job("a", 1))]);
+    assert_eq!(harness.on(vec![failed(2, closed())]), ["failing", "settle [a] claim 0"]);
+    assert_eq!(harness.on(vec![settled(3, vec![done()])]), ["settled a"]);
+    let again_ms = harness.worker.alarm_ms().unwrap();
     assert!((4_500..=5_500).contains(&again_ms), "{again_ms}");
-    assert!(shop.on(vec![Event::Changed]).is_empty(), "nor because something changed");
-    assert_eq!(shop.at(again_ms), ["settle [] claim 2"]);
-    assert_eq!(shop.on(vec![claimed(4, Vec::new())]), ["recovered"]);
+    assert!(harness.on(vec![Event::Changed]).is_empty(), "nor because something changed");
+    assert_eq!(harness.at(again_ms), ["settle [] claim 2"]);
+    assert_eq!(harness.on(vec![claimed(4, Vec::new())]), ["recovered"]);
 }
 
 #[test]
 fn a_shutdown_lets_jobs_finish_and_claims_no_more() {
-    let mut shop = Shop::of(2);
-    shop.begin(vec![job("a", 1)]);
-    assert!(shop.on(vec![Event::ShutDown]).is_empty());
-    assert!(shop.on(vec![Event::Changed]).is_empty());
-    assert_eq!(shop.on(vec![returned(&job("a", 1))]), ["settle [a] claim 0"]);
-    assert_eq!(shop.on(vec![settled(2, vec![done()])]), ["settled a", "end"]);
-    assert_eq!(shop.worker.alarm_ms(), None);
+    let mut harness = Harness::of(2);
+    harness.begin(vec![job("a", 1)]);
+    assert!(harness.on(vec![Event::ShutDown]).is_empty());
+    assert!(harness.on(vec![Event::Changed]).is_empty());
+    assert_eq!(harness.on(vec![returned(&job("a", 1))]), ["settle [a] claim 0"]);
+    assert_eq!(harness.on(vec![settled(2, vec![done()])]), ["settled a", "end"]);
+    assert_eq!(harness.worker.alarm_ms(), None);
 }
 
 #[test]
 fn jobs_claimed_during_shutdown_are_released() {
-    let mut shop = Shop::of(2);
-    shop.on(vec![]);
-    shop.on(vec![Event::ShutDown]);
-    assert_eq!(shop.on(vec![claimed(1, vec![job("a", 1)])]), ["settle [-a] claim 0"]);
-    assert_eq!(shop.on(vec![settled(2, vec![done()])]), ["settled a", "end"]);
+    let mut harness = Harness::of(2);
+    harness.on(vec![]);
+    harness.on(vec![Event::ShutDown]);
+    assert_eq!(harness.on(vec![claimed(1, vec![job("a", 1)])]), ["settle [-a] claim 0"]);
+    assert_eq!(harness.on(vec![settled(2, vec![done()])]), ["settled a", "end"]);
 }
 
 #[test]
 fn grace_expiry_stops_handlers_and_releases_those_that_return() {
-    let mut shop = Shop::of(3);
+    let mut harness = Harness::of(3);
     let jobs = [job("a", 1), job("b", 1), job("c", 1)];
-    shop.begin(jobs.to_vec());
-    shop.on(vec![Event::ShutDown]);
-    shop.at(10_000);
-    shop.on(vec![Event::Beaten(Ok(vec![beat(false), beat(false), beat(false)]))]);
-    shop.at(20_000);
-    shop.on(vec![Event::Beaten(Ok(vec![beat(false), beat(false), beat(false)]))]);
-    assert!(shop.at(24_999).is_empty());
-    assert_eq!(shop.at(25_000), ["tell a Stop", "tell b Stop", "tell c Stop"]);
+    harness.begin(jobs.to_vec());
+    harness.on(vec![Event::ShutDown]);
+    harness.at(10_000);
+    harness.on(vec![Event::Beaten(Ok(vec![beat(false), beat(false), beat(false)]))]);
+    harness.at(20_000);
+    harness.on(vec![Event::Beaten(Ok(vec![beat(false), beat(false), beat(false)]))]);
+    assert!(harness.at(24_999).is_empty());
+    assert_eq!(harness.at(25_000), ["tell a Stop", "tell b Stop", "tell c Stop"]);
     let gave_up = Outcome::Failed(Failure::new(FailureKind::System, "told to stop"));
     let given_up = Event::Returned(Ticket::of(&jobs[0]), gave_up);
-    assert_eq!(shop.on(vec![given_up, returned(&jobs[1])]), ["settle [-a b] claim 0"]);
-    assert_eq!(shop.on(vec![settled(2, vec![done(), done()])]), ["settled a", "settled b"]);
-    assert_eq!(shop.worker.alarm_ms(), Some(28_000));
-    assert_eq!(shop.at(28_000), ["abandoned c", "end"]);
+    assert_eq!(harness.on(vec![given_up, returned(&jobs[1])]), ["settle [-a b] claim 0"]);
+    assert_eq!(harness.on(vec![settled(2, vec![done(), done()])]), ["settled a", "settled b"]);
+    assert_eq!(harness.worker.alarm_ms(), Some(28_000));
+    assert_eq!(harness.at(28_000), ["abandoned c", "end"]);
 }
 
 #[test]
 fn shutdown_completes_when_two_exchanges_fail_alternately() {
     let settings = Settings { slots: 2, flights: 2, grace_ms: 1_000, notice_ms: 1_000, ..Settings::default() };
-    let mut shop = Shop::with(settings);
+    let mut harness = Harness::with(settings);
     let jobs = [job("a", 1), job("b", 1)];
-    shop.begin(jobs[..1].to_vec());
-    shop.on(vec![Event::Tick]);
-    shop.on(vec![claimed(2, jobs[1..].to_vec())]);
-    shop.on(vec![Event::ShutDown]);
-    assert_eq!(shop.on(vec![returned(&jobs[0])]), ["settle [a] claim 0"]);
-    assert_eq!(shop.on(vec![returned(&jobs[1])]), ["settle [b] claim 0"]);
+    harness.begin(jobs[..1].to_vec());
+    harness.on(vec![Event::Tick]);
+    harness.on(vec![claimed(2, jobs[1..].to_vec())]);
+    harness.on(vec![Event::ShutDown]);
+    assert_eq!(harness.on(vec![returned(&jobs[0])]), ["settle [a] claim 0"]);
+    assert_eq!(harness.on(vec![returned(&jobs[1])]), ["settle [b] claim 0"]);
     // Each call takes longer than the pause after a failure, and they began one after the other.
     for failing in 3.. {
-        let mut told = shop.at(shop.now_ms + 6_000);
-        told.extend(shop.on(vec![failed(failing, unavailable())]));
-        if told.contains(&"end".to_owned()) {
+        let mut describe = harness.at(harness.now_ms + 6_000);
+        describe.extend(harness.on(vec![failed(failing, unavailable())]));
+        if describe.contains(&"end".to_owned()) {
             break;
         }
-        assert!(shop.now_ms < 25_000, "it ends before any lease lapses");
+        assert!(harness.now_ms < 25_000, "it ends before any lease lapses");
     }
 }
 
 #[test]
 fn shutdown_completes_during_outage() {
-    let mut shop = Shop::of(1);
-    shop.begin(vec![job("a", 1)]);
-    shop.on(vec![Event::ShutDown, returned(&job("a", 1))]);
+    let mut harness = Harness::of(1);
+    harness.begin(vec![job("a", 1)]);
+    harness.on(vec![Event::ShutDown, returned(&job("a", 1))]);
     let mut ended_ms = None;
     for _ in 0..100 {
-        let mut told = shop.on(vec![failed(shop.worker.last_flight, unavailable())]);
-        if let Some(alarm_ms) = shop.worker.alarm_ms() {
-            told.extend(shop.at(alarm_ms));
+        let mut describe = harness.on(vec![failed(harness.worker.last_flight, unavailable())]);
+        if let Some(alarm_ms) = harness.worker.alarm_ms() {
+            describe.extend(harness.at(alarm_ms));
         }
-        if told.contains(&"end".to_owned()) {
-            assert!(told.contains(&"dropped a".to_owned()));
-            ended_ms = Some(shop.now_ms);
+        if describe.contains(&"end".to_owned()) {
+            assert!(describe.contains(&"dropped a".to_owned()));
+            ended_ms = Some(harness.now_ms);
             break;
         }
     }

@@ -49,7 +49,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// A simulated runtime that records the worker's actions.
-struct World {
+struct Simulation {
     worker: Worker,
     settings: Settings,
     now_ms: u64,
@@ -59,14 +59,14 @@ struct World {
     beats: Option<Vec<Ticket>>,
     running: BTreeSet<Ticket>,
     /// The final results of each claim.
-    fates: BTreeMap<Ticket, Vec<&'static str>>,
+    results: BTreeMap<Ticket, Vec<&'static str>>,
     is_shutting_down: bool,
     has_ended: bool,
     /// The shutdown deadline passed before the handlers began to return.
     is_late: bool,
 }
 
-impl World {
+impl Simulation {
     fn new(settings: Settings) -> Self {
         Self {
             worker: Worker::new(settings),
@@ -77,7 +77,7 @@ impl World {
             flights: BTreeMap::new(),
             beats: None,
             running: BTreeSet::new(),
-            fates: BTreeMap::new(),
+            results: BTreeMap::new(),
             is_shutting_down: false,
             has_ended: false,
             is_late: false,
@@ -85,7 +85,7 @@ impl World {
     }
 
     fn fate(&mut self, ticket: &Ticket, fate: &'static str) {
-        self.fates.entry(ticket.clone()).or_default().push(fate);
+        self.results.entry(ticket.clone()).or_default().push(fate);
     }
 
     fn on(&mut self, event: Event) {
@@ -135,7 +135,7 @@ impl World {
         for _ in 0..there.min(wanted) {
             self.next_job += 1;
             let job = job(&format!("job-{}", self.next_job), 1);
-            self.fates.insert(Ticket::of(&job), Vec::new());
+            self.results.insert(Ticket::of(&job), Vec::new());
             claimed.push(job);
         }
         let done = |_: &Ticket| Ok(SettleAnswer { state: State::Succeeded, run_at: None });
@@ -217,9 +217,9 @@ impl World {
             }
         }
         assert!(self.has_ended, "it ends");
-        for (ticket, fates) in &self.fates {
-            assert_eq!(fates.len(), 1, "{ticket:?} has one fate: {fates:?}");
-            assert!(!returns || self.is_late || fates[0] != "abandoned", "who returns is not abandoned");
+        for (ticket, results) in &self.results {
+            assert_eq!(results.len(), 1, "{ticket:?} has one fate: {results:?}");
+            assert!(!returns || self.is_late || results[0] != "abandoned", "who returns is not abandoned");
         }
     }
 }
@@ -236,14 +236,14 @@ proptest! {
         beat_ms in prop_oneof![Just(u64::MAX), 0..20_000_u64],
         until_idle in any::<bool>(),
     ) {
-        let mut world = World::new(Settings { slots, flights, beat_ms, until_idle, ..Settings::default() });
-        world.on(Event::Tick);
+        let mut simulation = Simulation::new(Settings { slots, flights, beat_ms, until_idle, ..Settings::default() });
+        simulation.on(Event::Tick);
         for step in steps {
-            if world.has_ended {
+            if simulation.has_ended {
                 break;
             }
-            world.walk(step);
+            simulation.walk(step);
         }
-        world.end(returns);
+        simulation.end(returns);
     }
 }

@@ -44,8 +44,8 @@ pub struct Files {
     clock: Arc<dyn Clock>,
     turn: Option<Turn>,
     tick: Option<Tick>,
-    common: Option<Kept>,
-    seen: BTreeMap<Namespace, Seen>,
+    common: Option<CachedCommon>,
+    seen: BTreeMap<Namespace, CachedNamespace>,
     /// The stamps of watched namespace files at the last poll.
     stamps: BTreeMap<Namespace, Option<Stamp>>,
     /// The statistics last read or written, with their serialised form.
@@ -55,7 +55,7 @@ pub struct Files {
 
 /// The ledger-wide data last read or written, with its serialised form.
 #[derive(Debug)]
-struct Kept {
+struct CachedCommon {
     text: Option<Vec<u8>>,
     common: Common,
     /// Row numbers have been allocated but not yet saved.
@@ -64,7 +64,7 @@ struct Kept {
 
 /// A cached namespace, which avoids parsing an unchanged file. The contents are taken out during an operation.
 #[derive(Debug)]
-struct Seen {
+struct CachedNamespace {
     text: Vec<u8>,
     contents: Option<Contents>,
     /// The namespace was repaired on loading. The next write saves the repairs.
@@ -158,21 +158,21 @@ impl Files {
     }
 
     /// The current ledger-wide data.
-    fn kept(&mut self) -> Result<&mut Kept> {
+    fn kept(&mut self) -> Result<&mut CachedCommon> {
         let path = self.root.join(COMMON);
         let text = disk::read(&path)?;
         if self.common.as_ref().is_none_or(|kept| kept.text != text) {
             let common = match &text {
                 Some(bytes) => parse_common(&path, bytes)?,
-                None => self.gathered()?,
+                None => self.rebuild_common()?,
             };
-            self.common = Some(Kept { text, common, is_ahead: false });
+            self.common = Some(CachedCommon { text, common, is_ahead: false });
         }
         self.common.as_mut().ok_or_else(|| unavailable(&self.root, "has nothing in common"))
     }
 
     /// Rebuilds missing ledger-wide data from the namespace files, using the highest number found.
-    fn gathered(&mut self) -> Result<Common> {
+    fn rebuild_common(&mut self) -> Result<Common> {
         let mut common = Common::default();
         for namespace in self.namespaces()? {
             let path = self.path(&namespace);
@@ -188,7 +188,7 @@ impl Files {
     }
 
     /// Reports the repairs that a file needs.
-    fn look_at(&mut self, namespace: &Namespace) -> Result<Vec<String>> {
+    fn find_repairs(&mut self, namespace: &Namespace) -> Result<Vec<String>> {
         let path = self.path(namespace);
         let Some(text) = disk::read(&path)? else { return Ok(Vec::new()) };
         let mut common = self.kept()?.common.clone();
@@ -293,10 +293,10 @@ impl Keeper for Files {
         let path = self.path(namespace);
         let Some(text) = disk::read(&path)? else { return Ok(None) };
         self.traffic.reads += 1;
-        if let Some(Seen { text: same, contents: Some(contents), is_mended }) = before
+        if let Some(CachedNamespace { text: same, contents: Some(contents), is_mended }) = before
             && same == text
         {
-            self.seen.insert(namespace.clone(), Seen { text, contents: None, is_mended });
+            self.seen.insert(namespace.clone(), CachedNamespace { text, contents: None, is_mended });
             return Ok(Some(contents));
         }
         let mut common = self.kept()?.common.clone();
@@ -306,7 +306,7 @@ impl Keeper for Files {
             kept.common = common;
             kept.is_ahead = true;
         }
-        self.seen.insert(namespace.clone(), Seen { text, contents: None, is_mended: !mended.is_empty() });
+        self.seen.insert(namespace.clone(), CachedNamespace { text, contents: None, is_mended: !mended.is_empty() });
         Ok(Some(contents))
     }
 
@@ -341,7 +341,7 @@ impl Keeper for Files {
             *stamp = disk::stamp(&path);
         }
         self.traffic.writes += 1;
-        self.seen.insert(namespace, Seen { text, contents: Some(contents), is_mended: false });
+        self.seen.insert(namespace, CachedNamespace { text, contents: Some(contents), is_mended: false });
         Ok(())
     }
 
@@ -382,7 +382,7 @@ impl Keeper for Files {
             findings.push(unreadable_finding(fault, "mend it by hand at that place, or restore it from a backup"));
         }
         for namespace in self.namespaces()? {
-            match self.look_at(&namespace) {
+            match self.find_repairs(&namespace) {
                 Err(fault) => {
                     let fix = "mend it by hand at that place, or restore it from a backup; nothing is written over it";
                     findings.push(unreadable_finding(fault, fix));
@@ -443,7 +443,7 @@ impl Keeper for Files {
         bytes.push(b'\n');
         self.common = None;
         self.write(&path, &bytes)?;
-        self.common = Some(Kept { text: Some(bytes), common: common.clone(), is_ahead: false });
+        self.common = Some(CachedCommon { text: Some(bytes), common: common.clone(), is_ahead: false });
         Ok(())
     }
 }

@@ -49,18 +49,18 @@ pub(super) async fn enqueue(
     enqueue: &Enqueue,
     definition: Option<&Definition>,
 ) -> Result<Vec<Enqueued>> {
-    let mut page = Page::read(hand, path, enqueue, definition).await?;
+    let mut snapshot = EnqueueSnapshot::read(hand, path, enqueue, definition).await?;
     let answers = {
         // Ignore poisoning: a random number generator is valid in any state.
         let mut random = world.random.lock().unwrap_or_else(PoisonError::into_inner);
-        Rules::new(&mut page.book, world.clock.now(), random.as_mut()).enqueue(&enqueue.jobs)?
+        Rules::new(&mut snapshot.book, world.clock.now(), random.as_mut()).enqueue(&enqueue.jobs)?
     };
-    page.write(hand).await?;
+    snapshot.write(hand).await?;
     Ok(answers)
 }
 
 /// The data that an enqueue reads, as it was before the enqueue.
-struct Page {
+struct EnqueueSnapshot {
     book: Book,
     ns: i64,
     last_number: u64,
@@ -72,7 +72,7 @@ struct Page {
     keys: BTreeMap<Label, KeyRecord>,
 }
 
-impl Page {
+impl EnqueueSnapshot {
     async fn read(
         hand: &mut impl Hand,
         path: &Path,

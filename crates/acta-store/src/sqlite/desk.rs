@@ -49,7 +49,7 @@ where
     }
 
     fn answer(self: Box<Self>, committed: Result<()>) {
-        let told = match (committed, self.answer) {
+        let reply = match (committed, self.answer) {
             (Ok(()), Some(answer)) => answer,
             (Err(fault), _) => Err(fault),
             (Ok(()), None) => {
@@ -57,7 +57,7 @@ where
             }
         };
         // The caller may have stopped waiting.
-        let _ = self.sender.send(told);
+        let _ = self.sender.send(reply);
     }
 }
 
@@ -229,7 +229,7 @@ impl Writer {
 }
 
 /// How often the reader polls for other processes' commits while a worker is waiting.
-const LOOK: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 struct Reader {
     db: Db,
@@ -246,7 +246,7 @@ impl Reader {
         loop {
             let is_awaited = self.changes.is_awaited();
             let next = if is_awaited {
-                receiver.recv_timeout(LOOK)
+                receiver.recv_timeout(POLL_INTERVAL)
             } else {
                 receiver.recv().map_err(|_| RecvTimeoutError::Disconnected)
             };
@@ -255,8 +255,8 @@ impl Reader {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            if is_awaited && self.looked.elapsed() >= LOOK {
-                self.look();
+            if is_awaited && self.looked.elapsed() >= POLL_INTERVAL {
+                self.poll();
             }
         }
     }
@@ -270,7 +270,7 @@ impl Reader {
     }
 
     /// Notifies waiters if the database changed. This process's own commits count too, which causes spurious wake-ups.
-    fn look(&mut self) {
+    fn poll(&mut self) {
         self.looked = Instant::now();
         // Ignore errors: workers also poll.
         if let Ok(version) = self.db.data_version()

@@ -155,9 +155,9 @@ impl SqliteStore {
     async fn change<T: Send + 'static>(
         &self,
         namespace: Namespace,
-        verb: impl FnOnce(&mut Rules<'_, SqlRows<'_, '_>>) -> Result<T> + Send + 'static,
+        operation: impl FnOnce(&mut Rules<'_, SqlRows<'_, '_>>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        self.write(move |session| existing(session, &namespace, verb)).await
+        self.write(move |session| existing(session, &namespace, operation)).await
     }
 }
 
@@ -165,9 +165,9 @@ impl SqliteStore {
 fn existing<T>(
     session: &mut Session<'_>,
     namespace: &Namespace,
-    verb: impl FnOnce(&mut Rules<'_, SqlRows<'_, '_>>) -> Result<T>,
+    operation: impl FnOnce(&mut Rules<'_, SqlRows<'_, '_>>) -> Result<T>,
 ) -> Result<T> {
-    session.rules(namespace, verb)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))
+    session.rules(namespace, operation)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))
 }
 
 fn located(session: &mut Session<'_>, id: &JobId) -> Result<Namespace> {

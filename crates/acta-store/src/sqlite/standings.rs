@@ -13,7 +13,7 @@ use super::connection::{Db, chunk_of, statement};
 
 /// A job's stored state and its unsaved change.
 #[derive(Debug)]
-struct Kept {
+struct Cached {
     id: Option<JobId>,
     read: Standing,
     changed: Option<Standing>,
@@ -26,7 +26,7 @@ const MOST_KEPT: usize = 4_096;
 #[derive(Debug, Default)]
 pub(super) struct Standings {
     ns: NamespaceNumber,
-    kept: HashMap<u64, Kept>,
+    cached: HashMap<u64, Cached>,
     dirty: Vec<u64>,
     ended: Vec<u64>,
     added: Vec<Added>,
@@ -88,29 +88,30 @@ impl Standings {
     /// To be called before each operation, with its namespace.
     pub(super) fn turn_to(&mut self, ns: NamespaceNumber) {
         for row in self.ended.drain(..) {
-            self.kept.remove(&row);
+            self.cached.remove(&row);
         }
-        if self.ns != ns || self.kept.len() > MOST_KEPT {
+        if self.ns != ns || self.cached.len() > MOST_KEPT {
             *self = Self { ns, ..Self::default() };
         }
     }
 
     /// The cached state of the job in `row`.
     pub(super) fn get(&self, row: u64) -> Option<&Standing> {
-        self.kept.get(&row).map(|kept| kept.changed.as_ref().unwrap_or(&kept.read))
+        self.cached.get(&row).map(|cached| cached.changed.as_ref().unwrap_or(&cached.read))
     }
 
     /// The cached state of the job in `row`, if its cached id matches.
     pub(super) fn get_by_id(&self, row: u64, id: &JobId) -> Option<&Standing> {
-        self.kept.get(&row).filter(|kept| kept.id.as_ref() == Some(id))?;
+        self.cached.get(&row).filter(|cached| cached.id.as_ref() == Some(id))?;
         self.get(row)
     }
 
     /// Caches a state that was read, without replacing an existing entry.
     pub(super) fn remember(&mut self, row: u64, id: Option<&JobId>, standing: &Standing) {
-        let kept = self.kept.entry(row).or_insert_with(|| Kept { id: None, read: standing.clone(), changed: None });
-        if kept.id.is_none() {
-            kept.id = id.cloned();
+        let cached =
+            self.cached.entry(row).or_insert_with(|| Cached { id: None, read: standing.clone(), changed: None });
+        if cached.id.is_none() {
+            cached.id = id.cloned();
         }
     }
 
@@ -121,16 +122,16 @@ impl Standings {
 
     /// Buffers a change. Returns false if the job is not cached.
     pub(super) fn change(&mut self, row: u64, standing: &Standing) -> bool {
-        let Some(kept) = self.kept.get_mut(&row) else { return false };
-        if kept.changed.is_none() {
+        let Some(cached) = self.cached.get_mut(&row) else { return false };
+        if cached.changed.is_none() {
             self.dirty.push(row);
         }
-        kept.changed = Some(standing.clone());
+        cached.changed = Some(standing.clone());
         true
     }
 
     pub(super) fn forget(&mut self, row: u64) {
-        self.kept.remove(&row);
+        self.cached.remove(&row);
         self.dirty.retain(|dirty| *dirty != row);
     }
 
@@ -142,7 +143,7 @@ impl Standings {
         }
         let mut alike: BTreeMap<Change<'_>, Vec<i64>> = BTreeMap::new();
         for row in &self.dirty {
-            if let Some(Kept { read, changed: Some(changed), .. }) = self.kept.get(row) {
+            if let Some(Cached { read, changed: Some(changed), .. }) = self.cached.get(row) {
                 alike.entry(change_between(read, changed)).or_default().push(row.cast_signed());
             }
         }
@@ -153,13 +154,13 @@ impl Standings {
         }
         drop(alike);
         for row in self.dirty.drain(..) {
-            if let Some(kept) = self.kept.get_mut(&row)
-                && let Some(changed) = kept.changed.take()
+            if let Some(cached) = self.cached.get_mut(&row)
+                && let Some(changed) = cached.changed.take()
             {
                 if changed.state.is_final() {
                     self.ended.push(row);
                 }
-                kept.read = changed;
+                cached.read = changed;
             }
         }
         Ok(())
