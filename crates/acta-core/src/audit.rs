@@ -72,7 +72,7 @@ pub(crate) struct Invariants {
 
 impl Invariants {
     fn report(&mut self, place: impl std::fmt::Display, what: impl Into<String>) {
-        let fix = "a bug or a manual edit caused this: keep a backup, then repair or restore the ledger";
+        let fix = "this is caused by a bug or a manual edit: make a backup, then repair or restore the ledger";
         self.found.push(Finding::new(place, what, fix));
     }
 
@@ -82,10 +82,10 @@ impl Invariants {
         }
         for Job { identity, standing, .. } in part.jobs.values() {
             if !self.id_hashes.insert(self.hasher.hash_one(&identity.id)) {
-                self.report(&identity.id, "is there twice");
+                self.report(&identity.id, "appears twice");
             }
             if !self.positions.insert(standing.place) {
-                self.report(&identity.id, format!("has the place {} of another job", standing.place));
+                self.report(&identity.id, format!("shares position {} with another job", standing.place));
             }
             if standing.fence < u64::from(standing.attempts) {
                 self.report(&identity.id, "has more attempts than claims");
@@ -105,17 +105,17 @@ impl Invariants {
         for (lane, LaneCount { heads, live, stored }) in std::mem::take(&mut self.lanes) {
             let lane = lane.as_str();
             if live > 0 && heads != 1 {
-                self.report(namespace, format!("the lane {lane:?} has {heads} heads among {live} live members"));
+                self.report(namespace, format!("lane {lane:?} has {heads} heads among {live} unfinished jobs"));
             }
             if let Some(stored) = stored.filter(|stored| *stored != live) {
-                self.report(namespace, format!("the lane {lane:?} has {live} live members, but counts {stored}"));
+                self.report(namespace, format!("lane {lane:?} has {live} unfinished jobs, but its stored count is {stored}"));
             }
         }
         if let Some(counters) = counters.filter(|counters| **counters != self.tallies) {
             let describe = |tallies: &Tallies| {
                 tallies.iter().map(|(Tally(state, _), count)| format!("{count} {state}")).collect::<Vec<_>>().join(", ")
             };
-            self.report(namespace, format!("it has {}, but counts {}", describe(&self.tallies), describe(counters)));
+            self.report(namespace, format!("it has {}, but its stored counts are {}", describe(&self.tallies), describe(counters)));
         }
         self.found
     }
@@ -141,7 +141,7 @@ impl Whole {
         if self.namespaces.last() != Some(namespace) {
             if let Some(other) = self.paths.insert(namespace.to_string().to_ascii_lowercase(), self.namespaces.len()) {
                 let what = format!("differs from {} only by case", self.namespaces[other]);
-                found.push(Finding::new(namespace, what, "give one of them another name"));
+                found.push(Finding::new(namespace, what, "rename one of them"));
             }
             self.namespaces.push(namespace.clone());
         }
@@ -152,7 +152,7 @@ impl Whole {
                 let what = format!("is in {} and in {namespace}", self.namespaces[other]);
                 found.push(Finding::new(id, what, "remove one of them, or give it another id"));
             } else if let Some(other) = self.rows.insert(job.row, index) {
-                let what = format!("has the number {} of a job in {}", job.row, self.namespaces[other]);
+                let what = format!("shares row number {} with a job in {}", job.row, self.namespaces[other]);
                 found.push(Finding::new(
                     id,
                     what,
@@ -182,13 +182,13 @@ impl Warnings {
                 let holder = standing.claimed_by.as_ref().map_or("a robot", |robot| robot.as_str());
                 let until = standing.lease_expires_at.map(|at| at.to_string()).unwrap_or_default();
                 let fix = if queue.paused || standing.lane_paused {
-                    "nothing is reclaimed while its queue or lane is paused: resume that"
+                    "jobs are not reclaimed while their queue or lane is paused; resume it"
                 } else {
-                    "the next claim in this queue takes it over; is a worker running?"
+                    "the next claim in this queue reclaims it; check that a worker is running"
                 };
                 self.found.push(Finding::new(
                     &identity.id,
-                    format!("its lease, of {holder:?}, lapsed at {until}"),
+                    format!("the lease of {holder:?} expired at {until}"),
                     fix,
                 ));
             }
@@ -196,9 +196,9 @@ impl Warnings {
             self.ahead += usize::from(timestamps.into_iter().flatten().any(|at| at.since_ms(now) > MAX_AHEAD_MS));
         }
         for lane in part.lanes.values().filter(|lane| lane.paused && lane.live > 0) {
-            let what = format!("the lane {:?} is paused; live items: {}", lane.name.as_str(), lane.live);
+            let what = format!("lane {:?} is paused; unfinished items: {}", lane.name.as_str(), lane.live);
             let (name, flag) = (shell_word(lane.name.as_str()), queue.namespace.flag());
-            let fix = format!("`lanes resume {name} {flag}` lets it go on, if that is wanted");
+            let fix = format!("to resume it, run `lanes resume {name} {flag}`");
             self.pauses.push(Finding::new(&queue.namespace, what, fix));
         }
     }
@@ -206,17 +206,17 @@ impl Warnings {
     fn finish(self, queue: &Queue) -> Vec<Finding> {
         let Self { mut found, pauses, expired, ahead } = self;
         if expired > MAX_REPORTED {
-            let what = format!("{} more leases have lapsed", expired - MAX_REPORTED);
-            found.push(Finding::new(&queue.namespace, what, "are workers running?"));
+            let what = format!("{} more leases have expired", expired - MAX_REPORTED);
+            found.push(Finding::new(&queue.namespace, what, "check that workers are running"));
         }
         if ahead > 0 {
-            let what = format!("{ahead} jobs have instants that are still to come: a clock was, or is, wrong");
-            let fix = "compare this machine's clock with the right time; leases and delays count by it";
+            let what = format!("{ahead} jobs have timestamps in the future: a clock is or was wrong");
+            let fix = "check this machine's clock; leases and delays depend on it";
             found.push(Finding::new(&queue.namespace, what, fix));
         }
         found.extend(pauses);
         if queue.paused {
-            let fix = format!("`queues resume {}` lets it go on, if that is wanted", queue.namespace.flag());
+            let fix = format!("to resume it, run `queues resume {}`", queue.namespace.flag());
             found.push(Finding::new(&queue.namespace, "the queue is paused", fix));
         }
         found

@@ -1,4 +1,4 @@
-//! The ledger in memory: one namespace, every verb, no I/O.
+//! One namespace held in memory, with no I/O.
 
 mod common;
 
@@ -21,10 +21,9 @@ use crate::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use crate::state::State;
 use crate::vitals::{Flow, Minute, Registered, Vitals};
 
-/// One namespace's jobs as plain values: the executable specification that every substrate is held to.
+/// One namespace's jobs as plain values: the reference model that every store is tested against.
 ///
-/// It answers by looking at every job, so that it shows what an index must find without having one. Call the verbs
-/// through [`crate::Rules`].
+/// Queries scan every job, which defines what an indexed store must return. Run operations through [`crate::Rules`].
 #[derive(Clone, Debug)]
 pub struct Book {
     contents: Contents,
@@ -33,19 +32,19 @@ pub struct Book {
     lane_numbers: BTreeMap<Label, LaneNumber>,
     is_changed: bool,
     is_woken: bool,
-    beside: Beside,
+    stats: LoadedStats,
 }
 
-/// What is kept of workers and minutes, as far as the book knows it.
+/// The worker registry and throughput buckets loaded into or added by this book.
 #[derive(Clone, Debug, Default)]
-struct Beside {
+struct LoadedStats {
     vitals: Vitals,
-    /// It is all that is kept, not only what this book has added.
-    is_all: bool,
+    /// Whether the stored statistics were loaded. If not, these are only additions.
+    is_loaded: bool,
     is_changed: bool,
 }
 
-/// Everything that a ledger keeps of one namespace.
+/// All stored data of one namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contents {
     /// The namespace.
@@ -56,27 +55,27 @@ pub struct Contents {
     pub lanes: BTreeMap<LaneNumber, Lane>,
     /// Its deduplication keys.
     pub keys: BTreeMap<Label, KeyRecord>,
-    /// Its record, oldest first.
+    /// Its history, oldest first.
     pub history: Vec<Entry>,
-    /// Kept signals by the row of their job, oldest first.
+    /// Undelivered signals by job row, oldest first.
     pub signals: BTreeMap<u64, VecDeque<(Name, Json)>>,
     /// Results of steps and waits by the row of their job, oldest first.
     pub steps: BTreeMap<u64, Vec<(String, Json)>>,
-    /// What somebody else has put there; it means nothing here, and is kept.
+    /// Unknown JSON fields, preserved but not interpreted.
     pub foreign: Foreign,
 }
 
-/// Members of a namespace and of its jobs that the ledger does not know, in their order.
+/// Unknown JSON fields of a namespace and its jobs, in their original order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Foreign {
-    /// Of the namespace.
+    /// Fields of the namespace.
     pub of_queue: Vec<(String, Json)>,
-    /// Of jobs, by row.
+    /// Fields of jobs, by row.
     pub of_jobs: BTreeMap<u64, Vec<(String, Json)>>,
 }
 
 impl Contents {
-    /// A job that somebody has in hands, and until when.
+    /// Returns a leased job, if there is one, and its lease expiry.
     pub fn held(&self, now: Timestamp) -> Option<(JobId, Timestamp)> {
         self.jobs.values().find_map(|job| {
             let until = job.standing.lease_expires_at.filter(|&until| until > now)?;
@@ -106,19 +105,19 @@ impl Book {
         Self::open(Contents::new(queue), Common::default())
     }
 
-    /// The book of what was kept.
+    /// Builds a book from stored data.
     pub fn open(contents: Contents, common: Common) -> Self {
         let ids = contents.jobs.values().map(|job| (job.identity.id.clone(), job.row)).collect();
         let lane_numbers = contents.lanes.values().map(|lane| (lane.name.clone(), lane.number)).collect();
-        Self { contents, common, ids, lane_numbers, is_changed: false, is_woken: false, beside: Beside::default() }
+        Self { contents, common, ids, lane_numbers, is_changed: false, is_woken: false, stats: LoadedStats::default() }
     }
 
-    /// What is to be kept.
+    /// The data to store.
     pub fn contents(&self) -> &Contents {
         &self.contents
     }
 
-    /// The same, and the end of the book.
+    /// Consumes the book and returns the data to store.
     pub fn into_contents(self) -> Contents {
         self.contents
     }
@@ -128,34 +127,34 @@ impl Book {
         self.is_changed
     }
 
-    /// Hands in what is kept of workers and minutes, to be looked at or removed. Minutes are added without.
+    /// Loads the stored workers and throughput buckets, for reading or pruning. Adding throughput does not require
+    /// this.
     pub fn lend_vitals(&mut self, vitals: Vitals) {
-        self.beside = Beside { vitals, is_all: true, is_changed: false };
+        self.stats = LoadedStats { vitals, is_loaded: true, is_changed: false };
     }
 
-    /// What is to be kept of workers and minutes, if they have changed; `false` says that it is only what comes to the kept
-    /// minutes.
+    /// The statistics to store, if they changed. `false` means that they are increments to the stored buckets.
     pub fn changed_vitals(&mut self) -> Option<(Vitals, bool)> {
-        let Beside { vitals, is_all, is_changed } = std::mem::take(&mut self.beside);
-        is_changed.then_some((vitals, is_all))
+        let LoadedStats { vitals, is_loaded, is_changed } = std::mem::take(&mut self.stats);
+        is_changed.then_some((vitals, is_loaded))
     }
 
-    /// Sets what the queue says about its jobs.
+    /// Sets the queue's job defaults.
     pub fn set_settings(&mut self, settings: QueueSettings) {
         self.changed().queue.settings = settings;
     }
 
-    /// What it has in common with the other books of its ledger.
+    /// The ledger-wide data shared by all namespaces.
     pub fn common(&self) -> &Common {
         &self.common
     }
 
-    /// Whether a claim may find something that it did not find before the book was opened.
+    /// Whether a job may have become claimable since the book was opened.
     pub fn is_woken(&self) -> bool {
         self.is_woken
     }
 
-    /// The same, to be swapped or changed.
+    /// Mutable access to the ledger-wide data.
     pub fn common_mut(&mut self) -> &mut Common {
         &mut self.common
     }
@@ -165,20 +164,20 @@ impl Book {
         self.ids.get(id).and_then(|row| self.contents.jobs.get(row))
     }
 
-    /// The record of the job in `row`, oldest first.
+    /// The history of the job in `row`, oldest first.
     pub fn history(&self, row: u64) -> impl Iterator<Item = &Entry> {
         self.contents.history.iter().filter(move |entry| entry.row == Some(row))
     }
 
-    /// The contents, to be changed.
+    /// Marks the book as changed and returns its contents.
     fn changed(&mut self) -> &mut Contents {
         self.is_changed = true;
         &mut self.contents
     }
 
     fn changed_of_vitals(&mut self) -> &mut Vitals {
-        self.beside.is_changed = true;
-        &mut self.beside.vitals
+        self.stats.is_changed = true;
+        &mut self.stats.vitals
     }
 
     fn at(&self, row: u64) -> Result<&Job> {
@@ -189,7 +188,7 @@ impl Book {
         self.changed().jobs.get_mut(&row).ok_or_else(|| missing(row))
     }
 
-    /// Live jobs of the lane, by place.
+    /// Live jobs of the lane, by position.
     fn members(&self, number: LaneNumber) -> Vec<&Job> {
         let in_lane = |job: &&Job| job.standing.lane == Some(number);
         let mut members: Vec<&Job> = self.contents.jobs.values().filter(in_lane).collect();
@@ -203,7 +202,7 @@ impl Book {
 }
 
 fn missing(row: u64) -> Error {
-    Error::Unreadable { place: format!("row {row}"), why: "is not there".into() }
+    Error::Unreadable { place: format!("row {row}"), why: "does not exist".into() }
 }
 
 fn is_named(job: &Job, names: Option<&[Name]>) -> bool {
@@ -252,8 +251,8 @@ impl Rows for Book {
     fn next_number(&mut self) -> Result<u64> {
         let next = self.common.last_number.checked_add(1);
         self.common.last_number = next.ok_or_else(|| Error::Unreadable {
-            place: "the last number".into(),
-            why: "is the highest that there is".into(),
+            place: "the row counter".into(),
+            why: "has reached its maximum".into(),
         })?;
         Ok(self.common.last_number)
     }
@@ -321,11 +320,11 @@ impl Rows for Book {
     }
 
     fn minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>> {
-        Ok(self.beside.vitals.minutes.range(from..).map(|(&at, &flow)| Minute { at, flow }).collect())
+        Ok(self.stats.vitals.minutes.range(from..).map(|(&at, &flow)| Minute { at, flow }).collect())
     }
 
     fn remove_minutes(&mut self, before: Timestamp, limit: usize) -> Result<()> {
-        let old: Vec<Timestamp> = self.beside.vitals.minutes.range(..before).map(|(at, _)| *at).take(limit).collect();
+        let old: Vec<Timestamp> = self.stats.vitals.minutes.range(..before).map(|(at, _)| *at).take(limit).collect();
         for minute in old {
             self.changed_of_vitals().minutes.remove(&minute);
         }
@@ -333,11 +332,11 @@ impl Rows for Book {
     }
 
     fn worker(&mut self, id: &Label) -> Result<Option<Registered>> {
-        Ok(self.beside.vitals.workers.get(id).cloned())
+        Ok(self.stats.vitals.workers.get(id).cloned())
     }
 
     fn workers(&mut self, limit: usize) -> Result<Vec<Registered>> {
-        let mut workers: Vec<Registered> = self.beside.vitals.workers.values().cloned().collect();
+        let mut workers: Vec<Registered> = self.stats.vitals.workers.values().cloned().collect();
         workers.sort_by_key(|worker| std::cmp::Reverse(worker.seen_at));
         workers.truncate(limit);
         Ok(workers)
@@ -349,7 +348,7 @@ impl Rows for Book {
     }
 
     fn remove_worker(&mut self, id: &Label) -> Result<()> {
-        if self.beside.vitals.workers.contains_key(id) {
+        if self.stats.vitals.workers.contains_key(id) {
             self.changed_of_vitals().workers.remove(id);
         }
         Ok(())
@@ -358,7 +357,7 @@ impl Rows for Book {
     fn remove_workers(&mut self, before: Timestamp, limit: usize) -> Result<()> {
         let is_old = |worker: &&Registered| worker.seen_at < before;
         let old: Vec<Label> = self
-            .beside
+            .stats
             .vitals
             .workers
             .values()

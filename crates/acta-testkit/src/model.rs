@@ -1,4 +1,6 @@
-//! Random operations through the specification and a provider: every answer and the whole ledger compared.
+//! Model-based testing: runs random operations on the reference model and on stores, and compares results and contents.
+
+mod generators;
 
 use std::fmt::Write;
 
@@ -14,177 +16,10 @@ use proptest::test_runner::{Config, TestCaseError, TestRunner};
 
 use crate::desk::{Desk, Provider, block_on, book, json, label, namespace};
 use crate::invariants::{all_jobs, violations};
+pub use generators::{ClaimShape, ClaimantShape, JobShape, OutcomeShape, Step, steps};
+use generators::{NAMES, PATHS, Pick, backlog_steps};
 
-/// The namespaces that operations are about: both queue families and a plain one.
-const PATHS: [&str; 3] = ["queues/a", "transactions/a", "plain"];
-const NAMES: [&str; 3] = ["report", "import", "export"];
-
-/// A number that stands for one of the jobs there are.
-type Pick = u16;
-
-/// One operation, in numbers that are bent to what there is when it runs.
-#[derive(Clone, Debug)]
-pub enum Step {
-    /// Replaces a queue's policy, limits included.
-    Policy(usize, u8),
-    /// Claims up to 200 jobs and settles them in one wave, with some repeats.
-    Wave(usize, Vec<(ClaimantShape, OutcomeShape)>),
-    /// Adds jobs.
-    Enqueue(usize, Vec<JobShape>),
-    /// Takes or closes deliveries of an outbox.
-    Deliver(usize, u8, Vec<(u8, JobShape)>),
-    /// Claims; some by name, some expecting a job, some with reason and trace.
-    Claim(usize, ClaimShape),
-    /// Settles a wave, and perhaps claims.
-    Settle(usize, Vec<(Pick, ClaimantShape, OutcomeShape)>, Option<ClaimShape>),
-    /// Extends leases, and shows a worker or its end.
-    Heartbeat(usize, Vec<(Pick, ClaimantShape)>, Option<u8>, Option<(u8, u8)>),
-    /// Start, progress, a step.
-    Report(usize, Pick, ClaimantShape, u8),
-    /// An operator's act.
-    Operate(usize, Vec<Pick>, u8, i8),
-    /// A pause or its end, of a namespace or a lane.
-    Hold(usize, Option<u8>, bool),
-    /// Brings in what is due.
-    Recover(usize),
-    /// Prunes.
-    Prune(usize, u8),
-    /// Registers a definition or settings.
-    Define(u8, u8),
-    /// Time passes, in milliseconds.
-    Pass(u32),
-}
-
-/// A job to add: small numbers for each field.
-#[derive(Clone, Debug)]
-pub struct JobShape {
-    name: Option<u8>,
-    lane: Option<u8>,
-    priority: Option<u8>,
-    run_in: Option<i8>,
-    expires_in: Option<i8>,
-    key: Option<(u8, bool)>,
-    max_attempts: Option<u8>,
-    retryable: Option<bool>,
-    at_once: bool,
-    lease: Option<u8>,
-    payload: u8,
-}
-
-/// A claim.
-#[derive(Clone, Debug)]
-pub struct ClaimShape {
-    count: usize,
-    names: Option<Vec<u8>>,
-    expect: Option<Pick>,
-    lease: Option<u8>,
-    robot: u8,
-    told: bool,
-}
-
-/// Who says that it holds a job.
-#[derive(Clone, Copy, Debug)]
-pub enum ClaimantShape {
-    /// By the current fence, less this.
-    Fence(u8),
-    /// By name.
-    Robot(u8),
-    /// By both.
-    Both(u8, u8),
-}
-
-/// How a claim ended.
-#[derive(Clone, Copy, Debug)]
-pub struct OutcomeShape {
-    kind: u8,
-    number: u8,
-}
-
-fn job_shape() -> impl Strategy<Value = JobShape> {
-    let first = (
-        prop::option::weighted(0.3, 0..3_u8),
-        prop::option::weighted(0.6, 0..3_u8),
-        prop::option::weighted(0.2, any::<u8>()),
-        prop::option::weighted(0.3, any::<i8>()),
-        prop::option::weighted(0.2, any::<i8>()),
-        prop::option::weighted(0.3, (0..4_u8, any::<bool>())),
-    );
-    let second = (
-        prop::option::weighted(0.3, 0..4_u8),
-        prop::option::weighted(0.2, any::<bool>()),
-        any::<bool>(),
-        prop::option::weighted(0.3, 0..20_u8),
-        0..3_u8,
-    );
-    (first, second).prop_map(|((name, lane, priority, run_in, expires_in, key), rest)| {
-        let (max_attempts, retryable, at_once, lease, payload) = rest;
-        JobShape { name, lane, priority, run_in, expires_in, key, max_attempts, retryable, at_once, lease, payload }
-    })
-}
-
-fn claim_shape() -> impl Strategy<Value = ClaimShape> {
-    (
-        prop_oneof![4 => 1..4_usize, 1 => 0..12_usize],
-        prop::option::weighted(0.3, prop::collection::vec(0..4_u8, 0..3)),
-        prop::option::weighted(0.2, any::<Pick>()),
-        prop::option::weighted(0.5, 0..20_u8),
-        0..3_u8,
-        any::<bool>(),
-    )
-        .prop_map(|(count, names, expect, lease, robot, told)| ClaimShape {
-            count,
-            names,
-            expect,
-            lease,
-            robot,
-            told,
-        })
-}
-
-fn claimant_shape() -> impl Strategy<Value = ClaimantShape> {
-    prop_oneof![
-        6 => Just(ClaimantShape::Fence(0)),
-        1 => (0..3_u8).prop_map(ClaimantShape::Fence),
-        1 => (0..3_u8).prop_map(ClaimantShape::Robot),
-        1 => (0..2_u8, 0..3_u8).prop_map(|(less, robot)| ClaimantShape::Both(less, robot)),
-    ]
-}
-
-fn outcome_shape() -> impl Strategy<Value = OutcomeShape> {
-    (0..10_u8, any::<u8>()).prop_map(|(kind, number)| OutcomeShape { kind, number })
-}
-
-/// Sequences of operations.
-pub fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
-    let path = || 0..PATHS.len();
-    let wave = prop::collection::vec((any::<Pick>(), claimant_shape(), outcome_shape()), 0..4);
-    let step = prop_oneof![
-        6 => (path(), prop::collection::vec(job_shape(), 0..4)).prop_map(|(path, jobs)| Step::Enqueue(path, jobs)),
-        3 => (path(), 0..6_u8, prop::collection::vec((0..5_u8, job_shape()), 0..4))
-            .prop_map(|(path, what, jobs)| Step::Deliver(path, what, jobs)),
-        8 => (path(), claim_shape()).prop_map(|(path, claim)| Step::Claim(path, claim)),
-        8 => (path(), wave, prop::option::weighted(0.3, claim_shape()))
-            .prop_map(|(path, wave, claim)| Step::Settle(path, wave, claim)),
-        2 => (path(), prop::collection::vec((any::<Pick>(), claimant_shape()), 0..3), prop::option::of(0..20_u8),
-              prop::option::of((0..3_u8, 0..4_u8)))
-            .prop_map(|(path, beats, lease, worker)| Step::Heartbeat(path, beats, lease, worker)),
-        2 => (path(), any::<Pick>(), claimant_shape(), any::<u8>())
-            .prop_map(|(path, pick, claimant, news)| Step::Report(path, pick, claimant, news)),
-        6 => (path(), prop::collection::vec(any::<Pick>(), 1..3), 0..10_u8, any::<i8>())
-            .prop_map(|(path, picks, action, number)| Step::Operate(path, picks, action, number)),
-        2 => (path(), prop::option::weighted(0.7, 0..3_u8), any::<bool>())
-            .prop_map(|(path, lane, paused)| Step::Hold(path, lane, paused)),
-        1 => path().prop_map(Step::Recover),
-        2 => (path(), any::<u8>()).prop_map(|(path, bits)| Step::Policy(path, bits)),
-        2 => (path(), wave_shape(5)).prop_map(|(path, wave)| Step::Wave(path, wave)),
-        1 => (path(), 0..4_u8).prop_map(|(path, limit)| Step::Prune(path, limit)),
-        1 => (any::<u8>(), any::<u8>()).prop_map(|(what, number)| Step::Define(what, number)),
-        5 => prop_oneof![8 => 0..15_000_u32, 1 => any::<u32>()].prop_map(Step::Pass),
-    ];
-    prop::collection::vec(step, 1..most)
-}
-
-/// Runs random sequences through the specification and all of the providers; `cases` of them, of at most `most` steps.
+/// Runs `cases` random sequences of up to `most` steps on the reference model and every provider.
 ///
 /// A difference panics with the shortest sequence that shows it and the seed that it came from.
 pub fn compare(providers: &[Provider], cases: u32, most: usize) {
@@ -255,7 +90,7 @@ async fn seen(desk: &Desk) -> String {
     without_lane_numbers(&ledger(desk.store.as_ref()).await)
 }
 
-/// Which number a lane has is its ledger's own business.
+/// Removes lane numbers, which may differ between stores.
 fn without_lane_numbers(text: &str) -> String {
     let mut parts = text.split("LaneNumber(");
     let mut cut = parts.next().unwrap_or_default().to_owned();
@@ -271,7 +106,7 @@ fn is_refusal(answer: &str) -> bool {
     answer.starts_with("Err(")
 }
 
-/// Does a step; the answer, in words.
+/// Runs a step and returns its result as text.
 async fn apply(desk: &Desk, step: &Step) -> String {
     let store = desk.store.as_ref();
     match step {
@@ -388,7 +223,7 @@ fn seconds(count: u8) -> Span {
     Span::from_millis(i64::from(count) * 1_000)
 }
 
-/// An instant some seconds from now.
+/// A time some seconds from now.
 fn in_seconds(now: Timestamp, count: i8) -> Timestamp {
     now.plus_ms(i64::from(count) * 500)
 }
@@ -399,7 +234,7 @@ fn name(number: u8) -> Name {
     Name::new("name", text).unwrap_or_else(|fault| panic!("{fault}"))
 }
 
-/// A worker that runs so many jobs; with none it has ended.
+/// A worker with `running` jobs. Zero means that it has exited.
 fn presence(number: u8, running: u8) -> Presence {
     let id = label(&format!("worker {number}"));
     if running == 0 {
@@ -415,7 +250,7 @@ fn new_job(shape: &JobShape, path: usize, now: Timestamp) -> NewJob {
     NewJob {
         name: shape.name.map(name),
         lane: shape.lane.map(|lane| label(&format!("lane {lane}"))),
-        // Refused in the queue families, so seldom given there.
+        // Only plain namespaces accept a priority, so rarely set one elsewhere.
         priority: shape.priority.filter(|priority| is_plain || *priority > 250).map(|priority| priority % 104),
         run_at: shape.run_in.map(|count| in_seconds(now, count)),
         expires_at: shape.expires_in.map(|count| in_seconds(now, count)),
@@ -519,7 +354,7 @@ fn picked(ids: &[JobId], pick: Pick) -> JobId {
     if ids.is_empty() { unknown() } else { ids[usize::from(pick) % ids.len()].clone() }
 }
 
-/// Everything that can be seen of a ledger, in words.
+/// A ledger's observable state as text.
 async fn ledger(store: &dyn Store) -> String {
     let mut text = String::new();
     let jobs = all_jobs(store).await.unwrap_or_else(|fault| panic!("{fault}"));
@@ -551,30 +386,6 @@ fn difference(one: &str, other: &str) -> String {
         Some((one, other)) => format!("  specification: {one}\n  provider:      {other}"),
         None => format!("  one has {} lines, the other {}", one.lines().count(), other.lines().count()),
     }
-}
-
-fn wave_shape(size: usize) -> impl Strategy<Value = Vec<(ClaimantShape, OutcomeShape)>> {
-    prop::collection::vec((claimant_shape(), outcome_shape()), size)
-}
-
-/// Sequences that start with a backlog and settle it in mixed waves of up to `size`, under changing policies.
-fn backlog_steps(size: usize) -> impl Strategy<Value = Vec<Step>> {
-    let rounds =
-        prop::collection::vec((wave_shape(size + size / 9), 0..8_000_u32, any::<u8>()), if size < 200 { 8 } else { 1 });
-    (0..PATHS.len(), prop::collection::vec(job_shape(), size + 30), rounds).prop_map(|(path, mut jobs, rounds)| {
-        for (index, job) in jobs.iter_mut().enumerate() {
-            // One invalid job would refuse them all, and most must be claimable.
-            (job.priority, job.lease, job.max_attempts, job.name) =
-                (None, None, job.max_attempts.map(|count| count.max(1)), job.name.map(|name| name % 2));
-            if index % 8 > 0 {
-                (job.lane, job.key, job.run_in, job.expires_in) = (None, None, None, None);
-            }
-        }
-        let round = |(wave, ms, bits): (Vec<_>, _, _)| {
-            [Step::Wave(path, wave.clone()), Step::Pass(ms), Step::Policy(path, bits), Step::Wave(path, wave)]
-        };
-        std::iter::once(Step::Enqueue(path, jobs)).chain(rounds.into_iter().flat_map(round)).collect()
-    })
 }
 
 fn policy(bits: u8) -> acta_core::QueuePolicy {

@@ -1,4 +1,4 @@
-//! What carries a worker's decisions out: calls, handlers, timers.
+//! The worker runtime: performs the state machine's store calls, handlers and timers.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -21,30 +21,30 @@ use crate::prefetch::Prefetched;
 use crate::presence::Shown;
 use crate::told::Told;
 
-/// What a task has brought.
-enum Came {
+/// The result of a spawned task.
+enum TaskOutput {
     Event(Event),
-    /// How the namespace is now.
+    /// The namespace's current change token.
     Seen(Result<u64>),
 }
 
-/// What a task is for, to be known should it die.
-enum Errand {
+/// A task's purpose, needed to report its failure if it panics.
+enum TaskKind {
     Handler(Ticket),
     Exchange(u64),
     Heartbeat,
     Watch,
 }
 
-/// How long nobody watches after a watch has failed; the worker polls meanwhile.
+/// The delay before a failed watch is retried. The worker polls in the meantime.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
-/// How long results wait for handlers that have not begun, unless these keep all threads busy.
-const MOMENT: Duration = Duration::from_millis(5);
+/// How long results are held for handlers that have not started, unless those handlers occupy every thread.
+const BATCH_DELAY: Duration = Duration::from_millis(5);
 
-/// Whoever hears what is noteworthy.
+/// A callback for worker events.
 pub(crate) type Listener = Arc<dyn Fn(&Note) + Send + Sync>;
 
-/// A worker at work.
+/// A running worker.
 pub(crate) struct Drive {
     ledger: Ledger,
     desk: Desk,
@@ -56,18 +56,17 @@ pub(crate) struct Drive {
     prefetched: Prefetched,
     listener: Option<Listener>,
     random: Box<dyn Random>,
-    tasks: JoinSet<Came>,
-    errands: HashMap<Id, Errand>,
-    /// How running handlers are told.
+    tasks: JoinSet<TaskOutput>,
+    task_kinds: HashMap<Id, TaskKind>,
+    /// The stop signals of running handlers.
     told: HashMap<Ticket, Arc<Told>>,
-    /// Every handler that has not begun yet listens to it.
+    /// Each handler holds a receiver until it starts.
     beginning: watch::Sender<()>,
-    /// The last number that stood for how the namespace is; whether somebody waits for another, and whether the last
-    /// wait failed.
+    /// The last change token. The next fields record whether a watch is running and whether the last one failed.
     seen: Option<u64>,
     is_watching: bool,
     has_failed: bool,
-    /// When the worker's time began.
+    /// The origin of the state machine's clock.
     start: Instant,
 }
 
@@ -95,7 +94,7 @@ impl Drive {
             listener,
             random,
             tasks: JoinSet::new(),
-            errands: HashMap::new(),
+            task_kinds: HashMap::new(),
             told: HashMap::new(),
             beginning: watch::Sender::default(),
             seen: None,
@@ -105,7 +104,7 @@ impl Drive {
         })
     }
 
-    /// Works until the shutdown is over. Whatever still runs then is aborted.
+    /// Runs until the shutdown completes, then aborts any remaining tasks.
     pub(crate) async fn run(mut self, shutdown: impl Future<Output = ()>) {
         let mut shutdown = pin!(shutdown);
         let mut is_shutting_down = false;
@@ -134,8 +133,8 @@ impl Drive {
             }
             let alarm = self.worker.alarm_ms().map(|at_ms| self.start + Duration::from_millis(at_ms));
             tokio::select! {
-                Some(came) = self.tasks.join_next_with_id() => {
-                    self.take(came, &mut events);
+                Some(output) = self.tasks.join_next_with_id() => {
+                    self.take(output, &mut events);
                     self.gather(&mut events).await;
                 }
                 () = sleep_until(alarm.unwrap_or(self.start)), if alarm.is_some() => {
@@ -152,14 +151,14 @@ impl Drive {
         }
     }
 
-    /// Whatever else is there goes into the same decision, and its results into the same exchange. Handlers that have not begun yet may
-    /// be as quick as those that have returned: they get their turn, and a moment, first.
+    /// Collects all ready events, so that their results share one store call. Briefly waits for handlers that have not
+    /// started, since they may finish just as quickly.
     async fn gather(&mut self, events: &mut Vec<Event>) {
-        let over = Instant::now() + MOMENT;
+        let over = Instant::now() + BATCH_DELAY;
         loop {
             let have_begun = self.beginning.is_closed();
-            while let Some(came) = self.tasks.try_join_next_with_id() {
-                self.take(came, events);
+            while let Some(output) = self.tasks.try_join_next_with_id() {
+                self.take(output, events);
             }
             // Quick handlers work through the prefetched jobs before their results are sent, which keeps batches large.
             let running = self.told.len();
@@ -168,7 +167,7 @@ impl Drive {
                 return;
             }
             tokio::select! {
-                Some(came) = self.tasks.join_next_with_id() => self.take(came, events),
+                Some(output) = self.tasks.join_next_with_id() => self.take(output, events),
                 () = self.beginning.closed() => {}
                 () = sleep_until(over) => {}
             }
@@ -183,9 +182,9 @@ impl Drive {
             self.told.insert(ticket.clone(), Arc::clone(&told));
             let running = self.handlers.run(self.desk.clone(), job, told);
             let begins = self.beginning.subscribe();
-            self.spawn(Errand::Handler(ticket.clone()), async move {
+            self.spawn(TaskKind::Handler(ticket.clone()), async move {
                 drop(begins);
-                Came::Event(Event::Returned(ticket, running.await))
+                TaskOutput::Event(Event::Returned(ticket, running.await))
             });
         }
         self.shown.set_running(self.told.len());
@@ -195,36 +194,36 @@ impl Drive {
         u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn spawn(&mut self, errand: Errand, task: impl Future<Output = Came> + Send + 'static) {
+    fn spawn(&mut self, kind: TaskKind, task: impl Future<Output = TaskOutput> + Send + 'static) {
         let id = self.tasks.spawn(task).id();
-        self.errands.insert(id, errand);
+        self.task_kinds.insert(id, kind);
     }
 
-    /// What a task has brought, as an event. One that died is answered for.
-    fn take(&mut self, came: Result<(Id, Came), JoinError>, events: &mut Vec<Event>) {
-        let id = match &came {
+    /// Converts a task's result or panic to an event.
+    fn take(&mut self, output: Result<(Id, TaskOutput), JoinError>, events: &mut Vec<Event>) {
+        let id = match &output {
             Ok((id, _)) => *id,
             Err(task) => task.id(),
         };
-        let errand = self.errands.remove(&id);
-        let came = match (came, errand) {
-            (Ok((_, came)), _) => came,
-            (Err(task), Some(Errand::Handler(ticket))) => Came::Event(Event::Returned(ticket, panicked(task))),
-            (Err(task), Some(Errand::Exchange(number))) => {
-                Came::Event(Event::Exchanged { number, answer: Err(died(&task)) })
+        let kind = self.task_kinds.remove(&id);
+        let output = match (output, kind) {
+            (Ok((_, output)), _) => output,
+            (Err(task), Some(TaskKind::Handler(ticket))) => TaskOutput::Event(Event::Returned(ticket, panicked(task))),
+            (Err(task), Some(TaskKind::Exchange(number))) => {
+                TaskOutput::Event(Event::Exchanged { number, answer: Err(died(&task)) })
             }
-            (Err(task), Some(Errand::Heartbeat)) => Came::Event(Event::Beaten(Err(died(&task)))),
-            (Err(task), Some(Errand::Watch)) => Came::Seen(Err(died(&task))),
+            (Err(task), Some(TaskKind::Heartbeat)) => TaskOutput::Event(Event::Beaten(Err(died(&task)))),
+            (Err(task), Some(TaskKind::Watch)) => TaskOutput::Seen(Err(died(&task))),
             (Err(_), None) => return,
         };
-        match came {
-            Came::Event(event) => {
+        match output {
+            TaskOutput::Event(event) => {
                 if let Event::Returned(ticket, _) = &event {
                     self.told.remove(ticket);
                 }
                 events.push(event);
             }
-            Came::Seen(answer) => {
+            TaskOutput::Seen(answer) => {
                 self.is_watching = false;
                 self.has_failed = answer.is_err();
                 if let Ok(number) = answer {
@@ -235,15 +234,15 @@ impl Drive {
         }
     }
 
-    /// Waits for word of a change, from how the namespace was when a change was last heard of.
+    /// Waits for a change after the last token seen.
     fn watch(&mut self) {
         self.is_watching = true;
         let (desk, seen, has_failed) = (self.desk.clone(), self.seen, self.has_failed);
-        self.spawn(Errand::Watch, async move {
+        self.spawn(TaskKind::Watch, async move {
             if has_failed {
                 sleep(WATCH_PAUSE).await;
             }
-            Came::Seen(desk.store.changed(desk.namespace, seen).await)
+            TaskOutput::Seen(desk.store.changed(desk.namespace, seen).await)
         });
     }
 
@@ -251,9 +250,9 @@ impl Drive {
         match action {
             Action::Exchange { number, settlements, wanted } => {
                 let (desk, robot, names) = (self.desk.clone(), self.robot.clone(), self.names.clone());
-                self.spawn(Errand::Exchange(number), async move {
+                self.spawn(TaskKind::Exchange(number), async move {
                     let answer = exchange(&desk, robot, names, settlements, wanted).await;
-                    Came::Event(Event::Exchanged { number, answer })
+                    TaskOutput::Event(Event::Exchanged { number, answer })
                 });
             }
             Action::Start(job) => self.prefetched.push(*job),
@@ -270,8 +269,8 @@ impl Drive {
                 let beats = tickets.into_iter().map(|ticket| (ticket.id, Claimant::fence(ticket.fence))).collect();
                 let (namespace, shown) = (desk.namespace.clone(), self.shown.clone());
                 let heartbeats = Heartbeats { namespace, beats, lease: None, worker: Some(shown.presence()) };
-                self.spawn(Errand::Heartbeat, async move {
-                    Came::Event(Event::Beaten(shown.send(&desk, heartbeats).await))
+                self.spawn(TaskKind::Heartbeat, async move {
+                    TaskOutput::Event(Event::Beaten(shown.send(&desk, heartbeats).await))
                 });
             }
             Action::Note(note) => {
@@ -287,7 +286,7 @@ impl Drive {
     fn tell(&self, note: &Note) {
         let namespace = &self.desk.namespace;
         match note {
-            // A job that ends as it should is counted, and costs no line.
+            // Normal completions are counted in metrics but not logged.
             Note::Settled(..) => {}
             Note::Lost(ticket, fault) => {
                 tracing::warn!(%namespace, job = %ticket.id, fence = ticket.fence, %fault, "lease lost while running");
@@ -300,17 +299,17 @@ impl Drive {
                 metrics::counter!("acta_results_dropped_total", "namespace" => namespace.to_string()).increment(1);
             }
             Note::Failing(fault, again_in_ms) => {
-                tracing::warn!(%namespace, %fault, again_in_ms, "the ledger does not answer; trying again");
+                tracing::warn!(%namespace, %fault, again_in_ms, "the ledger is unavailable; retrying");
             }
-            Note::Recovered => tracing::info!(%namespace, "the ledger answers again"),
+            Note::Recovered => tracing::info!(%namespace, "the ledger is available again"),
             Note::Abandoned(ticket) => {
-                tracing::warn!(%namespace, job = %ticket.id, "its handler did not stop in time; the lease will lapse");
+                tracing::warn!(%namespace, job = %ticket.id, "the handler did not stop in time; its lease will expire");
             }
         }
     }
 }
 
-/// One call: settles these and claims so many.
+/// Settles and claims in one store call.
 async fn exchange(
     desk: &Desk,
     robot: Label,
@@ -336,7 +335,7 @@ async fn exchange(
     } else {
         store.exchange(wave, claim).await?
     };
-    // Both instants are of the ledger's clock; this machine's may show another time.
+    // Use two of the ledger's timestamps, because the local clock may differ.
     let until =
         |Nothing { at, next_at, .. }: Nothing| next_at.map(|next| u64::try_from(next.since_ms(at)).unwrap_or_default());
     let (claimed, next_in_ms) = match answer.outcome {

@@ -1,12 +1,12 @@
-//! When a process is asked to end.
+//! Shutdown signals.
 
-/// Resolves when the process is asked to end: by SIGTERM, or by Ctrl-C.
+/// Resolves on SIGTERM or Ctrl-C.
 ///
 /// From the first poll on, the signals no longer end the process by themselves.
 pub async fn shutdown_signal() {
     let interrupt = async {
         if let Err(fault) = tokio::signal::ctrl_c().await {
-            tracing::error!(%fault, "Ctrl-C can't be listened to");
+            tracing::error!(%fault, "cannot install the Ctrl-C handler");
             std::future::pending::<()>().await;
         }
     };
@@ -24,7 +24,7 @@ async fn terminate() {
             terminations.recv().await;
         }
         Err(fault) => {
-            tracing::error!(%fault, "SIGTERM can't be listened to");
+            tracing::error!(%fault, "cannot install the SIGTERM handler");
             std::future::pending::<()>().await;
         }
     }

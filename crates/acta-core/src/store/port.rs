@@ -1,4 +1,4 @@
-//! A whole ledger on its way: copies, backups, and what is wrong with it.
+//! Copying, backing up and checking a whole ledger.
 
 use std::fmt;
 
@@ -11,99 +11,98 @@ use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::id::JobId;
 
-/// A part of a ledger, to be carried to another.
+/// An exported part of a ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parcel {
-    /// What all namespaces have in common.
+    /// The ledger-wide data shared by all namespaces.
     pub common: Common,
-    /// One namespace; none where only what they have in common is carried.
+    /// One namespace, or `None` if only ledger-wide data was exported.
     pub contents: Option<Contents>,
 }
 
-/// Whether a ledger takes writes.
+/// Whether a ledger accepts writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "camelCase")]
 pub enum Openness {
-    /// It does.
+    /// Writable.
     #[default]
     Open,
-    /// It was copied: its jobs are elsewhere now.
+    /// Read-only, because it was copied to another ledger.
     Moved {
-        /// Where they are.
+        /// The target's address.
         to: String,
     },
-    /// It is being copied into, and not whole yet.
+    /// The target of an unfinished copy.
     Arriving {
-        /// Where its jobs come from.
+        /// The source's address.
         from: String,
     },
-    /// It does, and is a whole copy.
+    /// Writable, and the target of a finished copy.
     Arrived {
-        /// Where its jobs came from.
+        /// The source's address.
         from: String,
     },
 }
 
-/// A step of a copy.
+/// A phase change in a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mark {
-    /// The ledger is about to be copied away.
+    /// The ledger becomes the source of a copy.
     Leaving {
-        /// Where to.
+        /// The target's address.
         to: String,
     },
-    /// The ledger is about to be copied into.
+    /// The ledger becomes the target of a copy.
     Arriving {
-        /// Where from.
+        /// The source's address.
         from: String,
     },
-    /// It has all that was to come.
+    /// The target has received all data.
     Arrived,
-    /// Nothing will come after all: it is open if it is still empty.
+    /// The copy was called off. The target becomes writable if it is still empty.
     Withdrawn,
-    /// The copy to there is given up: the ledger takes writes again.
+    /// The copy was abandoned, and the source becomes writable again.
     Staying {
-        /// Where it was to go.
+        /// The target's address.
         to: String,
     },
 }
 
-/// What a step of a copy has to know of the ledger.
+/// The facts about a ledger that a phase change depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Evidence {
-    /// It holds something.
+    /// Whether the ledger contains data.
     pub is_used: bool,
-    /// A job in somebody's hands, and until when.
+    /// A leased job and its lease expiry.
     pub held: Option<(JobId, Timestamp)>,
 }
 
 impl Openness {
-    /// Refuses a write where there is to be none; `place` is the ledger.
+    /// Fails unless the ledger is writable. `place` names the ledger in the error.
     pub fn check(&self, place: impl fmt::Display) -> Result<()> {
         let why = match self {
             Self::Open | Self::Arrived { .. } => return Ok(()),
-            Self::Moved { to } => format!("was moved to {to} and takes no more writes; work there"),
+            Self::Moved { to } => format!("was moved to {to} and is read-only; use the new ledger"),
             Self::Arriving { from } => {
-                format!("is not whole yet: the copy from {from} was not finished; run the same command again")
+                format!("is incomplete: the copy from {from} did not finish; run the same `copy` command to resume it")
             }
         };
         Err(Error::Closed { place: place.to_string(), why })
     }
 
-    /// What a step of a copy makes of it. A step that was taken is taken again without harm, so that an interrupted copy is
-    /// resumed by doing it again.
+    /// The mode after a phase change. Changes are idempotent, so running an interrupted copy again resumes it.
     pub fn after(&self, mark: &Mark, evidence: &Evidence, place: impl fmt::Display) -> Result<Self> {
         let refuse = |why: String| Err(Error::Closed { place: place.to_string(), why });
         match (self, mark) {
             (Self::Open | Self::Arrived { .. }, Mark::Leaving { to }) => match &evidence.held {
                 Some((id, until)) => refuse(format!(
-                    "can't be copied while a robot has a job: {id} is held until {until}; settle or cancel it, or wait"
+                    "cannot be copied while a job is claimed: {id} is leased until {until}; settle or cancel it, or wait"
                 )),
                 None => Ok(Self::Moved { to: to.clone() }),
             },
             (Self::Moved { to }, Mark::Leaving { to: again }) if to == again => Ok(self.clone()),
             (Self::Open | Self::Arrived { .. }, Mark::Arriving { .. }) if evidence.is_used => {
-                refuse("is not empty; copy into a ledger that is, or one that is not there".into())
+                refuse("is not empty; copy into an empty or new ledger".into())
             }
             (Self::Open | Self::Arrived { .. }, Mark::Arriving { from }) => Ok(Self::Arriving { from: from.clone() }),
             (Self::Arriving { from }, Mark::Arriving { from: again }) if from == again => Ok(self.clone()),
@@ -111,7 +110,7 @@ impl Openness {
             (Self::Arriving { .. }, Mark::Withdrawn) if !evidence.is_used => Ok(Self::Open),
             (Self::Moved { to }, Mark::Staying { to: again }) if to == again => Ok(Self::Open),
             (Self::Open | Self::Arrived { .. }, Mark::Staying { to }) => {
-                refuse(format!("was not copied to {to}: there is nothing to give up"))
+                refuse(format!("was not copied to {to}: there is no copy to abort"))
             }
             (Self::Open | Self::Arrived { .. }, Mark::Arrived) | (_, Mark::Withdrawn) => Ok(self.clone()),
             (Self::Moved { .. } | Self::Arriving { .. }, _) => {
@@ -121,13 +120,14 @@ impl Openness {
         }
     }
 
-    /// Refuses a part of a copy where none is expected.
+    /// Fails unless the ledger is the target of an unfinished copy.
     pub fn check_arriving(&self, place: impl fmt::Display) -> Result<()> {
         match self {
             Self::Arriving { .. } => Ok(()),
-            Self::Open | Self::Moved { .. } | Self::Arrived { .. } => {
-                Err(Error::Closed { place: place.to_string(), why: "does not expect a copy".into() })
-            }
+            Self::Open | Self::Moved { .. } | Self::Arrived { .. } => Err(Error::Closed {
+                place: place.to_string(),
+                why: "is not the destination of a copy in progress".into(),
+            }),
         }
     }
 }
@@ -151,7 +151,7 @@ impl Finding {
     }
 }
 
-/// Refuses what a copy would refuse of its source, and what a target could not take, without changing anything.
+/// Checks, without changing anything, that the source can be copied and that a target could accept its data.
 pub async fn may_leave(from: &dyn Store, now: Timestamp) -> Result<()> {
     let overview = from.queues(QueueFilter::default()).await?;
     if let Some(fault) = overview.unreadable.first() {
@@ -172,17 +172,16 @@ pub async fn may_leave(from: &dyn Store, now: Timestamp) -> Result<()> {
         }
         found.splice(0..0, invariants.finish(&queue.namespace, Some(&tallies)));
         if let Some(Finding { place, what, .. }) = found.into_iter().next() {
-            let why = format!("can't be copied: {what}; `doctor` tells what to do");
+            let why = format!("cannot be copied: {what}; run `doctor` for a fix");
             return Err(Error::Closed { place, why });
         }
     }
     Ok(())
 }
 
-/// Copies all of a ledger into an empty one; how many namespaces and jobs. `names` are the two ledgers' addresses.
+/// Copies a ledger into an empty one and returns the numbers of namespaces and jobs. `names` are the two addresses.
 ///
-/// The source takes no more writes from then on. Done again after an interruption, it goes on where it was; done again
-/// after that, it changes nothing.
+/// The source becomes read-only. Calling this again resumes an interrupted copy, and does nothing after a finished one.
 pub async fn copy(from: &dyn Store, to: &dyn Store, names: (&str, &str), now: Timestamp) -> Result<(usize, usize)> {
     copy_with_progress(from, to, names, now, &|_| {}).await
 }
@@ -231,9 +230,9 @@ pub async fn copy_with_progress(
     Ok((overview.queues.len(), usize::try_from(jobs).unwrap_or(usize::MAX)))
 }
 
-/// Gives an unfinished copy up: the source takes writes again. The target, where there is one, is to be thrown away.
+/// Abandons an unfinished copy and makes the source writable again. The target, if any, should be discarded.
 ///
-/// Only a target that is not whole lets it: from any other the jobs may be handed out, or have gone on from there.
+/// Fails if the target is complete, because its jobs may already have been claimed or copied elsewhere.
 pub async fn give_up_copy(from: &dyn Store, to: Option<&dyn Store>, names: (&str, &str)) -> Result<()> {
     if let Some(to) = to {
         let is_unfinished = match openness(to).await? {
@@ -242,7 +241,10 @@ pub async fn give_up_copy(from: &dyn Store, to: Option<&dyn Store>, names: (&str
             Openness::Moved { .. } | Openness::Arrived { .. } => false,
         };
         if !is_unfinished {
-            let why = format!("is no unfinished copy of {}: its jobs may be at work there, or have gone on", names.0);
+            let why = format!(
+                "is not an unfinished copy of {}: its jobs may already have run or been copied elsewhere",
+                names.0
+            );
             return Err(Error::Closed { place: names.1.to_owned(), why });
         }
     }

@@ -1,4 +1,4 @@
-//! The worker's decisions on random walks: whatever happens in whatever order, some things never do.
+//! Property tests of the worker's invariants under random event sequences.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,17 +12,17 @@ use crate::random::Seeded;
 use crate::state::State;
 use crate::store::Failure;
 
-/// What happens next. The numbers choose among what is there.
+/// A random event. Its numbers select among the available targets.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Pass(u64),
     Changed,
-    /// An exchange is answered; so many jobs are there to be claimed.
+    /// An exchange returns, with this many jobs available to claim.
     Answer(usize),
     Fail {
         is_unavailable: bool,
     },
-    /// Heartbeats are answered: the bits say which lease was lost, and which cancel is asked for.
+    /// A heartbeat returns. The bit masks select lost leases and cancellation requests.
     Beat {
         lost: u8,
         cancelled: u8,
@@ -48,8 +48,8 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The world around a worker, which keeps count.
-struct World {
+/// A simulated runtime that records the worker's actions.
+struct Simulation {
     worker: Worker,
     settings: Settings,
     now_ms: u64,
@@ -58,15 +58,15 @@ struct World {
     flights: BTreeMap<u64, (Vec<Ticket>, usize)>,
     beats: Option<Vec<Ticket>>,
     running: BTreeSet<Ticket>,
-    /// What each claim came to in the end.
-    fates: BTreeMap<Ticket, Vec<&'static str>>,
+    /// The final results of each claim.
+    results: BTreeMap<Ticket, Vec<&'static str>>,
     is_shutting_down: bool,
     has_ended: bool,
-    /// The shutdown's time was over before the handlers began to return.
+    /// The shutdown deadline passed before the handlers began to return.
     is_late: bool,
 }
 
-impl World {
+impl Simulation {
     fn new(settings: Settings) -> Self {
         Self {
             worker: Worker::new(settings),
@@ -77,7 +77,7 @@ impl World {
             flights: BTreeMap::new(),
             beats: None,
             running: BTreeSet::new(),
-            fates: BTreeMap::new(),
+            results: BTreeMap::new(),
             is_shutting_down: false,
             has_ended: false,
             is_late: false,
@@ -85,7 +85,7 @@ impl World {
     }
 
     fn fate(&mut self, ticket: &Ticket, fate: &'static str) {
-        self.fates.entry(ticket.clone()).or_default().push(fate);
+        self.results.entry(ticket.clone()).or_default().push(fate);
     }
 
     fn on(&mut self, event: Event) {
@@ -135,7 +135,7 @@ impl World {
         for _ in 0..there.min(wanted) {
             self.next_job += 1;
             let job = job(&format!("job-{}", self.next_job), 1);
-            self.fates.insert(Ticket::of(&job), Vec::new());
+            self.results.insert(Ticket::of(&job), Vec::new());
             claimed.push(job);
         }
         let done = |_: &Ticket| Ok(SettleAnswer { state: State::Succeeded, run_at: None });
@@ -194,7 +194,7 @@ impl World {
         }
     }
 
-    /// A ledger that answers, and handlers of which only some return: the worker ends.
+    /// Runs the worker to its exit against a healthy ledger.
     fn end(&mut self, returns: bool) {
         let returns = returns && !self.has_ended;
         self.is_late = self.is_shutting_down;
@@ -217,9 +217,9 @@ impl World {
             }
         }
         assert!(self.has_ended, "it ends");
-        for (ticket, fates) in &self.fates {
-            assert_eq!(fates.len(), 1, "{ticket:?} has one fate: {fates:?}");
-            assert!(!returns || self.is_late || fates[0] != "abandoned", "who returns is not abandoned");
+        for (ticket, results) in &self.results {
+            assert_eq!(results.len(), 1, "{ticket:?} has one fate: {results:?}");
+            assert!(!returns || self.is_late || results[0] != "abandoned", "who returns is not abandoned");
         }
     }
 }
@@ -228,7 +228,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_happens_some_things_never_do(
+    fn invariants_hold_for_random_events(
         slots in 1..5_usize,
         flights in 1..3_usize,
         steps in proptest::collection::vec(step(), 1..80),
@@ -236,14 +236,14 @@ proptest! {
         beat_ms in prop_oneof![Just(u64::MAX), 0..20_000_u64],
         until_idle in any::<bool>(),
     ) {
-        let mut world = World::new(Settings { slots, flights, beat_ms, until_idle, ..Settings::default() });
-        world.on(Event::Tick);
+        let mut simulation = Simulation::new(Settings { slots, flights, beat_ms, until_idle, ..Settings::default() });
+        simulation.on(Event::Tick);
         for step in steps {
-            if world.has_ended {
+            if simulation.has_ended {
                 break;
             }
-            world.walk(step);
+            simulation.walk(step);
         }
-        world.end(returns);
+        simulation.end(returns);
     }
 }

@@ -14,7 +14,7 @@ use super::session::{NamespaceNumber, Session, params, statement};
 use super::transaction::now;
 use super::{admin, records};
 
-/// What the ledger keeps of a namespace, or only what all have in common.
+/// Exports one namespace, or only the ledger-wide data.
 pub(super) fn export(session: &Session, namespace: Option<&Namespace>, sender: Option<PartSender>) -> Result<Parcel> {
     let common = common(session)?;
     let Some(namespace) = namespace else { return Ok(Parcel { common, contents: None }) };
@@ -87,7 +87,7 @@ fn common(session: &Session) -> Result<Common> {
     Ok(common)
 }
 
-/// Takes a step of a copy. Nobody else writes meanwhile.
+/// Advances the copy phase while excluding other writers.
 pub(super) fn mark(session: &Session, mark: &Mark, clock: Option<&dyn Clock>) -> Result<()> {
     session.command("SET LOCAL lock_timeout = '10s'")?;
     session.all(statement!("close"), &[])?;
@@ -107,14 +107,15 @@ pub(super) fn mark(session: &Session, mark: &Mark, clock: Option<&dyn Clock>) ->
         if matches!(mark, Mark::Leaving { .. }) {
             admit_all(session, now)?;
         }
-        let text = serde_json::to_string(&after).map_err(|fault| session.unreadable("its openness", fault))?;
+        let text =
+            serde_json::to_string(&after).map_err(|fault| session.unreadable("the ledger's write mode", fault))?;
         let is_open = matches!(after, Openness::Open | Openness::Arrived { .. });
         session.execute(statement!("save_openness"), params![text => TEXT, is_open => BOOL])?;
     }
     Ok(())
 }
 
-/// Lets all that has arrived join its lanes: a copy knows of none that is on its way.
+/// Attaches all pending jobs to their lanes, since an export cannot represent pending jobs.
 fn admit_all(session: &Session, now: Timestamp) -> Result<()> {
     for (ns, _) in session.namespaces()? {
         while get(&session.one(statement!("has_arrivals"), params![ns => INT4])?, 0)? {
@@ -124,7 +125,7 @@ fn admit_all(session: &Session, now: Timestamp) -> Result<()> {
     Ok(())
 }
 
-/// Takes in a part of a copy.
+/// Imports one chunk of a copy.
 pub(super) fn import(
     session: &Session,
     common: &Common,
@@ -150,7 +151,7 @@ pub(super) fn import(
     if let Some(policy) = common.policies.get(namespace) {
         admin::write_policy(session, namespace, &QueuePolicy::default(), policy)?;
     }
-    // Counted at no instant: what comes with a copy has not happened here.
+    // No timestamp: imported jobs must not count as throughput.
     let mut rows = PgRows::new(session, ns, queue, Timestamp::MIN);
     if contents.queue.paused {
         rows.set_queue_paused(true)?;

@@ -1,4 +1,4 @@
-//! The schema's versions.
+//! Schema migrations.
 
 use acta_core::Result;
 use acta_core::store::Finding;
@@ -20,31 +20,31 @@ pub(crate) const MIGRATION_FRAME: (&str, &str) = (
     "COMMIT;\nPRAGMA foreign_keys = ON;\n",
 );
 
-/// What is in a file.
+/// The schema found in a file.
 enum Schema {
     Absent,
     Current,
     Older(i64),
 }
 
-/// Makes an absent ledger; accepts a current one; refuses any other.
+/// Creates a missing ledger, accepts a current one and rejects any other.
 pub(super) fn create_or_accept(db: &Db) -> Result<()> {
     match inspect(db)? {
         Schema::Current => Ok(()),
         Schema::Absent => migrate(db).map(|_| ()),
         Schema::Older(version) => {
             let why =
-                format!("its schema is version {version}; `orchestrator migrate` brings it to version {}", newest());
+                format!("its schema is version {version}; `orchestrator migrate` upgrades it to version {}", newest());
             Err(db.unreadable("schema", why))
         }
     }
 }
 
-/// Brings the ledger to this release's schema, making it if there is none; what was applied.
+/// Creates or upgrades the ledger and returns the migrations applied.
 ///
-/// All of it is one transaction, so that a schema is never half there.
+/// All migrations run in one transaction, so a schema is never partly upgraded.
 pub(super) fn migrate(db: &Db) -> Result<Vec<&'static Migration>> {
-    // Tables of the application's that refer to one of the ledger's are not to follow when that is made anew.
+    // Rebuilding a ledger table must not affect application tables that reference it.
     db.command("PRAGMA foreign_keys = OFF")?;
     let done = migrate_at_once(db);
     db.command("PRAGMA foreign_keys = ON")?;
@@ -53,7 +53,7 @@ pub(super) fn migrate(db: &Db) -> Result<Vec<&'static Migration>> {
 
 fn migrate_at_once(db: &Db) -> Result<Vec<&'static Migration>> {
     db.command("BEGIN IMMEDIATE")?;
-    // Another process may have done it while this one waited.
+    // Another process may have migrated the ledger while this one waited.
     let done = pending(db).and_then(|pending| {
         db.raw.execute_batch(&pending.script).map_err(|fault| db.fault(&fault))?;
         crate::failpoint::failpoint("migrate");
@@ -68,7 +68,7 @@ fn migrate_at_once(db: &Db) -> Result<Vec<&'static Migration>> {
     }
 }
 
-/// What the ledger lacks.
+/// The ledger's pending migrations.
 pub(super) fn pending(db: &Db) -> Result<Pending> {
     Ok(behind_version(match inspect(db)? {
         Schema::Absent => None,
@@ -77,7 +77,7 @@ pub(super) fn pending(db: &Db) -> Result<Pending> {
     }))
 }
 
-/// What a ledger of this version lacks.
+/// The migrations pending for this schema version.
 pub(super) fn behind_version(version: Option<i64>) -> Pending {
     let migrations = behind(&MIGRATIONS, version);
     let script_of = |migration: &&Migration| {
@@ -103,7 +103,7 @@ fn inspect(db: &Db) -> Result<Schema> {
         return if ours == 0 {
             Ok(Schema::Absent)
         } else {
-            Err(db.unreadable("schema", "is half there: it has tables of a ledger, but no record of their version"))
+            Err(db.unreadable("schema", "is incomplete: it has ledger tables but no migration history"))
         };
     }
     let read = || -> rusqlite::Result<Vec<(i64, String)>> {
@@ -117,14 +117,14 @@ fn inspect(db: &Db) -> Result<Schema> {
             Some(known) if known.version == *version && known.name == name => {}
             _ if *version > newest() => {
                 let why = format!(
-                    "its schema is version {version}, newer than the {} known here; use a newer release",
+                    "its schema is version {version}, but this release supports up to {}; use a newer release",
                     newest()
                 );
                 return Err(db.unreadable("schema", why));
             }
             _ => {
                 let why = format!(
-                    "version {version} of its schema is {name:?}, which is not ours; is it another product's file?"
+                    "version {version} of its schema is the unknown migration {name:?}; the file may belong to another product"
                 );
                 return Err(db.unreadable("schema", why));
             }
@@ -133,7 +133,7 @@ fn inspect(db: &Db) -> Result<Schema> {
     match applied.last() {
         Some((version, _)) if *version == newest() => Ok(Schema::Current),
         Some((version, _)) => Ok(Schema::Older(*version)),
-        None => Err(db.unreadable("schema", "is half there: its record of versions is empty")),
+        None => Err(db.unreadable("schema", "is incomplete: its migration history is empty")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Whole ledgers: copies, backups, and what is wrong with the file.
+//! Copying, backing up and checking a whole ledger.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,15 +11,15 @@ use acta_core::store::{Evidence, Finding, Mark, Parcel, PartSender, PartWriter};
 use acta_core::{Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueuePolicy, Result, Timestamp};
 use rusqlite::Row;
 
-use super::codec;
+use super::codec::{self, NamespaceNumber};
 use super::connection::{Db, Synchronous, statement};
 use super::rows::SqlRows;
-use super::session::{NamespaceNumber, Session, queue_columns};
+use super::session::{Session, queue_columns};
 use super::standings::insert_whole;
 use super::{admin, records};
 use crate::filesystem;
 
-/// What the ledger keeps of a namespace, or only what all have in common.
+/// Exports a namespace, or only the ledger-wide data.
 pub(super) fn export(
     session: &mut Session<'_>,
     namespace: Option<&Namespace>,
@@ -101,7 +101,7 @@ fn common(session: &mut Session<'_>) -> Result<Common> {
     Ok(common)
 }
 
-/// Takes a step of a copy.
+/// Moves the ledger to another phase of a copy.
 pub(super) fn mark(session: &mut Session<'_>, mark: &Mark, now: Timestamp) -> Result<()> {
     let db = session.db;
     let is_used = db.first(statement!("is_used"), [], |row| row.get(0))?.unwrap_or(false);
@@ -122,7 +122,7 @@ pub(super) fn mark(session: &mut Session<'_>, mark: &Mark, now: Timestamp) -> Re
     Ok(())
 }
 
-/// Takes in a part of a copy.
+/// Imports one part of a copy.
 pub(super) fn import(
     session: &mut Session<'_>,
     common: &Common,
@@ -222,7 +222,7 @@ pub(super) fn backup(from: &Path, to: &Path) -> Result<()> {
     let unavailable =
         |fault: std::io::Error| Error::Unavailable { place: to.display().to_string(), why: fault.to_string() };
     let beside = filesystem::beside(to);
-    // A connection of its own: SQLite copies one snapshot, and others go on writing.
+    // A separate connection copies one snapshot without blocking writers.
     let db = Db::open(from, Synchronous::Full, true)?;
     db.execute(statement!("vacuum_into"), [beside.display().to_string()])?;
     File::options().write(true).open(&beside).and_then(|file| file.sync_all()).map_err(unavailable)?;
@@ -231,14 +231,14 @@ pub(super) fn backup(from: &Path, to: &Path) -> Result<()> {
     crate::platform::sync_folder(folder).map_err(unavailable)
 }
 
-/// What is wrong with the file.
+/// Checks the file for problems.
 pub(super) fn examine(session: &mut Session<'_>, path: &Path) -> Result<Vec<Finding>> {
     let place = path.display().to_string();
     let mut findings = Vec::new();
     let said = session.db.all(statement!("integrity_check"), [], |row| row.get::<_, String>(0))?;
     for what in said.into_iter().filter(|what| what != "ok") {
-        let fix = "stop all that uses the file, keep a copy of it, and restore a backup";
-        findings.push(Finding::new(&place, format!("SQLite finds it damaged: {what}"), fix));
+        let fix = "stop all processes that use the file, keep a copy of it, and restore a backup";
+        findings.push(Finding::new(&place, format!("SQLite reports corruption: {what}"), fix));
     }
     let mode = session.db.all(statement!("journal_mode"), [], |row| row.get::<_, String>(0))?;
     if mode != ["wal"] {

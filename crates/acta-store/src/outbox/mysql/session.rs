@@ -103,7 +103,7 @@ impl Connections {
         let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
         let (opts, allows_plain) =
             super::url::parse(rest).map_err(|why| wrong(format!("is not a valid MySQL URL: {why}")))?;
-        let database = opts.db_name().ok_or_else(|| wrong("names no database".into()))?;
+        let database = opts.db_name().ok_or_else(|| wrong("has no database name".into()))?;
         let place = format!("{what} in mysql://{}:{}/{database}", opts.ip_or_hostname(), opts.tcp_port());
         let opts = OptsBuilder::from_opts(opts)
             // Another server's socket may be where this one says that its own is.
@@ -165,10 +165,10 @@ impl Connections {
         let mut why = match fault {
             Fault::Said(mysql_async::Error::Server(said)) => said.message.clone(),
             Fault::Said(other) => other.to_string(),
-            Fault::Silent => format!("did not answer within {} s", SILENCE.as_secs()),
+            Fault::Silent => format!("did not respond within {} s", SILENCE.as_secs()),
         };
         if fault.code() == Some(NO_SUCH_TABLE) {
-            why.push_str("; `orchestrator outbox ddl --for mysql` prints what makes it");
+            why.push_str("; create it with the script from `orchestrator outbox ddl --for mysql`");
         }
         if fault.code().is_some_and(|code| PERMANENT.contains(&code)) {
             return Error::misconfigured(&self.place, why);

@@ -1,4 +1,4 @@
-//! The drivers whose connections a caller's transaction may be on.
+//! Drivers that support enqueuing in the application's transaction.
 
 #[cfg(feature = "rusqlite")]
 mod rusqlite;
@@ -10,16 +10,16 @@ use acta_core::Error;
 
 use super::fault;
 
-/// An error on a caller's connection. Who waits there, and for how long, is the caller's to say.
-fn of_caller(place: &str, code: Option<ErrorCode>, told: &dyn std::fmt::Display) -> Error {
+/// Translates an error on the caller's connection, whose busy timeout the caller controls.
+fn of_caller(place: &str, code: Option<ErrorCode>, message: &dyn std::fmt::Display) -> Error {
     match code {
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => Error::Unavailable {
             place: place.to_owned(),
             why: format!(
-                "somebody else is writing ({told}); begin the transaction with BEGIN IMMEDIATE, on a connection with a busy \
-                 timeout, and it waits for its turn"
+                "another connection is writing ({message}); to wait for it, set a busy timeout and start the \
+                 transaction with BEGIN IMMEDIATE"
             ),
         },
-        code => fault::of_code(place, code, told),
+        code => fault::of_code(place, code, message),
     }
 }

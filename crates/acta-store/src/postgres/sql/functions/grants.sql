@@ -8,7 +8,7 @@ DECLARE
 BEGIN
     -- For other roles, GRANT only warns that nothing was granted.
     IF NOT pg_has_role(owner, 'USAGE') THEN
-        PERFORM _refuse('invalid', format('only the owner of the ledger, %s, grants its use', pg_get_userbyid(owner)),
+        PERFORM _refuse('invalid', format('only the owner of the ledger, %s, can grant access to it', pg_get_userbyid(owner)),
                         'role', role::text);
     END IF;
     EXECUTE format('GRANT USAGE ON SCHEMA acta TO %I', role);
@@ -27,7 +27,7 @@ DECLARE
 BEGIN
     PERFORM grant_read_to(role);
     EXECUTE format('GRANT USAGE ON ALL SEQUENCES IN SCHEMA acta TO %I', role);
-    -- The schema's version, and whether the ledger takes writes, are the owner's.
+    -- Only the owner may change the schema version or the write mode.
     FOR entry IN SELECT c.relname FROM pg_catalog.pg_class c
                  WHERE c.relnamespace = 'acta'::regnamespace AND c.relkind = 'r' AND c.relname NOT IN ('migrations', 'ledger')
     LOOP
@@ -35,4 +35,4 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION acta.grant_to(name)
-IS 'Lets a role use the ledger: everything but to change its schema, to open or to close it.';
+IS 'Lets a role read and write the ledger, but not change its schema or write mode.';

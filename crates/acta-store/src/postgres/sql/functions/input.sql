@@ -1,12 +1,12 @@
--- What callers in SQL hand in, judged in one place and by the same limits as everywhere else (acta-core: name, json, policy).
+-- Validates input from SQL callers, with the same limits as acta-core (name, json, policy).
 --
--- A `_…_fault` says what is wrong with a value; null if nothing is. Those are single expressions of immutable parts, which
--- PostgreSQL takes into the statement that uses them: a call for a thousand jobs is one pass over them.
+-- Each `_…_fault` function returns an error message, or null for a valid value. They are single immutable expressions
+-- that PostgreSQL inlines, so a batch is validated in one pass.
 
 CREATE OR REPLACE FUNCTION acta._name_fault(given text) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN given !~ '^[A-Za-z0-9][A-Za-z0-9._-]{0,99}$'
-        THEN 'is not 1 to 100 letters, digits, dots, underscores or hyphens, the first a letter or digit' END
+        THEN 'must be 1 to 100 letters, digits, dots, underscores or hyphens, starting with a letter or digit' END
 $$;
 
 CREATE OR REPLACE FUNCTION acta._label_fault(given text) RETURNS text
@@ -19,10 +19,10 @@ $$;
 CREATE OR REPLACE FUNCTION acta._id_fault(given text) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN given IS NULL OR given !~ '^[A-Za-z0-9_-][A-Za-z0-9._-]{0,199}$'
-        THEN 'is not 1 to 200 letters, digits, dots, underscores or hyphens, the first not a dot' END
+        THEN 'must be 1 to 200 letters, digits, dots, underscores or hyphens, and must not start with a dot' END
 $$;
 
--- Whether a JSON text is nested deeper than 128. Few have so many brackets that it has to be looked at closely.
+-- Whether JSON is nested deeper than 128. Only text with that many brackets needs a full scan.
 CREATE OR REPLACE FUNCTION acta._is_deep(given text) RETURNS boolean
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
@@ -45,7 +45,7 @@ LANGUAGE sql IMMUTABLE AS $$
                 THEN 'is nested deeper than 128' END
 $$;
 
--- The text of a JSON value; white space around it is not part of it.
+-- A JSON value's text without surrounding whitespace.
 CREATE OR REPLACE FUNCTION acta._json_text(given json) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$ SELECT btrim(given::text, E' \t\n\r') $$;
 
@@ -55,7 +55,7 @@ LANGUAGE sql IMMUTABLE AS $$
         THEN 'is outside 1970 to 9999' END
 $$;
 
--- The instant that a text in RFC 3339 names; null if it names none. Without a zone it would be another one elsewhere.
+-- Parses an RFC 3339 timestamp; null if invalid. The zone is required, so that sessions agree on the result.
 CREATE OR REPLACE FUNCTION acta._instant_of(written text) RETURNS timestamptz
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -69,12 +69,12 @@ END $$;
 
 CREATE OR REPLACE FUNCTION acta._interval_ms(given interval) RETURNS bigint
 LANGUAGE sql IMMUTABLE AS $$
-    -- Without the condition nothing would be the longest time of all: least() passes over nulls.
+    -- least() ignores nulls, so without the condition a null would become the maximum duration.
     SELECT CASE WHEN given IS NOT NULL
         THEN greatest(-1, least(31536000000000, floor(extract(epoch FROM given) * 1000)))::bigint END
 $$;
 
--- What is wrong with a back-off: "none", or two lengths of time.
+-- Validates a back-off: "none", or two durations.
 CREATE OR REPLACE FUNCTION acta._backoff_fault(given text) RETURNS text
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
@@ -92,21 +92,21 @@ BEGIN
     RETURN NULL;
 END $$;
 
--- What is wrong with the trace that a job is to belong to (acta-core: Traceparent).
+-- Validates a traceparent (acta-core: Traceparent).
 CREATE OR REPLACE FUNCTION acta._traceparent_fault(given text) RETURNS text
 LANGUAGE sql IMMUTABLE STRICT AS $$
     SELECT CASE WHEN given !~ '^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$' OR given ~ '^ff|-0{32}-|-0{16}-'
         THEN 'is not of the form 00-<32 digits>-<16 digits>-<2 digits>, in lower-case hexadecimal' END
 $$;
 
--- As it is kept.
+-- A back-off in its stored form.
 CREATE OR REPLACE FUNCTION acta._backoff_text(given text) RETURNS text
 LANGUAGE sql IMMUTABLE STRICT AS $$
     SELECT CASE json_typeof(given::json) WHEN 'string' THEN '"none"'
         ELSE format('{"initial":"%s","max":"%s"}', given::json ->> 'initial', given::json ->> 'max') END
 $$;
 
--- Refuses an argument that has a fault.
+-- Raises an error if an argument failed validation.
 CREATE OR REPLACE FUNCTION acta._demand(what text, given text, fault text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -116,8 +116,8 @@ BEGIN
     END IF;
 END $$;
 
--- The members of a list of objects, as texts: `kinds` says what each may be, and is what is known. A member that is null is as
--- good as none.
+-- Extracts the fields of an array of objects as text. `kinds` lists the allowed fields and their types. A null field
+-- counts as absent.
 CREATE OR REPLACE FUNCTION acta._members(what text, list json, most integer, kinds jsonb, OUT size integer, OUT nths bigint[],
                                          OUT keys text[], OUT vals text[])
 LANGUAGE plpgsql STABLE AS $$
@@ -127,14 +127,14 @@ DECLARE
     odd record;
 BEGIN
     IF list IS NULL OR json_typeof(list) <> 'array' THEN
-        PERFORM acta._demand(what, whole, 'is no JSON array of objects');
+        PERFORM acta._demand(what, whole, 'is not a JSON array of objects');
     END IF;
     size := json_array_length(list);
     IF size > most THEN
         PERFORM acta._demand('number of ' || what, size::text, format('is more than the %s allowed', most));
     END IF;
-    -- PostgreSQL takes no object apart that holds an escape of something which its texts can't hold, even in a value that is
-    -- only passed on. So escapes are hidden while it does.
+    -- PostgreSQL cannot split an object that contains an escape which text cannot represent, even in a value that is
+    -- only passed through. Mask the escapes during parsing.
     IF whole ~* '\\u(0000|d[89a-f])' THEN
         FOR i IN 0 .. length(whole) LOOP
             marker := format('~%s~', i);
@@ -145,7 +145,7 @@ BEGIN
     SELECT e.nth - 1 AS at INTO odd FROM json_array_elements(whole::json) WITH ORDINALITY e (item, nth)
     WHERE json_typeof(e.item) <> 'object' ORDER BY e.nth LIMIT 1;
     IF FOUND THEN
-        PERFORM acta._refuse('invalid', format('%s[%s] is no JSON object', what, odd.at), what, at_index => odd.at::integer);
+        PERFORM acta._refuse('invalid', format('%s[%s] is not a JSON object', what, odd.at), what, at_index => odd.at::integer);
     END IF;
     SELECT array_agg(e.nth), array_agg(m.key),
            array_agg(CASE WHEN marker = '' THEN btrim(m.value::text, E' \t\n\r')
@@ -154,13 +154,13 @@ BEGIN
     FROM json_array_elements(whole::json) WITH ORDINALITY e (item, nth), json_each(e.item) m;
     SELECT m.nth - 1 AS at, m.key, m.val, m.why INTO odd FROM (
         SELECT i.nth, i.key, i.val, CASE
-            WHEN kinds ->> i.key IS NULL THEN 'is not known; known are ' || (SELECT string_agg(k, ', ') FROM jsonb_object_keys(kinds) k)
+            WHEN kinds ->> i.key IS NULL THEN 'is unknown; expected one of ' || (SELECT string_agg(k, ', ') FROM jsonb_object_keys(kinds) k)
             WHEN i.val = 'null' OR kinds ->> i.key IN ('json', 'value') THEN NULL
-            WHEN kinds ->> i.key = 'number' THEN CASE WHEN i.val !~ '^-?[0-9]{1,9}$' THEN 'is no whole number' END
-            WHEN kinds ->> i.key = 'large' THEN CASE WHEN i.val !~ '^[0-9]{1,18}$' THEN 'is no whole number' END
+            WHEN kinds ->> i.key = 'number' THEN CASE WHEN i.val !~ '^-?[0-9]{1,9}$' THEN 'is not an integer' END
+            WHEN kinds ->> i.key = 'large' THEN CASE WHEN i.val !~ '^[0-9]{1,18}$' THEN 'is not an integer' END
             WHEN kinds ->> i.key = 'flag' THEN CASE WHEN i.val NOT IN ('true', 'false') THEN 'is neither true nor false' END
             WHEN kinds ->> i.key = 'backoff' THEN acta._backoff_fault(i.val)
-            WHEN i.val NOT LIKE '"%' THEN 'is no string'
+            WHEN i.val NOT LIKE '"%' THEN 'is not a string'
             WHEN kinds ->> i.key = 'instant' AND acta._instant_of(i.val::json #>> '{}') IS NULL
                 THEN 'is not RFC 3339 with a zone, like 2026-10-03T09:12:00.000Z'
             WHEN kinds ->> i.key = 'span' AND acta._span_of(i.val::json #>> '{}') IS NULL
@@ -168,7 +168,7 @@ BEGIN
             END AS why
         FROM unnest(nths, keys, vals) i (nth, key, val)
         UNION ALL
-        SELECT t.nth, t.key, NULL, 'stands there twice' FROM unnest(nths, keys) t (nth, key) GROUP BY t.nth, t.key
+        SELECT t.nth, t.key, NULL, 'appears twice' FROM unnest(nths, keys) t (nth, key) GROUP BY t.nth, t.key
         HAVING count(*) > 1
     ) m WHERE m.why IS NOT NULL ORDER BY m.nth LIMIT 1;
     IF FOUND THEN
