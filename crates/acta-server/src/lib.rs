@@ -13,6 +13,7 @@ mod auth;
 mod extract;
 mod polls;
 mod problem;
+mod ui;
 
 use std::sync::Arc;
 
@@ -95,6 +96,7 @@ impl Server {
         let app = Arc::new(App::new(self.ledger, self.config));
         let set = |name, value| SetResponseHeaderLayer::if_not_present(name, HeaderValue::from_static(value));
         api::router(&app)
+            .merge(ui::router(&app))
             .fallback(async || Problem::new(StatusCode::NOT_FOUND, "there is no such route; /openapi.json lists them"))
             .method_not_allowed_fallback(async || {
                 Problem::new(StatusCode::METHOD_NOT_ALLOWED, "use a method from the Allow header")

@@ -1,0 +1,43 @@
+// Calls to the JSON API with the session cookie.
+
+/** The router's root URL, without a trailing slash. */
+export const root = new URL("../..", import.meta.url).href.slice(0, -1);
+
+export class Problem extends Error {
+  /** @param {{detail: string, field?: string, status?: number}} problem */
+  constructor({ detail, field, status }) {
+    super(detail);
+    this.field = field;
+    this.status = status;
+  }
+}
+
+/**
+ * Sends a request, and throws a Problem unless it succeeds.
+ * @param {string} method
+ * @param {string} path From the root, such as `/jobs`.
+ * @param {object | string} [body] A file, JSON text, or a value to serialise.
+ * @param {Record<string, string>} [headers]
+ */
+export async function request(method, path, body, headers) {
+  const isFile = body instanceof Blob;
+  const response = await fetch(root + path, {
+    method,
+    headers: { "Acta-Dashboard": "1", "Content-Type": `application/${isFile ? "octet-stream" : "json"}`, ...headers },
+    body: isFile || typeof body === "string" ? body : JSON.stringify(body),
+  }).catch(() => {
+    const hint = isFile ? " If the file has changed since you chose it, choose it again." : "";
+    throw new Problem({ detail: `The server did not answer.${hint}` });
+  });
+  if (response.ok) return response;
+  throw new Problem(await response.json().catch(() => ({ detail: `The server answered ${response.status}.` })));
+}
+
+/**
+ * Like `request`, and returns the parsed response.
+ * @param {Parameters<typeof request>} parameters
+ */
+export async function api(...parameters) {
+  const response = await request(...parameters);
+  return response.status === 204 ? undefined : response.json();
+}

@@ -1,0 +1,57 @@
+// DOM helpers. Strings always become text nodes, never markup.
+
+/**
+ * The element that a template is known to contain.
+ * @template {Element} T
+ * @param {string} selector
+ * @param {new () => T} type
+ * @param {ParentNode} [parent]
+ */
+export function find(selector, type, parent = document) {
+  const found = parent.querySelector(selector);
+  if (!(found instanceof type)) throw new Error(`${selector} is not a ${type.name}`);
+  return found;
+}
+
+/**
+ * @param {string} tag
+ * @param {Record<string, string>} attributes
+ * @param {...(Node | string)} children
+ */
+export function element(tag, attributes, ...children) {
+  const created = document.createElement(tag);
+  for (const [name, value] of Object.entries(attributes)) created.setAttribute(name, value);
+  created.append(...children);
+  return created;
+}
+
+/**
+ * Handles clicks on matching elements, including those added later.
+ * @param {string} selector
+ * @param {(target: HTMLElement) => unknown} handle
+ */
+export function onClick(selector, handle) {
+  document.addEventListener("click", async (event) => {
+    const target = event.target instanceof Element && event.target.closest(selector);
+    try {
+      if (target instanceof HTMLElement) await handle(target);
+    } catch (error) {
+      toast(messageOf(error), "bad");
+    }
+  });
+}
+
+/** @param {unknown} error */
+export function messageOf(error) {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/**
+ * @param {string} message
+ * @param {"good" | "warn" | "bad"} [tone]
+ */
+export function toast(message, tone = "good") {
+  const notice = element("p", { class: `notice sentence ${tone}` }, message);
+  find("#toasts", HTMLElement).replaceChildren(notice);
+  setTimeout(() => notice.remove(), tone === "good" ? 5000 : 15000);
+}

@@ -1,0 +1,23 @@
+// The entry point of every page, and the controls in the sidebar.
+
+import { api } from "./api.js";
+import { find, onClick } from "./dom.js";
+
+onClick("#theme-toggle", () => {
+  const { dataset } = document.documentElement;
+  const isDark = dataset.theme ? dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+  dataset.theme = isDark ? "light" : "dark";
+  localStorage.setItem("acta-theme", dataset.theme);
+});
+
+onClick("#sign-out", async () => {
+  await api("DELETE", "/session");
+  location.reload();
+});
+
+document.addEventListener("keydown", (event) => {
+  const isTyping = document.activeElement?.closest("input, textarea, select, dialog");
+  if (event.key !== "/" || event.ctrlKey || event.metaKey || isTyping) return;
+  event.preventDefault();
+  find("#search", HTMLInputElement).focus();
+});

@@ -1,0 +1,64 @@
+// Updates the DOM in place, so that focus, selection and scroll positions survive.
+
+/**
+ * Makes the children of `current` equal those of `next`, which it consumes.
+ * An element with `data-keep` is left as it is, and so is selected text.
+ * @param {Element} current
+ * @param {Element} next
+ */
+export function morph(current, next) {
+  const unused = Map.groupBy(current.childNodes, identity);
+  const children = [...next.childNodes].map((wanted) => {
+    const existing = unused.get(identity(wanted))?.shift();
+    if (existing) update(existing, wanted);
+    return existing ?? wanted;
+  });
+  for (const node of [...unused.values()].flat()) node.remove();
+
+  let position = current.firstChild;
+  for (const child of children) {
+    // Moving a node would blur it, so the others move around it.
+    if (child === position || isInUse(child)) position = child.nextSibling;
+    else current.insertBefore(child, position);
+  }
+}
+
+/**
+ * Nodes are reused only for the same identity: a focused button never turns into a different action.
+ * @param {Node} node
+ */
+function identity(node) {
+  if (!(node instanceof HTMLElement)) return node.nodeName;
+  return `${node.nodeName} ${node.dataset.key ?? node.dataset.post ?? node.dataset.open ?? node.id}`;
+}
+
+/** @param {Node} node */
+function isSelected(node) {
+  const selection = getSelection();
+  return selection !== null && !selection.isCollapsed && selection.containsNode(node, true);
+}
+
+/** @param {Node} node */
+function isInUse(node) {
+  return node.contains(document.activeElement) || isSelected(node);
+}
+
+/**
+ * @param {Node} node
+ * @param {Node} wanted
+ */
+function update(node, wanted) {
+  if (node.isEqualNode(wanted)) return;
+  if (!(node instanceof Element && wanted instanceof Element)) {
+    if (!isSelected(node)) node.nodeValue = wanted.nodeValue;
+    return;
+  }
+  if (node.hasAttribute("data-keep")) return;
+  for (const name of new Set([...node.getAttributeNames(), ...wanted.getAttributeNames()])) {
+    const value = wanted.getAttribute(name);
+    if (name === "open" || value === node.getAttribute(name)) continue;
+    if (value === null) node.removeAttribute(name);
+    else node.setAttribute(name, value);
+  }
+  morph(node, wanted);
+}

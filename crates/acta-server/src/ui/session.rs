@@ -1,0 +1,32 @@
+//! Signing in and out. The cookie holds the token, so revoking a token ends its sessions.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+
+use crate::app::AppState;
+use crate::auth::{COOKIE, Caller, check_origin};
+use crate::extract::header;
+use crate::problem::Problem;
+
+/// Stores the request's bearer token in the cookie.
+pub(super) async fn sign_in(State(app): AppState, request: Parts) -> Result<Response, Problem> {
+    let secret = header(&request.headers, "authorization").and_then(|value| value.strip_prefix("Bearer "));
+    let token = Caller::of_secret(&app, secret).await?.0;
+    set_cookie(&request, token.and(secret))
+}
+
+pub(super) async fn sign_out(request: Parts) -> Result<Response, Problem> {
+    set_cookie(&request, None)
+}
+
+/// Without `Path`, a browser scopes the cookie to the directory of `/session`, which is the router's prefix.
+fn set_cookie(request: &Parts, secret: Option<&str>) -> Result<Response, Problem> {
+    check_origin(request)?;
+    let is_https = header(&request.headers, "origin").is_some_and(|origin| origin.starts_with("https://"));
+    let secure = if is_https { "; Secure" } else { "" };
+    let expiry = if secret.is_none() { "; Max-Age=0" } else { "" };
+    let cookie = format!("{COOKIE}={}; HttpOnly; SameSite=Strict{secure}{expiry}", secret.unwrap_or_default());
+    Ok((StatusCode::NO_CONTENT, [("set-cookie", cookie)]).into_response())
+}
