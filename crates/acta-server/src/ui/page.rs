@@ -20,7 +20,7 @@ pub(super) struct Page {
     /// The router's root relative to this page, such as `../..`. Relative links work under any prefix or proxy.
     pub(super) root: String,
     /// The path segment after `/ui/`.
-    pub(super) section: String,
+    section: String,
     /// Unknown on an error page.
     caller: Option<Caller>,
 }
@@ -30,6 +30,10 @@ impl Page {
         let depth = uri.path().matches('/').count().saturating_sub(1);
         let root = if depth == 0 { ".".into() } else { vec![".."; depth].join("/") };
         Self { root, section: uri.path().split('/').nth(2).unwrap_or_default().into(), caller }
+    }
+
+    pub(super) fn is_in(&self, section: &str) -> bool {
+        self.section == section
     }
 
     pub(super) fn token_name(&self) -> Option<&str> {

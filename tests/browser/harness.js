@@ -1,0 +1,134 @@
+// Real servers on temporary ledgers, and a headless Chromium.
+
+import assert from "node:assert/strict";
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { delimiter, join, resolve } from "node:path";
+import { createInterface } from "node:readline";
+import { after } from "node:test";
+import { fileURLToPath } from "node:url";
+
+import axe from "axe-core";
+import { chromium } from "playwright-core";
+
+export const target = resolve(process.env.CARGO_TARGET_DIR ?? fileURLToPath(new URL("../../target", import.meta.url)));
+const orchestrator = join(target, "debug", "orchestrator");
+
+export class Server {
+  folder = mkdtempSync(join(tmpdir(), "acta-browser-"));
+  url = "http://127.0.0.1:0";
+  token;
+  #child;
+  // Nothing else is inherited, so that the developer's settings cannot select a real ledger.
+  #options = { cwd: this.folder, env: { PATH: process.env.PATH } };
+
+  /** `command` and `args` start a program that prints its URL. It is given `--listen`. */
+  constructor({ command = orchestrator, args = ["serve"], jobdefs = [] } = {}) {
+    this.command = command;
+    this.args = jobdefs.length ? [...args, "--jobdefs", "jobdefs"] : args;
+    mkdirSync(join(this.folder, "jobdefs"));
+    for (const jobdef of jobdefs) {
+      writeFileSync(join(this.folder, "jobdefs", `${jobdef.name}.json`), JSON.stringify(jobdef));
+    }
+  }
+
+  /** Starts on a free port the first time, and on the same port afterwards. */
+  async start() {
+    this.#child = spawn(this.command, [...this.args, "--listen", new URL(this.url).host], this.#options);
+    let errors = "";
+    this.#child.stderr.on("data", (text) => (errors += text));
+    this.url = await new Promise((found, failed) => {
+      createInterface(this.#child.stdout).on("line", (line) => {
+        const url = line.match(/http:\/\/[\d.:]+/);
+        if (url) found(url[0]);
+      });
+      this.#child.on("error", failed).on("close", () => failed(new Error(`the server exited: ${errors}`)));
+    });
+    return this;
+  }
+
+  async stop(signal = "SIGTERM") {
+    if (this.#child?.kill(signal)) await once(this.#child, "exit");
+  }
+
+  async dispose() {
+    await this.stop();
+    rmSync(this.folder, { recursive: true });
+  }
+
+  /** Runs the command line on this server's ledger, and returns its output. */
+  cli(...args) {
+    return execFileSync(orchestrator, args, { ...this.#options, encoding: "utf8", stdio: "pipe" }).trim();
+  }
+
+  async api(method, path, body) {
+    const response = await fetch(this.url + path, {
+      method,
+      headers: { "Content-Type": "application/json", ...(this.token && { Authorization: `Bearer ${this.token}` }) },
+      body: typeof body === "string" ? body : JSON.stringify(body),
+    });
+    const text = await response.text();
+    assert.ok(response.ok, `${method} ${path}: ${text}`);
+    return text ? JSON.parse(text) : undefined;
+  }
+}
+
+export function launch() {
+  const candidates = process.env.PATH.split(delimiter).flatMap((folder) =>
+    ["google-chrome", "chromium", "chromium-browser"].map((name) => join(folder, name)),
+  );
+  const executablePath = process.env.CHROMIUM ?? candidates.find(existsSync);
+  assert.ok(executablePath, "Chromium is not on PATH; install it or set CHROMIUM");
+  return chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
+}
+
+/**
+ * Call once per test file. Returns `open(t, server)`, which starts the server and gives `{ server, page }`.
+ * The test fails on an uncaught script error or a Content-Security-Policy violation.
+ */
+export async function useBrowser() {
+  const browser = await launch();
+  after(() => browser.close());
+  return async (t, server = new Server()) => {
+    const errors = [];
+    let page = null;
+    t.after(async () => {
+      await page?.close();
+      await server.dispose();
+      assert.deepEqual(errors, []);
+    });
+    await server.start();
+    page = await browser.newPage({ baseURL: server.url, viewport: { width: 1280, height: 800 } });
+    page.setDefaultTimeout(20_000);
+    page.on("pageerror", (error) => errors.push(error.message));
+    page.on("console", (message) => /Content.Security.Policy/.test(message.text()) && errors.push(message.text()));
+    return { server, page };
+  };
+}
+
+/** Runs all of axe's rules in the light theme, and its contrast rule in the dark one. */
+export async function assertAccessible(page) {
+  if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(axe.source);
+  for (const [colorScheme, runOnly] of [["dark", ["color-contrast"]], ["light"]]) {
+    await page.emulateMedia({ colorScheme });
+    const violations = await page.evaluate(async (runOnly) => {
+      const { violations } = await window.axe.run({ runOnly, resultTypes: ["violations"], preload: false });
+      return violations.map(({ id, nodes: [node] }) => `${id}: ${node.html}: ${node.failureSummary}`);
+    }, runOnly);
+    assert.equal(violations.length, 0, `${page.url()} (${colorScheme})\n${violations.join("\n")}`);
+  }
+}
+
+export async function assertFitsPhone(page) {
+  const before = page.viewportSize();
+  await page.setViewportSize({ width: 400, height: 800 });
+  const overflowing = await page.evaluate(() =>
+    [...document.querySelectorAll("html, dialog[open], .card:not(.scroll)")]
+      .filter((box) => box.scrollWidth > box.clientWidth)
+      .map((box) => box.outerHTML.slice(0, 120)),
+  );
+  assert.equal(overflowing.length, 0, `${page.url()} overflows at 400 pixels\n${overflowing.join("\n")}`);
+  await page.setViewportSize(before);
+}
