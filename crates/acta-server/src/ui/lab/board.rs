@@ -1,0 +1,181 @@
+//! What a page shows of a sandbox, and which moves it offers.
+
+use acta_core::explain::Reason;
+use acta_core::{Job, Label, Result, State};
+
+use super::sandbox::{Event, Sandbox, name_of};
+use super::scan::Scan;
+use super::shop::{Row, Shop};
+use super::tours::{Group, Topic, Tour};
+use super::workers::{HANDLER, Health, Task, Worker};
+
+/// A button's label and the verb of its move.
+type Button = (&'static str, &'static str);
+
+pub(super) struct Board {
+    pub(super) time: String,
+    pub(super) tracks: Vec<Track>,
+    pub(super) finished: Vec<JobCard>,
+    pub(super) workers: Vec<WorkerCard>,
+    pub(super) scan: Option<Scan>,
+    pub(super) shop: Option<ShopTables>,
+    pub(super) charges: Vec<Charge>,
+    /// Of the latest step or move.
+    pub(super) events: Vec<Event>,
+    pub(super) earlier: Vec<Event>,
+}
+
+/// The unfinished jobs of a group.
+pub(super) struct Track {
+    pub(super) group: &'static Group,
+    pub(super) jobs: Vec<JobCard>,
+}
+
+pub(super) struct JobCard {
+    pub(super) name: String,
+    pub(super) priority: u8,
+    pub(super) state: &'static str,
+    pub(super) reason: String,
+    pub(super) buttons: Vec<Button>,
+}
+
+pub(super) struct WorkerCard {
+    pub(super) name: String,
+    pub(super) status: &'static str,
+    pub(super) task: Option<Task>,
+    pub(super) lease_seconds: u64,
+    pub(super) buttons: Vec<Button>,
+}
+
+pub(super) struct ShopTables {
+    pub(super) orders: Vec<String>,
+    pub(super) uncommitted: Vec<String>,
+    pub(super) rows: Vec<Row>,
+}
+
+pub(super) struct Charge {
+    pub(super) name: String,
+    pub(super) calls: u32,
+    pub(super) is_saved: bool,
+}
+
+impl Board {
+    pub(super) async fn new(tour: &Tour, sandbox: Sandbox) -> Result<Self> {
+        let mut tracks: Vec<Track> = tour.groups.iter().map(|group| Track { group, jobs: Vec::new() }).collect();
+        let (mut finished, mut charges) = (Vec::new(), Vec::new());
+        for job in &sandbox.jobs {
+            let card = JobCard::new(job, reason(&sandbox, job).await?);
+            if let Some(&calls) = sandbox.charges.get(&card.name) {
+                let steps = sandbox.store().steps(job.identity.id.clone()).await?;
+                let is_saved = steps.iter().any(|(name, _)| name == "charge");
+                charges.push(Charge { name: card.name.clone(), calls, is_saved });
+            }
+            match tracks.iter_mut().find(|track| card.name.starts_with(track.group.letter)) {
+                Some(track) if !job.standing.state.is_final() => track.jobs.push(card),
+                _ => finished.push(card),
+            }
+        }
+        let workers = sandbox.workers.iter().map(|worker| WorkerCard::new(tour, &sandbox, worker)).collect();
+        let (time, shop) = (sandbox.time(), sandbox.shop.as_ref().map(ShopTables::new).transpose()?);
+        let (events, earlier) = sandbox.events.into_iter().partition(|event| event.is_new);
+        Ok(Self { time, tracks, finished, workers, scan: sandbox.scan, shop, charges, events, earlier })
+    }
+}
+
+impl JobCard {
+    fn new(job: &Job, reason: String) -> Self {
+        let status = &job.standing;
+        let mut buttons = match status.state {
+            _ if status.paused => vec![("Resume", "resume")],
+            State::Ready | State::Scheduled => vec![("Pause", "pause"), ("Delay", "delay")],
+            State::Waiting => vec![("Signal", "signal")],
+            _ => Vec::new(),
+        };
+        buttons.push(("Cancel", "cancel"));
+        let state = if status.paused { "paused" } else { status.state.word() };
+        Self { name: name_of(job).into(), priority: status.priority, state, reason, buttons }
+    }
+}
+
+impl WorkerCard {
+    fn new(tour: &Tour, sandbox: &Sandbox, worker: &Worker) -> Self {
+        let (status, mut buttons) = match (worker.health, &worker.task) {
+            (Health::Dead, _) => ("dead", vec![("Restart", "revive")]),
+            (Health::Frozen, _) => ("frozen", vec![("Unfreeze", "revive")]),
+            (Health::Alive, None) => ("idle", vec![("Claim", "claim")]),
+            (Health::Alive, Some(task)) if task.is_asked_to_stop => ("stopping", vec![("Stop the job", "stop")]),
+            (Health::Alive, Some(_)) => {
+                let (first, last) = match tour.topic {
+                    Topic::Worker => (("Run next line", "run"), ("Freeze", "freeze")),
+                    Topic::Peers => (("Finish", "finish"), ("Freeze", "freeze")),
+                    _ => (("Finish", "finish"), ("Wait", "wait")),
+                };
+                ("busy", vec![first, ("Fail", "fail"), ("Reject", "reject"), last])
+            }
+        };
+        if worker.health != Health::Dead {
+            buttons.push(("Kill", "kill"));
+        }
+        let task = worker.task.clone();
+        let held =
+            task.as_ref().and_then(|task| sandbox.job(&task.id).ok().filter(|job| job.standing.fence == task.fence));
+        let lease_seconds = sandbox.seconds_until(held.and_then(|job| job.standing.lease_expires_at));
+        Self { name: worker.name.clone(), status, task, lease_seconds, buttons }
+    }
+
+    pub(super) fn tone(&self) -> &'static str {
+        match self.status {
+            "idle" => "neutral",
+            "busy" => "info",
+            "dead" => "bad",
+            _ => "warn",
+        }
+    }
+
+    pub(super) fn runs_next(&self, line: &str) -> bool {
+        self.task.as_ref().is_some_and(|task| HANDLER.get(task.line) == Some(&line))
+    }
+}
+
+/// The tooltip of a worker's button.
+pub(super) fn hint(verb: &str) -> &'static str {
+    match verb {
+        "claim" => "Take the next eligible job",
+        "run" => "Run the highlighted line",
+        "finish" => "Report success",
+        "fail" => "Report a system error, which is retried",
+        "reject" => "Report a business error, which is final",
+        "wait" => "Give the job back until it gets a signal",
+        "stop" => "Report the job as cancelled",
+        "freeze" => "Stall the process, with its heartbeats",
+        "kill" => "End the process without a report",
+        _ => "Let the process run again",
+    }
+}
+
+impl ShopTables {
+    fn new(shop: &Shop) -> Result<Self> {
+        let rows = shop.rows()?;
+        Ok(Self { orders: shop.orders()?, uncommitted: shop.uncommitted.clone(), rows })
+    }
+}
+
+/// The engine's explanation of a job, in a few words.
+pub(super) async fn reason(sandbox: &Sandbox, job: &Job) -> Result<String> {
+    let explanation = sandbox.store().explain(job.identity.id.clone()).await?;
+    let seconds = sandbox.seconds_until(explanation.until);
+    let holder = job.standing.claimed_by.as_ref().map_or("", Label::as_str);
+    Ok(match (explanation.reason, explanation.blocker) {
+        (Reason::Next, _) => "next to be claimed".into(),
+        (Reason::BehindOthers, _) => "eligible".into(),
+        (Reason::BehindHead, Some(head)) => format!("behind {}", name_of(sandbox.job(&head.id)?)),
+        (Reason::Paused, _) => "paused by you".into(),
+        (Reason::Deferred, _) if job.standing.attempts > 0 => format!("retry in {seconds} s"),
+        (Reason::Deferred, _) => format!("due in {seconds} s"),
+        (Reason::WaitingForSignal, _) => "needs a signal".into(),
+        (Reason::Held, _) if job.standing.cancel_requested => "asked to stop".into(),
+        (Reason::Held, _) => format!("held by {holder}"),
+        (Reason::LeaseLapsed, _) => "lease expired".into(),
+        _ => explanation.state.to_string(),
+    })
+}

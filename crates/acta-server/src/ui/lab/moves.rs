@@ -1,0 +1,107 @@
+//! What a reader can do, and how a URL spells it: `add-A-90.claim-1.tick-10`.
+
+use acta_core::store::Action;
+use acta_core::{Error, Json, Name, Result};
+
+use super::tours::{Group, Topic, Tour};
+
+/// The signal that every durable wait in the lab is for.
+pub(super) const SIGNAL: &str = "packed";
+const MAX_TICK_SECONDS: u8 = 60;
+
+pub(super) enum Move {
+    /// With a priority.
+    Enqueue(&'static Group, u8),
+    /// Advances the clock by seconds.
+    Tick(u8),
+    /// On the job with this name.
+    Job(String, JobMove),
+    /// By the worker with this index.
+    Worker(usize, WorkerMove),
+    Shop(ShopMove),
+}
+
+pub(super) enum JobMove {
+    /// With the verb that describes it.
+    Operate(&'static str, Action),
+    Delay,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum WorkerMove {
+    Claim,
+    RunLine,
+    Finish,
+    Fail,
+    Reject,
+    Wait,
+    Stop,
+    Kill,
+    Freeze,
+    Revive,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum ShopMove {
+    Stage { group: &'static Group, misspelled: bool },
+    Commit,
+    Rollback,
+    Relay { crashes: bool },
+    Requeue,
+}
+
+impl Move {
+    /// Parses moves separated by dots, as far as the page of `tour` has their workers and lanes.
+    pub(super) fn parse_all(tour: &Tour, text: &str) -> Result<Vec<Self>> {
+        let unknown = |code| Error::invalid("moves", code, "is not a move on this page; remove it from the address");
+        let codes = text.split('.').filter(|code| !code.is_empty());
+        codes.map(|code| Self::parse(tour, code).ok_or_else(|| unknown(code))).collect()
+    }
+
+    fn parse(tour: &Tour, code: &str) -> Option<Self> {
+        let group = |letter| tour.groups.iter().find(|group| group.letter == letter);
+        let shop = |action| (tour.topic == Topic::Outbox).then_some(Self::Shop(action));
+        let operate = |job: &str, verb, action| Some(Self::Job(job.into(), JobMove::Operate(verb, action)));
+        match code.splitn(4, '-').collect::<Vec<_>>()[..] {
+            ["add", letter, priority] => Some(Self::Enqueue(group(letter)?, priority.parse().ok()?)),
+            ["tick", seconds] => seconds.parse().ok().filter(|&seconds| seconds <= MAX_TICK_SECONDS).map(Self::Tick),
+            ["pause", job] => operate(job, "pause", Action::Pause),
+            ["resume", job] => operate(job, "resume", Action::Resume),
+            ["cancel", job] => operate(job, "cancel", Action::Cancel { force: false }),
+            ["signal", job] => {
+                operate(job, "signal", Action::Signal { name: Name::trusted(SIGNAL), payload: Json::null() })
+            }
+            ["delay", job] => Some(Self::Job(job.into(), JobMove::Delay)),
+            ["stage", letter] => shop(ShopMove::Stage { group: group(letter)?, misspelled: false }),
+            ["misspell", letter] => shop(ShopMove::Stage { group: group(letter)?, misspelled: true }),
+            ["commit"] => shop(ShopMove::Commit),
+            ["rollback"] => shop(ShopMove::Rollback),
+            ["relay"] => shop(ShopMove::Relay { crashes: false }),
+            ["crash"] => shop(ShopMove::Relay { crashes: true }),
+            ["requeue"] => shop(ShopMove::Requeue),
+            [verb, number] => {
+                let number = number.parse().ok().filter(|number| (1..=tour.workers).contains(number))?;
+                Some(Self::Worker(number - 1, WorkerMove::parse(verb)?))
+            }
+            _ => None,
+        }
+    }
+}
+
+impl WorkerMove {
+    fn parse(verb: &str) -> Option<Self> {
+        Some(match verb {
+            "claim" => Self::Claim,
+            "run" => Self::RunLine,
+            "finish" => Self::Finish,
+            "fail" => Self::Fail,
+            "reject" => Self::Reject,
+            "wait" => Self::Wait,
+            "stop" => Self::Stop,
+            "kill" => Self::Kill,
+            "freeze" => Self::Freeze,
+            "revive" => Self::Revive,
+            _ => return None,
+        })
+    }
+}

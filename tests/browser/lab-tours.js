@@ -1,0 +1,74 @@
+// What each step of each tour must show: every change of state since the previous step, then text by selector.
+// `row:A1` is a row of the outbox.
+
+const eligible = "[aria-label='Eligible, best first']";
+const ineligible = "[aria-label='Not eligible']";
+const unscanned = "[aria-label='Never scanned']";
+
+const claiming = [
+  ["A1 ready, A2 blocked, A3 blocked, B1 ready, B2 blocked, U1 ready", { "[data-job=A2]": /P90 behind A1/ }],
+  [
+    "B1 claimed",
+    {
+      [eligible]: /^B1 P70 claimed A1 P50 lower priority U1 P30 lower priority$/,
+      [unscanned]: /^A2 P90 behind A1 A3 P50 behind A1 B2 P20 behind B1$/,
+    },
+  ],
+  ["A1 claimed", { "#worker-2": /A1 fence 1 lease 30 s/, [ineligible]: /^B1 P70 held by Worker 1$/ }],
+  ["A1 succeeded, A2 ready", { "#latest": /same transaction makes A2 the head/ }],
+  ["A2 claimed, B1 succeeded, B2 ready", { "#worker-1": /A2/ }],
+  ["A2 scheduled, U1 claimed", { [ineligible]: /^A2 P90 retry in \d s$/, [unscanned]: /A3 P50 behind A2/ }],
+  ["A2 claimed, U1 succeeded", { "#worker-2": /A2 fence 2/ }],
+  ["", { "#worker-2": /dead/, "[data-job=A2]": /lease expired/ }],
+  ["", { "#worker-1": /A2 fence 3/, "#latest": /A2 has an expired lease/ }],
+  ["A2 failed, A3 ready"],
+  ["A3 waiting, A4 blocked", { "#worker-1": /idle/ }],
+  ["B2 paused, B3 blocked", { "#scan": /No job was eligible.*A3 P50 needs a signal B2 P20 paused/ }],
+  ["B2 scheduled", { "#scan": /No job was eligible.*B2 P20 due in 20 s/ }],
+  ["A3 claimed, B2 cancelled, B3 claimed"],
+];
+
+const outbox = [
+  ["row:B1 uncommitted", { "#orders": /B1 uncommitted/, "#latest": /nothing to deliver/ }],
+  ["row:B1 gone", { "#orders": /No rows/ }],
+  ["row:A1 pending, row:A2 pending", { "#orders": /^A1 A2$/ }],
+  ["A1 ready, A2 blocked, row:A1 gone, row:A2 gone"],
+  ["A1 claimed", { "#latest": /Worker 2 finds nothing/ }],
+  ["B2 ready, row:B2 pending", { "#latest": /crashes/ }],
+  ["row:B2 gone", { "[data-job=B2]": /ready/, "#latest": /adds no job/ }],
+  ["B3 blocked, row:A3 deferred, row:A4 parked", { "#latest": /refuses A3 \(try 1 of 5\)/ }],
+  ["A4 blocked, row:A3 quarantined, row:A4 gone"],
+  ["A1 succeeded, A2 ready, A3 blocked, row:A3 gone", { "[aria-label='Lane A']": /A2 ready.*A4 blocked.*A3 blocked/ }],
+  ["M2 ready, M3 blocked, row:M1 deferred", { "[data-row=M1]": /no lane/ }],
+];
+
+const worker = [
+  ["U1 claimed, U2 ready", { ".lab-code [aria-current]": /started/ }],
+  ["U1 running"],
+  ["", { "#clock": /0:40/, "#worker-1": /lease 30 s/ }],
+  ["", { "#charges": /U1 1 not saved/, "#worker-1": /dead/ }],
+  ["", { "#charges": /U1 2 not saved/, "#worker-1": /U1 fence 2/ }],
+  ["", { "#charges": /U1 2 saved/ }],
+  ["U1 waiting, U2 claimed"],
+  ["U2 cancelled", { "#latest": /heartbeat that it should stop U2/ }],
+  ["U1 running", { "#charges": /U1 2 saved/, ".lab-code [aria-current]": /Ok/ }],
+  ["U1 succeeded"],
+];
+
+const peers = [
+  ["A1 claimed, A2 blocked, B1 claimed, B2 blocked, U1 ready", { [eligible]: /U1 P50 enqueued later/ }],
+  ["U1 claimed"],
+  ["U1 succeeded", { "#worker-1": /frozen A1 fence 1 lease 20 s/, "#worker-3": /idle/ }],
+  ["", { "#worker-1": /A1 fence 1 no lease/, "#worker-3": /A1 fence 2/ }],
+  ["", { "#latest": /Refused: lease lost/, "[data-job=A1]": /held by Worker 3/ }],
+  ["A1 succeeded, A2 claimed", { "#worker-1": /A2/ }],
+  ["", { "[data-job=A2]": /lease expired/, "[data-job=B1]": /lease expired/ }],
+  ["A2 succeeded, B1 succeeded, B2 claimed"],
+];
+
+export const tours = {
+  "/ui/lab": claiming,
+  "/ui/lab/outbox": outbox,
+  "/ui/lab/worker": worker,
+  "/ui/lab/peers": peers,
+};
