@@ -1,7 +1,7 @@
 //! What a page shows of a sandbox, and which moves it offers.
 
 use acta_core::explain::Reason;
-use acta_core::{Job, Label, Result, State};
+use acta_core::{Clock, Job, Label, Result, State};
 
 use super::sandbox::{Event, Sandbox, name_of};
 use super::scan::Scan;
@@ -35,6 +35,7 @@ pub(super) struct JobCard {
     pub(super) name: String,
     pub(super) priority: u8,
     pub(super) state: &'static str,
+    pub(super) tone: &'static str,
     pub(super) reason: String,
     pub(super) buttons: Vec<Button>,
 }
@@ -64,7 +65,7 @@ impl Board {
         let mut tracks: Vec<Track> = tour.groups.iter().map(|group| Track { group, jobs: Vec::new() }).collect();
         let (mut finished, mut charges) = (Vec::new(), Vec::new());
         for job in &sandbox.jobs {
-            let card = JobCard::new(job, reason(&sandbox, job).await?);
+            let card = JobCard::new(&sandbox, job).await?;
             if let Some(&calls) = sandbox.charges.get(&card.name) {
                 let steps = sandbox.store().steps(job.identity.id.clone()).await?;
                 let is_saved = steps.iter().any(|(name, _)| name == "charge");
@@ -83,7 +84,7 @@ impl Board {
 }
 
 impl JobCard {
-    fn new(job: &Job, reason: String) -> Self {
+    async fn new(sandbox: &Sandbox, job: &Job) -> Result<Self> {
         let status = &job.standing;
         let mut buttons = match status.state {
             _ if status.paused => vec![("Resume", "resume")],
@@ -93,7 +94,9 @@ impl JobCard {
         };
         buttons.push(("Cancel", "cancel"));
         let state = if status.paused { "paused" } else { status.state.word() };
-        Self { name: name_of(job).into(), priority: status.priority, state, reason, buttons }
+        let tone = if status.is_lapsed(sandbox.clock.now()) { "bad" } else { state };
+        let reason = reason(sandbox, job).await?;
+        Ok(Self { name: name_of(job).into(), priority: status.priority, state, tone, reason, buttons })
     }
 }
 
@@ -105,12 +108,13 @@ impl WorkerCard {
             (Health::Alive, None) => ("idle", vec![("Claim", "claim")]),
             (Health::Alive, Some(task)) if task.is_asked_to_stop => ("stopping", vec![("Stop the job", "stop")]),
             (Health::Alive, Some(_)) => {
-                let (first, last) = match tour.topic {
-                    Topic::Worker => (("Run next line", "run"), ("Freeze", "freeze")),
-                    Topic::Peers => (("Finish", "finish"), ("Freeze", "freeze")),
-                    _ => (("Finish", "finish"), ("Wait", "wait")),
+                let (finish, fail, freeze) = (("Finish", "finish"), ("Fail", "fail"), ("Freeze", "freeze"));
+                let buttons = match tour.topic {
+                    Topic::Worker => vec![("Run next line", "run"), fail, ("Reject", "reject"), freeze],
+                    Topic::Peers => vec![finish, fail, freeze],
+                    Topic::Claiming | Topic::Outbox => vec![finish, fail, ("Reject", "reject"), ("Wait", "wait")],
                 };
-                ("busy", vec![first, ("Fail", "fail"), ("Reject", "reject"), last])
+                ("busy", buttons)
             }
         };
         if worker.health != Health::Dead {

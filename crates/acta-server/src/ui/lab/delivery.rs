@@ -13,7 +13,7 @@ impl Sandbox {
             ShopMove::Stage { group, misspelled } => {
                 let name = self.next_name(group)?;
                 self.shop()?.stage(&name, group, misspelled)?;
-                format!("The shop inserts order {name} and its outbox row.")
+                format!("The shop stages order {name}.")
             }
             ShopMove::Commit => format!("The shop commits {}.", self.shop()?.end_transaction("COMMIT")?),
             ShopMove::Rollback => format!("The shop rolls back {}.", self.shop()?.end_transaction("ROLLBACK")?),
@@ -54,7 +54,9 @@ impl Sandbox {
         if has_crashed {
             self.log("The relay crashes before it deletes the delivered rows.");
         } else if self.events.len() == events {
-            self.log("The relay finds nothing to deliver.");
+            let is_backing_off = after.iter().any(|row| row.status == "deferred");
+            let hint = if is_backing_off { " Advance the clock to retry a deferred row." } else { "" };
+            self.log(format!("The relay finds nothing to deliver.{hint}"));
         }
         Ok(())
     }

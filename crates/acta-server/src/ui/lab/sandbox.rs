@@ -121,7 +121,7 @@ impl Sandbox {
             ..NewJob::new(Json::new(serde_json::json!({ "tenant": group.letter }).to_string())?)
         };
         for added in self.store().enqueue(Enqueue { namespace: self.queue.clone(), jobs: vec![job] }).await? {
-            self.log(format!("{name} is enqueued with priority {priority}: {}.", added.state));
+            self.log(format!("{name} is enqueued as {}.", added.state));
         }
         Ok(())
     }

@@ -93,7 +93,7 @@ impl Sandbox {
         for (id, state) in &trace.brought_in {
             let job = self.job(id)?;
             let cause = if job.standing.state.is_held() { "has an expired lease" } else { "is due" };
-            self.log(format!("The scan finds that {} {cause}: {state}.", name_of(job)));
+            self.log(format!("The scan finds that {} {cause}. It is now {state}.", name_of(job)));
         }
         self.refresh().await?;
         self.scan = Some(Scan::new(self, &worker, &trace).await?);

@@ -20,7 +20,7 @@ const STEPS: &[Step] = &[
         title: "Enqueue six jobs",
         moves: "add-A-50.add-A-90.add-A-50.add-B-70.add-B-20.add-U-30",
         text: "The first job in a lane is its head, and the rest are blocked. A2 has the highest priority on \
-            the board, but it arrived after A1. Which job will the first claim take?",
+            the board (P90), but it arrived after A1. Which job will the first claim take?",
     },
     Step {
         title: "Priority ranks the eligible jobs",
@@ -31,8 +31,8 @@ const STEPS: &[Step] = &[
     Step {
         title: "Lanes run in parallel",
         moves: "claim-2",
-        text: "Worker 2 runs the same scan. B1 is taken, so A1 is the best of what remains. Both lanes now have \
-            one job in progress, each under a 30-second lease.",
+        text: "B1 is taken, so Worker 2 gets A1, and both lanes have a job in progress. Each claim comes with a \
+            30-second lease and a fence, which counts the claims of that job.",
     },
     Step {
         title: "Success promotes the next job",

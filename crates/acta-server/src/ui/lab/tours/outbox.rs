@@ -62,8 +62,8 @@ const STEPS: &[Step] = &[
     Step {
         title: "A retry holds its lane",
         moves: "misspell-A.stage-A.stage-B.commit.relay",
-        text: "A3 misspells its job name, so the ledger refuses it and the relay will try again later. A4 names \
-            the same lane and is parked behind it. B3 goes through.",
+        text: "A3 spells its job name in the wrong case, so the ledger refuses it and the relay will try again \
+            later. A4 names the same lane and is parked behind it. B3 goes through.",
     },
     Step {
         title: "Quarantine releases the lane",
