@@ -23,7 +23,7 @@ pub(crate) use outbox::{
     DdlArgs, DiscardArgs, Kind, OutboxCommand, QuarantineArgs, QuarantineCommand, QuarantineListArgs, RelayArgs,
     ReleaseArgs, SourceArgs,
 };
-pub(crate) use server::{DrainArgs, ScheduleArgs, SchedulesCommand, ServeArgs, TokensCommand};
+pub(crate) use server::{DemoArgs, DrainArgs, ScheduleArgs, SchedulesCommand, ServeArgs, TokensCommand};
 pub(crate) use worker::WorkerArgs;
 
 /// Job queues on a durable ledger.
@@ -86,6 +86,8 @@ pub(crate) enum Command {
     Worker(WorkerArgs),
     /// Run the HTTP API, the dashboard, the scheduler, local robots and outbox relays
     Serve(ServeArgs),
+    /// Try the dashboard on a temporary ledger with a sample workload
+    Demo(DemoArgs),
     /// Work a queue until nothing is left to try, retries included
     Drain(DrainArgs),
     /// List, trigger, pause and resume schedules
@@ -167,6 +169,6 @@ pub(crate) struct QueueArgs {
 impl Command {
     /// Whether it needs more than one thread.
     pub(crate) fn is_server(&self) -> bool {
-        matches!(self, Self::Serve(_))
+        matches!(self, Self::Serve(_) | Self::Demo(_))
     }
 }

@@ -1,4 +1,4 @@
-//! Arguments of `serve`, `drain`, `tokens` and `schedules`.
+//! Arguments of `serve`, `demo`, `drain`, `tokens` and `schedules`.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
@@ -59,6 +59,17 @@ pub(crate) struct ServeArgs {
     /// Do not recover and prune queues that have no worker
     #[arg(long)]
     pub(crate) no_maintenance: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct DemoArgs {
+    /// Loopback address to listen on
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7878", value_parser = socket_address)]
+    pub(crate) listen: SocketAddr,
+
+    /// Act as the processor of a drain in the demo
+    #[arg(long, hide = true)]
+    pub(crate) process_item: bool,
 }
 
 fn socket_address(text: &str) -> std::io::Result<SocketAddr> {

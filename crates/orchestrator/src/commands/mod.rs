@@ -4,6 +4,7 @@ mod act;
 mod activity;
 mod buildout;
 mod config;
+mod demo;
 mod doctor;
 mod drain;
 mod explain;
@@ -40,6 +41,7 @@ pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Pri
         Command::Run(args) => run::run(settings, printer, &args).await,
         Command::Worker(args) => worker::worker(settings, printer, &args).await,
         Command::Serve(args) => serve::serve(settings, printer, &args).await,
+        Command::Demo(args) => demo::demo(printer, &args).await,
         Command::Drain(args) => drain::drain(settings, printer, &args).await,
         Command::Tokens(command) => tokens::tokens(settings, printer, command).await,
         Command::Schedules(command) => schedules::schedules(settings, printer, command).await,
