@@ -41,3 +41,17 @@ export async function api(...parameters) {
   const response = await request(...parameters);
   return response.status === 204 ? undefined : response.json();
 }
+
+/**
+ * Parses JSON, but keeps the text of numbers that a double would change, for `JSON.stringify` to write back.
+ * @param {string} text
+ */
+export function parseExactly(text) {
+  /** @type {(key: string, value: unknown, context?: {source: string}) => unknown} */
+  const revive = (_key, value, context) => {
+    const isChanged = typeof value === "number" && context && String(value) !== context.source;
+    // @ts-expect-error TypeScript has no declaration of JSON.rawJSON.
+    return isChanged ? JSON.rawJSON(context.source) : value;
+  };
+  return JSON.parse(text, revive);
+}

@@ -55,3 +55,33 @@ export function toast(message, tone = "good") {
   find("#toasts", HTMLElement).replaceChildren(notice);
   setTimeout(() => notice.remove(), tone === "good" ? 5000 : 15000);
 }
+
+/**
+ * @param {number} number
+ * @param {string} noun
+ */
+export function count(number, noun) {
+  return `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
+}
+
+/**
+ * Runs `work` unless it is already running, so that a double click acts once.
+ * @template {HTMLElement} T
+ * @param {T} control
+ * @param {(control: T) => Promise<void>} work
+ */
+export async function whileBusy(control, work) {
+  if (control.ariaBusy) return;
+  control.ariaBusy = "true";
+  await work(control).finally(() => (control.ariaBusy = null));
+}
+
+/**
+ * @param {Blob} content
+ * @param {string} name
+ */
+export function download(content, name) {
+  const href = URL.createObjectURL(content);
+  element("a", { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+}

@@ -1,5 +1,8 @@
 // The entry point of every page, and the controls in the sidebar.
 
+import "./actions.js";
+import "./forms.js";
+import "./log.js";
 import { api } from "./api.js";
 import { find, onClick } from "./dom.js";
 

@@ -1,5 +1,8 @@
 // Updates the DOM in place, so that focus, selection and scroll positions survive.
 
+/** Attributes that the user or a script sets, and that the server knows nothing of. */
+const BROWSER_STATE = new Set(["open", "aria-busy"]);
+
 /**
  * Makes the children of `current` equal those of `next`, which it consumes.
  * An element with `data-keep` is left as it is, and so is selected text.
@@ -56,7 +59,8 @@ function update(node, wanted) {
   if (node.hasAttribute("data-keep")) return;
   for (const name of new Set([...node.getAttributeNames(), ...wanted.getAttributeNames()])) {
     const value = wanted.getAttribute(name);
-    if (name === "open" || value === node.getAttribute(name)) continue;
+    if (BROWSER_STATE.has(name) || value === node.getAttribute(name)) continue;
+    if (name === "tabindex" && node === document.activeElement) continue;
     if (value === null) node.removeAttribute(name);
     else node.setAttribute(name, value);
   }

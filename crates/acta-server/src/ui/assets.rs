@@ -24,15 +24,21 @@ pub(super) use embed;
 pub(super) const SHARED: Assets = self::embed![
     "components.css",
     "layout.css",
+    "pages.css",
     "tokens.css",
     "icons.svg",
     "logo.svg",
+    "actions.js",
     "api.js",
     "dom.js",
+    "forms.js",
+    "live.js",
+    "log.js",
     "main.js",
     "morph.js",
     "sign-in.js",
     "theme.js",
+    "upload.js",
 ];
 
 /// Serves each asset at `/ui/assets/PATH`. Browsers revalidate them, so an upgrade takes effect at once.

@@ -1,9 +1,22 @@
 //! The dashboard. Pages are rendered here; their actions call the JSON API.
 
 mod assets;
+mod attention;
+mod chart;
+mod failures;
+mod format;
+mod job;
+mod jobs;
 mod lab;
+mod lanes;
+mod lists;
+mod overview;
 mod page;
+mod queue;
+mod reference;
 mod session;
+mod summary;
+mod timeline;
 
 use std::sync::Arc;
 
@@ -21,6 +34,18 @@ use crate::problem::Problem;
 
 pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
     Router::new()
+        .route("/ui", get(overview::show))
+        .route("/ui/queues", get(lists::queues))
+        .route("/ui/queues/{family}/{name}", get(queue::show))
+        .route("/ui/jobs", get(jobs::list))
+        .route("/ui/jobs/{id}", get(job::show))
+        .route("/ui/search", get(jobs::search))
+        .route("/ui/failures", get(failures::show))
+        .route("/ui/schedules", get(lists::schedules))
+        .route("/ui/workers", get(lists::workers))
+        .route("/ui/drains", get(lists::drains))
+        .route("/ui/outbox", get(lists::outbox))
+        .route("/ui/api", get(reference::show))
         .route("/ui/{*unknown}", get(async || Problem::new(StatusCode::NOT_FOUND, "there is no such page")))
         .merge(lab::router())
         .route_layer(from_fn_with_state((Arc::clone(app), Access::Read), guard))

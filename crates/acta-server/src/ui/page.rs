@@ -1,5 +1,6 @@
 //! What every page needs, and the pages that stand in for errors.
 
+use acta_ops::tokens::Role;
 use askama::Template;
 use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
@@ -34,6 +35,14 @@ impl Page {
 
     pub(super) fn is_in(&self, section: &str) -> bool {
         self.section == section
+    }
+
+    pub(super) fn may_operate(&self) -> bool {
+        self.caller.as_ref().is_some_and(|caller| caller.has(Role::Operator))
+    }
+
+    pub(super) fn may_add(&self) -> bool {
+        self.caller.as_ref().is_some_and(|caller| caller.has(Role::Producer))
     }
 
     pub(super) fn token_name(&self) -> Option<&str> {

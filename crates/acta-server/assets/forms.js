@@ -1,0 +1,128 @@
+// Dialogs, and the forms in them.
+
+import { api, Problem, request, root } from "./api.js";
+import { download, find, messageOf, onClick, toast, whileBusy } from "./dom.js";
+import { refresh } from "./live.js";
+import { upload } from "./upload.js";
+
+/** @param {HTMLTextAreaElement} area */
+function payloadText({ name, value, defaultValue }) {
+  try {
+    JSON.parse(value);
+  } catch (error) {
+    throw new Problem({ field: name, detail: `The payload is not valid JSON: ${messageOf(error)}` });
+  }
+  // A text area turns every line ending into LF.
+  if (value === defaultValue.replace(/\r\n?/g, "\n")) return defaultValue;
+  return defaultValue.includes("\r\n") ? value.replaceAll("\n", "\r\n") : value;
+}
+
+/** @param {string} text */
+function backoff(text) {
+  if (text === "none") return text;
+  const [, initial, max] = text.match(/^(\d\w+) +to +(\d\w+)$/) ?? [];
+  if (!max) throw new Problem({ field: "backoff", detail: "Write the back-off as “1s to 5m”, or “none”." });
+  return { initial, max };
+}
+
+/**
+ * The filled fields as a JSON object. A payload is spliced in as text, so its numbers and spacing stay as typed.
+ * @param {HTMLFormElement} form
+ */
+function toJson(form) {
+  const values = JSON.parse(form.querySelector("[data-inherited]")?.getAttribute("data-inherited") ?? "{}");
+  const payloads = [];
+  for (const [name, value] of new FormData(form)) {
+    if (value === "") continue;
+    const field = find(`[name="${name}"]`, HTMLElement, form);
+    if (field instanceof HTMLTextAreaElement) payloads.push(`"${name}":${payloadText(field)}`);
+    else if (field.matches("[type=checkbox]")) values[name] = true;
+    else if (field.matches("[type=number]")) values[name] = Number(value);
+    else values[name] = name === "backoff" ? backoff(String(value).trim()) : value;
+  }
+  const members = Object.entries(values).map(([name, value]) => `"${name}":${JSON.stringify(value)}`);
+  return `{${[...members, ...payloads].join(",")}}`;
+}
+
+/**
+ * How each `data-kind` of form is sent.
+ * @type {Record<string, (form: HTMLFormElement, path: string) => Promise<unknown>>}
+ */
+const senders = {
+  post: (form, path) => api("POST", path, toJson(form)),
+  put: (form, path) => api("PUT", path, toJson(form)),
+  upload,
+
+  async item(form, path) {
+    const [{ id, created }] = (await api("POST", `${path}/items`, `{"items":[${toJson(form)}]}`)).items;
+    if (!created) throw new Problem({ field: "key", detail: `Nothing was added: ${id} has this key. Use another.` });
+    location.assign(`${root}/ui/jobs/${encodeURIComponent(id)}`);
+  },
+
+  async queue(form, path) {
+    const fields = new FormData(form);
+    const queue = `${path}/${fields.get("family")}/${fields.get("queue")}`;
+    // A PUT would reset the settings of a queue that exists.
+    await api("GET", queue).catch((error) => (error.status === 404 ? api("PUT", queue, {}) : Promise.reject(error)));
+    location.assign(`${root}/ui${queue}`);
+  },
+
+  async download(form, path) {
+    const response = await request("GET", `${path}&format=${new FormData(form).get("format")}`);
+    download(await response.blob(), response.headers.get("Content-Disposition")?.split('"')[1] ?? "jobs");
+  },
+};
+
+/** @param {HTMLFormElement} form */
+function clearError(form) {
+  find("[role=alert]", HTMLElement, form).textContent = "";
+  form.querySelector("[aria-invalid]")?.removeAttribute("aria-invalid");
+}
+
+/** @param {HTMLFormElement} form */
+async function submit(form) {
+  const { kind = "", path = "", done } = form.dataset;
+  clearError(form);
+  try {
+    await senders[kind](form, path);
+  } catch (error) {
+    const name = error instanceof Problem && error.field?.split(".").at(-1);
+    const field = name && form.elements.namedItem(name);
+    // The server's position refers to the request, which the user never saw.
+    const message = messageOf(error).replace(/ at line 1 column \d+$/, "");
+    find("[role=alert]", HTMLElement, form).textContent = message;
+    if (!form.closest("[open]")) toast(message, "bad");
+    if (field instanceof HTMLElement) {
+      field.ariaInvalid = "true";
+      field.focus();
+    }
+    return;
+  }
+  form.closest("dialog")?.close();
+  if (done) {
+    toast(done);
+    await refresh();
+  }
+}
+
+document.addEventListener("submit", (event) => {
+  if (!(event.target instanceof HTMLFormElement && event.target.dataset.kind)) return;
+  event.preventDefault();
+  whileBusy(event.target, submit);
+});
+
+onClick("[data-open]", (button) => {
+  const dialog = find(`#${button.dataset.open}`, HTMLDialogElement);
+  const form = find("form", HTMLFormElement, dialog);
+  form.reset();
+  clearError(form);
+  dialog.showModal();
+});
+
+onClick("[data-close]", (button) => button.closest("dialog")?.close());
+
+// Empty filters stay out of the URL.
+document.querySelector("form.filters")?.addEventListener("formdata", (event) => {
+  const { formData } = /** @type {FormDataEvent} */ (event);
+  for (const [name, value] of [...formData]) if (value === "") formData.delete(name);
+});

@@ -1,0 +1,85 @@
+//! The page of one job.
+
+use acta_core::store::{Action, Found, QueueFilter};
+use acta_core::{Job, Json, Namespace, Result, State as JobState, Timestamp};
+use acta_ops::explain::{Cause, CauseCode, diagnose};
+use askama::Template;
+use axum::extract::State;
+use serde_json::{Value, json};
+
+use super::attention::has_worker;
+use super::format::{JobExt, JsonExt, QueueExt, TimeExt, encode};
+use super::lanes::optional;
+use super::page::{Page, Rendered, render};
+use super::timeline::Timeline;
+use crate::app::{App, AppState};
+use crate::extract;
+
+const MAX_BLOCKERS: usize = 10;
+const MAX_STEPS: usize = 200;
+
+#[derive(Template)]
+#[template(path = "job/page.html")]
+struct JobPage {
+    page: Page,
+    now: Timestamp,
+    /// The job's API path.
+    path: String,
+    namespace: Namespace,
+    job: Job,
+    /// Each with the jobs that are in the way.
+    causes: Vec<(Cause, Vec<Job>)>,
+    timeline: Timeline,
+    steps: Vec<(String, Json)>,
+}
+
+impl JobPage {
+    fn allows(&self, action: &Action) -> bool {
+        self.page.may_operate() && action.applies_to(self.job.standing.state)
+    }
+
+    fn lane_path(&self) -> Option<String> {
+        self.namespace.lane_path(self.job.identity.lane.as_ref()?)
+    }
+
+    /// What a copy inherits besides the fields of the form.
+    fn inherited(&self) -> Value {
+        let Job { identity, standing, .. } = &self.job;
+        json!({
+            "maxAttempts": standing.max_attempts,
+            "retryable": standing.retryable,
+            "priority": self.namespace.family().has_priority().then_some(standing.priority),
+            "lease": identity.lease,
+            "backoff": identity.backoff,
+        })
+    }
+}
+
+pub(super) async fn show(State(app): AppState, page: Page, extract::Job(found): extract::Job) -> Rendered {
+    let causes = causes(&app, &found).await?;
+    let Found { namespace, job } = found;
+    let id = &job.identity.id;
+    let timeline = Timeline::new(&job, app.store().history(id.clone()).await?);
+    let steps = app.store().steps(id.clone()).await?;
+    let path = format!("/jobs/{}", encode(id.as_str()));
+    render(&JobPage { page, now: app.now(), path, namespace, job, causes, timeline, steps })
+}
+
+async fn causes(app: &App, found: &Found) -> Result<Vec<(Cause, Vec<Job>)>> {
+    let mut causes = Vec::new();
+    for cause in diagnose(&app.ledger, found).await?.causes {
+        if matches!(cause.code, CauseCode::NoWorker | CauseCode::NoName) {
+            let queue = acta_ops::queues::summary(app.store(), QueueFilter::closely(found.namespace.clone())).await?;
+            // An unregistered robot is at work, and may claim any name.
+            if queue.workers().all(|worker| worker.lost) && has_worker(app, &queue).await? {
+                continue;
+            }
+        }
+        let mut blockers = Vec::new();
+        for id in cause.blockers.iter().take(MAX_BLOCKERS) {
+            blockers.extend(optional(app.store().job(id.clone()).await)?.map(|found| found.job));
+        }
+        causes.push((cause, blockers));
+    }
+    Ok(causes)
+}

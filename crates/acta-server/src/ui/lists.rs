@@ -1,0 +1,118 @@
+//! The pages that are plain lists: queues, schedules, workers, drains and outboxes.
+
+use acta::outbox::Which;
+use acta_core::Timestamp;
+use acta_ops::drains::{Drain, DrainState};
+use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
+use acta_ops::queues::QueueSummary;
+use acta_ops::schedules::ScheduleView;
+use acta_ops::tokens::Role;
+use askama::Template;
+use axum::extract::State;
+use serde::Deserialize;
+
+use super::format::{CountExt, MillisExt, QueueExt, TimeExt};
+use super::page::{Page, Rendered, render};
+use super::summary::{HOUR, SummaryExt, visible};
+use crate::app::{AppState, SECOND};
+use crate::auth::{Access, Caller};
+use crate::extract::Params;
+
+const MAX_DRAINS: usize = 100;
+const QUARANTINE_PAGE: usize = 25;
+/// A schedule whose tick is later than this has no scheduler.
+const OVERDUE_MS: i64 = 10_000;
+
+#[derive(Template)]
+#[template(path = "queues.html")]
+struct QueuesPage {
+    page: Page,
+    queues: Vec<QueueSummary>,
+    unreadable: Vec<String>,
+}
+
+pub(super) async fn queues(State(app): AppState, page: Page, caller: Caller) -> Rendered {
+    let (queues, unreadable) = visible(&app, &caller, Some(HOUR)).await?;
+    render(&QueuesPage { page, queues, unreadable })
+}
+
+#[derive(Template)]
+#[template(path = "schedules.html")]
+struct SchedulesPage {
+    page: Page,
+    now: Timestamp,
+    schedules: Vec<ScheduleView>,
+}
+
+impl SchedulesPage {
+    fn is_overdue(&self, schedule: &ScheduleView) -> bool {
+        schedule.next.first().is_some_and(|tick| self.now.since_ms(*tick) > OVERDUE_MS)
+    }
+}
+
+pub(super) async fn schedules(State(app): AppState, page: Page, caller: Caller) -> Rendered {
+    let mut schedules = acta_ops::schedules::list(&app.ledger).await?;
+    schedules.retain(|schedule| caller.sees(&schedule.queue));
+    render(&SchedulesPage { page, now: app.now(), schedules })
+}
+
+#[derive(Template)]
+#[template(path = "workers.html")]
+struct WorkersPage {
+    page: Page,
+    now: Timestamp,
+    queues: Vec<QueueSummary>,
+}
+
+pub(super) async fn workers(State(app): AppState, page: Page, caller: Caller) -> Rendered {
+    let (mut queues, _) = visible(&app, &caller, Some(HOUR)).await?;
+    queues.retain(|queue| queue.workers().next().is_some() || queue.has_claims());
+    render(&WorkersPage { page, now: app.now(), queues })
+}
+
+#[derive(Template)]
+#[template(path = "drains.html")]
+struct DrainsPage {
+    page: Page,
+    now: Timestamp,
+    drains: Vec<Drain>,
+}
+
+pub(super) async fn drains(State(app): AppState, page: Page, caller: Caller) -> Rendered {
+    let mut drains = acta_ops::drains::list(&app.ledger).await?;
+    drains.retain(|drain| caller.sees(&drain.queue));
+    drains.sort_by_key(|drain| !drain.is_running());
+    drains.truncate(MAX_DRAINS);
+    render(&DrainsPage { page, now: app.now(), drains })
+}
+
+#[derive(Template)]
+#[template(path = "outbox.html")]
+struct OutboxPage {
+    page: Page,
+    now: Timestamp,
+    outboxes: Vec<(OutboxStatus, Vec<QuarantinedRow>)>,
+}
+
+/// A position in one outbox's quarantine.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Cursor {
+    outbox: String,
+    after: i64,
+}
+
+pub(super) async fn outbox(State(app): AppState, page: Page, caller: Caller, params: Params) -> Rendered {
+    caller.require(Access::Global(Role::Reader))?;
+    let cursor: Cursor = params.parse()?;
+    let mut outboxes = Vec::new();
+    for (status, source) in app.outboxes(SECOND / 2).await?.iter().zip(app.config.outboxes.values()) {
+        let after = if cursor.outbox == status.source { cursor.after } else { 0 };
+        let rows = match status.quarantined {
+            0 => Vec::new(),
+            _ => source.quarantined(&Which { after, limit: QUARANTINE_PAGE, ..Which::default() }).await?,
+        };
+        outboxes.push((status.clone(), rows.iter().map(QuarantinedRow::of).collect()));
+    }
+    render(&OutboxPage { page, now: app.now(), outboxes })
+}

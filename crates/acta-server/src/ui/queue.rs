@@ -1,0 +1,108 @@
+//! The page of one queue.
+
+use acta_core::policy::{MOST_LOST_LEASES, RETENTION};
+use acta_core::store::{LaneFilter, QueueFilter};
+use acta_core::{Backoff, Label, Name, Namespace, Span, Timestamp};
+use acta_ops::drains::{self, Drain, DrainState};
+use acta_ops::queues::{self, QueueSummary};
+use askama::Template;
+use axum::extract::State;
+use futures_util::future::try_join_all;
+use serde::Deserialize;
+
+use super::attention::has_worker;
+use super::chart::{Chart, Range, charts};
+use super::format::{CountExt, JobExt, MillisExt, QueueExt, TimeExt};
+use super::lanes::Lane;
+use super::page::{Page, Rendered, render};
+use super::summary::SummaryExt;
+use crate::app::AppState;
+use crate::extract::{Params, Queue};
+
+const LANES_PER_PAGE: usize = 20;
+const RECENT_DRAINS: usize = 3;
+
+#[derive(Template)]
+#[template(path = "queue/page.html")]
+struct QueuePage {
+    page: Page,
+    now: Timestamp,
+    query: Query,
+    namespace: Namespace,
+    queue: QueueSummary,
+    needs_worker: bool,
+    charts: [Chart; 3],
+    lanes: Vec<Lane>,
+    next_lane: Option<Label>,
+    drains: Vec<Drain>,
+    processors: Vec<Name>,
+}
+
+#[derive(Deserialize)]
+struct Query {
+    #[serde(default)]
+    range: Range,
+    lane: Option<Label>,
+    after: Option<Label>,
+}
+
+/// A setting as it is both listed and edited.
+struct Setting {
+    label: &'static str,
+    field: &'static str,
+    input: &'static str,
+    /// Empty if it is not set.
+    value: String,
+    default: String,
+}
+
+fn setting(label: &'static str, field: &'static str, value: Option<impl ToString>, default: &impl ToString) -> Setting {
+    let value = value.map(|value| value.to_string()).unwrap_or_default();
+    Setting { label, field, input: "text", value, default: default.to_string() }
+}
+
+impl QueuePage {
+    fn settings(&self) -> [Setting; 6] {
+        let (config, family) = (&self.queue.settings, self.namespace.family());
+        let number = |setting| Setting { input: "number", ..setting };
+        let delays = |backoff| match backoff {
+            Backoff::None => "none".into(),
+            Backoff::Doubling { initial, max } => format!("{initial} to {max}"),
+        };
+        [
+            setting("Lease", "lease", config.lease, &Span::from_millis(family.lease_ms())),
+            number(setting("Max attempts", "maxAttempts", config.max_attempts, &family.max_attempts())),
+            setting("Back-off", "backoff", config.backoff.map(delays), &delays(Backoff::default())),
+            number(setting("Max lost leases", "maxLostLeases", config.max_lost_leases, &MOST_LOST_LEASES)),
+            setting("Retention", "retention", config.retention, &RETENTION),
+            setting("Job name", "jobName", config.job_name.as_ref(), &"none"),
+        ]
+    }
+}
+
+pub(super) async fn show(State(app): AppState, page: Page, Queue(namespace): Queue, params: Params) -> Rendered {
+    let query: Query = params.parse()?;
+    let filter = QueueFilter { namespace: Some(namespace.clone()), activity: Some(query.range.minutes()) };
+    let queue = queues::summary(app.store(), filter).await?;
+    let (name, after) = (query.lane.clone(), query.after.clone());
+    let views =
+        app.store().lanes(LaneFilter { namespace: namespace.clone(), name, after, limit: LANES_PER_PAGE + 1 }).await?;
+    let next_lane = (views.len() > LANES_PER_PAGE).then(|| views[LANES_PER_PAGE - 1].name.clone());
+    let lanes = try_join_all(views.into_iter().take(LANES_PER_PAGE).map(|view| Lane::load(&app, view))).await?;
+    let mut drains = drains::list(&app.ledger).await?;
+    drains.retain(|drain| drain.queue == namespace);
+    drains.truncate(RECENT_DRAINS);
+    render(&QueuePage {
+        needs_worker: queue.oldest_ready_ms().is_some() && !has_worker(&app, &queue).await?,
+        charts: charts(std::slice::from_ref(&queue), query.range),
+        processors: app.config.processors.iter().cloned().collect(),
+        now: app.now(),
+        page,
+        query,
+        namespace,
+        queue,
+        lanes,
+        next_lane,
+        drains,
+    })
+}

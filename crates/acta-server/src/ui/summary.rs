@@ -1,0 +1,77 @@
+//! The queues that a caller sees, and their counts.
+
+use acta_core::store::QueueFilter;
+use acta_core::{Result, State};
+use acta_ops::queues::{self, QueueSummary};
+
+use crate::app::{App, SECOND};
+use crate::auth::Caller;
+
+pub(super) const HOUR: usize = 60;
+
+/// The visible queues with `minutes` of activity, and the errors of unreadable queues if the caller sees all.
+pub(super) async fn visible(
+    app: &App,
+    caller: &Caller,
+    minutes: Option<usize>,
+) -> Result<(Vec<QueueSummary>, Vec<String>)> {
+    let loaded = match minutes {
+        Some(HOUR) => app.queues(SECOND / 2).await?,
+        activity => queues::summaries(app.store(), QueueFilter { namespace: None, activity }).await?.into(),
+    };
+    let sees_all = caller.0.as_ref().is_none_or(|token| token.queues.is_empty());
+    Ok((
+        loaded.0.iter().filter(|queue| caller.sees(&queue.namespace)).cloned().collect(),
+        loaded.1.iter().filter(|_| sees_all).map(ToString::to_string).collect(),
+    ))
+}
+
+/// A number of jobs, and the status filter that lists them.
+pub(super) struct Count {
+    pub(super) label: &'static str,
+    pub(super) hint: &'static str,
+    pub(super) state: State,
+    pub(super) value: u64,
+}
+
+pub(super) fn counts(queues: &[QueueSummary]) -> [Count; 7] {
+    let total = |state| queues.iter().map(|queue| queue.count(|other| other == state)).sum();
+    let count = |label, hint, state| Count { label, hint, state, value: total(state) };
+    let (claimed, running) = (total(State::Claimed), total(State::Running));
+    let busiest = if claimed > running { State::Claimed } else { State::Running };
+    [
+        count("Ready", "for a worker", State::Ready),
+        Count { value: claimed + running, ..count("Active", "claimed or running", busiest) },
+        count("Blocked", "behind a lane's head", State::Blocked),
+        count("Scheduled", "delayed or retrying", State::Scheduled),
+        count("Waiting", "for a signal", State::Waiting),
+        count("Failed", "not retried again", State::Failed),
+        count("Succeeded", "within retention", State::Succeeded),
+    ]
+}
+
+pub(super) trait SummaryExt {
+    fn counts(&self) -> [Count; 7];
+    fn live_workers(&self) -> u64;
+    /// Whether something claims jobs. Robots and drains need not be registered workers.
+    fn has_claims(&self) -> bool;
+    fn oldest_ready_ms(&self) -> Option<i64>;
+}
+
+impl SummaryExt for QueueSummary {
+    fn counts(&self) -> [Count; 7] {
+        counts(std::slice::from_ref(self))
+    }
+
+    fn live_workers(&self) -> u64 {
+        self.workers().filter(|worker| !worker.lost).count() as u64
+    }
+
+    fn has_claims(&self) -> bool {
+        self.activity.iter().any(|activity| activity.rates.this_minute.claimed + activity.rates.last_minute.claimed > 0)
+    }
+
+    fn oldest_ready_ms(&self) -> Option<i64> {
+        self.activity.as_ref()?.oldest_eligible_age_ms
+    }
+}

@@ -1,0 +1,86 @@
+//! A job's history, merged with the times that only its row records.
+
+use acta_core::history::{Entry, Happening};
+use acta_core::job::Exception;
+use acta_core::{Job, Label, State, Timestamp};
+
+use super::format::MillisExt;
+
+const MAX_ENTRIES: usize = 100;
+
+pub(super) struct Timeline {
+    /// Oldest first.
+    pub(super) events: Vec<Event>,
+    /// How many older history entries are left out.
+    pub(super) omitted: usize,
+}
+
+pub(super) struct Event {
+    pub(super) at: Timestamp,
+    pub(super) title: String,
+    pub(super) tone: &'static str,
+    pub(super) actor: Option<Label>,
+    pub(super) detail: Option<String>,
+    /// The time since the previous event.
+    pub(super) gap: Option<String>,
+}
+
+fn event(at: Timestamp, title: &str, tone: &'static str) -> Event {
+    Event { at, title: title.into(), tone, actor: None, detail: None, gap: None }
+}
+
+impl Timeline {
+    pub(super) fn new(job: &Job, mut history: Vec<Entry>) -> Self {
+        let (state, omitted) = (&job.standing, history.len().saturating_sub(MAX_ENTRIES));
+        history.drain(..omitted);
+        // Only the latest claim has a recorded time. The fence orders entries of the same millisecond.
+        let is_after_claim = |entry: &Entry| entry.fence == Some(state.fence) || Some(entry.at) > state.claimed_at;
+        let later = history.split_off(history.iter().position(is_after_claim).unwrap_or(history.len()));
+        let mut events = vec![event(job.identity.created_at, "Enqueued", "accent")];
+        events.extend(history.into_iter().map(Event::from));
+        events.extend(
+            state.claimed_at.map(|at| Event { actor: state.claimed_by.clone(), ..event(at, "Claimed", "info") }),
+        );
+        events.extend(job.detail.started_at.map(|at| event(at, "Started", "info")));
+        events.extend(later.into_iter().map(Event::from));
+        events.extend(
+            state.finished_at.filter(|_| state.state == State::Succeeded).map(|at| event(at, "Succeeded", "good")),
+        );
+        events.sort_by_key(|event| event.at);
+        let mut previous = None;
+        for event in &mut events {
+            event.gap = previous.replace(event.at).map(|previous| event.at.since_ms(previous).duration());
+        }
+        Self { events, omitted }
+    }
+}
+
+impl From<Entry> for Event {
+    fn from(entry: Entry) -> Self {
+        let (title, tone) = match entry.event {
+            Happening::Failed => ("Failed", "bad"),
+            Happening::Retried => ("Attempt failed", "bad"),
+            Happening::LeaseLost => ("Lease lost", "bad"),
+            Happening::Expired => ("Expired", "bad"),
+            Happening::Waited => ("Began waiting for a signal", "warn"),
+            Happening::WaitTimedOut => ("Wait timed out", "warn"),
+            Happening::Snoozed => ("Snoozed", "warn"),
+            Happening::Released => ("Released", "neutral"),
+            Happening::Cancelled => ("Cancelled", "neutral"),
+            Happening::CancelRequested => ("Asked to stop", "neutral"),
+            Happening::Paused => ("Paused", "warn"),
+            Happening::Resumed => ("Resumed", "accent"),
+            Happening::Reprioritised => ("Priority changed", "neutral"),
+            Happening::Postponed => ("Rescheduled", "neutral"),
+            Happening::Restarted => ("Restarted", "accent"),
+            Happening::Signalled => ("Signal received", "accent"),
+        };
+        let title = match entry.run_at.filter(|due| *due > entry.at) {
+            Some(due) => format!("{title}, due {} later", due.since_ms(entry.at).duration()),
+            None => title.into(),
+        };
+        let exception = entry.exception.and_then(|json| serde_json::from_str::<Exception>(json.as_str()).ok());
+        let detail = entry.reason.or(exception.map(|exception| exception.message));
+        Self { actor: entry.actor, detail, ..event(entry.at, &title, tone) }
+    }
+}
