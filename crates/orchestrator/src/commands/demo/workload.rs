@@ -13,6 +13,8 @@ use super::shop::Shop;
 
 /// Runs until it fails or is dropped. Nothing needs a graceful end, because the ledger is deleted.
 pub(super) async fn run(ledger: &Ledger, shop: Shop, first_number: u64) -> Result<()> {
+    let ticker = Report { period: "today".into() };
+    ledger.enqueue(&ticker).await?;
     let workers = [
         invoice_worker(ledger).named("billing-1"),
         invoice_worker(ledger).named("billing-2"),
@@ -21,7 +23,7 @@ pub(super) async fn run(ledger: &Ledger, shop: Shop, first_number: u64) -> Resul
     ];
     let workers = workers.map(|worker| worker.concurrency(2).heartbeat(Duration::from_secs(3)).run(pending()));
     let scheduler = Scheduler::new(ledger)
-        .schedule(Schedule::new("sales-ticker", "@every 30s", &Report { period: "today".into() })?)
+        .schedule(Schedule::new("sales-ticker", "@every 30s", &ticker)?)
         .schedule(Schedule::new("weekly-sales", "0 6 * * MON", &Report { period: "last week".into() })?);
     tokio::try_join!(
         try_join_all(workers).err_into(),
