@@ -98,22 +98,22 @@ async fn main() -> anyhow::Result<()> {
     let shop = Shop { db: SqlitePool::connect(&args.database).await?, ledger: ledger.clone() };
     sqlx::query(SCHEMA).execute(&shop.db).await?;
 
-    let stop = CancellationToken::new();
+    let shutdown = CancellationToken::new();
     let dashboard =
-        acta_server::Server::new(&ledger).allow_anonymous(args.listen.ip().is_loopback()).shutdown(stop.clone());
+        acta_server::Server::new(&ledger).allow_anonymous(args.listen.ip().is_loopback()).shutdown(shutdown.clone());
     let app = Router::new()
         .route("/orders", post(create_order))
         .nest("/admin/acta", dashboard.router())
         .with_state(shop.clone());
     let worker = Worker::new(&ledger, IssueInvoice::QUEUE)
         .handle(move |job, _context| issue_invoice(shop.clone(), job))
-        .run(stop.clone().cancelled_owned());
+        .run(shutdown.clone().cancelled_owned());
 
     let listener = tokio::net::TcpListener::bind(args.listen).await?;
     println!("dashboard: http://{}/admin/acta", listener.local_addr()?);
     let server = axum::serve(listener, app).with_graceful_shutdown(async move {
         acta::shutdown_signal().await;
-        stop.cancel();
+        shutdown.cancel();
     });
     tokio::try_join!(async { anyhow::Ok(server.await?) }, async { anyhow::Ok(worker.await?) })?;
     Ok(())

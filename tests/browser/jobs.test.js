@@ -1,0 +1,131 @@
+// Finding jobs, reading why they do not run, and acting on them.
+
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+
+import { button, Queue, shell, times } from "./fixtures.js";
+import { Server, useBrowser } from "./harness.js";
+
+const open = await useBrowser();
+const reaches = (page, state) => page.locator("#state", { hasText: state }).waitFor();
+
+test("find a failed job, read the cause, restart it and watch it finish", async (t) => {
+  const script = `[ -e fixed ] || { echo "disk is full" >&2; exit 1; }
+    echo "writing the report"; until [ -e finish ]; do sleep 0.1; done; echo 42 > "$ACTA_RESULT_FILE"`;
+  const { server, page } = await open(t, new Server({ jobdefs: [shell("report", script)] }));
+  const touch = (name) => writeFileSync(join(server.folder, "jobdefs", name), "");
+  await new Queue(server, "jobs/report").add({ name: "report", key: "march" });
+
+  await page.goto("/");
+  await page.getByRole("link", { name: "Failures" }).click();
+  await page.locator("#system").getByRole("link", { name: "march" }).click();
+  assert.match(await page.innerText("#exception"), /System exception.*disk is full/s);
+  touch("fixed");
+  await button(page, "Restart").click();
+  await page.locator("#log", { hasText: "writing the report" }).waitFor();
+  await reaches(page, /claimed|running/);
+  touch("finish");
+  await reaches(page, "succeeded");
+  assert.equal(await page.textContent("#output pre"), "42");
+  assert.match(await page.innerText("#timeline"), /Enqueued.*Failed.*Restarted.*Claimed.*Succeeded/s);
+});
+
+test("unblock a lane with the keyboard alone", async (t) => {
+  const { server, page } = await open(t);
+  const queue = new Queue(server, "transactions/invoices");
+  const [head] = await queue.add({ key: "A1", lane: "a", runAt: "1h" }, { key: "A2", lane: "a" });
+
+  await page.goto("/ui");
+  assert.match(await page.innerText("#attention"), /Stuck lane\s+invoices \/ a.*1 job blocked/s);
+  await page.keyboard.type("/A2\n");
+  await page.waitForURL("**/jobs/*");
+  assert.ok((await page.locator("#causes").getByRole("link", { name: "A1" }).getAttribute("href")).endsWith(head));
+  for (let presses = 0; (await page.evaluate(() => document.activeElement.textContent)) !== "Skip head"; presses++) {
+    assert.ok(presses < 30, "Tab never reaches the button");
+    await page.keyboard.press("Tab");
+  }
+  await page.keyboard.type("\nsent twice\n");
+  await reaches(page, "ready");
+  assert.equal((await server.api("GET", `/jobs/${head}/history`)).items.at(-1).reason, "sent twice");
+});
+
+test("each cause has a button that removes it", async (t) => {
+  const { server, page } = await open(t);
+  const queue = new Queue(server, "plain/orders");
+  const [id] = await queue.run([{ lane: "a/b c?" }], { outcome: "wait", signal: "approved" });
+  await page.goto(`/ui/jobs/${id}`);
+  await button(page, "Send signal").click();
+  await button(page.getByRole("dialog"), "Send signal").click();
+  await reaches(page, "ready");
+
+  await queue.post("pause");
+  await queue.post(`lanes/${encodeURIComponent("a/b c?")}/pause`);
+  await button(page, "Reschedule").click();
+  await page.keyboard.type("2h\n");
+  for (const name of ["Pause job", "Resume job", "Resume lane", "Resume queue", "Run now"]) {
+    await button(page, name).click();
+    await button(page, name).waitFor({ state: "detached" });
+  }
+  await page.getByText("Nothing is in its way").waitFor();
+
+  await queue.claim({ lease: "1ms" });
+  await queue.claim({ wait: "10s" });
+  await page.reload();
+  assert.match(await page.innerText("#details"), /Attempts\s+1 of 1\s+Lost leases\s+1/);
+});
+
+test("a bulk action covers all pages, and only the jobs that it counted", async (t) => {
+  const { server, page } = await open(t);
+  const queue = new Queue(server, "plain/orders");
+  await queue.add(...times(60, () => ({ lane: "a" })), { lane: "b" });
+  await page.goto("/ui/jobs");
+  await page.getByLabel("Lane").fill("a");
+  await button(page, "Filter").click();
+  await page.waitForURL("/ui/jobs?lane=a");
+  await page.getByText("Older jobs").click();
+  await page.waitForURL(/cursor/);
+  assert.equal(await page.locator("tbody tr").count(), 10);
+
+  await button(page, "Cancel matching").click();
+  await button(page, "Go back").click();
+  await button(page, "Cancel matching").click();
+  await button(page, "Cancel 60 jobs").waitFor();
+  await queue.add({ lane: "a" });
+  await button(page, "Cancel 60 jobs").click();
+  await page.getByText("60 jobs changed").waitFor();
+  assert.equal((await queue.list("status=ready")).length, 2);
+});
+
+test("restarting a group of failures leaves the others", async (t) => {
+  const { server, page } = await open(t);
+  const queue = new Queue(server, "transactions/invoices");
+  await queue.run([{}, {}], { message: "timeout after 30 s" });
+  await queue.run([{}], { message: "timeout after 31 s" });
+  await queue.run([{}], { kind: "business", message: "unknown vendor" });
+  await page.goto("/ui/failures");
+  await button(page.locator("#system"), "Restart group").click();
+  await button(page, "Restart 3 jobs").click();
+  await page.locator("#system", { hasText: "None." }).waitFor();
+  assert.match(await page.innerText("#business"), /1 job\s+unknown vendor/);
+});
+
+test("a payload is shown and copied exactly", async (t) => {
+  const { server, page } = await open(t);
+  const payload = '{ "z": 12345678901234567890,\r\n\t"1": 1.50, "z": "\\u00e9 &lt;", "to": "old" }';
+  const { items } = await new Queue(server, "plain/orders").post("items", `{"items":[{"payload":${payload}}]}`);
+  await page.goto(`/ui/jobs/${items[0].id}`);
+  assert.equal(await page.textContent("#payload pre"), payload);
+
+  await button(page, "Edit a copy").click();
+  const editor = page.getByLabel("Payload (JSON)");
+  const edited = (await editor.inputValue()).replace("old", "new");
+  await editor.fill('1, "lane": "x"');
+  await button(page, "Enqueue copy").click();
+  await page.getByText("not valid JSON").waitFor();
+  await editor.fill(edited);
+  await button(page, "Enqueue copy").click();
+  await page.waitForURL((url) => !url.pathname.endsWith(items[0].id));
+  assert.equal(await page.textContent("#payload pre"), payload.replace("old", "new"));
+});

@@ -1,0 +1,100 @@
+// Queues, their files and settings, and what feeds them.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+
+import { button, csv, Queue, shell, shopServer, sql, times } from "./fixtures.js";
+import { Server, useBrowser } from "./harness.js";
+
+const open = await useBrowser();
+
+test("create a queue, upload a CSV, drain it and export the report", async (t) => {
+  const jobdefs = [shell("post", 'if grep -q unknown; then echo "no such vendor" >&2; exit 65; fi')];
+  const { server, page } = await open(t, new Server({ jobdefs }));
+  await page.goto("/ui/queues");
+  await button(page, "New queue").click();
+  await page.keyboard.type("invoices\n");
+  await page.waitForURL("**/transactions/invoices");
+
+  await button(page, "Upload file").click();
+  await page.setInputFiles("[type=file]", csv("Ref;Vendor;runAt\n007;north;01/02/2020\n008;unknown;\n009;east;\n"));
+  assert.match(await page.innerText("#preview .bad"), /line 2.*“Date format”/i);
+  assert.ok(await button(page, "Add items").isDisabled());
+  await page.getByLabel("Date format").fill("dmy");
+  await page.getByLabel("Time zone").fill("UTC");
+  await page.getByLabel("Key column").fill("Ref");
+  await page.locator("#preview .field", { hasText: "007" }).waitFor();
+  assert.match(await page.innerText("#preview"), /2020-02-01/);
+  assert.deepEqual(await new Queue(server, "transactions/invoices").list(), []);
+  await button(page, "Add 3 items").click();
+
+  await button(page, "Start drain").click();
+  await button(page.getByRole("dialog"), "Start drain").click();
+  await page.locator("#drains", { hasText: "finished" }).waitFor();
+  assert.match(await page.innerText("#drains"), /3 of 3.*1 business, 0 system/s);
+
+  await button(page, "Export").click();
+  const [report] = await Promise.all([page.waitForEvent("download"), button(page, "Download").click()]);
+  assert.equal(report.suggestedFilename(), "invoices.csv");
+  assert.match(readFileSync(await report.path(), "utf8"), /008.*business-exception.*no such vendor/);
+});
+
+test("the overview leads to a stuck lane among many, and a claim counts as a worker", async (t) => {
+  const { server, page } = await open(t);
+  const queue = new Queue(server, "plain/orders");
+  await queue.add(...times(3, () => ({ lane: "zone/9" })), ...times(120, (index) => ({ lane: `a${index}` })));
+  await queue.post("lanes/zone%2F9/pause");
+  await page.goto("/ui");
+  assert.match(await page.innerText("#attention"), /No worker/);
+  assert.equal(await page.locator(".chart title").last().textContent(), "Now: 123 jobs");
+  await page.getByText("orders / zone/9").click();
+  await page.waitForURL(/lane=/);
+  await button(page, "Resume lane").click();
+  await button(page, "Pause lane").waitFor();
+  await queue.claim();
+  await page.locator(".lane-line", { hasText: /robot-1\s+lease \d.*2 behind/s }).waitFor();
+  await page.goto("/ui");
+  await page.getByText("No stuck lanes").waitFor();
+});
+
+test("edit a queue's settings, then delete it", async (t) => {
+  const { server, page } = await open(t);
+  const queue = new Queue(server, "plain/orders");
+  await server.api("PUT", queue.path, { maxAttempts: 7, uniqueKeys: true });
+  await page.goto(queue.page);
+  await button(page, "Edit settings").click();
+  await page.getByLabel("Back-off").fill("2s to 1m");
+  await page.getByLabel("Lease", { exact: true }).fill("soon");
+  await button(page, "Save").click();
+  await page.locator("[name=lease][aria-invalid]").fill("45s");
+  await button(page, "Save").click();
+  await page.locator("#settings", { hasText: "45s" }).waitFor();
+  const { settings } = await server.api("GET", queue.path);
+  assert.deepEqual(settings, { lease: "45s", maxAttempts: 7, uniqueKeys: true, backoff: { initial: "2s", max: "1m" } });
+
+  await button(page, "Delete queue").click();
+  await button(page.getByRole("dialog"), "Delete queue").click();
+  await page.getByText("No queues yet").waitFor();
+});
+
+test("trigger and pause a schedule; requeue and discard quarantined rows", async (t) => {
+  const { server, page } = await open(t, shopServer());
+  await page.goto("/ui/schedules");
+  const schedule = page.getByRole("row", { name: "daily-digest" });
+  await button(schedule, "Run now").click();
+  await page.keyboard.press("Enter");
+  await schedule.getByText("Last job").waitFor();
+  await button(schedule, "Pause").click();
+  await schedule.getByText("paused").waitFor();
+
+  await page.goto("/ui/outbox");
+  await button(page, "Discard").nth(1).click();
+  await page.keyboard.press("Enter");
+  await page.getByText("Row discarded").waitFor();
+  sql(server, "shop.db", "UPDATE acta_outbox SET payload = id");
+  await button(page, "Requeue").first().click();
+  await page.getByText("Quarantine of").waitFor({ state: "detached" });
+  const delivered = await new Queue(server, "plain/orders").claim({ wait: "10s" });
+  assert.equal(delivered[0].payload, 1);
+});

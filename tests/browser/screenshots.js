@@ -1,0 +1,90 @@
+// Screenshots of every page, empty and with sample data: light, dark, and at a phone's width.
+// Usage: npm run screenshots [-- PATTERN]. The files go to target/screenshots.
+
+import { join } from "node:path";
+
+import { button, csv, PAGES, populate, Queue, shopServer, sql, times } from "./fixtures.js";
+import { launch, Server, target } from "./harness.js";
+
+const VARIANTS = [
+  ["phone", "light", 400],
+  ["dark", "dark", 1360],
+  ["light", "light", 1360],
+];
+const wanted = new RegExp(process.argv[2] ?? "");
+const browser = await launch();
+const page = await browser.newPage();
+
+async function shoot(name, url, prepare) {
+  if (!wanted.test(name)) return;
+  await page.goto(url);
+  await prepare?.();
+  for (const [variant, colorScheme, width] of VARIANTS) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize({ width, height: 800 });
+    await page.screenshot({ path: join(target, "screenshots", `${name}-${variant}.png`), fullPage: !prepare });
+  }
+  console.log(name);
+}
+
+async function shootEmpty(server) {
+  for (const path of PAGES) await shoot(`empty-${path.slice(1) || "overview"}`, `${server.url}/ui${path}`);
+  await server.api("PUT", "/queues/transactions/invoices", {});
+  await shoot("empty-queue", `${server.url}/ui/queues/transactions/invoices`);
+  await shoot("not-found", `${server.url}/ui/jobs/unknown`);
+  await shoot("api", `${server.url}/ui/api`, () => page.locator("summary").nth(2).click());
+  await shoot("lab", `${server.url}/ui/lab`);
+  server.cli("tokens", "create", "ops", "--role", "operator");
+  await shoot("sign-in", `${server.url}/ui`, () => page.getByLabel("Token").waitFor());
+}
+
+/** Runs jobs, then spreads their counters over the past hour so that the charts have a history. */
+async function addHistory(server) {
+  const load = (age) => Math.round(26 + 11 * Math.sin(age / 6) + ((age * 7) % 9));
+  const backlog = (age) => Math.round(70 * Math.exp(-(((age - 24) / 11) ** 2)));
+  const minutes = times(59, (index) => {
+    const [age, succeeded] = [index + 1, load(index)];
+    const failed = age > 22 && age < 32 ? 2 + (age % 4) : Number(age % 7 === 0);
+    return { age, succeeded, failed, added: succeeded + failed + backlog(age) - backlog(age + 1) };
+  });
+  const queue = new Queue(server, "transactions/invoices");
+  const items = (count) => minutes.flatMap((minute) => times(minute[count], (n) => ({ key: `PO-${minute.age}-${n}` })));
+  await queue.run(items("failed"), { code: "login", message: "The ERP session has expired" });
+  await queue.run(items("succeeded"), { outcome: "succeeded" });
+  await server.stop();
+  const now = Math.floor(Date.now() / 60_000);
+  const inserts = minutes.map(
+    ({ age, added, succeeded, failed }) =>
+      `INSERT INTO acta_minutes SELECT ns, ${now - age}, ${added}, ${succeeded + failed}, ${succeeded}, ${failed}, 0
+       FROM acta_standing LIMIT 1;`,
+  );
+  sql(server, ".orchestrator/acta.db", `BEGIN; DELETE FROM acta_minutes; ${inserts.join("\n")} COMMIT;`);
+  await server.start();
+}
+
+async function shootFull(server) {
+  await addHistory(server);
+  const details = await populate(server);
+  for (const [name, path] of Object.entries(details)) await shoot(`full-${name}`, server.url + path);
+  for (const path of PAGES) await shoot(`full-${path.slice(1) || "overview"}`, `${server.url}/ui${path}`);
+  for (const name of ["Add item", "Start drain", "Edit settings", "Export", "Skip head"]) {
+    const file = `dialog-${name.toLowerCase().replace(" ", "-")}`;
+    await shoot(file, server.url + details.queue, () => button(page, name).first().click());
+  }
+  await shoot("dialog-upload", server.url + details.queue, async () => {
+    await button(page, "Upload file").click();
+    await page.getByText("Import options").click();
+    await page.getByLabel("Key column").fill("Reference");
+    await page.setInputFiles("[type=file]", csv("Reference;lane;Amount\n0071;north;12,50\n0072;east;9,90\nTotal;;22,40"));
+    await page.locator("#preview table").waitFor();
+  });
+}
+
+const [empty, full] = [new Server(), shopServer()];
+try {
+  await shootEmpty(await empty.start());
+  await shootFull(await full.start());
+} finally {
+  await browser.close();
+  await Promise.all([empty.dispose(), full.dispose()]);
+}
