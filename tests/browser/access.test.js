@@ -59,7 +59,7 @@ test("the axum example serves the dashboard and its session under a prefix", asy
   await assert.rejects(server.api("POST", "/orders", { customer: "", cents: 1 }), /lane/);
   const { order, job } = await server.api("POST", "/orders", { customer: "c-17", cents: 4200 });
   assert.equal(order, 1, "the order whose job was refused is rolled back");
-  await page.getByRole("link", { name: job }).click();
+  await page.getByRole("link", { name: job.slice(-7) }).click();
   assert.equal(await page.textContent("#output pre"), '"INV-00001"');
   await page.getByRole("link", { name: "invoices" }).click();
   await page.waitForURL("/admin/acta/ui/queues/plain/invoices");

@@ -101,12 +101,15 @@ test("a bulk action covers all pages, and only the jobs that it counted", async 
 test("restarting a group of failures leaves the others", async (t) => {
   const { server, page } = await open(t);
   const queue = new Queue(server, "transactions/invoices");
-  await queue.run([{}, {}], { message: "timeout after 30 s" });
+  await queue.run([{ key: "oldest" }, {}, {}], { message: "timeout after 30 s" });
   await queue.run([{}], { message: "timeout after 31 s" });
   await queue.run([{}], { kind: "business", message: "unknown vendor" });
   await page.goto("/ui/failures");
+  await page.getByText("show all").click();
+  await page.waitForURL(/group=/);
+  await page.getByRole("link", { name: "oldest" }).waitFor();
   await button(page.locator("#system"), "Restart group").click();
-  await button(page, "Restart 3 jobs").click();
+  await button(page, "Restart 4 jobs").click();
   await page.locator("#system", { hasText: "None." }).waitFor();
   assert.match(await page.innerText("#business"), /1 job\s+unknown vendor/);
 });
@@ -117,6 +120,9 @@ test("a payload is shown and copied exactly", async (t) => {
   const { items } = await new Queue(server, "plain/orders").post("items", `{"items":[{"payload":${payload}}]}`);
   await page.goto(`/ui/jobs/${items[0].id}`);
   assert.equal(await page.textContent("#payload pre"), payload);
+  await button(page, "Indent").click();
+  const indented = '{\n  "z": 12345678901234567890,\n  "1": 1.50,\n  "z": "\\u00e9 &lt;",\n  "to": "old"\n}';
+  assert.equal(await page.textContent("#payload pre"), indented);
 
   await button(page, "Edit a copy").click();
   const editor = page.getByLabel("Payload (JSON)");
@@ -128,4 +134,16 @@ test("a payload is shown and copied exactly", async (t) => {
   await button(page, "Enqueue copy").click();
   await page.waitForURL((url) => !url.pathname.endsWith(items[0].id));
   assert.equal(await page.textContent("#payload pre"), payload.replace("old", "new"));
+});
+
+test("a copy of a run gets the same input", async (t) => {
+  const server = new Server({ jobdefs: [shell("echo", 'cat > "$ACTA_RESULT_FILE"', { input: { month: 3 } })] });
+  server.cli("run", "jobdefs/echo.json");
+  const { page } = await open(t, server);
+  const [{ id }] = await new Queue(server, "jobs/echo").list();
+  await page.goto(`/ui/search?q=${id}`);
+  await button(page, "Edit a copy").click();
+  await button(page, "Enqueue copy").click();
+  await page.waitForURL((url) => !url.pathname.endsWith(id));
+  assert.equal(await page.textContent("#output pre"), '{"month":3}');
 });

@@ -58,10 +58,18 @@ test("the overview leads to a stuck lane among many, and a claim counts as a wor
   await page.getByText("No stuck lanes").waitFor();
 });
 
-test("edit a queue's settings, then delete it", async (t) => {
+test("add an item, edit the queue's settings, then delete it", async (t) => {
   const { server, page } = await open(t);
   const queue = new Queue(server, "plain/orders");
   await server.api("PUT", queue.path, { maxAttempts: 7, uniqueKeys: true });
+  await page.goto(queue.page);
+  await button(page, "Add item").click();
+  await page.getByLabel("Priority").fill("80");
+  await page.keyboard.press("Enter");
+  await page.waitForURL("**/jobs/*");
+  assert.match(await page.innerText("#details"), /Priority\s+80.*0 of 7/s);
+  await queue.settle(await queue.claim(), { outcome: "succeeded" });
+
   await page.goto(queue.page);
   await button(page, "Edit settings").click();
   await page.getByLabel("Back-off").fill("2s to 1m");

@@ -41,7 +41,7 @@ async function shootEmpty(server) {
 /** Runs jobs, then spreads their counters over the past hour so that the charts have a history. */
 async function addHistory(server) {
   const load = (age) => Math.round(26 + 11 * Math.sin(age / 6) + ((age * 7) % 9));
-  const backlog = (age) => Math.round(70 * Math.exp(-(((age - 24) / 11) ** 2)));
+  const backlog = (age) => (age < 60 ? 6 + ((age * 5) % 7) : 0) + Math.max(0, Math.min((33 - age) * 6, (age - 6) * 3));
   const minutes = times(59, (index) => {
     const [age, succeeded] = [index + 1, load(index)];
     const failed = age > 22 && age < 32 ? 2 + (age % 4) : Number(age % 7 === 0);
@@ -66,6 +66,11 @@ async function shootFull(server) {
   await addHistory(server);
   const details = await populate(server);
   for (const [name, path] of Object.entries(details)) await shoot(`full-${name}`, server.url + path);
+  if (wanted.test("readme")) {
+    await page.setViewportSize({ width: 1360, height: 804 });
+    await page.goto(server.url + details.queue);
+    await page.screenshot({ path: join(target, "screenshots", "readme.png") });
+  }
   for (const path of PAGES) await shoot(`full-${path.slice(1) || "overview"}`, `${server.url}/ui${path}`);
   for (const name of ["Add item", "Start drain", "Edit settings", "Export", "Skip head"]) {
     const file = `dialog-${name.toLowerCase().replace(" ", "-")}`;

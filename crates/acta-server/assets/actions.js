@@ -73,11 +73,3 @@ async function remove(button) {
 
 onClick("[data-post]", (button) => whileBusy(button, button.dataset.bulk ? postInBulk : post));
 onClick("[data-delete]", (button) => whileBusy(button, remove));
-
-onClick("[data-copy]", async (button) => {
-  const source = find(button.dataset.copy ?? "", HTMLElement);
-  // There is no clipboard API over plain HTTP.
-  if (!isSecureContext) return getSelection()?.selectAllChildren(source);
-  await navigator.clipboard.writeText(source.textContent);
-  toast("Copied");
-});

@@ -48,6 +48,21 @@ function wouldDisturb(next) {
 }
 
 /**
+ * Keeps the first visible row where it is. Browsers do not anchor to rows inside a box that scrolls sideways.
+ * @param {() => void} change
+ */
+function keepingPlace(change) {
+  const rows = [...document.querySelectorAll("#live tr[data-key]")];
+  const visible = rows
+    .map((row) => ({ row, top: row.getBoundingClientRect().top }))
+    .filter(({ top }) => top >= 0 && top < innerHeight / 2);
+  change();
+  const anchor = visible.find(({ row }) => row.isConnected);
+  const shift = anchor ? Math.round(anchor.row.getBoundingClientRect().top - anchor.top) : 0;
+  if (shift && scrollY > 0) scrollBy(0, shift);
+}
+
+/**
  * @param {Response} response
  * @param {Document} page
  * @param {boolean} isAutomatic
@@ -64,7 +79,7 @@ function apply(response, page, isAutomatic) {
 
   const focused = document.activeElement;
   const neighbourhood = focused?.parentElement;
-  morph(live, next);
+  keepingPlace(() => morph(live, next));
   if (!document.querySelector("dialog[open]")) morph(find("#dialogs", Element), find("#dialogs", Element, page));
   if (!focused?.isConnected) {
     // The next Tab continues from where the removed control was.

@@ -2,6 +2,7 @@
 
 import "./actions.js";
 import "./forms.js";
+import "./json-view.js";
 import "./log.js";
 import { api } from "./api.js";
 import { find, onClick } from "./dom.js";

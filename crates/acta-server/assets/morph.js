@@ -20,8 +20,9 @@ export function morph(current, next) {
 
   let position = current.firstChild;
   for (const child of children) {
-    // Moving a node would blur it, so the others move around it.
-    if (child === position || isInUse(child)) position = child.nextSibling;
+    // Moving an element blurs it and resets its scroll position, so white space and idle elements move instead.
+    const isNext = child === position || (position instanceof Text && child === position.nextElementSibling);
+    if (isNext || isInUse(child)) position = child.nextSibling;
     else current.insertBefore(child, position);
   }
 }

@@ -32,6 +32,7 @@ pub(super) const SHARED: Assets = self::embed![
     "api.js",
     "dom.js",
     "forms.js",
+    "json-view.js",
     "live.js",
     "log.js",
     "main.js",

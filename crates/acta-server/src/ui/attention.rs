@@ -13,6 +13,7 @@ use super::summary::SummaryExt;
 use crate::app::{App, SECOND};
 use crate::auth::{Access, Caller};
 
+const UNCLAIMED_MS: i64 = 60_000;
 const OUTBOX_LAG_MS: i64 = 30_000;
 /// Only the queues with the most blocked jobs are searched for stuck lanes.
 const SEARCHED_QUEUES: usize = 10;
@@ -55,6 +56,14 @@ async fn of_queue(app: &App, queue: &QueueSummary) -> Result<Option<Alert>> {
     {
         let ready = queue.count(|state| state == State::Ready);
         ("No worker", format!("{} ready, the oldest for {}.", ready.of("job"), age.duration()))
+    } else if let Some(age) = queue.oldest_ready_ms().filter(|age| *age > UNCLAIMED_MS)
+        && !queue.has_claims()
+        && queue.count(State::is_held) == 0
+    {
+        (
+            "Not claimed",
+            format!("Its workers are idle, but a job has been ready for {}. The job's page says why.", age.duration()),
+        )
     } else {
         return Ok(None);
     };

@@ -37,6 +37,8 @@ struct FailuresPage {
     groups: BTreeMap<String, Group>,
     before: Option<u64>,
     next: Option<u64>,
+    /// The group whose jobs are all listed.
+    expanded: Option<String>,
 }
 
 struct Group {
@@ -51,6 +53,7 @@ struct Group {
 impl FailuresPage {
     fn add(&mut self, found: &Found) {
         let (Some(id), Some(exception)) = (failure_group(found), &found.job.detail.exception) else { return };
+        let is_expanded = self.expanded.as_ref() == Some(&id);
         let group = self.groups.entry(id).or_insert_with(|| Group {
             exception: exception.clone(),
             count: 0,
@@ -61,8 +64,8 @@ impl FailuresPage {
         group.count += 1;
         group.latest = group.latest.max(found.job.standing.finished_at);
         group.queues.insert(found.namespace.clone());
-        if group.examples.len() < EXAMPLES {
-            group.examples.push((found.job.identity.id.clone(), found.job.title().into()));
+        if is_expanded || group.examples.len() < EXAMPLES {
+            group.examples.push((found.job.identity.id.clone(), found.job.title()));
         }
     }
 
@@ -85,17 +88,26 @@ impl FailuresPage {
 #[derive(Deserialize)]
 struct Query {
     queue: Option<String>,
+    group: Option<String>,
     before: Option<u64>,
 }
 
 pub(super) async fn show(State(app): AppState, page: Page, caller: Caller, params: Params) -> Rendered {
-    let Query { queue, before } = params.parse()?;
+    let Query { queue, group, before } = params.parse()?;
     let queue = queue.as_deref().map(acta_ops::queues::parse).transpose()?.map(|queue| queue.path());
     let filter = Filter { queue, status: Some("failed".into()), ..Filter::default() };
     let mut query = caller.query(&app, &filter, BATCH)?;
     let (queues, _) = visible(&app, &caller, None).await?;
-    let mut failures =
-        FailuresPage { page, now: app.now(), filter, queues, groups: BTreeMap::new(), before, next: before };
+    let mut failures = FailuresPage {
+        page,
+        now: app.now(),
+        filter,
+        queues,
+        groups: BTreeMap::new(),
+        before,
+        next: before,
+        expanded: group,
+    };
     let mut bytes = 0;
     for _ in 0..MAX_BATCHES {
         query.filter.after_row = failures.next;

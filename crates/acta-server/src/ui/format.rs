@@ -1,6 +1,6 @@
 //! Numbers, times and URLs for templates. These are methods because templates hold values by varying references.
 
-use acta_core::{Family, Job, Json, Label, Namespace, Timestamp};
+use acta_core::{Family, Job, Json, Label, Namespace, State, Timestamp};
 use askama::filters::{Html, Safe, escape};
 
 pub(super) trait CountExt {
@@ -120,15 +120,38 @@ impl QueueExt for Namespace {
 }
 
 pub(super) trait JobExt {
-    /// The business key, or else the id.
-    fn title(&self) -> &str;
+    /// The business key, or else the part of the id that does not repeat the queue's name.
+    fn title(&self) -> String;
+    /// What the job is doing, to follow the name of its state.
+    fn activity(&self, now: Timestamp) -> String;
     /// The attempts that count towards the maximum.
     fn attempts(&self) -> u32;
 }
 
 impl JobExt for Job {
-    fn title(&self) -> &str {
-        self.identity.key.as_ref().map_or(self.identity.id.as_str(), Label::as_str)
+    fn title(&self) -> String {
+        match (&self.identity.key, self.identity.id.as_str().rsplit_once("-item-")) {
+            (Some(key), _) => key.to_string(),
+            (None, Some((_, unique))) => format!("…{unique}"),
+            (None, None) => self.identity.id.to_string(),
+        }
+    }
+
+    fn activity(&self, now: Timestamp) -> String {
+        let Self { standing, detail, .. } = self;
+        let holder = standing.claimed_by.as_ref().map_or("", Label::as_str);
+        match (standing.state, standing.run_at.filter(|at| *at > now), &detail.wait) {
+            _ if standing.is_lapsed(now) => format!("lease of {holder} expired"),
+            (State::Running, ..) => format!("on {holder}"),
+            (State::Claimed, ..) => format!("by {holder}"),
+            _ if standing.paused => "until the job is resumed".into(),
+            _ if standing.lane_paused => "until the lane is resumed".into(),
+            (State::Waiting, _, Some(signal)) => format!("for the signal “{signal}”"),
+            (_, Some(at), _) if detail.exception.is_some() => format!("retries {}", at.relative(now)),
+            (_, Some(at), _) => format!("starts {}", at.relative(now)),
+            (state, ..) if state.is_final() => "just finished".into(),
+            _ => "not claimed yet".into(),
+        }
     }
 
     fn attempts(&self) -> u32 {

@@ -1,10 +1,11 @@
 //! The page of one job.
 
 use acta_core::store::{Action, Found, QueueFilter};
-use acta_core::{Job, Json, Namespace, Result, State as JobState, Timestamp};
+use acta_core::{Job, Json, Label, Namespace, Result, State as JobState, Timestamp};
 use acta_ops::explain::{Cause, CauseCode, diagnose};
 use askama::Template;
 use axum::extract::State;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::attention::has_worker;
@@ -40,6 +41,23 @@ impl JobPage {
 
     fn lane_path(&self) -> Option<String> {
         self.namespace.lane_path(self.job.identity.lane.as_ref()?)
+    }
+
+    /// `orchestrator run` wraps its input, and robots unwrap it only under the run's deduplication key. A copy has no
+    /// such key, so it starts from the input.
+    fn payload_to_copy(&self) -> Json {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase", deny_unknown_fields)]
+        struct Run {
+            job_id: Label,
+            #[serde(default = "Json::null")]
+            input: Json,
+        }
+        let identity = &self.job.identity;
+        match serde_json::from_str::<Run>(identity.payload.as_str()) {
+            Ok(run) if identity.dedup_key.as_ref() == Some(&run.job_id) => run.input,
+            _ => identity.payload.clone(),
+        }
     }
 
     /// What a copy inherits besides the fields of the form.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use acta_core::explain::LaneView;
 use acta_core::store::LaneFilter;
-use acta_core::{Job, Label, Namespace, Result, State, Timestamp};
+use acta_core::{Job, Namespace, Result, State, Timestamp};
 
 use super::format::{MillisExt, TimeExt};
 use crate::app::App;
@@ -45,23 +45,6 @@ impl Lane {
         let until = head.standing.lease_expires_at.filter(|until| *until > self.now)?;
         let (left, whole) = (until.since_ms(self.now), until.since_ms(head.standing.claimed_at?));
         Some((left * 100 / whole.max(left), left.duration()))
-    }
-
-    /// What the head is doing.
-    pub(super) fn activity(&self) -> String {
-        let Some(Job { standing, detail, .. }) = &self.head else { return String::new() };
-        let holder = standing.claimed_by.as_ref().map_or("", Label::as_str);
-        match (standing.state, standing.run_at.filter(|at| *at > self.now), &detail.wait) {
-            _ if standing.is_lapsed(self.now) => format!("lease of {holder} expired"),
-            (State::Claimed | State::Running, ..) => holder.into(),
-            _ if standing.paused => "until the job is resumed".into(),
-            _ if self.view.paused => "until the lane is resumed".into(),
-            (State::Waiting, _, Some(signal)) => format!("for the signal {signal}"),
-            (_, Some(at), _) if detail.exception.is_some() => format!("retries {}", at.relative(self.now)),
-            (_, Some(at), _) => format!("starts {}", at.relative(self.now)),
-            (state, ..) if state.is_final() => "just finished".into(),
-            _ => "not claimed yet".into(),
-        }
     }
 }
 

@@ -45,7 +45,7 @@ pub(super) fn counts(queues: &[QueueSummary]) -> [Count; 7] {
         count("Blocked", "behind a lane's head", State::Blocked),
         count("Scheduled", "delayed or retrying", State::Scheduled),
         count("Waiting", "for a signal", State::Waiting),
-        count("Failed", "not retried again", State::Failed),
+        count("Failed", "no more retries", State::Failed),
         count("Succeeded", "within retention", State::Succeeded),
     ]
 }
