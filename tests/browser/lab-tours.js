@@ -55,6 +55,18 @@ const worker = [
   ["U1 succeeded"],
 ];
 
+const limits = [
+  ["A1 ready, A2 blocked, M1 ready, M2 ready, X1 ready, X2 ready, X3 ready, Y1 ready"],
+  ["A1 claimed, X1 claimed", { "#limits": /Tenant X X1 free Tenant Y free free/ }],
+  ["A1 succeeded, A2 succeeded, X2 claimed", { "[data-job=X3]": /no free slot/ }],
+  ["Y1 claimed", { [ineligible]: /X3 P50 no free slot/ }],
+  ["X1 scheduled, X3 claimed", { "#limits": /Tenant X X2 X3 Tenant Y Y1 free/ }],
+  ["M1 succeeded, Y1 succeeded", { [ineligible]: /M2 P50 throttled for 10 s/, "#limits": /next start in 10 s/ }],
+  ["M2 claimed, X1 ready", { [ineligible]: /X1 P50 no free slot/ }],
+  ["M2 succeeded, X1 claimed", { "#limits [aria-pressed=true]": /3/ }],
+  ["X2 ready, X4 claimed", { "#limits": /Tenant X X1 X3 X4 Tenant/ }],
+];
+
 const peers = [
   ["A1 claimed, A2 blocked, B1 claimed, B2 blocked, U1 ready", { [eligible]: /U1 P50 enqueued later/ }],
   ["U1 claimed"],
@@ -70,5 +82,6 @@ export const tours = {
   "/ui/lab": claiming,
   "/ui/lab/outbox": outbox,
   "/ui/lab/worker": worker,
+  "/ui/lab/limits": limits,
   "/ui/lab/peers": peers,
 };

@@ -3,6 +3,7 @@
 use acta_core::explain::Reason;
 use acta_core::{Clock, Job, Label, Result, State};
 
+use super::limits::Gauge;
 use super::sandbox::{Event, Sandbox, name_of};
 use super::scan::Scan;
 use super::shop::{Row, Shop};
@@ -20,6 +21,7 @@ pub(super) struct Board {
     pub(super) scan: Option<Scan>,
     pub(super) shop: Option<ShopTables>,
     pub(super) charges: Vec<Charge>,
+    pub(super) gauges: Vec<Gauge>,
     /// Of the latest step or move.
     pub(super) events: Vec<Event>,
     pub(super) earlier: Vec<Event>,
@@ -78,8 +80,14 @@ impl Board {
         }
         let workers = sandbox.workers.iter().map(|worker| WorkerCard::new(tour, &sandbox, worker)).collect();
         let (time, shop) = (sandbox.time(), sandbox.shop.as_ref().map(ShopTables::new).transpose()?);
+        let gauges = sandbox.gauges(tour.groups).await?;
         let (events, earlier) = sandbox.events.into_iter().partition(|event| event.is_new);
-        Ok(Self { time, tracks, finished, workers, scan: sandbox.scan, shop, charges, events, earlier })
+        Ok(Self { time, tracks, finished, workers, scan: sandbox.scan, shop, charges, gauges, events, earlier })
+    }
+
+    /// The concurrency per tenant.
+    pub(super) fn slots(&self) -> u32 {
+        self.gauges.iter().find_map(|gauge| gauge.quota.concurrency).unwrap_or_default()
     }
 }
 
@@ -94,7 +102,11 @@ impl JobCard {
         };
         buttons.push(("Cancel", "cancel"));
         let state = if status.paused { "paused" } else { status.state.word() };
-        let tone = if status.is_lapsed(sandbox.clock.now()) { "bad" } else { state };
+        let tone = match status.state {
+            _ if status.is_lapsed(sandbox.clock.now()) => "bad",
+            State::Ready if sandbox.limit_reason(job).await?.is_some() => "warn",
+            _ => state,
+        };
         let reason = reason(sandbox, job).await?;
         Ok(Self { name: name_of(job).into(), priority: status.priority, state, tone, reason, buttons })
     }
@@ -111,6 +123,7 @@ impl WorkerCard {
                 let (finish, fail, freeze) = (("Finish", "finish"), ("Fail", "fail"), ("Freeze", "freeze"));
                 let buttons = match tour.topic {
                     Topic::Worker => vec![("Run next line", "run"), fail, ("Reject", "reject"), freeze],
+                    Topic::Limits => vec![finish, fail, ("Wait", "wait")],
                     Topic::Peers => vec![finish, fail, freeze],
                     Topic::Claiming | Topic::Outbox => vec![finish, fail, ("Reject", "reject"), ("Wait", "wait")],
                 };
@@ -167,6 +180,11 @@ impl ShopTables {
 /// The engine's explanation of a job, in a few words.
 pub(super) async fn reason(sandbox: &Sandbox, job: &Job) -> Result<String> {
     let explanation = sandbox.store().explain(job.identity.id.clone()).await?;
+    if matches!(explanation.reason, Reason::Next | Reason::BehindOthers)
+        && let Some(reason) = sandbox.limit_reason(job).await?
+    {
+        return Ok(reason);
+    }
     let seconds = sandbox.seconds_until(explanation.until);
     let holder = job.standing.claimed_by.as_ref().map_or("", Label::as_str);
     Ok(match (explanation.reason, explanation.blocker) {

@@ -5,6 +5,7 @@
 
 mod board;
 mod delivery;
+mod limits;
 mod moves;
 mod replay;
 mod sandbox;

@@ -3,6 +3,7 @@
 use acta_core::store::Action;
 use acta_core::{Error, Json, Name, Result};
 
+use super::limits::MAX_SLOTS;
 use super::tours::{Group, Topic, Tour};
 
 /// The signal that every durable wait in the lab is for.
@@ -19,6 +20,8 @@ pub(super) enum Move {
     /// By the worker with this index.
     Worker(usize, WorkerMove),
     Shop(ShopMove),
+    /// Sets the concurrency per tenant.
+    Slots(u32),
 }
 
 pub(super) enum JobMove {
@@ -79,6 +82,9 @@ impl Move {
             ["relay"] => shop(ShopMove::Relay { crashes: false }),
             ["crash"] => shop(ShopMove::Relay { crashes: true }),
             ["requeue"] => shop(ShopMove::Requeue),
+            ["slots", slots] if tour.topic == Topic::Limits => {
+                slots.parse().ok().filter(|slots| (1..=MAX_SLOTS).contains(slots)).map(Self::Slots)
+            }
             [verb, number] => {
                 let number = number.parse().ok().filter(|number| (1..=tour.workers).contains(number))?;
                 Some(Self::Worker(number - 1, WorkerMove::parse(verb)?))

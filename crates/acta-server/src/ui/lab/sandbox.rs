@@ -65,7 +65,7 @@ impl Sandbox {
             };
             store.define(Define::Job(definition)).await?;
         }
-        Ok(Self {
+        let sandbox = Self {
             ledger: Ledger::by_clock(Arc::new(store), clock.clone()),
             queue,
             clock,
@@ -76,7 +76,11 @@ impl Sandbox {
             charges: BTreeMap::new(),
             events: Vec::new(),
             names: Vec::new(),
-        })
+        };
+        if tour.topic == Topic::Limits {
+            sandbox.set_limits(2).await?;
+        }
+        Ok(sandbox)
     }
 
     /// Plays moves as one step. A refused move is part of the lesson, so it becomes an event.
@@ -107,6 +111,10 @@ impl Sandbox {
                 self.operate(name, "delay", Action::Postpone(self.clock.now().plus_ms(DELAY_MS))).await
             }
             Move::Worker(index, action) => self.work(*index, *action).await,
+            Move::Slots(slots) => {
+                self.log(format!("You set the slots per tenant to {slots}."));
+                self.set_limits(*slots).await
+            }
             Move::Shop(action) => self.use_shop(*action).await,
         }
     }

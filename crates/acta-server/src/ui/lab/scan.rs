@@ -39,7 +39,8 @@ impl Scan {
         for job in &sandbox.jobs {
             let is_tied = taken.is_some_and(|taken| taken.standing.priority == job.standing.priority);
             match trace.left_out.iter().find(|(id, _)| *id == job.identity.id) {
-                Some((_, LeftOut::LaterInOrder)) => {
+                // The trace does not tell a job that a limit holds back from one that lost on order.
+                Some((_, LeftOut::LaterInOrder)) if sandbox.limit_reason(job).await?.is_none() => {
                     eligible.push(Entry::new(job, if is_tied { "enqueued later" } else { "lower priority" }));
                 }
                 Some(_) => ineligible.push(Entry::new(job, reason(sandbox, job).await?)),

@@ -1,11 +1,12 @@
 //! The pages of the lab: what is on each board, and the steps of its guided tour.
 
 mod claiming;
+mod limits;
 mod outbox;
 mod peers;
 mod worker;
 
-pub(super) static TOURS: &[Tour] = &[claiming::TOUR, outbox::TOUR, worker::TOUR, peers::TOUR];
+pub(super) static TOURS: &[Tour] = &[claiming::TOUR, outbox::TOUR, worker::TOUR, limits::TOUR, peers::TOUR];
 
 pub(super) struct Tour {
     pub(super) topic: Topic,
@@ -27,6 +28,7 @@ pub(super) enum Topic {
     Claiming,
     Outbox,
     Worker,
+    Limits,
     Peers,
 }
 
