@@ -208,7 +208,7 @@ fn read_file(path: &Path) -> Result<SettingsFile> {
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         // The parser quotes the offending value, which may be a URL with a password.
-        let cause = fault.message();
+        let cause = error.message();
         let cause = cause
             .find('"')
             .zip(cause.rfind('"'))

@@ -25,7 +25,7 @@ pub(crate) use outbox::{
     DdlArgs, DiscardArgs, Kind, OutboxCommand, QuarantineArgs, QuarantineCommand, QuarantineListArgs, RelayArgs,
     ReleaseArgs, SourceArgs,
 };
-pub(crate) use server::{DrainArgs, ScheduleArgs, SchedulesCommand, ServeArgs, TokensCommand};
+pub(crate) use server::{DemoArgs, DrainArgs, ScheduleArgs, SchedulesCommand, ServeArgs, TokensCommand};
 pub(crate) use worker::WorkerArgs;
 
 /// Run and manage durable job queues.
@@ -97,6 +97,8 @@ pub(crate) enum Command {
     #[command(after_help = "Example:
   orchestrator serve --jobdefs jobdefs --robots 2")]
     Serve(ServeArgs),
+    /// Try the dashboard on a temporary ledger with a sample workload
+    Demo(DemoArgs),
     /// Process a queue's items, including retries, then exit
     #[command(after_help = "Example:
   orchestrator drain --transactions invoices --processor jobdefs/invoices.json --robots 4")]
@@ -187,6 +189,6 @@ pub(crate) struct QueueArgs {
 impl Command {
     /// Whether it needs more than one thread.
     pub(crate) fn is_server(&self) -> bool {
-        matches!(self, Self::Serve(_))
+        matches!(self, Self::Serve(_) | Self::Demo(_))
     }
 }

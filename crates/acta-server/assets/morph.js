@@ -1,0 +1,69 @@
+// Updates the DOM in place, so that focus, selection and scroll positions survive.
+
+/** Attributes that the user or a script sets, and that the server knows nothing of. */
+const BROWSER_STATE = new Set(["open", "aria-busy"]);
+
+/**
+ * Makes the children of `current` equal those of `next`, which it consumes.
+ * An element with `data-keep` is left as it is, and so is selected text.
+ * @param {Element} current
+ * @param {Element} next
+ */
+export function morph(current, next) {
+  const unused = Map.groupBy(current.childNodes, identity);
+  const children = [...next.childNodes].map((wanted) => {
+    const existing = unused.get(identity(wanted))?.shift();
+    if (existing) update(existing, wanted);
+    return existing ?? wanted;
+  });
+  for (const node of [...unused.values()].flat()) node.remove();
+
+  let position = current.firstChild;
+  for (const child of children) {
+    // Moving an element blurs it and resets its scroll position, so white space and idle elements move instead.
+    const isNext = child === position || (position instanceof Text && child === position.nextElementSibling);
+    if (isNext || isInUse(child)) position = child.nextSibling;
+    else current.insertBefore(child, position);
+  }
+}
+
+/**
+ * Nodes are reused only for the same identity: a focused button never turns into a different action.
+ * @param {Node} node
+ */
+function identity(node) {
+  if (!(node instanceof HTMLElement)) return node.nodeName;
+  return `${node.nodeName} ${node.dataset.key ?? node.dataset.post ?? node.dataset.open ?? node.id}`;
+}
+
+/** @param {Node} node */
+function isSelected(node) {
+  const selection = getSelection();
+  return selection !== null && !selection.isCollapsed && selection.containsNode(node, true);
+}
+
+/** @param {Node} node */
+function isInUse(node) {
+  return node.contains(document.activeElement) || isSelected(node);
+}
+
+/**
+ * @param {Node} node
+ * @param {Node} wanted
+ */
+function update(node, wanted) {
+  if (node.isEqualNode(wanted)) return;
+  if (!(node instanceof Element && wanted instanceof Element)) {
+    if (!isSelected(node)) node.nodeValue = wanted.nodeValue;
+    return;
+  }
+  if (node.hasAttribute("data-keep")) return;
+  for (const name of new Set([...node.getAttributeNames(), ...wanted.getAttributeNames()])) {
+    const value = wanted.getAttribute(name);
+    if (BROWSER_STATE.has(name) || value === node.getAttribute(name)) continue;
+    if (name === "tabindex" && node === document.activeElement) continue;
+    if (value === null) node.removeAttribute(name);
+    else node.setAttribute(name, value);
+  }
+  morph(node, wanted);
+}
