@@ -83,7 +83,7 @@ export async function populate(server, suffix = "") {
     key: text(`INV-${++number}`),
     name: "post-invoice",
     lane: lane && text(lane),
-    payload: { invoice: text(`INV-${number}`), amount: (number * 37) % 900, currency: "EUR" },
+    payload: { invoice: text(`INV-${number}`), amount: (number * 37) % 900, currency: text("EUR") },
   });
   const invoices = (count, lane) => times(count, () => invoice(lane));
   const failure = (kind, code, message) => ({ kind, code: text(code), message: text(message) });
@@ -114,6 +114,10 @@ export async function populate(server, suffix = "") {
   await queue.post("heartbeat", { robot: queue.robot, items: [{ id: running.id, fence: running.fence }], worker });
   await queue.add(...invoices(2, "west"));
   await queue.post(`lanes/${encodeURIComponent(text("west"))}/pause`, { reason: text("audit") });
+
+  await server.api("PUT", `${queue.path}/limits/erp`, { concurrency: 4, rate: "100/1m", burst: 10 });
+  await server.api("PUT", `${queue.path}/limits/per-currency`, { by: "/currency", concurrency: 1 });
+  await server.api("PUT", `${queue.path}/limits/per-currency`, { partition: text("USD"), concurrency: 3 });
 
   await new Queue(server, "plain/thumbnails").add(...times(2, (image) => ({ name: "resize", payload: { image } })));
   const receipts = new Queue(server, "transactions/receipts");

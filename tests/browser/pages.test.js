@@ -27,7 +27,7 @@ test("pages and dialogs with markup in every text", async (t) => {
   }
 
   await page.goto(details.queue);
-  for (const name of ["Add item", "Start drain", "Edit settings", "Skip head", "Upload file"]) {
+  for (const name of ["Add item", "Start drain", "Add limit", "Edit settings", "Skip head", "Upload file"]) {
     await button(page, name).first().click();
     if (name === "Upload file") {
       await page.setInputFiles("[type=file]", csv("key,<b data-injected>\n1,<i data-injected>"));

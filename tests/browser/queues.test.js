@@ -106,3 +106,44 @@ test("trigger and pause a schedule; requeue and discard quarantined rows", async
   const delivered = await new Queue(server, "plain/orders").claim({ wait: "10s" });
   assert.equal(delivered[0].payload, 1);
 });
+
+test("set a limit, see what it holds back, override a partition and remove it", async (t) => {
+  const { server, page } = await open(t);
+  const queue = new Queue(server, "plain/orders");
+  const ids = await queue.add(...times(4, (index) => ({ key: `order-${index}`, payload: { tenant: "a&b" } })));
+  const dialog = page.getByRole("dialog");
+  await page.goto(queue.page);
+  await button(page, "Add limit").click();
+  await dialog.getByLabel("Limit name").fill("tenants");
+  await dialog.getByLabel("Partition by").fill("tenant");
+  await dialog.getByLabel("Concurrency").fill("1");
+  await button(page, "Save").click();
+  await dialog.getByRole("alert").getByText("/tenant").waitFor();
+  await dialog.getByLabel("Partition by").fill("/tenant");
+  await button(page, "Save").click();
+  await page.getByText("Limit saved").waitFor();
+  assert.equal((await queue.claim({ count: 4 })).length, 1);
+
+  await page.goto(`/ui/jobs/${ids[1]}`);
+  assert.match(await page.innerText("#causes"), /tenants.*is full.*order-0/s);
+  await page.getByText("Change limits").click();
+  await page.waitForURL(/#limits/);
+  assert.match(await page.getByRole("row", { name: "a&b" }).innerText(), /1 of 1\s+full/);
+  await button(page, "Override").click();
+  await dialog.getByLabel("Concurrency").fill("2");
+  await button(page, "Save").click();
+  await page.getByText("1 of 2").waitFor();
+  await button(page, "Edit").click();
+  await dialog.getByLabel("Rate").fill("1/1h");
+  await button(page, "Save").click();
+  await page.getByText("1 at once, rate 1/1h").waitFor();
+  await queue.claim();
+  await page.getByText("next start in").waitFor();
+
+  for (const name of ["Remove override", "Remove limit"]) {
+    await button(page, name).click();
+    await button(dialog, name).click();
+    await button(page.locator("#limits"), name).waitFor({ state: "detached" });
+  }
+  assert.equal((await queue.claim({ count: 4 })).length, 2);
+});

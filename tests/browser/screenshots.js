@@ -72,7 +72,7 @@ async function shootFull(server) {
     await page.screenshot({ path: join(target, "screenshots", "readme.png") });
   }
   for (const path of PAGES) await shoot(`full-${path.slice(1) || "overview"}`, `${server.url}/ui${path}`);
-  for (const name of ["Add item", "Start drain", "Edit settings", "Export", "Skip head"]) {
+  for (const name of ["Add item", "Start drain", "Add limit", "Edit settings", "Export", "Skip head"]) {
     const file = `dialog-${name.toLowerCase().replace(" ", "-")}`;
     await shoot(file, server.url + details.queue, () => button(page, name).first().click());
   }

@@ -62,10 +62,10 @@ async function postInBulk(button) {
 
 /** @param {HTMLElement} button */
 async function remove(button) {
-  const { delete: path, then, done = "Done" } = button.dataset;
+  const { delete: path = "", then, done = "Done" } = button.dataset;
   const confirmed = await confirm(button);
   if (!confirmed) return;
-  await api("DELETE", `${path}?${new URLSearchParams(confirmed)}`);
+  await api("DELETE", `${path}${path.includes("?") ? "&" : "?"}${new URLSearchParams(confirmed)}`);
   if (then) return location.assign(root + then);
   toast(done);
   await refresh();

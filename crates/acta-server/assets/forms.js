@@ -59,6 +59,12 @@ const senders = {
     location.assign(`${root}/ui/jobs/${encodeURIComponent(id)}`);
   },
 
+  limit(form, path) {
+    const { limit, ...fields } = JSON.parse(toJson(form));
+    // An empty partition is sent too: it names the jobs without a value.
+    return api("PUT", `${path}/limits/${limit}`, { ...fields, partition: new FormData(form).get("partition") });
+  },
+
   async queue(form, path) {
     const fields = new FormData(form);
     const queue = `${path}/${fields.get("family")}/${fields.get("queue")}`;
@@ -115,6 +121,10 @@ onClick("[data-open]", (button) => {
   const dialog = find(`#${button.dataset.open}`, HTMLDialogElement);
   const form = find("form", HTMLFormElement, dialog);
   form.reset();
+  const values = JSON.parse(button.dataset.values ?? "{}");
+  for (const input of form.querySelectorAll("input")) {
+    if (values[input.name]) input.value = values[input.name];
+  }
   clearError(form);
   dialog.showModal();
 });

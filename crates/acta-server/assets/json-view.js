@@ -1,8 +1,10 @@
-// The buttons of a payload or output card.
+// The payload and output cards: colours, indentation and copying.
 
-import { find, onClick, toast } from "./dom.js";
+import { element, find, onClick, toast } from "./dom.js";
 
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[[{]\s*[\]}]|\s+|[[\]{},:]/gs;
+const STRING = /("[^"\\]*(?:\\.[^"\\]*)*")/;
+const MAX_COLOURED = 50_000;
 
 /** The stored text of views that are indented. @type {WeakMap<Element, string>} */
 const stored = new WeakMap();
@@ -22,11 +24,34 @@ function indent(json) {
   });
 }
 
+/**
+ * @param {Element} view
+ * @param {string} json
+ */
+function show(view, json) {
+  const pieces = json.length > MAX_COLOURED ? [json] : json.split(STRING);
+  const nodes = pieces.map((piece, index) => {
+    if (index % 2 === 0) return piece;
+    return element("span", { class: /^\s*:/.test(pieces[index + 1]) ? "toned accent" : "toned good" }, piece);
+  });
+  view.replaceChildren(...nodes);
+}
+
+function colourNewViews() {
+  for (const view of document.querySelectorAll("pre[data-uncoloured]")) {
+    view.removeAttribute("data-uncoloured");
+    show(view, view.textContent);
+  }
+}
+
+document.addEventListener("refreshed", colourNewViews);
+colourNewViews();
+
 onClick("[data-indent]", (button) => {
   const view = find(button.dataset.indent ?? "", HTMLElement);
   const original = stored.get(view);
   if (!stored.delete(view)) stored.set(view, view.textContent);
-  view.textContent = original ?? indent(view.textContent);
+  show(view, original ?? indent(view.textContent));
   button.textContent = original ? "Indent" : "Show as stored";
 });
 

@@ -52,13 +52,14 @@ async fn of_queue(app: &App, queue: &QueueSummary) -> Result<Option<Alert>> {
     let (kind, detail) = if queue.paused && unfinished > 0 {
         ("Queue paused", format!("It holds {}.", unfinished.of("unfinished job")))
     } else if let Some(age) = queue.oldest_ready_ms()
-        && !has_worker(app, queue).await?
+        && needs_worker(app, queue).await?
     {
         let ready = queue.count(|state| state == State::Ready);
         ("No worker", format!("{} ready, the oldest for {}.", ready.of("job"), age.duration()))
     } else if let Some(age) = queue.oldest_ready_ms().filter(|age| *age > UNCLAIMED_MS)
         && !queue.has_claims()
         && queue.count(State::is_held) == 0
+        && !is_throttled(app, queue).await?
     {
         (
             "Not claimed",
@@ -69,6 +70,15 @@ async fn of_queue(app: &App, queue: &QueueSummary) -> Result<Option<Alert>> {
     };
     let (subject, link) = (queue.namespace.name().to_string(), format!("queues/{}", queue.namespace.path()));
     Ok(Some(Alert { is_urgent: !queue.paused, kind, subject, detail, link }))
+}
+
+pub(super) async fn needs_worker(app: &App, queue: &QueueSummary) -> Result<bool> {
+    Ok(queue.oldest_ready_ms().is_some() && !has_worker(app, queue).await? && !is_throttled(app, queue).await?)
+}
+
+/// Under a slow rate limit, a long time without claims is expected.
+async fn is_throttled(app: &App, queue: &QueueSummary) -> Result<bool> {
+    Ok(app.store().limit_usage(queue.namespace.clone()).await?.iter().any(|usage| usage.next_start_at.is_some()))
 }
 
 /// An unregistered robot shows itself by a recent claim or, during a long job, by its lease.

@@ -1,7 +1,7 @@
 //! The page of one job.
 
 use acta_core::store::{Action, Found, QueueFilter};
-use acta_core::{Job, Json, Label, Namespace, Result, State as JobState, Timestamp};
+use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as JobState, Timestamp};
 use acta_ops::explain::{Cause, CauseCode, diagnose};
 use askama::Template;
 use axum::extract::State;
@@ -85,7 +85,7 @@ pub(super) async fn show(State(app): AppState, page: Page, extract::Job(found): 
 
 async fn causes(app: &App, found: &Found) -> Result<Vec<(Cause, Vec<Job>)>> {
     let mut causes = Vec::new();
-    for cause in diagnose(&app.ledger, found).await?.causes {
+    for mut cause in diagnose(&app.ledger, found).await?.causes {
         if matches!(cause.code, CauseCode::NoWorker | CauseCode::NoName) {
             let queue = acta_ops::queues::summary(app.store(), QueueFilter::closely(found.namespace.clone())).await?;
             // An unregistered robot is at work, and may claim any name.
@@ -93,6 +93,11 @@ async fn causes(app: &App, found: &Found) -> Result<Vec<(Cause, Vec<Job>)>> {
                 continue;
             }
         }
+        // The page links to the blockers, so the message need not list their ids.
+        let ids: Vec<_> = cause.blockers.iter().map(JobId::as_str).collect();
+        cause.message = cause.message.replace(&format!(" ({})", ids.join(", ")), "");
+        cause.blockers.sort();
+        cause.blockers.dedup();
         let mut blockers = Vec::new();
         for id in cause.blockers.iter().take(MAX_BLOCKERS) {
             blockers.extend(optional(app.store().job(id.clone()).await)?.map(|found| found.job));

@@ -9,6 +9,7 @@ mod job;
 mod jobs;
 mod lab;
 mod lanes;
+mod limits;
 mod lists;
 mod overview;
 mod page;

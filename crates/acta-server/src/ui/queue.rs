@@ -4,16 +4,18 @@ use acta_core::policy::{MOST_LOST_LEASES, RETENTION};
 use acta_core::store::{LaneFilter, QueueFilter};
 use acta_core::{Backoff, Label, Name, Namespace, Span, Timestamp};
 use acta_ops::drains::{self, Drain, DrainState};
+use acta_ops::limits::{self, LimitView};
 use acta_ops::queues::{self, QueueSummary};
 use askama::Template;
 use axum::extract::State;
 use futures_util::future::try_join_all;
 use serde::Deserialize;
 
-use super::attention::has_worker;
+use super::attention::needs_worker;
 use super::chart::{Chart, Range, charts};
 use super::format::{CountExt, JobExt, MillisExt, QueueExt, TimeExt};
 use super::lanes::Lane;
+use super::limits::{ACTIVE_PARTITIONS, rows as limit_rows};
 use super::page::{Page, Rendered, render};
 use super::summary::SummaryExt;
 use crate::app::AppState;
@@ -34,6 +36,7 @@ struct QueuePage {
     charts: [Chart; 3],
     lanes: Vec<Lane>,
     next_lane: Option<Label>,
+    limits: Vec<LimitView>,
     drains: Vec<Drain>,
     processors: Vec<Name>,
 }
@@ -93,9 +96,10 @@ pub(super) async fn show(State(app): AppState, page: Page, Queue(namespace): Que
     drains.retain(|drain| drain.queue == namespace);
     drains.truncate(RECENT_DRAINS);
     render(&QueuePage {
-        needs_worker: queue.oldest_ready_ms().is_some() && !has_worker(&app, &queue).await?,
+        needs_worker: needs_worker(&app, &queue).await?,
         charts: charts(std::slice::from_ref(&queue), query.range),
         processors: app.config.processors.iter().cloned().collect(),
+        limits: limits::list(app.store(), &namespace).await?,
         now: app.now(),
         page,
         query,

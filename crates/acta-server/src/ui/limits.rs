@@ -1,0 +1,62 @@
+//! A queue's limits as table rows: each limit, followed by its partitions.
+
+use std::collections::BTreeSet;
+
+use acta::{Limit, LimitUsage, Quota};
+use acta_ops::limits::LimitView;
+use serde_json::{Value, json};
+
+/// Partitions with their own numbers are listed in addition to these.
+pub(super) const ACTIVE_PARTITIONS: usize = 10;
+
+pub(super) struct Row<'a> {
+    limit: &'a Limit,
+    /// `None` in the limit's own row.
+    pub(super) partition: Option<&'a str>,
+    /// The numbers that are set on this row rather than inherited.
+    pub(super) quota: Option<Quota>,
+    pub(super) usage: Option<&'a LimitUsage>,
+    pub(super) running: usize,
+}
+
+pub(super) fn rows(view: &LimitView) -> Vec<Row<'_>> {
+    let limit = &view.limit;
+    let own = Row { limit, partition: None, quota: Some(limit.quota), usage: None, running: view.running };
+    if limit.by.is_none() {
+        return vec![Row { usage: view.usage.first(), ..own }];
+    }
+    let active = view.usage.iter().take(ACTIVE_PARTITIONS).map(|usage| &usage.partition);
+    let values: BTreeSet<_> = active.chain(limit.partitions.keys()).collect();
+    let partitions = values.into_iter().map(|value| {
+        let usage = view.usage.iter().find(|usage| usage.partition == *value);
+        let running = usage.map_or(0, |usage| usage.holders.len());
+        Row { limit, partition: Some(value), quota: limit.partitions.get(value).copied(), usage, running }
+    });
+    std::iter::once(own).chain(partitions).collect()
+}
+
+impl Row<'_> {
+    pub(super) fn numbers(&self) -> String {
+        let quota = self.quota.unwrap_or_default();
+        let parts = [
+            quota.concurrency.map(|jobs| format!("{jobs} at once")),
+            quota.rate.map(|rate| format!("rate {rate}")),
+            quota.burst.map(|starts| format!("burst {starts}")),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    }
+
+    pub(super) fn slots(&self) -> Option<u32> {
+        self.usage?.quota.concurrency
+    }
+
+    /// What the edit dialog starts with.
+    pub(super) fn form_values(&self) -> Value {
+        let (Limit { name, job, by, .. }, Quota { concurrency, rate, burst, .. }) =
+            (self.limit, self.quota.unwrap_or_default());
+        json!({
+            "limit": name, "job": job, "by": by, "partition": self.partition,
+            "concurrency": concurrency, "rate": rate, "burst": burst,
+        })
+    }
+}
