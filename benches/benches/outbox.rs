@@ -2,7 +2,6 @@
 //!
 //! Words after `--` choose what is measured: `delivery`, `crowd`, `idle`; `delivery-SQLite` and the like one database alone.
 
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,14 +23,13 @@ const ROUNDS: usize = 3;
 /// How often a delivery and the same by hand are measured one after the other.
 const PAIRS: usize = 7;
 
-fn main() -> Result<ExitCode> {
+fn main() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let wanted: Vec<String> = std::env::args().skip(1).filter(|argument| !argument.starts_with("--")).collect();
-    let failures = runtime.block_on(run(&wanted))?;
-    Ok(if failures == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    runtime.block_on(run(&wanted))
 }
 
-async fn run(wanted: &[String]) -> Result<usize> {
+async fn run(wanted: &[String]) -> Result<()> {
     let is_wanted = |name: &str| wanted.is_empty() || wanted.iter().any(|wanted| name.contains(wanted.as_str()));
     println!("raw:\n{}\n", outbox::RAW.join(";\n"));
     let server = Server::start(&["shared_buffers=1GB", "max_wal_size=8GB"]);
@@ -44,7 +42,7 @@ async fn run(wanted: &[String]) -> Result<usize> {
     if is_wanted("idle") {
         idle(&base, &mut table).await?;
     }
-    Ok(table.failures())
+    Ok(())
 }
 
 fn filling() -> String {

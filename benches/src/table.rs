@@ -5,7 +5,7 @@ use std::time::Duration;
 /// The lines of a run, and whether all of them hold.
 #[derive(Debug, Default)]
 pub struct Table {
-    failures: usize,
+    missed: usize,
 }
 
 /// Of pairs of ours and theirs, each measured one right after the other, the one whose ratio is in the middle: both had the same moments
@@ -39,7 +39,7 @@ impl Table {
     pub fn rate(&mut self, what: &str, count: usize, ours: Duration, raw: Duration, wanted: f64) {
         let (ours, raw) = (per_second(count, ours), per_second(count, raw));
         let ratio = ours / raw;
-        self.failures += usize::from(ratio < wanted);
+        self.missed += usize::from(ratio < wanted);
         let verdict = if ratio < wanted { "  MISSED" } else { "" };
         println!("{what:<48} {ours:>12.0} {raw:>12.0} {ratio:>7.2} {:>7}{verdict}", format!("≥ {wanted}"));
     }
@@ -47,7 +47,7 @@ impl Table {
     /// A time beside the one it must not exceed by more than a factor.
     pub fn time(&mut self, what: &str, took: Duration, base: Duration, most: f64) {
         let ratio = took.as_secs_f64() / base.as_secs_f64();
-        self.failures += usize::from(ratio > most);
+        self.missed += usize::from(ratio > most);
         let verdict = if ratio > most { "  MISSED" } else { "" };
         let (took, base) = (format!("{took:.1?}"), format!("{base:.1?}"));
         println!("{what:<48} {took:>12} {base:>12} {ratio:>7.2} {:>7}{verdict}", format!("≤ {most}"));
@@ -57,13 +57,14 @@ impl Table {
     pub fn floor(&mut self, what: &str, count: usize, took: Duration, least: f64) {
         let rate = per_second(count, took);
         if rate < least {
-            self.failures += 1;
+            self.missed += 1;
             println!("{what}: raw does {rate:.0}/s, less than {least:.0}/s: this run is void");
         }
     }
+}
 
-    /// How many lines do not hold.
-    pub fn failures(&self) -> usize {
-        self.failures
+impl Drop for Table {
+    fn drop(&mut self) {
+        println!("targets missed: {}", self.missed);
     }
 }

@@ -1,0 +1,241 @@
+//! `cargo bench -p benches --bench server`: the `orchestrator` binary on small and large ledgers.
+//!
+//! Run `cargo build --release` first. It rewrites the second table of `docs/PERFORMANCE.md`.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use acta::{Job as _, Ledger};
+use acta_testkit::postgres::{Database, Server, sql};
+use anyhow::{Context as _, Result};
+use benches::report::{self, Process, median};
+use benches::workload::{self, Kind, Task};
+use serde_json::{Value, json};
+
+const QUEUE: &str = "/queues/jobs/bench";
+const PAGES: [&str; 7] =
+    ["/jobs", "/jobs?state=failed", "/jobs?key=absent", "/queues", "/ui", "/ui/jobs", "/ui/queues/jobs/bench"];
+
+/// A ledger, and the results measured on it.
+struct Bench {
+    folder: tempfile::TempDir,
+    database: Option<Database>,
+    results: Vec<(String, String)>,
+}
+
+struct Served {
+    process: Process,
+    url: String,
+    agent: ureq::Agent,
+}
+
+impl Served {
+    fn post(&self, action: &str, body: &Value) -> Result<Value> {
+        let mut response = self
+            .agent
+            .post(format!("{}{QUEUE}/{action}", self.url))
+            .content_type("application/json")
+            .send(body.to_string())?;
+        Ok(serde_json::from_slice(&response.body_mut().read_to_vec()?).unwrap_or_default())
+    }
+
+    /// Claims and settles one wave. Returns false if the queue is empty.
+    fn wave(&self, count: usize) -> Result<bool> {
+        let claimed = self.post("claim", &json!({ "robot": "r", "count": count }))?;
+        let Some(items) = claimed["items"].as_array() else { return Ok(false) };
+        let settlements: Value = items
+            .iter()
+            .map(|item| json!({ "id": item["id"], "fence": item["fence"], "outcome": "succeeded", "output": 1 }))
+            .collect();
+        self.post("settle", &json!({ "robot": "r", "settlements": settlements })).map(|_| true)
+    }
+
+    fn page_times(&self) -> Result<Vec<f64>> {
+        PAGES
+            .iter()
+            .map(|page| {
+                median_ms(|| {
+                    Ok(self.agent.get(format!("{}{page}", self.url)).call().context(*page)?.body_mut().read_to_vec()?)
+                })
+            })
+            .collect()
+    }
+}
+
+fn median_ms<T>(call: impl Fn() -> Result<T>) -> Result<f64> {
+    let time = |_| {
+        let start = Instant::now();
+        call().map(|_| start.elapsed().as_secs_f64() * 1e3)
+    };
+    (0..51).map(time).collect::<Result<_>>().map(median)
+}
+
+impl Bench {
+    fn url(&self) -> String {
+        self.database.as_ref().map_or_else(|| format!("sqlite:{}/acta.db", self.folder.path().display()), Database::url)
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(Path::new(env!("CARGO_TARGET_TMPDIR")).join("../release/orchestrator"));
+        command.current_dir(&self.folder).args(["--root", "."]).args(line.split(' '));
+        match &self.database {
+            Some(database) => command.args(["--provider", "postgres", "--database-url", &database.url()]),
+            None => command.args(["--provider", "sqlite"]),
+        };
+        command
+    }
+
+    fn serve(&self) -> Result<Served> {
+        let mut process = Process(
+            self.command("serve --listen 127.0.0.1:0")
+                .stdout(Stdio::piped())
+                .spawn()
+                .context("run `cargo build --release` first")?,
+        );
+        let line = BufReader::new(process.0.stdout.take().context("no output")?)
+            .lines()
+            .next()
+            .context("the server did not start")??;
+        Ok(Served {
+            process,
+            url: line.replace("listening on ", ""),
+            agent: ureq::Agent::config_builder().proxy(None).build().new_agent(),
+        })
+    }
+
+    fn record(&mut self, what: &str, result: String) {
+        println!("{what}: {result}");
+        self.results.push((what.into(), result));
+    }
+
+    fn time_command(&mut self, what: &str, line: &str) -> Result<()> {
+        let start = Instant::now();
+        let (_, peak) = report::run(&mut self.command(line))?;
+        self.record(what, format!("{:.2} s, {peak} MiB", start.elapsed().as_secs_f64()));
+        Ok(())
+    }
+
+    async fn waves(&mut self, ledger: &Ledger) -> Result<()> {
+        const JOBS: u16 = 20_000;
+        let (server, mut library, mut http) = (self.serve()?, Vec::new(), Vec::new());
+        for _ in 0..3 {
+            workload::fill(ledger, Kind::Output, JOBS.into(), 0..1).await?;
+            library.push(f64::from(JOBS) / workload::drain(ledger, JOBS.into(), 0).await?);
+            workload::fill(ledger, Kind::Output, JOBS.into(), 0..1).await?;
+            let start = Instant::now();
+            while server.wave(100)? {}
+            http.push(f64::from(JOBS) / start.elapsed().as_secs_f64());
+        }
+        self.record(
+            "Jobs/s: one HTTP robot with waves of 100 / the library",
+            format!("{:.0} / {:.0}", median(http), median(library)),
+        );
+        Ok(())
+    }
+
+    fn long_polls(&mut self) -> Result<()> {
+        let (server, body) = (self.serve()?, r#"{"robot":"r","wait":"60s"}"#);
+        let (host, mut sockets) = (server.url.replace("http://", ""), Vec::new());
+        for count in [1, 1_000] {
+            while sockets.len() < count {
+                let mut socket = TcpStream::connect(&host)?;
+                write!(
+                    socket,
+                    "POST {QUEUE}/claim HTTP/1.1\r\nhost: {host}\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
+                    body.len()
+                )?;
+                sockets.push(socket);
+            }
+            std::thread::sleep(Duration::from_secs(2));
+            let query = "SELECT ', ' || count(*) - 1 || ' connections' FROM pg_stat_activity WHERE datname = current_database() AND backend_type = 'client backend'";
+            let connections = self
+                .database
+                .as_ref()
+                .map(|database| sql(&database.url(), query))
+                .transpose()
+                .map_err(anyhow::Error::msg)?
+                .unwrap_or_default()
+                .concat();
+            self.record(
+                &format!("Server with idle long polls: {count}"),
+                format!("{} MiB{connections}", server.process.peak_mib().context("the server has ended")?),
+            );
+        }
+        Ok(())
+    }
+
+    fn imports(&mut self) -> Result<()> {
+        for rows in [25_000, 250_000] {
+            let lines: Vec<_> = (0..rows).map(|row| format!("INV-{row},customer {},{row}.50", row % 1_000)).collect();
+            std::fs::write(self.folder.path().join("rows.csv"), format!("key,customer,amount\n{}", lines.join("\n")))?;
+            self.time_command(
+                &format!("Import of {rows} rows with unique keys"),
+                &format!("buildout add --transactions t{rows} --unique --from rows.csv"),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Tenant 0 gets one start a day, so the limit holds back its backlog.
+    async fn growth(&mut self, ledger: &Ledger) -> Result<()> {
+        let limit =
+            json!({ "name": "each", "by": "/tenant", "concurrency": 100, "partitions": { "0": { "rate": "1/1d" } } });
+        ledger.set_limit(Task::QUEUE, serde_json::from_value(limit)?).await?;
+        workload::fill(ledger, Kind::Output, 510, 1..10).await?;
+        let server = self.serve()?;
+        let alone = median_ms(|| server.wave(10))?;
+        workload::fill(ledger, Kind::Output, 10_000, 0..1).await?;
+        let small = server.page_times()?;
+        workload::fill(ledger, Kind::Output, 990_000, 0..1).await?;
+        for ((page, small), large) in PAGES.iter().zip(small).zip(server.page_times()?) {
+            self.record(&format!("`{page}` at 10,000 / 1,000,000 jobs"), format!("{small:.1} / {large:.1} ms"));
+        }
+        workload::fill(ledger, Kind::Output, 520, 1..10).await?;
+        let start = Instant::now();
+        server.wave(10)?;
+        self.record(
+            "First claim behind 1,000,000 jobs that a limit holds back",
+            format!("{:.1} s", start.elapsed().as_secs_f64()),
+        );
+        self.record(
+            "Later waves of 10, without / with that backlog",
+            format!("{alone:.1} / {:.1} ms", median_ms(|| server.wave(10))?),
+        );
+        drop(server);
+        self.time_command("`doctor` on 1,000,000 jobs", "doctor")?;
+        self.time_command(
+            "`copy` of 1,000,000 jobs to SQLite",
+            &format!("copy --from {} --to sqlite:copy.db", self.url()),
+        )
+    }
+}
+
+async fn measure(server: Option<&Server>) -> Result<Vec<(String, String)>> {
+    let bench = |results| {
+        anyhow::Ok(Bench {
+            folder: tempfile::tempdir()?,
+            database: server.map(|server| Database::new(&server.url("postgres"), None)),
+            results,
+        })
+    };
+    let mut small = bench(Vec::new())?;
+    small.waves(&Ledger::open(&small.url()).await?).await?;
+    small.long_polls()?;
+    small.imports()?;
+    let mut large = bench(small.results)?;
+    large.growth(&Ledger::open(&large.url()).await?).await?;
+    Ok(large.results)
+}
+
+#[tokio::main(worker_threads = 2)]
+async fn main() -> Result<()> {
+    let server = Server::start(&["shared_buffers=1GB", "max_wal_size=8GB"]);
+    let mut lines = vec!["| Measurement | SQLite | PostgreSQL |\n| --- | ---: | ---: |".to_owned()];
+    for ((what, sqlite), (_, postgres)) in measure(None).await?.into_iter().zip(measure(Some(&server)).await?) {
+        lines.push(format!("| {what} | {sqlite} | {postgres} |"));
+    }
+    report::write_table("server", &lines)
+}

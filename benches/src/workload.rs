@@ -1,0 +1,98 @@
+//! The jobs of the `workloads` benchmark, and the worker process that runs them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
+
+use acta::{Backoff, Context, Job, JobError, Ledger, State, Worker};
+use acta_core::store::QueueFilter;
+use anyhow::{Result, ensure};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+
+/// Handlers that run at once, in every product.
+pub const CONCURRENCY: usize = 100;
+
+/// What the handler does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Kind {
+    /// Returns nothing.
+    Empty,
+    /// Returns an integer.
+    Output,
+    /// Also has a deduplication key and one of 1,000 lanes. 5 % fail once and are retried.
+    Mixed,
+    /// Saves three steps and returns an integer.
+    Steps,
+}
+
+/// A job with a small payload.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Task {
+    kind: Kind,
+    number: usize,
+    tenant: usize,
+}
+
+impl Job for Task {
+    const NAME: &'static str = "task";
+    const QUEUE: &'static str = "queues/bench";
+    const MAX_ATTEMPTS: Option<u32> = Some(3);
+    const BACKOFF: Option<Backoff> = Some(Backoff::None);
+
+    fn lane(&self) -> Option<String> {
+        (self.kind == Kind::Mixed).then(|| self.tenant.to_string())
+    }
+
+    fn dedup_key(&self) -> Option<String> {
+        (self.kind == Kind::Mixed).then(|| self.number.to_string())
+    }
+}
+
+/// Enqueues `total` jobs, spread over `tenants`.
+pub async fn fill(ledger: &Ledger, kind: Kind, total: usize, tenants: std::ops::Range<usize>) -> Result<()> {
+    for first in (0..total).step_by(5_000) {
+        let tasks: Vec<_> = (first..total.min(first + 5_000))
+            .map(|number| Task { kind, number, tenant: tenants.start + number % tenants.len() })
+            .collect();
+        ledger.enqueue_many(&tasks).await?;
+    }
+    Ok(())
+}
+
+/// Runs `total` jobs, and returns the seconds from the worker's start until all are settled.
+pub async fn drain(ledger: &Ledger, total: usize, prefetch: usize) -> Result<f64> {
+    let progress = Arc::new((AtomicUsize::new(total), Notify::new()));
+    let shared = Arc::clone(&progress);
+    let handler = move |Task { kind, number, .. }, context: Context| {
+        let progress = Arc::clone(&shared);
+        async move {
+            if kind == Kind::Mixed && (number + number / 1_000) % 20 == 0 && context.attempt() == 1 {
+                return Err(JobError::system("the service is busy"));
+            }
+            if kind == Kind::Steps {
+                for step in ["fetch", "convert", "store"] {
+                    context.step(step, async move || Ok::<_, JobError>(number)).await?;
+                }
+            }
+            if progress.0.fetch_sub(1, Ordering::Relaxed) == 1 {
+                progress.1.notify_one();
+            }
+            Ok((kind != Kind::Empty).then_some(number))
+        }
+    };
+    let start = Instant::now();
+    Worker::new(ledger, Task::QUEUE)
+        .handle(handler)
+        .concurrency(CONCURRENCY)
+        .prefetch(prefetch)
+        .run(progress.1.notified())
+        .await?;
+    let seconds = start.elapsed().as_secs_f64();
+    let queues = ledger.store().queues(QueueFilter::default()).await?.queues;
+    ensure!(
+        queues.iter().flat_map(|(_, counts)| counts).all(|(key, count)| key.0 == State::Succeeded || *count == 0),
+        "jobs are left"
+    );
+    Ok(seconds)
+}
