@@ -108,14 +108,20 @@ impl Invariants {
                 self.report(namespace, format!("lane {lane:?} has {heads} heads among {live} unfinished jobs"));
             }
             if let Some(stored) = stored.filter(|stored| *stored != live) {
-                self.report(namespace, format!("lane {lane:?} has {live} unfinished jobs, but its stored count is {stored}"));
+                self.report(
+                    namespace,
+                    format!("lane {lane:?} has {live} unfinished jobs, but its stored count is {stored}"),
+                );
             }
         }
         if let Some(counters) = counters.filter(|counters| **counters != self.tallies) {
             let describe = |tallies: &Tallies| {
                 tallies.iter().map(|(Tally(state, _), count)| format!("{count} {state}")).collect::<Vec<_>>().join(", ")
             };
-            self.report(namespace, format!("it has {}, but its stored counts are {}", describe(&self.tallies), describe(counters)));
+            self.report(
+                namespace,
+                format!("it has {}, but its stored counts are {}", describe(&self.tallies), describe(counters)),
+            );
         }
         self.found
     }
@@ -186,11 +192,7 @@ impl Warnings {
                 } else {
                     "the next claim in this queue reclaims it; check that a worker is running"
                 };
-                self.found.push(Finding::new(
-                    &identity.id,
-                    format!("the lease of {holder:?} expired at {until}"),
-                    fix,
-                ));
+                self.found.push(Finding::new(&identity.id, format!("the lease of {holder:?} expired at {until}"), fix));
             }
             let timestamps = [Some(identity.created_at), standing.claimed_at, standing.finished_at];
             self.ahead += usize::from(timestamps.into_iter().flatten().any(|at| at.since_ms(now) > MAX_AHEAD_MS));

@@ -91,3 +91,53 @@ fn required_tls_never_falls_back_to_plaintext() {
         assert!(fault.contains("TLS"), "{fault}");
     });
 }
+
+#[test]
+fn connections_succeed_and_fail_as_they_do_with_psql() {
+    let folder = tempfile::tempdir().unwrap();
+    let shell = |script: &str| {
+        std::process::Command::new("sh").args(["-ec", script]).current_dir(&folder).output().unwrap().status.success()
+    };
+    let [certificate, key] = ["crt", "key"].map(|name| folder.path().join(name).display().to_string());
+    let verified = [
+        (format!("sslmode=verify-full sslrootcert={certificate}"), true),
+        (format!("sslmode=verify-full sslrootcert={certificate} host=127.0.0.1"), false),
+        (format!("sslmode=verify-ca sslrootcert={certificate} host=127.0.0.1"), true),
+        ("sslmode=verify-full sslrootcert=system".into(), false),
+        ("user=robot".into(), false),
+        (format!("user=robot sslcert={certificate} sslkey={key}"), true),
+        ("sslmode=require host=SOCKET".into(), true),
+        ("gssencmode=disable client_encoding=LATIN1 keepalives_count=3 target_session_attrs=primary".into(), true),
+    ];
+    let unverified = [("sslmode=prefer".into(), true), ("sslmode=require".into(), true)];
+    for (kind, cases) in [
+        ("-x509 -newkey rsa:2048", &verified[..]),
+        ("-x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521", &unverified),
+        ("-newkey rsa:2048 -out request; openssl x509 -req -in request -signkey key", &unverified),
+    ] {
+        assert!(shell(&format!("openssl req -nodes -subj /CN=localhost -keyout key {kind} -out crt")));
+        let [pem, secret] = [&certificate, &key].map(|path| std::fs::read_to_string(path).unwrap());
+        let server = Server::start_encrypted(&pem, &secret);
+        let admin = |script| sql(&server.url("postgres"), script).unwrap().concat();
+        std::fs::write(
+            admin("SHOW hba_file"),
+            "hostssl all robot all trust clientcert=verify-ca\nhost all postgres all trust\nlocal all all trust\n",
+        )
+        .unwrap();
+        for script in [
+            "CREATE ROLE robot LOGIN SUPERUSER",
+            "ALTER SYSTEM SET ssl_ca_file = '../server.crt'",
+            "SELECT pg_reload_conf()",
+        ] {
+            admin(script);
+        }
+        for (options, works) in cases {
+            let options = options.replace("SOCKET", &admin("SHOW unix_socket_directories"));
+            let settings = format!("host=localhost port={} user=postgres dbname=postgres {options}", server.port());
+            let ours = acta_testkit::block_on(async { try_open(&settings).await.map(drop) });
+            let psql =
+                shell(&format!("{} -Xw '{settings}' -c 'SELECT 1'", acta_testkit::postgres::program("psql").display()));
+            assert_eq!((ours.is_ok(), psql), (*works, *works), "{kind}: {options}: {ours:?}");
+        }
+    }
+}

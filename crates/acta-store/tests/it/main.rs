@@ -3,6 +3,7 @@
 mod by_hand;
 mod common;
 mod contention;
+mod deployed;
 mod encrypted;
 mod file;
 mod files;
@@ -11,7 +12,6 @@ mod migrations;
 mod outbox;
 mod outbox_mysql;
 mod pgbouncer;
-mod places;
 mod plans;
 mod port;
 mod postgres;

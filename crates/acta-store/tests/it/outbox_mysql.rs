@@ -187,6 +187,19 @@ async fn url_options_enable_tls() {
     let address = shop.url().replace("mysql://root@127.0.0.1", "mariadb://shop:secret@localhost");
     let id = async |options: &str| open(&format!("{address}{options}"), &TableName::default()).unwrap().id().await;
     assert_eq!(id("?require_ssl=true&verify_ca=false").await.unwrap().len(), 16);
+    let root = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&root, signed.cert.pem()).unwrap();
+    for mode in ["VERIFY_CA", "verify_identity"] {
+        id(&format!("?ssl-mode={mode}&ssl-ca={}", root.path().display())).await.unwrap();
+    }
+    for options in ["?ssl-mode=REQUIRED&charset=utf8mb4", "?ssl-mode=PREFERRED"] {
+        id(options).await.unwrap();
+    }
+    assert!(id("?ssl-mode=VERIFY_IDENTITY").await.is_err());
+    assert!(
+        rustls::crypto::CryptoProvider::get_default().is_some(),
+        "the driver would panic with two providers linked"
+    );
     let unknown = id("?require_ssl=true").await.unwrap_err().to_string();
     assert!(unknown.contains("ertificate") && !unknown.contains("secret"), "{unknown}");
     let plain = id("").await.unwrap_err().to_string();

@@ -137,6 +137,7 @@ fn sixteen_tasks_share_four_client_and_two_server_connections() {
         let other = Session::open(&pooled).await;
         shop.run("BEGIN").await;
         for session in [&shop, &other] {
+            assert_eq!(session.one("SELECT count(*) FROM pg_listening_channels()").await, "0");
             assert_eq!(session.one("SELECT count(*) FROM pg_prepared_statements").await, "0");
         }
         shop.run("COMMIT").await;

@@ -8,6 +8,7 @@ mod footprint;
 mod listed;
 mod losing;
 mod observed;
+mod prefetching;
 mod processes;
 mod scheduling;
 mod shutting_down;

@@ -5,6 +5,7 @@ mod cli;
 mod commands;
 mod common;
 mod connecting;
+mod copying;
 mod crashes;
 mod docs;
 mod importing;

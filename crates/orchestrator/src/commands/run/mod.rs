@@ -212,9 +212,9 @@ impl Run<'_> {
         if let Err(error) = self.store.report(started).await {
             return lost_or(error);
         }
-        let mut heart =
+        let mut heartbeat =
             Heartbeat::start(Arc::clone(&self.store), self.namespace.clone(), std::slice::from_ref(job), None);
-        let mut orders = RunOrders::new(self.printer, &mut heart, &mut self.interrupts);
+        let mut orders = RunOrders::new(self.printer, &mut heartbeat, &mut self.interrupts);
         let work = Work { jobdef: &self.jobdef, namespace: &self.namespace, robot: &self.robot, store: &self.store };
         let worked = work.run(job, scratch, &mut orders, Some(self.printer)).await?;
         self.is_interrupted = orders.is_interrupted;

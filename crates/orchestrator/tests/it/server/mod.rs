@@ -3,6 +3,8 @@
 mod access;
 mod api;
 mod drains;
+mod failover;
+mod limits;
 mod survival;
 
 use std::io::{BufRead, BufReader};
