@@ -7,7 +7,7 @@ use crate::book::Contents;
 use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::job::{Job, Tally};
-use crate::name::{Namespace, shell_word};
+use crate::name::{Namespace, shell_quote};
 use crate::rows::{Queue, Tallies};
 use crate::state::State;
 use crate::store::{Finding, QueueFilter, Store, parts};
@@ -19,7 +19,7 @@ const MAX_REPORTED: usize = 20;
 
 /// Runs all checks on every queue, and calls `progress` with the number of jobs in each part that it reads.
 pub async fn check_queues(store: &dyn Store, now: Timestamp, progress: &(dyn Fn(u64) + Sync)) -> Result<Vec<Finding>> {
-    let (mut findings, mut uniqueness) = (Vec::new(), Whole::default());
+    let (mut findings, mut uniqueness) = (Vec::new(), UniquenessCheck::default());
     for (queue, counters) in store.queues(QueueFilter::default()).await?.queues {
         let (mut invariants, mut warnings) = (Invariants::default(), Warnings::default());
         parts::read(store, &queue.namespace, None, |part| {
@@ -129,7 +129,7 @@ impl Invariants {
 
 /// Checks that job ids, row numbers and namespace paths are unique across a ledger.
 #[derive(Debug, Default)]
-pub struct Whole {
+pub struct UniquenessCheck {
     namespaces: Vec<Namespace>,
     /// Ids are kept as hashes to save memory. The key is random, so a chance collision does not repeat.
     hasher: RandomState,
@@ -139,7 +139,11 @@ pub struct Whole {
     paths: BTreeMap<String, usize>,
 }
 
-impl Whole {
+#[doc(hidden)]
+#[deprecated(note = "renamed to `UniquenessCheck`")]
+pub type Whole = UniquenessCheck;
+
+impl UniquenessCheck {
     /// Adds a namespace, or its next part, and returns the conflicts with what was added earlier.
     pub fn add(&mut self, contents: &Contents) -> Vec<Finding> {
         let namespace = &contents.queue.namespace;
@@ -199,7 +203,7 @@ impl Warnings {
         }
         for lane in part.lanes.values().filter(|lane| lane.paused && lane.live > 0) {
             let what = format!("lane {:?} is paused; unfinished items: {}", lane.name.as_str(), lane.live);
-            let (name, flag) = (shell_word(lane.name.as_str()), queue.namespace.flag());
+            let (name, flag) = (shell_quote(lane.name.as_str()), queue.namespace.flag());
             let fix = format!("to resume it, run `lanes resume {name} {flag}`");
             self.pauses.push(Finding::new(&queue.namespace, what, fix));
         }

@@ -19,7 +19,7 @@ use crate::name::{Label, Name, Namespace};
 use crate::policy::{Definition, QueueSettings};
 use crate::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use crate::state::State;
-use crate::vitals::{Flow, Minute, Registered, Vitals};
+use crate::stats::{Flow, Minute, Registered, Vitals};
 
 /// One namespace's jobs as plain values: the reference model that every store is tested against.
 ///

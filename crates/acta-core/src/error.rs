@@ -132,11 +132,11 @@ fn held_by(holder: Option<&str>) -> String {
 
 /// Truncates a value to fit one line of an error message.
 fn shortened(given: &str) -> String {
-    const MOST: usize = 80;
-    if given.chars().count() <= MOST {
+    const MAX: usize = 80;
+    if given.chars().count() <= MAX {
         return given.to_owned();
     }
-    let start: String = given.chars().take(MOST).collect();
+    let start: String = given.chars().take(MAX).collect();
     format!("{start}… ({} bytes)", given.len())
 }
 
@@ -197,8 +197,14 @@ impl Error {
     }
 
     /// Whether the error concerns one job rather than the store, so the rest of a batch can continue.
-    pub fn is_of_one_job(&self) -> bool {
+    pub fn is_job_specific(&self) -> bool {
         !self.is_permanent() && !self.is_unavailable()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `is_job_specific`")]
+    pub fn is_of_one_job(&self) -> bool {
+        self.is_job_specific()
     }
 
     /// The database will keep failing this way until an operator intervenes.

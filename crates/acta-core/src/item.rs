@@ -139,7 +139,7 @@ impl Item {
             claimed_by: standing.claimed_by.clone(),
             claimed_at: standing.claimed_at,
             created_at: identity.created_at,
-            state: family.word_is_shared(standing.state, standing.business).then_some(standing.state),
+            state: family.status_is_ambiguous(standing.state, standing.business).then_some(standing.state),
             name: identity.name.clone(),
             lane: identity.lane.clone(),
             priority: Some(standing.priority).filter(|&priority| priority != DEFAULT_PRIORITY),

@@ -17,9 +17,15 @@ pub struct Json(Arc<str>);
 
 impl Json {
     /// Maximum size in bytes.
-    pub const MOST_BYTES: usize = 1024 * 1024;
+    pub const MAX_BYTES: usize = 1024 * 1024;
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_BYTES`")]
+    pub const MOST_BYTES: usize = Self::MAX_BYTES;
     /// Maximum nesting depth of arrays and objects.
-    pub const MOST_DEPTH: usize = 128;
+    pub const MAX_DEPTH: usize = 128;
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_DEPTH`")]
+    pub const MOST_DEPTH: usize = Self::MAX_DEPTH;
 
     /// Validates that `text` is a single JSON value within the size and depth limits.
     pub fn new(text: impl AsRef<str>) -> Result<Self, Error> {
@@ -27,7 +33,7 @@ impl Json {
         Self::check_bounds(text)?;
         // `IgnoredAny` checks the syntax without decoding numbers or strings, so it accepts 1e400, 2^63 and "\u0000".
         serde_json::from_str::<IgnoredAny>(text)
-            .map_err(|fault| Error::invalid("JSON", text, format!("does not parse: {fault}")))?;
+            .map_err(|error| Error::invalid("JSON", text, format!("does not parse: {error}")))?;
         Ok(Self(text.into()))
     }
 
@@ -47,8 +53,8 @@ impl Json {
     }
 
     fn check_bounds(text: &str) -> Result<(), Error> {
-        if text.len() > Self::MOST_BYTES {
-            let why = format!("has {} bytes, more than the {} allowed", text.len(), Self::MOST_BYTES);
+        if text.len() > Self::MAX_BYTES {
+            let why = format!("has {} bytes, more than the {} allowed", text.len(), Self::MAX_BYTES);
             return Err(Error::invalid("JSON", text, why));
         }
         let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
@@ -59,8 +65,8 @@ impl Json {
                 b'"' => in_string = !in_string,
                 b'[' | b'{' if !in_string => {
                     depth += 1;
-                    if depth > Self::MOST_DEPTH {
-                        let why = format!("is nested deeper than {}", Self::MOST_DEPTH);
+                    if depth > Self::MAX_DEPTH {
+                        let why = format!("is nested deeper than {}", Self::MAX_DEPTH);
                         return Err(Error::invalid("JSON", text, why));
                     }
                 }
@@ -142,11 +148,11 @@ mod tests {
     #[test]
     fn size_and_nesting_are_bounded() {
         let string = |len: usize| format!("\"{}\"", "x".repeat(len - 2));
-        assert!(Json::new(string(Json::MOST_BYTES)).is_ok());
-        assert!(Json::new(string(Json::MOST_BYTES + 1)).is_err());
+        assert!(Json::new(string(Json::MAX_BYTES)).is_ok());
+        assert!(Json::new(string(Json::MAX_BYTES + 1)).is_err());
         let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
-        assert!(Json::new(nested(Json::MOST_DEPTH)).is_ok());
-        assert!(Json::new(nested(Json::MOST_DEPTH + 1)).is_err());
+        assert!(Json::new(nested(Json::MAX_DEPTH)).is_ok());
+        assert!(Json::new(nested(Json::MAX_DEPTH + 1)).is_err());
         assert!(Json::new(format!("\"{}\"", "[".repeat(500))).is_ok());
     }
 }

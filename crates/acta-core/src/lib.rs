@@ -28,10 +28,10 @@ pub mod rows;
 pub mod rules;
 pub mod shelf;
 pub mod state;
+pub mod stats;
 pub mod store;
 pub mod traceparent;
 pub mod transition;
-pub mod vitals;
 pub mod worker;
 #[doc(hidden)]
 pub mod worker_names;
@@ -53,3 +53,9 @@ pub use rules::Rules;
 pub use state::State;
 pub use store::Store;
 pub use traceparent::Traceparent;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `stats`")]
+pub mod vitals {
+    pub use crate::stats::*;
+}

@@ -166,19 +166,31 @@ impl Family {
     }
 
     /// Whether [`Family::word`] gives the same name to other states, so that the exact state must be shown too.
-    pub fn word_is_shared(self, state: State, business: bool) -> bool {
+    pub fn status_is_ambiguous(self, state: State, business: bool) -> bool {
         let word = self.word(state, business);
         State::ALL.into_iter().any(|other| other != state && self.word(other, false) == word)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `status_is_ambiguous`")]
+    pub fn word_is_shared(self, state: State, business: bool) -> bool {
+        self.status_is_ambiguous(state, business)
     }
 }
 
 /// Quotes `text` as one shell argument if necessary, so that suggested commands are safe to paste.
-pub fn shell_word(text: &str) -> String {
+pub fn shell_quote(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-' | b'/');
     if !text.is_empty() && !text.starts_with('-') && text.bytes().all(is_plain) {
         return text.to_owned();
     }
     format!("'{}'", text.replace('\'', "'\\''"))
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `shell_quote`")]
+pub fn shell_word(text: &str) -> String {
+    shell_quote(text)
 }
 
 /// The scope of claims, lanes and keys: `queues/<queue>`, `transactions/<queue>` or `<name>`.
@@ -298,9 +310,9 @@ mod tests {
             &too_long,
             &far_too_long,
         ] {
-            let fault = Name::new("queue", bad).unwrap_err();
-            assert!(fault.is_invalid(), "{bad:?}");
-            assert!(fault.to_string().len() < 500, "the error should be short");
+            let error = Name::new("queue", bad).unwrap_err();
+            assert!(error.is_invalid(), "{bad:?}");
+            assert!(error.to_string().len() < 500, "the error should be short");
         }
     }
 
@@ -335,21 +347,21 @@ mod tests {
 
     #[test]
     fn shell_quoting_prevents_expansion() {
-        assert_eq!(shell_word("north"), "north");
+        assert_eq!(shell_quote("north"), "north");
         for text in ["$(touch pwned)", "`id`\"; ls", "o'brien", "", "a b", "-rf", "\\"] {
             let output =
-                std::process::Command::new("sh").args(["-c", &format!("printf %s {}", shell_word(text))]).output();
+                std::process::Command::new("sh").args(["-c", &format!("printf %s {}", shell_quote(text))]).output();
             assert_eq!(String::from_utf8(output.unwrap().stdout).unwrap(), text);
         }
     }
 
     #[test]
     fn ambiguous_status_names_are_detected() {
-        assert!(Family::JobQueue.word_is_shared(State::Running, false));
-        assert!(!Family::JobQueue.word_is_shared(State::Succeeded, false));
-        assert!(!Family::TransactionQueue.word_is_shared(State::Running, false));
-        assert!(Family::TransactionQueue.word_is_shared(State::Failed, false));
-        assert!(!Family::TransactionQueue.word_is_shared(State::Failed, true));
-        assert!(State::ALL.into_iter().all(|state| !Family::Plain.word_is_shared(state, false)));
+        assert!(Family::JobQueue.status_is_ambiguous(State::Running, false));
+        assert!(!Family::JobQueue.status_is_ambiguous(State::Succeeded, false));
+        assert!(!Family::TransactionQueue.status_is_ambiguous(State::Running, false));
+        assert!(Family::TransactionQueue.status_is_ambiguous(State::Failed, false));
+        assert!(!Family::TransactionQueue.status_is_ambiguous(State::Failed, true));
+        assert!(State::ALL.into_iter().all(|state| !Family::Plain.status_is_ambiguous(state, false)));
     }
 }

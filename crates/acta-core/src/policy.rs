@@ -11,17 +11,32 @@ use crate::random::Random;
 
 /// The number of consecutive lost leases that a job survives. The next one fails it, so that an input that crashes its
 /// robot is not retried forever.
-pub const MOST_LOST_LEASES: u32 = 5;
+pub const MAX_LOST_LEASES: u32 = 5;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_LOST_LEASES`")]
+pub const MOST_LOST_LEASES: u32 = MAX_LOST_LEASES;
 /// The maximum number of due jobs that one claim or recover processes.
-pub const MOST_DUE: usize = 1_000;
+pub const MAX_DUE: usize = 1_000;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_DUE`")]
+pub const MOST_DUE: usize = MAX_DUE;
 /// How many jobs one call may claim, settle or operate on.
-pub const MOST_PER_CALL: usize = 10_000;
+pub const MAX_PER_CALL: usize = 10_000;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_PER_CALL`")]
+pub const MOST_PER_CALL: usize = MAX_PER_CALL;
 /// The maximum number of jobs in one enqueue, large enough to import a file atomically.
-pub const MOST_ENQUEUED: usize = 250_000;
+pub const MAX_ENQUEUED: usize = 250_000;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_ENQUEUED`")]
+pub const MOST_ENQUEUED: usize = MAX_ENQUEUED;
 /// The priority of a job that sets none.
 pub const DEFAULT_PRIORITY: u8 = 50;
 /// The highest priority.
-pub const MOST_PRIORITY: u8 = 100;
+pub const MAX_PRIORITY: u8 = 100;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_PRIORITY`")]
+pub const MOST_PRIORITY: u8 = MAX_PRIORITY;
 /// How long a finished job is kept unless its definition or queue says otherwise.
 pub const RETENTION: Span = Span(30 * 86_400_000);
 /// How long a deduplication key stays reserved after its job finishes.
@@ -35,7 +50,10 @@ pub const WORKER_KEPT: Span = Span(86_400_000);
 /// The number of one-minute throughput buckets retained: one day.
 pub const MINUTES_KEPT: usize = 24 * 60;
 /// How many workers of a namespace are shown.
-pub const MOST_WORKERS: usize = 1_000;
+pub const MAX_WORKERS: usize = 1_000;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_WORKERS`")]
+pub const MOST_WORKERS: usize = MAX_WORKERS;
 
 /// Rejects a priority that is out of range or that the kind of queue does not support.
 pub fn check_priority(family: Family, priority: u8) -> Result<(), Error> {
@@ -43,8 +61,8 @@ pub fn check_priority(family: Family, priority: u8) -> Result<(), Error> {
         let why = "is only supported in plain queues; job and transaction queues run in insertion order";
         return Err(Error::invalid("priority", &priority.to_string(), why));
     }
-    if priority > MOST_PRIORITY {
-        let why = format!("is not between 0 and {MOST_PRIORITY}");
+    if priority > MAX_PRIORITY {
+        let why = format!("is not between 0 and {MAX_PRIORITY}");
         return Err(Error::invalid("priority", &priority.to_string(), why));
     }
     Ok(())
@@ -75,18 +93,18 @@ pub struct Span(i64);
 impl Span {
     const UNITS: [(&'static str, i64); 5] =
         [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
-    const MOST_MS: i64 = 365_000 * 86_400_000;
+    const MAX_MS: i64 = 365_000 * 86_400_000;
 
     /// Converts from milliseconds, clamping to the valid range.
     pub fn from_millis(millis: i64) -> Self {
-        Self(millis.clamp(0, Self::MOST_MS))
+        Self(millis.clamp(0, Self::MAX_MS))
     }
 
     /// Converts a duration, truncating to milliseconds and clamping to the valid range.
     pub const fn of(duration: std::time::Duration) -> Self {
         let millis = duration.as_millis();
         #[expect(clippy::cast_possible_truncation, reason = "it is within the range")]
-        if millis > Self::MOST_MS as u128 { Self(Self::MOST_MS) } else { Self(millis as i64) }
+        if millis > Self::MAX_MS as u128 { Self(Self::MAX_MS) } else { Self(millis as i64) }
     }
 
     /// Its length in milliseconds.
@@ -123,7 +141,7 @@ impl FromStr for Span {
             let number: i64 = number.parse().map_err(|_| fault())?;
             let (_, millis) = units.find(|(name, _)| *name == unit).ok_or_else(fault)?;
             total = total.saturating_add(number.saturating_mul(millis));
-            if total > Self::MOST_MS {
+            if total > Self::MAX_MS {
                 return Err(Error::invalid("duration", text, "is longer than 1000 years"));
             }
             if tail.is_empty() {
@@ -320,7 +338,7 @@ mod tests {
                 assert!((base * 9 / 10..=base * 11 / 10).contains(&delay), "{attempts}: {delay}");
             }
         }
-        let absurd = Backoff::Doubling { initial: Span(Span::MOST_MS), max: Span(Span::MOST_MS) };
+        let absurd = Backoff::Doubling { initial: Span(Span::MAX_MS), max: Span(Span::MAX_MS) };
         assert!(absurd.delay_ms(u32::MAX, &mut random) > 0);
         assert_eq!(Backoff::None.delay_ms(3, &mut random), 0);
     }

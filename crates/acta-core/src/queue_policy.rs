@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
-use crate::policy::{MOST_LOST_LEASES, check_budget};
+use crate::policy::{MAX_LOST_LEASES, check_budget};
 use crate::store::{Dedup, NewJob};
 use crate::{Backoff, Name, Result};
 
@@ -44,7 +44,7 @@ impl QueuePolicy {
 
     /// [`QueuePolicy::max_lost_leases`], or its default of five.
     pub fn lost_lease_limit(&self) -> u32 {
-        self.max_lost_leases.unwrap_or(MOST_LOST_LEASES)
+        self.max_lost_leases.unwrap_or(MAX_LOST_LEASES)
     }
 
     /// The job with the name and deduplication key that it gets in this queue.

@@ -13,7 +13,7 @@ use crate::limit::Throttle;
 use crate::name::{Label, Name, Namespace};
 use crate::policy::{Definition, QueueSettings};
 use crate::state::State;
-use crate::vitals::{Flow, Minute, Registered};
+use crate::stats::{Flow, Minute, Registered};
 
 /// A stored namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -59,8 +59,14 @@ impl State {
     }
 
     /// Parses a state name.
-    pub fn from_word(word: &str) -> Option<Self> {
+    pub fn from_name(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.word() == word)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `from_name`")]
+    pub fn from_word(word: &str) -> Option<Self> {
+        Self::from_name(word)
     }
 
     /// The code stored in databases: the state's index in [`State::ALL`].

@@ -1,7 +1,7 @@
 //! Limits as operators set and read them.
 
 use acta::{Ledger, Limit, LimitUsage, Quota, Rate};
-use acta_core::store::{Nothing, Why};
+use acta_core::store::{EmptyClaim, EmptyReason};
 use acta_core::{Error, JobId, Name, Namespace, Result, Store};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -130,8 +130,9 @@ fn title(name: &Name, partition: Option<&str>) -> String {
 }
 
 /// The first partitions that are at their limit, if that may be why a claim was empty.
-pub async fn blocking(store: &dyn Store, queue: &Namespace, empty: Option<Nothing>) -> Result<Vec<LimitUsage>> {
-    if !empty.is_some_and(|empty| matches!(empty.why, Why::Leased | Why::Deferred | Why::Held)) {
+pub async fn blocking(store: &dyn Store, queue: &Namespace, empty: Option<EmptyClaim>) -> Result<Vec<LimitUsage>> {
+    if !empty.is_some_and(|empty| matches!(empty.why, EmptyReason::Leased | EmptyReason::Deferred | EmptyReason::Held))
+    {
         return Ok(Vec::new());
     }
     Ok(store.limit_usage(queue.clone()).await?.into_iter().filter(LimitUsage::is_blocking).take(MAX_NAMED).collect())

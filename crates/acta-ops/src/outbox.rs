@@ -1,6 +1,6 @@
 //! Outboxes and their quarantine as operators see them.
 
-use acta::outbox::{Quarantined, Standing};
+use acta::outbox::{OutboxStats, Quarantined};
 use acta_core::Timestamp;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -27,8 +27,8 @@ pub struct OutboxStatus {
 }
 
 impl OutboxStatus {
-    pub fn of(source: &str, stats: Standing) -> Self {
-        let Standing { pending, parked, deferred, quarantined, oldest, now, relay } = stats;
+    pub fn of(source: &str, stats: OutboxStats) -> Self {
+        let OutboxStats { pending, parked, deferred, quarantined, oldest, now, relay } = stats;
         let (lag_ms, relay) = (oldest.map_or(0, |oldest| now.since_ms(oldest).max(0)), relay.map(|(relay, _)| relay));
         Self { source: source.into(), pending, parked, deferred, quarantined, oldest, lag_ms, relay, error: None }
     }

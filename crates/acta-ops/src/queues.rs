@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use acta::Ledger;
 use acta_core::explain::Pause;
 use acta_core::job::Tally;
+use acta_core::stats::{Activity, Flow, Minute, WorkerView};
 use acta_core::store::{Define, QueueFilter};
-use acta_core::vitals::{Activity, Flow, Minute, WorkerView};
 use acta_core::{
     Backoff, Error, Family, Name, Namespace, QueuePolicy, QueueSettings, Result, Span, State, Store, Timestamp,
 };

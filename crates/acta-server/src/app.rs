@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
-use acta::outbox::{Source, Standing};
+use acta::outbox::{OutboxStats, Source};
 use acta_core::store::QueueFilter;
 use acta_core::{Error, Name, Result, Store, Timestamp};
 use acta_ops::outbox::OutboxStatus;
@@ -109,7 +109,7 @@ async fn outbox_status(name: &Name, source: &dyn Source) -> OutboxStatus {
         Ok(Err(error)) => error.to_string(),
         Err(_) => "the database is not answering".into(),
     };
-    OutboxStatus { error: Some(error), ..OutboxStatus::of(name.as_str(), Standing::default()) }
+    OutboxStatus { error: Some(error), ..OutboxStatus::of(name.as_str(), OutboxStats::default()) }
 }
 
 /// A value that concurrent requests load once. An error is shared too, so that they do not time out one by one.

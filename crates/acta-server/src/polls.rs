@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Nothing, Outcome, SettleAnswer, Settlement, Wave};
+use acta_core::store::{Claim, ClaimOutcome, Claimant, EmptyClaim, Outcome, SettleAnswer, Settlement, Wave};
 use acta_core::{Job, Name, Namespace, Result, Store};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -23,7 +23,7 @@ pub(crate) struct Polls(Mutex<HashMap<Key, Weak<Line>>>);
 struct Line {
     front: tokio::sync::Mutex<()>,
     /// Why the latest claim was empty; `None` if it was not.
-    empty: watch::Sender<Option<Nothing>>,
+    empty: watch::Sender<Option<EmptyClaim>>,
 }
 
 impl Polls {

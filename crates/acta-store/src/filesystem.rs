@@ -14,7 +14,7 @@ use crate::platform;
 pub fn make_parents(path: &Path) -> Result<()> {
     let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) else { return Ok(()) };
     std::fs::create_dir_all(parent)
-        .map_err(|fault| Error::Unavailable { place: parent.display().to_string(), why: fault.to_string() })
+        .map_err(|error| Error::Unavailable { place: parent.display().to_string(), why: error.to_string() })
 }
 
 /// Rejects a path on a network file system, if the platform can detect one.
@@ -33,12 +33,12 @@ pub fn refuse_network(path: &Path) -> Result<()> {
 /// Reports a path that is not writable.
 #[cfg(any(feature = "sqlite", feature = "file"))]
 pub(crate) fn unwritable(path: &Path) -> Option<Finding> {
-    let fault = platform::check_writable(path).err()?;
-    if fault.kind() == std::io::ErrorKind::NotFound {
+    let error = platform::check_writable(path).err()?;
+    if error.kind() == std::io::ErrorKind::NotFound {
         return None;
     }
     let fix = "grant the current user write access, or run as a user who has it";
-    Some(Finding::new(path.display(), format!("cannot be serialised: {fault}"), fix))
+    Some(Finding::new(path.display(), format!("cannot be serialised: {error}"), fix))
 }
 
 /// Fails if the path exists.

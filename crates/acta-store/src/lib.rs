@@ -34,7 +34,7 @@ mod search;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
 #[cfg(any(feature = "sqlite", feature = "file"))]
-mod turn;
+mod turnstile;
 
 #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
 pub use address::{Address, Opened};

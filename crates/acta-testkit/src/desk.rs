@@ -4,11 +4,11 @@ use std::any::Any;
 use std::future::Future;
 use std::sync::Arc;
 
+use acta_core::stats::Activity;
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Dedup, Enqueue, Enqueued, Found, Heartbeats, JobFilter, NewJob, News,
-    Nothing, Operated, Operation, Outcome, QueueFilter, Report, SettleAnswer, Settlement, Wave,
+    Action, Claim, ClaimOutcome, Claimant, Dedup, EmptyClaim, Enqueue, Enqueued, Found, Heartbeats, JobFilter,
+    JobUpdate, NewJob, Operated, Operation, Outcome, QueueFilter, Report, SettleAnswer, Settlement, Wave,
 };
-use acta_core::vitals::Activity;
 use acta_core::{Item, Job, JobId, Json, Label, ManualClock, Namespace, Result, Seeded, Span, State, Store, Timestamp};
 
 /// The start time of every test: 2026-10-03T09:12:00Z.
@@ -38,7 +38,7 @@ pub type Provider = fn(Given) -> (Arc<dyn Store>, Box<dyn Any + Send + Sync>);
 /// Runs a future to completion on this thread.
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.unwrap_or_else(|fault| panic!("no runtime: {fault}")).block_on(future)
+    runtime.unwrap_or_else(|error| panic!("no runtime: {error}")).block_on(future)
 }
 
 /// The provider for the in-memory reference store.
@@ -48,17 +48,17 @@ pub fn book(given: Given) -> (Arc<dyn Store>, Box<dyn Any + Send + Sync>) {
 
 /// Parses JSON, panicking if it is invalid.
 pub fn json(text: &str) -> Json {
-    Json::new(text).unwrap_or_else(|fault| panic!("{fault}"))
+    Json::new(text).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Parses a label, panicking if it is invalid.
 pub fn label(text: &str) -> Label {
-    Label::new("label", text).unwrap_or_else(|fault| panic!("{fault}"))
+    Label::new("label", text).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Parses a namespace path, panicking if it is invalid.
 pub fn namespace(path: &str) -> Namespace {
-    path.parse().unwrap_or_else(|fault| panic!("{fault}"))
+    path.parse().unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// A job with an empty object as payload.
@@ -102,7 +102,7 @@ impl Desk {
     /// The workers and the last `minutes` of throughput of an existing queue.
     pub async fn activity(&self, path: &str, minutes: usize) -> Activity {
         let filter = QueueFilter { namespace: Some(namespace(path)), activity: Some(minutes) };
-        let overview = self.store.queues(filter).await.unwrap_or_else(|fault| panic!("{fault}"));
+        let overview = self.store.queues(filter).await.unwrap_or_else(|error| panic!("{error}"));
         overview.activity.into_values().next().unwrap_or_else(|| panic!("there is no {path}"))
     }
 
@@ -110,7 +110,7 @@ impl Desk {
     pub async fn add(&self, path: &str, jobs: Vec<NewJob>) -> Vec<JobId> {
         self.try_add(path, jobs)
             .await
-            .unwrap_or_else(|fault| panic!("{fault}"))
+            .unwrap_or_else(|error| panic!("{error}"))
             .into_iter()
             .map(|added| added.id)
             .collect()
@@ -133,7 +133,7 @@ impl Desk {
 
     /// Runs `claim` and returns the claimed jobs, if any.
     pub async fn claim_with(&self, claim: Claim) -> Vec<Job> {
-        match self.store.claim(claim).await.unwrap_or_else(|fault| panic!("{fault}")).outcome {
+        match self.store.claim(claim).await.unwrap_or_else(|error| panic!("{error}")).outcome {
             ClaimOutcome::Claimed(jobs) => jobs,
             ClaimOutcome::Nothing(_) => Vec::new(),
             ClaimOutcome::Mismatch { expected, found } => panic!("expected {expected}, found {found:?}"),
@@ -154,9 +154,9 @@ impl Desk {
     }
 
     /// Why there is nothing to claim.
-    pub async fn why(&self, path: &str) -> Nothing {
+    pub async fn why(&self, path: &str) -> EmptyClaim {
         let claim = Claim { why: true, ..Claim::one(namespace(path), label("r")) };
-        match self.store.claim(claim).await.unwrap_or_else(|fault| panic!("{fault}")).outcome {
+        match self.store.claim(claim).await.unwrap_or_else(|error| panic!("{error}")).outcome {
             ClaimOutcome::Nothing(Some(nothing)) => nothing,
             other => panic!("{other:?}"),
         }
@@ -186,7 +186,7 @@ impl Desk {
     }
 
     /// Reports an update for a claimed job.
-    pub async fn report(&self, path: &str, job: &Job, news: News) -> Result<()> {
+    pub async fn report(&self, path: &str, job: &Job, news: JobUpdate) -> Result<()> {
         let claimant = Claimant::fence(job.standing.fence);
         self.store.report(Report { namespace: namespace(path), id: job.identity.id.clone(), claimant, news }).await
     }
@@ -214,7 +214,7 @@ impl Desk {
 
     /// Looks up a job.
     pub async fn found(&self, id: &JobId) -> Found {
-        self.store.job(id.clone()).await.unwrap_or_else(|fault| panic!("{fault}"))
+        self.store.job(id.clone()).await.unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// A job's state.
@@ -231,7 +231,7 @@ impl Desk {
     /// All jobs of a namespace, newest first.
     pub async fn all(&self, path: &str) -> Vec<Found> {
         let filter = JobFilter { namespace: Some(namespace(path)), limit: 1_000, ..JobFilter::default() };
-        self.store.jobs(filter).await.unwrap_or_else(|fault| panic!("{fault}")).jobs
+        self.store.jobs(filter).await.unwrap_or_else(|error| panic!("{error}")).jobs
     }
 }
 

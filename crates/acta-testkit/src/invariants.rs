@@ -7,7 +7,7 @@ use acta_core::{Error, Store, audit};
 pub async fn violations(store: &dyn Store) -> Result<Vec<String>, Error> {
     let overview = store.queues(QueueFilter::default()).await?;
     let mut findings: Vec<Finding> = store.examine().await?;
-    let mut whole = audit::Whole::default();
+    let mut whole = audit::UniquenessCheck::default();
     for (queue, tallies) in &overview.queues {
         if let Some(contents) = store.export(Some(queue.namespace.clone())).await?.contents {
             findings.extend(audit::contradictions(&contents, tallies));

@@ -57,9 +57,9 @@ impl Server {
     /// `{folder}`.
     pub fn start_beside(settings: &[&str], files: &[(&str, &str)]) -> Self {
         let folder = in_memory().join(format!("acta-mariadb-{}-{}", std::process::id(), next()));
-        fs::create_dir_all(&folder).unwrap_or_else(|fault| panic!("{}: {fault}", folder.display()));
+        fs::create_dir_all(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
         for (name, text) in files {
-            fs::write(folder.join(name), text).unwrap_or_else(|fault| panic!("{name}: {fault}"));
+            fs::write(folder.join(name), text).unwrap_or_else(|error| panic!("{name}: {error}"));
         }
         let settings =
             settings.iter().map(|setting| setting.replace("{folder}", &folder.display().to_string())).collect();
@@ -74,7 +74,7 @@ impl Server {
             // Concurrent installations would collide in the default temporary directory.
             .env("TMPDIR", &server.folder)
             .output();
-        let made = made.unwrap_or_else(|fault| panic!("mariadb-install-db: {fault}"));
+        let made = made.unwrap_or_else(|error| panic!("mariadb-install-db: {error}"));
         assert!(made.status.success(), "mariadb-install-db: {}", String::from_utf8_lossy(&made.stderr));
         server.resume();
         server
@@ -108,13 +108,13 @@ impl Server {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
-            .unwrap_or_else(|fault| panic!("sh: {fault}"));
+            .unwrap_or_else(|error| panic!("sh: {error}"));
         let stdin = child.stdin.take().unwrap_or_else(|| panic!("sh has no stdin"));
         *self.supervisor.lock().unwrap_or_else(PoisonError::into_inner) = Some((child, stdin));
         let began = Instant::now();
-        while let Err(fault) = sql(&self.url("mysql"), "SELECT 1") {
+        while let Err(error) = sql(&self.url("mysql"), "SELECT 1") {
             let log = || fs::read_to_string(self.folder.join("log.err")).unwrap_or_default();
-            assert!(began.elapsed() < START_TIMEOUT, "the server does not start: {fault}\n{}", log());
+            assert!(began.elapsed() < START_TIMEOUT, "the server does not start: {error}\n{}", log());
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -152,7 +152,7 @@ impl Database {
     /// Creates a database. `server` is the URL of any existing database on the server.
     pub fn new(server: &str) -> Self {
         let name = format!("acta_{}_{}", std::process::id(), next());
-        sql(server, &format!("CREATE DATABASE {name}")).unwrap_or_else(|fault| panic!("{name}: {fault}"));
+        sql(server, &format!("CREATE DATABASE {name}")).unwrap_or_else(|error| panic!("{name}: {error}"));
         Self { server: server.to_owned(), name }
     }
 
@@ -175,13 +175,13 @@ pub fn sql(url: &str, script: &str) -> Result<Vec<String>, String> {
     // Use a separate thread, because the caller may already be inside a runtime.
     let run = move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map_err(|fault| fault.to_string())?.block_on(async {
-            let opts = Opts::from_url(&format!("{url}?prefer_socket=false")).map_err(|fault| fault.to_string())?;
-            let mut conn = Conn::new(opts).await.map_err(|fault| fault.to_string())?;
-            let mut answer = conn.query_iter(script).await.map_err(|fault| fault.to_string())?;
+        runtime.map_err(|error| error.to_string())?.block_on(async {
+            let opts = Opts::from_url(&format!("{url}?prefer_socket=false")).map_err(|error| error.to_string())?;
+            let mut conn = Conn::new(opts).await.map_err(|error| error.to_string())?;
+            let mut answer = conn.query_iter(script).await.map_err(|error| error.to_string())?;
             let mut all = Vec::new();
             while !answer.is_empty() {
-                let rows: Vec<Row> = answer.collect().await.map_err(|fault| fault.to_string())?;
+                let rows: Vec<Row> = answer.collect().await.map_err(|error| error.to_string())?;
                 all.extend(rows.into_iter().map(first));
             }
             drop(answer);

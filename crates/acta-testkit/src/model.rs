@@ -5,11 +5,11 @@ mod generators;
 use std::fmt::Write;
 
 use acta_core::job::FailureKind;
+use acta_core::stats::{Card, Presence};
 use acta_core::store::{
-    Action, Claim, Claimant, Dedup, Define, Deliver, Deliveries, Enqueue, Failure, Heartbeats, Hold, LaneFilter,
-    NewJob, News, Operation, Outcome, QueueFilter, Report, Settlement, Wave,
+    Action, Claim, Claimant, Dedup, Define, Deliver, Deliveries, Enqueue, Failure, Heartbeats, Hold, JobUpdate,
+    LaneFilter, NewJob, Operation, Outcome, QueueFilter, Report, Settlement, Wave,
 };
-use acta_core::vitals::{Card, Presence};
 use acta_core::{Backoff, Definition, Item, JobId, Name, QueueSettings, Span, Store, Timestamp};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
@@ -50,8 +50,8 @@ fn compare_sequences(providers: &[Provider], cases: u32, sequences: &impl Strate
     let random = proptest::test_runner::TestRng::from_seed(proptest::test_runner::RngAlgorithm::ChaCha, &bytes);
     let mut runner = TestRunner::new_with_rng(config, random);
     let outcome = runner.run(sequences, |steps| block_on(run(providers, &steps)).map_err(TestCaseError::fail));
-    if let Err(fault) = outcome {
-        panic!("seed {seed}: {fault}");
+    if let Err(error) = outcome {
+        panic!("seed {seed}: {error}");
     }
 }
 
@@ -73,7 +73,7 @@ async fn run(providers: &[Provider], steps: &[Step]) -> Result<(), String> {
             if whole != other {
                 return Err(format!("after step {index} {step:?}, provider {number}\n{}", difference(&whole, &other)));
             }
-            let wrong = violations(tested.store.as_ref()).await.map_err(|fault| fault.to_string())?;
+            let wrong = violations(tested.store.as_ref()).await.map_err(|error| error.to_string())?;
             if !wrong.is_empty() {
                 return Err(format!("after step {index} {step:?}, provider {number}: {wrong:?}"));
             }
@@ -167,9 +167,9 @@ async fn apply(desk: &Desk, step: &Step) -> String {
             let id = picked(&jobs_of(store).await, *pick);
             let claimant = claimant(store, &id, *who).await;
             let news = match news % 4 {
-                0 | 1 => News::Started,
-                2 => News::Progress(format!("{news} %")),
-                _ => News::Step { name: format!("step-{}", news % 8), value: json(&news.to_string()) },
+                0 | 1 => JobUpdate::Started,
+                2 => JobUpdate::Progress(format!("{news} %")),
+                _ => JobUpdate::Step { name: format!("step-{}", news % 8), value: json(&news.to_string()) },
             };
             format!("{:?}", store.report(Report { namespace: namespace(PATHS[*path]), id, claimant, news }).await)
         }
@@ -231,7 +231,7 @@ fn in_seconds(now: Timestamp, count: i8) -> Timestamp {
 fn name(number: u8) -> Name {
     // One of them differs from another only by case.
     let text = NAMES.get(usize::from(number)).copied().unwrap_or("Report");
-    Name::new("name", text).unwrap_or_else(|fault| panic!("{fault}"))
+    Name::new("name", text).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// A worker with `running` jobs. Zero means that it has exited.
@@ -345,19 +345,19 @@ fn define(what: u8, number: u8) -> Define {
 
 /// The ids of all jobs, oldest first.
 async fn jobs_of(store: &dyn Store) -> Vec<JobId> {
-    let jobs = all_jobs(store).await.unwrap_or_else(|fault| panic!("{fault}"));
+    let jobs = all_jobs(store).await.unwrap_or_else(|error| panic!("{error}"));
     jobs.into_iter().rev().map(|found| found.job.identity.id).collect()
 }
 
 fn picked(ids: &[JobId], pick: Pick) -> JobId {
-    let unknown = || JobId::new("nobody").unwrap_or_else(|fault| panic!("{fault}"));
+    let unknown = || JobId::new("nobody").unwrap_or_else(|error| panic!("{error}"));
     if ids.is_empty() { unknown() } else { ids[usize::from(pick) % ids.len()].clone() }
 }
 
 /// A ledger's observable state as text.
 async fn ledger(store: &dyn Store) -> String {
     let mut text = String::new();
-    let jobs = all_jobs(store).await.unwrap_or_else(|fault| panic!("{fault}"));
+    let jobs = all_jobs(store).await.unwrap_or_else(|error| panic!("{error}"));
     for found in &jobs {
         let id = &found.job.identity.id;
         let item = serde_json::to_string(&Item::new(&found.namespace, &found.job)).unwrap_or_default();

@@ -87,7 +87,7 @@ impl Server {
     fn start_with(parent: &Path, settings: &[&str], files: &[(&str, &str)]) -> Self {
         let binaries = binaries().unwrap_or_else(|why| panic!("no PostgreSQL: {why}"));
         let folder = parent.join(format!("acta-postgres-{}-{}", std::process::id(), next()));
-        fs::create_dir_all(&folder).unwrap_or_else(|fault| panic!("{}: {fault}", folder.display()));
+        fs::create_dir_all(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
         let server = Self {
             folder,
             binaries,
@@ -99,7 +99,7 @@ impl Server {
             let path = server.folder.join(name);
             let written =
                 fs::write(&path, text).and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o600)));
-            written.unwrap_or_else(|fault| panic!("{}: {fault}", path.display()));
+            written.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         }
         server.own();
         let made = server
@@ -107,7 +107,7 @@ impl Server {
             .args(["--auth=trust", "--username=postgres", "--encoding=UTF8", "--locale=C", "--no-sync", "-D"])
             .arg(server.data())
             .output();
-        let made = made.unwrap_or_else(|fault| panic!("initdb: {fault}"));
+        let made = made.unwrap_or_else(|error| panic!("initdb: {error}"));
         assert!(made.status.success(), "initdb: {}", String::from_utf8_lossy(&made.stderr));
         server.resume();
         server
@@ -140,13 +140,13 @@ impl Server {
         }
         shell.env("ACTA_DATA", self.data()).env("ACTA_FOLDER", &self.folder);
         let log = fs::OpenOptions::new().create(true).append(true).open(self.folder.join("log"));
-        let log = log.unwrap_or_else(|fault| panic!("{}: {fault}", self.folder.display()));
+        let log = log.unwrap_or_else(|error| panic!("{}: {error}", self.folder.display()));
         let mut child = shell
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(log)
             .spawn()
-            .unwrap_or_else(|fault| panic!("sh: {fault}"));
+            .unwrap_or_else(|error| panic!("sh: {error}"));
         let stdin = child.stdin.take().unwrap_or_else(|| panic!("sh has no stdin"));
         *self.watched.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Some((child, stdin));
         self.wait();
@@ -179,11 +179,11 @@ impl Server {
 
     fn wait(&self) {
         let began = Instant::now();
-        while let Err(fault) = sql(&self.url("postgres"), "SELECT 1") {
+        while let Err(error) = sql(&self.url("postgres"), "SELECT 1") {
             if began.elapsed() > START_TIMEOUT {
                 let mut log = String::new();
                 let _ = fs::File::open(self.folder.join("log")).and_then(|mut file| file.read_to_string(&mut log));
-                panic!("the server does not start: {fault}\n{log}");
+                panic!("the server does not start: {error}\n{log}");
             }
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -237,8 +237,8 @@ impl Database {
         let create = format!("CREATE DATABASE {name} {options}");
         let began = Instant::now();
         // Another connection to the template may still be closing.
-        while let Err(fault) = sql(server, &create) {
-            assert!(began.elapsed() < START_TIMEOUT, "{create}: {fault}");
+        while let Err(error) = sql(server, &create) {
+            assert!(began.elapsed() < START_TIMEOUT, "{create}: {error}");
             std::thread::sleep(Duration::from_millis(10));
         }
         Self { server: server.to_owned(), name }
@@ -263,10 +263,10 @@ pub fn sql(url: &str, script: &str) -> Result<Vec<String>, String> {
     // On a thread of its own: the caller may be on a runtime already.
     let run = move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map_err(|fault| fault.to_string())?.block_on(async {
-            let (client, connection) = tokio_postgres::connect(&url, NoTls).await.map_err(|fault| told(&fault))?;
+        runtime.map_err(|error| error.to_string())?.block_on(async {
+            let (client, connection) = tokio_postgres::connect(&url, NoTls).await.map_err(|error| told(&error))?;
             let driven = tokio::spawn(connection);
-            let messages = client.simple_query(&script).await.map_err(|fault| told(&fault))?;
+            let messages = client.simple_query(&script).await.map_err(|error| told(&error))?;
             drop(client);
             let _ = driven.await;
             let first = |message| match message {
@@ -279,8 +279,8 @@ pub fn sql(url: &str, script: &str) -> Result<Vec<String>, String> {
     std::thread::spawn(run).join().unwrap_or_else(|_| Err("the thread panicked".into()))
 }
 
-fn told(fault: &tokio_postgres::Error) -> String {
-    fault.as_db_error().map_or_else(|| fault.to_string(), |said| said.message().to_owned())
+fn told(error: &tokio_postgres::Error) -> String {
+    error.as_db_error().map_or_else(|| error.to_string(), |said| said.message().to_owned())
 }
 
 /// One of PostgreSQL's programs, like `psql`.
@@ -302,7 +302,7 @@ pub fn not_root(program: &Path) -> Command {
 pub fn free_port() -> u16 {
     let port =
         TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).map(|address| address.port());
-    port.unwrap_or_else(|fault| panic!("no free port: {fault}"))
+    port.unwrap_or_else(|error| panic!("no free port: {error}"))
 }
 
 /// A directory on a RAM disk, if one has enough space.

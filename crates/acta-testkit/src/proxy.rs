@@ -27,8 +27,8 @@ impl Proxy {
     /// Starts a proxy to the local `port`.
     pub async fn start(port: u16) -> Self {
         let listener =
-            TcpListener::bind(("127.0.0.1", 0)).await.unwrap_or_else(|fault| panic!("cannot bind the proxy: {fault}"));
-        let address = listener.local_addr().unwrap_or_else(|fault| panic!("cannot read the proxy address: {fault}"));
+            TcpListener::bind(("127.0.0.1", 0)).await.unwrap_or_else(|error| panic!("cannot bind the proxy: {error}"));
+        let address = listener.local_addr().unwrap_or_else(|error| panic!("cannot read the proxy address: {error}"));
         let (link, seen) = watch::channel(Link { is_silent: false, resets: 0 });
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {

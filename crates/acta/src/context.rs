@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use acta_core::job::FailureKind;
-use acta_core::store::{Claimant, Failure, News, Outcome, Report};
-use acta_core::worker::{Ticket, Word};
+use acta_core::store::{Claimant, Failure, JobUpdate, Outcome, Report};
+use acta_core::worker::{StopReason, Ticket};
 use acta_core::{Clock, Error, JobId, Json, Name, Namespace, Result, Span, Store, Timestamp, Traceparent};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep};
 
 use crate::error::JobError;
-use crate::told::Told;
+use crate::stop_signal::StopSignal;
 
 /// Gives a handler access to its job, cancellation, durable steps and waits. Cheap to clone.
 ///
@@ -30,9 +30,9 @@ pub struct Context {
 
 #[derive(Debug)]
 struct Inner {
-    desk: Desk,
+    desk: QueueHandle,
     job: acta_core::Job,
-    told: Arc<Told>,
+    stop_signal: Arc<StopSignal>,
     /// The saved step results, loaded on first use.
     kept: OnceCell<Mutex<BTreeMap<String, Json>>>,
     sleeps: AtomicUsize,
@@ -41,13 +41,13 @@ struct Inner {
 
 /// A queue's store, namespace and clock.
 #[derive(Clone)]
-pub(crate) struct Desk {
+pub(crate) struct QueueHandle {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) namespace: Namespace,
 }
 
-impl std::fmt::Debug for Desk {
+impl std::fmt::Debug for QueueHandle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Desk").field(&self.namespace).finish()
     }
@@ -67,9 +67,9 @@ const SLEEP: &str = "sleep:";
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
 impl Context {
-    pub(crate) fn new(desk: Desk, job: acta_core::Job, told: Arc<Told>) -> Self {
+    pub(crate) fn new(desk: QueueHandle, job: acta_core::Job, stop_signal: Arc<StopSignal>) -> Self {
         let (sleeps, waits) = (AtomicUsize::new(0), AtomicUsize::new(0));
-        Self { inner: Arc::new(Inner { desk, job, told, kept: OnceCell::new(), sleeps, waits }) }
+        Self { inner: Arc::new(Inner { desk, job, stop_signal, kept: OnceCell::new(), sleeps, waits }) }
     }
 
     /// The job's id.
@@ -106,8 +106,8 @@ impl Context {
     }
 
     /// The reason the handler should stop, if any: cancellation, a lost lease or the end of the shutdown grace period.
-    pub fn stop_reason(&self) -> Option<Word> {
-        self.inner.told.word()
+    pub fn stop_reason(&self) -> Option<StopReason> {
+        self.inner.stop_signal.word()
     }
 
     /// Whether the handler should stop.
@@ -116,24 +116,30 @@ impl Context {
     }
 
     /// Resolves once the handler should stop, to the reason.
-    pub async fn cancelled(&self) -> Word {
-        self.cancelled_otherwise(None).await
+    pub async fn cancelled(&self) -> StopReason {
+        self.stop_reason_changed(None).await
     }
 
     /// Resolves when the stop reason differs from `known`. For example, a job that is being cancelled may also lose its
     /// lease.
-    pub async fn cancelled_otherwise(&self, known: Option<Word>) -> Word {
-        self.inner.told.other_than(known).await
+    pub async fn stop_reason_changed(&self, known: Option<StopReason>) -> StopReason {
+        self.inner.stop_signal.changed_from(known).await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `stop_reason_changed`")]
+    pub async fn cancelled_otherwise(&self, known: Option<StopReason>) -> StopReason {
+        self.stop_reason_changed(known).await
     }
 
     /// Marks the job as `running`, or `processing` in a transaction queue. This is optional and costs one write.
     pub async fn started(&self) -> Result<()> {
-        self.report(News::Started).await
+        self.report(JobUpdate::Started).await
     }
 
     /// Saves a human-readable progress message of at most 4 KiB.
     pub async fn progress(&self, text: impl Into<String>) -> Result<(), JobError> {
-        Ok(self.report(News::Progress(text.into())).await?)
+        Ok(self.report(JobUpdate::Progress(text.into())).await?)
     }
 
     /// Sleeps durably. The worker slot is freed, and the handler runs again after `duration`.
@@ -204,7 +210,7 @@ impl Context {
         }
         let result = work().await?;
         let value = Json::new(serde_json::to_string(&result)?)?;
-        self.report(News::Step { name: name.to_owned(), value: value.clone() }).await?;
+        self.report(JobUpdate::Step { name: name.to_owned(), value: value.clone() }).await?;
         if let Some(kept) = self.inner.kept.get() {
             kept.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), value);
         }
@@ -226,8 +232,8 @@ impl Context {
         self.inner.desk.store.steps(self.id().clone())
     }
 
-    async fn report(&self, news: News) -> Result<()> {
-        let Desk { store, namespace, .. } = &self.inner.desk;
+    async fn report(&self, news: JobUpdate) -> Result<()> {
+        let QueueHandle { store, namespace, .. } = &self.inner.desk;
         let Ticket { id, fence } = Ticket::of(&self.inner.job);
         self.with_retries(|| {
             let claimant = Claimant::fence(fence);
@@ -244,7 +250,7 @@ impl Context {
         let (start, mut pause) = (Instant::now(), RETRY_DELAYS.0);
         loop {
             match call().await {
-                Err(fault) if fault.is_unavailable() && start.elapsed() < patience => sleep(pause).await,
+                Err(error) if error.is_unavailable() && start.elapsed() < patience => sleep(pause).await,
                 answer => return answer,
             }
             pause = (pause * 2).min(RETRY_DELAYS.1);
@@ -255,8 +261,8 @@ impl Context {
 /// Decodes a saved value. An error names the field and the type.
 fn decode<T: DeserializeOwned>(what: &str, json: &Json) -> Result<T, JobError> {
     let mut text = serde_json::Deserializer::from_str(json.as_str());
-    serde_path_to_error::deserialize(&mut text).map_err(|fault| {
-        let message = format!("{what} does not decode: at {}: {}", fault.path(), fault.inner());
+    serde_path_to_error::deserialize(&mut text).map_err(|error| {
+        let message = format!("{what} does not decode: at {}: {}", error.path(), error.inner());
         JobError::failed(Failure { code: Some("undecodable".into()), ..Failure::new(FailureKind::System, message) })
     })
 }

@@ -6,20 +6,22 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Heartbeats, Nothing, Outcome, SettleAnswer, Settlement, Wave};
+use acta_core::store::{
+    Claim, ClaimOutcome, Claimant, EmptyClaim, Heartbeats, Outcome, SettleAnswer, Settlement, Wave,
+};
 use acta_core::worker::{Action, Event, Exchanged, Note, Settings, Ticket, Worker};
 use acta_core::{Error, Label, Name, Namespace, Random, Result};
 use tokio::sync::watch;
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::context::Desk;
+use crate::context::QueueHandle;
 use crate::handler::{Handlers, died, panicked};
 use crate::ledger::Ledger;
 use crate::maintenance;
 use crate::prefetch::Prefetched;
-use crate::presence::Shown;
-use crate::told::Told;
+use crate::presence::Registration;
+use crate::stop_signal::StopSignal;
 
 /// The result of a spawned task.
 enum TaskOutput {
@@ -45,11 +47,11 @@ const BATCH_DELAY: Duration = Duration::from_millis(5);
 pub(crate) type Listener = Arc<dyn Fn(&Note) + Send + Sync>;
 
 /// A running worker.
-pub(crate) struct Drive {
+pub(crate) struct WorkerLoop {
     ledger: Ledger,
-    desk: Desk,
+    desk: QueueHandle,
     robot: Label,
-    shown: Shown,
+    shown: Registration,
     names: Vec<Name>,
     handlers: Handlers,
     worker: Worker,
@@ -59,7 +61,7 @@ pub(crate) struct Drive {
     tasks: JoinSet<TaskOutput>,
     task_kinds: HashMap<Id, TaskKind>,
     /// The stop signals of running handlers.
-    told: HashMap<Ticket, Arc<Told>>,
+    stop_signal: HashMap<Ticket, Arc<StopSignal>>,
     /// Each handler holds a receiver until it starts.
     beginning: watch::Sender<()>,
     /// The last change token. The next fields record whether a watch is running and whether the last one failed.
@@ -70,7 +72,7 @@ pub(crate) struct Drive {
     start: Instant,
 }
 
-impl Drive {
+impl WorkerLoop {
     pub(crate) fn new(
         ledger: &Ledger,
         namespace: Namespace,
@@ -81,7 +83,7 @@ impl Drive {
         listener: Option<Listener>,
     ) -> Result<Self> {
         let mut random: Box<dyn Random> = Box::new(acta_store::random::system_random()?);
-        let shown = Shown::new(robot.clone(), version, &handlers.names(), settings.slots, random.as_mut())?;
+        let shown = Registration::new(robot.clone(), version, &handlers.names(), settings.slots, random.as_mut())?;
         Ok(Self {
             shown,
             ledger: ledger.clone(),
@@ -95,7 +97,7 @@ impl Drive {
             random,
             tasks: JoinSet::new(),
             task_kinds: HashMap::new(),
-            told: HashMap::new(),
+            stop_signal: HashMap::new(),
             beginning: watch::Sender::default(),
             seen: None,
             is_watching: false,
@@ -161,9 +163,9 @@ impl Drive {
                 self.take(output, events);
             }
             // Quick handlers work through the prefetched jobs before their results are sent, which keeps batches large.
-            let running = self.told.len();
+            let running = self.stop_signal.len();
             self.start_handlers();
-            if (have_begun && self.told.len() == running) || Instant::now() >= over {
+            if (have_begun && self.stop_signal.len() == running) || Instant::now() >= over {
                 return;
             }
             tokio::select! {
@@ -176,18 +178,18 @@ impl Drive {
 
     /// Starts handlers for claimed jobs, as far as the concurrency allows.
     fn start_handlers(&mut self) {
-        while let Some(job) = self.prefetched.next(self.told.len()) {
+        while let Some(job) = self.prefetched.next(self.stop_signal.len()) {
             let ticket = Ticket::of(&job);
-            let told = Arc::<Told>::default();
-            self.told.insert(ticket.clone(), Arc::clone(&told));
-            let running = self.handlers.run(self.desk.clone(), job, told);
+            let stop_signal = Arc::<StopSignal>::default();
+            self.stop_signal.insert(ticket.clone(), Arc::clone(&stop_signal));
+            let running = self.handlers.run(self.desk.clone(), job, stop_signal);
             let begins = self.beginning.subscribe();
             self.spawn(TaskKind::Handler(ticket.clone()), async move {
                 drop(begins);
                 TaskOutput::Event(Event::Returned(ticket, running.await))
             });
         }
-        self.shown.set_running(self.told.len());
+        self.shown.set_running(self.stop_signal.len());
     }
 
     fn now_ms(&self) -> u64 {
@@ -219,7 +221,7 @@ impl Drive {
         match output {
             TaskOutput::Event(event) => {
                 if let Event::Returned(ticket, _) = &event {
-                    self.told.remove(ticket);
+                    self.stop_signal.remove(ticket);
                 }
                 events.push(event);
             }
@@ -257,8 +259,8 @@ impl Drive {
             }
             Action::Start(job) => self.prefetched.push(*job),
             Action::Tell(ticket, word) => {
-                if let Some(told) = self.told.get(&ticket) {
-                    told.tell(word);
+                if let Some(stop_signal) = self.stop_signal.get(&ticket) {
+                    stop_signal.tell(word);
                 } else if self.prefetched.remove(&ticket) {
                     // The ledger turns this into a cancellation if one was requested.
                     events.push(Event::Returned(ticket, Outcome::Release));
@@ -311,13 +313,13 @@ impl Drive {
 
 /// Settles and claims in one store call.
 async fn exchange(
-    desk: &Desk,
+    desk: &QueueHandle,
     robot: Label,
     names: Vec<Name>,
     settlements: Vec<(Ticket, Outcome)>,
     wanted: usize,
 ) -> Result<Exchanged> {
-    let Desk { store, namespace, .. } = desk;
+    let QueueHandle { store, namespace, .. } = desk;
     let settle = |(ticket, outcome): (Ticket, Outcome)| Settlement {
         id: ticket.id,
         claimant: Claimant::fence(ticket.fence),
@@ -336,8 +338,9 @@ async fn exchange(
         store.exchange(wave, claim).await?
     };
     // Use two of the ledger's timestamps, because the local clock may differ.
-    let until =
-        |Nothing { at, next_at, .. }: Nothing| next_at.map(|next| u64::try_from(next.since_ms(at)).unwrap_or_default());
+    let until = |EmptyClaim { at, next_at, .. }: EmptyClaim| {
+        next_at.map(|next| u64::try_from(next.since_ms(at)).unwrap_or_default())
+    };
     let (claimed, next_in_ms) = match answer.outcome {
         ClaimOutcome::Claimed(jobs) => (jobs, None),
         ClaimOutcome::Nothing(why) => (Vec::new(), why.and_then(until)),

@@ -11,11 +11,11 @@ use acta_core::{Definition, Error, Json, Name, Result};
 use serde::Serialize;
 use tracing::Instrument as _;
 
-use crate::context::{Context, Desk};
+use crate::context::{Context, QueueHandle};
 use crate::error::JobError;
 use crate::job::{Job, definition_of};
-use crate::told::Told;
-use crate::traced;
+use crate::stop_signal::StopSignal;
+use crate::trace_context;
 
 /// The future of one handler invocation.
 pub(crate) type Running = Pin<Box<dyn Future<Output = Outcome> + Send>>;
@@ -70,7 +70,7 @@ impl Handlers {
     }
 
     /// Creates the future that runs a claimed job. `stop` signals when the handler should stop.
-    pub(crate) fn run(&self, desk: Desk, job: acta_core::Job, stop: Arc<Told>) -> Running {
+    pub(crate) fn run(&self, desk: QueueHandle, job: acta_core::Job, stop: Arc<StopSignal>) -> Running {
         let handler = job.identity.name.as_ref().and_then(|name| self.0.get(name));
         match handler.map(|(_, run)| Arc::clone(run)) {
             // Call the handler inside the future, so that code before its first await also runs in the job's task.
@@ -86,7 +86,7 @@ impl Handlers {
                 );
                 let trace = identity.traceparent.clone();
                 let running = async move { run(Context::new(desk, job, stop)).await };
-                Box::pin(traced::within(trace, running.instrument(span)))
+                Box::pin(trace_context::within(trace, running.instrument(span)))
             }
             // Not expected: a worker claims only jobs that it has handlers for.
             None => Box::pin(std::future::ready(Outcome::Release)),
@@ -97,8 +97,8 @@ impl Handlers {
 /// Decodes the payload. A retry cannot fix invalid input, so an error is a business failure.
 fn decode<J: Job>(payload: &Json) -> Result<J, Failure> {
     let mut text = serde_json::Deserializer::from_str(payload.as_str());
-    serde_path_to_error::deserialize(&mut text).map_err(|fault| {
-        let (path, why) = (fault.path(), fault.inner());
+    serde_path_to_error::deserialize(&mut text).map_err(|error| {
+        let (path, why) = (error.path(), error.inner());
         let message = format!("the payload is not a valid {}: at {path}: {why}", std::any::type_name::<J>());
         Failure { code: Some("undecodable".into()), ..Failure::new(FailureKind::Business, message) }
     })

@@ -11,10 +11,10 @@ use acta_store::batcher::Batcher;
 use serde::Serialize;
 use tokio::sync::OnceCell;
 
-use crate::context::Desk;
+use crate::context::QueueHandle;
 use crate::job::{Job, definition_of, namespace_of};
 use crate::prepare::{Prepared, new_jobs};
-use crate::traced::Traces;
+use crate::trace_context::Traces;
 
 /// A handle to a ledger. Cheap to clone; clones share one store.
 #[derive(Clone)]
@@ -166,8 +166,8 @@ impl Ledger {
             .await
     }
 
-    pub(crate) fn desk(&self, namespace: Namespace) -> Desk {
-        Desk { store: Arc::clone(&self.inner.store), clock: Arc::clone(&self.inner.clock), namespace }
+    pub(crate) fn desk(&self, namespace: Namespace) -> QueueHandle {
+        QueueHandle { store: Arc::clone(&self.inner.store), clock: Arc::clone(&self.inner.clock), namespace }
     }
 
     /// Loads a job and its current state.
@@ -197,7 +197,7 @@ impl Ledger {
     /// Sends a signal to a job. It is stored until the job waits for it.
     pub async fn signal(&self, id: &JobId, name: &str, payload: &impl Serialize) -> Result<Operated> {
         let name = Name::new("signal", name)?;
-        let text = serde_json::to_string(payload).map_err(|fault| unwritable("payload", &fault))?;
+        let text = serde_json::to_string(payload).map_err(|error| unwritable("payload", &error))?;
         self.operate(id, Action::Signal { name, payload: Json::new(text)? }).await
     }
 
@@ -216,8 +216,8 @@ impl Ledger {
 }
 
 /// The error for a value that cannot be serialised as JSON.
-pub(crate) fn unwritable(what: &'static str, fault: &serde_json::Error) -> Error {
-    Error::invalid(what, "", format!("cannot be serialised as JSON: {fault}"))
+pub(crate) fn unwritable(what: &'static str, error: &serde_json::Error) -> Error {
+    Error::invalid(what, "", format!("cannot be serialised as JSON: {error}"))
 }
 
 /// Enqueues the jobs of different callers in one call. If one of them is refused, each is sent alone.
@@ -225,7 +225,7 @@ async fn enqueue_each(store: Arc<dyn Store>, namespace: Namespace, jobs: Vec<New
     let enqueue = |jobs| store.enqueue(Enqueue { namespace: namespace.clone(), jobs });
     match enqueue(jobs.clone()).await {
         Ok(added) => added.into_iter().map(Ok).collect(),
-        Err(error) if jobs.len() == 1 || !error.is_of_one_job() => vec![Err(error.alone()); jobs.len()],
+        Err(error) if jobs.len() == 1 || !error.is_job_specific() => vec![Err(error.alone()); jobs.len()],
         Err(_) => {
             let mut results = Vec::new();
             for job in jobs {

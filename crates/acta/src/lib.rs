@@ -24,16 +24,16 @@ mod prepare;
 mod presence;
 mod schedule;
 mod shutdown;
+mod stop_signal;
 pub mod testing;
-mod told;
-mod traced;
+mod trace_context;
 mod worker;
 
 pub use acta_core::QueuePolicy;
 pub use acta_core::job::FailureKind;
 pub use acta_core::limit::{Limit, LimitUsage, Quota, Rate};
 pub use acta_core::store::{Enqueued, Failure, Found, Outcome};
-pub use acta_core::worker::{Note, Ticket, Word as StopReason};
+pub use acta_core::worker::{Note, StopReason, Ticket};
 pub use acta_core::{
     Backoff, Clock, Definition, Error, JobId, Json, Label, Name, Namespace, Result, Span, State, Store, SystemClock,
     Timestamp, Traceparent,

@@ -7,13 +7,13 @@ use acta_core::{Definition, Namespace, Random, Result, Seeded, Store};
 use acta_store::health::Health;
 use tokio::time::sleep;
 
-use crate::context::Desk;
+use crate::context::QueueHandle;
 use crate::ledger::Ledger;
 
 /// The maximum number of jobs pruned per call. It is small so that other writers are not blocked for long.
-const MOST_PRUNED: usize = 100;
+const MAX_PRUNED: usize = 100;
 /// The maximum number of consecutive prune calls.
-const MOST_CALLS: usize = 10;
+const MAX_CALLS: usize = 10;
 
 /// An interval of about one second, jittered so that workers do not run together.
 pub(crate) struct Pace(Seeded);
@@ -29,7 +29,7 @@ impl Pace {
 }
 
 /// Periodically processes due jobs and prunes old ones, until aborted.
-pub(crate) async fn maintain(desk: Desk, mut pace: Pace) {
+pub(crate) async fn maintain(desk: QueueHandle, mut pace: Pace) {
     let mut health = Health::new(format!("maintenance of {}", desk.namespace));
     loop {
         sleep(pace.next()).await;
@@ -43,9 +43,9 @@ async fn maintain_once(store: &dyn Store, namespace: &Namespace) -> Result<()> {
         Err(error) if error.is_not_found() => return Ok(()),
         recovered => recovered?,
     };
-    for _ in 0..MOST_CALLS {
-        let (jobs, keys) = store.prune(namespace.clone(), MOST_PRUNED).await?;
-        if jobs.max(keys) < MOST_PRUNED {
+    for _ in 0..MAX_CALLS {
+        let (jobs, keys) = store.prune(namespace.clone(), MAX_PRUNED).await?;
+        if jobs.max(keys) < MAX_PRUNED {
             break;
         }
     }

@@ -13,9 +13,9 @@ use acta_core::history::Entry;
 use acta_core::job::FailureKind;
 use acta_core::limit::LimitUsage;
 use acta_core::store::{
-    Beat, Claim, ClaimAnswer, ClaimOutcome, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats,
-    Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Outcome, Overview, Page, Parcel, PartReceiver,
-    PartSender, QueueFilter, Record, Report, SettleAnswer, Wave,
+    Beat, Claim, ClaimAnswer, ClaimOutcome, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found,
+    Heartbeats, Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Outcome, Overview, Page,
+    PartReceiver, PartSender, QueueFilter, Record, Report, SettleAnswer, Wave,
 };
 use acta_core::{JobId, Json, Label, Namespace, Result, Store};
 use async_trait::async_trait;
@@ -219,11 +219,11 @@ impl Store for Observed {
         call("queues", None, self.store.queues(filter)).await
     }
 
-    async fn export(&self, namespace: Option<Namespace>) -> Result<Parcel> {
+    async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk> {
         call("export", namespace.clone().as_ref(), self.store.export(namespace)).await
     }
 
-    async fn import(&self, parcel: Parcel) -> Result<()> {
+    async fn import(&self, parcel: ExportChunk) -> Result<()> {
         call("import", None, self.store.import(parcel)).await
     }
 

@@ -21,7 +21,7 @@ pub struct Prepared<'l, J> {
 
 /// Serialises a typed job.
 fn new_job<J: Job>(traceparent: Option<Traceparent>, job: &J) -> Result<NewJob> {
-    let text = serde_json::to_string(job).map_err(|fault| unwritable("payload", &fault))?;
+    let text = serde_json::to_string(job).map_err(|error| unwritable("payload", &error))?;
     let label = |what, text: Option<String>| text.map(|text| Label::new(what, &text)).transpose();
     let dedup = label("dedup key", job.dedup_key())?;
     Ok(NewJob {
@@ -39,7 +39,7 @@ pub(crate) fn new_jobs<'j, J: Job>(
     traceparent: Option<&Traceparent>,
     jobs: impl IntoIterator<Item = &'j J>,
 ) -> Result<Vec<NewJob>> {
-    let new = |(index, job)| new_job(traceparent.cloned(), job).map_err(|fault| fault.at(index));
+    let new = |(index, job)| new_job(traceparent.cloned(), job).map_err(|error| error.at(index));
     jobs.into_iter().enumerate().map(new).collect()
 }
 

@@ -5,15 +5,15 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use acta_core::policy::WORKER_PAUSE;
+use acta_core::stats::{Card, Presence};
 use acta_core::store::{Beat, Heartbeats};
-use acta_core::vitals::{Card, Presence};
 use acta_core::{Label, Name, Random, Result, worker_names};
 use acta_store::health::Health;
 pub(crate) use acta_store::host_name as host;
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::context::Desk;
+use crate::context::QueueHandle;
 
 /// The initial delay before a failed registration is retried.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A worker's registration. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Shown {
+pub(crate) struct Registration {
     card: Card,
     names: Arc<[Name]>,
     running: Arc<AtomicU32>,
@@ -33,7 +33,7 @@ pub(crate) struct Shown {
     start: Instant,
 }
 
-impl Shown {
+impl Registration {
     pub(crate) fn new(
         robot: Label,
         version: Label,
@@ -70,7 +70,7 @@ impl Shown {
     }
 
     /// Sends a heartbeat that refreshes the registration.
-    pub(crate) async fn send(&self, desk: &Desk, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
+    pub(crate) async fn send(&self, desk: &QueueHandle, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
         let _guard = self.in_flight.read().await;
         let answer = desk.store.heartbeat(beats).await;
         if answer.is_ok() {
@@ -87,7 +87,7 @@ impl Shown {
     }
 
     /// Refreshes the registration until dropped. Job heartbeats count as refreshes.
-    pub(crate) async fn keep(self, desk: Desk) {
+    pub(crate) async fn keep(self, desk: QueueHandle) {
         let mut pause = FIRST_RETRY_DELAY;
         let mut health = Health::new(format!("worker heartbeat in {}", desk.namespace));
         let mut needs_names = true;
@@ -119,7 +119,7 @@ impl Shown {
     }
 
     /// Deregisters the worker. If this fails, the worker is eventually listed as lost.
-    pub(crate) async fn end(&self, desk: &Desk) {
+    pub(crate) async fn end(&self, desk: &QueueHandle) {
         let last_word = async {
             // A heartbeat in flight must not register the worker again afterwards.
             let _guard = self.in_flight.write().await;
@@ -129,6 +129,6 @@ impl Shown {
     }
 }
 
-fn nothing_but(desk: &Desk, worker: Presence) -> Heartbeats {
+fn nothing_but(desk: &QueueHandle, worker: Presence) -> Heartbeats {
     Heartbeats { namespace: desk.namespace.clone(), beats: Vec::new(), lease: None, worker: Some(worker) }
 }

@@ -18,7 +18,7 @@ use crate::worker::Worker;
 /// The initial time: 2026-01-01T00:00:00Z.
 const START_MS: i64 = 1_767_225_600_000;
 /// Maximum jobs per run, to detect handlers that enqueue jobs endlessly.
-const MOST_JOBS: usize = 10_000;
+const MAX_JOBS: usize = 10_000;
 
 /// An in-memory ledger and its clock.
 #[derive(Debug)]
@@ -75,7 +75,7 @@ impl TestLedger {
             let claim = Claim { names: Some(handlers.names()), ..Claim::one(namespace.clone(), robot) };
             let ClaimOutcome::Claimed(jobs) = store.claim(claim).await?.outcome else { return Ok(ran) };
             for job in jobs {
-                assert!(ran.len() < MOST_JOBS, "{MOST_JOBS} jobs have run, and there are more");
+                assert!(ran.len() < MAX_JOBS, "{MAX_JOBS} jobs have run, and there are more");
                 let Ticket { id, fence } = Ticket::of(&job);
                 let running = handlers.run(self.ledger.desk(namespace.clone()), job, Arc::default());
                 let outcome = tokio::spawn(running).await.unwrap_or_else(panicked);
@@ -101,7 +101,7 @@ impl TestLedger {
         loop {
             let page = match self.ledger.store().jobs(filter.clone()).await {
                 // The queue does not exist until the first enqueue.
-                Err(fault) if fault.is_not_found() => return Ok(Vec::new()),
+                Err(error) if error.is_not_found() => return Ok(Vec::new()),
                 page => page?,
             };
             found.extend(page.jobs.into_iter().map(|found| found.job));
@@ -115,7 +115,7 @@ impl TestLedger {
         let read = |job: &acta_core::Job| {
             let payload = job.identity.payload.as_str();
             serde_json::from_str(payload)
-                .unwrap_or_else(|fault| panic!("{payload} is not a valid {}: {fault}", J::NAME))
+                .unwrap_or_else(|error| panic!("{payload} is not a valid {}: {error}", J::NAME))
         };
         Ok(found.iter().rev().filter(|job| is_wanted(job)).map(read).collect())
     }

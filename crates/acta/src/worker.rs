@@ -11,7 +11,7 @@ use acta_core::{Definition, Error, Label, Namespace, Result};
 use serde::Serialize;
 
 use crate::context::Context;
-use crate::drive::{Drive, Listener};
+use crate::drive::{Listener, WorkerLoop};
 use crate::error::JobError;
 use crate::handler::Handlers;
 use crate::job::Job;
@@ -176,7 +176,7 @@ impl Worker {
             None => default_robot()?,
         };
         let version = Label::new("version", self.version.as_deref().unwrap_or(env!("CARGO_PKG_VERSION")))?;
-        let drive = Drive::new(
+        let drive = WorkerLoop::new(
             &self.ledger,
             namespace,
             (robot, version),
@@ -191,8 +191,8 @@ impl Worker {
 
     /// Validates the configuration and returns the handlers and their queue.
     pub(crate) fn set_up(&self) -> Result<(Handlers, Namespace)> {
-        if let Some(fault) = &self.fault {
-            return Err(fault.clone());
+        if let Some(error) = &self.fault {
+            return Err(error.clone());
         }
         if self.handlers.names().is_empty() {
             return Err(Error::invalid("worker", &self.queue, "has no handler"));

@@ -52,13 +52,13 @@ impl From<Exit> for ExitCode {
 
 /// A CLI error with its exit code and an optional hint.
 #[derive(Debug)]
-pub(crate) struct Fault {
+pub(crate) struct CliError {
     pub(crate) exit: Exit,
     pub(crate) message: String,
     pub(crate) hint: Option<String>,
 }
 
-impl Fault {
+impl CliError {
     pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
         Self { exit, message: message.into(), hint: None }
     }
@@ -69,13 +69,13 @@ impl Fault {
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for CliError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
     }
 }
 
-impl std::error::Error for Fault {}
+impl std::error::Error for CliError {}
 
 pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.downcast_ref::<std::io::Error>().is_some_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe)
@@ -87,7 +87,7 @@ pub(crate) fn report(error: &anyhow::Error, printer: &mut Printer) -> Exit {
         // The reader, such as `head`, has closed the pipe.
         return Exit::Done;
     }
-    let (exit, hint) = match (error.downcast_ref::<Fault>(), error.downcast_ref::<acta_core::Error>()) {
+    let (exit, hint) = match (error.downcast_ref::<CliError>(), error.downcast_ref::<acta_core::Error>()) {
         (Some(error), _) => (error.exit, error.hint.clone()),
         (None, Some(error)) => (exit_of(error), error.hint()),
         (None, None) => (Exit::Unavailable, None),

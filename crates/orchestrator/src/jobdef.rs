@@ -7,7 +7,7 @@ use acta_core::{Backoff, Definition, Json, Name, Span};
 use anyhow::Result;
 use serde::{Deserialize, Deserializer, de};
 
-use crate::exit::{Exit, Fault};
+use crate::exit::{CliError, Exit};
 
 /// A parsed job definition file.
 #[derive(Clone, Debug, Deserialize)]
@@ -69,7 +69,8 @@ impl Jobdef {
     pub(crate) fn read(path: &Path, consequence: &str) -> Result<Self> {
         let shown = path.display();
         let text = acta_ops::text::read(path).map_err(|error| {
-            Fault::new(Exit::Usage, format!("{shown}: {error}")).hint("pass the path of a job definition (a JSON file)")
+            CliError::new(Exit::Usage, format!("{shown}: {error}"))
+                .hint("pass the path of a job definition (a JSON file)")
         })?;
         let mut jobdef: Self = serde_json::from_str(&text).map_err(|error| {
             let why = acta_ops::text::json_error(
@@ -77,7 +78,7 @@ impl Jobdef {
                 text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default(),
             );
             let message = format!("{shown}: line {}, column {}: {why}", error.line(), error.column());
-            Fault::new(Exit::Usage, message).hint(format!("{consequence}; fix the file and run it again"))
+            CliError::new(Exit::Usage, message).hint(format!("{consequence}; fix the file and run it again"))
         })?;
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         jobdef.folder = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());

@@ -12,7 +12,7 @@ use clap::parser::ValueSource;
 use serde::Deserialize;
 
 use crate::args::{Args, QueueArgs};
-use crate::exit::{Exit, Fault};
+use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
 
 /// The settings file, in the working directory.
@@ -108,11 +108,13 @@ impl Settings {
             ("postgres", Some(url)) => (Address::Postgres(Box::new(url.parse()?)), database_from),
             ("postgres", None) => {
                 let hint = "set DATABASE_URL=postgres://USER:PASSWORD@HOST/DATABASE";
-                return Err(Fault::new(Exit::Usage, "the postgres provider requires a database URL").hint(hint).into());
+                return Err(CliError::new(Exit::Usage, "the postgres provider requires a database URL")
+                    .hint(hint)
+                    .into());
             }
             (other, _) => {
                 let message = format!("unknown provider {:?}", acta_store::redacted(other));
-                return Err(Fault::new(Exit::Usage, message).hint("use sqlite, file or postgres").into());
+                return Err(CliError::new(Exit::Usage, message).hint("use sqlite, file or postgres").into());
             }
         };
         // An explicit provider overrides a URL from the environment or the file without a warning.
@@ -201,7 +203,7 @@ fn read_file(path: &Path) -> Result<SettingsFile> {
     let text = match acta_ops::text::read(path) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(SettingsFile::default()),
-        Err(error) => return Err(Fault::new(Exit::Usage, format!("{}: {error}", path.display())).into()),
+        Err(error) => return Err(CliError::new(Exit::Usage, format!("{}: {error}", path.display())).into()),
     };
     toml::from_str(&text).map_err(|error| {
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
@@ -214,7 +216,7 @@ fn read_file(path: &Path) -> Result<SettingsFile> {
             .zip(cause.rfind('"'))
             .map_or(cause.to_owned(), |(start, end)| format!("{}{}", cause[..start].trim_end(), &cause[end + 1..]));
         let message = format!("{}: line {line}, column {column}: {cause}", path.display());
-        Fault::new(Exit::Usage, message)
+        CliError::new(Exit::Usage, message)
             .hint("the settings are root, provider, database_url and [[outbox]]; put a Windows path in single quotes")
             .into()
     })
@@ -235,7 +237,7 @@ impl QueueArgs {
     pub(crate) fn the_namespace(&self) -> Result<Namespace> {
         let missing = || {
             let hint = "pass --queue QUEUE, --transactions QUEUE or --namespace NAME";
-            Fault::new(Exit::Usage, "no queue specified").hint(hint)
+            CliError::new(Exit::Usage, "no queue specified").hint(hint)
         };
         Ok(self.namespace()?.ok_or_else(missing)?)
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use super::{Arrival, Row};
+use super::{Row, ValidatedRow};
 
 /// Smaller batches are not split, because the extra call would cost more than the parallelism saves.
 const MIN_SPLIT_ROWS: usize = 100;
@@ -12,7 +12,7 @@ const MIN_SPLIT_ROWS: usize = 100;
 #[derive(Clone, Debug)]
 pub struct Batch {
     /// Each row with the job parsed from it.
-    pub rows: Vec<(Row, Arrival)>,
+    pub rows: Vec<(Row, ValidatedRow)>,
 }
 
 /// The rows removed from a batch after a rejection.
@@ -30,13 +30,13 @@ impl Batch {
     /// If the ledger `is_parallel`, a large batch is split in two by lane, provided that every row has a lane and none
     /// has a deduplication key. Rows without a lane must keep their staging order, and the first row with a given key
     /// must win.
-    pub fn of(rows: Vec<(Row, Arrival)>, is_parallel: bool) -> Vec<Self> {
-        let mut batches: BTreeMap<String, Vec<(Row, Arrival)>> = BTreeMap::new();
+    pub fn of(rows: Vec<(Row, ValidatedRow)>, is_parallel: bool) -> Vec<Self> {
+        let mut batches: BTreeMap<String, Vec<(Row, ValidatedRow)>> = BTreeMap::new();
         for (row, arrival) in rows {
             batches.entry(arrival.namespace.to_string()).or_default().push((row, arrival));
         }
         let parts = batches.into_values().flat_map(|rows| {
-            let is_ordered = |(row, _): &(Row, Arrival)| row.lane.is_none() || row.dedup_key.is_some();
+            let is_ordered = |(row, _): &(Row, ValidatedRow)| row.lane.is_none() || row.dedup_key.is_some();
             if !is_parallel || rows.len() < MIN_SPLIT_ROWS || rows.iter().any(is_ordered) {
                 return [rows, Vec::new()];
             }
@@ -80,14 +80,14 @@ mod tests {
 
     use super::*;
     use crate::clock::Timestamp;
-    use crate::relay::Held;
+    use crate::relay::RelayLease;
 
     /// The lease on an outbox that no relay has used before.
-    fn first_lease() -> Held {
-        Held { since: Timestamp::from_millis(0), now: Timestamp::from_millis(0) }
+    fn first_lease() -> RelayLease {
+        RelayLease { since: Timestamp::from_millis(0), now: Timestamp::from_millis(0) }
     }
 
-    fn row(id: i64, lane: Option<u8>) -> (Row, Arrival) {
+    fn row(id: i64, lane: Option<u8>) -> (Row, ValidatedRow) {
         let row = Row::staged(id, lane.map(|lane| lane.to_string()).as_deref(), "1");
         let arrival = row.judge("s", first_lease()).unwrap();
         (row, arrival)
@@ -109,7 +109,7 @@ mod tests {
             all_in_lanes in any::<bool>(),
             is_parallel in any::<bool>(),
         ) {
-            let rows: Vec<(Row, Arrival)> = rows.iter().zip(0_i64..).map(|((queue, lane, key), id)| {
+            let rows: Vec<(Row, ValidatedRow)> = rows.iter().zip(0_i64..).map(|((queue, lane, key), id)| {
                 let (mut row, _) = row(id, lane.or(all_in_lanes.then_some(0)));
                 row.namespace = format!("queue{queue}");
                 row.dedup_key = key.map(|key| key.to_string());
@@ -140,7 +140,7 @@ mod tests {
 
         #[test]
         fn cut_removes_only_the_rest_of_the_lane(lanes in proptest::collection::vec(prop::option::of(0..3_u8), 1..20), at in any::<prop::sample::Index>()) {
-            let rows: Vec<(Row, Arrival)> = lanes.iter().zip(0_i64..).map(|(lane, id)| row(id, *lane)).collect();
+            let rows: Vec<(Row, ValidatedRow)> = lanes.iter().zip(0_i64..).map(|(lane, id)| row(id, *lane)).collect();
             let at = at.index(rows.len());
             let refused = rows[at].0.clone();
             let mut batch = Batch { rows };

@@ -2,26 +2,36 @@
 //!
 //! A [`Source`] stores the rows and applies these decisions. This module does no I/O and reads no clock.
 
+mod backoff;
 mod batch;
-mod failing;
-mod judged;
-mod pace;
+mod pacing;
 mod row;
 mod source;
 mod staged;
+mod validation;
 
 use std::time::Duration;
 
 use crate::error::{Error, Result};
 use crate::policy::Span;
 
+pub use backoff::QueueBackoff;
 pub use batch::{Batch, Cut};
-pub use failing::Failing;
-pub use judged::Judged;
-pub use pace::{Found, IDLE, Next, Pace, after_refusal};
-pub use row::{Arrival, Row, delivery_key, is_of_delivery, new_message};
-pub use source::{Discarded, Held, Look, Quarantined, Requeue, Source, Standing, Which, Why};
+pub use pacing::{IDLE, Pace, PollOutcome, RejectionAction, after_refusal};
+pub use row::{Row, ValidatedRow, delivery_key, is_delivery_key, new_message};
+pub use source::{
+    DiscardAudit, Discarded, OutboxStats, PollResult, QuarantineFilter, Quarantined, RelayLease, Requeue, Source,
+};
 pub use staged::Staged;
+pub use validation::ValidatedRows;
+
+// Former names.
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use {
+    backoff::Failing, pacing::Found, pacing::Next, row::Arrival, row::is_of_delivery, source::Held, source::Look,
+    source::Standing, source::Which, source::Why, validation::Judged,
+};
 
 /// Default duration of a relay's exclusive lease on an outbox. If the relay crashes, delivery stalls for up to this
 /// long. The lease is renewed after a third of its duration.
@@ -29,23 +39,41 @@ pub const HOLD: Span = Span::of(Duration::from_secs(10));
 /// Minimum lease duration. With less, the relay would spend most of its time renewing.
 const MIN_LEASE: Span = Span::of(Duration::from_millis(100));
 /// Maximum lease duration. Also limits how long other relays are locked out if the source's clock is set back.
-pub const MOST_HOLD: Span = Span::of(Duration::from_mins(5));
+pub const MAX_LEASE: Span = Span::of(Duration::from_mins(5));
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_LEASE`")]
+pub const MOST_HOLD: Span = MAX_LEASE;
 /// Timeout for a call to the ledger.
 pub const PATIENCE: Duration = Duration::from_secs(15);
 /// Maximum number of rows delivered at once.
-pub const MOST_TAKEN: usize = 1_000;
+pub const MAX_TAKEN: usize = 1_000;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_TAKEN`")]
+pub const MOST_TAKEN: usize = MAX_TAKEN;
 /// Number of rejections after which a row is quarantined.
-pub const MOST_REFUSALS: u32 = 5;
+pub const MAX_REFUSALS: u32 = 5;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_REFUSALS`")]
+pub const MOST_REFUSALS: u32 = MAX_REFUSALS;
 /// How long the ledger is guaranteed to remember a delivery. A row that may have been delivered longer ago cannot be
 /// deduplicated, so it is quarantined.
-pub const KNOWN_FOR: Span = Span::of(Duration::from_hours(89 * 24));
+pub const DEDUP_WINDOW: Span = Span::of(Duration::from_hours(89 * 24));
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DEDUP_WINDOW`")]
+pub const KNOWN_FOR: Span = DEDUP_WINDOW;
 
 /// Rejects a lease duration that is out of range.
-pub fn check_hold(hold: Span) -> Result<()> {
-    if (MIN_LEASE..=MOST_HOLD).contains(&hold) {
+pub fn check_relay_lease(hold: Span) -> Result<()> {
+    if (MIN_LEASE..=MAX_LEASE).contains(&hold) {
         return Ok(());
     }
-    Err(Error::invalid("hold", &hold.to_string(), format!("is not between {MIN_LEASE} and {MOST_HOLD}")))
+    Err(Error::invalid("hold", &hold.to_string(), format!("is not between {MIN_LEASE} and {MAX_LEASE}")))
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `check_relay_lease`")]
+pub fn check_hold(hold: Span) -> Result<()> {
+    check_relay_lease(hold)
 }
 
 /// The reason for quarantining a row.
@@ -65,14 +93,14 @@ impl std::fmt::Display for Reason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Malformed(what) => write!(f, "malformed: {what}"),
-            Self::Refused(what) => write!(f, "refused {MOST_REFUSALS} times; last error: {what}"),
+            Self::Refused(what) => write!(f, "refused {MAX_REFUSALS} times; last error: {what}"),
             Self::Closed => {
                 write!(f, "closed: an earlier attempt to quarantine or discard this row blocked its delivery")
             }
             Self::OutcomeUnknown => write!(
                 f,
                 "outcome unknown: the row may have been delivered more than {} days ago, and the ledger keeps no delivery records that old",
-                KNOWN_FOR.as_millis() / 86_400_000
+                DEDUP_WINDOW.as_millis() / 86_400_000
             ),
         }
     }

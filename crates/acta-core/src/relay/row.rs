@@ -1,7 +1,7 @@
 //! Rows of an outbox.
 
 use super::staged::Options;
-use super::{Held, KNOWN_FOR, Reason};
+use super::{DEDUP_WINDOW, Reason, RelayLease};
 use crate::clock::Timestamp;
 use crate::error::Error;
 use crate::json::Json;
@@ -40,7 +40,7 @@ pub struct Row {
 
 /// A validated row, ready for delivery to the ledger.
 #[derive(Clone, Debug)]
-pub struct Arrival {
+pub struct ValidatedRow {
     /// The target namespace.
     pub namespace: Namespace,
     /// The idempotency key of the delivery.
@@ -48,6 +48,10 @@ pub struct Arrival {
     /// The job.
     pub job: NewJob,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ValidatedRow`")]
+pub type Arrival = ValidatedRow;
 
 const DELIVERY_PREFIX: &str = "outbox:";
 
@@ -58,8 +62,14 @@ pub fn delivery_key(source: &str, message: &str) -> Result<Label, Error> {
 }
 
 /// Whether `key` is a delivery key.
-pub fn is_of_delivery(key: &Label) -> bool {
+pub fn is_delivery_key(key: &Label) -> bool {
     key.as_str().starts_with(DELIVERY_PREFIX)
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `is_delivery_key`")]
+pub fn is_of_delivery(key: &Label) -> bool {
+    is_delivery_key(key)
 }
 
 /// Generates a message id in the format of the column default: a timestamp followed by random digits.
@@ -94,16 +104,16 @@ impl Row {
     }
 
     /// Converts the row to a job, or returns the reason to quarantine it.
-    pub fn judge(&self, source: &str, held: Held) -> Result<Arrival, Reason> {
+    pub fn judge(&self, source: &str, held: RelayLease) -> Result<ValidatedRow, Reason> {
         // The earliest time at which the row could have been delivered.
         let since = held.since.max(self.requeued_at.unwrap_or(self.staged_at));
-        if held.now.since_ms(since) > KNOWN_FOR.as_millis() {
+        if held.now.since_ms(since) > DEDUP_WINDOW.as_millis() {
             return Err(Reason::OutcomeUnknown);
         }
-        self.arrival(source).map_err(|fault| Reason::Malformed(fault.to_string()))
+        self.arrival(source).map_err(|error| Reason::Malformed(error.to_string()))
     }
 
-    fn arrival(&self, source: &str) -> Result<Arrival, Error> {
+    fn arrival(&self, source: &str) -> Result<ValidatedRow, Error> {
         let options: Options = match &self.options {
             None => Options::default(),
             // Serde would accept an array as positional fields.
@@ -112,7 +122,7 @@ impl Row {
             }
             Some(text) => {
                 let error_of =
-                    |fault: serde_json::Error| Error::invalid("options", text, format!("cannot be parsed: {fault}"));
+                    |error: serde_json::Error| Error::invalid("options", text, format!("cannot be parsed: {error}"));
                 serde_json::from_str(text).map_err(error_of)?
             }
         };
@@ -135,7 +145,7 @@ impl Row {
         };
         let namespace: Namespace = self.namespace.parse()?;
         job.check(namespace.family(), None)?;
-        Ok(Arrival { namespace, key: delivery_key(source, &self.message)?, job })
+        Ok(ValidatedRow { namespace, key: delivery_key(source, &self.message)?, job })
     }
 }
 
@@ -155,8 +165,8 @@ mod tests {
         }
     }
 
-    fn held(since_ms: i64, now_ms: i64) -> Held {
-        Held { since: Timestamp::from_millis(since_ms), now: Timestamp::from_millis(now_ms) }
+    fn held(since_ms: i64, now_ms: i64) -> RelayLease {
+        RelayLease { since: Timestamp::from_millis(since_ms), now: Timestamp::from_millis(now_ms) }
     }
 
     fn error_of(row: &Row) -> String {
@@ -167,7 +177,7 @@ mod tests {
     fn row_converts_to_a_job() {
         let options = r#"{"maxAttempts": 4, "lease": "2m", "key": "INV-1", "whileLive": true, "backoff": "none"}"#;
         let row = Row { options: Some(options.into()), dedup_key: Some("once".into()), ..row() };
-        let Arrival { namespace, key, job } = row.judge("shop", held(0, 0)).unwrap();
+        let ValidatedRow { namespace, key, job } = row.judge("shop", held(0, 0)).unwrap();
         assert_eq!((namespace.to_string(), key.as_str()), ("transactions/mail".into(), "outbox:shop:6f1c"));
         assert_eq!(job.payload.as_str(), "{\"to\": 1.0}");
         assert_eq!((job.max_attempts, job.lease), (Some(4), Some(Span::from_millis(120_000))));
@@ -232,8 +242,8 @@ mod tests {
 
     #[test]
     fn row_older_than_the_dedup_window_is_quarantined() {
-        assert!(KNOWN_FOR < TOMBSTONE, "tombstones must outlast the deduplication window");
-        let late = KNOWN_FOR.as_millis();
+        assert!(DEDUP_WINDOW < TOMBSTONE, "tombstones must outlast the deduplication window");
+        let late = DEDUP_WINDOW.as_millis();
         assert!(row().judge("shop", held(0, late)).is_ok());
         assert_eq!(row().judge("shop", held(0, late + 1)).unwrap_err(), Reason::OutcomeUnknown);
         assert!(row().judge("shop", held(1, late + 1)).is_ok(), "the window starts at the first possible delivery");

@@ -9,25 +9,33 @@ use crate::policy::Span;
 
 /// The result of polling an outbox.
 #[derive(Clone, Debug, Default)]
-pub struct Look {
+pub struct PollResult {
     /// The deliverable rows, ordered by id.
     pub rows: Vec<Row>,
     /// Whether the poll saw any rows. If so, the relay polls again immediately.
     pub has_found: bool,
 }
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PollResult`")]
+pub type Look = PollResult;
+
 /// A relay's exclusive lease on an outbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Held {
+pub struct RelayLease {
     /// The earliest time at which a row still in the outbox could have been delivered.
     pub since: Timestamp,
     /// The current time on the source's clock.
     pub now: Timestamp,
 }
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `RelayLease`")]
+pub type Held = RelayLease;
+
 /// Backlog statistics of an outbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct OutboxStats {
     /// Rows awaiting delivery.
     pub pending: u64,
     /// Rows waiting for an earlier row of their lane.
@@ -43,6 +51,10 @@ pub struct Standing {
     /// The relay that holds the lease, and the lease's expiry time.
     pub relay: Option<(String, Timestamp)>,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `OutboxStats`")]
+pub type Standing = OutboxStats;
 
 /// A row in quarantine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,21 +75,25 @@ pub struct Discarded {
     /// When the row was discarded.
     pub discarded_at: Timestamp,
     /// Who discarded the row, and why.
-    pub why: Why,
+    pub why: DiscardAudit,
 }
 
 /// Audit information for a discard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Why {
+pub struct DiscardAudit {
     /// Who discarded the rows.
     pub actor: Option<String>,
     /// The reason given.
     pub reason: Option<String>,
 }
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DiscardAudit`")]
+pub type Why = DiscardAudit;
+
 /// A filter for quarantined or discarded rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Which {
+pub struct QuarantineFilter {
     /// Only rows for the queue with this path.
     pub namespace: Option<String>,
     /// Only rows in this lane.
@@ -89,6 +105,10 @@ pub struct Which {
     /// Maximum number of rows.
     pub limit: usize,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `QuarantineFilter`")]
+pub type Which = QuarantineFilter;
 
 /// A quarantined row to requeue. It needs a new message id, because the ledger has closed delivery of the old one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,28 +130,28 @@ pub trait Source: Send + Sync + std::fmt::Debug {
     async fn id(&self) -> Result<String>;
     /// Acquires or renews the exclusive lease, which prevents duplicate work. Returns `None` if another relay holds it.
     /// `is_clear` is whether the relay has seen the outbox empty since the last renewal.
-    async fn hold(&self, relay: &str, hold: Span, is_clear: bool) -> Result<Option<Held>>;
+    async fn hold(&self, relay: &str, hold: Span, is_clear: bool) -> Result<Option<RelayLease>>;
     /// Releases the lease.
     async fn let_go(&self, relay: &str) -> Result<()>;
     /// Polls for up to `limit` deliverable rows, excluding the ids in `in_flight` and the namespaces in `skipped`.
     /// Parks rows that follow a waiting row in their lane.
-    async fn look(&self, limit: usize, in_flight: &[i64], skipped: &[String]) -> Result<Look>;
+    async fn look(&self, limit: usize, in_flight: &[i64], skipped: &[String]) -> Result<PollResult>;
     /// Deletes delivered rows and unparks their successors. Skips locked rows. Returns the number deleted.
     async fn remove(&self, rows: &[Row]) -> Result<u64>;
     /// Schedules a rejected row for a retry after `delay` and parks the rows `behind` it. Skips locked rows.
-    async fn defer(&self, row: &Row, behind: &[i64], delay: Span, fault: &str) -> Result<()>;
+    async fn defer(&self, row: &Row, behind: &[i64], delay: Span, error: &str) -> Result<()>;
     /// Quarantines the row and unblocks its lane. Skips locked rows.
     async fn quarantine(&self, row: &Row, reason: &Reason) -> Result<()>;
     /// Returns backlog statistics.
-    async fn standing(&self) -> Result<Standing>;
+    async fn standing(&self) -> Result<OutboxStats>;
     /// Lists quarantined rows, ordered by id.
-    async fn quarantined(&self, filter: &Which) -> Result<Vec<Quarantined>>;
+    async fn quarantined(&self, filter: &QuarantineFilter) -> Result<Vec<Quarantined>>;
     /// Requeues quarantined rows under new message ids. Returns the number requeued.
     async fn requeue(&self, rows: &[Requeue]) -> Result<u64>;
     /// Archives quarantined rows before they are discarded.
-    async fn keep(&self, ids: &[i64], why: &Why) -> Result<()>;
+    async fn keep(&self, ids: &[i64], why: &DiscardAudit) -> Result<()>;
     /// Deletes quarantined rows. Returns the number deleted.
     async fn discard(&self, ids: &[i64]) -> Result<u64>;
     /// Lists archived rows, ordered by id.
-    async fn discarded(&self, filter: &Which) -> Result<Vec<Discarded>>;
+    async fn discarded(&self, filter: &QuarantineFilter) -> Result<Vec<Discarded>>;
 }

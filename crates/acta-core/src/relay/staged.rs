@@ -68,7 +68,7 @@ impl Staged {
             backoff: job.backoff,
             traceparent: job.traceparent.clone(),
         };
-        let wrong = |fault: serde_json::Error| Error::invalid("options", "", format!("cannot be serialised: {fault}"));
+        let wrong = |error: serde_json::Error| Error::invalid("options", "", format!("cannot be serialised: {error}"));
         let options = serde_json::to_string(&options).map_err(wrong)?;
         Ok(Self {
             namespace: namespace.to_string(),

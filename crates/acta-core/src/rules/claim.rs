@@ -5,13 +5,13 @@ use crate::error::{Error, Result};
 use crate::id::JobId;
 use crate::job::Tally;
 use crate::job::{Detail, Facts, Identity, Job};
-use crate::policy::{MOST_PER_CALL, Span, check_lease};
+use crate::policy::{MAX_PER_CALL, Span, check_lease};
 use crate::rows::Rows;
 use crate::state::State;
-use crate::store::{Claim, ClaimAnswer, ClaimOutcome, LeftOut, Nothing, Trace, Why};
+use crate::store::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
 use crate::transition::Event;
 
-const MOST_TRACED: usize = 100;
+const MAX_TRACED: usize = 100;
 
 impl<R: Rows> Rules<'_, R> {
     /// Processes due jobs, then claims up to `count` by priority and position.
@@ -89,21 +89,21 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Why a claim finds nothing, and when that may change.
-    pub fn why_nothing(&mut self, claim: &Claim) -> Result<Nothing> {
+    pub fn why_nothing(&mut self, claim: &Claim) -> Result<EmptyClaim> {
         let names = claim.names.as_deref();
         let at = self.now;
-        let because = |why, next_at| Ok(Nothing { why, at, next_at });
+        let because = |why, next_at| Ok(EmptyClaim { why, at, next_at });
         if self.rows.queue().paused {
-            return because(Why::QueuePaused, None);
+            return because(EmptyReason::QueuePaused, None);
         }
         let is_live = |(tally, count): (&Tally, &u64)| !tally.0.is_final() && *count > 0;
         if !self.rows.tallies()?.iter().any(is_live) {
-            return because(Why::Empty, None);
+            return because(EmptyReason::Empty, None);
         }
         if let Some(names) = names
             && !self.rows.any_head_named(names)?
         {
-            return because(Why::OtherNames, None);
+            return because(EmptyReason::OtherNames, None);
         }
         // Ready jobs that a claim did not get are held back by a limit, perhaps by slots that other names hold.
         let mut usage = self.limit_usage()?;
@@ -117,9 +117,9 @@ impl<R: Rows> Rules<'_, R> {
             (one, other) => one.or(other),
         };
         match (lapse, due) {
-            (Some(_), _) => because(Why::Leased, earliest),
-            (None, Some(_)) => because(Why::Deferred, earliest),
-            (None, None) => because(Why::Held, None),
+            (Some(_), _) => because(EmptyReason::Leased, earliest),
+            (None, Some(_)) => because(EmptyReason::Deferred, earliest),
+            (None, None) => because(EmptyReason::Held, None),
         }
     }
 
@@ -135,9 +135,9 @@ impl<R: Rows> Rules<'_, R> {
             trace.taken = jobs.iter().map(|job| job.identity.id.clone()).collect();
         }
         let queue_paused = self.rows.queue().paused;
-        for (row, standing) in self.rows.heads(MOST_TRACED + trace.taken.len())? {
+        for (row, standing) in self.rows.heads(MAX_TRACED + trace.taken.len())? {
             let identity = self.rows.identity(row)?;
-            if trace.taken.contains(&identity.id) || trace.left_out.len() >= MOST_TRACED {
+            if trace.taken.contains(&identity.id) || trace.left_out.len() >= MAX_TRACED {
                 continue;
             }
             let wanted = |names: &Vec<_>| identity.name.as_ref().is_some_and(|name| names.contains(name));
@@ -161,8 +161,8 @@ impl<R: Rows> Rules<'_, R> {
 impl Claim {
     /// Validates the request without reading the ledger.
     pub fn check(&self) -> Result<()> {
-        if !(1..=MOST_PER_CALL).contains(&self.count) {
-            let why = format!("is not between 1 and {MOST_PER_CALL}");
+        if !(1..=MAX_PER_CALL).contains(&self.count) {
+            let why = format!("is not between 1 and {MAX_PER_CALL}");
             return Err(Error::invalid("count", &self.count.to_string(), why));
         }
         check_lease(self.lease)

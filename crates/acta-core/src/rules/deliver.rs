@@ -9,7 +9,7 @@ use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::id::JobId;
 use crate::name::Label;
-use crate::policy::{MOST_ENQUEUED, TOMBSTONE};
+use crate::policy::{MAX_ENQUEUED, TOMBSTONE};
 use crate::rows::{KeyRecord, Rows};
 use crate::state::State;
 use crate::store::{Dedup, Delivered, Deliveries, Enqueued, NewJob};
@@ -24,7 +24,7 @@ impl Deliveries {
             Self::Arrive(arrivals) => arrivals.len(),
             Self::Close(keys) => keys.len(),
         };
-        check_size("number of deliveries", size, MOST_ENQUEUED)
+        check_size("number of deliveries", size, MAX_ENQUEUED)
     }
 }
 

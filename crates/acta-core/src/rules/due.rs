@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::history::Happening;
 use crate::job::{Facts, Standing};
 use crate::json::Json;
-use crate::policy::MOST_DUE;
+use crate::policy::MAX_DUE;
 use crate::rows::Rows;
 use crate::transition::Event;
 
@@ -46,7 +46,7 @@ impl<R: Rows> Rules<'_, R> {
     pub fn recover(&mut self) -> Result<Vec<u64>> {
         let paused = self.rows.queue().paused;
         let mut changed = Vec::new();
-        for (row, _) in self.rows.due(self.now, !paused, MOST_DUE)? {
+        for (row, _) in self.rows.due(self.now, !paused, MAX_DUE)? {
             // Reload the job: finishing an earlier one may have promoted it.
             let mut standing = self.rows.standing(row)?;
             if let Some(event) = judge(&standing, self.now, paused, self.policy()?.lost_lease_limit()) {

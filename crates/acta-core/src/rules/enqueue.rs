@@ -13,7 +13,7 @@ use crate::job::Tally;
 use crate::job::{Detail, Identity, Job, KeyHold, Standing};
 use crate::json::Json;
 use crate::name::{Family, Label, Name};
-use crate::policy::{DEFAULT_PRIORITY, Definition, MOST_ENQUEUED, check_budget, check_lease, check_priority};
+use crate::policy::{DEFAULT_PRIORITY, Definition, MAX_ENQUEUED, check_budget, check_lease, check_priority};
 use crate::rows::{KeyRecord, Lane, Rows};
 use crate::state::State;
 use crate::store::{Dedup, Enqueue, Enqueued, NewJob};
@@ -35,7 +35,7 @@ impl<R: Rows> Rules<'_, R> {
         let mut names = BTreeMap::new();
         for (index, job) in jobs {
             let job = &*self.policy()?.apply(job);
-            self.check(job).and_then(|()| check_case(job, &mut names)).map_err(|fault| fault.at(index))?;
+            self.check(job).and_then(|()| check_case(job, &mut names)).map_err(|error| error.at(index))?;
         }
         Ok(())
     }
@@ -193,7 +193,7 @@ fn join(lane: &mut Lane, standing: &mut Standing) {
 }
 
 fn check_size(jobs: &[NewJob]) -> Result<()> {
-    super::check_size("number of jobs", jobs.len(), MOST_ENQUEUED)
+    super::check_size("number of jobs", jobs.len(), MAX_ENQUEUED)
 }
 
 impl Enqueue {

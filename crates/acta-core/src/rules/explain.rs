@@ -9,8 +9,8 @@ use crate::error::Result;
 use crate::explain::{Blocker, Explanation, Reason};
 use crate::id::JobId;
 use crate::job::Standing;
-use crate::name::{Label, shell_word};
-use crate::policy::MOST_DUE;
+use crate::name::{Label, shell_quote};
+use crate::policy::MAX_DUE;
 use crate::rows::Rows;
 use crate::state::State;
 use crate::transition::Event;
@@ -112,7 +112,7 @@ impl<R: Rows> Rules<'_, R> {
 
     /// When the lane was paused and how to resume it.
     fn resume_lane(&mut self, lane: &Label) -> Result<(Option<Timestamp>, String)> {
-        let (word, flag) = (shell_word(lane.as_str()), self.rows.queue().namespace.flag());
+        let (word, flag) = (shell_quote(lane.as_str()), self.rows.queue().namespace.flag());
         let pause = self.pause(Some(lane))?;
         let explanation = pause.as_ref().map_or_else(|| "paused".into(), ToString::to_string);
         let advice = format!("its lane is {explanation}; `lanes resume {word} {flag}` resumes it");
@@ -137,7 +137,7 @@ impl<R: Rows> Rules<'_, R> {
             .into_iter()
             .chain(self.rows.parked(self.now, None, &|_| 1)?)
             .map(|(row, standing, _)| (row, standing));
-        let due = self.rows.due(self.now, true, MOST_DUE)?.into_iter().filter(|(_, standing)| {
+        let due = self.rows.due(self.now, true, MAX_DUE)?.into_iter().filter(|(_, standing)| {
             let comes = matches!(judge(standing, self.now, false, max_lost), Some(Event::Due | Event::Lapse));
             comes && !standing.paused && !standing.lane_paused
         });

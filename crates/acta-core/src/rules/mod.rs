@@ -4,22 +4,22 @@
 //! rows. A store must run each operation atomically.
 
 mod claim;
-mod claimancy;
 mod deliver;
 mod due;
 mod enqueue;
 mod explain;
-mod hold;
+mod fencing;
 mod lanes;
 mod limits;
 mod operate;
 mod overview;
+mod pause;
 mod prune;
 mod report;
 mod settle;
 
-pub use claimancy::Refusal;
 pub use enqueue::digest;
+pub use fencing::Refusal;
 
 use std::sync::Arc;
 
@@ -34,8 +34,8 @@ use crate::json::Json;
 use crate::name::Label;
 use crate::random::Random;
 use crate::rows::Rows;
+use crate::stats::{Flow, minute_of};
 use crate::transition::{Effect, Event, transition};
-use crate::vitals::{Flow, minute_of};
 
 /// Rejects a size above its limit.
 fn check_size(what: &'static str, size: usize, most: usize) -> Result<()> {

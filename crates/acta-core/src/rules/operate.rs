@@ -6,7 +6,7 @@ use crate::history::{Entry, Happening};
 use crate::id::JobId;
 use crate::job::{Detail, Exception, Facts, FailureKind, Identity, Standing};
 use crate::name::Label;
-use crate::policy::{MOST_PER_CALL, check_priority};
+use crate::policy::{MAX_PER_CALL, check_priority};
 use crate::rows::{KeyRecord, Rows};
 use crate::state::State;
 use crate::store::{Action, Operated, Operation};
@@ -32,13 +32,13 @@ impl Action {
 impl<R: Rows> Rules<'_, R> {
     /// Applies an operator action to each job. Returns one result per job, in order.
     pub fn operate(&mut self, operation: &Operation) -> Result<Vec<Result<Operated>>> {
-        super::check_size("number of jobs", operation.ids.len(), MOST_PER_CALL)?;
+        super::check_size("number of jobs", operation.ids.len(), MAX_PER_CALL)?;
         check_reason(operation.reason.as_deref())?;
         self.rows.prefetch(&mut operation.ids.iter())?;
         let mut answers = Vec::with_capacity(operation.ids.len());
         for id in &operation.ids {
             match self.act(id, operation) {
-                Err(fault) if !fault.is_of_one_job() => return Err(fault),
+                Err(error) if !error.is_job_specific() => return Err(error),
                 answer => answers.push(answer),
             }
         }
@@ -224,10 +224,10 @@ impl<R: Rows> Rules<'_, R> {
 
 /// Validates the reason given for an operator action.
 pub(super) fn check_reason(reason: Option<&str>) -> Result<()> {
-    const MOST_REASON: usize = 4 * 1024;
+    const MAX_REASON: usize = 4 * 1024;
     match reason {
-        Some(reason) if reason.len() > MOST_REASON => {
-            let why = format!("has {} bytes, more than the {MOST_REASON} allowed", reason.len());
+        Some(reason) if reason.len() > MAX_REASON => {
+            let why = format!("has {} bytes, more than the {MAX_REASON} allowed", reason.len());
             Err(Error::invalid("reason", reason, why))
         }
         _ => Ok(()),

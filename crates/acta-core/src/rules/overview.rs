@@ -3,10 +3,10 @@
 use super::Rules;
 use crate::error::Result;
 use crate::explain::Pause;
-use crate::policy::MOST_WORKERS;
+use crate::policy::MAX_WORKERS;
 use crate::rows::Rows;
+use crate::stats::{Activity, WorkerView, first_minute};
 use crate::store::{Overview, QueueFilter};
-use crate::vitals::{Activity, WorkerView, first_minute};
 
 impl<R: Rows> Rules<'_, R> {
     /// Adds the namespace to an overview.
@@ -28,9 +28,9 @@ impl<R: Rows> Rules<'_, R> {
     fn activity(&mut self, minutes: usize) -> Result<Activity> {
         let at = self.now;
         let minutes = if minutes == 0 { Vec::new() } else { self.rows.minutes(first_minute(at, minutes))? };
-        let mut workers = self.rows.workers(MOST_WORKERS)?;
+        let mut workers = self.rows.workers(MAX_WORKERS)?;
         workers.sort_by(|one, other| (one.started_at, &one.card.id).cmp(&(other.started_at, &other.card.id)));
-        let view = |worker: crate::vitals::Registered| WorkerView { lost: worker.is_lost(at), worker };
+        let view = |worker: crate::stats::Registered| WorkerView { lost: worker.is_lost(at), worker };
         Ok(Activity { at, workers: workers.into_iter().map(view).collect(), minutes })
     }
 }

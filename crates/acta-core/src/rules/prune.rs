@@ -4,7 +4,7 @@ use super::Rules;
 use crate::error::Result;
 use crate::policy::{MINUTES_KEPT, TOMBSTONE, WORKER_KEPT};
 use crate::rows::{KeyRecord, Rows};
-use crate::vitals::first_minute;
+use crate::stats::first_minute;
 
 impl<R: Rows> Rules<'_, R> {
     /// Deletes up to `limit` finished jobs past their retention and up to `limit` expired tombstones, and returns both

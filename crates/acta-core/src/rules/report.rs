@@ -1,24 +1,24 @@
 //! Heartbeats and progress reports for claimed jobs.
 
 use super::Rules;
-use super::claimancy::{Claimancy, Refusal, claimancy};
+use super::fencing::{Ownership, Refusal, claimancy};
 use crate::error::{Error, Result};
 use crate::id::JobId;
 use crate::job::{Facts, Standing};
-use crate::policy::{MOST_PER_CALL, check_lease};
+use crate::policy::{MAX_PER_CALL, check_lease};
 use crate::rows::Rows;
-use crate::store::{Beat, Claimant, Heartbeats, News, Report};
+use crate::stats::{Card, Presence, Registered};
+use crate::store::{Beat, Claimant, Heartbeats, JobUpdate, Report};
 use crate::transition::Event;
-use crate::vitals::{Card, Presence, Registered};
 
 /// The longest progress text, in bytes.
-const MOST_PROGRESS: usize = 4 * 1024;
+const MAX_PROGRESS: usize = 4 * 1024;
 
 impl Heartbeats {
     /// Validates the request without reading the ledger.
     pub fn check(&self) -> Result<()> {
         check_lease(self.lease)?;
-        super::check_size("number of heartbeats", self.beats.len(), MOST_PER_CALL)
+        super::check_size("number of heartbeats", self.beats.len(), MAX_PER_CALL)
     }
 }
 
@@ -46,8 +46,8 @@ impl<R: Rows> Rules<'_, R> {
                         cancel_requested: standing.cancel_requested,
                     }));
                 }
-                Err(fault) if !fault.is_of_one_job() => return Err(fault),
-                Err(fault) => answers.push(Err(fault)),
+                Err(error) if !error.is_job_specific() => return Err(error),
+                Err(error) => answers.push(Err(error)),
             }
         }
         Ok(answers)
@@ -65,7 +65,7 @@ impl<R: Rows> Rules<'_, R> {
         let (row, mut standing) = self.held(&report.id, &report.claimant)?;
         let now = self.now;
         match &report.news {
-            News::Started => {
+            JobUpdate::Started => {
                 // A repeated start report has no effect.
                 if standing.state == crate::State::Running {
                     return Ok(());
@@ -73,17 +73,17 @@ impl<R: Rows> Rules<'_, R> {
                 self.change_detail(row, &mut standing, |detail| detail.started_at = Some(now))?;
                 self.advance(row, &mut standing, Event::Start, &Facts::at(now))
             }
-            News::Progress(text) => {
+            JobUpdate::Progress(text) => {
                 self.change_detail(row, &mut standing, |detail| {
                     detail.progress = Some(text.replace('\0', "\u{fffd}"));
                 })?;
                 self.advance(row, &mut standing, Event::Touch, &Facts::at(now))
             }
-            News::Step { name, value } => {
+            JobUpdate::Step { name, value } => {
                 let steps = self.rows.steps(row)?;
                 let is_kept = steps.iter().any(|(kept, _)| kept == name);
                 if !is_kept {
-                    super::check_size("number of steps", steps.len() + 1, MOST_PER_CALL)?;
+                    super::check_size("number of steps", steps.len() + 1, MAX_PER_CALL)?;
                 }
                 if is_kept { Ok(()) } else { self.rows.save_step(row, name, value) }
             }
@@ -94,20 +94,20 @@ impl<R: Rows> Rules<'_, R> {
     fn held(&mut self, id: &JobId, claimant: &Claimant) -> Result<(u64, Standing)> {
         let (row, standing) = self.find(id)?;
         match claimancy(id, &standing, claimant)? {
-            Claimancy::Holds => Ok((row, standing)),
-            Claimancy::HasSettled => Err(Refusal::LeaseLost.of(id, &standing, claimant)),
+            Ownership::Holds => Ok((row, standing)),
+            Ownership::HasSettled => Err(Refusal::LeaseLost.of(id, &standing, claimant)),
         }
     }
 }
 
-impl News {
+impl JobUpdate {
     /// Refuses a progress text or a step name that no job could accept.
     pub fn check(&self) -> Result<()> {
         match self {
             Self::Started => {}
             Self::Progress(text) => {
-                if text.len() > MOST_PROGRESS {
-                    let why = format!("has {} bytes, more than the {MOST_PROGRESS} allowed", text.len());
+                if text.len() > MAX_PROGRESS {
+                    let why = format!("has {} bytes, more than the {MAX_PROGRESS} allowed", text.len());
                     return Err(Error::invalid("progress", text, why));
                 }
             }

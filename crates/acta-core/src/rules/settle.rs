@@ -1,23 +1,23 @@
 //! Settling claimed jobs.
 
 use super::Rules;
-use super::claimancy::{Claimancy, Refusal, claimancy};
 use super::enqueue::digest_text;
+use super::fencing::{Ownership, Refusal, claimancy};
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::history::Happening;
 use crate::job::{Exception, Facts, FailureKind, Settled, Standing};
 use crate::json::Json;
-use crate::policy::{MOST_PER_CALL, Span, asked_delay_ms};
+use crate::policy::{MAX_PER_CALL, Span, asked_delay_ms};
 use crate::rows::Rows;
 use crate::store::{Claim, ClaimAnswer, Failure, Outcome, SettleAnswer, Settlement, Wave};
 use crate::transition::Event;
 
 /// The maximum length of a failure message, in bytes. Longer ones are truncated, because rejecting them would lose the
 /// failure.
-const MOST_MESSAGE: usize = 64 * 1024;
+const MAX_MESSAGE: usize = 64 * 1024;
 /// The maximum length of a failure code, in bytes. Longer ones are truncated.
-const MOST_CODE: usize = 1024;
+const MAX_CODE: usize = 1024;
 
 impl<R: Rows> Rules<'_, R> {
     /// Settles a batch. Valid settlements are applied, and each rejected one gets an error.
@@ -28,7 +28,7 @@ impl<R: Rows> Rules<'_, R> {
         for settlement in settlements {
             match self.settle_one(settlement) {
                 // A store failure aborts the whole batch.
-                Err(fault) if !fault.is_of_one_job() => return Err(fault),
+                Err(error) if !error.is_job_specific() => return Err(error),
                 answer => answers.push(answer),
             }
         }
@@ -54,7 +54,7 @@ impl<R: Rows> Rules<'_, R> {
         outcome.check()?;
         let (row, mut standing) = self.find(id)?;
         let mark = outcome.mark();
-        if let Claimancy::HasSettled = claimancy(id, &standing, claimant)? {
+        if let Ownership::HasSettled = claimancy(id, &standing, claimant)? {
             return match standing.settled {
                 Some(settled) if settled.mark == mark => {
                     Ok(SettleAnswer { state: settled.state, run_at: settled.run_at })
@@ -188,7 +188,7 @@ impl<R: Rows> Rules<'_, R> {
 }
 
 fn check_wave(settlements: &[Settlement]) -> Result<()> {
-    super::check_size("number of settlements", settlements.len(), MOST_PER_CALL)
+    super::check_size("number of settlements", settlements.len(), MAX_PER_CALL)
 }
 
 impl Wave {
@@ -203,8 +203,8 @@ impl Failure {
     pub fn exception(&self) -> Exception {
         Exception {
             kind: self.kind,
-            message: cut(&self.message, MOST_MESSAGE),
-            code: self.code.as_deref().map(|code| cut(code, MOST_CODE)),
+            message: cut(&self.message, MAX_MESSAGE),
+            code: self.code.as_deref().map(|code| cut(code, MAX_CODE)),
             details: self.details.clone(),
         }
     }

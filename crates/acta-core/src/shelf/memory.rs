@@ -12,8 +12,8 @@ use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::name::Namespace;
 use crate::random::Random;
+use crate::stats::Vitals;
 use crate::store::{Finding, log};
-use crate::vitals::Vitals;
 
 /// An in-memory store built on the reference model. Its data is lost when the process exits.
 #[derive(Debug)]

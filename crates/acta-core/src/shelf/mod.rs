@@ -2,8 +2,8 @@
 
 mod admin;
 mod memory;
-mod port;
 mod shared;
+mod transfer;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use crate::policy::QueueSettings;
 use crate::random::Random;
 use crate::rows::{Queue, Rows};
 use crate::rules::Rules;
+use crate::stats::Vitals;
 use crate::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
     JobFilter, JobQuery, LaneFilter, Operated, Operation, Overview, Page, QueueFilter, Report, SettleAnswer, Wave,
 };
-use crate::vitals::Vitals;
 
 pub use memory::{Memory, MemoryStore};
 pub use shared::{Access, Shared};
@@ -145,7 +145,7 @@ impl<K: Keeper> Shelf<K> {
                 Ok(Some(book)) if book.job(id).is_some() => return Ok(book),
                 Ok(book) => book.into_iter().for_each(|book| self.keeper.put_back(book.into_contents())),
                 // The job may be in the unreadable namespace, but keep searching the others.
-                Err(fault) => unreadable = unreadable.or(Some(fault)),
+                Err(error) => unreadable = unreadable.or(Some(error)),
             }
         }
         Err(unreadable.unwrap_or_else(|| Error::not_found("job", id.as_str())))
@@ -342,8 +342,8 @@ impl<K: Keeper> Shelf<K> {
                 for namespace in self.keeper.namespaces()? {
                     match self.find(&namespace) {
                         Ok(book) => books.extend(book),
-                        Err(fault) if page.unreadable.contains(&fault) => {}
-                        Err(fault) => page.unreadable.push(fault),
+                        Err(error) if page.unreadable.contains(&error) => {}
+                        Err(error) => page.unreadable.push(error),
                     }
                 }
             }
@@ -403,8 +403,8 @@ impl<K: Keeper> Shelf<K> {
                     }
                     self.look(book, |rules| rules.overview(filter, &mut overview))?;
                 }
-                Err(fault) if overview.unreadable.contains(&fault) => {}
-                Err(fault) => overview.unreadable.push(fault),
+                Err(error) if overview.unreadable.contains(&error) => {}
+                Err(error) => overview.unreadable.push(error),
             }
         }
         // Sort by path, ignoring case, as the databases do.

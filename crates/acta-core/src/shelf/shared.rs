@@ -15,8 +15,8 @@ use crate::json::Json;
 use crate::limit::LimitUsage;
 use crate::name::{Label, Namespace};
 use crate::store::{
-    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
-    JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, Parcel, QueueFilter, Record, Report,
+    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found, Heartbeats,
+    Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, QueueFilter, Record, Report,
     SettleAnswer, Store, Wave,
 };
 
@@ -130,11 +130,11 @@ impl<S: Shared> Store for S {
         self.run(Access::Look, move |shelf| shelf.queues(&filter)).await
     }
 
-    async fn export(&self, namespace: Option<Namespace>) -> Result<Parcel> {
+    async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk> {
         self.run(Access::Look, move |shelf| shelf.export(namespace.as_ref())).await
     }
 
-    async fn import(&self, parcel: Parcel) -> Result<()> {
+    async fn import(&self, parcel: ExportChunk) -> Result<()> {
         self.run(Access::Change, move |shelf| shelf.import(parcel)).await
     }
 

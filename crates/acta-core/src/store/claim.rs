@@ -52,7 +52,7 @@ pub enum ClaimOutcome {
     /// The claimed jobs, each with its new fence.
     Claimed(Vec<Job>),
     /// No job is claimable. Includes the reason if it was requested.
-    Nothing(Option<Nothing>),
+    Nothing(Option<EmptyClaim>),
     /// The first candidate is not the expected job. Nothing was claimed.
     Mismatch {
         /// The expected job.
@@ -65,9 +65,9 @@ pub enum ClaimOutcome {
 /// The explanation of an empty claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Nothing {
+pub struct EmptyClaim {
     /// The first reason that applies.
-    pub why: Why,
+    pub why: EmptyReason,
     /// The time of the claim, by the ledger's clock.
     #[serde(skip)]
     pub at: Timestamp,
@@ -76,10 +76,14 @@ pub struct Nothing {
     pub next_at: Option<Timestamp>,
 }
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `EmptyClaim`")]
+pub type Nothing = EmptyClaim;
+
 /// The reasons for an empty claim, in order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Why {
+pub enum EmptyReason {
     /// The namespace does not exist.
     NoSuchQueue,
     /// The namespace is paused.
@@ -95,6 +99,10 @@ pub enum Why {
     /// Jobs are paused or waiting for a signal.
     Held,
 }
+
+// The former name.
+#[doc(hidden)]
+pub use EmptyReason as Why;
 
 /// The jobs that a claim considered.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize)]
@@ -133,8 +141,8 @@ impl ClaimAnswer {
     pub fn no_such_queue(claim: &Claim) -> Self {
         let outcome = match &claim.expect {
             Some(expected) => ClaimOutcome::Mismatch { expected: expected.clone(), found: None },
-            None => ClaimOutcome::Nothing(claim.why.then_some(Nothing {
-                why: Why::NoSuchQueue,
+            None => ClaimOutcome::Nothing(claim.why.then_some(EmptyClaim {
+                why: EmptyReason::NoSuchQueue,
                 at: Timestamp::MIN,
                 next_at: None,
             })),

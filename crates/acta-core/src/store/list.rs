@@ -9,7 +9,7 @@ use crate::job::Job;
 use crate::name::{Family, Label, Namespace};
 use crate::rows::{Queue, Tallies};
 use crate::state::State;
-use crate::vitals::Activity;
+use crate::stats::Activity;
 
 /// A job and its namespace.
 #[derive(Clone, Debug, PartialEq)]
@@ -48,7 +48,7 @@ impl JobFilter {
     }
 
     /// The valid values of [`JobFilter::status`].
-    pub fn status_words() -> Vec<&'static str> {
+    pub fn status_names() -> Vec<&'static str> {
         let mut words: Vec<&str> = Vec::new();
         for family in [Family::JobQueue, Family::TransactionQueue, Family::Plain] {
             for state in State::ALL {
@@ -61,6 +61,12 @@ impl JobFilter {
             }
         }
         words
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `status_names`")]
+    pub fn status_words() -> Vec<&'static str> {
+        Self::status_names()
     }
 
     /// The states that a status name can mean in any kind of queue.
@@ -77,8 +83,8 @@ impl JobFilter {
     /// Rejects an unknown status.
     pub fn check(&self) -> Result<()> {
         match self.status.as_deref() {
-            Some(word) if !Self::status_words().contains(&word) => {
-                let why = format!("must be one of {}", Self::status_words().join(", "));
+            Some(word) if !Self::status_names().contains(&word) => {
+                let why = format!("must be one of {}", Self::status_names().join(", "));
                 Err(Error::invalid("status", word, why))
             }
             _ => Ok(()),

@@ -8,11 +8,11 @@ mod list;
 pub mod log;
 mod operate;
 pub(crate) mod parts;
-mod port;
 mod query;
 mod record;
 mod report;
 mod settle;
+mod transfer;
 
 use std::path::PathBuf;
 
@@ -27,17 +27,27 @@ use crate::json::Json;
 use crate::limit::LimitUsage;
 use crate::name::{Label, Namespace};
 
-pub use claim::{Claim, ClaimAnswer, ClaimOutcome, LeftOut, Nothing, Trace, Why};
+pub use claim::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
 pub use deliver::{Deliver, Delivered, Deliveries};
 pub use enqueue::{Dedup, Enqueue, Enqueued, NewJob};
 pub use list::{Found, JobFilter, LaneFilter, Overview, Page, QueueFilter};
 pub use operate::{Action, Define, Hold, Operated, Operation};
 pub use parts::{PartReceiver, PartSender, PartWriter};
-pub use port::{Evidence, Finding, Mark, Openness, Parcel, copy, copy_with_progress, give_up_copy, may_leave};
 pub use query::JobQuery;
 pub use record::Record;
-pub use report::{Beat, Heartbeats, News, Report};
+pub use report::{Beat, Heartbeats, JobUpdate, Report};
 pub use settle::{Claimant, Failure, Outcome, SettleAnswer, Settlement, Wave};
+pub use transfer::{
+    CopyPreconditions, ExportChunk, Finding, Mark, Openness, abandon_copy, check_copy_source, copy, copy_with_progress,
+};
+
+// Former names.
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use {
+    claim::Nothing, claim::Why, report::News, transfer::Evidence, transfer::Parcel, transfer::give_up_copy,
+    transfer::may_leave,
+};
 
 /// A durable ledger. Each operation is atomic, and durable once it returns successfully.
 #[async_trait]
@@ -92,9 +102,9 @@ pub trait Store: Send + Sync {
     async fn queues(&self, filter: QueueFilter) -> Result<Overview>;
 
     /// Exports a namespace, or only the ledger-wide data if none is given.
-    async fn export(&self, namespace: Option<Namespace>) -> Result<Parcel>;
+    async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk>;
     /// Imports one part of a copy atomically. A part that already exists is left unchanged.
-    async fn import(&self, parcel: Parcel) -> Result<()>;
+    async fn import(&self, parcel: ExportChunk) -> Result<()>;
     /// Moves the ledger to another phase of a copy.
     async fn mark(&self, mark: Mark) -> Result<()>;
     /// Writes a snapshot of the ledger to `path`, which must not exist. The ledger can stay in use.
@@ -111,7 +121,7 @@ pub trait Store: Send + Sync {
 
     /// Like [`Store::import`], from a stream. The default collects it in memory.
     async fn import_parts(&self, common: crate::book::Common, parts: PartReceiver) -> Result<()> {
-        self.import(Parcel { common, contents: Some(parts.collect().await?) }).await
+        self.import(ExportChunk { common, contents: Some(parts.collect().await?) }).await
     }
     /// Whether concurrent calls run in parallel rather than one at a time.
     fn is_parallel(&self) -> bool;

@@ -7,7 +7,7 @@ use crate::error::{Error, Result};
 use crate::id::JobId;
 use crate::json::Json;
 use crate::name::{Label, Name, Namespace};
-use crate::policy::{Definition, MOST_PRIORITY, QueueSettings, check_budget, check_lease};
+use crate::policy::{Definition, MAX_PRIORITY, QueueSettings, check_budget, check_lease};
 use crate::state::State;
 
 /// An operator action on jobs of one namespace.
@@ -100,8 +100,8 @@ impl Define {
         };
         check_lease(lease)?;
         check_budget(max_attempts)?;
-        if let Some(priority) = priority.filter(|&priority| priority > MOST_PRIORITY) {
-            let why = format!("is not between 0 and {MOST_PRIORITY}");
+        if let Some(priority) = priority.filter(|&priority| priority > MAX_PRIORITY) {
+            let why = format!("is not between 0 and {MAX_PRIORITY}");
             return Err(Error::invalid("priority", &priority.to_string(), why));
         }
         Ok(())

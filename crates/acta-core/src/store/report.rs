@@ -8,7 +8,7 @@ use crate::id::JobId;
 use crate::json::Json;
 use crate::name::Namespace;
 use crate::policy::Span;
-use crate::vitals::Presence;
+use crate::stats::Presence;
 
 /// Leases to extend in one namespace. A worker without leases can send this to stay registered.
 #[derive(Clone, Debug)]
@@ -44,12 +44,12 @@ pub struct Report {
     /// The proof of the claim.
     pub claimant: Claimant,
     /// The update.
-    pub news: News,
+    pub news: JobUpdate,
 }
 
 /// An update on a claimed job.
 #[derive(Clone, Debug)]
-pub enum News {
+pub enum JobUpdate {
     /// Work has started.
     Started,
     /// A progress message of at most 4 KiB.
@@ -62,3 +62,7 @@ pub enum News {
         value: Json,
     },
 }
+
+// The former name.
+#[doc(hidden)]
+pub use JobUpdate as News;

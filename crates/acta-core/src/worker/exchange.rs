@@ -15,12 +15,12 @@ pub(super) struct Pending {
     pub(super) ticket: Ticket,
     pub(super) outcome: Outcome,
     /// The lease expiry. Settling is retried until then.
-    pub(super) lapses_at_ms: u64,
+    pub(super) expires_at_ms: u64,
 }
 
 /// An exchange in flight.
 #[derive(Debug)]
-pub(super) struct Flight {
+pub(super) struct InFlight {
     settlements: Vec<Pending>,
     pub(super) wanted: usize,
     began_ms: u64,
@@ -28,21 +28,21 @@ pub(super) struct Flight {
 
 impl Worker {
     /// Queues a result for the next exchange.
-    pub(super) fn owe(&mut self, ticket: Ticket, outcome: Outcome, lapses_at_ms: u64) {
-        self.pending.push(Pending { ticket, outcome, lapses_at_ms });
+    pub(super) fn queue_result(&mut self, ticket: Ticket, outcome: Outcome, expires_at_ms: u64) {
+        self.pending.push(Pending { ticket, outcome, expires_at_ms });
     }
 
     /// Starts as many exchanges as are needed and allowed.
     pub(super) fn exchange(&mut self, now_ms: u64, random: &mut dyn Random) {
         while self.phase != Phase::Ended
-            && self.flights.len() < self.most_flights()
+            && self.flights.len() < self.max_in_flight()
             && now_ms >= self.outage.next_ms()
             && self.begin_exchange(now_ms, random)
         {}
     }
 
     /// The limit on concurrent exchanges. It is one while calls fail, which leaves gaps in which a shutdown can finish.
-    fn most_flights(&self) -> usize {
+    fn max_in_flight(&self) -> usize {
         if self.outage.is_failing() { 1 } else { self.settings.flights }
     }
 
@@ -52,7 +52,7 @@ impl Worker {
         let share = self.settings.slots.div_ceil(self.settings.flights);
         let wanted = self.wanted(now_ms).min(share);
         // Always claim when settling: it is cheap in the same commit, and a finished job may unblock another.
-        if self.pending.is_empty() && (wanted == 0 || !(self.is_hungry || now_ms >= self.poll_at_ms)) {
+        if self.pending.is_empty() && (wanted == 0 || !(self.may_have_work || now_ms >= self.poll_at_ms)) {
             return false;
         }
         let rest = self.pending.split_off(self.pending.len().min(share));
@@ -60,9 +60,9 @@ impl Worker {
         self.last_flight += 1;
         let told = settlements.iter().map(|owed| (owed.ticket.clone(), owed.outcome.clone())).collect();
         self.actions.push(Action::Exchange { number: self.last_flight, settlements: told, wanted });
-        self.flights.insert(self.last_flight, Flight { settlements, wanted, began_ms: now_ms });
+        self.flights.insert(self.last_flight, InFlight { settlements, wanted, began_ms: now_ms });
         if wanted > 0 {
-            self.is_hungry = false;
+            self.may_have_work = false;
             self.poll_at_ms = now_ms + spread_ms(self.settings.poll_ms, random);
         }
         true
@@ -84,11 +84,11 @@ impl Worker {
         let Some(flight) = self.flights.remove(&number) else { return };
         match answer {
             Ok(answer) => self.take_done(now_ms, flight, answer),
-            Err(fault) => self.take_not_done(now_ms, flight, &fault, random),
+            Err(error) => self.on_exchange_failed(now_ms, flight, &error, random),
         }
     }
 
-    fn take_done(&mut self, now_ms: u64, flight: Flight, answer: Exchanged) {
+    fn take_done(&mut self, now_ms: u64, flight: InFlight, answer: Exchanged) {
         let Exchanged { settled, claimed, next_in_ms } = answer;
         let was_failing = self.outage.succeeded();
         // A call that did not claim says nothing about claims.
@@ -99,11 +99,11 @@ impl Worker {
         for (owed, answer) in flight.settlements.into_iter().zip(settled) {
             self.note(match answer {
                 Ok(answer) => Note::Settled(owed.ticket, owed.outcome, answer),
-                Err(fault) => Note::Dropped(owed.ticket, owed.outcome, fault),
+                Err(error) => Note::Dropped(owed.ticket, owed.outcome, error),
             });
         }
         if flight.wanted > 0 && claimed.len() >= flight.wanted {
-            self.is_hungry = true;
+            self.may_have_work = true;
         }
         if let Some(next_in_ms) = next_in_ms {
             self.poll_at_ms = self.poll_at_ms.min(now_ms.saturating_add(next_in_ms.max(MIN_POLL_MS)));
@@ -113,33 +113,33 @@ impl Worker {
                 self.start(job, flight.began_ms);
             } else {
                 // The claim was sent before the shutdown began, and the job has not started.
-                let held = super::Held::of(&job, flight.began_ms);
-                self.owe(Ticket::of(&job), Outcome::Release, held.lapses_at_ms());
+                let held = super::RunningJob::of(&job, flight.began_ms);
+                self.queue_result(Ticket::of(&job), Outcome::Release, held.expires_at_ms());
             }
         }
     }
 
-    fn take_not_done(&mut self, now_ms: u64, flight: Flight, fault: &Error, random: &mut dyn Random) {
+    fn on_exchange_failed(&mut self, now_ms: u64, flight: InFlight, error: &Error, random: &mut dyn Random) {
         // The store is healthy but rejected the request. The claim may be the cause, so retry the results immediately
         // without it.
-        let is_claim_error = flight.wanted > 0 && !fault.is_unavailable();
+        let is_claim_error = flight.wanted > 0 && !error.is_unavailable();
         let retry = if is_claim_error { &mut self.refusal } else { &mut self.outage };
         let again_in_ms = retry.failed(now_ms, random);
-        self.note(Note::Failing(fault.clone(), again_in_ms));
-        self.is_hungry |= flight.wanted > 0;
+        self.note(Note::Failing(error.clone(), again_in_ms));
+        self.may_have_work |= flight.wanted > 0;
         let mut owed = flight.settlements;
         owed.append(&mut self.pending);
         for pending in owed {
-            if now_ms < pending.lapses_at_ms {
+            if now_ms < pending.expires_at_ms {
                 self.pending.push(pending);
             } else {
-                self.note(Note::Dropped(pending.ticket, pending.outcome, fault.clone()));
+                self.note(Note::Dropped(pending.ticket, pending.outcome, error.clone()));
             }
         }
     }
 
     pub(super) fn exchange_alarm_ms(&self) -> Option<u64> {
-        if self.phase == Phase::Ended || self.flights.len() >= self.most_flights() {
+        if self.phase == Phase::Ended || self.flights.len() >= self.max_in_flight() {
             return None;
         }
         if !self.pending.is_empty() {
@@ -148,7 +148,7 @@ impl Worker {
         if self.phase != Phase::Working || self.free_slots() == 0 {
             return None;
         }
-        let look_at_ms = if self.is_hungry { 0 } else { self.poll_at_ms };
+        let look_at_ms = if self.may_have_work { 0 } else { self.poll_at_ms };
         Some(look_at_ms.max(self.outage.next_ms()).max(self.refusal.next_ms()))
     }
 }

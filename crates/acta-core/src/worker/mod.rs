@@ -9,27 +9,27 @@
 
 mod backoff;
 mod exchange;
-mod heart;
-mod held;
+mod heartbeat;
+#[cfg(test)]
+mod properties;
+mod running;
 mod shutdown;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod walk;
 
 use std::collections::BTreeMap;
 
 use crate::error::{Error, Result};
 use crate::id::JobId;
 use crate::job::Job;
-use crate::policy::MOST_PER_CALL;
+use crate::policy::MAX_PER_CALL;
 use crate::random::Random;
 use crate::store::{Beat, Outcome, SettleAnswer};
 
 use backoff::Retry;
-use exchange::{Flight, Pending};
-use heart::Heart;
-use held::Held;
+use exchange::{InFlight, Pending};
+use heartbeat::HeartbeatState;
+use running::RunningJob;
 use shutdown::Phase;
 
 /// A worker's configuration.
@@ -141,7 +141,7 @@ pub enum Action {
     /// Run the handler of this job.
     Start(Box<Job>),
     /// Ask a running handler to stop.
-    Tell(Ticket, Word),
+    Tell(Ticket, StopReason),
     /// Extend these leases.
     Heartbeat(Vec<Ticket>),
     /// Report an event to the worker's listener.
@@ -152,7 +152,7 @@ pub enum Action {
 
 /// The reason a handler should stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Word {
+pub enum StopReason {
     /// Cancellation was requested.
     Cancel,
     /// The lease was lost.
@@ -160,6 +160,10 @@ pub enum Word {
     /// The worker is shutting down and its grace period is over.
     Stop,
 }
+
+// The former name.
+#[doc(hidden)]
+pub use StopReason as Word;
 
 /// A worker event for logs and listeners.
 #[derive(Clone, Debug, PartialEq)]
@@ -184,28 +188,28 @@ pub struct Worker {
     settings: Settings,
     phase: Phase,
     /// Handlers that run, by claim.
-    held: BTreeMap<Ticket, Held>,
+    held: BTreeMap<Ticket, RunningJob>,
     /// Results that wait for the next exchange.
     pending: Vec<Pending>,
     /// Exchanges in flight, by number.
-    flights: BTreeMap<u64, Flight>,
+    flights: BTreeMap<u64, InFlight>,
     last_flight: u64,
     /// There may be something to claim.
-    is_hungry: bool,
+    may_have_work: bool,
     /// The time of the next fallback poll.
     poll_at_ms: u64,
     /// Back-off after failed exchanges.
     outage: Retry,
     /// Back-off after rejected claims.
     refusal: Retry,
-    heart: Heart,
+    heartbeat: HeartbeatState,
     actions: Vec<Action>,
 }
 
 impl Worker {
     /// A worker that has not claimed anything yet.
     pub fn new(settings: Settings) -> Self {
-        let slots = settings.slots.clamp(1, MOST_PER_CALL);
+        let slots = settings.slots.clamp(1, MAX_PER_CALL);
         let settings = Settings { slots, flights: settings.flights.max(1), ..settings };
         Self {
             settings,
@@ -214,11 +218,11 @@ impl Worker {
             pending: Vec::new(),
             flights: BTreeMap::new(),
             last_flight: 0,
-            is_hungry: true,
+            may_have_work: true,
             poll_at_ms: 0,
             outage: Retry::of_outage(),
             refusal: Retry::of_refusal(),
-            heart: Heart::default(),
+            heartbeat: HeartbeatState::default(),
             actions: Vec::new(),
         }
     }
@@ -235,7 +239,7 @@ impl Worker {
         for event in events {
             match event {
                 Event::Tick => {}
-                Event::Changed => self.is_hungry = true,
+                Event::Changed => self.may_have_work = true,
                 Event::Exchanged { number, answer } => self.take_exchanged(now_ms, number, answer, random),
                 Event::Beaten(answer) => self.take_beaten(now_ms, answer, random),
                 Event::Returned(ticket, outcome) => self.take_returned(&ticket, outcome),
@@ -262,12 +266,12 @@ impl Worker {
 
     /// Whether a notification would trigger a claim: a slot is free and no job is known to be claimable.
     pub fn awaits_changes(&self) -> bool {
-        self.phase == Phase::Working && !self.is_hungry && self.free_slots() > 0
+        self.phase == Phase::Working && !self.may_have_work && self.free_slots() > 0
     }
 
     /// Whether no job is running or unsettled, the last claim emptied the queue, and no notification has arrived since.
     fn is_idle(&self) -> bool {
-        !self.is_hungry && self.held.is_empty() && self.pending.is_empty() && self.flights.is_empty()
+        !self.may_have_work && self.held.is_empty() && self.pending.is_empty() && self.flights.is_empty()
     }
 
     /// How many handlers run.

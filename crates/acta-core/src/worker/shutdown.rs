@@ -51,8 +51,8 @@ impl Worker {
     fn give_up(&mut self) {
         for pending in std::mem::take(&mut self.pending) {
             let why = "the worker stopped while the ledger was unavailable".into();
-            let fault = Error::Unavailable { place: "the ledger".into(), why };
-            self.note(Note::Dropped(pending.ticket, pending.outcome, fault));
+            let error = Error::Unavailable { place: "the ledger".into(), why };
+            self.note(Note::Dropped(pending.ticket, pending.outcome, error));
         }
         for (ticket, held) in std::mem::take(&mut self.held) {
             if !held.is_lost {

@@ -108,8 +108,8 @@ fn settled(number: u64, answers: Vec<Result<SettleAnswer>>) -> Event {
     Event::Exchanged { number, answer: Ok(Exchanged { settled: answers, claimed: Vec::new(), next_in_ms: None }) }
 }
 
-fn failed(number: u64, fault: Error) -> Event {
-    Event::Exchanged { number, answer: Err(fault) }
+fn failed(number: u64, error: Error) -> Event {
+    Event::Exchanged { number, answer: Err(error) }
 }
 
 fn returned(job: &Job) -> Event {
@@ -275,8 +275,8 @@ fn lost_lease_notifies_handler_and_drops_result() {
     let mut harness = Harness::of(1);
     harness.begin(vec![job("a", 1)]);
     harness.at(10_000);
-    let fault = lost(&Ticket::of(&job("a", 1)));
-    assert_eq!(harness.on(vec![Event::Beaten(Ok(vec![Err(fault)]))]), ["tell a Lost", "lost a"]);
+    let error = lost(&Ticket::of(&job("a", 1)));
+    assert_eq!(harness.on(vec![Event::Beaten(Ok(vec![Err(error)]))]), ["tell a Lost", "lost a"]);
     assert!(harness.at(40_000).is_empty(), "it is not renewed, and its handler has the slot");
     assert_eq!(harness.on(vec![returned(&job("a", 1))]), ["settle [] claim 1"]);
 }
@@ -286,8 +286,8 @@ fn only_leases_that_are_still_held_are_extended() {
     let mut harness = Harness::of(2);
     harness.begin(vec![job("a", 1), job("b", 1)]);
     harness.at(10_000);
-    let fault = lost(&Ticket::of(&job("a", 1)));
-    harness.on(vec![Event::Beaten(Ok(vec![Err(fault), beat(false)]))]);
+    let error = lost(&Ticket::of(&job("a", 1)));
+    harness.on(vec![Event::Beaten(Ok(vec![Err(error), beat(false)]))]);
     assert_eq!(harness.at(20_000), ["beat b"]);
 }
 
@@ -296,8 +296,8 @@ fn full_claim_is_followed_by_another() {
     let mut harness = Harness::with(Settings { slots: 1, poll_ms: 3_600_000, ..Settings::default() });
     harness.begin(vec![job("a", 1)]);
     harness.at(10_000);
-    let fault = lost(&Ticket::of(&job("a", 1)));
-    harness.on(vec![Event::Beaten(Ok(vec![Err(fault)]))]);
+    let error = lost(&Ticket::of(&job("a", 1)));
+    harness.on(vec![Event::Beaten(Ok(vec![Err(error)]))]);
     assert_eq!(harness.on(vec![returned(&job("a", 1))]), ["settle [] claim 1"], "long before the poll");
 }
 

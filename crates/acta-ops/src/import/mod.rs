@@ -11,7 +11,7 @@ mod workbook;
 use std::fmt::Display;
 use std::io::{Cursor, Read};
 
-use acta_core::policy::MOST_ENQUEUED;
+use acta_core::policy::MAX_ENQUEUED;
 use acta_core::store::NewJob;
 use acta_core::{Family, Timestamp};
 use serde::Deserialize;
@@ -109,11 +109,8 @@ struct Collector<'o> {
 
 impl Collector<'_> {
     fn push(&mut self, mut item: NewItem) -> std::result::Result<(), String> {
-        if self.imported.jobs.len() == MOST_ENQUEUED {
-            return Err(format!(
-                "item {} is past the limit of {MOST_ENQUEUED} items; split the file",
-                MOST_ENQUEUED + 1
-            ));
+        if self.imported.jobs.len() == MAX_ENQUEUED {
+            return Err(format!("item {} is past the limit of {MAX_ENQUEUED} items; split the file", MAX_ENQUEUED + 1));
         }
         for (field, text) in [("runAt", &mut item.run_at), ("expiresAt", &mut item.expires_at)] {
             if let Some(text) = text {

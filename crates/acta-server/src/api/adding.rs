@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use acta_core::policy::MOST_ENQUEUED;
+use acta_core::policy::MAX_ENQUEUED;
 use acta_core::store::Enqueue;
 use acta_core::{Family, Label};
 use acta_ops::import::{self, Format, Imported, Options};
@@ -39,7 +39,7 @@ pub(super) fn routes() -> Vec<Route> {
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct NewItems {
-    #[serde(deserialize_with = "crate::extract::at_most::<MOST_ENQUEUED, _, _>")]
+    #[serde(deserialize_with = "crate::extract::at_most::<MAX_ENQUEUED, _, _>")]
     items: Vec<NewItem>,
 }
 

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use acta_core::Namespace;
-use acta_core::vitals::WorkerView;
+use acta_core::stats::WorkerView;
 use acta_ops::audit::{self, AuditEntry};
 use acta_ops::outbox::OutboxStatus;
 use acta_ops::queues::QueueSummary;

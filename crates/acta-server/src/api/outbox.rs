@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use acta::outbox::{self, Source, Which, Why};
+use acta::outbox::{self, DiscardAudit, QuarantineFilter, Source};
 use acta_core::{Error, Name};
 use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
 use acta_ops::tokens::Role;
@@ -68,7 +68,11 @@ async fn quarantine(
     Path(Named { name }): Path<Named>,
     params: Params,
 ) -> Reply<List<QuarantinedRow>> {
-    let which = Which { after: params.parse::<After>()?.after.unwrap_or(0), limit: MAX_ROWS, ..Which::default() };
+    let which = QuarantineFilter {
+        after: params.parse::<After>()?.after.unwrap_or(0),
+        limit: MAX_ROWS,
+        ..QuarantineFilter::default()
+    };
     Ok(list(source(&app, &name)?.quarantined(&which).await?.iter().map(QuarantinedRow::of)))
 }
 
@@ -96,13 +100,15 @@ async fn release<const DISCARD: bool>(
 ) -> Reply<Released> {
     let (source, author) = (source(&app, &name)?, caller.author(body.reason)?);
     let action = format!("{} rows {:?} of outbox {name}", if DISCARD { "discard" } else { "requeue" }, body.ids);
-    let rows = source.quarantined(&Which { ids: Some(body.ids), limit: MAX_ROWS, ..Which::default() }).await?;
+    let rows = source
+        .quarantined(&QuarantineFilter { ids: Some(body.ids), limit: MAX_ROWS, ..QuarantineFilter::default() })
+        .await?;
     let released = if DISCARD {
         outbox::discard(
             &app.ledger,
             source,
             &rows,
-            &Why { actor: Some(caller.name().into()), reason: author.reason.clone() },
+            &DiscardAudit { actor: Some(caller.name().into()), reason: author.reason.clone() },
         )
         .await?
     } else {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use acta_core::policy::MOST_PER_CALL;
-use acta_core::store::{Beat, Claim, ClaimOutcome, Found, Heartbeats, News, Report, Settlement, Wave};
-use acta_core::vitals::{Card, Presence};
+use acta_core::policy::MAX_PER_CALL;
+use acta_core::stats::{Card, Presence};
+use acta_core::store::{Beat, Claim, ClaimOutcome, Found, Heartbeats, JobUpdate, Report, Settlement, Wave};
 use acta_core::worker_names;
 use acta_core::{Error, Item, JobId, Label, Name, Namespace, Span, Timestamp};
 use acta_ops::settlement::SettlementInput;
@@ -115,7 +115,7 @@ async fn claim(
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct SettleRequest {
     robot: Label,
-    #[serde(deserialize_with = "crate::extract::at_most::<MOST_PER_CALL, _, _>")]
+    #[serde(deserialize_with = "crate::extract::at_most::<MAX_PER_CALL, _, _>")]
     settlements: Vec<SettlementInput>,
     claim: Option<ClaimRequest>,
 }
@@ -208,7 +208,7 @@ async fn settle(
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct HeartbeatRequest {
     robot: Label,
-    #[serde(default, deserialize_with = "crate::extract::at_most::<MOST_PER_CALL, _, _>")]
+    #[serde(default, deserialize_with = "crate::extract::at_most::<MAX_PER_CALL, _, _>")]
     items: Vec<Lease>,
     /// From now. A heartbeat never shortens a lease.
     lease: Option<Span>,
@@ -303,7 +303,7 @@ struct StepReport {
     value: acta_core::Json,
 }
 
-async fn report(app: &App, found: Found, robot: Label, fence: u64, news: News) -> Result<StatusCode, Problem> {
+async fn report(app: &App, found: Found, robot: Label, fence: u64, news: JobUpdate) -> Result<StatusCode, Problem> {
     app.store()
         .report(Report {
             namespace: found.namespace,
@@ -321,7 +321,7 @@ async fn start(
     Job(found): Job,
     Body(body): Body<Start>,
 ) -> Result<StatusCode, Problem> {
-    report(&app, found, caller.robot(body.robot)?, body.fence, News::Started).await
+    report(&app, found, caller.robot(body.robot)?, body.fence, JobUpdate::Started).await
 }
 
 async fn progress(
@@ -330,7 +330,7 @@ async fn progress(
     Job(found): Job,
     Body(body): Body<TextReport>,
 ) -> Result<StatusCode, Problem> {
-    report(&app, found, caller.robot(body.robot)?, body.fence, News::Progress(body.text)).await
+    report(&app, found, caller.robot(body.robot)?, body.fence, JobUpdate::Progress(body.text)).await
 }
 
 async fn step(
@@ -344,7 +344,7 @@ async fn step(
         found,
         caller.robot(body.robot)?,
         body.fence,
-        News::Step { name: body.name.to_string(), value: body.value },
+        JobUpdate::Step { name: body.name.to_string(), value: body.value },
     )
     .await
 }

@@ -1,7 +1,7 @@
 //! Throughput, failures and backlog from the ledger's per-minute counters.
 
 use acta_core::policy::MINUTES_KEPT;
-use acta_core::vitals::Flow;
+use acta_core::stats::Flow;
 use acta_ops::queues::QueueSummary;
 use serde::Deserialize;
 

@@ -1,6 +1,6 @@
 //! The pages that are plain lists: queues, schedules, workers, drains and outboxes.
 
-use acta::outbox::Which;
+use acta::outbox::QuarantineFilter;
 use acta_core::Timestamp;
 use acta_ops::drains::{Drain, DrainState};
 use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
@@ -110,7 +110,11 @@ pub(super) async fn outbox(State(app): AppState, page: Page, caller: Caller, par
         let after = if cursor.outbox == status.source { cursor.after } else { 0 };
         let rows = match status.quarantined {
             0 => Vec::new(),
-            _ => source.quarantined(&Which { after, limit: QUARANTINE_PAGE, ..Which::default() }).await?,
+            _ => {
+                source
+                    .quarantined(&QuarantineFilter { after, limit: QUARANTINE_PAGE, ..QuarantineFilter::default() })
+                    .await?
+            }
         };
         outboxes.push((status.clone(), rows.iter().map(QuarantinedRow::of).collect()));
     }

@@ -1,6 +1,6 @@
 //! The page of one queue.
 
-use acta_core::policy::{MOST_LOST_LEASES, RETENTION};
+use acta_core::policy::{MAX_LOST_LEASES, RETENTION};
 use acta_core::store::{LaneFilter, QueueFilter};
 use acta_core::{Backoff, Label, Name, Namespace, Span, Timestamp};
 use acta_ops::drains::{self, Drain, DrainState};
@@ -76,7 +76,7 @@ impl QueuePage {
             setting("Lease", "lease", config.lease, &Span::from_millis(family.lease_ms())),
             number(setting("Max attempts", "maxAttempts", config.max_attempts, &family.max_attempts())),
             setting("Back-off", "backoff", config.backoff.map(delays), &delays(Backoff::default())),
-            number(setting("Max lost leases", "maxLostLeases", config.max_lost_leases, &MOST_LOST_LEASES)),
+            number(setting("Max lost leases", "maxLostLeases", config.max_lost_leases, &MAX_LOST_LEASES)),
             setting("Retention", "retention", config.retention, &RETENTION),
             setting("Job name", "jobName", config.job_name.as_ref(), &"none"),
         ]

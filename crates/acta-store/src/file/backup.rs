@@ -15,10 +15,10 @@ pub(super) fn copy(root: &Path, files: &[PathBuf], to: &Path) -> Result<()> {
     disk::make_folder(&beside)?;
     for file in files {
         let Some(bytes) = disk::read(file)? else { continue };
-        let below = file.strip_prefix(root).map_err(|fault| unavailable(file, fault))?;
+        let below = file.strip_prefix(root).map_err(|error| unavailable(file, error))?;
         let copied = beside.join(below);
         disk::make_folder(copied.parent().unwrap_or(&beside))?;
-        disk::write_through(&copied, &bytes).map_err(|fault| unavailable(&copied, fault))?;
+        disk::write_through(&copied, &bytes).map_err(|error| unavailable(&copied, error))?;
         disk::sync_folder(copied.parent().unwrap_or(&beside))?;
     }
     crate::filesystem::rename_new(&beside, to)?;

@@ -8,19 +8,19 @@ use std::time::{Duration, Instant, SystemTime};
 use acta_core::{Error, Result};
 
 use crate::failpoint::failpoint;
-use crate::turn::PATIENCE;
+use crate::turnstile::PATIENCE;
 
 /// The interval between lock attempts. Only one process polls at a time; the others queue behind it.
 const PAUSE: Duration = Duration::from_micros(200);
 
 /// The exclusive write lock on a ledger directory. It is released when its process exits.
 #[derive(Debug)]
-pub(super) struct Tick {
+pub(super) struct WriteLock {
     file: File,
     since: Instant,
 }
 
-impl Tick {
+impl WriteLock {
     /// The path of the lock file.
     pub(super) fn path(root: &Path) -> PathBuf {
         root.join(".lock")
@@ -36,7 +36,7 @@ impl Tick {
         let path = Self::path(root);
         // The file is never renamed or removed, so every process locks the same one.
         let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
-        let file = file.map_err(|fault| unavailable(&path, fault))?;
+        let file = file.map_err(|error| unavailable(&path, error))?;
         let start = Instant::now();
         loop {
             match file.try_lock() {
@@ -46,7 +46,7 @@ impl Tick {
                     let why = format!("another process has held the lock for {} s", PATIENCE.as_secs());
                     return Err(Error::Unavailable { place: path.display().to_string(), why });
                 }
-                Err(TryLockError::Error(fault)) => return Err(unavailable(&path, fault)),
+                Err(TryLockError::Error(error)) => return Err(unavailable(&path, error)),
             }
         }
     }
@@ -62,28 +62,28 @@ pub(super) fn stamp(path: &Path) -> Option<Stamp> {
     Some((metadata.modified().ok(), metadata.len(), number))
 }
 
-impl Drop for Tick {
+impl Drop for WriteLock {
     fn drop(&mut self) {
         // Closing the file would also release the lock.
         let _ = self.file.unlock();
     }
 }
 
-pub(super) fn unavailable(path: &Path, fault: impl std::fmt::Display) -> Error {
-    Error::Unavailable { place: path.display().to_string(), why: fault.to_string() }
+pub(super) fn unavailable(path: &Path, error: impl std::fmt::Display) -> Error {
+    Error::Unavailable { place: path.display().to_string(), why: error.to_string() }
 }
 
 /// The bytes of a file; `None` if it is not there.
 pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>> {
     match std::fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
-        Err(fault) if matches!(fault.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
-        Err(fault) => Err(unavailable(path, fault)),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        Err(error) => Err(unavailable(path, error)),
     }
 }
 
 /// Replaces a file durably. The caller must hold the lock.
-pub(super) fn replace(path: &Path, bytes: &[u8], _tick: &Tick) -> Result<()> {
+pub(super) fn replace(path: &Path, bytes: &[u8], _tick: &WriteLock) -> Result<()> {
     // Preserve a symbolic link by replacing its target.
     let target = std::fs::canonicalize(path);
     let path = target.as_deref().unwrap_or(path);
@@ -95,8 +95,8 @@ pub(super) fn replace(path: &Path, bytes: &[u8], _tick: &Tick) -> Result<()> {
         // Remove the partially written file.
         let _ = std::fs::remove_file(&beside);
     }
-    written.map_err(|fault| unavailable(&beside, fault))?;
-    std::fs::rename(&beside, path).map_err(|fault| unavailable(path, fault))?;
+    written.map_err(|error| unavailable(&beside, error))?;
+    std::fs::rename(&beside, path).map_err(|error| unavailable(path, error))?;
     failpoint("rename");
     sync_folder(folder)?;
     failpoint("folder");
@@ -104,10 +104,10 @@ pub(super) fn replace(path: &Path, bytes: &[u8], _tick: &Tick) -> Result<()> {
 }
 
 /// Replaces a file without syncing. It may be empty after a power failure.
-pub(super) fn replace_lightly(path: &Path, bytes: &[u8], _tick: &Tick) -> Result<()> {
+pub(super) fn replace_unsynced(path: &Path, bytes: &[u8], _tick: &WriteLock) -> Result<()> {
     let beside = beside(path);
     let written = std::fs::write(&beside, bytes).and_then(|()| std::fs::rename(&beside, path));
-    written.map_err(|fault| unavailable(path, fault))
+    written.map_err(|error| unavailable(path, error))
 }
 
 /// The temporary path used to replace a file.
@@ -137,7 +137,7 @@ fn write_new(beside: &Path, bytes: &[u8], old: &Path) -> std::io::Result<()> {
 
 pub(super) fn sync_folder(folder: &Path) -> Result<()> {
     let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
-    crate::platform::sync_folder(folder).map_err(|fault| unavailable(folder, fault))
+    crate::platform::sync_folder(folder).map_err(|error| unavailable(folder, error))
 }
 
 /// Creates a directory and its parents durably.
@@ -149,8 +149,8 @@ pub(super) fn make_folder(folder: &Path) -> Result<()> {
     make_folder(above)?;
     match std::fs::create_dir(folder) {
         Ok(()) => sync_folder(above),
-        Err(fault) if fault.kind() == ErrorKind::AlreadyExists => Ok(()),
-        Err(fault) => Err(unavailable(folder, fault)),
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        Err(error) => Err(unavailable(folder, error)),
     }
 }
 

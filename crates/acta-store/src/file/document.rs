@@ -10,10 +10,10 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-use super::aside::{Aside, MOST_NUMBER};
 use super::line;
-use super::mend;
-use super::text::{self, Fields, Flaw, Members};
+use super::metadata::{JobMetadata, MAX_NUMBER};
+use super::reconcile;
+use super::text::{self, Fields, Members, ParseError};
 
 /// A deduplication key's record.
 #[derive(Debug, Serialize, Deserialize)]
@@ -30,14 +30,14 @@ struct Key {
 #[derive(Debug)]
 pub(super) struct Read {
     pub(super) contents: Contents,
-    pub(super) mended: Vec<String>,
+    pub(super) repairs: Vec<String>,
 }
 
 /// Parses the file of `namespace`. Items without a row number get one from `common`.
-pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, text: &str) -> Result<Read, Flaw> {
+pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, text: &str) -> Result<Read, ParseError> {
     let mut members: Fields<'_> = text::read(text, text)?;
     let Some(items) = members.take(text, "items")? else {
-        return Err(Flaw::at(text, text.trim_start(), "missing field \"items\""));
+        return Err(ParseError::at(text, text.trim_start(), "missing field \"items\""));
     };
     let items_part = items;
     let items: Vec<Fields<'_>> = text::read(text, items_part)?;
@@ -45,11 +45,11 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
         let parts: Vec<&RawValue> = text::read(text, items_part).unwrap_or_default();
         parts.get(index).map_or(items_part, |part| part.get())
     };
-    let mut mended = Vec::new();
+    let mut repairs = Vec::new();
     let paused = members.read(text, "paused")?.unwrap_or_default();
     let settings: QueueSettings = members.read(text, "settings")?.unwrap_or_default();
     let paused_lanes: BTreeSet<Label> = members.read(text, "pausedLanes")?.unwrap_or_default();
-    let mut metadata: BTreeMap<JobId, Aside> = members.read(text, "ledger")?.unwrap_or_default();
+    let mut metadata: BTreeMap<JobId, JobMetadata> = members.read(text, "ledger")?.unwrap_or_default();
     let keys: BTreeMap<Label, Key> = members.read(text, "keys")?.unwrap_or_default();
     let events = members.take(text, "events")?;
     let mut contents = Contents::new(Queue { namespace: namespace.clone(), settings, paused });
@@ -59,23 +59,23 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
     let mut rows: HashMap<JobId, u64> = HashMap::with_capacity(items.len());
     for (index, mut fields) in items.into_iter().enumerate() {
         let Some(id) = fields.read::<JobId>(text, "id")? else {
-            return Err(Flaw::at(text, start_of(index), "the item has no \"id\""));
+            return Err(ParseError::at(text, start_of(index), "the item has no \"id\""));
         };
         if rows.insert(id.clone(), 0).is_some() {
-            return Err(Flaw::at(text, start_of(index), format!("duplicate id {id}")));
+            return Err(ParseError::at(text, start_of(index), format!("duplicate id {id}")));
         }
         let aside = metadata.remove(&id).unwrap_or_default();
-        if [aside.row, aside.place].into_iter().flatten().any(|number| number > MOST_NUMBER) {
-            return Err(Flaw::at(
+        if [aside.row, aside.place].into_iter().flatten().any(|number| number > MAX_NUMBER) {
+            return Err(ParseError::at(
                 text,
                 start_of(index),
                 format!("a number in the \"ledger\" field of {id} is out of range"),
             ));
         }
-        let job = line::read(&contents.queue, text, &id, &mut fields, &aside, now, &mut mended)?;
+        let job = line::read(&contents.queue, text, &id, &mut fields, &aside, now, &mut repairs)?;
         read.push((job, aside, fields.into_unknown()));
     }
-    mended.extend(mend::number(namespace, common, read.iter_mut().map(|(job, aside, _)| (job, &*aside))));
+    repairs.extend(reconcile::number(namespace, common, read.iter_mut().map(|(job, aside, _)| (job, &*aside))));
     let mut jobs = Vec::with_capacity(read.len());
     for (job, aside, unknown) in read {
         if let Some(row) = rows.get_mut(&job.identity.id) {
@@ -98,12 +98,12 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
         let Key { item: id, state, digest, expires_at } = record;
         contents.keys.insert(key, KeyRecord { id, state, digest, expires_at });
     }
-    mended.extend(mend::keys(&mut contents, &rows, now));
-    mended.extend(mend::lanes(&mut contents, &paused_lanes, now));
-    Ok(Read { contents, mended })
+    repairs.extend(reconcile::keys(&mut contents, &rows, now));
+    repairs.extend(reconcile::lanes(&mut contents, &paused_lanes, now));
+    Ok(Read { contents, repairs })
 }
 
-fn history(text: &str, events: Option<&str>, rows: &HashMap<JobId, u64>) -> Result<Vec<Entry>, Flaw> {
+fn history(text: &str, events: Option<&str>, rows: &HashMap<JobId, u64>) -> Result<Vec<Entry>, ParseError> {
     let mut history = Vec::new();
     let parts: Vec<&RawValue> = events.map_or(Ok(Vec::new()), |events| text::read(text, events))?;
     for part in parts {
@@ -180,7 +180,7 @@ impl Serialize for Document<'_> {
             let mut aside = line::aside(queue, job);
             aside.signals = signals.get(&job.row).cloned().unwrap_or_default();
             aside.steps = steps.get(&job.row).cloned().unwrap_or_default();
-            if aside != Aside::default() {
+            if aside != JobMetadata::default() {
                 metadata.insert(&job.identity.id, aside);
             }
         }

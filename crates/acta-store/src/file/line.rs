@@ -1,13 +1,13 @@
 //! Converts between a job and its stored form, a public item plus metadata.
 
 use acta_core::job::{Exception, FailureKind, KeyHold, Settled};
-use acta_core::policy::{DEFAULT_PRIORITY, MOST_PRIORITY};
+use acta_core::policy::{DEFAULT_PRIORITY, MAX_PRIORITY};
 use acta_core::rows::Queue;
 use acta_core::{Detail, Family, Identity, Job, JobId, Json, Name, Span, Standing, State, Timestamp};
 use serde::Deserialize;
 
-use super::aside::Aside;
-use super::text::{self, Fields, Flaw};
+use super::metadata::JobMetadata;
+use super::text::{self, Fields, ParseError};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -35,10 +35,10 @@ pub(super) fn read(
     text: &str,
     id: &JobId,
     fields: &mut Fields<'_>,
-    aside: &Aside,
+    aside: &JobMetadata,
     now: Timestamp,
     repairs: &mut Vec<String>,
-) -> Result<Job, Flaw> {
+) -> Result<Job, ParseError> {
     let family = queue.namespace.family();
     // The file's path determines the namespace, so these fields are ignored.
     let _: Option<Json> = fields.read(text, "queue")?;
@@ -47,7 +47,7 @@ pub(super) fn read(
         id: id.clone(),
         payload: match fields.take(text, "payload")? {
             None => return Err(fields.flaw(text, format!("the item {id} has no \"payload\""))),
-            Some(part) => Json::new(part).map_err(|fault| Flaw::at(text, part, fault))?,
+            Some(part) => Json::new(part).map_err(|error| ParseError::at(text, part, error))?,
         },
         created_at: fields.read(text, "createdAt")?.unwrap_or_else(|| {
             repairs.push(format!("{id}: added the missing createdAt"));
@@ -113,41 +113,45 @@ pub(super) fn read(
     Ok(job)
 }
 
-fn lease(text: &str, fields: &mut Fields<'_>) -> Result<Option<Span>, Flaw> {
+fn lease(text: &str, fields: &mut Fields<'_>) -> Result<Option<Span>, ParseError> {
     let Some(part) = fields.take(text, "lease")? else { return Ok(None) };
     let lease: Option<Span> = text::read(text, part)?;
     match lease {
-        Some(lease) if lease.as_millis() == 0 => Err(Flaw::at(text, part, "lease must be greater than zero")),
+        Some(lease) if lease.as_millis() == 0 => Err(ParseError::at(text, part, "lease must be greater than zero")),
         lease => Ok(lease),
     }
 }
 
-fn max_attempts(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<u32, Flaw> {
+fn max_attempts(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<u32, ParseError> {
     let Some(part) = fields.take(text, "maxAttempts")? else { return Ok(family.max_attempts()) };
     match text::read(text, part)? {
-        0 => Err(Flaw::at(text, part, "maxAttempts must be at least 1")),
+        0 => Err(ParseError::at(text, part, "maxAttempts must be at least 1")),
         limit => Ok(limit),
     }
 }
 
 /// Reads a counter, rejecting values that could overflow when incremented.
-fn number(text: &str, fields: &mut Fields<'_>, name: &str) -> Result<u64, Flaw> {
+fn number(text: &str, fields: &mut Fields<'_>, name: &str) -> Result<u64, ParseError> {
     let Some(part) = fields.take(text, name)? else { return Ok(0) };
     let number = text::read(text, part)?;
-    if number > super::aside::MOST_NUMBER {
-        return Err(Flaw::at(text, part, format!("{name} {number} is more than {}", super::aside::MOST_NUMBER)));
+    if number > super::metadata::MAX_NUMBER {
+        return Err(ParseError::at(
+            text,
+            part,
+            format!("{name} {number} is more than {}", super::metadata::MAX_NUMBER),
+        ));
     }
     Ok(number)
 }
 
-fn checked(text: &str, part: &str) -> Result<Json, Flaw> {
-    Json::new(part).map_err(|fault| Flaw::at(text, part, fault))
+fn checked(text: &str, part: &str) -> Result<Json, ParseError> {
+    Json::new(part).map_err(|error| ParseError::at(text, part, error))
 }
 
 /// Returns the item's state and whether its status denotes a business failure.
 ///
 /// Users edit `status`, so `state` applies only if it is consistent with `status`.
-fn state(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<(State, bool), Flaw> {
+fn state(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<(State, bool), ParseError> {
     let explicit: Option<State> = fields.read(text, "state")?;
     let Some(part) = fields.take(text, "status")? else { return Ok((explicit.unwrap_or(State::Ready), false)) };
     let word: String = text::read(text, part)?;
@@ -159,19 +163,19 @@ fn state(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<(State, 
             STATE_PRECEDENCE.iter().flat_map(|&state| [false, true].map(|is| family.word(state, is))).collect();
         statuses.sort_unstable();
         statuses.dedup();
-        return Err(Flaw::at(text, part, format!("status {word:?} must be one of {}", statuses.join(", "))));
+        return Err(ParseError::at(text, part, format!("status {word:?} must be one of {}", statuses.join(", "))));
     };
     Ok((state, family.word(state, false) != word))
 }
 
-fn priority(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<u8, Flaw> {
+fn priority(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<u8, ParseError> {
     let Some(part) = fields.take(text, "priority")? else { return Ok(DEFAULT_PRIORITY) };
     let priority: u8 = text::read(text, part)?;
-    if priority > MOST_PRIORITY {
-        return Err(Flaw::at(text, part, format!("priority {priority} is more than {MOST_PRIORITY}")));
+    if priority > MAX_PRIORITY {
+        return Err(ParseError::at(text, part, format!("priority {priority} is more than {MAX_PRIORITY}")));
     }
     if !family.has_priority() && priority != DEFAULT_PRIORITY {
-        return Err(Flaw::at(text, part, "this queue runs in insertion order and does not support priority"));
+        return Err(ParseError::at(text, part, "this queue runs in insertion order and does not support priority"));
     }
     Ok(priority)
 }
@@ -232,10 +236,10 @@ fn key_hold(identity: &Identity) -> KeyHold {
 }
 
 /// Extracts the fields that cannot be derived from the public item.
-pub(super) fn aside(queue: &Queue, job: &Job) -> Aside {
+pub(super) fn aside(queue: &Queue, job: &Job) -> JobMetadata {
     let Job { row, identity, standing, detail } = job;
-    Aside {
-        row: Some(*row).filter(|_| super::mend::row_of(&queue.namespace, &identity.id) != Some(*row)),
+    JobMetadata {
+        row: Some(*row).filter(|_| super::reconcile::row_of(&queue.namespace, &identity.id) != Some(*row)),
         place: Some(standing.place).filter(|place| place != row),
         backoff: identity.backoff,
         retention: standing.retention,
@@ -243,6 +247,6 @@ pub(super) fn aside(queue: &Queue, job: &Job) -> Aside {
         key_hold: Some(standing.key_hold).filter(|&hold| hold != key_hold(identity)).map(Into::into),
         settled: standing.settled.filter(|_| standing.settled != settled(standing.state)).map(Into::into),
         wait: detail.wait.clone().filter(|_| standing.state != State::Waiting),
-        ..Aside::default()
+        ..JobMetadata::default()
     }
 }

@@ -4,16 +4,16 @@
 //! public `items` and the ledger's metadata. A write locks the root directory, reads the file and replaces it
 //! atomically. Every call reads a whole file, so this store suits small queues.
 
-mod aside;
+mod backend;
 mod backup;
 mod disk;
 mod document;
-mod keeper;
 mod line;
 mod logs;
-mod mend;
+mod metadata;
+mod reconcile;
+mod stats;
 mod text;
-mod vitals;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use acta_core::shelf::{Access, Shared, Shelf};
 use acta_core::{Changes, Clock, Error, Namespace, Result, SystemClock};
 use tokio::sync::oneshot;
 
-pub use keeper::{Files, Traffic};
+pub use backend::{Files, Traffic};
 
 use crate::filesystem;
 
@@ -48,7 +48,7 @@ type Work = Box<dyn FnOnce(&mut Shelf<Files>) + Send>;
 /// How long the lock is kept after a call, so that an immediately following call need not reread the file.
 const LINGER: Duration = Duration::from_millis(2);
 /// Maximum time for which the lock is kept, so that other processes are not starved.
-const MOST_TIME: Duration = Duration::from_millis(100);
+const MAX_TIME: Duration = Duration::from_millis(100);
 
 /// A ledger stored as files in a directory.
 #[derive(Debug)]
@@ -78,7 +78,7 @@ impl FileStore {
         std::thread::Builder::new()
             .name("acta-files".into())
             .spawn(move || work(shelf, &receiver))
-            .map_err(|fault| disk::unavailable(&root, format!("cannot start a thread: {fault}")))?;
+            .map_err(|error| disk::unavailable(&root, format!("cannot start a thread: {error}")))?;
         Ok(Self { root, changes, sender })
     }
 
@@ -104,7 +104,7 @@ fn work(mut shelf: Shelf<Files>, receiver: &Receiver<Work>) {
     let changes = Arc::clone(shelf.changes());
     let mut polled_at = Instant::now();
     loop {
-        let lingers = shelf.keeper.locked_for().is_some_and(|since| since < MOST_TIME);
+        let lingers = shelf.keeper.locked_for().is_some_and(|since| since < MAX_TIME);
         let next = if lingers {
             receiver.recv_timeout(LINGER)
         } else {

@@ -20,13 +20,13 @@ pub(super) struct Fields<'t> {
 
 /// A parse error and its location.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Flaw {
+pub(super) struct ParseError {
     pub(super) line: usize,
     pub(super) column: usize,
     pub(super) why: String,
 }
 
-impl Flaw {
+impl ParseError {
     /// An error at the start of `part`, which must be a slice of `text`.
     pub(super) fn at(text: &str, part: &str, why: impl fmt::Display) -> Self {
         let offset = part.as_ptr().addr().saturating_sub(text.as_ptr().addr());
@@ -41,15 +41,15 @@ impl Flaw {
     }
 
     /// Converts an error from parsing `part` to a location in the enclosing `text`.
-    fn of(text: &str, part: &str, fault: &serde_json::Error) -> Self {
+    fn of(text: &str, part: &str, error: &serde_json::Error) -> Self {
         let start = Self::at(text, part, "");
-        let message = fault.to_string();
+        let message = error.to_string();
         let why = message.split(" at line ").next().unwrap_or(&message);
         // The parser counts bytes, but columns are reported in characters.
-        let line = part.split('\n').nth(fault.line().saturating_sub(1)).unwrap_or_default();
-        let bytes = fault.column().saturating_sub(1).min(line.len());
+        let line = part.split('\n').nth(error.line().saturating_sub(1)).unwrap_or_default();
+        let bytes = error.column().saturating_sub(1).min(line.len());
         let column = line.as_bytes()[..bytes].iter().filter(|byte| !matches!(byte, 0x80..=0xbf)).count();
-        match fault.line() {
+        match error.line() {
             0 | 1 => Self { column: start.column + column, why: why.to_owned(), ..start },
             later => Self { line: start.line + later - 1, column: column + 1, why: why.to_owned() },
         }
@@ -57,13 +57,13 @@ impl Flaw {
 }
 
 /// Parses `part`, which must be a slice of `text`.
-pub(super) fn read<'t, T: Deserialize<'t>>(text: &str, part: &'t str) -> Result<T, Flaw> {
-    serde_json::from_str(part).map_err(|fault| Flaw::of(text, part, &fault))
+pub(super) fn read<'t, T: Deserialize<'t>>(text: &str, part: &'t str) -> Result<T, ParseError> {
+    serde_json::from_str(part).map_err(|error| ParseError::of(text, part, &error))
 }
 
 impl<'t> Fields<'t> {
     /// Removes a field and returns its raw JSON, or `None` if it is missing.
-    pub(super) fn take(&mut self, text: &str, name: &str) -> Result<Option<&'t str>, Flaw> {
+    pub(super) fn take(&mut self, text: &str, name: &str) -> Result<Option<&'t str>, ParseError> {
         let count = self.members.len();
         let has_name = |index: &usize| self.members[*index].0 == name;
         let Some(index) = (self.next..count).chain(0..self.next).find(has_name) else { return Ok(None) };
@@ -71,24 +71,24 @@ impl<'t> Fields<'t> {
         let found = self.members[index].1.take();
         let is_duplicate = |(member, raw): &&(Cow<'_, str>, Option<&RawValue>)| raw.is_some() && member == name;
         match self.members.iter().find(is_duplicate) {
-            Some((_, Some(second))) => Err(Flaw::at(text, second.get(), format!("duplicate field \"{name}\""))),
+            Some((_, Some(second))) => Err(ParseError::at(text, second.get(), format!("duplicate field \"{name}\""))),
             _ => Ok(found.map(RawValue::get)),
         }
     }
 
     /// Removes and parses a field. Returns `None` if it is missing or `null`.
-    pub(super) fn read<T: DeserializeOwned>(&mut self, text: &str, name: &str) -> Result<Option<T>, Flaw> {
+    pub(super) fn read<T: DeserializeOwned>(&mut self, text: &str, name: &str) -> Result<Option<T>, ParseError> {
         match self.take(text, name)? {
             None | Some("null") => Ok(None),
             Some(part) => {
-                read(text, part).map(Some).map_err(|flaw| Flaw { why: format!("{name}: {}", flaw.why), ..flaw })
+                read(text, part).map(Some).map_err(|flaw| ParseError { why: format!("{name}: {}", flaw.why), ..flaw })
             }
         }
     }
 
     /// An error about the whole object, located at its first field.
-    pub(super) fn flaw(&self, text: &str, why: impl fmt::Display) -> Flaw {
-        Flaw::at(text, self.first.unwrap_or(text), why)
+    pub(super) fn flaw(&self, text: &str, why: impl fmt::Display) -> ParseError {
+        ParseError::at(text, self.first.unwrap_or(text), why)
     }
 
     /// The fields that were not taken.
@@ -162,6 +162,6 @@ mod tests {
         let text = "{\"ü\": \"x\"}";
         let part = &text[text.rfind("\"x").unwrap()..text.len() - 1];
         assert_eq!(read::<i64>(text, part).unwrap_err().line, 1);
-        assert_eq!(Flaw::at(text, part, "").column, 7);
+        assert_eq!(ParseError::at(text, part, "").column, 7);
     }
 }

@@ -16,8 +16,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 #[cfg(feature = "sqlite")]
-use acta_core::relay::MOST_HOLD;
-use acta_core::relay::{Held, MOST_TAKEN, Row, Source, Standing};
+use acta_core::relay::MAX_LEASE;
+use acta_core::relay::{MAX_TAKEN, OutboxStats, RelayLease, Row, Source};
 use acta_core::{Error, Result, Timestamp};
 
 #[cfg(feature = "mysql")]
@@ -138,14 +138,14 @@ fn lanes_to_unpark(rows: &[Row]) -> Vec<(&str, &str)> {
 
 /// The number of rows to unpark per lane, chosen so that the total fits in one poll.
 fn unpark_limit(lanes: usize) -> i64 {
-    i64::try_from((MOST_TAKEN / lanes.max(1)).max(1)).unwrap_or(1)
+    i64::try_from((MAX_TAKEN / lanes.max(1)).max(1)).unwrap_or(1)
 }
 
 /// The lease, if `relay` holds it.
-fn held(holder: &Holder, relay: &str) -> Option<Held> {
+fn held(holder: &Holder, relay: &str) -> Option<RelayLease> {
     let is_ours = holder.relay.as_deref() == Some(relay);
     let since = holder.since_ms.filter(|_| is_ours)?;
-    Some(Held { since: Timestamp::from_millis(since), now: Timestamp::from_millis(holder.now_ms) })
+    Some(RelayLease { since: Timestamp::from_millis(since), now: Timestamp::from_millis(holder.now_ms) })
 }
 
 /// The lease columns of the `_source` table.
@@ -162,19 +162,19 @@ impl Holder {
     #[cfg(feature = "sqlite")]
     fn is_another(&self, relay: &str) -> bool {
         self.relay.as_deref().is_some_and(|holder| holder != relay)
-            && self.until_ms.is_some_and(|until| until > self.now_ms && until <= self.now_ms + MOST_HOLD.as_millis())
+            && self.until_ms.is_some_and(|until| until > self.now_ms && until <= self.now_ms + MAX_LEASE.as_millis())
     }
 
     /// Statistics with the lease filled in and all counts zero.
-    fn standing(self) -> Standing {
+    fn standing(self) -> OutboxStats {
         let now = Timestamp::from_millis(self.now_ms);
         let until = self.until_ms.map(Timestamp::from_millis).filter(|until| *until > now);
-        Standing { now, relay: self.relay.zip(until), ..Standing::default() }
+        OutboxStats { now, relay: self.relay.zip(until), ..OutboxStats::default() }
     }
 }
 
 /// Adds the count and oldest timestamp of one status to the statistics.
-fn add_status(standing: &mut Standing, status: i64, count: i64, oldest_ms: Option<i64>) {
+fn add_status(standing: &mut OutboxStats, status: i64, count: i64, oldest_ms: Option<i64>) {
     let count = count.unsigned_abs();
     let counter = match status {
         0 => &mut standing.pending,

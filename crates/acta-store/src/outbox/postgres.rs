@@ -3,7 +3,8 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use acta_core::relay::{
-    Discarded, Held, Look, MOST_HOLD, Quarantined, Reason, Requeue, Row, Source, Standing, Which, Why,
+    DiscardAudit, Discarded, MAX_LEASE, OutboxStats, PollResult, QuarantineFilter, Quarantined, Reason, RelayLease,
+    Requeue, Row, Source,
 };
 use acta_core::{Error, Result, Span, Timestamp};
 use async_trait::async_trait;
@@ -46,27 +47,27 @@ impl PostgresOutbox {
 
     async fn all(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<tokio_postgres::Row>> {
         let client = self.db.get().await?;
-        client.query_typed(sql, params).await.map_err(|fault| {
-            client.detect_failover(&fault);
+        client.query_typed(sql, params).await.map_err(|error| {
+            client.detect_failover(&error);
             let mut why =
-                fault.as_db_error().map_or_else(|| fault.to_string(), |db_error| db_error.message().to_owned());
-            if fault.code() == Some(&tokio_postgres::error::SqlState::UNDEFINED_TABLE) {
+                error.as_db_error().map_or_else(|| error.to_string(), |db_error| db_error.message().to_owned());
+            if error.code() == Some(&tokio_postgres::error::SqlState::UNDEFINED_TABLE) {
                 why.push_str("; create it with the script from `orchestrator outbox ddl --for postgres`");
             }
             // A table in a publication has no replica identity.
-            if fault.code() == Some(&tokio_postgres::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE) {
+            if error.code() == Some(&tokio_postgres::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE) {
                 why.push_str("; run the script that `orchestrator outbox ddl --for postgres --upgrade` prints");
                 return Error::misconfigured(&self.place, why);
             }
             // A constraint, a missing schema, table or privilege, or an exception from a trigger.
-            if matches!(fault.code().and_then(|code| code.code().get(..2)), Some("23" | "3F" | "42" | "P0")) {
+            if matches!(error.code().and_then(|code| code.code().get(..2)), Some("23" | "3F" | "42" | "P0")) {
                 return Error::misconfigured(&self.place, why);
             }
             Error::Unavailable { place: self.place.clone(), why }
         })
     }
 
-    async fn listed(&self, sql: &str, which: &Which) -> Result<Vec<tokio_postgres::Row>> {
+    async fn listed(&self, sql: &str, which: &QuarantineFilter) -> Result<Vec<tokio_postgres::Row>> {
         let is_some = i32::from(which.ids.is_some());
         let ids = which.ids.as_deref().unwrap_or_default();
         let limit = i64::try_from(which.limit).unwrap_or(i64::MAX);
@@ -170,12 +171,12 @@ impl Source for PostgresOutbox {
         get(rows.first().ok_or_else(|| self.is_empty())?, 0)
     }
 
-    async fn hold(&self, relay: &str, hold: Span, is_clear: bool) -> Result<Option<Held>> {
+    async fn hold(&self, relay: &str, hold: Span, is_clear: bool) -> Result<Option<RelayLease>> {
         let params = params![
             relay => TEXT,
             hold.as_millis() => INT8,
             i32::from(is_clear) => INT4,
-            MOST_HOLD.as_millis() => INT8,
+            MAX_LEASE.as_millis() => INT8,
         ];
         self.all(&self.statements.hold, params).await?;
         Ok(held(&self.holder().await?, relay))
@@ -185,7 +186,7 @@ impl Source for PostgresOutbox {
         self.all(&self.statements.let_go, params![relay => TEXT]).await.map(|_| ())
     }
 
-    async fn look(&self, max_rows: usize, in_flight: &[i64], skipped: &[String]) -> Result<Look> {
+    async fn look(&self, max_rows: usize, in_flight: &[i64], skipped: &[String]) -> Result<PollResult> {
         let is_release_due = self.maintenance().is_release_due();
         if is_release_due {
             self.release().await?;
@@ -203,7 +204,7 @@ impl Source for PostgresOutbox {
             // The blocking row may have been deleted since the poll. Any later deletion will see these rows parked.
             self.unpark_lanes(&lanes(&behind), 1).await?;
         }
-        Ok(Look { rows: deliverable, has_found })
+        Ok(PollResult { rows: deliverable, has_found })
     }
 
     async fn remove(&self, rows: &[Row]) -> Result<u64> {
@@ -215,8 +216,8 @@ impl Source for PostgresOutbox {
         Ok(deleted)
     }
 
-    async fn defer(&self, row: &Row, behind: &[i64], delay: Span, fault: &str) -> Result<()> {
-        let params = params![vec![row.id] => INT8_ARRAY, row.message => TEXT, delay.as_millis() => INT8, fault => TEXT];
+    async fn defer(&self, row: &Row, behind: &[i64], delay: Span, error: &str) -> Result<()> {
+        let params = params![vec![row.id] => INT8_ARRAY, row.message => TEXT, delay.as_millis() => INT8, error => TEXT];
         self.all(&self.statements.defer, params).await?;
         if !behind.is_empty() {
             self.all(&self.statements.park, params![behind => INT8_ARRAY]).await?;
@@ -230,7 +231,7 @@ impl Source for PostgresOutbox {
         self.unpark_lanes(&lanes([row]), unpark_limit(1)).await
     }
 
-    async fn standing(&self) -> Result<Standing> {
+    async fn standing(&self) -> Result<OutboxStats> {
         let mut standing = self.holder().await?.standing();
         for row in &self.all(&self.statements.standing, &[]).await? {
             super::add_status(&mut standing, get::<i16>(row, 0)?.into(), get(row, 1)?, get(row, 2)?);
@@ -238,7 +239,7 @@ impl Source for PostgresOutbox {
         Ok(standing)
     }
 
-    async fn quarantined(&self, which: &Which) -> Result<Vec<Quarantined>> {
+    async fn quarantined(&self, which: &QuarantineFilter) -> Result<Vec<Quarantined>> {
         self.listed(&self.statements.quarantined, which).await?.iter().map(quarantined).collect()
     }
 
@@ -254,17 +255,17 @@ impl Source for PostgresOutbox {
         self.count(&self.statements.discard, params![ids => INT8_ARRAY]).await
     }
 
-    async fn keep(&self, ids: &[i64], why: &Why) -> Result<()> {
+    async fn keep(&self, ids: &[i64], why: &DiscardAudit) -> Result<()> {
         let params = params![ids => INT8_ARRAY, why.actor => TEXT, why.reason => TEXT];
         self.all(&self.statements.keep, params).await.map(|_| ())
     }
 
-    async fn discarded(&self, which: &Which) -> Result<Vec<Discarded>> {
+    async fn discarded(&self, which: &QuarantineFilter) -> Result<Vec<Discarded>> {
         let of = |from: &tokio_postgres::Row| {
             Ok(Discarded {
                 quarantined: quarantined(from)?,
                 discarded_at: Timestamp::from_millis(get(from, 13)?),
-                why: Why { actor: get(from, 14)?, reason: get(from, 15)? },
+                why: DiscardAudit { actor: get(from, 14)?, reason: get(from, 15)? },
             })
         };
         self.listed(&self.statements.discarded, which).await?.iter().map(of).collect()

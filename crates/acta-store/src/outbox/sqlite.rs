@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use acta_core::relay::{
-    Discarded, Held, Look, MOST_HOLD, Quarantined, Reason, Requeue, Row, Source, Standing, Which, Why,
+    DiscardAudit, Discarded, MAX_LEASE, OutboxStats, PollResult, QuarantineFilter, Quarantined, Reason, RelayLease,
+    Requeue, Row, Source,
 };
 use acta_core::{Error, Result, Span, Timestamp};
 use async_trait::async_trait;
@@ -58,7 +59,7 @@ impl SqliteOutbox {
         work: impl FnOnce(&mut Connection, &Queries, &mut Maintenance) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<T> {
         let inner = Arc::clone(&self.inner);
-        let gone = |fault: tokio::task::JoinError| inner.unavailable(&fault.to_string());
+        let gone = |error: tokio::task::JoinError| inner.unavailable(&error.to_string());
         let inner_too = Arc::clone(&inner);
         tokio::task::spawn_blocking(move || inner_too.work(work)).await.map_err(gone)?
     }
@@ -66,7 +67,7 @@ impl SqliteOutbox {
     async fn listed<T: Send + 'static>(
         &self,
         what: fn(&Statements) -> &String,
-        which: &Which,
+        which: &QuarantineFilter,
         of: fn(&rusqlite::Row<'_>) -> rusqlite::Result<T>,
     ) -> Result<Vec<T>> {
         let which = which.clone();
@@ -130,13 +131,13 @@ impl Inner {
             Some(db) => Ok(db),
             None => self.connect(),
         };
-        let mut db = db.map_err(|fault| self.translate(&fault))?;
+        let mut db = db.map_err(|error| self.translate(&error))?;
         let result = work(&mut db, &self.queries, maintenance);
         // Reconnect after an error, because the file may have been replaced.
         if result.is_ok() {
             *connection = Some(db);
         }
-        result.map_err(|fault| self.translate(&fault))
+        result.map_err(|error| self.translate(&error))
     }
 
     fn connect(&self) -> rusqlite::Result<Connection> {
@@ -273,14 +274,14 @@ impl Source for SqliteOutbox {
         self.run(|db, queries, _| db.query_row(&queries.common.source_id, [], |row| row.get(0))).await
     }
 
-    async fn hold(&self, relay: &str, hold: Span, is_clear: bool) -> Result<Option<Held>> {
+    async fn hold(&self, relay: &str, hold: Span, is_clear: bool) -> Result<Option<RelayLease>> {
         let (relay, hold_ms) = (relay.to_owned(), hold.as_millis());
         self.run(move |db, queries, _| {
             // Read first, so that a standby relay does not take the write lock.
             if holder(db, &queries.common)?.is_another(&relay) {
                 return Ok(None);
             }
-            execute(db, &queries.common.hold, params![relay, hold_ms, i64::from(is_clear), MOST_HOLD.as_millis()])?;
+            execute(db, &queries.common.hold, params![relay, hold_ms, i64::from(is_clear), MAX_LEASE.as_millis()])?;
             Ok(held(&holder(db, &queries.common)?, &relay))
         })
         .await
@@ -291,7 +292,7 @@ impl Source for SqliteOutbox {
         self.run(move |db, queries, _| execute(db, &queries.common.let_go, params![relay]).map(|_| ())).await
     }
 
-    async fn look(&self, max_rows: usize, in_flight: &[i64], skipped: &[String]) -> Result<Look> {
+    async fn look(&self, max_rows: usize, in_flight: &[i64], skipped: &[String]) -> Result<PollResult> {
         let (in_flight, skipped) = (in_flight.to_vec(), serde_json::Value::from(skipped).to_string());
         self.run(move |db, queries, maintenance| {
             // An idle poll writes nothing.
@@ -310,7 +311,10 @@ impl Source for SqliteOutbox {
                 unpark_lanes(&db, queries, &lanes(&behind), 1)?;
                 db.commit()?;
             }
-            Ok(Look { has_found: has_more_lanes || !deliverable.is_empty() || !behind.is_empty(), rows: deliverable })
+            Ok(PollResult {
+                has_found: has_more_lanes || !deliverable.is_empty() || !behind.is_empty(),
+                rows: deliverable,
+            })
         })
         .await
     }
@@ -332,11 +336,11 @@ impl Source for SqliteOutbox {
         .await
     }
 
-    async fn defer(&self, row: &Row, behind: &[i64], delay: Span, fault: &str) -> Result<()> {
-        let (id, message, behind, fault) = (list(&[row.id]), row.message.clone(), list(behind), fault.to_owned());
+    async fn defer(&self, row: &Row, behind: &[i64], delay: Span, error: &str) -> Result<()> {
+        let (id, message, behind, error) = (list(&[row.id]), row.message.clone(), list(behind), error.to_owned());
         self.run(move |db, queries, _| {
             let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
-            execute(&db, &queries.common.defer, params![id, message, delay.as_millis(), fault])?;
+            execute(&db, &queries.common.defer, params![id, message, delay.as_millis(), error])?;
             execute(&db, &queries.common.park, params![behind])?;
             db.commit()
         })
@@ -354,7 +358,7 @@ impl Source for SqliteOutbox {
         .await
     }
 
-    async fn standing(&self) -> Result<Standing> {
+    async fn standing(&self) -> Result<OutboxStats> {
         self.run(|db, queries, _| {
             let mut standing = holder(db, &queries.common)?.standing();
             let mut look = db.prepare_cached(&queries.common.standing)?;
@@ -367,7 +371,7 @@ impl Source for SqliteOutbox {
         .await
     }
 
-    async fn quarantined(&self, which: &Which) -> Result<Vec<Quarantined>> {
+    async fn quarantined(&self, which: &QuarantineFilter) -> Result<Vec<Quarantined>> {
         self.listed(|queries| &queries.quarantined, which, quarantined).await
     }
 
@@ -388,19 +392,19 @@ impl Source for SqliteOutbox {
         self.change(move |db, queries| execute(db, &queries.discard, params![ids])).await
     }
 
-    async fn keep(&self, ids: &[i64], why: &Why) -> Result<()> {
+    async fn keep(&self, ids: &[i64], why: &DiscardAudit) -> Result<()> {
         let (ids, why) = (list(ids), why.clone());
         self.change(move |db, queries| execute(db, &queries.keep, params![ids, why.actor, why.reason]))
             .await
             .map(|_| ())
     }
 
-    async fn discarded(&self, which: &Which) -> Result<Vec<Discarded>> {
+    async fn discarded(&self, which: &QuarantineFilter) -> Result<Vec<Discarded>> {
         let of = |from: &rusqlite::Row<'_>| {
             Ok(Discarded {
                 quarantined: quarantined(from)?,
                 discarded_at: Timestamp::from_millis(from.get(13)?),
-                why: Why { actor: from.get(14)?, reason: from.get(15)? },
+                why: DiscardAudit { actor: from.get(14)?, reason: from.get(15)? },
             })
         };
         self.listed(|queries| &queries.discarded, which, of).await

@@ -56,10 +56,10 @@ fn stage_error(table: &TableName, why: impl std::fmt::Display) -> Error {
 #[cfg(feature = "rusqlite")]
 pub fn stage_blocking(connection: &rusqlite::Connection, table: &TableName, rows: &[Staged]) -> Result<()> {
     let mut insert =
-        connection.prepare_cached(&Dialect::Sqlite.stage(table)).map_err(|fault| stage_error(table, fault))?;
+        connection.prepare_cached(&Dialect::Sqlite.stage(table)).map_err(|error| stage_error(table, error))?;
     for row in rows {
         let values = (&row.namespace, &row.name, &row.payload, &row.lane, &row.dedup_key, &row.options);
-        insert.execute(values).map_err(|fault| stage_error(table, fault))?;
+        insert.execute(values).map_err(|error| stage_error(table, error))?;
     }
     Ok(())
 }
@@ -79,7 +79,7 @@ mod by_sqlx_on_sqlite {
                 let query = sqlx::query(sqlx::AssertSqlSafe(insert.clone()));
                 let query = query.bind(row.namespace).bind(row.name).bind(row.payload);
                 let query = query.bind(row.lane).bind(row.dedup_key).bind(row.options);
-                query.execute(&mut *self).await.map_err(|fault| stage_error(table, fault))?;
+                query.execute(&mut *self).await.map_err(|error| stage_error(table, error))?;
             }
             Ok(())
         }
@@ -101,7 +101,7 @@ mod by_sqlx_on_postgres {
                 let query = sqlx::query(sqlx::AssertSqlSafe(insert.clone())).persistent(false);
                 let query = query.bind(row.namespace).bind(row.name).bind(row.payload);
                 let query = query.bind(row.lane).bind(row.dedup_key).bind(row.options);
-                query.execute(&mut *self).await.map_err(|fault| stage_error(table, fault))?;
+                query.execute(&mut *self).await.map_err(|error| stage_error(table, error))?;
             }
             Ok(())
         }
@@ -141,9 +141,9 @@ mod by_tokio_postgres {
                 (&row.dedup_key, Type::TEXT),
                 (&row.options, Type::TEXT),
             ];
-            client.query_typed(&insert, &values).await.map_err(|fault| {
+            client.query_typed(&insert, &values).await.map_err(|error| {
                 let why =
-                    fault.as_db_error().map_or_else(|| fault.to_string(), |db_error| db_error.message().to_owned());
+                    error.as_db_error().map_or_else(|| error.to_string(), |db_error| db_error.message().to_owned());
                 stage_error(table, why)
             })?;
         }
@@ -166,7 +166,7 @@ mod by_sqlx_on_mysql {
                 let query = sqlx::query(sqlx::AssertSqlSafe(insert.clone()));
                 let query = query.bind(row.namespace).bind(row.name).bind(row.payload);
                 let query = query.bind(row.lane).bind(row.dedup_key).bind(row.options);
-                query.execute(&mut *self).await.map_err(|fault| stage_error(table, fault))?;
+                query.execute(&mut *self).await.map_err(|error| stage_error(table, error))?;
             }
             Ok(())
         }
@@ -199,7 +199,7 @@ mod by_mysql_async {
         let insert = Dialect::Mysql.stage(table);
         for row in rows {
             let values = (&row.namespace, &row.name, &row.payload, &row.lane, &row.dedup_key, &row.options);
-            session.exec_drop(insert.as_str(), values).await.map_err(|fault| stage_error(table, fault))?;
+            session.exec_drop(insert.as_str(), values).await.map_err(|error| stage_error(table, error))?;
         }
         Ok(())
     }

@@ -11,12 +11,12 @@ use super::session::statement;
 pub(super) const STATEMENT: &str = statement!("enqueue_many");
 
 /// The largest attempt limit that the SQL function accepts.
-const MOST_ATTEMPTS: u32 = 999_999_999;
+const MAX_ATTEMPTS: u32 = 999_999_999;
 
 /// A job in the SQL function's input format.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Told<'j> {
+struct EnqueueParams<'j> {
     payload: &'j Json,
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<&'j Name>,
@@ -46,7 +46,7 @@ struct Told<'j> {
     traceparent: Option<&'j Traceparent>,
 }
 
-impl<'j> Told<'j> {
+impl<'j> EnqueueParams<'j> {
     fn of(job: &'j NewJob) -> Self {
         let dedup = job.dedup.as_ref();
         Self {
@@ -60,7 +60,7 @@ impl<'j> Told<'j> {
             key: job.key.as_ref(),
             dedup_key: dedup.map(|dedup| &dedup.key),
             while_live: dedup.map(|dedup| dedup.while_live),
-            max_attempts: job.max_attempts.map(|attempts| attempts.min(MOST_ATTEMPTS)),
+            max_attempts: job.max_attempts.map(|attempts| attempts.min(MAX_ATTEMPTS)),
             retryable: job.retryable,
             backoff: job.backoff,
             traceparent: job.traceparent.as_ref(),
@@ -70,8 +70,8 @@ impl<'j> Told<'j> {
 
 /// Encodes jobs as the statement's JSON parameter.
 pub(super) fn written(enqueue: &Enqueue) -> Result<String> {
-    let told: Vec<Told<'_>> = enqueue.jobs.iter().map(Told::of).collect();
-    serde_json::to_string(&told).map_err(|fault| Error::invalid("jobs", "", format!("cannot be serialised: {fault}")))
+    let told: Vec<EnqueueParams<'_>> = enqueue.jobs.iter().map(EnqueueParams::of).collect();
+    serde_json::to_string(&told).map_err(|error| Error::invalid("jobs", "", format!("cannot be serialised: {error}")))
 }
 
 /// Decodes one result row.
@@ -80,18 +80,18 @@ pub(super) fn read((id, created, state, payload_differs): (&str, bool, &str, boo
     Ok(Enqueued {
         id: JobId::trusted(id),
         created,
-        state: State::from_word(state).ok_or_else(unknown)?,
+        state: State::from_name(state).ok_or_else(unknown)?,
         payload_differs,
     })
 }
 
 /// The ledger details needed to enqueue on a caller's connection.
-pub(super) struct Scene {
+pub(super) struct CallerContext {
     pub(super) place: String,
     pub(super) family: Option<Family>,
 }
 
-impl Scene {
+impl CallerContext {
     pub(super) fn new(store: &PostgresStore, enqueue: &Enqueue) -> Self {
         let place = format!("the database of this connection (the ledger is in {})", store.db.place());
         Self { place, family: Some(enqueue.namespace.family()) }

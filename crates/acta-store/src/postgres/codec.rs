@@ -24,7 +24,7 @@ fn unfit(column: usize, why: impl std::fmt::Display) -> Error {
 
 /// Reads one column.
 pub(crate) fn get<'r, T: FromSql<'r>>(row: &'r Row, column: usize) -> Result<T> {
-    row.try_get(column).map_err(|fault| unfit(column, fault))
+    row.try_get(column).map_err(|error| unfit(column, error))
 }
 
 pub(super) fn number(row: &Row, column: usize) -> Result<u64> {
@@ -156,7 +156,7 @@ fn flagged(state: State, flags: i16) -> Standing {
 }
 
 fn priority(row: &Row, column: usize) -> Result<u8> {
-    u8::try_from(get::<i16>(row, column)?).map_err(|fault| unfit(column, fault))
+    u8::try_from(get::<i16>(row, column)?).map_err(|error| unfit(column, error))
 }
 
 fn lane_number(row: &Row, column: usize) -> Result<Option<LaneNumber>> {
@@ -191,7 +191,7 @@ pub(super) fn detail(row: &Row, from: usize) -> Result<Detail> {
         progress: get(row, at(1))?,
         started_at: instant(row, at(2))?,
         output: get::<Option<&str>>(row, at(3))?.map(Json::trusted),
-        exception: exception.map(serde_json::from_str).transpose().map_err(|fault| unfit(at(4), fault))?,
+        exception: exception.map(serde_json::from_str).transpose().map_err(|error| unfit(at(4), error))?,
     })
 }
 
@@ -216,9 +216,9 @@ pub(super) fn in_claim_order(mut jobs: Vec<Job>) -> Vec<Job> {
 }
 
 /// Decodes details sent as JSON: wait, progress, started, output, exception. Nested JSON is encoded as text.
-fn told_detail(told: &str) -> serde_json::Result<Detail> {
-    type Told = (Option<String>, Option<String>, Option<i64>, Option<String>, Option<String>);
-    let (wait, progress, started_at, output, exception): Told = serde_json::from_str(told)?;
+fn decode_detail(told: &str) -> serde_json::Result<Detail> {
+    type DetailColumns = (Option<String>, Option<String>, Option<i64>, Option<String>, Option<String>);
+    let (wait, progress, started_at, output, exception): DetailColumns = serde_json::from_str(told)?;
     Ok(Detail {
         wait: wait.map(Name::trusted),
         progress,
@@ -305,7 +305,7 @@ fn claimed_one(row: &Row, robot: &Label) -> Result<Job> {
     };
     let identity = identity(row, 14)?;
     let detail = match get::<Option<&str>>(row, 24)? {
-        Some(told) => told_detail(told).map_err(|fault| unfit(24, fault))?,
+        Some(told) => decode_detail(told).map_err(|error| unfit(24, error))?,
         None => Detail::default(),
     };
     Ok(Job { row: number(row, 0)?, identity, standing, detail })

@@ -10,7 +10,7 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 
 use super::connector::Connector;
-use super::fault;
+use super::errors;
 use super::url::Url;
 
 /// A parameter with its type. Known types allow one round trip with no session state, as transaction poolers require.
@@ -35,7 +35,7 @@ impl Connections {
         let place = url.to_string();
         // LIFO reuses the sessions that have already planned their statements.
         let pool = Pool::builder(Connector::new(url)?).max_size(size.max(1)).queue_mode(QueueMode::Lifo).build();
-        let pool = pool.map_err(|error| fault::unavailable(&place, error.to_string()))?;
+        let pool = pool.map_err(|error| errors::unavailable(&place, error.to_string()))?;
         Ok(Self { pool, place, keeps_sessions: AtomicBool::new(false) })
     }
 
@@ -51,7 +51,7 @@ impl Connections {
     pub(crate) async fn get(&self) -> Result<Client> {
         Box::pin(self.pool.get()).await.map_err(|error| match error {
             PoolError::Backend(error) => error,
-            other => fault::unavailable(&self.place, other.to_string()),
+            other => errors::unavailable(&self.place, other.to_string()),
         })
     }
 

@@ -14,7 +14,7 @@ use tokio_postgres::{Client, Config, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::codec::get;
-use super::fault;
+use super::errors;
 use super::url::{CONNECT_TIMEOUT, Url};
 use crate::random::system_random;
 
@@ -68,9 +68,9 @@ impl Connector {
                     self.preferred.store(index, Relaxed);
                     return Ok(connected);
                 }
-                Ok(Err(error)) => errors.push(fault::translate(&self.place, None, &error)),
+                Ok(Err(error)) => errors.push(errors::translate(&self.place, None, &error)),
                 Err(_) => {
-                    errors.push(fault::unavailable(&self.place, format!("no response within {} s", limit.as_secs())));
+                    errors.push(errors::unavailable(&self.place, format!("no response within {} s", limit.as_secs())));
                 }
             }
         }
@@ -90,7 +90,7 @@ impl Manager for Connector {
         // A failure of the transport reaches the next call on the client.
         let client = ClientWrapper::new(client, tokio::spawn(async move { drop(transport.await) }));
         let isolation = client.query_typed_one("SHOW default_transaction_isolation", &[]).await;
-        let isolation = isolation.map_err(|error| fault::translate(&self.place, None, &error))?;
+        let isolation = isolation.map_err(|error| errors::translate(&self.place, None, &error))?;
         let is_read_committed = get::<&str>(&isolation, 0)? == "read committed";
         Ok(Connection {
             client,
@@ -129,7 +129,7 @@ impl Connection {
 
     pub(super) fn error(&self, family: Option<Family>, error: &tokio_postgres::Error) -> Error {
         self.detect_failover(error);
-        fault::translate(&self.place, family, error)
+        errors::translate(&self.place, family, error)
     }
 
     /// Translates the error of a statement that commits. If the connection ended, the commit may have happened.

@@ -12,7 +12,7 @@ use acta_core::{Error, Label, Result, Timestamp};
 use super::cells::millis;
 use super::enqueue::{Columns, enqueued};
 use super::session::{NamespaceNumber, Session, params, statement};
-use super::{PostgresStore, codec, fault, transaction};
+use super::{PostgresStore, codec, errors, transaction};
 
 /// Returns the status of each delivery.
 type Known = BTreeMap<Label, Delivered>;
@@ -32,10 +32,10 @@ impl PostgresStore {
                 session.all(statement!("begin"), &[])?;
                 let (ns, _) = session.ensure_namespace(&deliver.namespace)?;
                 let now = transaction::now(session, clock.as_deref())?;
-                Desk { session, ns, now }.deliver(&deliver, stems, given)
+                DeliveryContext { session, ns, now }.deliver(&deliver, stems, given)
             });
             match done.await {
-                Err(fault) if tries < TRIES && is_contended(&fault) => tries += 1,
+                Err(error) if tries < TRIES && is_contended(&error) => tries += 1,
                 done => break done?,
             }
         };
@@ -52,18 +52,18 @@ impl PostgresStore {
 const TRIES: usize = 5;
 const CONTENDED: &str = "another relay is delivering the same rows";
 
-fn is_contended(fault: &Error) -> bool {
-    matches!(fault, Error::Unavailable { why, .. } if why == CONTENDED)
+fn is_contended(error: &Error) -> bool {
+    matches!(error, Error::Unavailable { why, .. } if why == CONTENDED)
 }
 
 /// A transaction with its namespace and timestamp.
-struct Desk<'s> {
+struct DeliveryContext<'s> {
     session: &'s Session,
     ns: NamespaceNumber,
     now: Timestamp,
 }
 
-impl Desk<'_> {
+impl DeliveryContext<'_> {
     fn deliver(&self, deliver: &Deliver, stems: Vec<String>, given: Option<i64>) -> Result<Vec<Delivered>> {
         let keys: Vec<&Label> = match &deliver.deliveries {
             Deliveries::Arrive(arrivals) => arrivals.iter().map(|(key, _)| key).collect(),
@@ -123,7 +123,7 @@ impl Desk<'_> {
             self.now.as_millis() => INT8,
         ];
         if self.session.execute(statement!("keep_deliveries"), params)? < kept.len() as u64 {
-            return Err(fault::unavailable(self.session.place(), CONTENDED.into()));
+            return Err(errors::unavailable(self.session.place(), CONTENDED.into()));
         }
         Ok(())
     }
@@ -187,7 +187,7 @@ impl<'a> Arrivals<'a> {
         let family = Some(deliver.namespace.family());
         let rows = session.all_in(family, statement!("enqueue"), &columns.params());
         // Report the index within the original call.
-        let rows = rows.map_err(|fault| match fault {
+        let rows = rows.map_err(|error| match error {
             Error::At { index, source } => source.at(places.get(index).copied().unwrap_or(index)),
             other => other,
         })?;

@@ -154,7 +154,7 @@ pub(super) async fn migrate(db: &Connections) -> Result<Vec<&'static Migration>>
     let client = db.get().await?;
     let run = |sql: String| {
         let client = &client;
-        async move { client.batch_execute(&sql).await.map_err(|fault| client.error(None, &fault)) }
+        async move { client.batch_execute(&sql).await.map_err(|error| client.error(None, &error)) }
     };
     run(BEGIN_MIGRATION.into()).await?;
     // Another process may have migrated while this one waited for the lock.
@@ -165,9 +165,9 @@ pub(super) async fn migrate(db: &Connections) -> Result<Vec<&'static Migration>>
     };
     match done.await {
         Ok(applied) => run("COMMIT".into()).await.map(|()| applied),
-        Err(fault) => {
+        Err(error) => {
             run("ROLLBACK".into()).await?;
-            Err(fault)
+            Err(error)
         }
     }
 }

@@ -18,8 +18,8 @@ mod deliver;
 #[cfg(any(feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod driver;
 mod enqueue;
+mod errors;
 mod examine;
-mod fault;
 mod list;
 mod listener;
 mod logs;
@@ -27,7 +27,6 @@ mod maintenance;
 mod migrate;
 mod notify;
 mod passfile;
-mod port;
 mod query;
 mod random;
 mod records;
@@ -35,10 +34,11 @@ mod report;
 mod rows;
 mod session;
 mod settle;
+mod stats;
 mod tls;
 mod transaction;
+mod transfer;
 mod url;
-mod vitals;
 
 /// Shared with the PostgreSQL outbox.
 pub(crate) mod client {
@@ -57,8 +57,8 @@ use acta_core::history::Entry;
 use acta_core::limit::LimitUsage;
 use acta_core::random::Random;
 use acta_core::store::{
-    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
-    JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, Parcel, PartReceiver, PartSender,
+    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found, Heartbeats,
+    Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, PartReceiver, PartSender,
     QueueFilter, Record, Report, SettleAnswer, Wave,
 };
 use acta_core::{Clock, Error, JobId, Json, Label, Namespace, Result, Seeded, State, Store, SystemClock};
@@ -178,9 +178,9 @@ impl PostgresStore {
     }
 
     /// The error for a call that fails validation. A missing queue takes precedence.
-    async fn refuse<T>(&self, namespace: &Namespace, fault: Error) -> Result<T> {
+    async fn refuse<T>(&self, namespace: &Namespace, error: Error) -> Result<T> {
         match self.look(namespace, |_| Ok(())).await? {
-            Some(()) => Err(fault),
+            Some(()) => Err(error),
             None => Err(Error::not_found("queue", &namespace.to_string())),
         }
     }
@@ -199,17 +199,17 @@ impl Store for PostgresStore {
     }
 
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
-        if let Err(fault) = claim.check() {
+        if let Err(error) = claim.check() {
             let exists = self.look(&claim.namespace, |_| Ok(())).await?.is_some();
-            return if exists { Err(fault) } else { Ok(ClaimAnswer::no_such_queue(&claim)) };
+            return if exists { Err(error) } else { Ok(ClaimAnswer::no_such_queue(&claim)) };
         }
         let (_, answer) = self.settle_and_claim(None, &claim).await?;
         self.with_reason(answer, claim).await
     }
 
     async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
-        if let Err(fault) = wave.check() {
-            return self.refuse(&wave.namespace, fault).await;
+        if let Err(error) = wave.check() {
+            return self.refuse(&wave.namespace, error).await;
         }
         let (answers, _) = self.settle_wave(&wave, &[]).await?;
         // Settling may advance a lane or requeue a job, and this call claims neither.
@@ -225,14 +225,14 @@ impl Store for PostgresStore {
             return Err(Error::invalid("namespace", &wave.namespace.to_string(), why));
         }
         let answer = match wave.check().and_then(|()| claim.check()) {
-            Err(fault) => self.refuse(&wave.namespace, fault).await,
+            Err(error) => self.refuse(&wave.namespace, error).await,
             Ok(()) => self.settle_and_claim(Some(&wave), &claim).await,
         };
         match answer {
             Err(Error::NotFound { what: "queue", .. }) => {
                 Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(&claim)))
             }
-            Err(fault) => Err(fault),
+            Err(error) => Err(error),
             Ok((settled, answer)) => {
                 // Other workers can claim the ready jobs that this call left.
                 if settled.iter().flatten().any(|settled| settled.state == State::Ready) {
@@ -246,8 +246,8 @@ impl Store for PostgresStore {
     }
 
     async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
-        if let Err(fault) = beats.check() {
-            return self.refuse(&beats.namespace, fault).await;
+        if let Err(error) = beats.check() {
+            return self.refuse(&beats.namespace, error).await;
         }
         self.beat(&beats).await
     }
@@ -328,29 +328,29 @@ impl Store for PostgresStore {
         self.overview(filter).await
     }
 
-    async fn export(&self, namespace: Option<Namespace>) -> Result<Parcel> {
-        self.read(move |session| port::export(session, namespace.as_ref(), None)).await
+    async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk> {
+        self.read(move |session| transfer::export(session, namespace.as_ref(), None)).await
     }
 
-    async fn import(&self, parcel: Parcel) -> Result<()> {
-        self.write(move |session| port::import(session, &parcel.common, parcel.contents.into_iter().map(Ok))).await
+    async fn import(&self, parcel: ExportChunk) -> Result<()> {
+        self.write(move |session| transfer::import(session, &parcel.common, parcel.contents.into_iter().map(Ok))).await
     }
 
     async fn export_parts(&self, namespace: Namespace, parts: PartSender) -> Result<()> {
-        self.read(move |session| port::export(session, Some(&namespace), Some(parts))).await.map(drop)
+        self.read(move |session| transfer::export(session, Some(&namespace), Some(parts))).await.map(drop)
     }
 
     async fn import_parts(&self, common: Common, parts: PartReceiver) -> Result<()> {
         // No idle timeout: the source may take long over a part, and a ledger being copied into has no other writers.
         self.transaction("BEGIN ISOLATION LEVEL READ COMMITTED", move |session| {
-            port::import(session, &common, parts.blocking())
+            transfer::import(session, &common, parts.blocking())
         })
         .await
     }
 
     async fn mark(&self, mark: Mark) -> Result<()> {
         let clock = self.clock.clone();
-        self.write(move |session| port::mark(session, &mark, clock.as_deref())).await
+        self.write(move |session| transfer::mark(session, &mark, clock.as_deref())).await
     }
 
     async fn backup(&self, _path: PathBuf) -> Result<()> {

@@ -194,7 +194,7 @@ mod tests {
             server.stop(Stop::Immediate);
             server.resume();
             // The pool finds out that its connections are gone.
-            while store.job(job.clone()).await.is_err_and(|fault| fault.is_unavailable()) {}
+            while store.job(job.clone()).await.is_err_and(|error| error.is_unavailable()) {}
             assert!(store.job(job).await.is_ok(), "{is_emptied}");
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::store::{Beat, Claimant, Heartbeats, News, Report};
+use acta_core::store::{Beat, Claimant, Heartbeats, JobUpdate, Report};
 use acta_core::{Error, JobId, Result, Span, Timestamp};
 use tokio_postgres::Row;
 
@@ -26,7 +26,7 @@ impl PostgresStore {
         let worker = beats
             .worker
             .as_ref()
-            .map(super::vitals::told)
+            .map(super::stats::told)
             .transpose()
             .map_err(|error| self.db.unreadable("a worker", error))?;
         let sql = if worker.is_some() { statement!("heartbeat_of") } else { statement!("heartbeat") };
@@ -52,7 +52,7 @@ impl PostgresStore {
             }
             tokio::time::sleep(BUSY_PAUSE).await;
         }
-        Err(super::fault::unavailable(self.db.place(), "another transaction keeps a job's row locked".into()))
+        Err(super::errors::unavailable(self.db.place(), "another transaction keeps a job's row locked".into()))
     }
 
     /// Concurrent reports to one queue share a round trip.
@@ -66,9 +66,9 @@ impl PostgresStore {
 
 fn text_of(report: &Report) -> Option<&str> {
     match &report.news {
-        News::Started => None,
-        News::Progress(text) => Some(text),
-        News::Step { value, .. } => Some(value.as_str()),
+        JobUpdate::Started => None,
+        JobUpdate::Progress(text) => Some(text),
+        JobUpdate::Step { value, .. } => Some(value.as_str()),
     }
 }
 
@@ -85,7 +85,8 @@ async fn send_reports(db: Arc<Connections>, now: Option<i64>, reports: Vec<Repor
 
 async fn send_distinct(db: &Connections, now: Option<i64>, reports: &[Report]) -> Result<Vec<Result<()>>> {
     let claimants = Claimants::new(&reports[0].namespace, reports.iter().map(|report| (&report.id, &report.claimant)));
-    let names = column(reports, |report| if let News::Step { name, .. } = &report.news { Some(name) } else { None });
+    let names =
+        column(reports, |report| if let JobUpdate::Step { name, .. } = &report.news { Some(name) } else { None });
     let texts = column(reports, |report| Some(text_of(report)?.replace('\0', "\u{fffd}")));
     let mut results = vec![Ok(()); reports.len()];
     for row in db

@@ -6,7 +6,7 @@ use acta_core::history::Entry;
 use acta_core::job::{LaneNumber, Tally};
 use acta_core::limit::Throttle;
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
-use acta_core::vitals::{Flow, Minute, Registered};
+use acta_core::stats::{Flow, Minute, Registered};
 use acta_core::{
     Definition, Detail, Identity, Job, JobId, Json, Label, Name, QueuePolicy, Result, Span, Standing, Timestamp,
     Traceparent,
@@ -51,7 +51,7 @@ impl<'s> PgRows<'s> {
     pub(super) fn insert_whole(&mut self, job: &Job) -> Result<()> {
         let Job { row, identity, standing, .. } = job;
         let backoff = identity.backoff.as_ref().map(written).transpose();
-        let backoff = backoff.map_err(|fault| self.session.unreadable("a back-off", fault))?;
+        let backoff = backoff.map_err(|error| self.session.unreadable("a back-off", error))?;
         let name = identity.name.as_ref().map(Name::as_str);
         self.session.execute(
             statement!("insert_job"),
@@ -198,7 +198,7 @@ impl Rows for PgRows<'_> {
             return Ok(());
         }
         let exception = detail.exception.as_ref().map(serde_json::to_string).transpose();
-        let exception = exception.map_err(|fault| self.session.unreadable("an exception", fault))?;
+        let exception = exception.map_err(|error| self.session.unreadable("an exception", error))?;
         self.session.execute(
             statement!("save_detail"),
             params![

@@ -52,7 +52,7 @@ impl Session {
 
     /// A command without parameters or answer.
     pub(super) fn command(&self, sql: &str) -> Result<()> {
-        self.handle.block_on(self.client.batch_execute(sql)).map_err(|fault| self.client.error(None, &fault))
+        self.handle.block_on(self.client.batch_execute(sql)).map_err(|error| self.client.error(None, &error))
     }
 
     pub(super) fn commit(&self) -> Result<()> {
@@ -85,7 +85,7 @@ impl Session {
     /// The same of a statement whose refusals depend on what kind of namespace is in hand.
     pub(super) fn all_in(&self, family: Option<Family>, sql: &str, params: &[Param<'_>]) -> Result<Vec<Row>> {
         let run = self.client.query_typed(sql, params);
-        self.handle.block_on(run).map_err(|fault| self.client.error(family, &fault))
+        self.handle.block_on(run).map_err(|error| self.client.error(family, &error))
     }
 
     /// Its first row, if it has one.
@@ -101,7 +101,7 @@ impl Session {
     /// Runs a statement for what it does; how many rows it did it to.
     pub(super) fn execute(&self, sql: &str, params: &[Param<'_>]) -> Result<u64> {
         let run = self.client.execute_typed(sql, params);
-        self.handle.block_on(run).map_err(|fault| self.client.error(None, &fault))
+        self.handle.block_on(run).map_err(|error| self.client.error(None, &error))
     }
 
     /// Something in the ledger that can't be understood.
@@ -135,7 +135,7 @@ impl Session {
         let path: &str = get(row, 1)?;
         let span = |column| Ok::<_, Error>(get::<Option<i64>>(row, column)?.map(Span::from_millis));
         let queue = Queue {
-            namespace: path.parse().map_err(|fault| self.unreadable("namespaces", fault))?,
+            namespace: path.parse().map_err(|error| self.unreadable("namespaces", error))?,
             settings: QueueSettings { lease: span(2)?, retention: span(3)? },
             paused: get(row, 4)?,
         };
@@ -169,10 +169,10 @@ impl Session {
         let definition = Definition {
             name: name.clone(),
             lane: codec::label(row, 2)?,
-            priority: priority.map_err(|fault| self.unreadable("names", fault))?,
+            priority: priority.map_err(|error| self.unreadable("names", error))?,
             max_attempts: get::<Option<i32>>(row, 4)?.map(i32::unsigned_abs),
             retryable: get(row, 5)?,
-            backoff: backoff.map_err(|fault| self.unreadable("names", fault))?,
+            backoff: backoff.map_err(|error| self.unreadable("names", error))?,
             lease: span(7)?,
             retention: span(8)?,
         };
@@ -191,7 +191,7 @@ impl Session {
     pub(super) fn define(&self, definition: &Definition) -> Result<()> {
         self.ensure_name(&definition.name)?;
         let backoff = definition.backoff.as_ref().map(written).transpose();
-        let backoff = backoff.map_err(|fault| self.unreadable("a definition", fault))?;
+        let backoff = backoff.map_err(|error| self.unreadable("a definition", error))?;
         let millis = |span: Option<Span>| span.map(Span::as_millis);
         self.execute(
             statement!("save_definition"),
@@ -231,7 +231,7 @@ impl Session {
     /// Whether the ledger takes writes.
     pub(super) fn openness(&self) -> Result<Openness> {
         let row = self.one(statement!("openness"), &[])?;
-        serde_json::from_str(get(&row, 0)?).map_err(|fault| self.unreadable("the ledger's write mode", fault))
+        serde_json::from_str(get(&row, 0)?).map_err(|error| self.unreadable("the ledger's write mode", error))
     }
 
     /// The database's own instant.

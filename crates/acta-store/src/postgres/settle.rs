@@ -57,7 +57,7 @@ impl<'w> SettleParams<'w> {
             outcome.check()?;
             let index = sent.next().unwrap_or_default();
             match faults[index] {
-                Some(fault) => Err(refusal(fault, id, claimant, states[index], fences[index], holders[index])),
+                Some(error) => Err(refusal(error, id, claimant, states[index], fences[index], holders[index])),
                 None => Ok(SettleAnswer {
                     state: codec::state_of(states[index].unwrap_or(-1))?,
                     run_at: run_ats[index].map(Timestamp::from_millis),

@@ -118,7 +118,7 @@ impl Tls {
             Some(path) => {
                 for certificate in read(path)? {
                     let added = trusted.add(certificate);
-                    added.map_err(|fault| unreadable(path, fault))?;
+                    added.map_err(|error| unreadable(path, error))?;
                 }
                 if trusted.is_empty() {
                     return Err(unreadable(path, "holds no certificate in PEM form"));
@@ -134,8 +134,8 @@ impl Tls {
 }
 
 fn read(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    let certificates = CertificateDer::pem_file_iter(path).map_err(|fault| unreadable(path, fault))?;
-    certificates.collect::<std::result::Result<_, _>>().map_err(|fault| unreadable(path, fault))
+    let certificates = CertificateDer::pem_file_iter(path).map_err(|error| unreadable(path, error))?;
+    certificates.collect::<std::result::Result<_, _>>().map_err(|error| unreadable(path, error))
 }
 
 fn unreadable(path: &Path, why: impl std::fmt::Display) -> Error {

@@ -55,7 +55,7 @@ impl PostgresStore {
             }
             answer
         };
-        let gone = |fault: tokio::task::JoinError| super::fault::unavailable(self.db.place(), fault.to_string());
+        let gone = |error: tokio::task::JoinError| super::errors::unavailable(self.db.place(), error.to_string());
         tokio::task::spawn_blocking(run).await.map_err(gone)?
     }
 

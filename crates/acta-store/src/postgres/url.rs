@@ -195,8 +195,8 @@ mod tests {
         let full = "postgres://db.example/shop?sslrootcert=%2Fetc%2Four%20ca.pem&connect_timeout=3&sslmode=verify-full";
         assert_eq!(tls(full), tls("host=db.example sslmode = verify-full sslrootcert='/etc/our ca.pem'"));
         assert_eq!(full.parse::<Url>().unwrap().hosts().remove(0).get_connect_timeout(), Some(&Duration::from_secs(3)));
-        let fault = tls("postgres://me:secret@db.example/shop?sslmode=verify").unwrap_err().to_string();
-        assert!(fault.contains("verify-full") && !fault.contains("secret"), "{fault}");
+        let error = tls("postgres://me:secret@db.example/shop?sslmode=verify").unwrap_err().to_string();
+        assert!(error.contains("verify-full") && !error.contains("secret"), "{error}");
     }
 
     #[test]
@@ -246,7 +246,7 @@ mod tests {
         let url: Url = "postgres://me:secret@db.example:5433/shop".parse().unwrap();
         assert_eq!(url.to_string(), "postgres://db.example:5433/shop");
         assert!(!format!("{url:?}").contains("secret"));
-        let fault = "postgres://me:secret@db.example:no/shop".parse::<Url>().unwrap_err().to_string();
-        assert!(fault.contains("port") && !fault.contains("secret"), "{fault}");
+        let error = "postgres://me:secret@db.example:no/shop".parse::<Url>().unwrap_err().to_string();
+        assert!(error.contains("port") && !error.contains("secret"), "{error}");
     }
 }

@@ -18,9 +18,9 @@ use acta_core::{Book, Definition, Error, Job, JobId, Label, Name, Namespace, Res
 use super::codec::{self, Cell};
 use super::connection::{Statement, statement};
 use super::migrate;
-use super::session::World;
-use super::standings::Added;
-use super::vitals::flow_cells;
+use super::session::Environment;
+use super::state_cache::Added;
+use super::stats::flow_cells;
 
 /// A column value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(super) enum Value {
 }
 
 /// A caller's connection.
-pub(super) trait Hand {
+pub(super) trait SqlExecutor {
     /// Runs a statement and returns its rows.
     fn ask(
         &mut self,
@@ -44,18 +44,18 @@ pub(super) trait Hand {
 ///
 /// `definition` is registered with them, unless the ledger knows it already.
 pub(super) async fn enqueue(
-    hand: &mut impl Hand,
-    (path, world): (&Path, &World),
+    executor: &mut impl SqlExecutor,
+    (path, world): (&Path, &Environment),
     enqueue: &Enqueue,
     definition: Option<&Definition>,
 ) -> Result<Vec<Enqueued>> {
-    let mut snapshot = EnqueueSnapshot::read(hand, path, enqueue, definition).await?;
+    let mut snapshot = EnqueueSnapshot::read(executor, path, enqueue, definition).await?;
     let answers = {
         // Ignore poisoning: a random number generator is valid in any state.
         let mut random = world.random.lock().unwrap_or_else(PoisonError::into_inner);
         Rules::new(&mut snapshot.book, world.clock.now(), random.as_mut()).enqueue(&enqueue.jobs)?
     };
-    snapshot.write(hand).await?;
+    snapshot.write(executor).await?;
     Ok(answers)
 }
 
@@ -74,20 +74,20 @@ struct EnqueueSnapshot {
 
 impl EnqueueSnapshot {
     async fn read(
-        hand: &mut impl Hand,
+        executor: &mut impl SqlExecutor,
         path: &Path,
         enqueue: &Enqueue,
         definition: Option<&Definition>,
     ) -> Result<Self> {
         // Take the write lock first: a transaction that has already read cannot wait for another writer.
-        let held = one(hand, statement!("hold_last_number"), &[]).await;
-        check_file(hand, path).await?;
+        let held = one(executor, statement!("hold_last_number"), &[]).await;
+        check_file(executor, path).await?;
         let mut common = Common::default();
         common.last_number = whole(&held?, 0)?;
-        check_ledger(hand, path).await?;
+        check_ledger(executor, path).await?;
         let last_number = common.last_number;
-        let (ns, queue) = namespace(hand, &enqueue.namespace).await?;
-        let row = one(hand, statement!("policy"), &[Cell::Text(&enqueue.namespace.to_string())]).await?;
+        let (ns, queue) = namespace(executor, &enqueue.namespace).await?;
+        let row = one(executor, statement!("policy"), &[Cell::Text(&enqueue.namespace.to_string())]).await?;
         let policy: acta_core::QueuePolicy =
             serde_json::from_str(text(&row, 0)?).map_err(|error| unreadable("policy", error))?;
         let jobs: Vec<NewJob> = enqueue.jobs.iter().map(|job| policy.apply(job).into_owned()).collect();
@@ -96,7 +96,7 @@ impl EnqueueSnapshot {
         let mut page_names = BTreeMap::new();
         let mut definitions = BTreeMap::new();
         for name in distinct(&jobs, |job| job.name.as_ref()) {
-            let Some(row) = first(hand, statement!("name"), &[Cell::Text(name.as_str())]).await? else { continue };
+            let Some(row) = first(executor, statement!("name"), &[Cell::Text(name.as_str())]).await? else { continue };
             let existing = Name::trusted(text(&row, 1)?);
             common.add_name(&existing);
             page_names.insert(existing, number(&row, 0)?);
@@ -113,13 +113,13 @@ impl EnqueueSnapshot {
             let of_name = job.name.as_ref().and_then(|name| definitions.get(name)).and_then(|of| of.lane.as_ref());
             let Some(name) = job.lane.as_ref().or(of_name) else { continue };
             if contents.lanes.values().all(|lane| lane.name != *name)
-                && let Some(lane) = lane(hand, ns, name).await?
+                && let Some(lane) = lane(executor, ns, name).await?
             {
                 contents.lanes.insert(lane.number, lane);
             }
         }
         for key in distinct(&jobs, |job| job.dedup.as_ref().map(|dedup| &dedup.key)) {
-            if let Some(record) = key_record(hand, ns, key).await? {
+            if let Some(record) = key_record(executor, ns, key).await? {
                 contents.keys.insert(key.clone(), record);
             }
         }
@@ -132,11 +132,11 @@ impl EnqueueSnapshot {
     }
 
     /// Writes what has changed.
-    async fn write(mut self, hand: &mut impl Hand) -> Result<()> {
+    async fn write(mut self, executor: &mut impl SqlExecutor) -> Result<()> {
         let ns = Cell::Integer(self.ns);
         let last = self.book.common().last_number;
         if last != self.last_number {
-            hand.ask(statement!("save_last_number"), &[Cell::Integer(last.cast_signed())]).await?;
+            executor.ask(statement!("save_last_number"), &[Cell::Integer(last.cast_signed())]).await?;
         }
         let tallies = self.book.tallies()?;
         let minutes = self.book.changed_vitals().map(|(vitals, _)| vitals.minutes).unwrap_or_default();
@@ -144,14 +144,14 @@ impl EnqueueSnapshot {
         let new_names: Vec<Name> = self.book.common().names().filter(is_new).cloned().collect();
         for name in new_names {
             let text = [Cell::Text(name.as_str())];
-            hand.ask(statement!("add_name"), &text).await?;
-            let row = one(hand, statement!("name"), &text).await?;
+            executor.ask(statement!("add_name"), &text).await?;
+            let row = one(executor, statement!("name"), &text).await?;
             self.names.insert(name, number(&row, 0)?);
         }
         if let Some(definition) = &self.definition {
-            let told = serde_json::to_string(definition).map_err(|fault| unreadable("a definition", fault))?;
+            let told = serde_json::to_string(definition).map_err(|error| unreadable("a definition", error))?;
             let of = self.names.get(&definition.name).copied().unwrap_or_default();
-            hand.ask(statement!("save_definition"), &[Cell::Integer(of), Cell::Text(&told)]).await?;
+            executor.ask(statement!("save_definition"), &[Cell::Integer(of), Cell::Text(&told)]).await?;
         }
         let contents = self.book.into_contents();
         // Map the book's temporary lane numbers to the database's.
@@ -159,43 +159,43 @@ impl EnqueueSnapshot {
         for (of_book, changed) in &contents.lanes {
             let mut kept = *of_book;
             if !self.lanes.contains(of_book) {
-                hand.ask(statement!("add_lane"), &[ns, Cell::Text(changed.name.as_str())]).await?;
-                let made = lane(hand, self.ns, &changed.name).await?;
+                executor.ask(statement!("add_lane"), &[ns, Cell::Text(changed.name.as_str())]).await?;
+                let made = lane(executor, self.ns, &changed.name).await?;
                 kept = made.map(|lane| lane.number).ok_or_else(|| unreadable("a new lane", "does not exist"))?;
             }
             numbers.insert(*of_book, kept);
             let values = [kept.0.cast_signed(), changed.live.cast_signed(), i64::from(changed.paused)];
-            hand.ask(statement!("save_lane"), &values.map(Cell::Integer)).await?;
+            executor.ask(statement!("save_lane"), &values.map(Cell::Integer)).await?;
         }
         for mut job in contents.jobs.into_values() {
             job.standing.lane = job.standing.lane.and_then(|number| numbers.get(&number).copied());
-            insert(hand, job, self.ns, &self.names).await?;
+            insert(executor, job, self.ns, &self.names).await?;
         }
         for (key, record) in contents.keys.iter().filter(|(key, record)| self.keys.get(*key) != Some(record)) {
-            hand.ask(statement!("save_key"), &codec::key_cells(self.ns, key, record)).await?;
+            executor.ask(statement!("save_key"), &codec::key_cells(self.ns, key, record)).await?;
         }
         for (tally, count) in tallies {
             let values = [Cell::Integer(codec::counter(tally)), Cell::Integer(count.cast_signed())];
-            hand.ask(statement!("add_count"), &[ns, values[0], values[1]]).await?;
+            executor.ask(statement!("add_count"), &[ns, values[0], values[1]]).await?;
         }
         for (minute, flow) in minutes {
-            hand.ask(statement!("add_minute"), &flow_cells(self.ns, minute, flow)).await?;
+            executor.ask(statement!("add_minute"), &flow_cells(self.ns, minute, flow)).await?;
         }
         Ok(())
     }
 }
 
-async fn insert(hand: &mut impl Hand, job: Job, ns: i64, names: &BTreeMap<Name, i64>) -> Result<()> {
+async fn insert(executor: &mut impl SqlExecutor, job: Job, ns: i64, names: &BTreeMap<Name, i64>) -> Result<()> {
     let name = job.identity.name.as_ref().and_then(|name| names.get(name)).copied().unwrap_or_default();
     let added = Added::new(job, ns, name);
-    hand.ask(statement!("insert_job"), &added.identity_cells()).await?;
-    hand.ask(statement!("insert_standing"), &added.standing_cells()).await?;
+    executor.ask(statement!("insert_job"), &added.identity_cells()).await?;
+    executor.ask(statement!("insert_standing"), &added.standing_cells()).await?;
     Ok(())
 }
 
 /// Rejects a connection to another file, where no worker of this ledger would see the jobs.
-async fn check_file(hand: &mut impl Hand, path: &Path) -> Result<()> {
-    let row = one(hand, statement!("main_file"), &[]).await?;
+async fn check_file(executor: &mut impl SqlExecutor, path: &Path) -> Result<()> {
+    let row = one(executor, statement!("main_file"), &[]).await?;
     let file = match cell(&row, 0)? {
         Value::Text(file) => file.as_str(),
         Value::Null | Value::Integer(_) => "",
@@ -210,37 +210,37 @@ async fn check_file(hand: &mut impl Hand, path: &Path) -> Result<()> {
 }
 
 /// Rejects a ledger that is read-only or whose schema version has changed.
-async fn check_ledger(hand: &mut impl Hand, path: &Path) -> Result<()> {
-    let row = one(hand, statement!("newest_version"), &[]).await?;
+async fn check_ledger(executor: &mut impl SqlExecutor, path: &Path) -> Result<()> {
+    let row = one(executor, statement!("newest_version"), &[]).await?;
     let (version, ours) = (number(&row, 0)?, migrate::newest());
     if version != ours {
         return Err(unreadable("schema", format!("is version {version}, but this release requires version {ours}")));
     }
-    let row = one(hand, statement!("openness"), &[]).await?;
-    let openness: Openness = serde_json::from_str(text(&row, 0)?).map_err(|fault| unreadable("acta_ledger", fault))?;
+    let row = one(executor, statement!("openness"), &[]).await?;
+    let openness: Openness = serde_json::from_str(text(&row, 0)?).map_err(|error| unreadable("acta_ledger", error))?;
     openness.check(path.display())
 }
 
 /// Loads the namespace, creating it if needed.
-async fn namespace(hand: &mut impl Hand, namespace: &Namespace) -> Result<(i64, Queue)> {
+async fn namespace(executor: &mut impl SqlExecutor, namespace: &Namespace) -> Result<(i64, Queue)> {
     let path = namespace.to_string();
-    let found = first(hand, statement!("namespace"), &[Cell::Text(&path)]).await?;
+    let found = first(executor, statement!("namespace"), &[Cell::Text(&path)]).await?;
     let row = if let Some(row) = found {
         row
     } else {
-        hand.ask(statement!("add_namespace"), &[Cell::Text(&path)]).await?;
-        one(hand, statement!("namespace"), &[Cell::Text(&path)]).await?
+        executor.ask(statement!("add_namespace"), &[Cell::Text(&path)]).await?;
+        one(executor, statement!("namespace"), &[Cell::Text(&path)]).await?
     };
     let existing = text(&row, 1)?;
     if existing != path {
         return Err(Error::CaseDiffers { what: "queue", given: path, existing: existing.to_owned() });
     }
-    let settings = serde_json::from_str(text(&row, 2)?).map_err(|fault| unreadable("acta_namespaces", fault))?;
+    let settings = serde_json::from_str(text(&row, 2)?).map_err(|error| unreadable("acta_namespaces", error))?;
     Ok((number(&row, 0)?, Queue { namespace: namespace.clone(), settings, paused: number(&row, 3)? != 0 }))
 }
 
-async fn lane(hand: &mut impl Hand, ns: i64, name: &Label) -> Result<Option<Lane>> {
-    let found = first(hand, statement!("lane"), &[Cell::Integer(ns), Cell::Text(name.as_str())]).await?;
+async fn lane(executor: &mut impl SqlExecutor, ns: i64, name: &Label) -> Result<Option<Lane>> {
+    let found = first(executor, statement!("lane"), &[Cell::Integer(ns), Cell::Text(name.as_str())]).await?;
     let Some(row) = found else { return Ok(None) };
     let (number_of, live) = (LaneNumber(whole(&row, 0)?), whole(&row, 1)?);
     Ok(Some(Lane { number: number_of, name: name.clone(), live, paused: number(&row, 2)? != 0 }))
@@ -248,8 +248,8 @@ async fn lane(hand: &mut impl Hand, ns: i64, name: &Label) -> Result<Option<Lane
 
 /// Loads a key's owner. The record includes a live owner's current state, as a tombstone would, so the rules do not
 /// need the job's row.
-async fn key_record(hand: &mut impl Hand, ns: i64, key: &Label) -> Result<Option<KeyRecord>> {
-    let found = first(hand, statement!("key"), &[Cell::Integer(ns), Cell::Text(key.as_str())]).await?;
+async fn key_record(executor: &mut impl SqlExecutor, ns: i64, key: &Label) -> Result<Option<KeyRecord>> {
+    let found = first(executor, statement!("key"), &[Cell::Integer(ns), Cell::Text(key.as_str())]).await?;
     let Some(row) = found else { return Ok(None) };
     let id = JobId::trusted(text(&row, 0)?);
     let digest = number(&row, 2)?;
@@ -257,7 +257,7 @@ async fn key_record(hand: &mut impl Hand, ns: i64, key: &Label) -> Result<Option
         Value::Integer(at) => (number(&row, 1)?, Timestamp::from_millis(*at)),
         Value::Null | Value::Text(_) => {
             let row = id.row().map_or(Cell::Null, |row| Cell::Integer(row.cast_signed()));
-            let holder = one(hand, statement!("state"), &[row, Cell::Text(id.as_str())]).await?;
+            let holder = one(executor, statement!("state"), &[row, Cell::Text(id.as_str())]).await?;
             (number(&holder, 0)?, Timestamp::from_millis(i64::MAX))
         }
     };
@@ -269,12 +269,16 @@ fn distinct<'j, T: Ord>(jobs: &'j [NewJob], of: impl Fn(&'j NewJob) -> Option<&'
     jobs.iter().filter_map(of).collect()
 }
 
-async fn first(hand: &mut impl Hand, statement: Statement, values: &[Cell<'_>]) -> Result<Option<Vec<Value>>> {
-    Ok(hand.ask(statement, values).await?.into_iter().next())
+async fn first(
+    executor: &mut impl SqlExecutor,
+    statement: Statement,
+    values: &[Cell<'_>],
+) -> Result<Option<Vec<Value>>> {
+    Ok(executor.ask(statement, values).await?.into_iter().next())
 }
 
-async fn one(hand: &mut impl Hand, statement: Statement, values: &[Cell<'_>]) -> Result<Vec<Value>> {
-    first(hand, statement, values).await?.ok_or_else(|| unreadable(statement.name, "has no row"))
+async fn one(executor: &mut impl SqlExecutor, statement: Statement, values: &[Cell<'_>]) -> Result<Vec<Value>> {
+    first(executor, statement, values).await?.ok_or_else(|| unreadable(statement.name, "has no row"))
 }
 
 fn unreadable(what: &str, why: impl std::fmt::Display) -> Error {

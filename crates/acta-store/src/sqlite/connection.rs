@@ -9,9 +9,9 @@ use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, OptionalExtension, Params, Row};
 
 use super::codec::{self, Cell};
-use super::fault::translate;
+use super::errors::translate;
 use crate::failpoint::failpoint;
-use crate::turn;
+use crate::turnstile;
 
 /// When a commit reaches the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -64,7 +64,7 @@ pub(super) fn chunk_of(left: usize) -> usize {
 }
 
 /// How many jobs one statement looks up or changes at most.
-const MOST_LISTED: usize = 512;
+const MAX_LISTED: usize = 512;
 
 /// Pads a list of jobs to a power of two by repeating the last, so that few distinct statements are prepared.
 fn padded(jobs: &[i64]) -> impl ExactSizeIterator<Item = i64> {
@@ -98,11 +98,11 @@ impl Db {
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
             | OpenFlags::SQLITE_OPEN_NO_MUTEX
             | if writes { OpenFlags::SQLITE_OPEN_CREATE } else { OpenFlags::empty() };
-        let raw = Connection::open_with_flags(path, flags).map_err(|fault| translate(&place, &fault))?;
+        let raw = Connection::open_with_flags(path, flags).map_err(|error| translate(&place, &error))?;
         let db =
             Self { raw, place, updates: RefCell::default(), finds: RefCell::default(), inserts: RefCell::default() };
         let prepare = || -> rusqlite::Result<()> {
-            db.raw.busy_handler(Some(turn::look_again))?;
+            db.raw.busy_handler(Some(turnstile::retry_when_busy))?;
             db.raw.set_prepared_statement_cache_capacity(256);
             // Make plans independent of bound values, so that no statement is prepared twice.
             db.raw.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
@@ -125,7 +125,7 @@ impl Db {
             }
             Ok(())
         };
-        prepare().map_err(|fault| db.fault(&fault))?;
+        prepare().map_err(|error| db.fault(&error))?;
         Ok(db)
     }
 
@@ -134,8 +134,8 @@ impl Db {
         &self.place
     }
 
-    pub(super) fn fault(&self, fault: &rusqlite::Error) -> Error {
-        translate(&self.place, fault)
+    pub(super) fn fault(&self, error: &rusqlite::Error) -> Error {
+        translate(&self.place, error)
     }
 
     /// The error for a transaction that SQLite rolled back.
@@ -151,7 +151,7 @@ impl Db {
     /// Runs a statement and returns the number of rows changed.
     pub(super) fn execute(&self, statement: Statement, params: impl Params) -> Result<usize> {
         let run = || self.raw.prepare_cached(statement.sql)?.execute(params);
-        let changed = run().map_err(|fault| self.fault(&fault))?;
+        let changed = run().map_err(|error| self.fault(&error))?;
         failpoint(statement.name);
         Ok(changed)
     }
@@ -164,7 +164,7 @@ impl Db {
         read: impl FnOnce(&Row<'_>) -> rusqlite::Result<T>,
     ) -> Result<Option<T>> {
         let run = || self.raw.prepare_cached(statement.sql)?.query_row(params, read).optional();
-        let found = run().map_err(|fault| self.fault(&fault))?;
+        let found = run().map_err(|error| self.fault(&error))?;
         failpoint(statement.name);
         Ok(found)
     }
@@ -178,7 +178,7 @@ impl Db {
     ) -> Result<Vec<T>> {
         let run =
             || self.raw.prepare_cached(statement.sql)?.query_map(params, read)?.collect::<rusqlite::Result<Vec<T>>>();
-        run().map_err(|fault| self.fault(&fault))
+        run().map_err(|error| self.fault(&error))
     }
 
     /// Streams a statement's rows.
@@ -197,11 +197,11 @@ impl Db {
     /// Writes the same values into the columns of `mask` of several jobs.
     pub(super) fn update_standings(&self, mask: u64, cells: &[Cell<'_>], jobs: &[i64]) -> Result<()> {
         let mut updates = self.updates.borrow_mut();
-        for listed in jobs.chunks(MOST_LISTED).map(padded) {
+        for listed in jobs.chunks(MAX_LISTED).map(padded) {
             let sql = updates.entry((mask, listed.len())).or_insert_with_key(|(mask, jobs)| update_of(*mask, *jobs));
             let values = cells.iter().copied().chain(listed.map(Cell::Integer));
             let run = || self.raw.prepare_cached(sql)?.execute(codec::bind(values));
-            run().map_err(|fault| self.fault(&fault))?;
+            run().map_err(|error| self.fault(&error))?;
             failpoint("save");
         }
         Ok(())
@@ -219,7 +219,7 @@ impl Db {
             format!("{head}VALUES {}{tail}", vec![row; rows].join(", "))
         });
         let run = || self.raw.prepare_cached(sql)?.execute(codec::bind(cells.iter().copied()));
-        run().map_err(|fault| self.fault(&fault))?;
+        run().map_err(|error| self.fault(&error))?;
         failpoint(statement.name);
         Ok(())
     }
@@ -232,13 +232,13 @@ impl Db {
             Ok((job, codec::id(row, 1 + codec::STANDING_WIDTH)?, standing))
         };
         let mut found = Vec::with_capacity(jobs.len());
-        for listed in jobs.chunks(MOST_LISTED).map(padded) {
+        for listed in jobs.chunks(MAX_LISTED).map(padded) {
             let sql = finds.entry(listed.len()).or_insert_with_key(|jobs| find_of(*jobs));
             let values = std::iter::once(ns).chain(listed);
             let run = || -> rusqlite::Result<Vec<_>> {
                 self.raw.prepare_cached(sql)?.query_map(codec::bind(values), read)?.collect()
             };
-            found.extend(run().map_err(|fault| self.fault(&fault))?);
+            found.extend(run().map_err(|error| self.fault(&error))?);
         }
         Ok(found)
     }
@@ -246,12 +246,12 @@ impl Db {
     /// Runs a fixed command: a transaction's beginning or end, a savepoint.
     pub(super) fn command(&self, sql: &'static str) -> Result<()> {
         let run = || self.raw.prepare_cached(sql)?.execute([]);
-        run().map(|_| ()).map_err(|fault| self.fault(&fault))
+        run().map(|_| ()).map_err(|error| self.fault(&error))
     }
 
     /// Changes whenever another connection has committed.
     pub(super) fn data_version(&self) -> Result<i64> {
         let run = || self.raw.prepare_cached("PRAGMA data_version")?.query_row([], |row| row.get(0));
-        run().map_err(|fault| self.fault(&fault))
+        run().map_err(|error| self.fault(&error))
     }
 }

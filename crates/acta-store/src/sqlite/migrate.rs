@@ -55,15 +55,15 @@ fn migrate_at_once(db: &Db) -> Result<Vec<&'static Migration>> {
     db.command("BEGIN IMMEDIATE")?;
     // Another process may have migrated the ledger while this one waited.
     let done = pending(db).and_then(|pending| {
-        db.raw.execute_batch(&pending.script).map_err(|fault| db.fault(&fault))?;
+        db.raw.execute_batch(&pending.script).map_err(|error| db.fault(&error))?;
         crate::failpoint::failpoint("migrate");
         Ok(pending.migrations)
     });
     match done {
         Ok(applied) => db.command("COMMIT").map(|()| applied),
-        Err(fault) => {
+        Err(error) => {
             db.command("ROLLBACK")?;
-            Err(fault)
+            Err(error)
         }
     }
 }
@@ -96,7 +96,7 @@ pub(super) fn newest() -> i64 {
 
 fn inspect(db: &Db) -> Result<Schema> {
     let count =
-        |sql: &str| -> Result<i64> { db.raw.query_row(sql, [], |row| row.get(0)).map_err(|fault| db.fault(&fault)) };
+        |sql: &str| -> Result<i64> { db.raw.query_row(sql, [], |row| row.get(0)).map_err(|error| db.fault(&error)) };
     let has_table = count("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'acta_migrations'")? > 0;
     if !has_table {
         let ours = count("SELECT count(*) FROM sqlite_schema WHERE name GLOB 'acta_[a-z]*'")?;
@@ -111,7 +111,7 @@ fn inspect(db: &Db) -> Result<Schema> {
         let rows = statement.query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?;
         rows.collect()
     };
-    let applied = read().map_err(|fault| db.fault(&fault))?;
+    let applied = read().map_err(|error| db.fault(&error))?;
     for (index, (version, name)) in applied.iter().enumerate() {
         match MIGRATIONS.get(index) {
             Some(known) if known.version == *version && known.name == name => {}

@@ -5,22 +5,22 @@ mod admin;
 mod caller;
 mod codec;
 mod connection;
-mod desk;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite"))]
 mod driver;
-mod fault;
+mod errors;
 mod list;
 mod logs;
 mod migrate;
 #[cfg(test)]
 mod plans;
-mod port;
 mod records;
 mod rows;
 mod rules;
 mod session;
-mod standings;
-mod vitals;
+mod state_cache;
+mod stats;
+mod threads;
+mod transfer;
 mod wal;
 
 use std::path::{Path, PathBuf};
@@ -33,8 +33,8 @@ use acta_core::history::Entry;
 use acta_core::limit::LimitUsage;
 use acta_core::random::Random;
 use acta_core::store::{
-    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
-    JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, Parcel, PartReceiver, PartSender,
+    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found, Heartbeats,
+    Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, PartReceiver, PartSender,
     QueueFilter, Record, Report, SettleAnswer, Wave,
 };
 use acta_core::{Changes, Clock, Error, JobId, Json, Label, Namespace, Result, Rules, Seeded, Store, SystemClock};
@@ -42,14 +42,14 @@ use async_trait::async_trait;
 
 pub use connection::Synchronous;
 use connection::{Db, statement};
-use desk::Desk;
 pub(crate) use migrate::MIGRATION_FRAME;
 use rows::SqlRows;
-use session::{Session, World};
+use session::{Environment, Session};
+use threads::ConnectionThread;
 
 use crate::filesystem;
 use crate::migration::{Migration, Pending};
-use crate::turn::Turn;
+use crate::turnstile::Turnstile;
 
 /// How a ledger is opened.
 pub struct Options {
@@ -74,10 +74,10 @@ impl Default for Options {
 #[derive(Debug)]
 pub struct SqliteStore {
     path: PathBuf,
-    world: Arc<World>,
+    world: Arc<Environment>,
     // Dropped in this order, so that the writer closes last and removes the write-ahead log.
-    reader: Desk,
-    writer: Desk,
+    reader: ConnectionThread,
+    writer: ConnectionThread,
     changes: Arc<Changes>,
 }
 
@@ -93,8 +93,8 @@ impl SqliteStore {
             Some(random) => random,
             None => Box::new(crate::random::system_random()?),
         };
-        let world = Arc::new(World { clock: options.clock, random: Mutex::new(random) });
-        let turn = Turn::of(path)?;
+        let world = Arc::new(Environment { clock: options.clock, random: Mutex::new(random) });
+        let turn = Turnstile::of(path)?;
         // Switching to WAL mode does not wait for its lock, so only one process may try at a time.
         let db = turn.take(|| {
             let db = Db::open(path, options.synchronous, true)?;
@@ -102,10 +102,10 @@ impl SqliteStore {
             Ok(db)
         })?;
         // Reads use no random numbers. A separate generator avoids the writer's mutex.
-        let beside = World { clock: Arc::clone(&world.clock), random: Mutex::new(Box::new(Seeded::new(0))) };
+        let beside = Environment { clock: Arc::clone(&world.clock), random: Mutex::new(Box::new(Seeded::new(0))) };
         let changes = Arc::new(Changes::default());
-        let writer = Desk::writer(path, db, turn, Arc::clone(&world), Arc::clone(&changes))?;
-        let reader = Desk::reader(path, Arc::new(beside), Arc::clone(&changes))?;
+        let writer = ConnectionThread::writer(path, db, turn, Arc::clone(&world), Arc::clone(&changes))?;
+        let reader = ConnectionThread::reader(path, Arc::new(beside), Arc::clone(&changes))?;
         Ok(Self { path: path.to_owned(), world, reader, writer, changes })
     }
 
@@ -124,7 +124,7 @@ impl SqliteStore {
         let path = path.as_ref();
         filesystem::make_parents(path)?;
         filesystem::refuse_network(path)?;
-        Turn::of(path)?.take(|| migrate::migrate(&Db::open(path, Synchronous::Full, true)?))
+        Turnstile::of(path)?.take(|| migrate::migrate(&Db::open(path, Synchronous::Full, true)?))
     }
 
     /// The ledger's file.
@@ -329,25 +329,27 @@ impl Store for SqliteStore {
             .await
     }
 
-    async fn export(&self, namespace: Option<Namespace>) -> Result<Parcel> {
-        self.reader.run(move |session| port::export(session, namespace.as_ref(), None)).await
+    async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk> {
+        self.reader.run(move |session| transfer::export(session, namespace.as_ref(), None)).await
     }
 
-    async fn import(&self, parcel: Parcel) -> Result<()> {
-        self.writer.run(move |session| port::import(session, &parcel.common, parcel.contents.into_iter().map(Ok))).await
+    async fn import(&self, parcel: ExportChunk) -> Result<()> {
+        self.writer
+            .run(move |session| transfer::import(session, &parcel.common, parcel.contents.into_iter().map(Ok)))
+            .await
     }
 
     async fn export_parts(&self, namespace: Namespace, parts: PartSender) -> Result<()> {
-        self.reader.run(move |session| port::export(session, Some(&namespace), Some(parts))).await.map(drop)
+        self.reader.run(move |session| transfer::export(session, Some(&namespace), Some(parts))).await.map(drop)
     }
 
     async fn import_parts(&self, common: Common, parts: PartReceiver) -> Result<()> {
-        self.writer.run(move |session| port::import(session, &common, parts.blocking())).await
+        self.writer.run(move |session| transfer::import(session, &common, parts.blocking())).await
     }
 
     async fn mark(&self, mark: Mark) -> Result<()> {
         let clock = Arc::clone(&self.world.clock);
-        self.writer.run(move |session| port::mark(session, &mark, clock.now())).await?;
+        self.writer.run(move |session| transfer::mark(session, &mark, clock.now())).await?;
         self.changes.note_all();
         Ok(())
     }
@@ -359,14 +361,14 @@ impl Store for SqliteStore {
             || Error::Unavailable { place: self.path.display().to_string(), why: "the backup thread failed".into() };
         std::thread::Builder::new()
             .name("acta-backup".into())
-            .spawn(move || sender.send(port::backup(&from, &path)))
+            .spawn(move || sender.send(transfer::backup(&from, &path)))
             .map_err(|_| gone())?;
         receiver.await.map_err(|_| gone())?
     }
 
     async fn examine(&self) -> Result<Vec<Finding>> {
         let path = self.path.clone();
-        self.reader.run(move |session| port::examine(session, &path)).await
+        self.reader.run(move |session| transfer::examine(session, &path)).await
     }
 
     async fn search(&self, query: JobQuery) -> Result<Page> {

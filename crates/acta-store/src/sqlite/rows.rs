@@ -6,7 +6,7 @@ use acta_core::history::Entry;
 use acta_core::job::{LaneNumber, Tally};
 use acta_core::limit::Throttle;
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
-use acta_core::vitals::{Flow, Minute, Registered};
+use acta_core::stats::{Flow, Minute, Registered};
 use acta_core::{
     Definition, Detail, Identity, Job, JobId, Json, Label, Name, QueuePolicy, Result, Standing, Timestamp,
 };
@@ -15,7 +15,7 @@ use rusqlite::Row;
 use super::codec::{self, NamespaceNumber, key_record};
 use super::connection::{Statement, chunk_of, statement};
 use super::session::Session;
-use super::vitals;
+use super::stats;
 
 /// One namespace inside one transaction.
 pub(super) struct SqlRows<'s, 'a> {
@@ -35,7 +35,7 @@ fn count_of(limit: usize) -> i64 {
 
 impl<'s, 'a> SqlRows<'s, 'a> {
     pub(super) fn new(session: &'s mut Session<'a>, ns: NamespaceNumber, queue: Queue) -> Self {
-        session.memory.standings.turn_to(ns);
+        session.memory.standings.select_namespace(ns);
         Self { session, ns, queue, keys: Vec::new() }
     }
 
@@ -273,13 +273,13 @@ impl Rows for SqlRows<'_, '_> {
         };
         let found = self.session.db.first(statement!("detail"), [row.cast_signed()], read)?;
         let Some((wait, progress, started_at, output, exception)) = found else { return Ok(Detail::default()) };
-        let unfit = |fault: &dyn std::fmt::Display| self.session.db.unreadable(&format!("details of row {row}"), fault);
+        let unfit = |error: &dyn std::fmt::Display| self.session.db.unreadable(&format!("details of row {row}"), error);
         Ok(Detail {
-            wait: wait.map(|name| Name::new("signal", &name)).transpose().map_err(|fault| unfit(&fault))?,
+            wait: wait.map(|name| Name::new("signal", &name)).transpose().map_err(|error| unfit(&error))?,
             progress,
             started_at,
             output: output.map(Json::trusted),
-            exception: exception.map(|text| serde_json::from_str(&text)).transpose().map_err(|fault| unfit(&fault))?,
+            exception: exception.map(|text| serde_json::from_str(&text)).transpose().map_err(|error| unfit(&error))?,
         })
     }
 
@@ -295,7 +295,7 @@ impl Rows for SqlRows<'_, '_> {
         let exception = match &detail.exception {
             Some(exception) => Some(
                 serde_json::to_string(exception)
-                    .map_err(|fault| self.session.db.unreadable(&format!("exception of row {row}"), fault))?,
+                    .map_err(|error| self.session.db.unreadable(&format!("exception of row {row}"), error))?,
             ),
             None => None,
         };
@@ -356,31 +356,31 @@ impl Rows for SqlRows<'_, '_> {
     }
 
     fn minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>> {
-        vitals::minutes(self.session.db, self.ns, from)
+        stats::minutes(self.session.db, self.ns, from)
     }
 
     fn remove_minutes(&mut self, before: Timestamp, limit: usize) -> Result<()> {
-        vitals::remove_minutes(self.session.db, self.ns, before, count_of(limit))
+        stats::remove_minutes(self.session.db, self.ns, before, count_of(limit))
     }
 
     fn worker(&mut self, id: &Label) -> Result<Option<Registered>> {
-        vitals::worker(self.session.db, self.ns, id)
+        stats::worker(self.session.db, self.ns, id)
     }
 
     fn workers(&mut self, limit: usize) -> Result<Vec<Registered>> {
-        vitals::workers(self.session.db, self.ns, count_of(limit))
+        stats::workers(self.session.db, self.ns, count_of(limit))
     }
 
     fn save_worker(&mut self, worker: &Registered) -> Result<()> {
-        vitals::save_worker(self.session.db, self.ns, worker)
+        stats::save_worker(self.session.db, self.ns, worker)
     }
 
     fn remove_worker(&mut self, id: &Label) -> Result<()> {
-        vitals::remove_worker(self.session.db, self.ns, id)
+        stats::remove_worker(self.session.db, self.ns, id)
     }
 
     fn remove_workers(&mut self, before: Timestamp, limit: usize) -> Result<()> {
-        vitals::remove_workers(self.session.db, self.ns, before, count_of(limit))
+        stats::remove_workers(self.session.db, self.ns, before, count_of(limit))
     }
 
     fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, Standing)>> {

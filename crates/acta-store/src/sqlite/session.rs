@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex};
 use acta_core::job::Tally;
 use acta_core::random::Random;
 use acta_core::rows::Queue;
+use acta_core::stats::Flow;
 use acta_core::store::Openness;
-use acta_core::vitals::Flow;
 use acta_core::{Clock, Definition, Error, JobId, Name, Namespace, QueuePolicy, QueueSettings, Result, Timestamp};
 use rusqlite::Row;
 
 use super::codec::{self, NamespaceNumber};
 use super::connection::{Db, statement};
-use super::standings::Standings;
-use super::vitals::flow_cells;
+use super::state_cache::StateCache;
+use super::stats::flow_cells;
 
 /// Data cached between transactions, until another process commits.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub(super) struct Memory {
     last_number: Option<u64>,
     data_version: i64,
     pub(super) openness: Option<Openness>,
-    pub(super) standings: Standings,
+    pub(super) standings: StateCache,
 }
 
 /// What a group of operations writes once, just before it commits.
@@ -44,16 +44,16 @@ pub(super) struct Session<'a> {
     pub(super) woken: Vec<Namespace>,
     is_fresh: bool,
     begin: &'static str,
-    pub(super) world: &'a World,
+    pub(super) world: &'a Environment,
 }
 
 /// The injected clock and random number generator.
-pub(super) struct World {
+pub(super) struct Environment {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) random: Mutex<Box<dyn Random>>,
 }
 
-impl std::fmt::Debug for World {
+impl std::fmt::Debug for Environment {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("World").field("clock", &self.clock).finish_non_exhaustive()
     }
@@ -61,7 +61,12 @@ impl std::fmt::Debug for World {
 
 impl<'a> Session<'a> {
     /// Begins a transaction, by the command `begin`.
-    pub(super) fn begin(db: &'a Db, memory: &'a mut Memory, world: &'a World, begin: &'static str) -> Result<Self> {
+    pub(super) fn begin(
+        db: &'a Db,
+        memory: &'a mut Memory,
+        world: &'a Environment,
+        begin: &'static str,
+    ) -> Result<Self> {
         db.command(begin)?;
         let version = db.data_version()?;
         if memory.data_version != version {
@@ -89,9 +94,9 @@ impl<'a> Session<'a> {
                 }
                 Ok(Ok(answer))
             }
-            Err(fault) => {
+            Err(error) => {
                 if self.db.raw.is_autocommit() {
-                    return Err(fault);
+                    return Err(error);
                 }
                 if is_first {
                     self.db.command("ROLLBACK")?;
@@ -104,7 +109,7 @@ impl<'a> Session<'a> {
                 self.pending = before;
                 // The cache may contain names, lanes or numbers that were just rolled back.
                 *self.memory = Memory { data_version: self.memory.data_version, ..Memory::default() };
-                Ok(Err(fault))
+                Ok(Err(error))
             }
         }
     }
@@ -163,9 +168,9 @@ impl<'a> Session<'a> {
         &self,
         (ns, path, settings, paused): (NamespaceNumber, String, String, bool),
     ) -> Result<(NamespaceNumber, Queue)> {
-        let namespace = path.parse().map_err(|fault| self.db.unreadable("acta_namespaces", fault))?;
+        let namespace = path.parse().map_err(|error| self.db.unreadable("acta_namespaces", error))?;
         let settings: QueueSettings = serde_json::from_str(&settings)
-            .map_err(|fault| self.db.unreadable(&format!("acta_namespaces, settings of {path}"), fault))?;
+            .map_err(|error| self.db.unreadable(&format!("acta_namespaces, settings of {path}"), error))?;
         Ok((ns, Queue { namespace, settings, paused }))
     }
 
@@ -192,7 +197,7 @@ impl<'a> Session<'a> {
             None => None,
             Some(text) => Some(
                 serde_json::from_str(&text)
-                    .map_err(|fault| self.db.unreadable(&format!("acta_names, definition {name}"), fault))?,
+                    .map_err(|error| self.db.unreadable(&format!("acta_names, definition {name}"), error))?,
             ),
         };
         self.memory.names.insert(given.clone(), (number, definition.clone()));
@@ -213,7 +218,7 @@ impl<'a> Session<'a> {
     /// Registers a job definition.
     pub(super) fn define(&mut self, definition: &Definition) -> Result<()> {
         let number = self.ensure_name(&definition.name)?;
-        let text = serde_json::to_string(definition).map_err(|fault| self.db.unreadable("definition", fault))?;
+        let text = serde_json::to_string(definition).map_err(|error| self.db.unreadable("definition", error))?;
         self.db.execute(statement!("save_definition"), (number, text))?;
         self.memory.names.remove(&definition.name);
         Ok(())
@@ -222,7 +227,7 @@ impl<'a> Session<'a> {
     /// Sets a queue's job defaults, creating the queue if needed.
     pub(super) fn configure(&mut self, namespace: &Namespace, settings: &QueueSettings) -> Result<()> {
         self.ensure_namespace(namespace)?;
-        let text = serde_json::to_string(settings).map_err(|fault| self.db.unreadable("settings", fault))?;
+        let text = serde_json::to_string(settings).map_err(|error| self.db.unreadable("settings", error))?;
         if let Some((ns, _)) = self.namespace(namespace)? {
             self.db.execute(statement!("save_settings"), (ns, text))?;
         }
@@ -262,7 +267,7 @@ impl<'a> Session<'a> {
     pub(super) fn openness(&self) -> Result<Openness> {
         let text: Option<String> = self.db.first(statement!("openness"), [], |row| row.get(0))?;
         let text = text.ok_or_else(|| self.db.unreadable("acta_ledger", "has no row"))?;
-        serde_json::from_str(&text).map_err(|fault| self.db.unreadable("acta_ledger", fault))
+        serde_json::from_str(&text).map_err(|error| self.db.unreadable("acta_ledger", error))
     }
 
     /// Fails if the ledger is read-only.

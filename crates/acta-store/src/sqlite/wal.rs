@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::connection::Db;
 use crate::health::Health;
-use crate::turn;
+use crate::turnstile;
 
 /// Twice the size at which SQLite checkpoints by itself. Only a long reader or a large transaction gets past it.
 const MAX_BYTES: u64 = 32 << 20;
@@ -40,6 +40,6 @@ impl Wal {
             .raw
             .busy_handler(None)
             .and_then(|()| db.raw.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(())));
-        self.health.observe(db.raw.busy_handler(Some(turn::look_again)).and(done));
+        self.health.observe(db.raw.busy_handler(Some(turnstile::retry_when_busy)).and(done));
     }
 }

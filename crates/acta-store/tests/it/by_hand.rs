@@ -267,9 +267,9 @@ fn c038_c064_malformed_file_affects_only_its_queue() {
         ledger.put("transactions/other.json", "{\"items\": [{\"id\": \"good\", \"payload\": 1}]}");
         std::fs::write(ledger.path(), bytes).unwrap();
         let what = String::from_utf8_lossy(bytes);
-        let fault = block_on(claim(&ledger.store, "r", 1)).unwrap_err();
-        assert!(matches!(fault, Error::Unreadable { .. }), "{what}: {fault}");
-        let message = fault.to_string();
+        let error = block_on(claim(&ledger.store, "r", 1)).unwrap_err();
+        assert!(matches!(error, Error::Unreadable { .. }), "{what}: {error}");
+        let message = error.to_string();
         assert!(
             message.starts_with(&format!("{}: line ", ledger.path().display())) && message.contains(expected),
             "{what}: {message}"
@@ -279,7 +279,7 @@ fn c038_c064_malformed_file_affects_only_its_queue() {
 
         let page = block_on(ledger.store.jobs(JobFilter { limit: 10, ..JobFilter::default() })).unwrap();
         assert_eq!(page.jobs.len(), 1, "the other queue is listed");
-        assert_eq!(page.unreadable, [fault], "the malformed queue is reported");
+        assert_eq!(page.unreadable, [error], "the malformed queue is reported");
         let overview = block_on(ledger.store.queues(QueueFilter::default())).unwrap();
         assert_eq!((overview.queues.len(), overview.unreadable.len()), (1, 1));
         let good = block_on(ledger.store.job(JobId::new("good").unwrap())).unwrap();
@@ -360,8 +360,8 @@ fn invalid_directory_is_rejected() {
     let open = |path: &Path| FileStore::open(path, Options::default());
     assert!(open(&file).unwrap_err().is_unavailable());
     let below = open(&file.join("ledger")).unwrap();
-    let fault = block_on(add(&below, vec![numbered(1)])).unwrap_err();
-    assert!(fault.is_unavailable() && fault.to_string().contains("file"), "{fault}");
+    let error = block_on(add(&below, vec![numbered(1)])).unwrap_err();
+    assert!(error.is_unavailable() && error.to_string().contains("file"), "{error}");
     assert!(block_on(below.queues(QueueFilter::default())).unwrap().queues.is_empty(), "a missing ledger is empty");
 }
 
@@ -477,8 +477,8 @@ fn concurrent_manual_edit_is_not_overwritten() {
     let clock = EditingClock { path: ledger.path(), asked: 0.into() };
     let options = Options { clock: Arc::new(clock), random: Some(Box::new(Seeded::new(1))) };
     let store = FileStore::open(ledger.folder.path(), options).unwrap();
-    let fault = block_on(claim(&store, "r", 1)).unwrap_err();
-    assert!(fault.is_unavailable() && fault.to_string().contains("was modified by another program"), "{fault}");
+    let error = block_on(claim(&store, "r", 1)).unwrap_err();
+    assert!(error.is_unavailable() && error.to_string().contains("was modified by another program"), "{error}");
     assert!(ledger.text().contains("\"payload\": \"edited\""));
     let job = block_on(claim(&store, "r", 1)).unwrap().remove(0);
     assert_eq!((job.identity.payload.as_str(), job.standing.fence), ("\"edited\"", 1));
@@ -491,8 +491,8 @@ fn failed_write_leaves_the_file_unchanged() {
     let before = ledger.text();
     let in_the_way = ledger.folder.path().join("transactions/.q.json.new");
     std::fs::create_dir(&in_the_way).unwrap();
-    let fault = block_on(claim(&ledger.store, "r", 1)).unwrap_err();
-    assert!(fault.is_unavailable() && fault.to_string().contains(".q.json.new"), "{fault}");
+    let error = block_on(claim(&ledger.store, "r", 1)).unwrap_err();
+    assert!(error.is_unavailable() && error.to_string().contains(".q.json.new"), "{error}");
     assert_eq!(ledger.text(), before);
     std::fs::remove_dir(&in_the_way).unwrap();
     assert_eq!(ledger.claim(1)[0].standing.fence, 1);
@@ -515,8 +515,8 @@ fn out_of_range_numbers_are_rejected() {
     let ledger = Ledger::new();
     ledger.add(vec![numbered(1)]);
     ledger.put(".ledger.json", "{\"lastNumber\": 18446744073709551615}");
-    let fault = block_on(add(&ledger.store, vec![numbered(2)])).unwrap_err();
-    assert!(matches!(fault, Error::Unreadable { .. }) && fault.to_string().contains("lastNumber"), "{fault}");
+    let error = block_on(add(&ledger.store, vec![numbered(2)])).unwrap_err();
+    assert!(matches!(error, Error::Unreadable { .. }) && error.to_string().contains("lastNumber"), "{error}");
     for (broken, expected) in [
         (r#"{"items": [{"id": "a", "payload": 1, "fence": 18446744073709551615}]}"#, "fence"),
         (
@@ -529,7 +529,7 @@ fn out_of_range_numbers_are_rejected() {
     ] {
         let ledger = Ledger::new();
         ledger.put("transactions/q.json", broken);
-        let fault = block_on(claim(&ledger.store, "r", 1)).unwrap_err();
-        assert!(fault.to_string().contains(expected), "{fault}");
+        let error = block_on(claim(&ledger.store, "r", 1)).unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
     }
 }

@@ -75,8 +75,8 @@ fn url_options_control_tls_and_certificate_verification() {
             (format!("{by_name}?sslmode=maybe"), "sslmode must be"),
             (format!("{by_name}?sslmode=verify-ca&sslrootcert={another}"), "certificate"),
         ] {
-            let fault = try_open(&url).await.unwrap_err().to_string();
-            assert!(fault.contains(expected), "{url}: {fault}");
+            let error = try_open(&url).await.unwrap_err().to_string();
+            assert!(error.contains(expected), "{url}: {error}");
         }
     });
 }
@@ -87,8 +87,8 @@ fn required_tls_never_falls_back_to_plaintext() {
     acta_testkit::block_on(async {
         // The tests' server has no certificate.
         try_open(&database.url()).await.unwrap();
-        let fault = try_open(&format!("{}?sslmode=require", database.url())).await.unwrap_err().to_string();
-        assert!(fault.contains("TLS"), "{fault}");
+        let error = try_open(&format!("{}?sslmode=require", database.url())).await.unwrap_err().to_string();
+        assert!(error.contains("TLS"), "{error}");
     });
 }
 

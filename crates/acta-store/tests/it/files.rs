@@ -43,12 +43,12 @@ fn c038_corrupt_file_is_rejected_and_left_unchanged() {
         let path = folder.path().join("damaged.db");
         std::fs::write(&path, &bytes).unwrap();
         let outcome = try_open(&path).map(|store| block_on(async { violations(&store).await }));
-        let fault = match outcome {
+        let error = match outcome {
             Ok(Ok(found)) => panic!("{what}: opened, and found {found:?}"),
-            Ok(Err(fault)) | Err(fault) => fault,
+            Ok(Err(error)) | Err(error) => error,
         };
-        assert!(matches!(fault, Error::Unreadable { .. }), "{what}: {fault}");
-        assert!(fault.to_string().contains("damaged.db"), "{what}: {fault}");
+        assert!(matches!(error, Error::Unreadable { .. }), "{what}: {error}");
+        assert!(error.to_string().contains("damaged.db"), "{what}: {error}");
         assert_eq!(std::fs::read(&path).unwrap(), bytes, "{what}");
         std::fs::remove_file(&path).unwrap();
         let _ = std::fs::remove_file(folder.path().join("damaged.db-wal"));
@@ -145,8 +145,8 @@ fn incompatible_schema_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let path = ledger(folder.path(), 1);
         Connection::open(&path).unwrap().execute_batch(sql).unwrap();
-        let fault = try_open(&path).unwrap_err();
-        assert!(matches!(fault, Error::Unreadable { .. }) && fault.to_string().contains(expected), "{fault}");
+        let error = try_open(&path).unwrap_err();
+        assert!(matches!(error, Error::Unreadable { .. }) && error.to_string().contains(expected), "{error}");
     }
 }
 
@@ -170,8 +170,8 @@ fn invalid_path_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("file");
     std::fs::write(&file, "").unwrap();
-    let fault = try_open(&file.join("acta.db")).unwrap_err();
-    assert!(fault.is_unavailable() && fault.to_string().contains("file"), "{fault}");
-    let fault = try_open(folder.path()).unwrap_err();
-    assert!(fault.is_unavailable() || matches!(fault, Error::Unreadable { .. }), "{fault}");
+    let error = try_open(&file.join("acta.db")).unwrap_err();
+    assert!(error.is_unavailable() && error.to_string().contains("file"), "{error}");
+    let error = try_open(folder.path()).unwrap_err();
+    assert!(error.is_unavailable() || matches!(error, Error::Unreadable { .. }), "{error}");
 }

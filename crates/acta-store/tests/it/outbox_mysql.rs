@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use acta_core::Span;
-use acta_core::relay::{Look, Reason, Requeue, Source};
+use acta_core::relay::{PollResult, Reason, Requeue, Source};
 use acta_store::outbox::{Dialect, TableName, open};
 use acta_testkit::mariadb::{Database, Server, sql};
 
@@ -44,7 +44,7 @@ async fn poll_does_not_scan_stuck_rows() {
     sql(&shop.url(), &script.concat()).unwrap();
     // The first poll includes a sweep.
     let before = rows_read(&shop);
-    let Look { rows, .. } = source.look(100, &[], &[]).await.unwrap();
+    let PollResult { rows, .. } = source.look(100, &[], &[]).await.unwrap();
     assert_eq!(rows.len(), 100);
     assert_eq!(source.remove(&rows).await.unwrap(), 100);
     let used = rows_read(&shop) - before;
@@ -85,7 +85,7 @@ async fn locked_row_is_removed_later() {
     let server = Server::start(&[]);
     let (shop, source) = shop(&server);
     sql(&shop.url(), "INSERT INTO acta_outbox (namespace, payload) VALUES ('plain', '1'), ('plain', '2')").unwrap();
-    let Look { rows, .. } = source.look(100, &[], &[]).await.unwrap();
+    let PollResult { rows, .. } = source.look(100, &[], &[]).await.unwrap();
     let url = shop.url();
     let locked = std::thread::spawn(move || {
         sql(&url, "BEGIN; UPDATE acta_outbox SET options = '{}' WHERE id = 1; DO sleep(7); COMMIT").unwrap()

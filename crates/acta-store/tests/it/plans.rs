@@ -2,12 +2,12 @@
 //!
 //! `auto_explain` sends the client the plans that the server used for the library's real calls.
 
-mod told;
-mod verbs;
+mod capture;
+mod workload;
 
 use acta_testkit::postgres::sql;
-use told::{Plan, Verb};
-use verbs::Stage;
+use capture::{Plan, Verb};
+use workload::Stage;
 
 /// Tables that grow with jobs, lanes or time. The others have one row per queue or definition, or are emptied by
 /// maintenance (`changes`).
@@ -81,7 +81,7 @@ fn wrong_in(verbs: &[Verb]) -> Vec<String> {
 
 /// Runs a script and then the hot operations. Returns their plans and the server version.
 fn hot_verbs_after(script: &str) -> (Vec<Verb>, Vec<String>) {
-    let _alone = told::alone();
+    let _alone = capture::alone();
     let stage = Stage::new(script);
     let verbs = acta_testkit::block_on(stage.hot_verbs());
     (verbs, sql(&stage.url(), "SELECT current_setting('server_version_num')::integer / 10000").unwrap())
@@ -96,7 +96,7 @@ fn no_hot_path_scans_a_table() {
     }
     // Plan text and join strategies vary by version. The check above applies to all versions.
     if version == ["15"] {
-        insta::assert_snapshot!("plans", told::golden(&verbs));
+        insta::assert_snapshot!("plans", capture::golden(&verbs));
     }
 }
 

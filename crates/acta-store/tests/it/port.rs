@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use crate::common::child::{add, claim, label, numbered, open_at, queue, settle};
 use acta_core::job::FailureKind;
+use acta_core::stats::{Activity, Card, Presence};
 use acta_core::store::{
-    Action, Claimant, Dedup, Define, Enqueue, Failure, Heartbeats, Hold, Mark, NewJob, News, Operation, Outcome,
+    Action, Claimant, Dedup, Define, Enqueue, Failure, Heartbeats, Hold, JobUpdate, Mark, NewJob, Operation, Outcome,
     QueueFilter, Report, Settlement, Wave, copy,
 };
-use acta_core::vitals::{Activity, Card, Presence};
 use acta_core::{
     Backoff, Clock, Definition, Error, JobId, Json, ManualClock, Name, Namespace, QueueSettings, Span, Store, Timestamp,
 };
@@ -133,9 +133,9 @@ async fn populate(store: &dyn Store, clock: &ManualClock) -> Vec<JobId> {
             claimant: Claimant::fence(job.standing.fence),
             news,
         };
-        store.report(report(News::Started)).await.unwrap();
-        store.report(report(News::Progress("half".into()))).await.unwrap();
-        store.report(report(News::Step { name: "s".into(), value: json("null") })).await.unwrap();
+        store.report(report(JobUpdate::Started)).await.unwrap();
+        store.report(report(JobUpdate::Progress("half".into()))).await.unwrap();
+        store.report(report(JobUpdate::Step { name: "s".into(), value: json("null") })).await.unwrap();
         settle(store, job, outcome).await.unwrap();
     }
     act(&ids[0], Action::Restart).await;
@@ -246,15 +246,15 @@ fn copy_is_refused_with_active_leases_or_a_nonempty_target() {
         let desk = Desk::new();
         block_on(add(&*desk.open(from), vec![numbered(1)])).unwrap();
         let job = block_on(claim(&*desk.open(from), "r", 1)).unwrap().remove(0);
-        let fault = desk.copy(from, to).unwrap_err();
-        assert!(fault.is_closed(), "{fault}");
+        let error = desk.copy(from, to).unwrap_err();
+        assert!(error.is_closed(), "{error}");
         for part in ["while a job is claimed", job.identity.id.as_str(), "settle or cancel it, or wait"] {
-            assert!(fault.to_string().contains(part), "{fault}");
+            assert!(error.to_string().contains(part), "{error}");
         }
         assert!(block_on(add(&*desk.open(to), vec![numbered(1)])).is_ok(), "the target should stay writable");
         block_on(settle(&*desk.open(from), &job, Outcome::Release)).unwrap();
-        let fault = desk.copy(from, to).unwrap_err();
-        assert!(fault.is_closed() && fault.to_string().contains("is not empty"), "{fault}");
+        let error = desk.copy(from, to).unwrap_err();
+        assert!(error.is_closed() && error.to_string().contains("is not empty"), "{error}");
         assert!(block_on(add(&*desk.open(from), vec![numbered(2)])).is_ok(), "the source should stay writable");
     }
 }
@@ -277,7 +277,7 @@ fn copied_source_rejects_writes_and_names_the_target() {
                 lease: None,
                 worker: None,
             };
-            let report = Report { namespace: queue(), id: id.clone(), claimant, news: News::Started };
+            let report = Report { namespace: queue(), id: id.clone(), claimant, news: JobUpdate::Started };
             let ids = vec![id.clone()];
             let operation = Operation { namespace: queue(), ids, action: Action::Pause, actor: None, reason: None };
             let hold = Hold { namespace: queue(), lane: None, paused: true, actor: None, reason: None };
@@ -296,8 +296,8 @@ fn copied_source_rejects_writes_and_names_the_target() {
                 store.define(Define::Job(Definition::new(Name::new("name", "x").unwrap()))).await,
             ];
             for (index, refusal) in refusals.into_iter().enumerate() {
-                let fault = refusal.unwrap_err();
-                assert!(fault.is_closed() && fault.to_string().contains(&format!("moved to {to}")), "{index}: {fault}");
+                let error = refusal.unwrap_err();
+                assert!(error.is_closed() && error.to_string().contains(&format!("moved to {to}")), "{index}: {error}");
             }
             assert_eq!(all_jobs(&*store).await.unwrap().len(), 1, "the source should stay readable");
         });
@@ -327,8 +327,8 @@ fn interrupted_copy_can_be_resumed() {
                 for (queue, _) in overview.queues.iter().take(steps.saturating_sub(2)) {
                     target.import(source.export(Some(queue.namespace.clone())).await.unwrap()).await.unwrap();
                 }
-                let fault = add(&*target, vec![numbered(1)]).await.unwrap_err();
-                assert!(fault.is_closed() && fault.to_string().contains("run the same `copy` command"), "{fault}");
+                let error = add(&*target, vec![numbered(1)]).await.unwrap_err();
+                assert!(error.is_closed() && error.to_string().contains("run the same `copy` command"), "{error}");
             });
             let other = desk.copy("nobody", to).unwrap_err();
             assert!(other.is_closed(), "a copy from another source should be refused: {other}");
@@ -367,8 +367,8 @@ fn backup_is_consistent_under_concurrent_writes() {
         assert_eq!(block_on(violations(&*copy)).unwrap(), Vec::<String>::new());
         assert_eq!(block_on(all_jobs(&*copy)).unwrap().len(), 500);
         assert!(block_on(add(&*copy, vec![numbered(1)])).is_ok(), "the backup should be writable");
-        let fault = block_on(store.backup(desk.path(backup))).unwrap_err();
-        assert!(fault.is_invalid() && fault.to_string().contains("already exists"), "{fault}");
+        let error = block_on(store.backup(desk.path(backup))).unwrap_err();
+        assert!(error.is_invalid() && error.to_string().contains("already exists"), "{error}");
         let nowhere =
             block_on(store.backup(desk.path("no/such/folder/x"))).map(|()| desk.path("no/such/folder/x").exists());
         assert_eq!(nowhere, Ok(true), "parent directories should be created");
@@ -392,8 +392,8 @@ fn inconsistent_ledger_is_not_copied() {
         block_on(source.enqueue(Enqueue { namespace: first, jobs: vec![numbered(1)] })).unwrap();
         let text = if path == "queues/r.json" { text.replace("q-item", "r-item") } else { text.to_owned() };
         std::fs::write(desk.path("a").join(path), text).unwrap();
-        let fault = desk.copy("a", "b.db").unwrap_err();
-        assert!(fault.is_closed() && fault.to_string().contains(expected), "{fault}");
+        let error = desk.copy("a", "b.db").unwrap_err();
+        assert!(error.is_closed() && error.to_string().contains(expected), "{error}");
         assert!(block_on(add(&*source, vec![numbered(2)])).is_ok(), "the source should stay writable");
         assert!(block_on(add(&*desk.open("b.db"), vec![numbered(2)])).is_ok(), "the target should stay writable");
     }
@@ -402,7 +402,7 @@ fn inconsistent_ledger_is_not_copied() {
 /// Abandoning a copy reopens the source. A finished copy cannot be abandoned.
 #[test]
 fn unfinished_copy_can_be_abandoned() {
-    use acta_core::store::give_up_copy;
+    use acta_core::store::abandon_copy;
     for (from, to) in [("a", "b.db"), ("c.db", "d")] {
         let desk = Desk::new();
         let (source, target) = (desk.open(from), desk.open(to));
@@ -415,17 +415,17 @@ fn unfinished_copy_can_be_abandoned() {
             // Withdrawing the mark must not open a partial copy for writes.
             target.mark(Mark::Withdrawn).await.unwrap();
             assert!(add(&*target, vec![numbered(2)]).await.unwrap_err().is_closed());
-            give_up_copy(&*source, Some(&*target), (from, to)).await.unwrap();
+            abandon_copy(&*source, Some(&*target), (from, to)).await.unwrap();
             add(&*source, vec![numbered(2)]).await.unwrap();
             assert!(add(&*target, vec![numbered(2)]).await.unwrap_err().is_closed());
         });
-        let fault = block_on(give_up_copy(&*source, None, (from, to))).unwrap_err();
-        assert!(fault.is_closed() && fault.to_string().contains("no copy to abort"), "{fault}");
+        let error = block_on(abandon_copy(&*source, None, (from, to))).unwrap_err();
+        assert!(error.is_closed() && error.to_string().contains("no copy to abort"), "{error}");
         desk.copy(from, "whole").unwrap();
         // A finished copy cannot be abandoned, even after its target has been copied elsewhere.
         for _ in 0..2 {
-            let fault = block_on(give_up_copy(&*source, Some(&*desk.open("whole")), (from, "whole"))).unwrap_err();
-            assert!(fault.is_closed() && fault.to_string().contains("is not an unfinished copy"), "{fault}");
+            let error = block_on(abandon_copy(&*source, Some(&*desk.open("whole")), (from, "whole"))).unwrap_err();
+            assert!(error.is_closed() && error.to_string().contains("is not an unfinished copy"), "{error}");
             desk.copy("whole", "further.db").unwrap();
         }
         assert!(block_on(add(&*source, vec![numbered(3)])).unwrap_err().is_closed());

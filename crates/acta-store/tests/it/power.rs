@@ -6,20 +6,20 @@
 
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
+mod acknowledged;
 mod child;
 mod disk;
-mod promises;
 mod stage;
 mod trace;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use acknowledged::Acknowledged;
 use acta_core::Seeded;
 use acta_store::sqlite::Synchronous;
 use child::Kind;
 use disk::{Disk, below};
-use promises::Promises;
 use stage::{Stage, files_in, open_again};
 use trace::{Act, Record};
 
@@ -128,7 +128,7 @@ struct Findings {
 
 fn check_crash_points(kind: Kind, records: &[Record], random: &mut Seeded) -> Findings {
     let mut findings = Findings::default();
-    let (mut disk, mut promises, mut played) = (Disk::default(), Promises::default(), 0);
+    let (mut disk, mut promises, mut played) = (Disk::default(), Acknowledged::default(), 0);
     for point in points(records.len(), random) {
         for record in &records[played..point] {
             disk.play(record);
@@ -147,7 +147,7 @@ fn check_crash_points(kind: Kind, records: &[Record], random: &mut Seeded) -> Fi
                     findings.losses.push(format!("after {point} records {}, like: {first}", lost.len()));
                 }
             }
-            Err(fault) => findings.violations.push(format!("cannot open the ledger after {point} records: {fault}")),
+            Err(error) => findings.violations.push(format!("cannot open the ledger after {point} records: {error}")),
         }
     }
     findings
@@ -187,7 +187,7 @@ fn fill_disk(role: &str, kind: Kind, space: u64) {
 
 /// Asserts that the ledger contains exactly the acknowledged writes. Returns the number of jobs.
 fn assert_exact(kind: Kind, folder: &Path, notes: &Path) -> usize {
-    let promises = Promises::read(&std::fs::read_to_string(notes).unwrap());
+    let promises = Acknowledged::read(&std::fs::read_to_string(notes).unwrap());
     let (jobs, mut violations) = open_again(kind, &files_in(folder)).unwrap();
     violations.extend(promises.lost(&jobs));
     violations.extend(promises.surplus(&jobs));

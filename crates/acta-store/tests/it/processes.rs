@@ -89,7 +89,7 @@ async fn work_once(store: &dyn Store, random: &mut Seeded) {
 
 /// Performs every kind of write, so that every failpoint is reached.
 async fn everything(ledger: &Path) {
-    use acta_core::store::{Define, Hold, News, Report};
+    use acta_core::store::{Define, Hold, JobUpdate, Report};
     let clock = Arc::new(ManualClock::new(SystemClock.now()));
     let store = open_at(ledger, Arc::clone(&clock) as Arc<dyn Clock>);
     let store = store.as_ref();
@@ -121,8 +121,8 @@ async fn everything(ledger: &Path) {
         let claimant = acta_core::store::Claimant::fence(job.standing.fence);
         let report =
             |news| Report { namespace: queue(), id: job.identity.id.clone(), claimant: claimant.clone(), news };
-        store.report(report(News::Started)).await.unwrap();
-        store.report(report(News::Step { name: "s".into(), value: acta_core::Json::null() })).await.unwrap();
+        store.report(report(JobUpdate::Started)).await.unwrap();
+        store.report(report(JobUpdate::Step { name: "s".into(), value: acta_core::Json::null() })).await.unwrap();
         let outcome = if job.identity.id == ids[3] {
             Outcome::Wait { until: None, signal: Some(signal.clone()) }
         } else {
@@ -162,7 +162,7 @@ fn check(ledger: &Path, acknowledged: &[String]) {
                 continue;
             }
             let id = JobId::new(words[1]).unwrap();
-            let found = store.job(id).await.unwrap_or_else(|fault| panic!("{line}: {fault}"));
+            let found = store.job(id).await.unwrap_or_else(|error| panic!("{line}: {error}"));
             let state = found.job.standing.state;
             if words[0] == "settled" && ["succeeded", "cancelled"].contains(&words[2]) {
                 assert_eq!(state.word(), words[2], "{line}");

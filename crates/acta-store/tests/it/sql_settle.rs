@@ -82,7 +82,7 @@ async fn settled(store: &PostgresStore, id: &str, outcome: Outcome) -> String {
         .await
         .unwrap()
         .remove(0)
-        .unwrap_or_else(|fault| panic!("{outcome:?}: {fault}"));
+        .unwrap_or_else(|error| panic!("{outcome:?}: {error}"));
     let run_at = answer.run_at.map(|run_at| run_at.as_millis().to_string()).unwrap_or_default();
     format!("{}|{run_at}", answer.state.word())
 }

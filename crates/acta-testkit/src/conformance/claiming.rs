@@ -1,6 +1,6 @@
 //! Which jobs a claim returns, and the reasons for an empty claim.
 
-use acta_core::store::{Action, Claim, ClaimOutcome, Hold, LeftOut, NewJob, Outcome, Why};
+use acta_core::store::{Action, Claim, ClaimOutcome, EmptyReason, Hold, LeftOut, NewJob, Outcome};
 use acta_core::{Name, Namespace, State};
 
 use crate::desk::{Desk, ids, in_lane, label, namespace, new_job};
@@ -57,9 +57,9 @@ pub async fn c147_name_filter_skips_other_definitions(desk: Desk) {
         ClaimOutcome::Nothing(Some(nothing)) => nothing.why,
         other => panic!("{other:?}"),
     };
-    assert_eq!(why(&["unknown"]).await, Why::OtherNames);
-    assert_eq!(why(&["a"]).await, Why::Leased);
-    assert_eq!(why(&[]).await, Why::OtherNames);
+    assert_eq!(why(&["unknown"]).await, EmptyReason::OtherNames);
+    assert_eq!(why(&["a"]).await, EmptyReason::Leased);
+    assert_eq!(why(&[]).await, EmptyReason::OtherNames);
     let differs = desk.store.claim(claim(&["A"], 1)).await.unwrap_err();
     assert!(differs.is_invalid(), "{differs}");
     assert_eq!(ids(&desk.claim(Q, "r", 9).await), jobs[..2]);
@@ -88,29 +88,29 @@ pub async fn empty_claim_reports_a_reason(desk: Desk) {
         let nothing = desk.why(Q).await;
         (nothing.why, nothing.next_at)
     };
-    assert_eq!(why(&desk).await, (Why::NoSuchQueue, None));
+    assert_eq!(why(&desk).await, (EmptyReason::NoSuchQueue, None));
     let id = desk.add_one(Q, new_job()).await;
     desk.store.hold(hold(Q, None, true)).await.unwrap();
-    assert_eq!(why(&desk).await, (Why::QueuePaused, None));
+    assert_eq!(why(&desk).await, (EmptyReason::QueuePaused, None));
     desk.store.hold(hold(Q, None, false)).await.unwrap();
     let job = desk.claim_for(Q, "r", 100).await;
     let later = desk.add_one(Q, NewJob { run_at: Some(Desk::at(50)), ..new_job() }).await;
-    assert_eq!(why(&desk).await, (Why::Leased, Some(Desk::at(50))), "expected the earliest due time");
+    assert_eq!(why(&desk).await, (EmptyReason::Leased, Some(Desk::at(50))), "expected the earliest due time");
     desk.done(Q, &job).await;
-    assert_eq!(why(&desk).await, (Why::Deferred, Some(Desk::at(50))));
+    assert_eq!(why(&desk).await, (EmptyReason::Deferred, Some(Desk::at(50))));
     desk.act(Q, &later, Action::Pause).await.unwrap();
-    assert_eq!(why(&desk).await, (Why::Held, None));
+    assert_eq!(why(&desk).await, (EmptyReason::Held, None));
     desk.act(Q, &later, Action::Cancel { force: false }).await.unwrap();
-    assert_eq!(why(&desk).await, (Why::Empty, None));
+    assert_eq!(why(&desk).await, (EmptyReason::Empty, None));
     assert_eq!(desk.state(&id).await, State::Succeeded);
     let path = "transactions/by-lane";
     let head = desk.add_one(path, in_lane("L")).await;
     desk.claim_for(path, "r", 5).await;
     desk.store.hold(hold(path, Some("L"), true)).await.unwrap();
     let nothing = desk.why(path).await;
-    assert_eq!((nothing.why, nothing.next_at), (Why::Held, None), "leases in a paused lane are not reclaimed");
+    assert_eq!((nothing.why, nothing.next_at), (EmptyReason::Held, None), "leases in a paused lane are not reclaimed");
     desk.act(path, &head, Action::Cancel { force: false }).await.unwrap();
-    assert_eq!(desk.why(path).await.why, Why::Leased, "a pending cancellation still takes effect");
+    assert_eq!(desk.why(path).await.why, EmptyReason::Leased, "a pending cancellation still takes effect");
     let unasked = desk.store.claim(Claim::one(namespace(Q), label("r"))).await.unwrap();
     assert_eq!(unasked.outcome, ClaimOutcome::Nothing(None), "the reason is computed only on request");
 }
@@ -213,7 +213,7 @@ pub async fn out_of_range_counts_are_rejected(desk: Desk) {
     }
     let no_time = Claim { lease: Some(acta_core::Span::from_millis(0)), ..claim(1) };
     assert!(desk.store.claim(no_time).await.unwrap_err().is_invalid());
-    assert!(desk.try_add(Q, vec![new_job(); acta_core::policy::MOST_ENQUEUED + 1]).await.unwrap_err().is_invalid());
+    assert!(desk.try_add(Q, vec![new_job(); acta_core::policy::MAX_ENQUEUED + 1]).await.unwrap_err().is_invalid());
     let job = desk.claim_one(Q, "r").await;
     desk.settle(Q, &job, Outcome::Release).await.unwrap();
     let unknown: Namespace = namespace("queues/none");

@@ -117,15 +117,15 @@ pub async fn invalid_delivery_fails_the_batch(desk: Desk) {
     let bad = NewJob { priority: Some(3), ..new_job() };
     let arrivals = vec![("before", new_job()), ("a", new_job()), ("b", bad), ("c", new_job())];
     let arrivals = arrivals.into_iter().map(|(key, job)| (label(key), job)).collect();
-    let fault = try_deliver(&desk, Deliveries::Arrive(arrivals)).await.unwrap_err();
-    assert!(matches!(fault, Error::At { index: 2, .. }), "{fault:?}");
+    let error = try_deliver(&desk, Deliveries::Arrive(arrivals)).await.unwrap_err();
+    assert!(matches!(error, Error::At { index: 2, .. }), "{error:?}");
     assert_eq!(desk.all(Q).await.len(), 1);
     assert!(matches!(deliver_one(&desk, "a").await, Delivered::Now { created: true, .. }));
     let differs = NewJob { name: Some(Name::new("name", "Mail").unwrap()), ..new_job() };
     desk.add_one(Q, differs).await;
     let differs = NewJob { name: Some(Name::new("name", "mail").unwrap()), ..new_job() };
-    let fault = try_deliver(&desk, Deliveries::Arrive(vec![(label("x"), new_job()), (label("y"), differs)])).await;
-    assert!(matches!(fault.unwrap_err(), Error::At { index: 1, .. }));
+    let error = try_deliver(&desk, Deliveries::Arrive(vec![(label("x"), new_job()), (label("y"), differs)])).await;
+    assert!(matches!(error.unwrap_err(), Error::At { index: 1, .. }));
 }
 
 /// Jobs join their lane in delivery order.

@@ -9,8 +9,8 @@ const Q: &str = "queues/q";
 
 /// Large numbers, duplicate keys, escapes and whitespace are preserved.
 pub async fn c062_c065_payloads_are_preserved_byte_for_byte(desk: Desk) {
-    let deep = format!("{}{}", "[".repeat(Json::MOST_DEPTH), "]".repeat(Json::MOST_DEPTH));
-    let large = format!("\"{}\"", "x".repeat(Json::MOST_BYTES - 2));
+    let deep = format!("{}{}", "[".repeat(Json::MAX_DEPTH), "]".repeat(Json::MAX_DEPTH));
+    let large = format!("\"{}\"", "x".repeat(Json::MAX_BYTES - 2));
     for text in [
         "9223372036854775808",
         "1e400",

@@ -3,7 +3,9 @@
 use acta_core::explain::Reason;
 use acta_core::history::Happening;
 use acta_core::job::FailureKind;
-use acta_core::store::{Action, Claim, Claimant, Define, Failure, NewJob, News, Outcome, QueueFilter, Why};
+use acta_core::store::{
+    Action, Claim, Claimant, Define, EmptyReason, Failure, JobUpdate, NewJob, Outcome, QueueFilter,
+};
 use acta_core::{Definition, Name, QueueSettings, Span, State};
 
 use crate::desk::{Desk, ids, in_lane, json, label, namespace, new_job};
@@ -52,8 +54,8 @@ pub async fn c013_stale_fence_changes_nothing(desk: Desk) {
             assert!(answer.unwrap_err().is_lease_lost(), "{outcome:?} {when}");
         }
         assert!(desk.heartbeat(Q, &zombie, 60).await.unwrap_err().is_lease_lost(), "heartbeat {when}");
-        let step = News::Step { name: "s".into(), value: json("1") };
-        for news in [News::Started, News::Progress("late".into()), step] {
+        let step = JobUpdate::Step { name: "s".into(), value: json("1") };
+        for news in [JobUpdate::Started, JobUpdate::Progress("late".into()), step] {
             assert!(desk.report(Q, &zombie, news.clone()).await.unwrap_err().is_lease_lost(), "{news:?} {when}");
         }
         let by_name = desk.settle_as(Q, &id, Claimant::robot(label("zombie")), Outcome::Release).await;
@@ -130,14 +132,14 @@ pub async fn c028_next_claim_reclaims_an_expired_lease(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     desk.claim_for(Q, "gone", 10).await;
     let nothing = desk.why(Q).await;
-    assert_eq!((nothing.why, nothing.next_at), (Why::Leased, Some(Desk::at(10))));
+    assert_eq!((nothing.why, nothing.next_at), (EmptyReason::Leased, Some(Desk::at(10))));
     desk.pass(9);
     assert!(desk.claim(Q, "r", 1).await.is_empty());
     desk.pass(1);
     let again = desk.claim_for(Q, "r", 10).await;
     assert_eq!(again.identity.id, id);
     // A running job is reclaimed in the same way.
-    desk.report(Q, &again, News::Started).await.unwrap();
+    desk.report(Q, &again, JobUpdate::Started).await.unwrap();
     desk.pass(10);
     assert_eq!(desk.claim_one(Q, "s").await.identity.id, id);
 }

@@ -1,7 +1,7 @@
 //! Claim order: positions, lanes and priorities.
 
 use acta_core::job::FailureKind;
-use acta_core::store::{Action, Claim, Failure, LaneFilter, NewJob, Outcome, Why};
+use acta_core::store::{Action, Claim, EmptyReason, Failure, LaneFilter, NewJob, Outcome};
 use acta_core::{Backoff, JobId, Span, State};
 
 use crate::desk::{Desk, ids, in_lane, label, namespace, new_job};
@@ -131,7 +131,7 @@ pub async fn c012_empty_claim_reports_the_earliest_due_time(desk: Desk) {
     assert_eq!(desk.why(Q).await.next_at, Some(Desk::at(3_600)));
     let soon = desk.add_one(Q, at(2)).await;
     let nothing = desk.why(Q).await;
-    assert_eq!((nothing.why, nothing.next_at), (Why::Deferred, Some(Desk::at(2))));
+    assert_eq!((nothing.why, nothing.next_at), (EmptyReason::Deferred, Some(Desk::at(2))));
     desk.pass(2);
     assert_eq!(desk.claim_one(Q, "r").await.identity.id, soon);
 }

@@ -3,7 +3,7 @@
 use acta_core::history::Happening;
 use acta_core::job::{FailureKind, Tally};
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Failure, NewJob, News, Outcome, QueueFilter, Settlement, Wave,
+    Action, Claim, ClaimOutcome, Claimant, Failure, JobUpdate, NewJob, Outcome, QueueFilter, Settlement, Wave,
 };
 use acta_core::{Backoff, Job, Name, Span, State};
 
@@ -330,11 +330,11 @@ pub async fn step_keeps_its_first_result(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     let job = desk.claim_one(Q, "r").await;
     for value in ["1", "2"] {
-        desk.report(Q, &job, News::Step { name: "charge".into(), value: json(value) }).await.unwrap();
+        desk.report(Q, &job, JobUpdate::Step { name: "charge".into(), value: json(value) }).await.unwrap();
     }
     assert_eq!(desk.store.steps(id.clone()).await, Ok(vec![("charge".into(), json("1"))]));
     for name in ["", "wait:1", &"x".repeat(201)] {
-        let refusal = desk.report(Q, &job, News::Step { name: name.into(), value: json("1") }).await;
+        let refusal = desk.report(Q, &job, JobUpdate::Step { name: name.into(), value: json("1") }).await;
         assert!(refusal.unwrap_err().is_invalid(), "{name}");
     }
     desk.settle(Q, &job, Outcome::Cancelled).await.unwrap();
@@ -350,15 +350,15 @@ pub async fn start_makes_a_job_running(desk: Desk) {
         let id = desk.add_one(path, new_job()).await;
         let job = desk.claim_one(path, "r").await;
         desk.pass(1);
-        desk.report(path, &job, News::Started).await.unwrap();
+        desk.report(path, &job, JobUpdate::Started).await.unwrap();
         let started = desk.item(&id).await.started_at;
         desk.pass(1);
-        desk.report(path, &job, News::Started).await.unwrap();
-        desk.report(path, &job, News::Progress("half".into())).await.unwrap();
+        desk.report(path, &job, JobUpdate::Started).await.unwrap();
+        desk.report(path, &job, JobUpdate::Progress("half".into())).await.unwrap();
         let item = desk.item(&id).await;
         assert_eq!((item.status, item.state, item.progress.as_deref()), (status, state, Some("half")), "{path}");
         assert_eq!(item.started_at, started, "a second start should keep the start time");
-        let long = desk.report(path, &job, News::Progress("x".repeat(4_097))).await;
+        let long = desk.report(path, &job, JobUpdate::Progress("x".repeat(4_097))).await;
         assert!(long.unwrap_err().is_invalid());
         desk.done(path, &job).await;
     }
@@ -368,7 +368,7 @@ pub async fn start_makes_a_job_running(desk: Desk) {
 pub async fn a_success_at_the_first_attempt_leaves_no_history(desk: Desk) {
     let id = desk.add_one(Q, new_job()).await;
     let job = desk.claim_one(Q, "r").await;
-    desk.report(Q, &job, News::Started).await.unwrap();
+    desk.report(Q, &job, JobUpdate::Started).await.unwrap();
     desk.heartbeat(Q, &job, 60).await.unwrap();
     desk.done(Q, &job).await;
     assert_eq!(desk.store.history(id).await, Ok(Vec::new()));

@@ -1,8 +1,8 @@
 //! The worker registry and throughput statistics.
 
 use acta_core::job::FailureKind;
+use acta_core::stats::{Card, Flow, Minute, Presence, WorkerView};
 use acta_core::store::{Action, Claim, Claimant, Failure, Heartbeats, NewJob, Outcome, Overview, QueueFilter};
-use acta_core::vitals::{Card, Flow, Minute, Presence, WorkerView};
 use acta_core::{Backoff, State};
 
 use crate::desk::{Desk, label, namespace, new_job, with_key};
@@ -114,7 +114,7 @@ pub async fn job_heartbeats_update_the_worker(desk: Desk) {
 
 /// The minutes from the beginning of the test on, by their number from there.
 async fn minutes(desk: &Desk, path: &str) -> Vec<(i64, Flow)> {
-    let began = acta_core::vitals::minute_of(Desk::at(0));
+    let began = acta_core::stats::minute_of(Desk::at(0));
     let numbered = |minute: Minute| (minute.at.since_ms(began) / 60_000, minute.flow);
     desk.activity(path, 1_440).await.minutes.into_iter().map(numbered).collect()
 }

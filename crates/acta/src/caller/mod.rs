@@ -58,7 +58,7 @@ impl<'l> Call<'l> {
         // Validate here, because on PostgreSQL a database error would abort the caller's transaction.
         enqueue.check()?;
         for (index, job) in enqueue.jobs.iter().enumerate() {
-            job.check(enqueue.namespace.family(), Some(&definition)).map_err(|fault| fault.at(index))?;
+            job.check(enqueue.namespace.family(), Some(&definition)).map_err(|error| error.at(index))?;
         }
         Ok(Self { ledger, enqueue, definition })
     }

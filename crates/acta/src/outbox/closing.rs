@@ -44,7 +44,7 @@ impl<T> Closing<T> {
         let deliver = Deliver { namespace: self.namespace, deliveries: Deliveries::Close(keys) };
         let results = match ledger.deliver(deliver).await {
             // The ledger rejects this queue name, so it cannot have accepted these rows.
-            Err(fault) if fault.is_of_one_job() => vec![Delivered::Closed; rows.len()],
+            Err(error) if error.is_job_specific() => vec![Delivered::Closed; rows.len()],
             results => results?,
         };
         let mut known = Closed { closed: Vec::new(), arrived: Vec::new() };

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::relay::{Failing, Found, Held, Judged, MOST_TAKEN, PATIENCE, Row, Source};
+use acta_core::relay::{MAX_TAKEN, PATIENCE, PollOutcome, QueueBackoff, RelayLease, Row, Source, ValidatedRows};
 use acta_core::{Error, Random, Result, Seeded, Span};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -27,12 +27,12 @@ pub(super) struct SourceRelay {
     /// The cached outbox id.
     id: Option<String>,
     /// The lease, the time of its last renewal, and the time since which it has been held continuously.
-    held: Option<(Held, Instant, Instant)>,
+    held: Option<(RelayLease, Instant, Instant)>,
     /// Whether the outbox was seen empty since the last renewal.
     is_clear: bool,
     is_standby: bool,
     /// The queues in back-off. Their times are relative to `begun`.
-    failing: Failing,
+    failing: QueueBackoff,
     begun: Instant,
     batches: watch::Sender<Option<Error>>,
 }
@@ -51,7 +51,7 @@ impl SourceRelay {
             held: None,
             is_clear: false,
             is_standby: false,
-            failing: Failing::default(),
+            failing: QueueBackoff::default(),
             begun: Instant::now(),
             batches: watch::Sender::new(None),
         }
@@ -63,43 +63,43 @@ impl SourceRelay {
     }
 
     /// Delivers rows until the outbox is empty or delivery is blocked.
-    pub(super) async fn round(&mut self, ending: &watch::Receiver<bool>) -> Result<Found> {
+    pub(super) async fn round(&mut self, ending: &watch::Receiver<bool>) -> Result<PollOutcome> {
         if self.is_standby && self.hold().await?.is_none() {
-            return Ok(Found::Another);
+            return Ok(PollOutcome::Another);
         }
         let mut polled_at = Instant::now();
         let left_out = self.failing.left_out(self.begun.elapsed());
-        let look = self.source.look(MOST_TAKEN, &[], &left_out).await?;
-        let unmoved = Found::Unmoved(u64::try_from(polled_at.elapsed().as_millis()).unwrap_or(u64::MAX));
+        let look = self.source.look(MAX_TAKEN, &[], &left_out).await?;
+        let unmoved = PollOutcome::Unmoved(u64::try_from(polled_at.elapsed().as_millis()).unwrap_or(u64::MAX));
         let is_empty = !look.has_found && left_out.is_empty();
         self.is_clear |= is_empty;
         if is_empty {
             self.batches.send_replace(None);
         }
         let mut found = match (look.has_found, look.rows.is_empty()) {
-            (false, _) if is_empty => Found::Nothing,
-            (true, true) => Found::Something,
+            (false, _) if is_empty => PollOutcome::Nothing,
+            (true, true) => PollOutcome::Something,
             _ => unmoved,
         };
         let is_parallel = self.ledger.store().is_parallel();
-        let mut rows = Judged::default();
+        let mut rows = ValidatedRows::default();
         if !look.rows.is_empty() {
             let id = self.id().await?;
             match self.hold().await? {
-                Some((held, ..)) => rows = Judged::of(look.rows, &id, held, is_parallel),
-                None => found = Found::Another,
+                Some((held, ..)) => rows = ValidatedRows::of(look.rows, &id, held, is_parallel),
+                None => found = PollOutcome::Another,
             }
         }
         let (mut to_remove, mut removed) = (Vec::new(), 0);
-        let mut fault = None;
+        let mut error = None;
         while !rows.ids.is_empty() && !*ending.borrow() {
             let Some((held, _, begun)) = self.hold().await? else {
-                found = Found::Another;
+                found = PollOutcome::Another;
                 break;
             };
             // Another relay may have changed the polled rows while this one had no lease.
             if polled_at < begun && polled_at.elapsed() > self.hold.to_std() / 3 {
-                found = Found::Something;
+                found = PollOutcome::Something;
                 break;
             }
             let (source, id, in_flight) = (Arc::clone(&self.source), self.id().await?, rows.ids.clone());
@@ -109,24 +109,24 @@ impl SourceRelay {
             let prefetch = async {
                 let removed = remove(&*source, &arrived).await?;
                 let at = Instant::now();
-                let look = source.look(MOST_TAKEN, &in_flight, &left_out).await?;
-                Ok::<_, Error>((removed, at, Judged::of(look.rows, &id, held, is_parallel)))
+                let look = source.look(MAX_TAKEN, &in_flight, &left_out).await?;
+                Ok::<_, Error>((removed, at, ValidatedRows::of(look.rows, &id, held, is_parallel)))
             };
             let started_at = Instant::now();
             let (outcome, next) = tokio::join!(self.deliver(rows, &id), prefetch);
             to_remove = outcome.to_remove;
-            fault = self.update_backoff(&outcome.queues, outcome.fault, started_at.elapsed());
+            error = self.update_backoff(&outcome.queues, outcome.fault, started_at.elapsed());
             let (before, at, next) = next?;
             removed += before;
             // Drop the prefetched rows if they may follow an undelivered row, or if locks prevented all deletions.
             let is_stuck = before == 0 && !arrived.is_empty();
-            rows = if outcome.is_complete && !is_stuck { next } else { Judged::default() };
+            rows = if outcome.is_complete && !is_stuck { next } else { ValidatedRows::default() };
             polled_at = at;
         }
         removed += remove(&*self.source, &to_remove).await?;
-        match fault {
-            Some(fault) => Err(fault),
-            None if found == unmoved && removed > 0 => Ok(Found::Something),
+        match error {
+            Some(error) => Err(error),
+            None if found == unmoved && removed > 0 => Ok(PollOutcome::Something),
             None => Ok(found),
         }
     }
@@ -135,7 +135,7 @@ impl SourceRelay {
     /// queues.
     fn update_backoff(&mut self, queues: &Queues, fault: Option<Failed>, duration: Duration) -> Option<Error> {
         for queue in &queues.served {
-            self.failing.went_well(queue);
+            self.failing.record_success(queue);
         }
         let is_recovered = self.failing.left_out(self.begun.elapsed()).is_empty();
         self.batches.send_modify(|error| drop(error.take_if(|_| is_recovered)));
@@ -157,14 +157,14 @@ impl SourceRelay {
         Ok(self.id.clone().unwrap_or_default())
     }
 
-    async fn deliver(&mut self, rows: Judged, id: &str) -> RoundResult {
+    async fn deliver(&mut self, rows: ValidatedRows, id: &str) -> RoundResult {
         let round =
             Round { source: &*self.source, ledger: &**self.ledger.store(), id, until: Instant::now() + PATIENCE };
         round.run(rows, &mut self.random).await
     }
 
     /// Renews the lease unless two thirds of it remain. Returns `None` if another relay holds it.
-    async fn hold(&mut self) -> Result<Option<(Held, Instant, Instant)>> {
+    async fn hold(&mut self) -> Result<Option<(RelayLease, Instant, Instant)>> {
         if let Some(held) = self.held.filter(|(_, at, _)| at.elapsed() < self.hold.to_std() / 3) {
             return Ok(Some(held));
         }

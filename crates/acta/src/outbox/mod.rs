@@ -18,7 +18,10 @@ mod round;
 ))]
 mod stage;
 
-pub use acta_core::relay::{Discarded, Held, Look, Quarantined, Reason, Requeue, Row, Source, Standing, Which, Why};
+pub use acta_core::relay::{
+    DiscardAudit, Discarded, OutboxStats, PollResult, QuarantineFilter, Quarantined, Reason, RelayLease, Requeue, Row,
+    Source,
+};
 pub use acta_store::outbox::{Dialect, TableName, open};
 pub use quarantine::{Released, discard, requeue};
 pub use relay::{Relay, Waker};
@@ -31,3 +34,11 @@ pub use relay::{Relay, Waker};
     feature = "tokio-postgres"
 ))]
 pub use stage::Outbox;
+
+// Former names.
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use {
+    acta_core::relay::Held, acta_core::relay::Look, acta_core::relay::Standing, acta_core::relay::Which,
+    acta_core::relay::Why,
+};

@@ -1,7 +1,7 @@
 //! Operator actions on quarantined rows.
 
 use acta_core::Result;
-use acta_core::relay::{Quarantined, Requeue, Source, Why, new_message};
+use acta_core::relay::{DiscardAudit, Quarantined, Requeue, Source, new_message};
 use acta_store::random::system_random;
 
 use super::closing::{Closed, Closing};
@@ -32,7 +32,12 @@ pub async fn requeue(ledger: &Ledger, source: &dyn Source, rows: &[Quarantined])
 
 /// Discards quarantined rows and archives them with `why`. Their deliveries are closed first, so that a relay cannot
 /// deliver a stale copy.
-pub async fn discard(ledger: &Ledger, source: &dyn Source, rows: &[Quarantined], why: &Why) -> Result<Released> {
+pub async fn discard(
+    ledger: &Ledger,
+    source: &dyn Source,
+    rows: &[Quarantined],
+    why: &DiscardAudit,
+) -> Result<Released> {
     let Closed { closed, arrived } = close(ledger, source, rows).await?;
     let closed = ids(&closed);
     source.keep(&closed, why).await?;

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::relay::{Found, HOLD, IDLE, Pace, Source, check_hold};
+use acta_core::relay::{HOLD, IDLE, Pace, PollOutcome, Source, check_relay_lease};
 use acta_core::{Result, Span};
 use acta_store::health::Health;
 use acta_store::random::system_random;
@@ -28,7 +28,7 @@ pub struct Relay {
     sources: Vec<Arc<dyn Source>>,
     hold: Span,
     until_idle: bool,
-    look_every: Duration,
+    poll_interval: Duration,
     woken: Waker,
 }
 
@@ -36,7 +36,7 @@ impl Relay {
     /// Creates a relay to `ledger`, with no sources.
     pub fn new(ledger: &Ledger) -> Self {
         let woken = Waker::default();
-        Self { ledger: ledger.clone(), sources: Vec::new(), hold: HOLD, until_idle: false, look_every: IDLE, woken }
+        Self { ledger: ledger.clone(), sources: Vec::new(), hold: HOLD, until_idle: false, poll_interval: IDLE, woken }
     }
 
     /// Adds a source.
@@ -61,9 +61,15 @@ impl Relay {
 
     /// Sets the poll interval (default 50 ms). A process that stages all rows itself can use a long interval and a
     /// [`Waker`].
-    pub fn look_every(mut self, pause: Duration) -> Self {
-        self.look_every = pause;
+    pub fn poll_interval(mut self, pause: Duration) -> Self {
+        self.poll_interval = pause;
         self
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `poll_interval`")]
+    pub fn look_every(self, pause: Duration) -> Self {
+        self.poll_interval(pause)
     }
 
     /// Returns a handle that wakes the relay, for a process that stages rows itself.
@@ -76,13 +82,13 @@ impl Relay {
     /// # Panics
     /// If the task of a source panics, stops the other sources gracefully and then resumes the panic.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<()> {
-        check_hold(self.hold)?;
+        check_relay_lease(self.hold)?;
         let mut set = JoinSet::new();
         let ending = Arc::new(watch::Sender::new(false));
         for (index, source) in self.sources.iter().enumerate() {
             let health = Health::new(format!("relay of outbox {}", index + 1));
             let line = SourceRelay::new(Arc::clone(source), &self.ledger, self.hold, system_random()?);
-            let pace = Pace::of(self.look_every);
+            let pace = Pace::of(self.poll_interval);
             set.spawn(run_source(line, health, pace, self.until_idle, self.woken.0.subscribe(), ending.subscribe()));
         }
         let mut shutdown = std::pin::pin!(shutdown);
@@ -93,8 +99,8 @@ impl Relay {
                 ended = set.join_next() => match ended {
                     None => break,
                     Some(Ok(ended)) => result = result.and(ended),
-                    Some(Err(fault)) => {
-                        panicked = fault.try_into_panic().ok();
+                    Some(Err(error)) => {
+                        panicked = error.try_into_panic().ok();
                         ending.send_replace(true);
                     }
                 },
@@ -135,12 +141,12 @@ async fn run_source(
         let queue_error = line.batches().borrow().clone();
         match round.as_ref().err().or(queue_error.as_ref()) {
             // Other queues are served until only the failing ones have rows left.
-            Some(error) if until_idle && error.is_permanent() && round != Ok(Found::Something) => {
+            Some(error) if until_idle && error.is_permanent() && round != Ok(PollOutcome::Something) => {
                 result = Err(error.clone());
                 break;
             }
             Some(error) => health.failed(error),
-            None if !matches!(round, Ok(Found::Unmoved(_))) => {
+            None if !matches!(round, Ok(PollOutcome::Unmoved(_))) => {
                 progressed = Instant::now();
                 health.succeeded();
             }
@@ -150,8 +156,8 @@ async fn run_source(
             None => {}
         }
         let pause_ms = match round {
-            Ok(Found::Nothing) if until_idle => break,
-            Ok(found) => pace.went_well(found),
+            Ok(PollOutcome::Nothing) if until_idle => break,
+            Ok(found) => pace.record_success(found),
             Err(_) => pace.failed(),
         };
         if pause_ms == 0 {
@@ -168,7 +174,11 @@ async fn run_source(
 }
 
 /// Runs one round, which lasts as long as rows keep coming, and logs when it hangs.
-async fn watched_round(line: &mut SourceRelay, health: &mut Health, ending: &watch::Receiver<bool>) -> Result<Found> {
+async fn watched_round(
+    line: &mut SourceRelay,
+    health: &mut Health,
+    ending: &watch::Receiver<bool>,
+) -> Result<PollOutcome> {
     let mut batches = line.batches();
     let mut round = std::pin::pin!(line.round(ending));
     loop {

@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use acta_core::relay::{Arrival, Batch, Cut, Judged, Next, Reason, Row, Source, after_refusal};
+use acta_core::relay::{Batch, Cut, Reason, RejectionAction, Row, Source, ValidatedRow, ValidatedRows, after_refusal};
 use acta_core::store::{Deliver, Delivered, Deliveries};
 use acta_core::{Error, Random, Result, Seeded, Span, Store};
 use acta_store::failpoint::failpoint;
@@ -71,8 +71,8 @@ impl RoundResult {
 
 impl Round<'_> {
     /// Delivers valid rows and quarantines invalid ones. Rows affected by a transient error stay unchanged.
-    pub(super) async fn run(mut self, rows: Judged, random: &mut Seeded) -> RoundResult {
-        let Judged { batches, bad, .. } = rows;
+    pub(super) async fn run(mut self, rows: ValidatedRows, random: &mut Seeded) -> RoundResult {
+        let ValidatedRows { batches, bad, .. } = rows;
         let mut queues = batches.iter().filter_map(|batch| batch.rows.first()).map(|(_, arrival)| &arrival.namespace);
         let first = queues.next();
         if queues.any(|queue| Some(queue) != first) {
@@ -107,22 +107,22 @@ impl Round<'_> {
     }
 
     async fn deliver_all(self, mut batch: Batch, mut random: Seeded, outcome: &mut RoundResult) -> Result<()> {
-        while let Some((_, Arrival { namespace, .. })) = batch.rows.first() {
+        while let Some((_, ValidatedRow { namespace, .. })) = batch.rows.first() {
             let arrivals = batch.rows.iter().map(|(_, arrival)| (arrival.key.clone(), arrival.job.clone())).collect();
             let deliver = Deliver { namespace: namespace.clone(), deliveries: Deliveries::Arrive(arrivals) };
             match self.with_deadline(self.ledger.deliver(deliver)).await {
                 Ok(results) => return self.settle(batch, results, outcome).await,
-                Err(Error::At { index, source }) if source.is_of_one_job() => {
+                Err(Error::At { index, source }) if source.is_job_specific() => {
                     let Some(cut) = batch.cut(index) else { return Err(*source) };
                     self.refused(cut, &source, &mut random, outcome).await?;
                 }
                 // The rejection applies to the queue, and therefore to every row.
-                Err(fault) if fault.is_of_one_job() => {
+                Err(error) if error.is_job_specific() => {
                     while let Some(cut) = batch.cut(0) {
-                        self.refused(cut, &fault, &mut random, outcome).await?;
+                        self.refused(cut, &error, &mut random, outcome).await?;
                     }
                 }
-                Err(fault) => return Err(fault),
+                Err(error) => return Err(error),
             }
         }
         Ok(())
@@ -133,16 +133,16 @@ impl Round<'_> {
         timeout_at(self.until, result).await.unwrap_or_else(|_| Err(late()))
     }
 
-    async fn refused(&self, cut: Cut, fault: &Error, random: &mut Seeded, outcome: &mut RoundResult) -> Result<()> {
+    async fn refused(&self, cut: Cut, error: &Error, random: &mut Seeded, outcome: &mut RoundResult) -> Result<()> {
         outcome.is_complete = false;
         let Cut { refused, behind } = cut;
         match after_refusal(refused.refusals, random) {
-            Next::Later(delay_ms) => {
+            RejectionAction::Later(delay_ms) => {
                 let delay = Span::from_millis(delay_ms);
-                self.source.defer(&refused, &behind, delay, &fault.to_string()).await
+                self.source.defer(&refused, &behind, delay, &error.to_string()).await
             }
-            Next::Quarantine => {
-                self.close_and_quarantine(vec![(refused, Reason::Refused(fault.to_string()))], outcome).await
+            RejectionAction::Quarantine => {
+                self.close_and_quarantine(vec![(refused, Reason::Refused(error.to_string()))], outcome).await
             }
         }
     }
@@ -181,9 +181,9 @@ impl Round<'_> {
                     }
                 }
                 // Continue, because other queues may still work.
-                Err(fault) => {
+                Err(error) => {
                     outcome.queues.failing.push(queue);
-                    done = done.and(Err(fault));
+                    done = done.and(Err(error));
                 }
             }
         }
@@ -199,7 +199,7 @@ impl Round<'_> {
 }
 
 /// The distinct `namespace` values of `rows`.
-fn queues(rows: &[(Row, Arrival)]) -> Vec<String> {
+fn queues(rows: &[(Row, ValidatedRow)]) -> Vec<String> {
     let mut queues: Vec<String> = Vec::new();
     for (row, _) in rows {
         if !queues.contains(&row.namespace) {

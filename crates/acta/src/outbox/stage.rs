@@ -58,6 +58,6 @@ impl Outbox {
 /// Converts typed jobs to rows. An error includes the index of the invalid job.
 fn staged<'j, J: Job>(jobs: impl IntoIterator<Item = &'j J>) -> Result<Vec<Staged>> {
     let namespace = namespace_of::<J>()?;
-    let jobs = new_jobs(crate::traced::of_job().as_ref(), jobs)?;
-    jobs.iter().enumerate().map(|(index, job)| Staged::of(&namespace, job).map_err(|fault| fault.at(index))).collect()
+    let jobs = new_jobs(crate::trace_context::of_job().as_ref(), jobs)?;
+    jobs.iter().enumerate().map(|(index, job)| Staged::of(&namespace, job).map_err(|error| error.at(index))).collect()
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{Bench, Order, timely};
+use crate::common::{Bench, Order, with_timeout};
 use acta::{Context, Job, JobId, State, Worker};
 use acta_core::store::QueueFilter;
 use serde::{Deserialize, Serialize};
@@ -63,8 +63,8 @@ async fn call_options_override_type_defaults(bench: Bench) {
     assert_eq!((item.run_at, item.expires_at), (Some(Bench::at(60)), Some(Bench::at(120))));
     assert_eq!(bench.state(&id).await, State::Scheduled);
     assert_eq!(bench.outage.calls("define"), 1, "a type is registered once per process");
-    let fault = bench.ledger.prepare(&mail("x")).lane("").enqueue().await.unwrap_err();
-    assert!(fault.is_invalid(), "{fault}");
+    let error = bench.ledger.prepare(&mail("x")).lane("").enqueue().await.unwrap_err();
+    assert!(error.is_invalid(), "{error}");
 }
 
 async fn enqueue_concurrently(bench: &Bench, orders: Vec<Order>) -> Vec<(u32, acta::Result<acta::Enqueued>)> {
@@ -104,9 +104,9 @@ async fn invalid_job_does_not_fail_other_callers(bench: Bench) {
     for (number, result) in calls.join_all().await {
         match result {
             Ok(added) => assert!(number % 10 != 7 && added.created),
-            Err(fault) => {
-                assert!(number % 10 == 7 && fault.is_invalid(), "{number}: {fault}");
-                assert!(!fault.to_string().contains("element"), "the error should not mention the batch: {fault}");
+            Err(error) => {
+                assert!(number % 10 == 7 && error.is_invalid(), "{number}: {error}");
+                assert!(!error.to_string().contains("element"), "the error should not mention the batch: {error}");
             }
         }
     }
@@ -137,8 +137,8 @@ async fn enqueue_many_is_atomic(bench: Bench) {
     let added = bench.ledger.enqueue_many(&mails).await.unwrap();
     assert_eq!(added.iter().map(|added| added.created).collect::<Vec<_>>(), [true, true, false]);
     let long = mail(&"x".repeat(600));
-    let fault = bench.ledger.enqueue_many(&[mail("b"), long]).await.unwrap_err();
-    assert!(fault.to_string().starts_with("element 1:"), "{fault}");
+    let error = bench.ledger.enqueue_many(&[mail("b"), long]).await.unwrap_err();
+    assert!(error.to_string().starts_with("element 1:"), "{error}");
 }
 
 async fn trace_context_propagates_through_handlers(bench: Bench) {
@@ -174,7 +174,7 @@ async fn trace_context_propagates_through_handlers(bench: Bench) {
                 Ok(())
             }
         });
-    timely(worker.run(std::future::pending())).await.unwrap();
+    with_timeout(worker.run(std::future::pending())).await.unwrap();
     let expected = [Some(trace('1')), Some(trace('1')), Some(trace('1')), Some(trace('2')), None];
     let mut next = Vec::new();
     for expected in &expected {

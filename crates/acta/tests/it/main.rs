@@ -2,14 +2,14 @@
 
 #[macro_use]
 mod common;
-mod cut_off;
 mod enqueuing;
 mod footprint;
-mod listed;
-mod losing;
+mod interruptions;
 mod observed;
+mod partition;
 mod prefetching;
 mod processes;
+mod registration;
 mod scheduling;
 mod shutting_down;
 #[cfg(all(

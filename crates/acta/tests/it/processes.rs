@@ -5,18 +5,18 @@
 #![expect(clippy::disallowed_methods, reason = "child processes can only be polled")]
 
 mod checker;
-mod crew;
+mod fleet;
 mod record;
 
 use std::time::Duration;
 
 use acta_testkit::postgres::{Database, Server, Stop};
-use crew::{Fleet, Workload};
+use fleet::{Fleet, Workload};
 
 /// The entry point of a child worker process. Does nothing in a normal test run.
 #[test]
 fn worker() {
-    crew::run_if_child();
+    fleet::run_if_child();
 }
 
 fn is_long() -> bool {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::common::{Bench, Order, Running, timely};
+use crate::common::{Bench, Order, Running, with_timeout};
 use acta::{Context, JobError, State, StopReason};
 use tokio::sync::{mpsc, watch};
 
@@ -27,7 +27,7 @@ async fn grace_period_finishes_running_jobs_and_claims_none(bench: Bench) {
         }
     });
     let mut running = Running::start(worker.grace(Duration::from_hours(1)));
-    assert_eq!(timely(began.recv()).await, Some(1));
+    assert_eq!(with_timeout(began.recv()).await, Some(1));
     running.stop();
     let second = bench.ledger.enqueue(&Order::new(2)).await.unwrap().id;
     go.send(true).unwrap();
@@ -49,9 +49,9 @@ async fn jobs_are_stopped_and_released_after_the_grace_period(bench: Bench) {
         }
     });
     let mut running = Running::start(worker.grace(Duration::from_millis(20)).notice(Duration::from_secs(30)));
-    assert_eq!(timely(messages.recv()).await, Some(None));
+    assert_eq!(with_timeout(messages.recv()).await, Some(None));
     running.stop();
-    assert_eq!(timely(messages.recv()).await, Some(Some(StopReason::Stop)));
+    assert_eq!(with_timeout(messages.recv()).await, Some(Some(StopReason::Stop)));
     running.end().await;
     let item = bench.item(&id).await;
     assert_eq!(
@@ -73,7 +73,7 @@ async fn unresponsive_handler_is_aborted_and_its_lease_expires(bench: Bench) {
         }
     });
     let mut running = Running::start(worker.grace(Duration::from_millis(20)).notice(Duration::from_millis(20)));
-    timely(began.recv()).await.unwrap();
+    with_timeout(began.recv()).await.unwrap();
     running.stop();
     running.end().await;
     assert_eq!(bench.state(&id).await, State::Claimed, "an aborted job should not be released");
@@ -85,13 +85,13 @@ async fn unresponsive_handler_is_aborted_and_its_lease_expires(bench: Bench) {
         async move { Ok(sender.send(context.fence())?) }
     });
     let running = Running::start(worker);
-    assert_eq!(timely(ran.recv()).await, Some(2));
+    assert_eq!(with_timeout(ran.recv()).await, Some(2));
     running.end().await;
 }
 
 async fn idle_worker_stops_immediately(bench: Bench) {
     let worker = bench.worker().handle(|_: Order, _: Context| async { Ok(()) });
     let running = Running::start(worker.poll(Duration::from_hours(24)));
-    timely(bench.outage.until_called("changed", 1)).await;
+    with_timeout(bench.outage.until_called("changed", 1)).await;
     running.end().await;
 }

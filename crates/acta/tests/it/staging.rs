@@ -193,7 +193,7 @@ async fn waker_triggers_an_immediate_poll() {
     let ledger = Ledger::open(&format!("sqlite:{}", folder.path().join("acta.db").display())).await.unwrap();
     // With this interval, only the waker can trigger a poll during the test.
     let relay = Relay::new(&ledger)
-        .look_every(std::time::Duration::from_mins(10))
+        .poll_interval(std::time::Duration::from_mins(10))
         .source(outbox::open(&source, &TableName::default()).unwrap());
     let waker = relay.waker();
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();

@@ -262,16 +262,16 @@ async fn rejected_job_leaves_the_transaction_usable<S: Shop>(db: TestDb) {
     let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
     shop.begin().await;
     shop.order(1).await;
-    let fault = shop.enqueue(&ledger, &ship(&"x".repeat(600), 1)).await.unwrap_err();
-    assert!(fault.is_invalid(), "{fault}");
-    let fault = shop.enqueue_many(&ledger, &[ship("ada", 2), ship("", 3)]).await.unwrap_err();
-    assert!(fault.to_string().starts_with("element 1:"), "{fault}");
+    let error = shop.enqueue(&ledger, &ship(&"x".repeat(600), 1)).await.unwrap_err();
+    assert!(error.is_invalid(), "{error}");
+    let error = shop.enqueue_many(&ledger, &[ship("ada", 2), ship("", 3)]).await.unwrap_err();
+    assert!(error.to_string().starts_with("element 1:"), "{error}");
     let (none, _wake) = shop.enqueue_many(&ledger, &[]).await.unwrap();
     assert_eq!(none, []);
     shop.enqueue(&ledger, &ship("ada", 4)).await.unwrap().1.send().await;
     // This error can only be detected by querying the ledger.
-    let fault = shop.enqueue(&ledger, &Shout).await.unwrap_err();
-    assert!(fault.is_invalid() && fault.to_string().contains("only by case"), "{fault}");
+    let error = shop.enqueue(&ledger, &Shout).await.unwrap_err();
+    assert!(error.is_invalid() && error.to_string().contains("only by case"), "{error}");
     shop.commit().await;
     assert_eq!((shop.orders().await, jobs(&ledger).await), (1, 1));
     assert_eq!(

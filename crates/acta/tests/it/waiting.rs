@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::common::{Bench, Order, Running, timely};
+use crate::common::{Bench, Order, Running, with_timeout};
 use acta::{Context, State};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -40,20 +40,20 @@ async fn sleep_frees_the_slot_and_reruns_the_handler(bench: Bench) {
         }
     });
     let running = Running::start(worker);
-    assert_eq!(timely(ran.recv()).await, Some((1, "begins", 1)));
+    assert_eq!(with_timeout(ran.recv()).await, Some((1, "begins", 1)));
     // The sleeping job does not occupy the only slot.
     bench.ledger.enqueue(&Order::new(2)).await.unwrap();
-    assert_eq!(timely(ran.recv()).await, Some((2, "begins", 1)));
-    assert_eq!(timely(ran.recv()).await, Some((2, "ends", 1)));
+    assert_eq!(with_timeout(ran.recv()).await, Some((2, "begins", 1)));
+    assert_eq!(with_timeout(ran.recv()).await, Some((2, "ends", 1)));
     bench.until(&id, State::Scheduled).await;
     assert_eq!(bench.item(&id).await.run_at, Some(Bench::at(600)));
     bench.pass(601);
-    assert_eq!(timely(ran.recv()).await, Some((1, "begins", 2)));
+    assert_eq!(with_timeout(ran.recv()).await, Some((1, "begins", 2)));
     bench.until(&id, State::Scheduled).await;
     assert_eq!(bench.item(&id).await.run_at, Some(Bench::at(1_201)), "each sleep is measured from its start");
     bench.pass(600);
-    assert_eq!(timely(ran.recv()).await, Some((1, "begins", 3)));
-    assert_eq!(timely(ran.recv()).await, Some((1, "ends", 3)));
+    assert_eq!(with_timeout(ran.recv()).await, Some((1, "begins", 3)));
+    assert_eq!(with_timeout(ran.recv()).await, Some((1, "ends", 3)));
     running.end().await;
     assert_eq!((bench.state(&id).await, bench.item(&id).await.attempts), (State::Succeeded, 1));
 }
@@ -95,7 +95,7 @@ async fn a_wait_ends_with_its_deadline(bench: Bench) {
     let running = Running::start(cashier(&bench));
     bench.until(&id, State::Waiting).await;
     bench.pass(3_599);
-    timely(bench.outage.until_called_again("claim", 2)).await;
+    with_timeout(bench.outage.until_called_again("claim", 2)).await;
     assert_eq!(bench.state(&id).await, State::Waiting);
     bench.pass(1);
     bench.until(&id, State::Succeeded).await;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, Order, Running, timely};
+use crate::common::{Bench, Order, Running, with_timeout};
 use acta::{Context, Definition, Failure, JobError, Note, Outcome, State, Worker};
 use acta_core::job::FailureKind;
 use acta_core::store::{Enqueue, NewJob};
@@ -53,7 +53,7 @@ async fn raw_handler_sets_outcomes_and_worker_stops_when_idle(bench: Bench) {
             _ => Outcome::Succeeded(Some(context.job().identity.payload.clone())),
         }
     });
-    timely(worker.run(std::future::pending())).await.unwrap();
+    with_timeout(worker.run(std::future::pending())).await.unwrap();
     let mut ends = [noted.recv().await.unwrap(), noted.recv().await.unwrap()];
     ends.sort_by_key(|(id, _)| id != &added[0].id);
     assert_eq!(ends, [(added[0].id.clone(), State::Succeeded), (added[1].id.clone(), State::Failed)]);
@@ -74,7 +74,7 @@ async fn a_queue_is_drained_and_outputs_are_kept(bench: Bench) {
     let running = Running::start(worker);
     let mut numbers = Vec::new();
     for _ in 0..50 {
-        let (number, attempt, fence) = timely(ran.recv()).await.unwrap();
+        let (number, attempt, fence) = with_timeout(ran.recv()).await.unwrap();
         assert_eq!((attempt, fence), (1, 1));
         numbers.push(number);
     }
@@ -110,7 +110,7 @@ async fn concurrent_workers_preserve_lane_order(bench: Bench) {
         .collect();
     let mut seen = Vec::new();
     for _ in 0..2 * orders.len() {
-        seen.push(timely(ran.recv()).await.unwrap());
+        seen.push(with_timeout(ran.recv()).await.unwrap());
     }
     for customer in customers {
         let of_lane: Vec<(u32, &str)> = seen
@@ -140,7 +140,7 @@ async fn failure_is_retried_up_to_the_attempt_limit(bench: Bench) {
     let running = Running::start(worker);
     let mut seen = Vec::new();
     for _ in 0..6 {
-        seen.push(timely(ran.recv()).await.unwrap());
+        seen.push(with_timeout(ran.recv()).await.unwrap());
     }
     running.end().await;
     seen.sort_unstable();
@@ -203,7 +203,7 @@ async fn a_business_failure_is_final(bench: Bench) {
         async { Err::<(), _>(JobError::business("sold-out", "nothing left").with_details(&json!({ "left": 0 }))) }
     });
     let running = Running::start(worker);
-    timely(bench.outage.until_called("exchange", 1)).await;
+    with_timeout(bench.outage.until_called("exchange", 1)).await;
     running.end().await;
     let exception = bench.item(&id).await.exception.unwrap();
     assert_eq!(runs.load(Ordering::SeqCst), 1, "a business failure should not be retried");
@@ -222,14 +222,14 @@ async fn retry_after_delays_the_next_attempt(bench: Bench) {
         }
     });
     let running = Running::start(worker);
-    assert_eq!(timely(ran.recv()).await, Some(1));
+    assert_eq!(with_timeout(ran.recv()).await, Some(1));
     // Two further claims must leave the job alone.
-    timely(bench.outage.until_called_again("claim", 2)).await;
+    with_timeout(bench.outage.until_called_again("claim", 2)).await;
     bench.pass(59);
-    timely(bench.outage.until_called_again("claim", 2)).await;
+    with_timeout(bench.outage.until_called_again("claim", 2)).await;
     assert!(ran.try_recv().is_err());
     bench.pass(10);
-    assert_eq!(timely(ran.recv()).await, Some(2));
+    assert_eq!(with_timeout(ran.recv()).await, Some(2));
     running.end().await;
     assert_eq!(bench.state(&id).await, State::Succeeded);
 }
@@ -245,7 +245,7 @@ async fn panic_fails_the_job_but_not_the_worker(bench: Bench) {
         async move { Ok(sender.send(order.number)?) }
     });
     let running = Running::start(worker);
-    assert_eq!(timely(ran.recv()).await, Some(1));
+    assert_eq!(with_timeout(ran.recv()).await, Some(1));
     running.end().await;
     let exception = bench.item(&id).await.exception.unwrap();
     assert_eq!(exception.message, "the handler panicked: unlucky number 13");
@@ -261,8 +261,8 @@ async fn undecodable_payload_fails_once_with_field_and_type(bench: Bench) {
     let id = bench.ledger.store().enqueue(enqueue).await.unwrap().remove(0).id;
     let worker = bench.worker().handle(|_: Order, _: Context| async { Ok(()) });
     let running = Running::start(worker);
-    timely(bench.outage.until_called("exchange", 1)).await;
-    timely(bench.outage.until_called_again("claim", 2)).await;
+    with_timeout(bench.outage.until_called("exchange", 1)).await;
+    with_timeout(bench.outage.until_called_again("claim", 2)).await;
     running.end().await;
     let item = bench.item(&id).await;
     let exception = item.exception.unwrap();
@@ -280,7 +280,7 @@ async fn jobs_without_a_handler_are_not_claimed(bench: Bench) {
     let enqueue = Enqueue { namespace: "orders".parse().unwrap(), jobs };
     let id = bench.ledger.store().enqueue(enqueue).await.unwrap().remove(0).id;
     let running = Running::start(bench.worker().handle(|_: Order, _: Context| async { Ok(()) }));
-    timely(bench.outage.until_called("claim", 3)).await;
+    with_timeout(bench.outage.until_called("claim", 3)).await;
     running.end().await;
     assert_eq!(bench.state(&id).await, State::Ready);
 }
@@ -301,7 +301,7 @@ async fn two_hundred_jobs_run_at_once(bench: Bench) {
         }
     });
     let running = Running::start(worker);
-    timely(arrived.acquire_many(200)).await.unwrap().forget();
+    with_timeout(arrived.acquire_many(200)).await.unwrap().forget();
     gate.add_permits(200);
     running.end().await;
     for added in added {
@@ -321,7 +321,7 @@ async fn claims_and_settles_are_batched(bench: Bench) {
     });
     let start = Instant::now();
     let running = Running::start(worker);
-    timely(done.acquire_many(JOBS)).await.unwrap().forget();
+    with_timeout(done.acquire_many(JOBS)).await.unwrap().forget();
     running.end().await;
     let took = start.elapsed();
     let calls = bench.outage.calls("exchange") + bench.outage.calls("claim");
@@ -338,17 +338,17 @@ async fn a_new_job_wakes_an_idle_worker(bench: Bench) {
         async move { Ok(sender.send(order.number)?) }
     });
     let running = Running::start(worker);
-    timely(bench.outage.until_called("changed", 1)).await;
+    with_timeout(bench.outage.until_called("changed", 1)).await;
     for number in 0..5 {
         bench.ledger.enqueue(&Order::new(number)).await.unwrap();
-        assert_eq!(timely(ran.recv()).await, Some(number));
+        assert_eq!(with_timeout(ran.recv()).await, Some(number));
     }
     running.end().await;
 }
 
 async fn job_enqueued_by_name_uses_the_type_definition(bench: Bench) {
     let running = Running::start(bench.worker().handle(|_: Order, _: Context| async { Ok(()) }));
-    timely(bench.outage.until_called("define", 1)).await;
+    with_timeout(bench.outage.until_called("define", 1)).await;
     running.end().await;
     let name = Some(Name::new("name", "order").unwrap());
     let jobs = vec![NewJob { name, ..NewJob::new(Json::new(r#"{"number": 1}"#).unwrap()) }];
@@ -362,16 +362,16 @@ async fn invalid_worker_configuration_is_rejected(bench: Bench) {
     assert!(nothing.unwrap_err().is_invalid(), "no handler");
     let elsewhere = Worker::new(&bench.ledger, "invoices");
     let elsewhere = elsewhere.handle(|_: Order, _: Context| async { Ok(()) });
-    let fault = elsewhere.run(std::future::pending()).await.unwrap_err();
-    assert!(fault.to_string().contains("invoices"), "{fault}");
+    let error = elsewhere.run(std::future::pending()).await.unwrap_err();
+    assert!(error.to_string().contains("invoices"), "{error}");
 }
 
 async fn worker_runs_prune_and_recover(bench: Bench) {
     let old = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
     let running = Running::start(bench.worker().handle(|_: Order, _: Context| async { Ok(()) }));
-    timely(bench.outage.until_called("exchange", 1)).await;
+    with_timeout(bench.outage.until_called("exchange", 1)).await;
     bench.pass(40 * 86_400);
-    timely(bench.outage.until_called_again("prune", 2)).await;
+    with_timeout(bench.outage.until_called_again("prune", 2)).await;
     running.end().await;
     assert!(bench.ledger.job(&old).await.unwrap_err().is_not_found());
     assert!(bench.outage.calls("recover") >= 2);

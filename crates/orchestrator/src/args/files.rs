@@ -1,6 +1,6 @@
 //! Arguments for importing and exporting files.
 
-use super::{Format, WhichArgs};
+use super::{FilterArgs, Format};
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ImportArgs {
@@ -40,7 +40,7 @@ pub(crate) struct ImportArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExportArgs {
     #[command(flatten)]
-    pub(crate) which: WhichArgs,
+    pub(crate) which: FilterArgs,
 
     /// Format of the report [default: by the file's extension, else csv]
     #[arg(long)]

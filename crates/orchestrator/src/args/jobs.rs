@@ -54,7 +54,7 @@ pub(crate) struct ActArgs {
     pub(crate) ids: Vec<String>,
 
     #[command(flatten)]
-    pub(crate) which: WhichArgs,
+    pub(crate) which: FilterArgs,
 
     /// Show the affected jobs without changing them
     #[arg(long)]
@@ -95,7 +95,7 @@ pub(crate) struct SignalArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct ListArgs {
     #[command(flatten)]
-    pub(crate) which: WhichArgs,
+    pub(crate) which: FilterArgs,
 
     /// Maximum number of jobs to list
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1000))]
@@ -104,7 +104,7 @@ pub(crate) struct ListArgs {
 
 /// Job filters.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct WhichArgs {
+pub(crate) struct FilterArgs {
     #[command(flatten)]
     pub(crate) queue: QueueArgs,
 

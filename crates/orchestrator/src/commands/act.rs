@@ -10,7 +10,7 @@ use anyhow::Result;
 use serde::Serialize;
 
 use crate::args::ActArgs;
-use crate::exit::{Exit, Fault, exit_of};
+use crate::exit::{CliError, Exit, exit_of};
 use crate::printer::Printer;
 use crate::settings::Settings;
 
@@ -87,7 +87,7 @@ async fn filtered(
 ) -> Result<(Arc<dyn Store>, Vec<Target>)> {
     if args.which.conditions()? == Filter::default() {
         let hint = "pass job ids, or filter with --queue, --status, --lane, --key or --since";
-        return Err(Fault::new(Exit::Usage, "no jobs specified").hint(hint).into());
+        return Err(CliError::new(Exit::Usage, "no jobs specified").hint(hint).into());
     }
     let query = args.which.filter(settings, 1)?;
     let store = settings.open(printer).await?;
@@ -117,7 +117,7 @@ fn is_confirmed(printer: &Printer, action: &Action, count: usize) -> Result<bool
     let question = format!("{} will be {}", jobs(count), past_tense(action));
     if !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
         let hint = "pass --yes to confirm, or --dry-run to list the jobs";
-        return Err(Fault::new(Exit::Usage, format!("{question}; cannot ask for confirmation without a terminal"))
+        return Err(CliError::new(Exit::Usage, format!("{question}; cannot ask for confirmation without a terminal"))
             .hint(hint)
             .into());
     }

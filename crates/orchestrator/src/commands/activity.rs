@@ -1,7 +1,7 @@
 //! A queue's throughput and worker tables.
 
 use acta_core::State;
-use acta_core::vitals::{Flow, WorkerView};
+use acta_core::stats::{Flow, WorkerView};
 use anyhow::Result;
 
 use crate::printer::Printer;

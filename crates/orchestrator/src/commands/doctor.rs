@@ -15,9 +15,9 @@ pub(crate) async fn doctor(settings: &Settings, printer: &Printer) -> Result<Exi
     let absent = || vec![Finding::new(&place, "there is no ledger", fix)];
     let findings = match settings.address().exists().await {
         Ok(false) => absent(),
-        Err(fault) => vec![refused(&place, &fault.into())],
+        Err(error) => vec![refused(&place, &error.into())],
         Ok(true) => match settings.open(printer).await {
-            Err(fault) => vec![refused(&place, &fault)],
+            Err(error) => vec![refused(&place, &error)],
             Ok(store) => check(store.as_ref(), &place, settings.now()).await?,
         },
     };
@@ -40,9 +40,9 @@ pub(crate) async fn doctor(settings: &Settings, printer: &Printer) -> Result<Exi
 }
 
 /// Opening checks the schema version, the file system and the permissions.
-fn refused(place: &str, fault: &anyhow::Error) -> Finding {
-    let hint = fault.downcast_ref::<Error>().and_then(Error::hint);
-    Finding::new(place, format!("can't be opened: {fault:#}"), hint.unwrap_or_else(|| "see the error".into()))
+fn refused(place: &str, error: &anyhow::Error) -> Finding {
+    let hint = error.downcast_ref::<Error>().and_then(Error::hint);
+    Finding::new(place, format!("can't be opened: {error:#}"), hint.unwrap_or_else(|| "see the error".into()))
 }
 
 async fn check(store: &dyn Store, place: &str, now: Timestamp) -> Result<Vec<Finding>> {

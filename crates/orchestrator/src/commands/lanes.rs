@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::act;
 use crate::args::{LaneArgs, LaneWhyArgs, LanesCommand, LanesListArgs};
-use crate::exit::{Exit, Fault};
+use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
 use crate::settings::Settings;
 
@@ -69,7 +69,7 @@ async fn view(store: &dyn Store, namespace: &Namespace, lane: &Label) -> Result<
     let view = store.lanes(filter).await?.pop();
     Ok(view.ok_or_else(|| {
         let message = Error::not_found("lane", lane.as_str()).to_string();
-        Fault::new(Exit::NotFound, message).hint("a lane exists only while it is paused or has unfinished items")
+        CliError::new(Exit::NotFound, message).hint("a lane exists only while it is paused or has unfinished items")
     })?)
 }
 

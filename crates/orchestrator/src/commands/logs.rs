@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::exit::{Exit, Fault};
+use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
 use crate::settings::Settings;
 
@@ -17,7 +17,7 @@ pub(crate) async fn logs(settings: &Settings, printer: &mut Printer, id: &str) -
     let (earlier, stored) = (String::from_utf8_lossy(&earlier), store.read_log(id.clone(), 0).await?);
     let text = if stored.starts_with(&*earlier) { stored } else { format!("{earlier}{stored}") };
     if text.is_empty() && (found.job.detail.started_at.is_none() || found.job.identity.name.is_none()) {
-        return Err(Fault::new(Exit::NotFound, format!("{id} has no log"))
+        return Err(CliError::new(Exit::NotFound, format!("{id} has no log"))
             .hint("no robot has started it or written output")
             .into());
     }

@@ -9,6 +9,7 @@ mod doctor;
 mod drain;
 mod explain;
 mod export;
+mod filter;
 mod lanes;
 mod limits;
 mod list;
@@ -21,13 +22,12 @@ mod schedules;
 mod serve;
 mod show;
 mod tokens;
-mod which;
-mod whole;
+mod transfer;
 mod worker;
 
 use std::sync::Arc;
 
-use acta_core::store::{Action, Found, News, Outcome};
+use acta_core::store::{Action, Found, JobUpdate, Outcome};
 use acta_core::{Error, JobId, Json, Name, Store};
 use anyhow::Result;
 
@@ -51,8 +51,8 @@ pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Pri
         Command::Queues(command) => queues::queues(settings, printer, command).await,
         Command::Limits(command) => limits::limits(settings, printer, command).await,
         Command::Outbox(command) => outbox::outbox(settings, printer, command).await,
-        Command::Copy(args) => whole::copy(settings, printer, &args).await,
-        Command::Backup(args) => whole::backup(settings, printer, &args.path).await,
+        Command::Copy(args) => transfer::copy(settings, printer, &args).await,
+        Command::Backup(args) => transfer::backup(settings, printer, &args.path).await,
         Command::Migrate(args) => migrate::migrate(settings, printer, &args).await,
         Command::Doctor => doctor::doctor(settings, printer).await,
         Command::Config(ConfigCommand::Show) => config::show(settings, printer),
@@ -88,10 +88,10 @@ async fn buildout(settings: &Settings, printer: &mut Printer, command: BuildoutC
             list::list(settings, printer, &args).await
         }
         BuildoutCommand::Claim(args) => buildout::claim(settings, printer, &args).await,
-        BuildoutCommand::Start(holder) => buildout::report(settings, printer, &holder, News::Started).await,
+        BuildoutCommand::Start(holder) => buildout::report(settings, printer, &holder, JobUpdate::Started).await,
         BuildoutCommand::Heartbeat(args) => buildout::heartbeat(settings, printer, &args).await,
         BuildoutCommand::Progress(args) => {
-            buildout::report(settings, printer, &args.holder, News::Progress(args.text)).await
+            buildout::report(settings, printer, &args.holder, JobUpdate::Progress(args.text)).await
         }
         BuildoutCommand::Complete(args) => {
             let output = args.output.as_deref().map(Json::new).transpose()?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use acta::Ledger;
-use acta::outbox::{self, Dialect, Discarded, Quarantined, Relay, Source, TableName, Which, Why};
+use acta::outbox::{self, Dialect, DiscardAudit, Discarded, QuarantineFilter, Quarantined, Relay, Source, TableName};
 use acta_core::Timestamp;
 use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
 use anyhow::Result;
@@ -13,7 +13,7 @@ use crate::args::{
     DdlArgs, DiscardArgs, Kind, OutboxCommand, QuarantineArgs, QuarantineCommand, QuarantineListArgs, RelayArgs,
     ReleaseArgs, SourceArgs,
 };
-use crate::exit::{Exit, Fault};
+use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
 use crate::robot::Interrupts;
 use crate::settings::Settings;
@@ -26,7 +26,7 @@ pub(crate) async fn outbox(settings: &Settings, printer: &Printer, command: Outb
         OutboxCommand::Quarantine(QuarantineCommand::List(args)) => list(printer, &args).await,
         OutboxCommand::Quarantine(QuarantineCommand::Requeue(args)) => release(settings, printer, &args, None).await,
         OutboxCommand::Quarantine(QuarantineCommand::Discard(DiscardArgs { release: args, why })) => {
-            let why = Why { actor: why.actor.filter(|actor| !actor.is_empty()), reason: why.reason };
+            let why = DiscardAudit { actor: why.actor.filter(|actor| !actor.is_empty()), reason: why.reason };
             release(settings, printer, &args, Some(why)).await
         }
     }
@@ -97,9 +97,15 @@ async fn status(printer: &Printer, args: &SourceArgs) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-fn which(args: &QuarantineArgs) -> Result<Which> {
+fn which(args: &QuarantineArgs) -> Result<QuarantineFilter> {
     let namespace = args.queue.namespace()?.map(|namespace| namespace.to_string());
-    Ok(Which { namespace, lane: args.lane.clone(), ids: args.ids.clone(), after: 0, limit: args.limit.into() })
+    Ok(QuarantineFilter {
+        namespace,
+        lane: args.lane.clone(),
+        ids: args.ids.clone(),
+        after: 0,
+        limit: args.limit.into(),
+    })
 }
 
 async fn find_quarantined(args: &QuarantineArgs) -> Result<(Arc<dyn Source>, Vec<Quarantined>)> {
@@ -194,11 +200,11 @@ async fn release(
     settings: &Settings,
     printer: &Printer,
     args: &ReleaseArgs,
-    discard_audit: Option<Why>,
+    discard_audit: Option<DiscardAudit>,
 ) -> Result<Exit> {
     let (source, rows) = find_quarantined(&args.which).await?;
     if rows.is_empty() {
-        return Err(Fault::new(Exit::NotFound, "no matching rows in quarantine").into());
+        return Err(CliError::new(Exit::NotFound, "no matching rows in quarantine").into());
     }
     let what = if discard_audit.is_none() { "requeued" } else { "discarded" };
     if args.dry_run || !args.yes {
@@ -208,8 +214,8 @@ async fn release(
             printer.complain(&format!("{count} would be {what}; nothing was changed"));
             return Ok(Exit::Done);
         }
-        let fault = Fault::new(Exit::Usage, format!("{count} would be {what}; nothing was changed"));
-        return Err(fault.hint("pass --yes to confirm").into());
+        let error = CliError::new(Exit::Usage, format!("{count} would be {what}; nothing was changed"));
+        return Err(error.hint("pass --yes to confirm").into());
     }
     let ledger = Ledger::by_clock(settings.open_or_make().await?, Arc::clone(settings.clock()));
     let released = match discard_audit {

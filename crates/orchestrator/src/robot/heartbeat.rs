@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use acta_core::stats::Presence;
 use acta_core::store::{Claimant, Heartbeats};
-use acta_core::vitals::Presence;
 use acta_core::{Error, Job, JobId, Namespace, Span, State, Store};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;

@@ -1,9 +1,9 @@
 //! Runs a job definition's command for a claimed job.
 
-mod ending;
-mod given;
 mod heartbeat;
+mod input;
 mod log;
+mod outcome;
 mod process;
 mod watch;
 mod wave;
@@ -13,8 +13,8 @@ use acta_core::Label;
 use anyhow::Result;
 
 pub(crate) use crate::platform::Interrupts;
-pub(crate) use given::Given;
 pub(crate) use heartbeat::{Heartbeat, HeartbeatEvent};
+pub(crate) use input::JobInput;
 pub(crate) use watch::{Order, Orders, STOPPING, Stop};
 pub(crate) use wave::run_wave;
 pub(crate) use work::{Scratch, Work, Worked};

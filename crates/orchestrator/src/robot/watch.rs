@@ -6,7 +6,7 @@ use acta_core::Span;
 use anyhow::Result;
 use tokio::time::Instant;
 
-use super::ending::Ending;
+use super::outcome::AttemptResult;
 use super::process::{Line, Next, Process};
 
 /// How long a process group has between TERM and KILL.
@@ -49,7 +49,7 @@ pub(crate) trait Orders {
 #[derive(Debug)]
 pub(super) struct Watched {
     /// The exit status or timeout.
-    pub(super) ending: Ending,
+    pub(super) ending: AttemptResult,
     /// Why it was stopped, if it was.
     pub(super) stop: Option<Stop>,
     /// The last line that it wrote to its standard error.
@@ -132,8 +132,8 @@ impl<O: Orders> Watch<'_, O> {
             self.keep(&line, &mut last_words);
         }
         let ending = match &stop {
-            Some(Stop::TimedOut(limit)) => Ending::TimedOut(limit.to_string()),
-            _ => Ending::Exited(status),
+            Some(Stop::TimedOut(limit)) => AttemptResult::TimedOut(limit.to_string()),
+            _ => AttemptResult::Exited(status),
         };
         Ok(Watched { ending, stop, last_words })
     }

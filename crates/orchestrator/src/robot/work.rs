@@ -8,9 +8,9 @@ use acta_core::{Job, Label, Namespace, Store};
 use anyhow::Context;
 use anyhow::Result;
 
-use super::ending::{Ending, outcome_of};
-use super::given::Given;
+use super::input::JobInput;
 use super::log::JobLog;
+use super::outcome::{AttemptResult, outcome_of};
 use super::process::{Line, Process, Start};
 use super::watch::{self, Orders, Stop, Watch};
 use crate::jobdef::Jobdef;
@@ -52,7 +52,7 @@ impl Work<'_> {
         orders: &mut impl Orders,
         show: Option<&Printer>,
     ) -> Result<Worked> {
-        let Given { job_id, input } = Given::of(&job.identity);
+        let JobInput { job_id, input } = JobInput::of(&job.identity);
         let variables = [
             ("ACTA_JOB_ID", job_id),
             ("ACTA_ITEM_ID", job.identity.id.to_string()),
@@ -65,7 +65,11 @@ impl Work<'_> {
         let mut process = match self.start(variables.into_iter().chain(trace).chain(key), input.to_string()) {
             Ok(process) => process,
             Err(error) => {
-                return Ok(Worked::Ended(outcome_of(&Ending::NotStarted(format!("{error:#}")), scratch.path(), None)));
+                return Ok(Worked::Ended(outcome_of(
+                    &AttemptResult::NotStarted(format!("{error:#}")),
+                    scratch.path(),
+                    None,
+                )));
             }
         };
         let mut log = JobLog::open(self.store, &job.identity.id);

@@ -276,7 +276,7 @@ fn prefetched_row_does_not_overtake_a_rejected_row() {
         "INSERT INTO acta_outbox (namespace, payload, lane)
          WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < {})
          SELECT 'transactions/orders', '{{\"order\": 9}}', 'b' FROM s",
-        acta_core::relay::MOST_TAKEN
+        acta_core::relay::MAX_TAKEN
     ));
     shop.stage(", name, lane", "'{\"order\": 2}', 'Ship', 'a'");
     let _relay = Relay::start(&desk, &shop);

@@ -1,6 +1,6 @@
 //! The moves of the outbox page. Their events come from comparing both databases before and after.
 
-use acta_core::relay::MOST_REFUSALS;
+use acta_core::relay::MAX_REFUSALS;
 use acta_core::{Error, Result};
 
 use super::moves::ShopMove;
@@ -45,7 +45,7 @@ impl Sandbox {
                 None => format!("The relay delivers {name} again. The ledger knows its key and adds no job."),
                 Some(_) if has_arrived => format!("The relay commits {name} to the ledger."),
                 Some(row) if row.status == "deferred" && row.refusals > old.refusals => {
-                    format!("The ledger refuses {name} (try {} of {MOST_REFUSALS}): {}.", row.refusals, row.error)
+                    format!("The ledger refuses {name} (try {} of {MAX_REFUSALS}): {}.", row.refusals, row.error)
                 }
                 Some(row) if row.status != old.status => format!("The row of {name} is {}.", row.status),
                 Some(_) => continue,

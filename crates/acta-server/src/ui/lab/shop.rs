@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
-use acta::outbox::{self, Dialect, Relay, Source, TableName, Which};
+use acta::outbox::{self, Dialect, QuarantineFilter, Relay, Source, TableName};
 use acta_core::{Error, Result};
 use rusqlite::{Connection, params};
 use tempfile::TempDir;
@@ -121,7 +121,7 @@ impl Shop {
         self.require_write_lock()?;
         self.execute("UPDATE acta_outbox SET name = lower(name) WHERE status = 3")?;
         let source = self.source()?;
-        let rows = source.quarantined(&Which { limit: usize::MAX, ..Which::default() }).await?;
+        let rows = source.quarantined(&QuarantineFilter { limit: usize::MAX, ..QuarantineFilter::default() }).await?;
         if rows.is_empty() {
             return Err(Error::conflict("no row is in quarantine"));
         }

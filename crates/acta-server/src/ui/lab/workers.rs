@@ -1,7 +1,9 @@
 //! Workers that the reader operates, one store call at a time.
 
 use acta_core::job::FailureKind;
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Failure, Heartbeats, News, Outcome, Report, Settlement, Wave};
+use acta_core::store::{
+    Claim, ClaimOutcome, Claimant, Failure, Heartbeats, JobUpdate, Outcome, Report, Settlement, Wave,
+};
 use acta_core::{Error, JobId, Json, Label, Name, Result, State};
 
 use super::moves::{SIGNAL, WorkerMove};
@@ -128,7 +130,7 @@ impl Sandbox {
         let steps = self.store().steps(task.id.clone()).await?;
         let is_saved = |step| steps.iter().any(|(name, _)| name == step);
         let description = match task.line {
-            0 => self.report(&task, News::Started).await.map(|()| "reports that it has started")?,
+            0 => self.report(&task, JobUpdate::Started).await.map(|()| "reports that it has started")?,
             1 if is_saved("charge") => {
                 task.line += 1;
                 "finds the saved result and skips the charge"
@@ -138,7 +140,7 @@ impl Sandbox {
                 "calls the payment service"
             }
             2 => {
-                let step = News::Step { name: "charge".into(), value: Json::trusted("\"receipt\"") };
+                let step = JobUpdate::Step { name: "charge".into(), value: Json::trusted("\"receipt\"") };
                 self.report(&task, step).await.map(|()| "saves the result of the step")?
             }
             3 if is_saved("wait:1") => "finds the signal and continues",
@@ -152,7 +154,7 @@ impl Sandbox {
         Ok(())
     }
 
-    async fn report(&self, task: &Task, news: News) -> Result<()> {
+    async fn report(&self, task: &Task, news: JobUpdate) -> Result<()> {
         let claimant = Claimant::fence(task.fence);
         self.store().report(Report { namespace: self.queue.clone(), id: task.id.clone(), claimant, news }).await
     }

@@ -3,15 +3,15 @@
 use mysql_async::Value;
 
 /// Lists are padded to one of these lengths by repeating the last value, to limit the number of prepared statements.
-const LENGTHS: [usize; 4] = [1, 10, 100, MOST];
+const LENGTHS: [usize; 4] = [1, 10, 100, MAX];
 /// Maximum list length. From 1,000 values on, MariaDB may convert the list to a temporary table and scan all rows.
-pub(super) const MOST: usize = 900;
+pub(super) const MAX: usize = 900;
 
 /// The value of a numbered placeholder such as `$1`.
 #[derive(Clone, Debug)]
 pub(super) enum Param {
     One(Value),
-    /// A list of up to [`MOST`] values.
+    /// A list of up to [`MAX`] values.
     Many(Vec<Value>),
 }
 
@@ -71,7 +71,7 @@ mod tests {
         let wanted: Vec<Value> = [Value::from(3)].into_iter().chain(ids).chain(["text".into(), 3.into()]).collect();
         assert_eq!(values, wanted);
         assert_eq!(bound("id IN ($1)", &[many(&[])]), ("id IN (?)".into(), vec![Value::NULL]));
-        assert_eq!(bound("id IN ($1)", &[many(&[0; 101])]).1.len(), MOST);
+        assert_eq!(bound("id IN ($1)", &[many(&[0; 101])]).1.len(), MAX);
         assert_eq!(bound("SELECT 1", &[]), ("SELECT 1".into(), vec![]));
     }
 }

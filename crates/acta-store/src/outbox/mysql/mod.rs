@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use acta_core::relay::{
-    Discarded, Held, Look, MOST_HOLD, Quarantined, Reason, Requeue, Row, Source, Standing, Which, Why,
+    DiscardAudit, Discarded, MAX_LEASE, OutboxStats, PollResult, QuarantineFilter, Quarantined, Reason, RelayLease,
+    Requeue, Row, Source,
 };
 use acta_core::{Error, Result, Span, Timestamp};
 use async_trait::async_trait;
@@ -20,7 +21,7 @@ use super::table::{Mysql, Statements};
 use super::{
     Dialect, Holder, Maintenance, Polled, SWEEP_BATCH, TableName, held, ids, lanes, lanes_to_unpark, unpark_limit,
 };
-use bound::{MOST, Param, bound, many, one, texts};
+use bound::{MAX, Param, bound, many, one, texts};
 use session::{Attempt, Connections, get};
 
 /// Lane lists are padded to one of these lengths, to limit the number of prepared statements.
@@ -63,7 +64,7 @@ impl MysqlOutbox {
     /// Runs a statement over `ids` in chunks. Returns the number of rows changed.
     async fn change(&self, sql: &str, ids: &[i64], params: impl Fn(&[i64]) -> Vec<Param> + Send + Sync) -> Result<u64> {
         let mut changed = 0;
-        for ids in ids.chunks(MOST) {
+        for ids in ids.chunks(MAX) {
             let params = params(ids);
             changed += self.db.attempts(|| self.change_once(sql, &params)).await?;
         }
@@ -84,11 +85,11 @@ impl MysqlOutbox {
     }
 
     /// Lists the rows that match the filter, ordered by id.
-    async fn listed(&self, sql: &str, which: &Which) -> Result<Vec<mysql_async::Row>> {
+    async fn listed(&self, sql: &str, which: &QuarantineFilter) -> Result<Vec<mysql_async::Row>> {
         let mut ids = which.ids.clone().unwrap_or_else(|| vec![0]);
         ids.sort_unstable();
         let mut found = Vec::new();
-        for some in ids.chunks(MOST) {
+        for some in ids.chunks(MAX) {
             let params = [
                 one(which.after),
                 one(which.namespace.as_deref()),
@@ -107,11 +108,11 @@ impl MysqlOutbox {
     }
 
     fn read<T>(&self, rows: &[mysql_async::Row], of: impl FnMut(&mysql_async::Row) -> Attempt<T>) -> Result<Vec<T>> {
-        rows.iter().map(of).collect::<Attempt<_>>().map_err(|fault| self.db.unavailable(&fault))
+        rows.iter().map(of).collect::<Attempt<_>>().map_err(|error| self.db.unavailable(&error))
     }
 
     async fn release(&self) -> Result<()> {
-        let due = self.read_ids(&self.mysql.due, &[one(MOST)]).await?;
+        let due = self.read_ids(&self.mysql.due, &[one(MAX)]).await?;
         self.change_ids(&self.mysql.release, &due).await.map(|_| ())
     }
 
@@ -133,7 +134,7 @@ impl MysqlOutbox {
     /// Unparks those of `ids` that are now first in their lane.
     async fn unpark_heads(&self, ids: &[i64]) -> Result<u64> {
         let mut unparked = 0;
-        for ids in ids.chunks(MOST) {
+        for ids in ids.chunks(MAX) {
             let heads = self.read_ids(&self.mysql.heads, &[many(ids)]).await?;
             unparked += self.change_ids(&self.mysql.unpark, &heads).await?;
         }
@@ -169,7 +170,7 @@ impl MysqlOutbox {
             values.extend(lane_values);
         }
         let mut session = self.db.get().await?;
-        let rows = session.run_as_it_is(selects.join(" UNION ALL "), values).await?;
+        let rows = session.run_raw(selects.join(" UNION ALL "), values).await?;
         self.db.put(session);
         let mut ids = read_ids(&rows)?;
         ids.sort_unstable();
@@ -241,10 +242,10 @@ impl Source for MysqlOutbox {
         rows.into_iter().next().ok_or_else(|| self.is_empty())
     }
 
-    async fn hold(&self, relay: &str, hold: Span, is_clear: bool) -> Result<Option<Held>> {
+    async fn hold(&self, relay: &str, hold: Span, is_clear: bool) -> Result<Option<RelayLease>> {
         self.all(
             &self.statements.hold,
-            &[one(relay), one(hold.as_millis()), one(is_clear), one(MOST_HOLD.as_millis())],
+            &[one(relay), one(hold.as_millis()), one(is_clear), one(MAX_LEASE.as_millis())],
         )
         .await?;
         Ok(held(&self.holder().await?, relay))
@@ -254,15 +255,15 @@ impl Source for MysqlOutbox {
         self.all(&self.statements.let_go, &[one(relay)]).await.map(|_| ())
     }
 
-    async fn look(&self, max_rows: usize, in_flight: &[i64], skipped: &[String]) -> Result<Look> {
+    async fn look(&self, max_rows: usize, in_flight: &[i64], skipped: &[String]) -> Result<PollResult> {
         let is_release_due = self.maintenance().is_release_due();
         if is_release_due {
             self.release().await?;
         }
         let is_sweep_due = self.maintenance().is_sweep_due();
         let has_swept = is_sweep_due && self.sweep().await?;
-        let max_rows = max_rows.min(MOST);
-        let skipped = [one(skipped.is_empty()), texts(skipped.iter().map(String::as_str).take(MOST))];
+        let max_rows = max_rows.min(MAX);
+        let skipped = [one(skipped.is_empty()), texts(skipped.iter().map(String::as_str).take(MAX))];
         let chosen = self.all(&self.mysql.choose, &[&[one(max_rows + in_flight.len())], &skipped[..]].concat()).await?;
         let of = |row: &mysql_async::Row| {
             let line: (Option<String>, Option<String>) = (get(row, 3)?, get(row, 4)?);
@@ -285,12 +286,12 @@ impl Source for MysqlOutbox {
             let first = self.parked(&lanes(&behind), 1).await?;
             self.unpark_heads(&first).await?;
         }
-        Ok(Look { rows: deliverable, has_found })
+        Ok(PollResult { rows: deliverable, has_found })
     }
 
     async fn remove(&self, rows: &[Row]) -> Result<u64> {
         let mut deleted = 0;
-        for some in rows.chunks(MOST) {
+        for some in rows.chunks(MAX) {
             let messages = some.iter().map(|row| row.message.as_str());
             deleted +=
                 self.change(&self.mysql.remove, &ids(some), |ids| vec![many(ids), texts(messages.clone())]).await?;
@@ -300,8 +301,8 @@ impl Source for MysqlOutbox {
         Ok(deleted)
     }
 
-    async fn defer(&self, row: &Row, behind: &[i64], delay: Span, fault: &str) -> Result<()> {
-        let params = [many(&[row.id]), one(row.message.as_str()), one(delay.as_millis()), one(fault)];
+    async fn defer(&self, row: &Row, behind: &[i64], delay: Span, error: &str) -> Result<()> {
+        let params = [many(&[row.id]), one(row.message.as_str()), one(delay.as_millis()), one(error)];
         self.all(&self.mysql.defer, &params).await?;
         self.change_ids(&self.mysql.park, behind).await.map(|_| ())
     }
@@ -312,7 +313,7 @@ impl Source for MysqlOutbox {
         self.unpark_lanes(&lanes([row]), unpark_limit(1)).await
     }
 
-    async fn standing(&self) -> Result<Standing> {
+    async fn standing(&self) -> Result<OutboxStats> {
         let mut standing = self.holder().await?.standing();
         let rows = self.all(&self.statements.standing, &[]).await?;
         for (status, count, oldest) in self.read(&rows, |row| Ok((get(row, 0)?, get(row, 1)?, get(row, 2)?)))? {
@@ -321,7 +322,7 @@ impl Source for MysqlOutbox {
         Ok(standing)
     }
 
-    async fn quarantined(&self, which: &Which) -> Result<Vec<Quarantined>> {
+    async fn quarantined(&self, which: &QuarantineFilter) -> Result<Vec<Quarantined>> {
         let mut found = self.read(&self.listed(&self.statements.quarantined, which).await?, quarantined)?;
         found.truncate(which.limit);
         Ok(found)
@@ -340,17 +341,17 @@ impl Source for MysqlOutbox {
         self.change_ids(&self.statements.discard, ids).await
     }
 
-    async fn keep(&self, ids: &[i64], why: &Why) -> Result<()> {
+    async fn keep(&self, ids: &[i64], why: &DiscardAudit) -> Result<()> {
         let audit_params = |ids: &[i64]| vec![many(ids), one(why.actor.as_deref()), one(why.reason.as_deref())];
         self.change(&self.statements.keep, ids, audit_params).await.map(|_| ())
     }
 
-    async fn discarded(&self, which: &Which) -> Result<Vec<Discarded>> {
+    async fn discarded(&self, which: &QuarantineFilter) -> Result<Vec<Discarded>> {
         let of = |from: &mysql_async::Row| {
             Ok(Discarded {
                 quarantined: quarantined(from)?,
                 discarded_at: Timestamp::from_millis(get(from, 13)?),
-                why: Why { actor: get(from, 14)?, reason: get(from, 15)? },
+                why: DiscardAudit { actor: get(from, 14)?, reason: get(from, 15)? },
             })
         };
         let mut found = self.read(&self.listed(&self.statements.discarded, which).await?, of)?;

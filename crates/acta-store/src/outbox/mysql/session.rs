@@ -31,18 +31,18 @@ const STATEMENTS: usize = 128;
 
 /// What went wrong on a connection, which is dropped then: its server forgets what was begun on it.
 #[derive(Debug)]
-pub(super) enum Fault {
+pub(super) enum SessionError {
     Said(mysql_async::Error),
     Silent,
 }
 
-impl From<mysql_async::Error> for Fault {
-    fn from(fault: mysql_async::Error) -> Self {
-        Self::Said(fault)
+impl From<mysql_async::Error> for SessionError {
+    fn from(error: mysql_async::Error) -> Self {
+        Self::Said(error)
     }
 }
 
-impl Fault {
+impl SessionError {
     fn code(&self) -> Option<u16> {
         match self {
             Self::Said(mysql_async::Error::Server(said)) => Some(said.code),
@@ -51,7 +51,7 @@ impl Fault {
     }
 }
 
-pub(super) type Attempt<T> = std::result::Result<T, Fault>;
+pub(super) type Attempt<T> = std::result::Result<T, SessionError>;
 
 /// A connection. Each statement is a transaction of its own, so that a relay which stands still leaves no lock behind.
 pub(super) struct Session(Conn);
@@ -59,11 +59,11 @@ pub(super) struct Session(Conn);
 impl Session {
     pub(super) async fn run(&mut self, sql: &str, params: &[Param]) -> Attempt<Vec<Row>> {
         let (text, values) = bound(sql, params);
-        self.run_as_it_is(text, values).await
+        self.run_raw(text, values).await
     }
 
     /// The same with a statement that is bound already.
-    pub(super) async fn run_as_it_is(&mut self, text: String, values: Vec<Value>) -> Attempt<Vec<Row>> {
+    pub(super) async fn run_raw(&mut self, text: String, values: Vec<Value>) -> Attempt<Vec<Row>> {
         in_time(self.0.exec(text, Params::Positional(values))).await
     }
 
@@ -74,14 +74,16 @@ impl Session {
 }
 
 async fn in_time<T>(answer: impl Future<Output = mysql_async::Result<T>>) -> Attempt<T> {
-    timeout(SILENCE, answer).await.map_err(|_| Fault::Silent)?.map_err(Fault::Said)
+    timeout(SILENCE, answer).await.map_err(|_| SessionError::Silent)?.map_err(SessionError::Said)
 }
 
 /// One column of a row.
 pub(super) fn get<T: FromValue>(row: &Row, column: usize) -> Attempt<T> {
     match row.get_opt(column) {
         Some(Ok(value)) => Ok(value),
-        _ => Err(Fault::Said(mysql_async::Error::Driver(mysql_async::DriverError::FromRow { row: row.clone() }))),
+        _ => {
+            Err(SessionError::Said(mysql_async::Error::Driver(mysql_async::DriverError::FromRow { row: row.clone() })))
+        }
     }
 }
 
@@ -128,9 +130,9 @@ impl Connections {
             return Ok(Session(conn));
         }
         let conn = match in_time(Conn::new(self.opts.clone())).await {
-            Err(Fault::Said(mysql_async::Error::Driver(mysql_async::DriverError::NoClientSslFlagFromServer)))
-                if self.allows_plain =>
-            {
+            Err(SessionError::Said(mysql_async::Error::Driver(
+                mysql_async::DriverError::NoClientSslFlagFromServer,
+            ))) if self.allows_plain => {
                 in_time(Conn::new(OptsBuilder::from_opts(self.opts.clone()).ssl_opts(None))).await
             }
             other => other,
@@ -152,25 +154,25 @@ impl Connections {
         loop {
             match once().await {
                 Ok(answer) => return Ok(answer),
-                Err(fault) if tries < TRIES && fault.code().is_some_and(|code| IN_THE_WAY.contains(&code)) => {
+                Err(error) if tries < TRIES && error.code().is_some_and(|code| IN_THE_WAY.contains(&code)) => {
                     sleep(PAUSE * tries).await;
                     tries += 1;
                 }
-                Err(fault) => return Err(self.unavailable(&fault)),
+                Err(error) => return Err(self.unavailable(&error)),
             }
         }
     }
 
-    pub(super) fn unavailable(&self, fault: &Fault) -> Error {
-        let mut why = match fault {
-            Fault::Said(mysql_async::Error::Server(said)) => said.message.clone(),
-            Fault::Said(other) => other.to_string(),
-            Fault::Silent => format!("did not respond within {} s", SILENCE.as_secs()),
+    pub(super) fn unavailable(&self, error: &SessionError) -> Error {
+        let mut why = match error {
+            SessionError::Said(mysql_async::Error::Server(said)) => said.message.clone(),
+            SessionError::Said(other) => other.to_string(),
+            SessionError::Silent => format!("did not respond within {} s", SILENCE.as_secs()),
         };
-        if fault.code() == Some(NO_SUCH_TABLE) {
+        if error.code() == Some(NO_SUCH_TABLE) {
             why.push_str("; create it with the script from `orchestrator outbox ddl --for mysql`");
         }
-        if fault.code().is_some_and(|code| PERMANENT.contains(&code)) {
+        if error.code().is_some_and(|code| PERMANENT.contains(&code)) {
             return Error::misconfigured(&self.place, why);
         }
         Error::Unavailable { place: self.place.clone(), why }

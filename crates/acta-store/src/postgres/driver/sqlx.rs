@@ -6,8 +6,8 @@ use sqlx::Row as _;
 use sqlx::postgres::{PgConnection, PgDatabaseError, PgRow};
 
 use crate::caller::{Caller, Sealed};
-use crate::postgres::caller::{self, STATEMENT, Scene};
-use crate::postgres::fault::{self, Said};
+use crate::postgres::caller::{self, CallerContext, STATEMENT};
+use crate::postgres::errors::{self, ServerError};
 use crate::{Opened, PostgresStore};
 
 impl Sealed for PgConnection {}
@@ -29,24 +29,24 @@ impl Caller for PgConnection {
 
 async fn call(connection: &mut PgConnection, store: &PostgresStore, enqueue: &Enqueue) -> Result<Vec<Enqueued>> {
     let (queue, jobs) = (enqueue.namespace.to_string(), caller::written(enqueue)?);
-    let scene = Scene::new(store, enqueue);
+    let scene = CallerContext::new(store, enqueue);
     // A named statement would outlive the transaction, and a pooler may use another session for the next one.
     let rows = sqlx::query(STATEMENT).persistent(false).bind(queue).bind(jobs).fetch_all(connection).await;
-    let rows = rows.map_err(|fault| translate(&scene, &fault))?;
-    rows.iter().map(|row| read(row).map_err(|fault| translate(&scene, &fault))?).collect()
+    let rows = rows.map_err(|error| translate(&scene, &error))?;
+    rows.iter().map(|row| read(row).map_err(|error| translate(&scene, &error))?).collect()
 }
 
 fn read(row: &PgRow) -> sqlx::Result<Result<Enqueued>> {
     Ok(caller::read((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?, row.try_get(3)?)))
 }
 
-fn translate(scene: &Scene, fault: &sqlx::Error) -> Error {
-    let said = fault.as_database_error().and_then(|said| said.try_downcast_ref::<PgDatabaseError>());
+fn translate(scene: &CallerContext, error: &sqlx::Error) -> Error {
+    let said = error.as_database_error().and_then(|said| said.try_downcast_ref::<PgDatabaseError>());
     match said {
         Some(said) => {
-            let said = Said { code: said.code(), message: said.message(), detail: said.detail() };
-            fault::of_database(&scene.place, scene.family, &said)
+            let said = ServerError { code: said.code(), message: said.message(), detail: said.detail() };
+            errors::of_database(&scene.place, scene.family, &said)
         }
-        None => fault::unavailable(&scene.place, fault.to_string()),
+        None => errors::unavailable(&scene.place, error.to_string()),
     }
 }

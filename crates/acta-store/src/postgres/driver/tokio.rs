@@ -6,9 +6,9 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Client, GenericClient, Row, Transaction};
 
 use crate::caller::{Caller, Sealed};
-use crate::postgres::caller::{self, STATEMENT, Scene};
+use crate::postgres::caller::{self, CallerContext, STATEMENT};
 use crate::postgres::codec::get;
-use crate::postgres::fault;
+use crate::postgres::errors;
 use crate::{Opened, PostgresStore};
 
 impl Sealed for Client {}
@@ -46,9 +46,9 @@ async fn enqueue_on(client: &impl GenericClient, ledger: &Opened, enqueue: &Enqu
 
 async fn call(client: &impl GenericClient, store: &PostgresStore, enqueue: &Enqueue) -> Result<Vec<Enqueued>> {
     let (queue, jobs) = (enqueue.namespace.to_string(), caller::written(enqueue)?);
-    let rows = client.query_typed(STATEMENT, &[(&queue, Type::TEXT), (&jobs, Type::TEXT)]).await.map_err(|fault| {
-        let scene = Scene::new(store, enqueue);
-        fault::translate(&scene.place, scene.family, &fault)
+    let rows = client.query_typed(STATEMENT, &[(&queue, Type::TEXT), (&jobs, Type::TEXT)]).await.map_err(|error| {
+        let scene = CallerContext::new(store, enqueue);
+        errors::translate(&scene.place, scene.family, &error)
     })?;
     let read = |row: &Row| caller::read((get(row, 0)?, get(row, 1)?, get(row, 2)?, get(row, 3)?));
     rows.iter().map(read).collect()

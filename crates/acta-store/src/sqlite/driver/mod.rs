@@ -8,7 +8,7 @@ mod sqlx;
 use ::rusqlite::ErrorCode;
 use acta_core::Error;
 
-use super::fault;
+use super::errors;
 
 /// Translates an error on the caller's connection, whose busy timeout the caller controls.
 fn of_caller(place: &str, code: Option<ErrorCode>, message: &dyn std::fmt::Display) -> Error {
@@ -20,6 +20,6 @@ fn of_caller(place: &str, code: Option<ErrorCode>, message: &dyn std::fmt::Displ
                  transaction with BEGIN IMMEDIATE"
             ),
         },
-        code => fault::of_code(place, code, message),
+        code => errors::of_code(place, code, message),
     }
 }

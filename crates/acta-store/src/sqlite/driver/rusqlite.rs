@@ -11,7 +11,7 @@ use rusqlite::{Row, Transaction};
 
 use super::of_caller;
 use crate::SqliteStore;
-use crate::sqlite::caller::{self, Hand, Value};
+use crate::sqlite::caller::{self, SqlExecutor, Value};
 use crate::sqlite::codec::{self, Cell};
 use crate::sqlite::connection::Statement;
 
@@ -27,10 +27,10 @@ impl SqliteStore {
         definition: Option<&Definition>,
     ) -> Result<Vec<Enqueued>> {
         let place = self.path().display().to_string();
-        let command = |sql| transaction.execute_batch(sql).map_err(|fault| translate(&place, &fault));
+        let command = |sql| transaction.execute_batch(sql).map_err(|error| translate(&place, &error));
         command("SAVEPOINT acta_enqueue")?;
-        let mut hand = Connection { transaction, place: &place };
-        let added = at_once(caller::enqueue(&mut hand, (self.path(), &self.world), enqueue, definition));
+        let mut executor = Connection { transaction, place: &place };
+        let added = at_once(caller::enqueue(&mut executor, (self.path(), &self.world), enqueue, definition));
         if added.is_err() && !transaction.is_autocommit() {
             command("ROLLBACK TO acta_enqueue")?;
         }
@@ -47,7 +47,7 @@ struct Connection<'t> {
     place: &'t str,
 }
 
-impl Hand for Connection<'_> {
+impl SqlExecutor for Connection<'_> {
     fn ask(
         &mut self,
         statement: Statement,
@@ -59,7 +59,7 @@ impl Hand for Connection<'_> {
             let values = codec::bind(values.iter().copied());
             statement.query_map(values, |row| (0..columns).map(|column| value(row, column)).collect())?.collect()
         };
-        std::future::ready(run().map_err(|fault| translate(self.place, &fault)))
+        std::future::ready(run().map_err(|error| translate(self.place, &error)))
     }
 }
 
@@ -71,8 +71,8 @@ fn value(row: &Row<'_>, column: usize) -> rusqlite::Result<Value> {
     })
 }
 
-fn translate(place: &str, fault: &rusqlite::Error) -> Error {
-    of_caller(place, fault.sqlite_error_code(), fault)
+fn translate(place: &str, error: &rusqlite::Error) -> Error {
+    of_caller(place, error.sqlite_error_code(), error)
 }
 
 /// Runs a future that is ready on its first poll.

@@ -9,7 +9,7 @@ use sqlx::{Connection as _, Row as _, TypeInfo as _, ValueRef as _};
 
 use super::of_caller;
 use crate::caller::{Caller, Sealed};
-use crate::sqlite::caller::{self, Hand, Value};
+use crate::sqlite::caller::{self, SqlExecutor, Value};
 use crate::sqlite::codec::Cell;
 use crate::sqlite::connection::Statement;
 use crate::{Opened, SqliteStore};
@@ -38,16 +38,16 @@ async fn enqueue_on(
     definition: Option<&Definition>,
 ) -> Result<Vec<Enqueued>> {
     let place = store.path().display().to_string();
-    let told = |fault: sqlx::Error| translate(&place, &fault);
+    let told = |error: sqlx::Error| translate(&place, &error);
     // A savepoint in the caller's transaction, also rolled back if the future is dropped.
     let mut inner = connection.begin().await.map_err(told)?;
-    let mut hand = Connection { raw: &mut inner, place: &place };
-    match caller::enqueue(&mut hand, (store.path(), &store.world), enqueue, definition).await {
+    let mut executor = Connection { raw: &mut inner, place: &place };
+    match caller::enqueue(&mut executor, (store.path(), &store.world), enqueue, definition).await {
         Ok(added) => inner.commit().await.map(|()| added).map_err(told),
-        Err(fault) => {
+        Err(error) => {
             // If the rollback fails too, there is nothing left to undo.
             let _ = inner.rollback().await;
-            Err(fault)
+            Err(error)
         }
     }
 }
@@ -57,7 +57,7 @@ struct Connection<'t> {
     place: &'t str,
 }
 
-impl Hand for Connection<'_> {
+impl SqlExecutor for Connection<'_> {
     fn ask(
         &mut self,
         statement: Statement,
@@ -74,7 +74,7 @@ impl Hand for Connection<'_> {
         async move {
             let rows = query.fetch_all(&mut *self.raw).await;
             let rows = rows.and_then(|rows| rows.iter().map(row).collect::<sqlx::Result<_>>());
-            rows.map_err(|fault| translate(self.place, &fault))
+            rows.map_err(|error| translate(self.place, &error))
         }
     }
 }
@@ -92,13 +92,13 @@ fn value(row: &SqliteRow, column: usize) -> sqlx::Result<Value> {
     if is_number { row.try_get(column).map(Value::Integer) } else { row.try_get(column).map(Value::Text) }
 }
 
-fn translate(place: &str, fault: &sqlx::Error) -> Error {
-    match fault {
+fn translate(place: &str, error: &sqlx::Error) -> Error {
+    match error {
         sqlx::Error::Database(said) => {
             let code = said.code().and_then(|code| code.parse().ok());
-            of_caller(place, code.map(|code| rusqlite::ffi::Error::new(code).code), fault)
+            of_caller(place, code.map(|code| rusqlite::ffi::Error::new(code).code), error)
         }
         // The connection is closed or unusable.
-        _ => Error::Unavailable { place: place.to_owned(), why: fault.to_string() },
+        _ => Error::Unavailable { place: place.to_owned(), why: error.to_string() },
     }
 }

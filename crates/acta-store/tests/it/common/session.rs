@@ -45,8 +45,8 @@ impl Session {
 
     /// The rows of a script.
     pub(crate) async fn try_all(&self, script: &str) -> Result<Vec<Row>, Refused> {
-        let messages = self.client.simple_query(script).await.map_err(|fault| {
-            let said = fault.as_db_error().unwrap_or_else(|| panic!("{script}: {fault}"));
+        let messages = self.client.simple_query(script).await.map_err(|error| {
+            let said = error.as_db_error().unwrap_or_else(|| panic!("{script}: {error}"));
             Refused { state: said.code().code().into(), message: said.message().into() }
         })?;
         let row = |message| match message {
@@ -60,7 +60,7 @@ impl Session {
 
     /// The rows of a script that must succeed.
     pub(crate) async fn all(&self, script: &str) -> Vec<Row> {
-        self.try_all(script).await.unwrap_or_else(|fault| panic!("{script}: {fault:?}"))
+        self.try_all(script).await.unwrap_or_else(|error| panic!("{script}: {error:?}"))
     }
 
     /// A script's rows, one string each.
@@ -84,7 +84,7 @@ impl Session {
     /// The error of a script that must fail.
     pub(crate) async fn refused(&self, script: &str) -> Refused {
         match self.try_all(script).await {
-            Err(fault) => fault,
+            Err(error) => error,
             Ok(rows) => panic!("{script} was accepted: {rows:?}"),
         }
     }

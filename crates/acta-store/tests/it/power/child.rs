@@ -29,7 +29,7 @@ const ROUNDS: usize = 60;
 /// Number of errors after which a caller considers the disk full.
 const REFUSALS: usize = 5;
 /// The disk must fill up within this many rounds.
-const MOST_ROUNDS: usize = 5_000;
+const MAX_ROUNDS: usize = 5_000;
 
 /// The store under test.
 #[derive(Clone, Copy)]
@@ -149,34 +149,34 @@ impl Caller {
     }
 
     /// Asserts that the error is the one expected from a full disk.
-    fn check_refusal(&self, fault: &Error) {
-        assert!(fault.is_unavailable() && fault.to_string().starts_with(&self.place), "{fault:?}");
+    fn check_refusal(&self, error: &Error) {
+        assert!(error.is_unavailable() && error.to_string().starts_with(&self.place), "{error:?}");
     }
 
     /// Runs until `REFUSALS` operations have failed.
     async fn fill(self) -> (Self, Refused) {
         let mut refused = Refused::default();
-        for round in 0..MOST_ROUNDS {
+        for round in 0..MAX_ROUNDS {
             if self.number == 0 && round % 8 == 0 {
                 self.enqueue_oversized().await;
             }
-            if let Err(fault) = self.add_and_end_one(round, &mut refused).await {
-                self.check_refusal(&fault);
+            if let Err(error) = self.add_and_end_one(round, &mut refused).await {
+                self.check_refusal(&error);
                 refused.times += 1;
             }
             if refused.times >= REFUSALS {
                 return (self, refused);
             }
         }
-        panic!("the disk was not full after {MOST_ROUNDS} rounds");
+        panic!("the disk was not full after {MAX_ROUNDS} rounds");
     }
 
     async fn add_and_end_one(&self, round: usize, refused: &mut Refused) -> Result<()> {
         let key = format!("{}-{round}", self.number);
         let lane = (round % 2 == 1).then(|| label("lane"));
-        if let Err(fault) = self.enqueue(NewJob { lane, ..job(&key) }).await {
+        if let Err(error) = self.enqueue(NewJob { lane, ..job(&key) }).await {
             refused.keys.push(key);
-            return Err(fault);
+            return Err(error);
         }
         let Some(job) = self.claim().await? else { return Ok(()) };
         let settled = self.settle(&job, Outcome::Succeeded(None)).await;
@@ -190,8 +190,8 @@ impl Caller {
     /// back other callers' work in the same commit group.
     async fn enqueue_oversized(&self) {
         let enqueue = Enqueue { namespace: namespace("queues/q"), jobs: oversized_batch() };
-        let fault = self.store.enqueue(enqueue).await.expect_err("there is no room for that");
-        self.check_refusal(&fault);
+        let error = self.store.enqueue(enqueue).await.expect_err("there is no room for that");
+        self.check_refusal(&error);
     }
 
     /// Retries the failed operations, which must have had no effect.
@@ -234,7 +234,7 @@ fn append(path: &Path) -> File {
         .create(true)
         .append(true)
         .open(path)
-        .unwrap_or_else(|fault| panic!("{}: {fault}", path.display()))
+        .unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
 /// Runs the workload of a power failure test.

@@ -29,7 +29,7 @@ pub(super) enum Act {
 
 /// Reads a whole trace.
 pub(super) fn read(path: &Path) -> Vec<Record> {
-    let bytes = std::fs::read(path).unwrap_or_else(|fault| panic!("{}: {fault}", path.display()));
+    let bytes = std::fs::read(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let mut rest = &bytes[..];
     let mut records = Vec::new();
     while !rest.is_empty() {

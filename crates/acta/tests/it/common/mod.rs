@@ -55,7 +55,7 @@ impl Bench {
 
     /// Waits until a job reaches `state`, rechecking after each store call.
     pub(crate) async fn until(&self, id: &JobId, state: State) {
-        timely(async {
+        with_timeout(async {
             let mut answers = self.outage.answers();
             while self.state(id).await != state {
                 answers.changed().await.unwrap();
@@ -79,7 +79,7 @@ pub(crate) fn memory<F: Future<Output = ()>>(scenario: impl FnOnce(Bench) -> F) 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
     let clock = clock();
     let store = MemoryStore::new(Arc::clone(&clock) as Arc<dyn Clock>, Box::new(Seeded::new(1)));
-    runtime.block_on(timely(scenario(Bench::over(clock, Arc::new(store)))));
+    runtime.block_on(with_timeout(scenario(Bench::over(clock, Arc::new(store)))));
 }
 
 /// Runs a scenario on SQLite, on two threads.
@@ -90,7 +90,7 @@ pub(crate) fn sqlite<F: Future<Output = ()>>(scenario: impl FnOnce(Bench) -> F) 
     let random = Some(Box::new(Seeded::new(1)) as Box<_>);
     let options = Options { synchronous: Synchronous::Normal, clock: Arc::clone(&clock) as Arc<dyn Clock>, random };
     let store = SqliteStore::open(folder.path().join("acta.db"), options).unwrap();
-    runtime.block_on(timely(scenario(Bench::over(clock, Arc::new(store)))));
+    runtime.block_on(with_timeout(scenario(Bench::over(clock, Arc::new(store)))));
 }
 
 /// Generates one test per scenario and store.
@@ -112,7 +112,7 @@ macro_rules! on_every_store {
 }
 
 /// Awaits `future`, panicking on timeout.
-pub(crate) async fn timely<T>(future: impl Future<Output = T>) -> T {
+pub(crate) async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, future).await.expect("timed out")
 }
 
@@ -139,7 +139,7 @@ impl Running {
     /// Shuts the worker down and waits until it has settled all results and exited.
     pub(crate) async fn end(mut self) {
         self.stop();
-        timely(self.task).await.unwrap().unwrap();
+        with_timeout(self.task).await.unwrap().unwrap();
     }
 }
 

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex};
 use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::store::{
-    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
-    JobFilter, LaneFilter, Mark, Operated, Operation, Overview, Page, Parcel, QueueFilter, Report, SettleAnswer, Wave,
+    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found, Heartbeats,
+    Hold, JobFilter, LaneFilter, Mark, Operated, Operation, Overview, Page, QueueFilter, Report, SettleAnswer, Wave,
 };
 use acta_core::{Error, JobId, Json, Label, Namespace, Result, Store};
 use async_trait::async_trait;
@@ -163,11 +163,11 @@ impl Store for Outage {
         self.call("queues", self.store.queues(filter)).await
     }
 
-    async fn export(&self, namespace: Option<Namespace>) -> Result<Parcel> {
+    async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk> {
         self.call("export", self.store.export(namespace)).await
     }
 
-    async fn import(&self, parcel: Parcel) -> Result<()> {
+    async fn import(&self, parcel: ExportChunk) -> Result<()> {
         self.call("import", self.store.import(parcel)).await
     }
 

@@ -214,8 +214,8 @@ fn name_introduced_by_the_same_transaction_reports_an_error() {
         let (ledger, mut shop) = (db.ledger().await, Tokio::open(&db).await);
         shop.begin().await;
         shop.run("SELECT acta.enqueue('orders', '1', name => 'ship')").await;
-        let fault = shop.enqueue(&ledger, &ship("ada", 1)).await.unwrap_err();
-        assert!(fault.is_unavailable() && fault.to_string().contains("Ledger::define"), "{fault}");
+        let error = shop.enqueue(&ledger, &ship("ada", 1)).await.unwrap_err();
+        assert!(error.is_unavailable() && error.to_string().contains("Ledger::define"), "{error}");
         shop.commit().await;
         shop.begin().await;
         assert!(shop.enqueue(&ledger, &ship("ada", 1)).await.unwrap().0.created);

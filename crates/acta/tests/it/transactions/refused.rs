@@ -16,10 +16,10 @@ fn connection_to_another_file_is_rejected() {
         for file in [db.file("other.db"), db.file("none.db"), ":memory:".into()] {
             let connection = Connection::open(&file).unwrap();
             let transaction = Transaction::new_unchecked(&connection, TransactionBehavior::Immediate).unwrap();
-            let fault = ledger.blocking_enqueue_in(&transaction, &ship("ada", 1)).unwrap_err();
-            let message = fault.to_string();
+            let error = ledger.blocking_enqueue_in(&transaction, &ship("ada", 1)).unwrap_err();
+            let message = error.to_string();
             assert!(
-                fault.is_invalid() && message.contains("is not the ledger's file"),
+                error.is_invalid() && message.contains("is not the ledger's file"),
                 "{}: {message}",
                 file.display()
             );
@@ -49,8 +49,8 @@ fn connection_to_another_database_type_is_rejected() {
         sync.rollback().await;
         database.begin().await;
         faults.push(database.enqueue(&in_file, &ship("ada", 1)).await.unwrap_err());
-        for fault in faults {
-            assert!(fault.is_invalid() && fault.to_string().contains("a different provider"), "{fault}");
+        for error in faults {
+            assert!(error.is_invalid() && error.to_string().contains("a different provider"), "{error}");
         }
     });
 }
@@ -62,10 +62,10 @@ fn file_and_custom_stores_reject_transactional_enqueue() {
         let mut shop = sqlite::Sqlx::open(&db).await;
         let in_files = Ledger::open(&format!("file:{}", db.file("root").display())).await.unwrap();
         shop.begin().await;
-        let fault = shop.enqueue(&in_files, &ship("ada", 1)).await.unwrap_err();
-        assert!(fault.is_invalid() && fault.to_string().contains("cannot join a database transaction"), "{fault}");
-        let fault = shop.enqueue(acta::testing::TestLedger::new().ledger(), &ship("ada", 1)).await.unwrap_err();
-        assert!(fault.is_invalid() && fault.to_string().contains("open the ledger by its address"), "{fault}");
+        let error = shop.enqueue(&in_files, &ship("ada", 1)).await.unwrap_err();
+        assert!(error.is_invalid() && error.to_string().contains("cannot join a database transaction"), "{error}");
+        let error = shop.enqueue(acta::testing::TestLedger::new().ledger(), &ship("ada", 1)).await.unwrap_err();
+        assert!(error.is_invalid() && error.to_string().contains("open the ledger by its address"), "{error}");
     });
 }
 
@@ -77,11 +77,11 @@ fn missing_schema_error_names_the_ledger_database() {
         let (mut one, mut other) = (postgres::Sqlx::open(&empty).await, postgres::Tokio::open(&empty).await);
         one.begin().await;
         other.begin().await;
-        for fault in [
+        for error in [
             one.enqueue(&ledger, &ship("ada", 1)).await.unwrap_err(),
             other.enqueue(&ledger, &ship("ada", 1)).await.unwrap_err(),
         ] {
-            let message = fault.to_string();
+            let message = error.to_string();
             assert!(message.contains(r#"schema "acta" does not exist"#), "{message}");
             let ledger = db.url.rsplit('/').next().unwrap();
             assert!(message.contains(ledger) && message.contains("orchestrator migrate"), "{message}");
@@ -99,22 +99,22 @@ fn closed_ledger_rejects_transactional_enqueue() {
             ledger.store().mark(Mark::Leaving { to: "elsewhere".into() }).await.unwrap();
         }
         let (ledger, database) = (files.ledger().await, db.ledger().await);
-        for fault in [
+        for error in [
             refusal(&mut sqlite::Sqlx::open(&files).await, &ledger).await,
             refusal(&mut sqlite::Rusqlite::open(&files).await, &ledger).await,
             refusal(&mut postgres::Sqlx::open(&db).await, &database).await,
             refusal(&mut postgres::Tokio::open(&db).await, &database).await,
         ] {
-            assert!(fault.is_closed() && fault.to_string().contains("elsewhere"), "{fault}");
+            assert!(error.is_closed() && error.to_string().contains("elsewhere"), "{error}");
         }
     });
 }
 
 async fn refusal(shop: &mut impl Shop, ledger: &Ledger) -> acta::Error {
     shop.begin().await;
-    let fault = shop.enqueue(ledger, &ship("ada", 1)).await.unwrap_err();
+    let error = shop.enqueue(ledger, &ship("ada", 1)).await.unwrap_err();
     shop.rollback().await;
-    fault
+    error
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_stricter_isolation_is_refused() {
     on_postgres(async |db: TestDb| {
         let (ledger, shop) = (db.ledger().await, postgres::Sqlx::open(&db).await);
         let mut transaction = shop.pool.begin_with("BEGIN ISOLATION LEVEL SERIALIZABLE").await.unwrap();
-        let fault = ledger.enqueue_in(&mut *transaction, &ship("ada", 1)).await.unwrap_err();
-        assert!(fault.to_string().contains("READ COMMITTED"), "{fault}");
+        let error = ledger.enqueue_in(&mut *transaction, &ship("ada", 1)).await.unwrap_err();
+        assert!(error.to_string().contains("READ COMMITTED"), "{error}");
     });
 }

@@ -111,8 +111,8 @@ fn stale_snapshot_error_suggests_begin_immediate() {
         let mut transaction = shop.pool.begin().await.unwrap();
         let _: i64 = sqlx::query_scalar("SELECT count(*) FROM orders").fetch_one(&mut *transaction).await.unwrap();
         ledger.enqueue(&ship("ada", 1)).await.unwrap();
-        let fault = ledger.enqueue_in(&mut *transaction, &ship("ada", 2)).await.unwrap_err();
-        assert!(fault.is_unavailable() && fault.to_string().contains("BEGIN IMMEDIATE"), "{fault}");
+        let error = ledger.enqueue_in(&mut *transaction, &ship("ada", 2)).await.unwrap_err();
+        assert!(error.is_unavailable() && error.to_string().contains("BEGIN IMMEDIATE"), "{error}");
         transaction.rollback().await.unwrap();
         assert_eq!(jobs(&ledger).await, 1);
     });

@@ -13,7 +13,7 @@ use anyhow::{Context, Result};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::args::{AddArgs, ImportArgs};
-use crate::exit::{Exit, Fault};
+use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
 use crate::settings::Settings;
 
@@ -21,7 +21,7 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     let namespace = args.queue.the_namespace()?;
     let flags = flags(args)?;
     if args.unique && args.key.is_none() && args.from.is_none() {
-        return Err(Fault::new(Exit::Usage, "--unique requires --key").into());
+        return Err(CliError::new(Exit::Usage, "--unique requires --key").into());
     }
     let (jobs, source) = match &args.from {
         None => (vec![flags.into_job(settings.now())?], None),
@@ -77,7 +77,7 @@ fn with_location(error: Error, source: Option<&str>) -> anyhow::Error {
     match (error, source) {
         (Error::At { index, source: inner }, Some(name)) => {
             let message = format!("{name}: item {}: {inner}", index + 1);
-            Fault::new(Exit::Usage, message).hint("nothing was added; fix the file and add it again").into()
+            CliError::new(Exit::Usage, message).hint("nothing was added; fix the file and add it again").into()
         }
         (Error::At { source: inner, .. }, None) => (*inner).into(),
         (error, _) => error.into(),
@@ -117,7 +117,7 @@ fn read(settings: &Settings, printer: &Printer, path: &Path, args: &AddArgs, def
     let is_stdin = path == Path::new("-");
     let name = if is_stdin { "standard input".into() } else { path.display().to_string() };
     let refused =
-        |why: &dyn std::fmt::Display| Fault::new(Exit::Usage, format!("{name}: {why}")).hint("nothing was added");
+        |why: &dyn std::fmt::Display| CliError::new(Exit::Usage, format!("{name}: {why}")).hint("nothing was added");
     let by_name = if is_stdin {
         Some(Format::Jsonl)
     } else {

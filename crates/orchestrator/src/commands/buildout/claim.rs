@@ -1,11 +1,11 @@
 //! `buildout claim`
 
-use acta_core::store::{Claim, ClaimOutcome, Nothing, Why};
+use acta_core::store::{Claim, ClaimOutcome, EmptyClaim, EmptyReason};
 use acta_core::{Item, JobId, Label, Namespace, Span};
 use anyhow::{Context, Result};
 
 use crate::args::ClaimArgs;
-use crate::exit::{Exit, Fault};
+use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
 use crate::settings::Settings;
 
@@ -46,22 +46,22 @@ pub(crate) async fn claim(settings: &Settings, printer: &mut Printer, args: &Cla
                 None => format!("cannot claim {expected}: {namespace} has no claimable item"),
             };
             let hint = format!("`jobs explain {expected}` shows what is ahead of it");
-            Err(Fault::new(Exit::ClaimFailure, message).hint(hint).into())
+            Err(CliError::new(Exit::ClaimFailure, message).hint(hint).into())
         }
     }
 }
 
 /// Describes why a claim returned no jobs.
-fn why(namespace: &Namespace, nothing: Option<Nothing>) -> String {
-    let Some(Nothing { why, next_at, .. }) = nothing else { return format!("{namespace} has no claimable item") };
+fn why(namespace: &Namespace, nothing: Option<EmptyClaim>) -> String {
+    let Some(EmptyClaim { why, next_at, .. }) = nothing else { return format!("{namespace} has no claimable item") };
     let reason = match why {
-        Why::NoSuchQueue => format!("{namespace} does not exist"),
-        Why::QueuePaused => format!("{namespace} is paused"),
-        Why::Empty => format!("{namespace} has no unfinished items"),
-        Why::OtherNames => "all eligible jobs have other job names".into(),
-        Why::Leased => "all eligible jobs are already claimed".into(),
-        Why::Deferred => "all eligible jobs are scheduled for later".into(),
-        Why::Held => "all eligible jobs are paused or waiting for a signal".into(),
+        EmptyReason::NoSuchQueue => format!("{namespace} does not exist"),
+        EmptyReason::QueuePaused => format!("{namespace} is paused"),
+        EmptyReason::Empty => format!("{namespace} has no unfinished items"),
+        EmptyReason::OtherNames => "all eligible jobs have other job names".into(),
+        EmptyReason::Leased => "all eligible jobs are already claimed".into(),
+        EmptyReason::Deferred => "all eligible jobs are scheduled for later".into(),
+        EmptyReason::Held => "all eligible jobs are paused or waiting for a signal".into(),
     };
     match next_at {
         Some(at) => format!("{reason}; the next job may be ready at {at}"),

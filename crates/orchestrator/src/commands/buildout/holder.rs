@@ -1,7 +1,7 @@
 //! `buildout start`, `heartbeat`, `progress`, `complete`, `fail` and `release`: updates to a claimed item.
 
 use acta_core::job::FailureKind;
-use acta_core::store::{Claimant, Failure, Heartbeats, News, Outcome, Report, Settlement, Wave};
+use acta_core::store::{Claimant, Failure, Heartbeats, JobUpdate, Outcome, Report, Settlement, Wave};
 use acta_core::{Json, Label, Span};
 use anyhow::Result;
 use serde::Serialize;
@@ -62,7 +62,12 @@ pub(crate) async fn settle(
 }
 
 /// Records that an item has started or made progress.
-pub(crate) async fn report(settings: &Settings, printer: &mut Printer, args: &HolderArgs, news: News) -> Result<Exit> {
+pub(crate) async fn report(
+    settings: &Settings,
+    printer: &mut Printer,
+    args: &HolderArgs,
+    news: JobUpdate,
+) -> Result<Exit> {
     let claimant = claimant(args)?;
     let (store, found) = crate::commands::find(settings, printer, &args.id).await?;
     let id = found.job.identity.id;

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::serve::serve;
 use crate::args::{DemoArgs, ServeArgs};
-use crate::exit::{Exit, Fault};
+use crate::exit::{CliError, Exit};
 use crate::platform::Interrupts;
 use crate::printer::Printer;
 use crate::settings::{OutboxSettings, Settings};
@@ -28,7 +28,7 @@ pub(crate) async fn demo(printer: &Printer, args: &DemoArgs) -> Result<Exit> {
     }
     if !args.listen.ip().is_loopback() {
         let message = format!("the demo has no sign-in, so it does not listen on {}", args.listen);
-        return Err(Fault::new(Exit::Usage, message).hint("use a loopback address, such as 127.0.0.1:7878").into());
+        return Err(CliError::new(Exit::Usage, message).hint("use a loopback address, such as 127.0.0.1:7878").into());
     }
     // Before the directory exists, so that a signal during the set-up cannot leave it behind.
     let mut interrupts = Interrupts::listen()?;

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::worker::jobdefs;
 use crate::args::DrainArgs;
-use crate::exit::{Exit, Fault};
+use crate::exit::{CliError, Exit};
 use crate::jobdef::Jobdef;
 use crate::platform::Interrupts;
 use crate::printer::Printer;
@@ -58,9 +58,9 @@ pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainAr
         never = watching => never,
     };
     bar.finish_and_clear();
-    result.map_err(
-        |error| if error.is::<Error>() { error } else { Fault::new(Exit::Usage, format!("{error:#}")).into() },
-    )?;
+    result.map_err(|error| {
+        if error.is::<Error>() { error } else { CliError::new(Exit::Usage, format!("{error:#}")).into() }
+    })?;
     let remaining = drains::remaining(&ledger, &drain.queue).await?;
     drain.state = if stop.is_cancelled() { DrainState::Cancelled } else { DrainState::Finished };
     drain.set_progress(*progress.borrow(), remaining, settings.now());
@@ -88,7 +88,7 @@ fn processor(settings: &Settings, args: &DrainArgs) -> Result<Jobdef> {
     let found = jobdefs::all(settings, &args.jobdefs)?.into_iter().find(|(_, jobdef)| jobdef.name.as_str() == name);
     Ok(found
         .ok_or_else(|| {
-            Fault::new(Exit::Usage, format!("no jobdef is named {name}"))
+            CliError::new(Exit::Usage, format!("no jobdef is named {name}"))
                 .hint("give its file, or its folder with --jobdefs")
         })?
         .1)

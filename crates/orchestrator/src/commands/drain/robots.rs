@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use acta::Ledger;
 use acta_core::job::FailureKind;
+use acta_core::stats::{Card, Presence};
 use acta_core::store::{Claim, ClaimOutcome, Claimant, Failure, Outcome, Report, Settlement, Wave};
-use acta_core::store::{Heartbeats, News, Nothing, Why};
-use acta_core::vitals::{Card, Presence};
+use acta_core::store::{EmptyClaim, EmptyReason, Heartbeats, JobUpdate};
 use acta_core::{Job, JobId, Label, State};
 use acta_ops::drains::{Drain, DrainCounts};
 use acta_store::health::Health;
@@ -79,11 +79,13 @@ impl Robots<'_> {
         })
     }
 
-    async fn expects_more(&self, empty: Nothing) -> acta::Result<bool> {
+    async fn expects_more(&self, empty: EmptyClaim) -> acta::Result<bool> {
         match empty.why {
-            Why::NoSuchQueue | Why::Empty | Why::OtherNames | Why::Held => return Ok(false),
-            Why::Deferred if empty.next_at > Some(empty.at.plus_ms(HORIZON_MS)) => {}
-            Why::QueuePaused | Why::Leased | Why::Deferred => return Ok(true),
+            EmptyReason::NoSuchQueue | EmptyReason::Empty | EmptyReason::OtherNames | EmptyReason::Held => {
+                return Ok(false);
+            }
+            EmptyReason::Deferred if empty.next_at > Some(empty.at.plus_ms(HORIZON_MS)) => {}
+            EmptyReason::QueuePaused | EmptyReason::Leased | EmptyReason::Deferred => return Ok(true),
         }
         let mut has_more = false;
         for state in [State::Scheduled, State::Ready] {
@@ -215,7 +217,7 @@ impl Robots<'_> {
 async fn run_one(work: &Work<'_>, job: &Job, orders: &mut DrainOrders<'_>) -> Result<Outcome> {
     let (id, claimant) = (job.identity.id.clone(), Claimant::fence(job.standing.fence));
     let started =
-        work.store.report(Report { namespace: work.namespace.clone(), id, claimant, news: News::Started }).await;
+        work.store.report(Report { namespace: work.namespace.clone(), id, claimant, news: JobUpdate::Started }).await;
     if orders.health.observe(started).is_none() {
         return Ok(Outcome::Release);
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Dedup, Define, Enqueue, NewJob, News, Operation, Outcome, Report,
+    Action, Claim, ClaimOutcome, Claimant, Dedup, Define, Enqueue, JobUpdate, NewJob, Operation, Outcome, Report,
     SettleAnswer, Settlement, Wave,
 };
 use acta_core::{Error, Item, Job, JobId, Label, Namespace, State, Store, Timestamp, id};
@@ -15,10 +15,10 @@ use tokio::time::Instant;
 
 use self::orders::RunOrders;
 use crate::args::RunArgs;
-use crate::exit::{Exit, Fault, is_broken_pipe};
+use crate::exit::{CliError, Exit, is_broken_pipe};
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
-use crate::robot::{Given, Heartbeat, Interrupts, Scratch, Stop, Work, Worked, robot_name};
+use crate::robot::{Heartbeat, Interrupts, JobInput, Scratch, Stop, Work, Worked, robot_name};
 use crate::settings::Settings;
 
 /// One run of a definition.
@@ -115,7 +115,7 @@ impl Run<'_> {
 
     async fn enqueue(&self) -> Result<JobId> {
         let definition = self.jobdef.definition();
-        let given = Given { job_id: self.job_id.clone(), input: self.jobdef.input.clone() };
+        let given = JobInput { job_id: self.job_id.clone(), input: self.jobdef.input.clone() };
         let job = NewJob {
             name: Some(definition.name.clone()),
             dedup: Some(Dedup { key: Label::new("job id", &self.job_id)?, while_live: false }),
@@ -124,7 +124,7 @@ impl Run<'_> {
         self.store.define(Define::Job(definition)).await?;
         let added = self.store.enqueue(Enqueue { namespace: self.namespace.clone(), jobs: vec![job] }).await?;
         let first = added.into_iter().next();
-        first.map(|added| added.id).ok_or_else(|| Fault::new(Exit::Unavailable, "the ledger returned no id").into())
+        first.map(|added| added.id).ok_or_else(|| CliError::new(Exit::Unavailable, "the ledger returned no id").into())
     }
 
     /// With `--wait`, repeats a failed claim. Returns `None` if interrupted meanwhile.
@@ -134,7 +134,7 @@ impl Run<'_> {
             match self.claim(id).await {
                 Err(error)
                     if self.waits
-                        && error.downcast_ref::<Fault>().is_some_and(|error| error.exit == Exit::ClaimFailure) => {}
+                        && error.downcast_ref::<CliError>().is_some_and(|error| error.exit == Exit::ClaimFailure) => {}
                 claimed => return claimed.map(Some),
             }
             if !std::mem::replace(&mut is_announced, true) {
@@ -170,11 +170,11 @@ impl Run<'_> {
                     "`orchestrator jobs cancel {} --status queued --yes` cancels every queued job, this one too; to keep them, start a worker and use --wait",
                     self.namespace.flag()
                 );
-                Err(Fault::new(Exit::ClaimFailure, message).hint(hint).into())
+                Err(CliError::new(Exit::ClaimFailure, message).hint(hint).into())
             }
             Some(_) | None => {
                 let message = format!("claim failure: {id} cannot be claimed while it is {}", explanation.state);
-                Err(Fault::new(Exit::ClaimFailure, message).hint(explanation.advice).into())
+                Err(CliError::new(Exit::ClaimFailure, message).hint(explanation.advice).into())
             }
         }
     }
@@ -207,7 +207,7 @@ impl Run<'_> {
             namespace: self.namespace.clone(),
             id: id.clone(),
             claimant: claimant.clone(),
-            news: News::Started,
+            news: JobUpdate::Started,
         };
         if let Err(error) = self.store.report(started).await {
             return lost_or(error);

@@ -12,7 +12,7 @@ use hyper_util::rt::TokioTimer;
 use tokio_util::sync::CancellationToken;
 
 use crate::args::ServeArgs;
-use crate::exit::{Exit, Fault};
+use crate::exit::{CliError, Exit};
 
 /// How long a client may take to send its headers, and how long an idle connection stays open.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(75);
@@ -28,14 +28,14 @@ impl Listener {
         let (address, has_tokens) = (args.listen, !acta_ops::tokens::list(ledger).await?.is_empty());
         if !address.ip().is_loopback() && !has_tokens {
             let hint = "create one with `orchestrator tokens create admin --role operator`";
-            return Err(Fault::new(Exit::Usage, format!("refusing to listen on {address} without tokens"))
+            return Err(CliError::new(Exit::Usage, format!("refusing to listen on {address} without tokens"))
                 .hint(hint)
                 .into());
         }
         let mut tls = None;
         if let Some((certificate, key)) = args.tls_cert.as_ref().zip(args.tls_key.as_ref()) {
             tls = Some(RustlsConfig::from_pem_file(certificate, key).await.map_err(|error| {
-                Fault::new(
+                CliError::new(
                     Exit::Usage,
                     format!("--tls-cert and --tls-key must be a matching pair of PEM files: {error}"),
                 )
@@ -45,7 +45,7 @@ impl Listener {
         }
         crate::platform::raise_open_file_limit();
         let socket = tokio::net::TcpListener::bind(address).await.map_err(|error| {
-            Fault::new(Exit::Unavailable, format!("cannot listen on {address}: {error}"))
+            CliError::new(Exit::Unavailable, format!("cannot listen on {address}: {error}"))
                 .hint("choose another address with --listen")
         })?;
         // Revoking the last token does not open a server that started with tokens.

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::drain::Supervisor;
 use super::worker::{self, jobdefs};
 use crate::args::ServeArgs;
-use crate::exit::{Exit, Fault};
+use crate::exit::{CliError, Exit};
 use crate::jobdef::Jobdef;
 use crate::platform::Interrupts;
 use crate::printer::Printer;
@@ -42,7 +42,7 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     let (mut scheduler, mut jobdefs) = (Scheduler::new(&ledger), Vec::new());
     for (path, jobdef) in files {
         let schedule =
-            jobdef.schedule().map_err(|error| Fault::new(Exit::Usage, format!("{}: {error}", path.display())))?;
+            jobdef.schedule().map_err(|error| CliError::new(Exit::Usage, format!("{}: {error}", path.display())))?;
         scheduler = schedule.into_iter().fold(scheduler, Scheduler::schedule);
         ledger.store().define(Define::Job(jobdef.definition())).await?;
         jobdefs.push(jobdef);
@@ -128,7 +128,7 @@ fn outboxes(settings: &Settings, args: &ServeArgs) -> Result<BTreeMap<Name, Arc<
         let name = name.unwrap_or_else(|| Name::trusted(format!("outbox-{}", outboxes.len() + 1)));
         let source = outbox::open(&source, &TableName::new(table.as_deref().unwrap_or(TableName::USUAL))?)?;
         if outboxes.insert(name.clone(), source).is_some() {
-            return Err(Fault::new(Exit::Usage, format!("two outboxes are named {name}; rename one")).into());
+            return Err(CliError::new(Exit::Usage, format!("two outboxes are named {name}; rename one")).into());
         }
     }
     Ok(outboxes)

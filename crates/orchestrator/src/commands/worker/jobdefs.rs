@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use acta_core::Namespace;
 use anyhow::Result;
 
-use crate::exit::{Exit, Fault};
+use crate::exit::{CliError, Exit};
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
 use crate::settings::Settings;
@@ -29,7 +29,7 @@ pub(super) fn load(
     }
     if ours.is_empty() {
         let message = format!("no job definition uses queue {}", namespace.name());
-        return Err(Fault::new(Exit::Usage, message).hint(HINT).into());
+        return Err(CliError::new(Exit::Usage, message).hint(HINT).into());
     }
     Ok(ours)
 }
@@ -61,7 +61,7 @@ fn files_of(folder: &Path) -> Result<Vec<PathBuf>> {
         paths.sort();
         Ok(paths)
     };
-    list().map_err(|error| Fault::new(Exit::Usage, format!("{}: {error}", folder.display())).hint(HINT).into())
+    list().map_err(|error| CliError::new(Exit::Usage, format!("{}: {error}", folder.display())).hint(HINT).into())
 }
 
 /// The jobdefs in the named files and folders, or else in the default folder.
@@ -71,7 +71,7 @@ pub(crate) fn all(settings: &Settings, named: &[PathBuf]) -> Result<Vec<(PathBuf
         [] if folder.is_dir() => files_of(&folder)?,
         [] => {
             let message = format!("{}: no such folder", folder.display());
-            return Err(Fault::new(Exit::Usage, message).hint(HINT).into());
+            return Err(CliError::new(Exit::Usage, message).hint(HINT).into());
         }
         named => expand(named)?,
     };
@@ -80,7 +80,7 @@ pub(crate) fn all(settings: &Settings, named: &[PathBuf]) -> Result<Vec<(PathBuf
         let jobdef = Jobdef::read(&path, "nothing was claimed")?;
         if let Some((other, _)) = found.get(jobdef.name.as_str()) {
             let message = format!("{} and {} both define {}", other.display(), path.display(), jobdef.name);
-            return Err(Fault::new(Exit::Usage, message).hint("rename or remove one of the definitions").into());
+            return Err(CliError::new(Exit::Usage, message).hint("rename or remove one of the definitions").into());
         }
         found.insert(jobdef.name.to_string(), (path, jobdef));
     }

@@ -3,7 +3,7 @@
 //! The library's worker claims jobs, renews leases and settles. Each job runs as a child process.
 
 pub(super) mod jobdefs;
-mod news;
+mod reporter;
 mod runner;
 
 use std::pin::pin;
@@ -16,7 +16,7 @@ use anyhow::Result;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use self::news::{News, Teller};
+use self::reporter::{Notice, Reporter};
 use self::runner::Runner;
 use crate::args::WorkerArgs;
 use crate::exit::Exit;
@@ -50,11 +50,11 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
         .concurrency(args.robots.into())
         .grace(args.grace.to_std())
         .poll(args.poll.to_std())
-        .on_note(move |note| drop(news.send(News::Note(note.clone()))));
+        .on_note(move |note| drop(news.send(Notice::Note(note.clone()))));
     let worker = if args.once { worker.until_idle() } else { worker };
     let (shut_down, shutting_down) = oneshot::channel();
     let mut running = pin!(worker.run(async { drop(shutting_down.await) }));
-    let mut reporter = Teller::new(printer, Arc::clone(settings.clock()));
+    let mut reporter = Reporter::new(printer, Arc::clone(settings.clock()));
     let mut shut_down = Some(shut_down);
     let mut give_up_at: Option<Instant> = None;
     let ended = loop {
@@ -109,7 +109,7 @@ pub(super) fn local(ledger: &Ledger, namespace: acta_core::Namespace, jobdefs: V
     let (news, mut events) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Some(event) = events.recv().await {
-            if let News::Warning(text) = event {
+            if let Notice::Warning(text) = event {
                 tracing::warn!("{text}");
             }
         }

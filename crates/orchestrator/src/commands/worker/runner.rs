@@ -9,7 +9,7 @@ use acta_core::{Label, Namespace};
 use anyhow::Result;
 use tokio::sync::{mpsc, watch};
 
-use super::news::News;
+use super::reporter::Notice;
 use crate::jobdef::Jobdef;
 use crate::robot::{Order, Orders, Scratch, Stop, Work, Worked};
 
@@ -23,7 +23,7 @@ pub(super) struct Runner {
     pub(super) store: Arc<dyn acta_core::Store>,
     /// Set when all processes must be killed.
     pub(super) is_over: watch::Receiver<bool>,
-    pub(super) news: mpsc::UnboundedSender<News>,
+    pub(super) news: mpsc::UnboundedSender<Notice>,
 }
 
 impl Runner {
@@ -32,7 +32,7 @@ impl Runner {
         let job = context.job();
         let ticket = Ticket::of(job);
         let (attempt, of) = (job.standing.attempts, job.standing.max_attempts);
-        self.emit(News::Began {
+        self.emit(Notice::Began {
             ticket: ticket.clone(),
             name: jobdef.name.clone(),
             attempt,
@@ -42,10 +42,10 @@ impl Runner {
         let outcome = self.attempt(jobdef, &context).await.unwrap_or_else(|error| {
             // A local error costs no attempt: the job may succeed on another machine.
             let until = context.after(SNOOZE_DELAY);
-            self.emit(News::Warning(format!("{}: {error:#}; postponed until {until}", ticket.id)));
+            self.emit(Notice::Warning(format!("{}: {error:#}; postponed until {until}", ticket.id)));
             Outcome::Snooze(until)
         });
-        self.emit(News::Returned(ticket));
+        self.emit(Notice::Returned(ticket));
         outcome
     }
 
@@ -68,7 +68,7 @@ impl Runner {
         })
     }
 
-    fn emit(&self, news: News) {
+    fn emit(&self, news: Notice) {
         // The receiver is gone once the worker has stopped.
         let _ = self.news.send(news);
     }
@@ -111,7 +111,7 @@ impl Orders for RunnerOrders<'_> {
                 self.is_killed = true;
                 Order::Kill(Stop::ShutDown)
             }
-            reason = self.context.cancelled_otherwise(self.known) => {
+            reason = self.context.stop_reason_changed(self.known) => {
                 self.known = Some(reason);
                 match reason {
                     StopReason::Cancel => Order::Stop(Stop::CancelRequested),

@@ -56,12 +56,12 @@ impl Shop {
 
     /// Runs a script in one session and returns the first column of its results.
     pub(crate) fn run(&self, script: &str) -> Vec<String> {
-        self.try_run(script).unwrap_or_else(|fault| panic!("{fault}: {script}"))
+        self.try_run(script).unwrap_or_else(|error| panic!("{error}: {script}"))
     }
 
     fn try_run(&self, script: &str) -> Result<Vec<String>, String> {
         match self {
-            Self::Sqlite(path) => by_rusqlite(path, script).map_err(|fault| fault.to_string()),
+            Self::Sqlite(path) => by_rusqlite(path, script).map_err(|error| error.to_string()),
             Self::Postgres(database) => postgres::sql(&database.url(), script),
             Self::Mysql(database) => mariadb::sql(&database.url(), script),
         }
@@ -86,8 +86,8 @@ impl Shop {
              {end};"
         );
         let deadline = std::time::Instant::now() + Duration::from_mins(1);
-        while let Err(fault) = self.try_run(&script) {
-            assert!(std::time::Instant::now() < deadline, "order {number}: {fault}");
+        while let Err(error) = self.try_run(&script) {
+            assert!(std::time::Instant::now() < deadline, "order {number}: {error}");
             let is_there = self.try_run(&format!("SELECT number FROM orders WHERE number = {number}"));
             if is_there.is_ok_and(|found| !found.is_empty()) {
                 return;

@@ -1,0 +1,449 @@
+//! Loads and saves namespaces as files under one directory.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use acta_core::book::{Common, Contents};
+use acta_core::shelf::Keeper;
+use acta_core::stats::Vitals;
+use acta_core::store::{Finding, Openness, Record};
+use acta_core::{Clock, Definition, Error, Family, JobId, Name, Namespace, QueuePolicy, Result, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::backup;
+use super::disk::{self, Stamp, WriteLock, unavailable};
+use super::document::{self, Read};
+use super::logs;
+use super::metadata::MAX_NUMBER;
+use super::stats;
+use super::text::{self, ParseError};
+use crate::turnstile::Turnstile;
+
+/// The subdirectory for each kind of queue.
+const FOLDERS: [(Family, &str); 3] =
+    [(Family::JobQueue, "queues"), (Family::TransactionQueue, "transactions"), (Family::Plain, "")];
+/// The file of ledger-wide data. Its name cannot collide with a namespace.
+const COMMON: &str = ".ledger.json";
+
+/// Counts of namespace file reads and writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Traffic {
+    /// Whole files read.
+    pub reads: u64,
+    /// Whole files written.
+    pub writes: u64,
+}
+
+/// The files of one ledger directory.
+#[derive(Debug)]
+pub struct Files {
+    root: PathBuf,
+    clock: Arc<dyn Clock>,
+    turn: Option<Turnstile>,
+    tick: Option<WriteLock>,
+    common: Option<CachedCommon>,
+    seen: BTreeMap<Namespace, CachedNamespace>,
+    /// The stamps of watched namespace files at the last poll.
+    stamps: BTreeMap<Namespace, Option<Stamp>>,
+    /// The statistics last read or written, with their serialised form.
+    vitals: BTreeMap<Namespace, (Vec<u8>, Vitals)>,
+    pub(super) traffic: Traffic,
+}
+
+/// The ledger-wide data last read or written, with its serialised form.
+#[derive(Debug)]
+struct CachedCommon {
+    text: Option<Vec<u8>>,
+    common: Common,
+    /// Row numbers have been allocated but not yet saved.
+    is_ahead: bool,
+}
+
+/// A cached namespace, which avoids parsing an unchanged file. The contents are taken out during an operation.
+#[derive(Debug)]
+struct CachedNamespace {
+    text: Vec<u8>,
+    contents: Option<Contents>,
+    /// The namespace was repaired on loading. The next write saves the repairs.
+    is_repaired: bool,
+}
+
+/// The file format of the ledger-wide data.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct CommonText {
+    last_number: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    names: Vec<Name>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    definitions: Vec<Definition>,
+    #[serde(skip_serializing_if = "is_open")]
+    openness: Openness,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    policies: BTreeMap<Namespace, QueuePolicy>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    records: Vec<Record>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    throttles: BTreeMap<Namespace, BTreeMap<String, acta_core::limit::Throttle>>,
+}
+
+fn is_open(openness: &Openness) -> bool {
+    *openness == Openness::Open
+}
+
+impl Files {
+    pub(super) fn new(root: PathBuf, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            root,
+            clock,
+            turn: None,
+            tick: None,
+            common: None,
+            seen: BTreeMap::new(),
+            stamps: BTreeMap::new(),
+            vitals: BTreeMap::new(),
+            traffic: Traffic::default(),
+        }
+    }
+
+    /// How long this process has held the lock, if it holds it.
+    pub(super) fn locked_for(&self) -> Option<Duration> {
+        self.tick.as_ref().map(WriteLock::held_for)
+    }
+
+    /// Takes the lock, if this process does not have it yet.
+    pub(super) fn lock(&mut self) -> Result<()> {
+        if self.tick.is_some() {
+            return Ok(());
+        }
+        disk::make_folder(&self.root)?;
+        let turn = match self.turn.take() {
+            Some(turn) => turn,
+            None => Turnstile::of(&WriteLock::path(&self.root))?,
+        };
+        let taken = turn.take(|| WriteLock::take(&self.root));
+        self.turn = Some(turn);
+        self.tick = Some(taken?);
+        Ok(())
+    }
+
+    /// Releases the lock.
+    pub(super) fn unlock(&mut self) {
+        self.tick = None;
+        if self.common.as_ref().is_some_and(|kept| kept.is_ahead) {
+            // Unsaved row numbers are not reserved: another process may allocate them.
+            self.common = None;
+            self.seen.clear();
+        }
+    }
+
+    fn path(&self, namespace: &Namespace) -> PathBuf {
+        let folder = FOLDERS.into_iter().find(|(family, _)| *family == namespace.family());
+        self.root.join(folder.map_or("", |(_, folder)| folder)).join(format!("{}.json", namespace.name()))
+    }
+
+    /// The name cannot collide with a namespace's file.
+    fn vitals_path(&self, namespace: &Namespace) -> PathBuf {
+        self.path(namespace).with_file_name(format!(".{}.vitals.json", namespace.name()))
+    }
+
+    /// Whether the namespace's file was replaced since the last poll. Always false on the first poll.
+    pub(super) fn is_replaced(&mut self, namespace: &Namespace) -> bool {
+        let stamp = disk::stamp(&self.path(namespace));
+        let before = self.stamps.insert(namespace.clone(), stamp);
+        before.is_some_and(|before| before != stamp)
+    }
+
+    /// The current ledger-wide data.
+    fn kept(&mut self) -> Result<&mut CachedCommon> {
+        let path = self.root.join(COMMON);
+        let text = disk::read(&path)?;
+        if self.common.as_ref().is_none_or(|kept| kept.text != text) {
+            let common = match &text {
+                Some(bytes) => parse_common(&path, bytes)?,
+                None => self.rebuild_common()?,
+            };
+            self.common = Some(CachedCommon { text, common, is_ahead: false });
+        }
+        self.common.as_mut().ok_or_else(|| unavailable(&self.root, "the ledger's metadata is not loaded"))
+    }
+
+    /// Rebuilds missing ledger-wide data from the namespace files, using the highest number found.
+    fn rebuild_common(&mut self) -> Result<Common> {
+        let mut common = Common::default();
+        for namespace in self.namespaces()? {
+            let path = self.path(&namespace);
+            let Some(text) = disk::read(&path)? else { continue };
+            // A file that can't be read stops its own queue only.
+            if let Ok(Read { contents, .. }) = parse(&namespace, &path, &text, &mut common, self.clock.now()) {
+                for name in contents.jobs.values().filter_map(|job| job.identity.name.as_ref()) {
+                    common.add_name(name);
+                }
+            }
+        }
+        Ok(common)
+    }
+
+    /// Reports the repairs that a file needs.
+    fn find_repairs(&mut self, namespace: &Namespace) -> Result<Vec<String>> {
+        let path = self.path(namespace);
+        let Some(text) = disk::read(&path)? else { return Ok(Vec::new()) };
+        let mut common = self.kept()?.common.clone();
+        Ok(parse(namespace, &path, &text, &mut common, self.clock.now())?.repairs)
+    }
+
+    fn write(&self, path: &Path, bytes: &[u8]) -> Result<()> {
+        match &self.tick {
+            Some(tick) => disk::replace(path, bytes, tick),
+            None => Err(unavailable(path, "cannot be written without the lock")),
+        }
+    }
+}
+
+/// The maximum number of repairs reported per file.
+const MAX_REPAIRS: usize = 20;
+
+fn parse(namespace: &Namespace, path: &Path, text: &[u8], common: &mut Common, now: Timestamp) -> Result<Read> {
+    let read = utf8(text).and_then(|text| document::read(namespace, common, now, text));
+    read.map_err(|flaw| unreadable(path, flaw))
+}
+
+fn parse_common(path: &Path, bytes: &[u8]) -> Result<Common> {
+    let parse = |text| text::read::<CommonText>(text, text);
+    let told = utf8(bytes).and_then(parse).map_err(|flaw| unreadable(path, flaw))?;
+    if told.last_number > MAX_NUMBER {
+        let why = format!("lastNumber is more than {MAX_NUMBER}");
+        return Err(unreadable(path, ParseError { line: 1, column: 1, why }));
+    }
+    let mut common = Common::default();
+    common.last_number = told.last_number;
+    common.openness = told.openness;
+    common.policies = told.policies;
+    common.throttles = told.throttles;
+    for record in told.records {
+        common.put_record(record);
+    }
+    for name in &told.names {
+        common.add_name(name);
+    }
+    for definition in told.definitions {
+        common
+            .define(definition)
+            .map_err(|error| unreadable(path, ParseError { line: 1, column: 1, why: error.to_string() }))?;
+    }
+    Ok(common)
+}
+
+/// A file that can't be read, as a finding.
+fn unreadable_finding(error: Error, fix: &str) -> Finding {
+    match error {
+        Error::Unreadable { place, why } => Finding::new(place, why, fix),
+        other => Finding::new("a file", other.to_string(), fix),
+    }
+}
+
+fn utf8(bytes: &[u8]) -> Result<&str, ParseError> {
+    // Some editors write a UTF-8 byte order mark.
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    std::str::from_utf8(bytes).map_err(|error| {
+        let read = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
+        let is_utf16 = matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+        ParseError::behind(
+            &read,
+            if is_utf16 {
+                "this is UTF-16; save the file as UTF-8"
+            } else {
+                "this is not UTF-8; save the file as UTF-8"
+            },
+        )
+    })
+}
+
+/// The error for a malformed file. Such a file is never overwritten.
+fn unreadable(path: &Path, ParseError { line, column, why }: ParseError) -> Error {
+    Error::Unreadable { place: format!("{}: line {line}, column {column}", path.display()), why }
+}
+
+impl Keeper for Files {
+    fn namespaces(&mut self) -> Result<Vec<Namespace>> {
+        let mut namespaces = Vec::new();
+        for (family, folder) in FOLDERS {
+            let folder = self.root.join(folder);
+            let entries = match std::fs::read_dir(&folder) {
+                Ok(entries) => entries,
+                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => continue,
+                Err(error) => return Err(unavailable(&folder, error)),
+            };
+            for entry in entries {
+                let name = entry.map_err(|error| unavailable(&folder, error))?.file_name();
+                let stem = name.to_str().and_then(|name| name.strip_suffix(".json"));
+                let name = stem.and_then(|stem| Name::new("queue", stem).ok());
+                namespaces.extend(name.map(|name| Namespace::new(family, name)));
+            }
+        }
+        namespaces.sort();
+        Ok(namespaces)
+    }
+
+    fn load(&mut self, namespace: &Namespace) -> Result<Option<Contents>> {
+        let before = self.seen.remove(namespace);
+        let path = self.path(namespace);
+        let Some(text) = disk::read(&path)? else { return Ok(None) };
+        self.traffic.reads += 1;
+        if let Some(CachedNamespace { text: same, contents: Some(contents), is_repaired }) = before
+            && same == text
+        {
+            self.seen.insert(namespace.clone(), CachedNamespace { text, contents: None, is_repaired });
+            return Ok(Some(contents));
+        }
+        let mut common = self.kept()?.common.clone();
+        let Read { contents, repairs } = parse(namespace, &path, &text, &mut common, self.clock.now())?;
+        let kept = self.kept()?;
+        if common != kept.common {
+            kept.common = common;
+            kept.is_ahead = true;
+        }
+        self.seen.insert(namespace.clone(), CachedNamespace { text, contents: None, is_repaired: !repairs.is_empty() });
+        Ok(Some(contents))
+    }
+
+    fn wants_saving(&self, namespace: &Namespace) -> bool {
+        self.seen.get(namespace).is_some_and(|seen| seen.is_repaired)
+    }
+
+    fn put_back(&mut self, contents: Contents) {
+        if let Some(seen) = self.seen.get_mut(&contents.queue.namespace) {
+            seen.contents = Some(contents);
+        }
+    }
+
+    fn save(&mut self, contents: Contents) -> Result<()> {
+        let kept = self.kept()?;
+        if kept.is_ahead {
+            let common = kept.common.clone();
+            self.save_common(&common)?;
+        }
+        let namespace = contents.queue.namespace.clone();
+        let path = self.path(&namespace);
+        // Manual edits do not take the lock.
+        let before = self.seen.remove(&namespace).map(|seen| seen.text);
+        if disk::read(&path)? != before {
+            return Err(unavailable(&path, "was modified by another program during this operation"));
+        }
+        let text = document::write(&contents).map_err(|error| unavailable(&path, error))?;
+        let replaced = disk::stamp(&path);
+        self.write(&path, &text)?;
+        if let Some(stamp) = self.stamps.get_mut(&namespace).filter(|stamp| **stamp == replaced) {
+            // This process's own writes already notify waiters.
+            *stamp = disk::stamp(&path);
+        }
+        self.traffic.writes += 1;
+        self.seen.insert(namespace, CachedNamespace { text, contents: Some(contents), is_repaired: false });
+        Ok(())
+    }
+
+    fn remove(&mut self, namespace: &Namespace) -> Result<()> {
+        self.seen.remove(namespace);
+        let path = self.path(namespace);
+        disk::remove(&self.vitals_path(namespace))?;
+        disk::remove(&path)?;
+        disk::sync_folder(path.parent().unwrap_or(&self.root))
+    }
+
+    fn log(&mut self, id: &JobId) -> Result<String> {
+        logs::read(&self.root, id)
+    }
+
+    fn append_log(&mut self, id: &JobId, text: &str) -> Result<()> {
+        logs::append(&self.root, id, text)
+    }
+
+    fn remove_log(&mut self, id: &JobId) -> Result<()> {
+        disk::remove(&logs::path(&self.root, id))
+    }
+
+    fn place(&self) -> String {
+        self.root.display().to_string()
+    }
+
+    fn backup(&mut self, path: &Path) -> Result<()> {
+        let mut files = vec![self.root.join(COMMON)];
+        files.extend(self.namespaces()?.iter().map(|namespace| self.path(namespace)));
+        files.extend(logs::all(&self.root)?);
+        backup::copy(&self.root, &files, path)
+    }
+
+    fn examine(&mut self) -> Result<Vec<Finding>> {
+        let mut findings = Vec::new();
+        if let Err(error) = self.kept() {
+            findings.push(unreadable_finding(error, "correct the file at that position, or restore it from a backup"));
+        }
+        for namespace in self.namespaces()? {
+            match self.find_repairs(&namespace) {
+                Err(error) => {
+                    let fix =
+                        "correct the file at that position, or restore it from a backup; it will not be overwritten";
+                    findings.push(unreadable_finding(error, fix));
+                }
+                Ok(repairs) => {
+                    let place = self.path(&namespace).display().to_string();
+                    let fix = "this is expected after a manual edit; the next write to the queue saves the repair";
+                    let findings_of = repairs.into_iter().take(MAX_REPAIRS).map(|what| Finding::new(&place, what, fix));
+                    findings.extend(findings_of);
+                }
+            }
+            findings.extend(crate::filesystem::unwritable(&self.path(&namespace)));
+        }
+        findings.extend(crate::filesystem::unwritable(&self.root));
+        Ok(findings)
+    }
+
+    fn vitals(&mut self, namespace: &Namespace) -> Result<Vitals> {
+        let Some(text) = disk::read(&self.vitals_path(namespace))? else { return Ok(Vitals::default()) };
+        if let Some((same, vitals)) = self.vitals.get(namespace)
+            && *same == text
+        {
+            return Ok(vitals.clone());
+        }
+        let vitals = stats::read(&text);
+        self.vitals.insert(namespace.clone(), (text, vitals.clone()));
+        Ok(vitals)
+    }
+
+    fn save_vitals(&mut self, namespace: &Namespace, vitals: Vitals) -> Result<()> {
+        let path = self.vitals_path(namespace);
+        let text = stats::write(&vitals).map_err(|error| unavailable(&path, error))?;
+        match &self.tick {
+            Some(tick) => disk::replace_unsynced(&path, &text, tick)?,
+            None => return Err(unavailable(&path, "cannot be written without the lock")),
+        }
+        self.vitals.insert(namespace.clone(), (text, vitals));
+        Ok(())
+    }
+
+    fn common(&mut self) -> Result<Common> {
+        Ok(self.kept()?.common.clone())
+    }
+
+    fn save_common(&mut self, common: &Common) -> Result<()> {
+        let text = CommonText {
+            last_number: common.last_number,
+            names: common.names().cloned().collect(),
+            definitions: common.definitions().cloned().collect(),
+            openness: common.openness.clone(),
+            throttles: common.throttles.clone(),
+            policies: common.policies.clone(),
+            records: common.records().cloned().collect(),
+        };
+        let path = self.root.join(COMMON);
+        let mut bytes = serde_json::to_vec_pretty(&text).map_err(|error| unavailable(&path, error))?;
+        bytes.push(b'\n');
+        self.common = None;
+        self.write(&path, &bytes)?;
+        self.common = Some(CachedCommon { text: Some(bytes), common: common.clone(), is_ahead: false });
+        Ok(())
+    }
+}

@@ -1,0 +1,217 @@
+//! Export and import, for copies between ledgers.
+
+use std::collections::BTreeMap;
+
+use acta_core::book::{Common, Contents};
+use acta_core::job::LaneNumber;
+use acta_core::rows::Rows;
+use acta_core::store::{CopyPreconditions, ExportChunk, Mark, Openness, PartSender, PartWriter};
+use acta_core::{Clock, Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueuePolicy, Result, Timestamp};
+
+use super::codec::{self, get};
+use super::rows::PgRows;
+use super::session::{NamespaceNumber, Session, params, statement};
+use super::transaction::now;
+use super::{admin, records};
+
+/// Exports one namespace, or only the ledger-wide data.
+pub(super) fn export(
+    session: &Session,
+    namespace: Option<&Namespace>,
+    sender: Option<PartSender>,
+) -> Result<ExportChunk> {
+    let common = common(session)?;
+    let Some(namespace) = namespace else { return Ok(ExportChunk { common, contents: None }) };
+    let Some((ns, queue)) = session.namespace(namespace)? else {
+        return Err(Error::not_found("queue", &namespace.to_string()));
+    };
+    let of_ns = params![ns => INT4];
+    let mut contents = Contents::new(queue);
+    for row in session.all(statement!("export_lanes"), of_ns)? {
+        let lane = codec::lane(&row)?;
+        contents.lanes.insert(lane.number, lane);
+    }
+    let mut parts = PartWriter::new(contents, sender);
+    session.each(statement!("export_jobs"), of_ns, |row| parts.add_job(codec::job(row, 0)?))?;
+    session.each(statement!("export_keys"), of_ns, |row| {
+        parts.part(0)?.keys.insert(Label::trusted(get::<&str>(row, 4)?), codec::key_record(row, 0)?);
+        Ok(())
+    })?;
+    session.each(statement!("export_events"), of_ns, |row| {
+        parts.part(0)?.history.push(codec::entry(row)?);
+        Ok(())
+    })?;
+    session.each(statement!("export_signals"), of_ns, |row| {
+        let (name, payload) = (Name::trusted(get::<&str>(row, 1)?), codec::json(row, 2)?);
+        parts
+            .part(payload.as_str().len())?
+            .signals
+            .entry(codec::number(row, 0)?)
+            .or_default()
+            .push_back((name, payload));
+        Ok(())
+    })?;
+    session.each(statement!("export_steps"), of_ns, |row| {
+        let (name, value) = (get(row, 1)?, codec::json(row, 2)?);
+        parts.part(value.as_str().len())?.steps.entry(codec::number(row, 0)?).or_default().push((name, value));
+        Ok(())
+    })?;
+    session.each(statement!("export_foreign"), of_ns, |row| {
+        let (job, name, value) = (get::<Option<i64>>(row, 0)?, get(row, 1)?, codec::json(row, 2)?);
+        let foreign = &mut parts.part(value.as_str().len())?.foreign;
+        let members = match job {
+            None => &mut foreign.of_queue,
+            Some(job) => foreign.of_jobs.entry(job.cast_unsigned()).or_default(),
+        };
+        members.push((name, value));
+        Ok(())
+    })?;
+    Ok(ExportChunk { common, contents: parts.finish()? })
+}
+
+fn common(session: &Session) -> Result<Common> {
+    let mut common = Common::default();
+    common.openness = session.openness()?;
+    common.last_number = codec::number(&session.one(statement!("last_number"), &[])?, 0)?;
+    for (name, definition) in session.names()? {
+        if let Some(definition) = definition {
+            common.define(definition)?;
+        }
+        common.add_name(&name);
+    }
+    for row in session.all(statement!("export_records"), &[])? {
+        common.put_record(records::decode(&row)?);
+    }
+    for (_, queue) in session.namespaces()? {
+        let policy = session.policy(&queue.namespace)?;
+        if policy != QueuePolicy::default() {
+            common.policies.insert(queue.namespace, policy);
+        }
+    }
+    Ok(common)
+}
+
+/// Advances the copy phase while excluding other writers.
+pub(super) fn mark(session: &Session, mark: &Mark, clock: Option<&dyn Clock>) -> Result<()> {
+    session.command("SET LOCAL lock_timeout = '10s'")?;
+    session.all(statement!("close"), &[])?;
+    let now = now(session, clock)?;
+    let mut evidence = CopyPreconditions { is_used: get(&session.one(statement!("is_used"), &[])?, 0)?, held: None };
+    for (ns, _) in session.namespaces()? {
+        if evidence.held.is_none() {
+            let found = session.first(statement!("held"), params![ns => INT4, now.as_millis() => INT8])?;
+            let held =
+                |row| Ok::<_, Error>((JobId::trusted(get::<&str>(row, 0)?), Timestamp::from_millis(get(row, 1)?)));
+            evidence.held = found.as_ref().map(held).transpose()?;
+        }
+    }
+    let before = session.openness()?;
+    let after = before.after(mark, &evidence, session.place())?;
+    if after != before {
+        if matches!(mark, Mark::Leaving { .. }) {
+            admit_all(session, now)?;
+        }
+        let text =
+            serde_json::to_string(&after).map_err(|error| session.unreadable("the ledger's write mode", error))?;
+        let is_open = matches!(after, Openness::Open | Openness::Arrived { .. });
+        session.execute(statement!("save_openness"), params![text => TEXT, is_open => BOOL])?;
+    }
+    Ok(())
+}
+
+/// Attaches all pending jobs to their lanes, since an export cannot represent pending jobs.
+fn admit_all(session: &Session, now: Timestamp) -> Result<()> {
+    for (ns, _) in session.namespaces()? {
+        while get(&session.one(statement!("has_arrivals"), params![ns => INT4])?, 0)? {
+            session.execute(statement!("admit"), params![ns => INT4, now.as_millis() => INT8])?;
+        }
+    }
+    Ok(())
+}
+
+/// Imports one chunk of a copy.
+pub(super) fn import(
+    session: &Session,
+    common: &Common,
+    mut parts: impl Iterator<Item = Result<Contents>>,
+) -> Result<()> {
+    session.openness()?.check_arriving(session.place())?;
+    for name in common.names() {
+        session.ensure_name(name)?;
+    }
+    for definition in common.definitions() {
+        session.define(definition)?;
+    }
+    let last = common.last_number.cast_signed();
+    session.all(statement!("raise_last_number"), params![last => INT8])?;
+    let Some(contents) = parts.next().transpose()? else {
+        return common.records().try_for_each(|record| records::put(session, record));
+    };
+    let namespace = &contents.queue.namespace;
+    if session.namespace(namespace)?.is_some() {
+        return Ok(());
+    }
+    let (ns, queue) = session.configure(namespace, &contents.queue.settings)?;
+    if let Some(policy) = common.policies.get(namespace) {
+        admin::write_policy(session, namespace, &QueuePolicy::default(), policy)?;
+    }
+    // No timestamp: imported jobs must not count as throughput.
+    let mut rows = PgRows::new(session, ns, queue, Timestamp::MIN);
+    if contents.queue.paused {
+        rows.set_queue_paused(true)?;
+    }
+    let mut lanes = BTreeMap::new();
+    for lane in contents.lanes.values() {
+        let made = rows.add_lane(&lane.name)?;
+        lanes.insert(lane.number, made.number);
+        rows.save_lane(&acta_core::rows::Lane { number: made.number, ..lane.clone() })?;
+    }
+    rows.finish()?;
+    std::iter::once(Ok(contents)).chain(parts).try_for_each(|part| import_part(session, ns, &part?, &lanes))
+}
+
+fn import_part(
+    session: &Session,
+    ns: NamespaceNumber,
+    contents: &Contents,
+    lanes: &BTreeMap<LaneNumber, LaneNumber>,
+) -> Result<()> {
+    let mut rows = PgRows::new(session, ns, contents.queue.clone(), Timestamp::MIN);
+    for job in contents.jobs.values() {
+        let mut job: Job = job.clone();
+        job.standing.lane = job.standing.lane.and_then(|number| lanes.get(&number).copied());
+        if job.detail != Detail::default() {
+            rows.save_detail(job.row, &job.detail)?;
+        }
+        rows.count(None, Some(job.standing.tally()));
+        rows.insert(job)?;
+    }
+    for (key, record) in &contents.keys {
+        rows.save_key(key, record)?;
+    }
+    for entry in &contents.history {
+        rows.record(entry)?;
+    }
+    for (row, signals) in &contents.signals {
+        signals.iter().try_for_each(|(name, payload)| rows.push_signal(*row, name, payload))?;
+    }
+    for (row, steps) in &contents.steps {
+        for (name, value) in steps {
+            rows.save_step(*row, name, value)?;
+        }
+    }
+    rows.finish()?;
+    import_foreign(session, ns, contents)
+}
+
+fn import_foreign(session: &Session, ns: NamespaceNumber, contents: &Contents) -> Result<()> {
+    let add = |row: Option<i64>, (name, value): &(String, Json)| {
+        let params = params![ns => INT4, row => INT8, name => TEXT, value.as_str() => TEXT];
+        session.execute(statement!("add_foreign"), params).map(|_| ())
+    };
+    contents.foreign.of_queue.iter().try_for_each(|member| add(None, member))?;
+    for (row, members) in &contents.foreign.of_jobs {
+        members.iter().try_for_each(|member| add(Some(row.cast_signed()), member))?;
+    }
+    Ok(())
+}

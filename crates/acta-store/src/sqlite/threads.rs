@@ -1,0 +1,292 @@
+//! A store's writer thread and reader thread.
+//!
+//! The writer uses group commit: it runs all queued operations in one transaction, each in its own savepoint, and
+//! replies after the commit. Concurrent callers therefore share the cost of one commit.
+
+use std::path::Path;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use acta_core::{Changes, Error, Result};
+use tokio::sync::oneshot;
+
+use super::connection::{Db, Synchronous};
+use super::session::{Environment, Memory, Session};
+use super::wal::{self, Wal};
+use crate::failpoint::failpoint;
+use crate::turnstile::Turnstile;
+
+/// How many operations share a commit at most.
+const MAX_OPERATIONS: usize = 256;
+/// How long a group accepts more operations. The limit lets other processes take the write lock.
+const MAX_TIME: Duration = Duration::from_millis(20);
+
+/// A queued operation. It runs inside a transaction and replies after the commit or rollback.
+trait Work: Send {
+    /// An error means that the whole transaction was rolled back.
+    fn run(&mut self, session: &mut Session<'_>) -> Result<()>;
+    /// Sends the operation's result if the transaction committed, and the transaction's error otherwise.
+    fn answer(self: Box<Self>, committed: Result<()>);
+}
+
+struct Call<F, T> {
+    operation: Option<F>,
+    answer: Option<Result<T>>,
+    sender: oneshot::Sender<Result<T>>,
+}
+
+impl<F, T> Work for Call<F, T>
+where
+    F: FnOnce(&mut Session<'_>) -> Result<T> + Send,
+    T: Send,
+{
+    fn run(&mut self, session: &mut Session<'_>) -> Result<()> {
+        if let Some(operation) = self.operation.take() {
+            self.answer = Some(session.operation(operation)?);
+        }
+        Ok(())
+    }
+
+    fn answer(self: Box<Self>, committed: Result<()>) {
+        let reply = match (committed, self.answer) {
+            (Ok(()), Some(answer)) => answer,
+            (Err(error), _) => Err(error),
+            (Ok(()), None) => {
+                Err(Error::Unavailable { place: "the ledger".into(), why: "the operation did not run".into() })
+            }
+        };
+        // The caller may have stopped waiting.
+        let _ = self.sender.send(reply);
+    }
+}
+
+/// An empty operation that wakes the thread.
+struct Nudge;
+
+impl Work for Nudge {
+    fn run(&mut self, _session: &mut Session<'_>) -> Result<()> {
+        Ok(())
+    }
+
+    fn answer(self: Box<Self>, _committed: Result<()>) {}
+}
+
+/// A thread with a connection of its own.
+#[derive(Debug)]
+pub(super) struct ConnectionThread {
+    sender: Sender<Box<dyn Work>>,
+    place: String,
+    /// Disconnects when the thread has closed its connection.
+    closed: Mutex<Receiver<()>>,
+}
+
+/// How long a drop waits for the thread, which may be waiting for another process's lock.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Drop for ConnectionThread {
+    fn drop(&mut self) {
+        // Disconnecting the channel stops the thread.
+        self.sender = channel().0;
+        if self
+            .closed
+            .get_mut()
+            .is_ok_and(|closed| closed.recv_timeout(CLOSE_TIMEOUT) == Err(RecvTimeoutError::Timeout))
+        {
+            tracing::warn!(file = self.place, "the ledger did not close in time; keep its -wal file with it");
+        }
+    }
+}
+
+impl ConnectionThread {
+    /// The thread that writes.
+    pub(super) fn writer(
+        path: &Path,
+        db: Db,
+        turn: Turnstile,
+        world: Arc<Environment>,
+        changes: Arc<Changes>,
+    ) -> Result<Self> {
+        let writer = Writer { db, turn, memory: Memory::default(), world, changes };
+        Self::spawn(path, "acta-writer", move |receiver| writer.work(&receiver))
+    }
+
+    /// The thread that reads; it sees what was committed before each operation.
+    pub(super) fn reader(path: &Path, world: Arc<Environment>, changes: Arc<Changes>) -> Result<Self> {
+        let db = Db::open(path, Synchronous::Full, false)?;
+        let reader = Reader { version: db.data_version()?, db, world, changes, looked: Instant::now() };
+        Self::spawn(path, "acta-reader", move |receiver| reader.work(&receiver))
+    }
+
+    /// Wakes the thread so that it checks for waiting workers.
+    pub(super) fn nudge(&self) {
+        // If the thread has exited, the next operation reports it.
+        let _ = self.sender.send(Box::new(Nudge));
+    }
+
+    fn spawn(path: &Path, name: &str, work: impl FnOnce(Receiver<Box<dyn Work>>) + Send + 'static) -> Result<Self> {
+        let place = path.display().to_string();
+        let (sender, receiver) = channel();
+        let (running, closed) = channel();
+        std::thread::Builder::new()
+            .name(name.to_owned())
+            .spawn(move || {
+                work(receiver);
+                drop(running);
+            })
+            .map_err(|error| Error::Unavailable {
+                place: place.clone(),
+                why: format!("cannot start a thread: {error}"),
+            })?;
+        Ok(Self { sender, place, closed: Mutex::new(closed) })
+    }
+
+    /// Runs an operation and waits until it is durable. An operation that was begun is not undone when the caller
+    /// stops waiting.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        operation: impl FnOnce(&mut Session<'_>) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let (sender, receiver) = oneshot::channel();
+        let call = Call { operation: Some(operation), answer: None, sender };
+        let gone = || Error::Unavailable { place: self.place.clone(), why: "the store's thread has stopped".into() };
+        self.sender.send(Box::new(call)).map_err(|_| gone())?;
+        receiver.await.map_err(|_| gone())?
+    }
+}
+
+/// How long a thread spins before it sleeps. A caller that sends its next operation immediately avoids a wake-up.
+const MAX_SPIN: Duration = Duration::from_micros(100);
+
+/// The next operation; `None` when nobody can send one any more. Calls `maintain` first, and regularly while idle.
+fn next(receiver: &Receiver<Box<dyn Work>>, mut maintain: impl FnMut()) -> Option<Box<dyn Work>> {
+    maintain();
+    let start = Instant::now();
+    while start.elapsed() < MAX_SPIN {
+        match receiver.try_recv() {
+            Ok(work) => return Some(work),
+            Err(TryRecvError::Disconnected) => return None,
+            // Let other threads run.
+            Err(TryRecvError::Empty) => std::thread::yield_now(),
+        }
+    }
+    loop {
+        match receiver.recv_timeout(wal::CHECK_INTERVAL) {
+            Err(RecvTimeoutError::Timeout) => maintain(),
+            work => return work.ok(),
+        }
+    }
+}
+
+struct Writer {
+    db: Db,
+    turn: Turnstile,
+    memory: Memory,
+    world: Arc<Environment>,
+    changes: Arc<Changes>,
+}
+
+impl Writer {
+    fn work(mut self, receiver: &Receiver<Box<dyn Work>>) {
+        let mut wal = Wal::of(&self.db);
+        while let Some(first) = next(receiver, || wal.shrink(&self.db)) {
+            let mut group = vec![first];
+            let outcome = self.commit(&mut group, receiver);
+            if outcome.is_err() {
+                self.memory = Memory::default();
+                if !self.db.raw.is_autocommit() {
+                    // The failure may have left the transaction open.
+                    let _ = self.db.command("ROLLBACK");
+                }
+            }
+            for work in group {
+                work.answer(outcome.clone());
+            }
+        }
+        // Closing checkpoints only if no other process has the file open.
+        wal.checkpoint(&self.db);
+    }
+
+    /// Runs the first operation and those queued behind it in one transaction, up to the group limits.
+    fn commit(&mut self, group: &mut Vec<Box<dyn Work>>, receiver: &Receiver<Box<dyn Work>>) -> Result<()> {
+        let Self { db, turn, memory, world, changes } = self;
+        let mut session = turn.take(|| Session::begin(db, memory, world, "BEGIN IMMEDIATE"))?;
+        failpoint("begin");
+        let start = Instant::now();
+        let mut done = 0;
+        loop {
+            while let Some(work) = group.get_mut(done) {
+                work.run(&mut session)?;
+                done += 1;
+            }
+            if done >= MAX_OPERATIONS || start.elapsed() >= MAX_TIME {
+                break;
+            }
+            let Ok(work) = receiver.try_recv() else { break };
+            group.push(work);
+        }
+        session.finish()?;
+        let woken = std::mem::take(&mut session.woken);
+        failpoint("commit");
+        db.command("COMMIT")?;
+        for namespace in &woken {
+            changes.note(namespace);
+        }
+        failpoint("committed");
+        Ok(())
+    }
+}
+
+/// How often the reader polls for other processes' commits while a worker is waiting.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+struct Reader {
+    db: Db,
+    world: Arc<Environment>,
+    changes: Arc<Changes>,
+    /// The last `data_version` seen.
+    version: i64,
+    looked: Instant,
+}
+
+impl Reader {
+    fn work(mut self, receiver: &Receiver<Box<dyn Work>>) {
+        let mut memory = Memory::default();
+        loop {
+            let is_awaited = self.changes.is_awaited();
+            let next = if is_awaited {
+                receiver.recv_timeout(POLL_INTERVAL)
+            } else {
+                receiver.recv().map_err(|_| RecvTimeoutError::Disconnected)
+            };
+            match next {
+                Ok(work) => self.read(&mut memory, work),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+            if is_awaited && self.looked.elapsed() >= POLL_INTERVAL {
+                self.poll();
+            }
+        }
+    }
+
+    fn read(&self, memory: &mut Memory, mut work: Box<dyn Work>) {
+        let begun = Session::begin(&self.db, memory, &self.world, "BEGIN");
+        let outcome = begun.and_then(|mut session| work.run(&mut session));
+        // Nothing was written; this only releases the snapshot.
+        let _ = self.db.command("ROLLBACK");
+        work.answer(outcome);
+    }
+
+    /// Notifies waiters if the database changed. This process's own commits count too, which causes spurious wake-ups.
+    fn poll(&mut self) {
+        self.looked = Instant::now();
+        // Ignore errors: workers also poll.
+        if let Ok(version) = self.db.data_version()
+            && version != self.version
+        {
+            self.version = version;
+            self.changes.note_all();
+        }
+    }
+}

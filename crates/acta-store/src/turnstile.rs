@@ -1,0 +1,82 @@
+//! Fair access to the write lock across processes.
+//!
+//! Neither SQLite's write lock nor a directory lock queues its waiters, so a busy writer can starve the others. Each
+//! writer therefore first takes a turnstile, an OS lock on a separate file, and holds it until it has the write lock. A
+//! process that has just committed finds the turnstile taken by the next writer and must wait.
+//!
+//! The OS releases the turnstile when its process exits. It provides only fairness: if its holder stalls, for example
+//! because the process is stopped, other writers bypass it.
+
+use std::cell::Cell;
+use std::fs::{File, OpenOptions, TryLockError};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use acta_core::{Error, Result};
+
+/// Timeout for acquiring the write lock.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+/// How long a writer waits for the turnstile before bypassing it.
+const TURNSTILE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Delay between lock attempts.
+const PAUSE: Duration = Duration::from_micros(300);
+
+/// The lock that a process holds while it waits for the write lock.
+#[derive(Debug)]
+pub(crate) struct Turnstile {
+    file: File,
+    path: PathBuf,
+    /// Whether the holder has stalled. The turnstile is then bypassed until it is found free.
+    is_stuck: Cell<bool>,
+}
+
+impl Turnstile {
+    /// Opens the turnstile file, `<ledger>-turn`.
+    pub(crate) fn of(ledger: &Path) -> Result<Self> {
+        let mut name = ledger.as_os_str().to_owned();
+        name.push("-turn");
+        let path = PathBuf::from(name);
+        let file = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .open(&path)
+            .map_err(|error| Error::Unavailable { place: path.display().to_string(), why: error.to_string() })?;
+        Ok(Self { file, path, is_stuck: Cell::new(false) })
+    }
+
+    /// Holds the turnstile while `wait` acquires the write lock.
+    pub(crate) fn take<T>(&self, wait: impl FnOnce() -> Result<T>) -> Result<T> {
+        let file = &self.file;
+        let start = Instant::now();
+        loop {
+            match file.try_lock() {
+                Ok(()) => break,
+                Err(TryLockError::WouldBlock) if !self.is_stuck.get() && start.elapsed() < TURNSTILE_TIMEOUT => {
+                    std::thread::park_timeout(PAUSE);
+                }
+                Err(TryLockError::WouldBlock) => {
+                    self.is_stuck.set(true);
+                    return wait();
+                }
+                Err(TryLockError::Error(error)) => return Err(self.fault(&error)),
+            }
+        }
+        self.is_stuck.set(false);
+        let taken = wait();
+        file.unlock().map_err(|error| self.fault(&error))?;
+        taken
+    }
+
+    fn fault(&self, error: &std::io::Error) -> Error {
+        Error::Unavailable { place: self.path.display().to_string(), why: error.to_string() }
+    }
+}
+
+/// SQLite's busy handler. Returns `true` to retry.
+#[cfg(feature = "sqlite")]
+pub(crate) fn retry_when_busy(attempts: i32) -> bool {
+    std::thread::park_timeout(PAUSE);
+    let limit = PATIENCE.as_micros() / PAUSE.as_micros();
+    u128::from(attempts.unsigned_abs()) < limit
+}

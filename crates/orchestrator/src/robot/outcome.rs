@@ -1,0 +1,123 @@
+//! Maps a process's exit to a job outcome.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+use std::process::ExitStatus;
+
+use acta_core::Json;
+use acta_core::job::FailureKind;
+use acta_core::store::{Failure, Outcome};
+use serde::Deserialize;
+
+/// The exit code for a business exception: the job rejects its input.
+const BUSINESS: i32 = 65;
+
+/// How an attempt ended.
+#[derive(Debug)]
+pub(crate) enum AttemptResult {
+    /// The process ended by itself.
+    Exited(ExitStatus),
+    /// It could not be started.
+    NotStarted(String),
+    /// It was stopped after its timeout.
+    TimedOut(String),
+}
+
+/// What a job may write into its result file when it fails.
+#[derive(Debug, Default, Deserialize)]
+struct FailureReport {
+    message: Option<String>,
+    code: Option<String>,
+    details: Option<Json>,
+}
+
+/// The outcome of an attempt.
+pub(crate) fn outcome_of(ending: &AttemptResult, result_file: &Path, last_stderr_line: Option<&str>) -> Outcome {
+    let status = match ending {
+        AttemptResult::NotStarted(why) => return failed(FailureKind::System, "not-started", why.clone()),
+        AttemptResult::TimedOut(limit) => {
+            return failed(FailureKind::System, "timeout", format!("the job exceeded its timeout of {limit}"));
+        }
+        AttemptResult::Exited(status) => *status,
+    };
+    let result = read_result(result_file);
+    if status.success() {
+        return match result {
+            Ok(result) => Outcome::Succeeded(result),
+            Err(why) => failed(FailureKind::System, "bad-result", why),
+        };
+    }
+    // An invalid result file must not hide the original failure.
+    let result = result.unwrap_or_default();
+    let report: FailureReport =
+        result.and_then(|result| serde_json::from_str(result.as_str()).ok()).unwrap_or_default();
+    let how = match (status.code(), crate::platform::signal_of(status)) {
+        (Some(code), _) => format!("exit code {code}"),
+        (None, Some(signal)) => format!("killed by signal {signal}"),
+        (None, None) => "ended in an unknown way".into(),
+    };
+    let kind = if status.code() == Some(BUSINESS) { FailureKind::Business } else { FailureKind::System };
+    let message = report.message.or_else(|| last_stderr_line.map(ToOwned::to_owned)).unwrap_or_else(|| how.clone());
+    Outcome::Failed(Failure {
+        code: Some(report.code.unwrap_or_else(|| how.replace(' ', "-"))),
+        details: report.details,
+        ..Failure::new(kind, message)
+    })
+}
+
+fn failed(kind: FailureKind, code: &str, message: String) -> Outcome {
+    Outcome::Failed(Failure { code: Some(code.into()), ..Failure::new(kind, message) })
+}
+
+fn read_result(path: &Path) -> Result<Option<Json>, String> {
+    let limit = Json::MAX_BYTES as u64 + 1;
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(limit).read_to_end(&mut bytes))
+        .map_err(|error| format!("cannot read the result file: {error}"))?;
+    if bytes.iter().all(u8::is_ascii_whitespace) {
+        return Ok(None);
+    }
+    let text = String::from_utf8(bytes).map_err(|_| "the result file is not UTF-8".to_owned())?;
+    Json::new(text).map(Some).map_err(|error| format!("invalid result file: {error}"))
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use std::os::unix::process::ExitStatusExt;
+
+    use super::*;
+
+    fn after(code: i32, result: &str, last_stderr_line: Option<&str>) -> Outcome {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), result).unwrap();
+        outcome_of(&AttemptResult::Exited(ExitStatus::from_raw(code << 8)), file.path(), last_stderr_line)
+    }
+
+    #[test]
+    fn c134_each_exit_maps_to_a_kind_and_message() {
+        assert_eq!(after(0, "", None), Outcome::Succeeded(None));
+        assert_eq!(
+            after(0, "{\"total\": 1.10}", None),
+            Outcome::Succeeded(Some(Json::new("{\"total\": 1.10}").unwrap()))
+        );
+        let failure = |outcome| match outcome {
+            Outcome::Failed(failure) => failure,
+            other => panic!("{other:?}"),
+        };
+        let business = failure(after(65, "", Some("row 3: no amount")));
+        assert_eq!((business.kind, business.message.as_str()), (FailureKind::Business, "row 3: no amount"));
+        let system = failure(after(1, "", None));
+        assert_eq!((system.kind, system.message.as_str()), (FailureKind::System, "exit code 1"));
+        let report = failure(after(65, r#"{"message": "no", "code": "E1", "details": [1]}"#, Some("other")));
+        assert_eq!((report.message.as_str(), report.code.as_deref()), ("no", Some("E1")));
+        let rejected = failure(after(65, "{", Some("no such customer")));
+        assert_eq!((rejected.kind, rejected.message.as_str()), (FailureKind::Business, "no such customer"));
+        let malformed = failure(after(0, "{", None));
+        assert_eq!((malformed.kind, malformed.code.as_deref()), (FailureKind::System, Some("bad-result")));
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let killed = failure(outcome_of(&AttemptResult::Exited(ExitStatus::from_raw(9)), file.path(), None));
+        assert_eq!((killed.kind, killed.message.as_str()), (FailureKind::System, "killed by signal 9"));
+    }
+}
