@@ -42,7 +42,7 @@ as_postgres() {
 # Starts the server, in memory if there is room, and exports ACTA_TEST_POSTGRES; `stop_postgres` stops it.
 start_postgres() {
     local binaries place=${TMPDIR:-/tmp} port attempt
-    binaries=$(postgres_binaries)
+    binaries=${ACTA_TEST_POSTGRES_BIN:-$(postgres_binaries)}
     if [ "$(df --output=avail -k /dev/shm 2>/dev/null | tail -n 1)" -gt 2000000 ] 2>/dev/null; then
         place=/dev/shm
     fi

@@ -41,6 +41,33 @@ impl Timestamp {
     }
 }
 
+/// Truncates to milliseconds and clamps to the supported range.
+impl From<std::time::SystemTime> for Timestamp {
+    fn from(time: std::time::SystemTime) -> Self {
+        let millis = time.duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_millis();
+        Self(i64::try_from(millis).unwrap_or(i64::MAX)).min(Self::MAX)
+    }
+}
+
+impl From<Timestamp> for std::time::SystemTime {
+    fn from(time: Timestamp) -> Self {
+        jiff::Timestamp::from(time).into()
+    }
+}
+
+/// Truncates to milliseconds and clamps to the supported range.
+impl From<jiff::Timestamp> for Timestamp {
+    fn from(time: jiff::Timestamp) -> Self {
+        Self(time.as_millisecond()).clamp(Self::MIN, Self::MAX)
+    }
+}
+
+impl From<Timestamp> for jiff::Timestamp {
+    fn from(time: Timestamp) -> Self {
+        Self::from_millisecond(time.0).unwrap_or(Self::MAX)
+    }
+}
+
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match jiff::Timestamp::from_millisecond(self.0) {
@@ -122,6 +149,15 @@ impl Clock for ManualClock {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn timestamps_convert_to_and_from_system_time_and_jiff() {
+        for time in [Timestamp::MIN, Timestamp::from_millis(1_234_567), Timestamp::MAX] {
+            assert_eq!(Timestamp::from(std::time::SystemTime::from(time)), time);
+            assert_eq!(Timestamp::from(jiff::Timestamp::from(time)), time);
+        }
+        assert_eq!(Timestamp::from(jiff::Timestamp::MIN), Timestamp::MIN);
+    }
 
     #[test]
     fn timestamp_round_trips_with_three_decimals() {

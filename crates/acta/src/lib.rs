@@ -4,7 +4,7 @@
 //! handler for each and records the results. Any number of workers can run in any number of processes, with no
 //! coordinator. Execution is *at least once*: a job whose worker died runs again.
 //!
-#![doc = include_str!("../../../docs/LIBRARY.md")]
+#![doc = include_str!(concat!("../", env!("CARGO_PKG_README")))]
 
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
@@ -29,15 +29,17 @@ pub mod testing;
 mod trace_context;
 mod worker;
 
-pub use acta_core::QueuePolicy;
+/// The rules and all types of the [`Store`] trait, for applications that depend on `acta` alone.
+pub use acta_core;
 pub use acta_core::job::FailureKind;
 pub use acta_core::limit::{Limit, LimitUsage, Quota, Rate};
-pub use acta_core::store::{Enqueued, Failure, Found, Outcome};
+pub use acta_core::store::{Enqueued, Failure, Found, Operated, Outcome};
 pub use acta_core::worker::{Note, StopReason, Ticket};
 pub use acta_core::{
     Backoff, Clock, Definition, Error, JobId, Json, Label, Name, Namespace, Result, Span, State, Store, SystemClock,
     Timestamp, Traceparent,
 };
+pub use acta_core::{Item, Job as StoredJob, ManualClock, QueuePolicy, QueueSettings, store};
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 pub use acta_store::Caller;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
