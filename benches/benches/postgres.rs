@@ -3,9 +3,6 @@
 //! Arguments after `--` select `enqueue`, `snapshot` or `growth`. `--quick` skips the million-job ledgers, and
 //! `ACTA_LONG=1` holds a snapshot while 2 million jobs pass.
 
-use std::path::Path;
-use std::time::Duration;
-
 use acta::Ledger;
 use acta_testkit::postgres::{Database, Server};
 use anyhow::Result;

@@ -51,7 +51,7 @@ impl From<std::time::SystemTime> for Timestamp {
 
 impl From<Timestamp> for std::time::SystemTime {
     fn from(time: Timestamp) -> Self {
-        jiff::Timestamp::from(time).into()
+        Self::UNIX_EPOCH + std::time::Duration::from_millis(time.0.max(0).unsigned_abs())
     }
 }
 

@@ -60,7 +60,7 @@ pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
     }
     let mut queues = db.queues()?;
     queues.retain(|_, namespace| query.covers(namespace));
-    let index = choose(query, &queues);
+    let mut indexes = choose(query, &queues);
     let mut page = Page { jobs: Vec::new(), next: None, unreadable: Vec::new() };
     let (low, high) = match (query.filter.since, query.until) {
         (None, None) => (0, i64::MAX),
@@ -77,7 +77,7 @@ pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
             Some(row) => window.high = window.high.min(row - 1),
             None => {}
         }
-        let rows = db.rows(&index, window)?;
+        let rows = db.rows(&indexes[0], window)?;
         for (queue, job) in db.load(&rows)? {
             if let Some(namespace) = queues.get(&queue).filter(|namespace| query.matches(namespace, &job)) {
                 let next = Some(job.row);
@@ -90,23 +90,27 @@ pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
         if i64::try_from(rows.len()).is_ok_and(|count| count < window.limit) {
             return Ok(page);
         }
-        // The index does not cover every condition, so read on in larger steps.
+        // The index does not cover every condition, so read on in larger steps. Each index lists all matches, so
+        // taking turns costs at most about twice as much as the more selective one.
+        indexes.rotate_left(1);
         cursor = rows.last().copied();
         window.limit = (window.limit * 4).min(1_000);
     }
 }
 
-fn choose<'q>(query: &'q JobQuery, queues: &BTreeMap<i64, Namespace>) -> Index<'q> {
+fn choose<'q>(query: &'q JobQuery, queues: &BTreeMap<i64, Namespace>) -> Vec<Index<'q>> {
     let filter = &query.filter;
     let numbers = || queues.keys().copied().collect::<serde_json::Value>().to_string();
-    if let Some(key) = &filter.key {
-        return Index::Key { queues: numbers(), key: key.as_str() };
-    }
-    if let Some(lane) = &filter.lane {
-        return Index::Lane { queues: numbers(), lane: lane.as_str() };
-    }
-    if filter.namespace.is_none() && query.within.is_empty() && filter.status.is_none() && query.name.is_none() {
-        return Index::All;
+    let mut indexes =
+        Vec::from_iter(filter.key.as_ref().map(|key| Index::Key { queues: numbers(), key: key.as_str() }));
+    indexes.extend(filter.lane.as_ref().map(|lane| Index::Lane { queues: numbers(), lane: lane.as_str() }));
+    if filter.status.is_none() && query.name.is_none() {
+        if !indexes.is_empty() {
+            return indexes;
+        }
+        if filter.namespace.is_none() && query.within.is_empty() {
+            return vec![Index::All];
+        }
     }
     let groups = queues.iter().flat_map(|(number, namespace)| {
         let counters = State::ALL.into_iter().map(|state| (state, false)).chain([(State::Failed, true)]);
@@ -114,8 +118,9 @@ fn choose<'q>(query: &'q JobQuery, queues: &BTreeMap<i64, Namespace>) -> Index<'
             .filter(|(state, business)| filter.takes_status(namespace, *state, *business))
             .map(|(state, business)| [*number, i64::from(state.code()) + 16 * i64::from(business)])
     });
-    Index::Status {
+    indexes.push(Index::Status {
         groups: groups.collect::<serde_json::Value>().to_string(),
         name: query.name.as_ref().map(acta_core::Name::as_str),
-    }
+    });
+    indexes
 }

@@ -358,11 +358,15 @@ fn picked(ids: &[JobId], pick: Pick) -> JobId {
 async fn ledger(store: &dyn Store) -> String {
     let mut text = String::new();
     let jobs = all_jobs(store).await.unwrap_or_else(|error| panic!("{error}"));
-    for found in &jobs {
+    for (index, found) in jobs.iter().enumerate() {
         let id = &found.job.identity.id;
         let item = serde_json::to_string(&Item::new(&found.namespace, &found.job)).unwrap_or_default();
         let place = (found.job.standing.place, found.job.standing.lane_paused, found.job.standing.settled);
         let _ = writeln!(text, "{item} {place:?}");
+        // Three more calls for each job of a large ledger would take most of the time.
+        if jobs.len() > 150 && index % crate::scaled(16, 1) > 0 {
+            continue;
+        }
         let _ = writeln!(text, "  {:?}", store.history(id.clone()).await);
         let _ = writeln!(text, "  {:?}", store.steps(id.clone()).await);
         let _ = writeln!(text, "  {:?}", store.explain(id.clone()).await);
