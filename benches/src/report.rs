@@ -28,6 +28,7 @@ impl Drop for Process {
 }
 
 /// Runs a command, and returns its last line and its peak memory in MiB.
+#[expect(clippy::disallowed_methods, reason = "memory is sampled at intervals")]
 pub fn run(command: &mut Command) -> Result<(String, u64)> {
     let output = tempfile::NamedTempFile::new()?;
     let (mut process, mut peak) = (Process(command.stdout(Stdio::from(output.reopen()?)).spawn()?), 0);

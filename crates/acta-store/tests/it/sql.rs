@@ -148,7 +148,7 @@ fn a_bad_argument_is_named() {
     let large = format!("\"{}\"", "x".repeat(1_048_575));
     let cases = [
         ("acta.enqueue('a b', '1')".to_owned(), "queue 'a b' must be 1 to 100"),
-        ("acta.enqueue(NULL, '1')".into(), "queue NULL is not"),
+        ("acta.enqueue(NULL, '1')".into(), "queue NULL must be"),
         ("acta.enqueue('q', NULL)".into(), "payload NULL is missing"),
         (format!("acta.enqueue('q', '{deep}')"), "is nested deeper than 128"),
         (format!("acta.enqueue('q', '{large}')"), "has 1048577 bytes, more than the 1048576 allowed"),

@@ -243,7 +243,7 @@ pub async fn explain_agrees_with_the_next_claim(desk: Desk) {
     let hold = Hold { namespace: namespace(Q), lane: Some(label("L")), paused: true, actor: None, reason: None };
     desk.store.hold(hold).await.unwrap();
     desk.pass(2);
-    assert!(explain(&jobs[2]).await.advice.contains("paused"));
+    assert!(explain(&jobs[2]).await.advice.contains("resum"));
 }
 
 /// Postponing changes only `runAt`. It is refused for claimed and waiting jobs.

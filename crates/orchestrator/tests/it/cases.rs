@@ -59,7 +59,7 @@ fn c131_reloading_a_batch_adds_no_duplicates() {
         desk.write("wave.csv", &rows(800));
         let again = run(&desk, 0, &load);
         assert_eq!(again.out.lines().count(), 800);
-        assert_eq!(again.err, "skipped as duplicate keys: 300 of 800\n");
+        assert_eq!(again.err, "fields: key from \"key\"\nskipped as duplicate keys: 300 of 800\n");
         assert_eq!(desk.jobs().len(), 800);
     }
 }

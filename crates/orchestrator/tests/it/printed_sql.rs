@@ -10,7 +10,7 @@ fn the_migration_script_runs_as_printed_and_takes_the_locks() {
     for desk in [Desk::on("sqlite"), released("sqlite"), Desk::on("postgres"), released("postgres")] {
         let script = desk.ok("migrate --sql");
         if let Some(url) = desk.database_url() {
-            let before_ddl = script.split_once("CREATE").unwrap().0;
+            let before_ddl = script.split_once("CREATE").unwrap().0.split("DO $$").next().unwrap();
             let locks = "SELECT objid FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid() ORDER BY 1";
             assert!(sql(&url, &format!("{before_ddl}{locks}")).unwrap().ends_with(&["0", "1", "2"].map(String::from)));
             sql(&url, &script).unwrap();

@@ -188,7 +188,7 @@ fn a_queue_lists_its_workers_until_they_exit() {
     assert_eq!((one["robot"].as_str(), one["pid"].as_u64()), (Some("r"), Some(pid)));
     assert_eq!((one["concurrency"].as_u64(), one["lost"].as_bool()), (Some(3), Some(false)));
     let shown = shop.desk.run(&["queues", "show", "--queue", "work"]).out;
-    assert!(shown.contains("last hour") && shown.contains(" here "), "{shown}");
+    assert!(shown.contains("last hour") && shown.contains(" active "), "{shown}");
     worker.stop();
     assert!(workers(&shop).is_empty(), "it said that it ended");
     // A killed worker stays listed until its registration times out.

@@ -28,7 +28,7 @@ fn a_promotion_loses_nothing_and_needs_no_restart() {
     let desk = Desk::on("postgres");
     admin(&desk.ok("outbox ddl --for postgres"));
     desk.ok(&format!("migrate --database-url {url}"));
-    desk.shell(r#"echo "$(cat)" >>done"#, r#", "lease": "5s""#);
+    desk.shell(r#"echo "$(cat)" >>done"#, r#", "queue": "t", "lease": "5s""#);
     let servers = [(); 2].map(|()| Served::start(&desk, &["--database-url", &url]));
     let worker = "worker --transactions t --robots 3 --jobdefs job.json";
     let mut processes = [worker, worker, &format!("outbox relay --source {url}")]

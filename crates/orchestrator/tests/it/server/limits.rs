@@ -56,7 +56,7 @@ fn a_bad_limit_is_refused_with_the_expected_form() {
         ("--by tenant --concurrency 1", "JSON pointer"),
         ("--rate fast", "/1m"),
         ("--rate 0/1s", "/1m"),
-        ("--concurrency 0", "from 1"),
+        ("--concurrency 0", "between 1 and"),
         ("--burst 2", "rate"),
     ] {
         let ended = desk.run(&format!("limits set l --queue q {flags}").split(' ').collect::<Vec<_>>());
@@ -67,7 +67,7 @@ fn a_bad_limit_is_refused_with_the_expected_form() {
 #[test]
 fn killed_workers_neither_exceed_a_limit_nor_leak_a_slot() {
     for desk in PROVIDERS.map(Desk::on) {
-        desk.shell("sleep 0.05", r#", "lease": "1s""#);
+        desk.shell("sleep 0.05", r#", "queue": "q", "lease": "1s""#);
         let rows: Vec<_> = (0..scaled(45, 600)).map(|n| format!("t{}", n % 3)).collect();
         desk.write("rows.csv", &format!("tenant\n{}", rows.join("\n")));
         desk.ok("buildout add --queue q --name work --from rows.csv");
