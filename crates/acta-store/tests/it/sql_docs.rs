@@ -1,4 +1,4 @@
-//! The examples of docs/POSTGRES.md, run as they stand there.
+//! Runs the examples in `docs/POSTGRES.md` and `examples/sql`.
 
 use std::ffi::OsString;
 use std::fs;
@@ -8,12 +8,15 @@ use std::process::{Command, Stdio};
 use crate::common::session::ledger;
 use acta_testkit::postgres::{self, Database};
 
-fn page() -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/POSTGRES.md");
-    fs::read_to_string(path).unwrap()
+fn read(path: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)).unwrap()
 }
 
-/// The document's code blocks that start with this line.
+fn page() -> String {
+    read("docs/POSTGRES.md")
+}
+
+/// The page's code blocks with this info string.
 fn blocks(fence: &str) -> Vec<String> {
     let page = page();
     let mut blocks = Vec::new();
@@ -35,11 +38,11 @@ fn shop() -> Database {
     database
 }
 
-/// The output of a program that must succeed.
+/// The stdout of a program that must succeed.
 fn output(command: &mut Command, database: &Database) -> String {
     let output = command.env("DATABASE_URL", database.url()).stdin(Stdio::null()).output().unwrap();
-    let (out, said) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success(), "{out}\n{said}");
+    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "{out}\n{err}");
     out.into_owned()
 }
 
@@ -48,7 +51,7 @@ fn prepared(variable: &str, what: &str) -> OsString {
     std::env::var_os(variable).unwrap_or_else(|| panic!("{what} is not prepared ({variable} is not set): run ./test"))
 }
 
-/// Shipped orders and completed jobs must be equal in number.
+/// The number of succeeded jobs, then the ids of the shipped orders.
 fn shipped(database: &Database) -> Vec<String> {
     let all =
         "SELECT count(*) FROM acta.standing WHERE state = 6 UNION ALL SELECT id FROM orders WHERE shipped IS NOT NULL";
@@ -58,7 +61,7 @@ fn shipped(database: &Database) -> Vec<String> {
 #[test]
 fn the_examples_in_sql_do_what_the_page_says() {
     let database = shop();
-    let mut said = Vec::new();
+    let mut printed = Vec::new();
     for block in blocks("sql psql") {
         let mut psql = Command::new(postgres::program("psql"));
         psql.args([
@@ -74,22 +77,22 @@ fn the_examples_in_sql_do_what_the_page_says() {
         let mut child = psql.spawn().unwrap();
         std::io::Write::write_all(&mut child.stdin.take().unwrap(), block.as_bytes()).unwrap();
         let output = child.wait_with_output().unwrap();
-        said.push((String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap()));
+        printed.push((String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap()));
     }
-    assert!(said[0].0.contains("|blocked\n") && said[0].1.is_empty(), "{said:?}");
-    assert!(said[1].0.contains("|f|f\nsucceeded\nsucceeded|1|{\"parcel\": \"P-1\"}\n"), "{said:?}");
-    assert!(said[1].1.is_empty(), "{said:?}");
-    assert!(said[2].0.ends_with("\nt\nsucceeded\n"), "{said:?}");
-    assert_eq!(said[2].1, "ERROR:  ACTA3\n");
-    assert_eq!(shipped(&database), ["2", "1001"], "the zombie's order is not shipped by it");
+    assert!(printed[0].0.contains("|blocked\n") && printed[0].1.is_empty(), "{printed:?}");
+    assert!(printed[1].0.contains("|f|f\nsucceeded\nsucceeded|1|{\"parcel\": \"P-1\"}\n"), "{printed:?}");
+    assert!(printed[1].1.is_empty(), "{printed:?}");
+    assert!(printed[2].0.ends_with("\nt\nsucceeded\n"), "{printed:?}");
+    assert_eq!(printed[2].1, "ERROR:  ACTA3\n");
+    assert_eq!(shipped(&database), ["2", "1001"], "a worker that lost its lease must not ship");
 }
 
 #[test]
-fn the_roles_on_the_page_are_made() {
+fn the_documented_grant_allows_enqueueing() {
     let database = shop();
     let script = &blocks("sql roles")[0];
     assert!(script.contains("CREATE ROLE shop "));
-    // Roles are server-wide, so use a unique name.
+    // Roles belong to the whole server: use a unique name.
     let role = format!("shop_{}", std::process::id());
     let script = script.replace("ROLE shop", &format!("ROLE {role}")).replace("'shop'", &format!("'{role}'"));
     let used = format!(
@@ -100,27 +103,27 @@ fn the_roles_on_the_page_are_made() {
 }
 
 #[test]
-fn the_example_in_python_does_what_the_page_says() {
+fn the_example_in_python_ships_each_order_once() {
     let database = shop();
-    let script = &blocks("python")[0];
-    let said =
+    let script = &read("examples/sql/worker.py");
+    let printed =
         output(Command::new(prepared("ACTA_TEST_PYTHON", "Python with psycopg")).args(["-c", script]), &database);
     let expected = "order 2001: shipped\norder 2002: lease lost, nothing is written\norder 2002: shipped\n";
-    assert_eq!(said, expected);
+    assert_eq!(printed, expected);
     assert_eq!(shipped(&database), ["2", "2001", "2002"]);
 }
 
 #[test]
-fn the_example_in_node_js_does_what_the_page_says() {
+fn the_example_in_node_js_ships_each_order_once() {
     let database = shop();
     // Node.js resolves modules from the program's directory and its ancestors.
     let tools = PathBuf::from(prepared("ACTA_TEST_NODE", "Node.js with pg"));
     let folder = tempfile::tempdir_in(tools).unwrap();
     let program = folder.path().join("example.mjs");
-    fs::write(&program, &blocks("js")[0]).unwrap();
-    let said = output(Command::new("node").arg(&program), &database);
+    fs::write(&program, read("examples/sql/worker.mjs")).unwrap();
+    let printed = output(Command::new("node").arg(&program), &database);
     let expected = "order 3001: shipped\norder 3002: lease lost, nothing is written\norder 3002: shipped\n";
-    assert_eq!(said, expected);
+    assert_eq!(printed, expected);
     assert_eq!(shipped(&database), ["2", "3001", "3002"]);
 }
 
@@ -133,7 +136,7 @@ fn every_function_and_every_argument_is_on_the_page() {
     for function in postgres::sql(&database.url(), all).unwrap() {
         let (name, arguments) = function.split_once('\n').unwrap();
         let row = page.lines().find(|line| line.starts_with(&format!("| {name} "))).unwrap_or_else(|| panic!("{name}"));
-        // The columns of a full job row need not be listed.
+        // The page does not list the columns of a whole job.
         let arguments = arguments.lines().filter(|_| name != "`acta.job`");
         for argument in arguments {
             assert!(

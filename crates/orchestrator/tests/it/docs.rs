@@ -1,92 +1,103 @@
-//! The commands in the documents do what the documents say.
+//! Runs the commands in the documentation.
 
-use std::path::{Path, PathBuf};
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::Command;
 
-use crate::common::Desk;
+use serde_json::Value;
 
-const COMMAND: &str = "cargo run --release -p orchestrator -- ";
+use crate::common::{Desk, Running, ended, repository};
 
-fn repository() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+fn read(page: &str) -> String {
+    std::fs::read_to_string(repository(page)).unwrap()
 }
 
-/// The commands of a document's shell blocks, in order.
-fn commands(document: &str) -> Vec<String> {
-    let text = std::fs::read_to_string(repository().join(document)).unwrap();
-    let mut is_shell = false;
-    let mut commands = Vec::new();
-    for line in text.lines() {
-        match line {
-            "```sh" => is_shell = true,
-            "```" => is_shell = false,
-            _ if is_shell => commands.push(line.to_owned()),
-            _ => {}
+/// The contents of a page's code blocks in one language, concatenated.
+fn blocks(page: &str, language: &str) -> String {
+    let (text, fence) = (read(page), format!("```{language}\n"));
+    text.split(fence.as_str()).skip(1).map(|rest| rest.split_once("```").unwrap().0).collect()
+}
+
+/// Runs a page's `sh` blocks as one script, and looks for each line of its `text` blocks in the output.
+fn check_page(page: &str, folder: &Path, variables: &[(&str, &str)]) {
+    let script = blocks(page, "sh");
+    assert!(script.contains("orchestrator "), "{page} has no commands");
+    let binaries = Path::new(env!("CARGO_BIN_EXE_orchestrator")).parent().unwrap();
+    let mut shell = Command::new("sh");
+    shell.arg("-euc").arg(script).current_dir(folder).env("TMPDIR", folder);
+    shell.env("PATH", format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap()));
+    shell.env_remove("ORCHESTRATOR_ROOT").env_remove("TS_QUEUE_PROVIDER").envs(variables.iter().copied());
+    let result = ended(shell.output().unwrap());
+    let output = format!("{}{}", result.out, result.err);
+    assert_eq!(result.code, Some(0), "{page}: {output}");
+    for line in blocks(page, "text").lines() {
+        assert!(output.contains(line), "{page} shows {line:?}, but the output is:\n{output}");
+    }
+}
+
+#[test]
+fn the_readme_command_runs_a_job() {
+    let (desk, script) = (Desk::new(), blocks("README.md", "sh"));
+    let arguments: Vec<&str> =
+        script.strip_prefix("cargo run --release -p orchestrator -- ").unwrap().split_whitespace().collect();
+    let result = ended(desk.command(&arguments).current_dir(repository(".")).output().unwrap());
+    assert!(result.code == Some(0) && result.out.starts_with("completed invoices-item-"), "{result:?}");
+    assert!(desk.ok("jobs list --status completed").contains("invoices-item-"));
+    assert!(blocks("README.md", "bash").contains("./test"));
+}
+
+#[test]
+fn the_readme_rust_example_is_a_doctest() {
+    let example = blocks("README.md", "rust,no_run");
+    assert!(example.contains("fn main") && read("docs/LIBRARY.md").contains(&example));
+}
+
+#[test]
+fn the_guides_run_in_an_empty_folder() {
+    for page in ["GETTING_STARTED", "ROBOTS", "TRANSACTIONS", "LIMITS", "OPERATING", "FILES", "OUTBOX"] {
+        let folder = tempfile::tempdir().unwrap();
+        check_page(&format!("docs/{page}.md"), folder.path(), &[]);
+    }
+}
+
+#[test]
+fn the_invoice_example_prints_what_its_readme_shows() {
+    let folder = tempfile::tempdir().unwrap();
+    let examples = folder.path().join("examples");
+    std::fs::create_dir(&examples).unwrap();
+    assert!(
+        Command::new("cp").arg("-R").arg(repository("examples/invoices")).arg(examples).status().unwrap().success()
+    );
+    check_page("examples/invoices/README.md", folder.path(), &[]);
+}
+
+#[test]
+fn the_server_guide_runs_and_every_route_is_documented() {
+    let desk = Desk::on("sqlite");
+    let mut server = Running(desk.start(&["serve", "--listen", "127.0.0.1:0", "--json"]));
+    let first_line = BufReader::new(server.0.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap();
+    let listening: Value = serde_json::from_str(&first_line).unwrap();
+    let url = listening["url"].as_str().unwrap();
+    check_page("docs/SERVER.md", desk.path(), &[("ACTA_URL", url), ("ORCHESTRATOR_ROOT", "root")]);
+
+    let response = Command::new("curl").arg(format!("{url}/openapi.json")).output().unwrap();
+    let api: Value = serde_json::from_slice(&response.stdout).unwrap();
+    let page = read("docs/API.md");
+    for (path, methods) in api["paths"].as_object().unwrap() {
+        for method in methods.as_object().unwrap().keys() {
+            let route = format!("`{} {}`", method.to_uppercase(), path.replace("/queues/{family}/{name}", "Q"));
+            assert!(page.contains(&route), "docs/API.md lacks {route}");
         }
     }
-    commands
-}
-
-/// Runs a documented command in the repository, with a root of the test's own; exit code and stdout.
-fn run(desk: &Desk, line: &str) -> (Option<i32>, String) {
-    let arguments: Vec<&str> = line.strip_prefix(COMMAND).unwrap().split(' ').collect();
-    let output = desk.command(&arguments).current_dir(repository()).output().unwrap();
-    (output.status.code(), String::from_utf8(output.stdout).unwrap())
 }
 
 #[test]
-fn the_readme_s_commands_do_what_it_says() {
-    let desk = Desk::new();
-    let commands = commands("README.md");
-    assert_eq!(commands[0], format!("{COMMAND}run examples/invoices/job.json"), "the first command");
-    let (code, out) = run(&desk, &commands[0]);
-    assert!(code == Some(0) && out.starts_with("completed invoices-item-"), "{out}");
-    let others: Vec<&String> = commands[1..].iter().filter(|line| line.starts_with(COMMAND)).collect();
-    assert_eq!(others.len(), 2);
-    for line in others {
-        let (code, out) = run(&desk, line);
-        assert!(code == Some(0) && out.contains("invoices-item-"), "{line}: {out}");
-    }
-    assert!(commands.contains(&"./test".to_owned()));
-}
-
-/// What the pages show is typed into a shell, line by line, in a folder that has nothing.
-#[test]
-fn the_pages_for_operators_do_what_they_show() {
-    for page in ["docs/OPERATING.md", "docs/FILES.md", "docs/OUTBOX.md"] {
-        let desk = Desk::new();
-        let binary = Path::new(env!("CARGO_BIN_EXE_orchestrator")).parent().unwrap();
-        let path = format!("{}:{}", binary.display(), std::env::var("PATH").unwrap());
-        let script = commands(page).join("\n");
-        let mut shell = std::process::Command::new("sh");
-        shell.args(["-euxc", &script]).current_dir(desk.path()).env("PATH", path);
-        shell.env_remove("ORCHESTRATOR_ROOT").env_remove("TS_QUEUE_PROVIDER");
-        let output = shell.output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{page}: {said}");
-        assert!(script.lines().count() > 3);
-    }
-}
-
-#[test]
-fn the_example_s_page_tells_what_it_prints() {
-    let desk = Desk::new();
-    let page = std::fs::read_to_string(repository().join("examples/invoices/README.md")).unwrap();
-    let commands = commands("examples/invoices/README.md");
-    let (code, out) = run(&desk, &commands[0]);
-    let output = out.lines().nth(1).unwrap();
-    assert!(code == Some(0) && page.contains(output), "{out}");
-    let (code, out) = run(&desk, &commands[1]);
-    let exception = out.lines().nth(1).unwrap();
-    assert!(code == Some(1) && page.contains(exception), "{out}");
-}
-
-#[test]
-fn the_documented_fields_of_a_definition_are_the_ones_that_are_read() {
-    let page = std::fs::read_to_string(repository().join("docs/ROBOTS.md")).unwrap();
+fn the_documented_jobdef_fields_are_accepted() {
+    let page = read("docs/ROBOTS.md");
     let desk = Desk::new();
     let definition = r#"{"name": "work", "command": ["true"], "queue": "q", "cwd": ".", "env": {"A": "b"}, "input": 1,
         "maxAttempts": 2, "retryable": false, "backoff": "none", "lease": "1m", "timeout": "1m", "schedule": "0 0 * * *",
-        "timezone": "Europe/Berlin"}"#;
+        "timezone": "Europe/Berlin", "missed": "once", "overlap": "skip"}"#;
     desk.write("job.json", definition);
     let ended = desk.run(&["run", "job.json"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
@@ -98,7 +109,7 @@ fn the_documented_fields_of_a_definition_are_the_ones_that_are_read() {
 
 #[test]
 fn no_source_file_is_longer_than_six_hundred_lines() {
-    let mut folders = vec![repository().join("crates"), repository().join("benches")];
+    let mut folders = vec![repository("crates"), repository("benches")];
     let mut seen = 0;
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(folder).unwrap() {
@@ -112,5 +123,5 @@ fn no_source_file_is_longer_than_six_hundred_lines() {
             }
         }
     }
-    assert!(seen > 50, "all of them were looked at");
+    assert!(seen > 50, "too few source files were found");
 }
