@@ -1,4 +1,4 @@
-//! `cargo bench -p benches`: the ledger beside the same transitions by hand, in one run, as ratios.
+//! `cargo bench -p benches --bench ledger`: the SQLite ledger compared with raw SQL in the same run.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use benches::raw::{self, Raw, Writes};
 use benches::table::{Table, median};
 use benches::work;
 
-/// How often each figure is taken; the median counts.
+/// The number of measurements per figure. The median is reported.
 const ROUNDS: usize = 5;
 
-/// What the raw side must reach, in jobs/s: half of what two such cores are known to do.
+/// The raw SQL rate in jobs/s below which a run is invalid: half of the usual rate on two cores.
 mod floor {
     pub(super) const INSERT: f64 = 300_000.0;
     pub(super) const DRAIN_NORMAL: f64 = 147_000.0;
@@ -28,13 +28,13 @@ fn main() -> Result<()> {
 
 async fn run() -> Result<()> {
     println!("raw:\n{};\n{};\n{};\n{};\n", raw::TABLE, raw::INSERT, raw::CLAIM, raw::SETTLE);
-    println!("the state alone:\n{};\n{};\n", raw::CLAIM_STATE, raw::SETTLE_STATE);
+    println!("state-only SQL:\n{};\n{};\n", raw::CLAIM_STATE, raw::SETTLE_STATE);
     let text = format!("\"{}\"", "x".repeat(198));
     let payload = Json::new(&text)?;
     let mut table = Table::begin();
-    for (word, synchronous) in [("NORMAL", Synchronous::Normal), ("FULL", Synchronous::Full)] {
-        batches(&mut table, word, synchronous, &payload).await?;
-        drain(&mut table, word, synchronous, &payload).await?;
+    for (label, synchronous) in [("NORMAL", Synchronous::Normal), ("FULL", Synchronous::Full)] {
+        batches(&mut table, label, synchronous, &payload).await?;
+        drain(&mut table, label, synchronous, &payload).await?;
     }
     singles(&mut table, &payload).await?;
     if std::env::args().all(|argument| argument != "--quick") {
@@ -43,7 +43,7 @@ async fn run() -> Result<()> {
     Ok(())
 }
 
-async fn batches(table: &mut Table, word: &str, synchronous: Synchronous, payload: &Json) -> Result<()> {
+async fn batches(table: &mut Table, label: &str, synchronous: Synchronous, payload: &Json) -> Result<()> {
     const JOBS: usize = 50_000;
     let (mut inserts, mut drains, mut bare) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
@@ -60,18 +60,18 @@ async fn batches(table: &mut Table, word: &str, synchronous: Synchronous, payloa
     }
     let (ours, raw) = median(inserts);
     table.floor("insert", JOBS, raw, floor::INSERT);
-    table.rate(&format!("enqueue, 1000 a call, {word}"), JOBS, ours, raw, 0.4);
+    table.rate(&format!("enqueue, 1000 per call, {label}"), JOBS, ours, raw, 0.4);
     let (ours, raw) = median(drains);
     let least = if synchronous == Synchronous::Full { floor::DRAIN_FULL } else { floor::DRAIN_NORMAL };
     table.floor("claim and settle", JOBS, raw, least);
-    table.rate(&format!("claim and settle, 100 a call, {word}"), JOBS, ours, raw, 0.4);
+    table.rate(&format!("claim and settle, 100 per call, {label}"), JOBS, ours, raw, 0.4);
     let (ours, raw) = median(bare);
-    table.rate(&format!("  beside the state alone, {word}"), JOBS, ours, raw, 0.4);
+    table.rate(&format!("  against state-only SQL, {label}"), JOBS, ours, raw, 0.4);
     Ok(())
 }
 
-/// All that a worker of the library does for its jobs, beside claims and settles by hand.
-async fn drain(table: &mut Table, word: &str, synchronous: Synchronous, payload: &Json) -> Result<()> {
+/// Compares a library worker with raw SQL claims and settles.
+async fn drain(table: &mut Table, label: &str, synchronous: Synchronous, payload: &Json) -> Result<()> {
     const JOBS: usize = 50_000;
     let mut drains = Vec::new();
     for _ in 0..ROUNDS {
@@ -89,7 +89,7 @@ async fn drain(table: &mut Table, word: &str, synchronous: Synchronous, payload:
         drains.push((best, raw));
     }
     let (ours, raw) = median(drains);
-    table.rate(&format!("drain by a worker (raw: 100 a call), {word}"), JOBS, ours, raw, 0.5);
+    table.rate(&format!("drain by a worker (raw: 100 per call), {label}"), JOBS, ours, raw, 0.5);
     Ok(())
 }
 

@@ -1,6 +1,6 @@
-//! `cargo bench -p benches --bench outbox`: from a shop's database into a ledger, beside the same by hand, in one run.
+//! `cargo bench -p benches --bench outbox`: relaying from an application's database (the shop), compared with raw SQL.
 //!
-//! Words after `--` choose what is measured: `delivery`, `crowd`, `idle`; `delivery-SQLite` and the like one database alone.
+//! Arguments after `--` select `delivery`, `crowd` or `idle`. A suffix, as in `delivery-SQLite`, selects one database.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,10 +17,10 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::{mpsc, oneshot};
 
 const ROWS: usize = 50_000;
-/// How many rows stay while others are carried.
+/// The number of undeliverable rows that stay in the outbox.
 const CROWD: usize = 1_000_000;
 const ROUNDS: usize = 3;
-/// How often a delivery and the same by hand are measured one after the other.
+/// The number of paired measurements of the relay and raw SQL.
 const PAIRS: usize = 7;
 
 fn main() -> Result<()> {
@@ -73,16 +73,16 @@ impl Pair {
     }
 }
 
-/// Where shop and ledger are.
+/// The database system of the shop and the ledger.
 #[derive(Clone, Copy)]
 enum Kind {
     Postgres,
-    /// And when a commit of the ledger is on disk.
+    /// With the ledger's durability setting.
     Sqlite(Synchronous),
 }
 
 impl Kind {
-    fn word(self) -> &'static str {
+    fn label(self) -> &'static str {
         match self {
             Self::Postgres => "PostgreSQL",
             Self::Sqlite(_) => "SQLite",
@@ -90,7 +90,7 @@ impl Kind {
     }
 }
 
-/// As they are used unless somebody says otherwise.
+/// The default configurations.
 const KINDS: [Kind; 2] = [Kind::Postgres, Kind::Sqlite(Synchronous::Full)];
 
 async fn delivery(base: &str, table: &mut Table, is_wanted: impl Fn(&str) -> bool) -> Result<()> {
@@ -99,8 +99,8 @@ async fn delivery(base: &str, table: &mut Table, is_wanted: impl Fn(&str) -> boo
         (Kind::Sqlite(Synchronous::Normal), "SQLite to SQLite, NORMAL"),
         (Kind::Sqlite(Synchronous::Full), "SQLite to SQLite, FULL"),
     ];
-    for (kind, word) in kinds {
-        if !is_wanted(&format!("delivery-{}", kind.word())) {
+    for (kind, label) in kinds {
+        if !is_wanted(&format!("delivery-{}", kind.label())) {
             continue;
         }
         let mut pairs = Vec::with_capacity(PAIRS);
@@ -118,7 +118,7 @@ async fn delivery(base: &str, table: &mut Table, is_wanted: impl Fn(&str) -> boo
             pairs.push((outbox::carry(&pair.ledger, source).await?, raw));
         }
         let (ours, by_hand) = median(pairs);
-        table.rate(&format!("delivery in lanes, {word}"), ROWS, ours, by_hand, 0.4);
+        table.rate(&format!("delivery in lanes, {label}"), ROWS, ours, by_hand, 0.4);
     }
     Ok(())
 }
@@ -129,7 +129,7 @@ async fn crowd(base: &str, table: &mut Table) -> Result<()> {
         let sources = [alone.shop.make().await?, beside.shop.make().await?];
         beside.shop.crowd(CROWD).await?;
         let mut times = [Duration::MAX; 2];
-        // In turns, so that both ledgers grow alike.
+        // Alternate, so that both ledgers grow at the same rate.
         for _ in 0..ROUNDS {
             for (place, pair) in [&alone, &beside].into_iter().enumerate() {
                 pair.shop.stage(ROWS, &filling()).await?;
@@ -137,7 +137,7 @@ async fn crowd(base: &str, table: &mut Table) -> Result<()> {
             }
         }
         let [alone, beside] = times;
-        table.time(&format!("delivery beside 1 M rows that stay, {}", kind.word()), beside, alone, 1.2);
+        table.time(&format!("delivery beside 1 M stuck rows, {}", kind.label()), beside, alone, 1.2);
     }
     Ok(())
 }
@@ -154,7 +154,7 @@ async fn idle(base: &str, table: &mut Table) -> Result<()> {
         let (cpu, since) = (clock_gettime(ClockId::ProcessCPUTime), Instant::now());
         tokio::time::sleep(Duration::from_secs(5)).await;
         let used = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime) - cpu)?;
-        table.time(&format!("an idle relay's share of a core, {}", kind.word()), used, since.elapsed(), 0.02);
+        table.time(&format!("an idle relay's share of a core, {}", kind.label()), used, since.elapsed(), 0.02);
 
         let (sender, mut started) = mpsc::unbounded_channel();
         let handler = move |_: Nothing, _: Context| {
@@ -168,7 +168,7 @@ async fn idle(base: &str, table: &mut Table) -> Result<()> {
         });
         let mut times = Vec::with_capacity(TIMES);
         for number in 0..TIMES as u64 {
-            // At any moment between two looks of the relay.
+            // Vary the time between the insert and the relay's next poll.
             let pause = 60 + number * 37 % 50;
             tokio::time::sleep(Duration::from_millis(pause)).await;
             let begun = Instant::now();
@@ -178,7 +178,7 @@ async fn idle(base: &str, table: &mut Table) -> Result<()> {
             }
         }
         times.sort_unstable();
-        let what = format!("staged to handler start, idle, p50, {} (60 ms)", kind.word());
+        let what = format!("staged to handler start, idle, p50, {} (60 ms)", kind.label());
         table.time(&what, times[TIMES / 2], Duration::from_millis(60), 1.0);
         drop((stop, end));
         relay.await??;

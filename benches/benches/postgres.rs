@@ -11,7 +11,7 @@ use benches::table::{Table, median};
 use benches::work;
 
 const JOBS: usize = 100_000;
-/// How often ours and what it is compared with are measured one after the other.
+/// The number of paired measurements of the ledger and its baseline.
 const PAIRS: usize = 5;
 
 fn main() -> Result<()> {

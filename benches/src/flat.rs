@@ -1,4 +1,4 @@
-//! Whether a claim's cost depends on what it does not look at.
+//! Whether a claim's cost depends on the number of jobs that it cannot claim.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,15 +14,15 @@ use crate::ledger::Ledger;
 /// How many ready jobs are claimed one by one.
 const READY: usize = 200;
 
-/// How long nothing is done before each claim.
+/// The pause before each claim.
 const REST: Duration = Duration::from_micros(500);
 
-/// What lies beside the ready jobs.
+/// The other jobs in the ledger, besides the ready ones.
 #[derive(Clone, Copy, Debug)]
 pub enum Beside {
     /// Nothing.
     Nothing,
-    /// Blocked members of so many lanes.
+    /// Blocked lane members.
     Blocked {
         /// How many lanes.
         lanes: usize,
@@ -31,13 +31,13 @@ pub enum Beside {
     Finished,
 }
 
-/// A ledger with `beside` many jobs beside the ready ones.
+/// Builds a ledger with `beside` other jobs in addition to the ready ones.
 pub async fn prepare(path: &Path, beside: Beside, many: usize, payload: &Json) -> Result<Ledger> {
     let ledger = Ledger::open(path, Synchronous::Normal)?;
     match beside {
         Beside::Nothing => {}
         Beside::Blocked { lanes } => {
-            // The heads are held, so that all others of their lanes stay blocked.
+            // Claim the heads, so that the rest of each lane stays blocked.
             for first in (0..lanes).step_by(1_000) {
                 let heads = (first..lanes.min(first + 1_000)).map(|lane| in_lane(lane, payload));
                 ledger.add(heads.collect::<Result<_>>()?).await?;
@@ -57,13 +57,12 @@ pub async fn prepare(path: &Path, beside: Beside, many: usize, payload: &Json) -
     Ok(ledger)
 }
 
-/// The median time of a claim of one from each of the ledgers. They take turns, so that all are measured in the same
-/// moments of the machine.
+/// The median time to claim one job from each ledger. The ledgers alternate, so that machine noise affects all equally.
 pub async fn median_claims(ledgers: &[Ledger]) -> Result<Vec<Duration>> {
     let mut times = vec![Vec::with_capacity(READY); ledgers.len()];
     for _ in 0..READY {
         for (ledger, times) in ledgers.iter().zip(&mut times) {
-            // Until no other ledger's thread looks for work any more: on one core they would take turns with this one.
+            // Wait until the other ledgers' threads stop polling, or they would compete for the core.
             std::thread::park_timeout(REST);
             let start = Instant::now();
             let claimed = ledger.claim(1).await?;
@@ -78,8 +77,8 @@ pub async fn median_claims(ledgers: &[Ledger]) -> Result<Vec<Duration>> {
     Ok(times.into_iter().map(median).collect())
 }
 
-/// Keeps this thread, and those that it starts from now on, on one core: to wake another core costs more than a claim,
-/// now and then twice as much, and is the machine's price, not the ledger's.
+/// Pins this thread and its future threads to one core. Waking another core costs more than a claim, and would
+/// dominate the measurement.
 pub fn stay_on_one_core() -> Result<()> {
     let mut first = CpuSet::new();
     let allowed = sched_getaffinity(None)?;

@@ -1,4 +1,4 @@
-//! The ledger's own figures.
+//! Measurements of the SQLite store.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ impl Ledger {
         Ok(Self { store: Arc::new(store), namespace, robot: Label::new("robot", "bench")? })
     }
 
-    /// The same as an application has it.
+    /// The store as a library `Ledger`.
     pub fn library(&self) -> acta::Ledger {
         acta::Ledger::over(Arc::new(acta::Observed::over(Arc::clone(&self.store) as _)))
     }
@@ -37,7 +37,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Adds `total` jobs, `batch` a call; how long it took.
+    /// Times adding `total` jobs in calls of `batch`.
     pub async fn insert(&self, total: usize, batch: usize, payload: &Json) -> Result<Duration> {
         let start = Instant::now();
         for _ in 0..total / batch {
@@ -46,7 +46,7 @@ impl Ledger {
         Ok(start.elapsed())
     }
 
-    /// Adds `total` jobs singly from `tasks` tasks at once; how long it took.
+    /// Times adding `total` jobs one by one from `tasks` concurrent tasks.
     pub async fn insert_from(&self, tasks: usize, total: usize, payload: &Json) -> Result<Duration> {
         let start = Instant::now();
         let mut running = Vec::new();
@@ -70,7 +70,7 @@ impl Ledger {
         }
     }
 
-    /// Settles these as done.
+    /// Settles these jobs as succeeded.
     pub async fn settle(&self, jobs: &[Job]) -> Result<()> {
         let done = |job: &Job| Settlement {
             id: job.identity.id.clone(),
@@ -84,7 +84,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Claims and settles all jobs, `batch` a call; how long it took.
+    /// Times claiming and settling all jobs in calls of `batch`.
     pub async fn drain(&self, batch: usize) -> Result<Duration> {
         let start = Instant::now();
         loop {

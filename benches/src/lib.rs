@@ -1,4 +1,4 @@
-//! How fast the ledger is, beside the same durable transitions by hand: what `cargo bench -p benches` runs.
+//! Shared code for the benchmarks that `cargo bench -p benches` runs.
 
 pub mod flat;
 pub mod latency;

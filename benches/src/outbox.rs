@@ -1,4 +1,4 @@
-//! Outboxes: rows from a shop's database to a ledger, and the same by hand.
+//! Relaying outbox rows from an application's database (the shop) to a ledger, and a raw SQL baseline.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use rusqlite::Connection;
 
 use crate::postgres::raw::connect;
 
-/// What is carried out by hand: a minimal table on either side, and no more than what must be durable.
+/// The baseline's schema: a minimal table on each side.
 pub const RAW: [&str; 5] = [
     "CREATE TABLE source (id bigint PRIMARY KEY, lane text, payload text NOT NULL, taken bigint)",
     "CREATE TABLE target (id bigint PRIMARY KEY, message bigint UNIQUE, lane text, payload text NOT NULL)",
@@ -44,7 +44,7 @@ fn numbers(shop: &Shop, count: usize) -> String {
 }
 
 impl Shop {
-    /// Where it is.
+    /// The database's location.
     pub fn address(&self) -> String {
         match self {
             Self::Postgres(database) => database.url(),
@@ -72,14 +72,14 @@ impl Shop {
         Ok(())
     }
 
-    /// Makes the outbox.
+    /// Creates the outbox.
     pub async fn make(&self) -> Result<Arc<dyn Source>> {
         let dialect = if let Self::Postgres(_) = self { Dialect::Postgres } else { Dialect::Sqlite };
         self.run(&dialect.ddl(&TableName::default())).await?;
         Ok(open(&self.address(), &TableName::default())?)
     }
 
-    /// Stages so many rows in lanes, a thousand at once.
+    /// Inserts outbox rows with lanes, a thousand at a time.
     pub async fn stage(&self, count: usize, filling: &str) -> Result<()> {
         let payload = format!("'{{\"filling\":\"{filling}\"}}'");
         let slice = |begun: usize| {
@@ -92,7 +92,7 @@ impl Shop {
         self.run(&(0..count).step_by(1_000).map(slice).collect::<String>()).await
     }
 
-    /// Adds so many rows that stay: half of them parked behind a head that waits, half in quarantine.
+    /// Inserts undeliverable rows: half parked behind a deferred head, half in quarantine.
     pub async fn crowd(&self, count: usize) -> Result<()> {
         let from = numbers(self, count / 2);
         self.run(&format!(
@@ -102,7 +102,7 @@ impl Shop {
              SELECT 'bench', '1', 'lane ' || (n % 20000), 3, 1 FROM {from}"
         ))
         .await?;
-        // What comes by itself a minute later, and is no part of what is measured.
+        // Do the database's background maintenance now, so that it does not disturb the measurement.
         let settled: &[&str] = match self {
             Self::Postgres(_) => &["VACUUM (ANALYZE)", "CHECKPOINT"],
             Self::Sqlite(_) => &["ANALYZE; PRAGMA wal_checkpoint (TRUNCATE)"],
@@ -114,14 +114,14 @@ impl Shop {
     }
 }
 
-/// Carries all rows; how long it took.
+/// Times relaying all rows.
 pub async fn carry(ledger: &Ledger, source: Arc<dyn Source>) -> Result<Duration> {
     let start = Instant::now();
     Relay::new(ledger).source(source).until_idle(true).run(std::future::pending()).await?;
     Ok(start.elapsed())
 }
 
-/// The same by hand in PostgreSQL: take, insert, delete, each a transaction.
+/// The PostgreSQL baseline: take, insert and delete, each in its own transaction.
 pub async fn carry_by_hand(shop: &Database, ledger: &Database, count: usize, filling: &str) -> Result<Duration> {
     let (from, to) = (connect(&shop.url()).await?, connect(&ledger.url()).await?);
     let rows = format!(
@@ -162,7 +162,7 @@ pub async fn carry_by_hand(shop: &Database, ledger: &Database, count: usize, fil
     }
 }
 
-/// The same by hand from one SQLite file to another, whose commits are on disk when `synchronous` says.
+/// The SQLite baseline, from one file to another with the given `synchronous` setting.
 pub fn carry_by_hand_in_files(count: usize, filling: &str, synchronous: Synchronous) -> Result<Duration> {
     let folder = tempfile::tempdir()?;
     let open = |name: &str, synchronous: Synchronous| -> Result<Connection> {

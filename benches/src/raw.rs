@@ -1,4 +1,4 @@
-//! The limit: the same durable transitions by hand, prepared statements on a minimal table, nothing else.
+//! The raw SQL baseline: the same durable transitions as prepared statements on a minimal table.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use acta_store::sqlite::Synchronous;
 use anyhow::Result;
 use rusqlite::Connection;
 
-/// Makes the table: a state, and what a claim and a settle have to leave behind.
+/// Creates the table: the state, and the columns that a claim and a settle must record.
 pub const TABLE: &str = "CREATE TABLE job (id INTEGER PRIMARY KEY, state INTEGER NOT NULL, fence INTEGER NOT NULL,
     claimed_by TEXT, claimed_at INTEGER, lease_expires_at INTEGER, finished_at INTEGER, payload TEXT NOT NULL);
 CREATE INDEX ready ON job (id) WHERE state = 0";
@@ -20,25 +20,25 @@ WHERE id IN (SELECT id FROM job WHERE state = 0 ORDER BY id LIMIT ?1) RETURNING 
 /// Settles.
 pub const SETTLE: &str = "UPDATE job SET state = 2, finished_at = ?3 WHERE id = ?1 AND fence = ?2 AND state = 1";
 
-/// Claims by the state alone: nobody could tell who holds the job, or until when.
+/// Claims by updating only the state, with no holder or lease.
 pub const CLAIM_STATE: &str = "UPDATE job SET state = 1
 WHERE id IN (SELECT id FROM job WHERE state = 0 ORDER BY id LIMIT ?1) RETURNING id, fence, payload";
-/// Settles by the state alone.
+/// Settles by updating only the state.
 pub const SETTLE_STATE: &str = "UPDATE job SET state = 2 WHERE id = ?1 AND state = 1";
 
 /// What a raw claim and settle write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writes {
-    /// Holder, instants, lease and fence, as the ledger's do.
+    /// Holder, timestamps, lease and fence, as in the ledger.
     Whole,
-    /// The state, and nothing else: the fastest that can be.
+    /// Only the state, which gives an upper bound on speed.
     StateAlone,
 }
 
-/// Some instant, in milliseconds.
+/// An arbitrary timestamp, in milliseconds.
 const NOW: i64 = 1_791_018_720_000;
 
-/// A table of one's own.
+/// The baseline's database.
 pub struct Raw {
     db: Connection,
 }
@@ -54,7 +54,7 @@ impl Raw {
         Ok(Self { db })
     }
 
-    /// Adds `total` jobs in transactions of `batch`; how long it took.
+    /// Times adding `total` jobs in transactions of `batch`.
     pub fn insert(&self, total: usize, batch: usize, payload: &str) -> Result<Duration> {
         let start = Instant::now();
         for _ in 0..total / batch {
@@ -68,7 +68,7 @@ impl Raw {
         Ok(start.elapsed())
     }
 
-    /// Claims and settles all jobs, `batch` a transaction; how long it took.
+    /// Times claiming and settling all jobs in transactions of `batch`.
     pub fn drain(&self, batch: usize, writes: Writes) -> Result<Duration> {
         let start = Instant::now();
         loop {

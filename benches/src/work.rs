@@ -1,4 +1,4 @@
-//! The ledger's side: through the library, as an application does it, on any substrate.
+//! Measurements through the library's public API, on any provider.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -28,13 +28,13 @@ impl Job for Nothing {
 }
 
 impl Nothing {
-    /// A job of about 200 bytes, in one of so many lanes, if in any.
+    /// A job of about 200 bytes, optionally in a lane.
     pub fn new(number: usize, lanes: usize) -> Self {
         Self { filling: "x".repeat(185), lane: (lanes > 0).then(|| format!("lane {}", number % lanes)) }
     }
 }
 
-/// Enqueues `total` jobs in calls of `batch`; how long it took.
+/// Times enqueueing `total` jobs in calls of `batch`.
 pub async fn insert(ledger: &Ledger, total: usize, batch: usize, lanes: usize) -> Result<Duration> {
     ledger.define::<Nothing>().await?;
     let start = Instant::now();
@@ -45,7 +45,7 @@ pub async fn insert(ledger: &Ledger, total: usize, batch: usize, lanes: usize) -
     Ok(start.elapsed())
 }
 
-/// So many tasks enqueue one by one.
+/// Times enqueueing jobs one by one from concurrent tasks.
 pub async fn insert_singly(ledger: &Ledger, total: usize, tasks: usize) -> Result<Duration> {
     ledger.define::<Nothing>().await?;
     let start = Instant::now();
@@ -65,8 +65,8 @@ pub async fn insert_singly(ledger: &Ledger, total: usize, tasks: usize) -> Resul
     Ok(start.elapsed())
 }
 
-/// So many workers, each with a ledger of its own that is opened for it, work off what is there; how long it took, from
-/// the start of the first one until the last has stopped. Opening is left out, on every side.
+/// Times draining the queue, from the first worker's start to the last one's stop. Each worker has its own ledger
+/// handle; opening it is not timed.
 pub async fn drain(
     total: usize,
     workers: usize,
@@ -97,7 +97,7 @@ pub async fn drain(
         });
     }
     all_done.notified().await;
-    // The last ones are done when they are settled.
+    // The last jobs count only once they are settled.
     drop(stops);
     while let Some(ended) = set.join_next().await {
         ended??;

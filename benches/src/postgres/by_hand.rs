@@ -1,4 +1,4 @@
-//! Claims and settles one by one, through the store: where a single call is to be measured.
+//! Claims and settles directly through the store, for timing single calls.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use acta_core::store::{Claim, ClaimOutcome, Claimant, Outcome, Settlement, Wave}
 use acta_core::{Job, Label, Namespace, Store};
 use anyhow::{Result, bail};
 
-/// Somebody who claims.
+/// A robot that claims without a worker.
 pub struct ByHand {
     store: Arc<dyn Store>,
     namespace: Namespace,
@@ -21,7 +21,7 @@ impl ByHand {
         Ok(Self { store: Arc::clone(ledger.store()), namespace, robot })
     }
 
-    /// Claims so many jobs, which must be there.
+    /// Claims exactly the given number of jobs, or fails.
     pub async fn claim(&self, count: usize) -> Result<Vec<Job>> {
         let claim = Claim { count, ..Claim::one(self.namespace.clone(), self.robot.clone()) };
         match self.store.claim(claim).await?.outcome {
@@ -30,7 +30,7 @@ impl ByHand {
         }
     }
 
-    /// Settles them as done.
+    /// Settles the jobs as succeeded.
     pub async fn settle(&self, jobs: &[Job]) -> Result<()> {
         let done = |job: &Job| Settlement {
             id: job.identity.id.clone(),

@@ -1,4 +1,4 @@
-//! Whether a claim and a settle cost the same however much lies beside them.
+//! Whether the cost of a claim and a settle depends on the size of the ledger.
 
 use std::time::{Duration, Instant};
 
@@ -14,12 +14,12 @@ use crate::work::{Nothing, insert};
 const MANY: usize = 1_000_000;
 const LANES: usize = 1_000;
 const PER_CALL: usize = 5_000;
-/// How often each ledger's turn comes; the median counts.
+/// The number of measurements per ledger. The median is reported.
 const TURNS: usize = 100;
-/// How many jobs are claimed and settled in a turn, of the thousand that are ready.
+/// How many of the thousand ready jobs one measurement claims and settles.
 const BATCH: usize = 10;
 
-/// What lies beside a thousand ready jobs.
+/// The other jobs in the ledger, besides a thousand ready ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Beside {
     Nothing,
@@ -28,7 +28,7 @@ enum Beside {
     Finished,
 }
 
-/// The times of a claim and settle in ledgers with a million jobs of each kind, beside those in a small one.
+/// Compares a claim and settle in a small ledger with those in ledgers with a million jobs of each kind.
 pub async fn measure(base: &str, table: &mut Table) -> Result<()> {
     let cases = [
         ("", Beside::Nothing),
@@ -41,7 +41,7 @@ pub async fn measure(base: &str, table: &mut Table) -> Result<()> {
         ledgers.push(prepare(base, beside).await?);
     }
     let mut times = vec![Vec::with_capacity(TURNS); cases.len()];
-    // They take turns, so that all are measured in the same moments of the machine.
+    // Alternate, so that machine noise affects all ledgers equally.
     for _ in 0..TURNS {
         for ((_, by_hand), times) in ledgers.iter().zip(&mut times) {
             let begun = Instant::now();
@@ -75,7 +75,7 @@ async fn prepare(base: &str, beside: Beside) -> Result<(Database, ByHand)> {
             finish(&url).await?;
         }
         Beside::Blocked => {
-            // The heads are held, so that all others of their lanes stay blocked.
+            // Claim the heads, so that the rest of each lane stays blocked.
             insert(&ledger, LANES, LANES, LANES).await?;
             by_hand.claim(LANES).await?;
             let lanes = format!("ARRAY(SELECT 'lane ' || n % {LANES} FROM generate_series(1, {PER_CALL}) n)");
@@ -87,8 +87,8 @@ async fn prepare(base: &str, beside: Beside) -> Result<(Database, ByHand)> {
     Ok((database, by_hand))
 }
 
-/// A million jobs, by the function that the library calls, without the round trips. Each call is a transaction: the many
-/// versions that one leaves behind of a lane's row are stepped over until it has committed.
+/// Adds a million jobs inside the server. Each call commits, because one long transaction would have to skip its own
+/// old versions of each lane's row.
 async fn fill(url: &str, lanes: &str) -> Result<()> {
     let payload = serde_json::to_string(&Nothing::new(0, 0))?;
     let script = format!(

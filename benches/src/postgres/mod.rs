@@ -1,4 +1,4 @@
-//! The ledger in PostgreSQL, and what it is measured beside.
+//! PostgreSQL measurements and their baselines.
 
 pub mod by_hand;
 pub mod growth;

@@ -1,4 +1,4 @@
-//! The limit: the same durable transitions by hand, prepared statements on a minimal table, nothing else.
+//! The raw SQL baseline: the same durable transitions as prepared statements on a minimal table.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use anyhow::Result;
 use tokio::task::JoinSet;
 use tokio_postgres::{Client, NoTls};
 
-/// Makes the table.
+/// Creates the table.
 pub const TABLE: &str =
     "CREATE TABLE job (id bigserial PRIMARY KEY, state smallint NOT NULL DEFAULT 0, payload text NOT NULL);
 CREATE INDEX ready ON job (id) WHERE state = 0";
@@ -28,13 +28,13 @@ pub async fn connect(url: &str) -> Result<Client> {
     Ok(client)
 }
 
-/// Makes the table anew.
+/// Recreates the table.
 pub async fn make(url: &str) -> Result<()> {
     connect(url).await?.batch_execute(&format!("DROP TABLE IF EXISTS job; {TABLE}")).await?;
     Ok(())
 }
 
-/// Adds `total` jobs in calls of `batch`; how long it took.
+/// Times adding `total` jobs in calls of `batch`.
 pub async fn insert(url: &str, total: usize, batch: usize, payload: &str) -> Result<Duration> {
     let client = connect(url).await?;
     let insert = client.prepare(INSERT).await?;
@@ -46,7 +46,7 @@ pub async fn insert(url: &str, total: usize, batch: usize, payload: &str) -> Res
     Ok(start.elapsed())
 }
 
-/// Adds jobs one by one, on so many connections at once.
+/// Times adding jobs one by one on concurrent connections.
 pub async fn insert_singly(url: &str, total: usize, connections: usize, payload: &str) -> Result<Duration> {
     let mut clients = Vec::new();
     for _ in 0..connections {
@@ -71,7 +71,7 @@ pub async fn insert_singly(url: &str, total: usize, connections: usize, payload:
     Ok(start.elapsed())
 }
 
-/// Claims and settles all jobs, `batch` a statement, on so many connections at once; how long it took.
+/// Times claiming and settling all jobs on concurrent connections, `batch` per statement.
 pub async fn drain(url: &str, connections: usize, batch: i64) -> Result<Duration> {
     let mut clients = Vec::new();
     for _ in 0..connections {

@@ -1,4 +1,4 @@
-//! Whether claims stay fast while somebody holds an old snapshot, under which no dead index entry can be cleared away.
+//! Whether claims stay fast while an old snapshot prevents the removal of dead index entries.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,13 +14,13 @@ use super::raw::connect;
 use crate::table::Table;
 use crate::work::{Nothing, insert};
 
-/// How many jobs wait at the most while jobs pass.
+/// The maximum backlog during the run.
 const WAITING: usize = 20_000;
-/// How many are claimed at the end, to see how fast that is.
+/// The number of jobs in the final claim measurement.
 const AT_END: usize = 20_000;
 const BATCH: usize = 1_000;
 
-/// The rates after `jobs` have passed, with and without a snapshot that was taken before.
+/// Compares the rates after `jobs` have run, with and without a snapshot held from the start.
 pub async fn measure(base: &str, table: &mut Table, jobs: usize) -> Result<()> {
     let free = after(base, jobs, false).await?;
     let held = after(base, jobs, true).await?;
@@ -37,9 +37,9 @@ pub async fn measure(base: &str, table: &mut Table, jobs: usize) -> Result<()> {
 }
 
 struct Took {
-    /// To enqueue and work off the last tenth.
+    /// The time to enqueue and run the last tenth of the jobs.
     passing: Duration,
-    /// To claim, a hundred a call, once no worker works any more.
+    /// The time to claim in calls of a hundred, after the worker has stopped.
     claiming: Duration,
 }
 
@@ -59,15 +59,14 @@ async fn after(base: &str, jobs: usize, is_held: bool) -> Result<Took> {
     Ok(Took { passing, claiming: begun.elapsed() })
 }
 
-/// Somebody who reads, and takes their time. The snapshot lives as long as the connection.
+/// Opens a long-running read transaction. Its snapshot lasts as long as the connection.
 async fn hold(url: &str) -> Result<Client> {
     let client = connect(url).await?;
     client.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT count(*) FROM acta.standing").await?;
     Ok(client)
 }
 
-/// Jobs are enqueued and worked off at the same time, by a worker of a hundred handlers, which does the maintenance, too; how
-/// long the last tenth took.
+/// Enqueues jobs while a worker with concurrency 100 runs them and does maintenance. Times the last tenth.
 async fn pass(ledger: &Ledger, jobs: usize) -> Result<Duration> {
     let room = Arc::new(Semaphore::new(WAITING));
     let (stop, stopped) = oneshot::channel::<()>();

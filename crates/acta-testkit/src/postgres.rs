@@ -264,9 +264,10 @@ pub fn sql(url: &str, script: &str) -> Result<Vec<String>, String> {
     let run = move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.map_err(|error| error.to_string())?.block_on(async {
-            let (client, connection) = tokio_postgres::connect(&url, NoTls).await.map_err(|error| told(&error))?;
+            let (client, connection) =
+                tokio_postgres::connect(&url, NoTls).await.map_err(|error| error_text(&error))?;
             let driven = tokio::spawn(connection);
-            let messages = client.simple_query(&script).await.map_err(|error| told(&error))?;
+            let messages = client.simple_query(&script).await.map_err(|error| error_text(&error))?;
             drop(client);
             let _ = driven.await;
             let first = |message| match message {
@@ -279,7 +280,7 @@ pub fn sql(url: &str, script: &str) -> Result<Vec<String>, String> {
     std::thread::spawn(run).join().unwrap_or_else(|_| Err("the thread panicked".into()))
 }
 
-fn told(error: &tokio_postgres::Error) -> String {
+fn error_text(error: &tokio_postgres::Error) -> String {
     error.as_db_error().map_or_else(|| error.to_string(), |said| said.message().to_owned())
 }
 

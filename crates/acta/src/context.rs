@@ -30,7 +30,7 @@ pub struct Context {
 
 #[derive(Debug)]
 struct Inner {
-    desk: QueueHandle,
+    queue: QueueHandle,
     job: acta_core::Job,
     stop_signal: Arc<StopSignal>,
     /// The saved step results, loaded on first use.
@@ -49,7 +49,7 @@ pub(crate) struct QueueHandle {
 
 impl std::fmt::Debug for QueueHandle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Desk").field(&self.namespace).finish()
+        f.debug_tuple("QueueHandle").field(&self.namespace).finish()
     }
 }
 
@@ -67,9 +67,9 @@ const SLEEP: &str = "sleep:";
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
 impl Context {
-    pub(crate) fn new(desk: QueueHandle, job: acta_core::Job, stop_signal: Arc<StopSignal>) -> Self {
+    pub(crate) fn new(queue: QueueHandle, job: acta_core::Job, stop_signal: Arc<StopSignal>) -> Self {
         let (sleeps, waits) = (AtomicUsize::new(0), AtomicUsize::new(0));
-        Self { inner: Arc::new(Inner { desk, job, stop_signal, kept: OnceCell::new(), sleeps, waits }) }
+        Self { inner: Arc::new(Inner { queue, job, stop_signal, kept: OnceCell::new(), sleeps, waits }) }
     }
 
     /// The job's id.
@@ -101,7 +101,7 @@ impl Context {
     /// The current time by the ledger's clock.
     pub fn now(&self) -> Timestamp {
         // Never return a time before the claim, even if the local clock lags behind the store's.
-        let now = self.inner.desk.clock.now();
+        let now = self.inner.queue.clock.now();
         self.inner.job.standing.claimed_at.map_or(now, |claimed_at| now.max(claimed_at))
     }
 
@@ -229,11 +229,11 @@ impl Context {
     }
 
     fn steps(&self) -> impl Future<Output = Result<Vec<(String, Json)>>> + Send + '_ {
-        self.inner.desk.store.steps(self.id().clone())
+        self.inner.queue.store.steps(self.id().clone())
     }
 
     async fn report(&self, news: JobUpdate) -> Result<()> {
-        let QueueHandle { store, namespace, .. } = &self.inner.desk;
+        let QueueHandle { store, namespace, .. } = &self.inner.queue;
         let Ticket { id, fence } = Ticket::of(&self.inner.job);
         self.with_retries(|| {
             let claimant = Claimant::fence(fence);

@@ -49,9 +49,9 @@ pub(crate) type Listener = Arc<dyn Fn(&Note) + Send + Sync>;
 /// A running worker.
 pub(crate) struct WorkerLoop {
     ledger: Ledger,
-    desk: QueueHandle,
+    queue: QueueHandle,
     robot: Label,
-    shown: Registration,
+    registration: Registration,
     names: Vec<Name>,
     handlers: Handlers,
     worker: Worker,
@@ -83,11 +83,12 @@ impl WorkerLoop {
         listener: Option<Listener>,
     ) -> Result<Self> {
         let mut random: Box<dyn Random> = Box::new(acta_store::random::system_random()?);
-        let shown = Registration::new(robot.clone(), version, &handlers.names(), settings.slots, random.as_mut())?;
+        let registration =
+            Registration::new(robot.clone(), version, &handlers.names(), settings.slots, random.as_mut())?;
         Ok(Self {
-            shown,
+            registration,
             ledger: ledger.clone(),
-            desk: ledger.desk(namespace),
+            queue: ledger.desk(namespace),
             robot,
             names: handlers.names(),
             handlers,
@@ -110,18 +111,18 @@ impl WorkerLoop {
     pub(crate) async fn run(mut self, shutdown: impl Future<Output = ()>) {
         let mut shutdown = pin!(shutdown);
         let mut is_shutting_down = false;
-        let mut beside = JoinSet::new();
+        let mut background = JoinSet::new();
         let definitions = self.handlers.definitions().cloned().collect();
-        beside.spawn(maintenance::register(self.ledger.clone(), definitions));
-        beside.spawn(maintenance::maintain(self.desk.clone(), maintenance::Pace::new(self.random.next_u64())));
-        beside.spawn(self.shown.clone().keep(self.desk.clone()));
+        background.spawn(maintenance::register(self.ledger.clone(), definitions));
+        background.spawn(maintenance::maintain(self.queue.clone(), maintenance::Pace::new(self.random.next_u64())));
+        background.spawn(self.registration.clone().keep(self.queue.clone()));
         let mut events = vec![Event::Tick];
         loop {
             let now_ms = self.now_ms();
             let actions = self.worker.step(now_ms, events.drain(..), self.random.as_mut());
             for action in actions {
                 if matches!(action, Action::End) {
-                    self.shown.end(&self.desk).await;
+                    self.registration.end(&self.queue).await;
                     return;
                 }
                 self.act(action, &mut events);
@@ -145,7 +146,7 @@ impl WorkerLoop {
                 }
                 () = &mut shutdown, if !is_shutting_down => {
                     is_shutting_down = true;
-                    tracing::info!(namespace = %self.desk.namespace, running = self.worker.running(), "shutting down");
+                    tracing::info!(namespace = %self.queue.namespace, running = self.worker.running(), "shutting down");
                     events.push(Event::ShutDown);
                     events.extend(self.prefetched.remove_all().map(|ticket| Event::Returned(ticket, Outcome::Release)));
                 }
@@ -182,14 +183,14 @@ impl WorkerLoop {
             let ticket = Ticket::of(&job);
             let stop_signal = Arc::<StopSignal>::default();
             self.stop_signal.insert(ticket.clone(), Arc::clone(&stop_signal));
-            let running = self.handlers.run(self.desk.clone(), job, stop_signal);
+            let running = self.handlers.run(self.queue.clone(), job, stop_signal);
             let begins = self.beginning.subscribe();
             self.spawn(TaskKind::Handler(ticket.clone()), async move {
                 drop(begins);
                 TaskOutput::Event(Event::Returned(ticket, running.await))
             });
         }
-        self.shown.set_running(self.stop_signal.len());
+        self.registration.set_running(self.stop_signal.len());
     }
 
     fn now_ms(&self) -> u64 {
@@ -239,40 +240,40 @@ impl WorkerLoop {
     /// Waits for a change after the last token seen.
     fn watch(&mut self) {
         self.is_watching = true;
-        let (desk, seen, has_failed) = (self.desk.clone(), self.seen, self.has_failed);
+        let (queue, seen, has_failed) = (self.queue.clone(), self.seen, self.has_failed);
         self.spawn(TaskKind::Watch, async move {
             if has_failed {
                 sleep(WATCH_PAUSE).await;
             }
-            TaskOutput::Seen(desk.store.changed(desk.namespace, seen).await)
+            TaskOutput::Seen(queue.store.changed(queue.namespace, seen).await)
         });
     }
 
     fn act(&mut self, action: Action, events: &mut Vec<Event>) {
         match action {
             Action::Exchange { number, settlements, wanted } => {
-                let (desk, robot, names) = (self.desk.clone(), self.robot.clone(), self.names.clone());
+                let (queue, robot, names) = (self.queue.clone(), self.robot.clone(), self.names.clone());
                 self.spawn(TaskKind::Exchange(number), async move {
-                    let answer = exchange(&desk, robot, names, settlements, wanted).await;
+                    let answer = exchange(&queue, robot, names, settlements, wanted).await;
                     TaskOutput::Event(Event::Exchanged { number, answer })
                 });
             }
             Action::Start(job) => self.prefetched.push(*job),
-            Action::Tell(ticket, word) => {
+            Action::Tell(ticket, reason) => {
                 if let Some(stop_signal) = self.stop_signal.get(&ticket) {
-                    stop_signal.tell(word);
+                    stop_signal.tell(reason);
                 } else if self.prefetched.remove(&ticket) {
                     // The ledger turns this into a cancellation if one was requested.
                     events.push(Event::Returned(ticket, Outcome::Release));
                 }
             }
             Action::Heartbeat(tickets) => {
-                let desk = self.desk.clone();
+                let queue = self.queue.clone();
                 let beats = tickets.into_iter().map(|ticket| (ticket.id, Claimant::fence(ticket.fence))).collect();
-                let (namespace, shown) = (desk.namespace.clone(), self.shown.clone());
-                let heartbeats = Heartbeats { namespace, beats, lease: None, worker: Some(shown.presence()) };
+                let (namespace, registration) = (queue.namespace.clone(), self.registration.clone());
+                let heartbeats = Heartbeats { namespace, beats, lease: None, worker: Some(registration.presence()) };
                 self.spawn(TaskKind::Heartbeat, async move {
-                    TaskOutput::Event(Event::Beaten(shown.send(&desk, heartbeats).await))
+                    TaskOutput::Event(Event::Beaten(registration.send(&queue, heartbeats).await))
                 });
             }
             Action::Note(note) => {
@@ -286,7 +287,7 @@ impl WorkerLoop {
     }
 
     fn tell(&self, note: &Note) {
-        let namespace = &self.desk.namespace;
+        let namespace = &self.queue.namespace;
         match note {
             // Normal completions are counted in metrics but not logged.
             Note::Settled(..) => {}
@@ -313,13 +314,13 @@ impl WorkerLoop {
 
 /// Settles and claims in one store call.
 async fn exchange(
-    desk: &QueueHandle,
+    queue: &QueueHandle,
     robot: Label,
     names: Vec<Name>,
     settlements: Vec<(Ticket, Outcome)>,
     wanted: usize,
 ) -> Result<Exchanged> {
-    let QueueHandle { store, namespace, .. } = desk;
+    let QueueHandle { store, namespace, .. } = queue;
     let settle = |(ticket, outcome): (Ticket, Outcome)| Settlement {
         id: ticket.id,
         claimant: Claimant::fence(ticket.fence),

@@ -70,7 +70,7 @@ impl Handlers {
     }
 
     /// Creates the future that runs a claimed job. `stop` signals when the handler should stop.
-    pub(crate) fn run(&self, desk: QueueHandle, job: acta_core::Job, stop: Arc<StopSignal>) -> Running {
+    pub(crate) fn run(&self, queue: QueueHandle, job: acta_core::Job, stop: Arc<StopSignal>) -> Running {
         let handler = job.identity.name.as_ref().and_then(|name| self.0.get(name));
         match handler.map(|(_, run)| Arc::clone(run)) {
             // Call the handler inside the future, so that code before its first await also runs in the job's task.
@@ -80,12 +80,12 @@ impl Handlers {
                     "job",
                     id = %identity.id,
                     name = identity.name.as_ref().map(tracing::field::display),
-                    namespace = %desk.namespace,
+                    namespace = %queue.namespace,
                     attempt = job.standing.attempts,
                     traceparent = identity.traceparent.as_ref().map(tracing::field::display),
                 );
                 let trace = identity.traceparent.clone();
-                let running = async move { run(Context::new(desk, job, stop)).await };
+                let running = async move { run(Context::new(queue, job, stop)).await };
                 Box::pin(trace_context::within(trace, running.instrument(span)))
             }
             // Not expected: a worker claims only jobs that it has handlers for.

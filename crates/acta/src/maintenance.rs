@@ -29,11 +29,11 @@ impl Pace {
 }
 
 /// Periodically processes due jobs and prunes old ones, until aborted.
-pub(crate) async fn maintain(desk: QueueHandle, mut pace: Pace) {
-    let mut health = Health::new(format!("maintenance of {}", desk.namespace));
+pub(crate) async fn maintain(queue: QueueHandle, mut pace: Pace) {
+    let mut health = Health::new(format!("maintenance of {}", queue.namespace));
     loop {
         sleep(pace.next()).await;
-        health.observe(maintain_once(&*desk.store, &desk.namespace).await);
+        health.observe(maintain_once(&*queue.store, &queue.namespace).await);
     }
 }
 

@@ -70,9 +70,9 @@ impl Registration {
     }
 
     /// Sends a heartbeat that refreshes the registration.
-    pub(crate) async fn send(&self, desk: &QueueHandle, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
+    pub(crate) async fn send(&self, queue: &QueueHandle, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
         let _guard = self.in_flight.read().await;
-        let answer = desk.store.heartbeat(beats).await;
+        let answer = queue.store.heartbeat(beats).await;
         if answer.is_ok() {
             let now_ms = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX);
             self.registered_ms.store(now_ms.max(1), Ordering::Relaxed);
@@ -87,15 +87,15 @@ impl Registration {
     }
 
     /// Refreshes the registration until dropped. Job heartbeats count as refreshes.
-    pub(crate) async fn keep(self, desk: QueueHandle) {
+    pub(crate) async fn keep(self, queue: QueueHandle) {
         let mut pause = FIRST_RETRY_DELAY;
-        let mut health = Health::new(format!("worker heartbeat in {}", desk.namespace));
+        let mut health = Health::new(format!("worker heartbeat in {}", queue.namespace));
         let mut needs_names = true;
         loop {
             if needs_names {
                 // An outage is reported below. A custom store may have no records.
                 needs_names =
-                    worker_names::register(&*desk.store, &self.names).await.is_err_and(|error| !error.is_permanent());
+                    worker_names::register(&*queue.store, &self.names).await.is_err_and(|error| !error.is_permanent());
             }
             if let Some(due) = self.due()
                 && due > Instant::now()
@@ -103,7 +103,7 @@ impl Registration {
                 sleep_until(due).await;
                 continue;
             }
-            match self.send(&desk, nothing_but(&desk, self.presence())).await {
+            match self.send(&queue, presence_only(&queue, self.presence())).await {
                 Ok(_) => {
                     health.succeeded();
                     pause = FIRST_RETRY_DELAY;
@@ -119,16 +119,16 @@ impl Registration {
     }
 
     /// Deregisters the worker. If this fails, the worker is eventually listed as lost.
-    pub(crate) async fn end(&self, desk: &QueueHandle) {
+    pub(crate) async fn end(&self, queue: &QueueHandle) {
         let last_word = async {
             // A heartbeat in flight must not register the worker again afterwards.
             let _guard = self.in_flight.write().await;
-            desk.store.heartbeat(nothing_but(desk, Presence::Gone(self.card.id.clone()))).await
+            queue.store.heartbeat(presence_only(queue, Presence::Gone(self.card.id.clone()))).await
         };
         let _ = timeout(DEREGISTER_TIMEOUT, last_word).await;
     }
 }
 
-fn nothing_but(desk: &QueueHandle, worker: Presence) -> Heartbeats {
-    Heartbeats { namespace: desk.namespace.clone(), beats: Vec::new(), lease: None, worker: Some(worker) }
+fn presence_only(queue: &QueueHandle, worker: Presence) -> Heartbeats {
+    Heartbeats { namespace: queue.namespace.clone(), beats: Vec::new(), lease: None, worker: Some(worker) }
 }

@@ -58,8 +58,8 @@ impl Worker {
         let rest = self.pending.split_off(self.pending.len().min(share));
         let settlements = std::mem::replace(&mut self.pending, rest);
         self.last_flight += 1;
-        let told = settlements.iter().map(|owed| (owed.ticket.clone(), owed.outcome.clone())).collect();
-        self.actions.push(Action::Exchange { number: self.last_flight, settlements: told, wanted });
+        let outcomes = settlements.iter().map(|owed| (owed.ticket.clone(), owed.outcome.clone())).collect();
+        self.actions.push(Action::Exchange { number: self.last_flight, settlements: outcomes, wanted });
         self.flights.insert(self.last_flight, InFlight { settlements, wanted, began_ms: now_ms });
         if wanted > 0 {
             self.may_have_work = false;

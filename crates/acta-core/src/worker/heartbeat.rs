@@ -32,7 +32,7 @@ impl Worker {
             return;
         }
         // The job that set the bound may have finished since.
-        self.look_when_due();
+        self.recompute_next_heartbeat();
         if now_ms < self.heartbeat.none_before_ms {
             return;
         }
@@ -66,7 +66,7 @@ impl Worker {
                 Err(error) => self.lose(ticket, error),
             }
         }
-        self.look_when_due();
+        self.recompute_next_heartbeat();
     }
 
     /// Schedules heartbeats for a job that has just started.
@@ -74,7 +74,7 @@ impl Worker {
         self.heartbeat.none_before_ms = self.heartbeat.none_before_ms.min(held.beat_due_ms(self.settings.beat_ms));
     }
 
-    fn look_when_due(&mut self) {
+    fn recompute_next_heartbeat(&mut self) {
         let is_ours = self.held.values().filter(|held| !held.is_lost);
         let due_ms = is_ours.map(|held| held.beat_due_ms(self.settings.beat_ms)).min();
         self.heartbeat.none_before_ms = due_ms.unwrap_or(u64::MAX);

@@ -213,23 +213,23 @@ fn parse(namespace: &Namespace, path: &Path, text: &[u8], common: &mut Common, n
 
 fn parse_common(path: &Path, bytes: &[u8]) -> Result<Common> {
     let parse = |text| text::read::<CommonText>(text, text);
-    let told = utf8(bytes).and_then(parse).map_err(|flaw| unreadable(path, flaw))?;
-    if told.last_number > MAX_NUMBER {
+    let decoded = utf8(bytes).and_then(parse).map_err(|flaw| unreadable(path, flaw))?;
+    if decoded.last_number > MAX_NUMBER {
         let why = format!("lastNumber is more than {MAX_NUMBER}");
         return Err(unreadable(path, ParseError { line: 1, column: 1, why }));
     }
     let mut common = Common::default();
-    common.last_number = told.last_number;
-    common.openness = told.openness;
-    common.policies = told.policies;
-    common.throttles = told.throttles;
-    for record in told.records {
+    common.last_number = decoded.last_number;
+    common.openness = decoded.openness;
+    common.policies = decoded.policies;
+    common.throttles = decoded.throttles;
+    for record in decoded.records {
         common.put_record(record);
     }
-    for name in &told.names {
+    for name in &decoded.names {
         common.add_name(name);
     }
-    for definition in told.definitions {
+    for definition in decoded.definitions {
         common
             .define(definition)
             .map_err(|error| unreadable(path, ParseError { line: 1, column: 1, why: error.to_string() }))?;

@@ -70,8 +70,9 @@ impl<'j> EnqueueParams<'j> {
 
 /// Encodes jobs as the statement's JSON parameter.
 pub(super) fn written(enqueue: &Enqueue) -> Result<String> {
-    let told: Vec<EnqueueParams<'_>> = enqueue.jobs.iter().map(EnqueueParams::of).collect();
-    serde_json::to_string(&told).map_err(|error| Error::invalid("jobs", "", format!("cannot be serialised: {error}")))
+    let encoded: Vec<EnqueueParams<'_>> = enqueue.jobs.iter().map(EnqueueParams::of).collect();
+    serde_json::to_string(&encoded)
+        .map_err(|error| Error::invalid("jobs", "", format!("cannot be serialised: {error}")))
 }
 
 /// Decodes one result row.

@@ -99,10 +99,10 @@ impl PostgresStore {
         Ok((settled, call.result(&rows)?))
     }
 
-    /// Adds to an answer of nothing why there is nothing, where that was asked for.
+    /// Adds the reason to an empty claim, if it was requested.
     ///
-    /// Most claims find something, so the reason is looked for behind them. If there is a candidate by then, it is claimed:
-    /// somebody may have had hold of it when the claim came by.
+    /// Most claims succeed, so the reason is a separate query. If that finds a candidate, the claim is repeated: another
+    /// transaction may have had the row locked.
     pub(super) async fn with_reason(&self, mut answer: ClaimAnswer, claim: Claim) -> Result<ClaimAnswer> {
         const TRIES: usize = 3;
         if !claim.why {

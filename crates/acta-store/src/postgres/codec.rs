@@ -55,7 +55,7 @@ pub(super) fn state_of(code: i16) -> Result<State> {
     State::from_code(i64::from(code)).ok_or_else(|| unfit(0, format!("{code} is not a valid state code")))
 }
 
-/// The bits of the `flags` column. Only the SQL functions use 256 (ready since enqueue) and 512 (pruned as a batch).
+/// The bits of the `flags` column. Only the SQL functions use 256 (ready since enqueue).
 mod flag {
     pub(super) const PAUSED: i16 = 1;
     pub(super) const LANE_PAUSED: i16 = 2;
@@ -216,9 +216,9 @@ pub(super) fn in_claim_order(mut jobs: Vec<Job>) -> Vec<Job> {
 }
 
 /// Decodes details sent as JSON: wait, progress, started, output, exception. Nested JSON is encoded as text.
-fn decode_detail(told: &str) -> serde_json::Result<Detail> {
+fn decode_detail(encoded: &str) -> serde_json::Result<Detail> {
     type DetailColumns = (Option<String>, Option<String>, Option<i64>, Option<String>, Option<String>);
-    let (wait, progress, started_at, output, exception): DetailColumns = serde_json::from_str(told)?;
+    let (wait, progress, started_at, output, exception): DetailColumns = serde_json::from_str(encoded)?;
     Ok(Detail {
         wait: wait.map(Name::trusted),
         progress,
@@ -305,7 +305,7 @@ fn claimed_one(row: &Row, robot: &Label) -> Result<Job> {
     };
     let identity = identity(row, 14)?;
     let detail = match get::<Option<&str>>(row, 24)? {
-        Some(told) => decode_detail(told).map_err(|error| unfit(24, error))?,
+        Some(encoded) => decode_detail(encoded).map_err(|error| unfit(24, error))?,
         None => Detail::default(),
     };
     Ok(Job { row: number(row, 0)?, identity, standing, detail })

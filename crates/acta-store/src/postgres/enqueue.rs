@@ -10,7 +10,7 @@ use super::codec::{self, get};
 use super::connection::Param;
 use super::session::{column, count_of, params, statement, written};
 
-/// Jobs to add, as `acta._enqueue` takes them: side by side.
+/// Jobs to add, as the parallel arrays that `acta._enqueue` takes.
 pub(super) struct Columns<'j> {
     path: String,
     payloads: Vec<&'j str>,
@@ -57,7 +57,7 @@ impl<'j> Columns<'j> {
         }
     }
 
-    /// Says whether nobody has these deduplication keys, and the caller keeps them.
+    /// Declares that the deduplication keys are unused and that the caller stores them itself.
     pub(super) fn free(self, are_free: bool) -> Self {
         Self { are_free, ..self }
     }
@@ -87,17 +87,17 @@ impl<'j> Columns<'j> {
     }
 }
 
-/// What became of them, each answer a column of one row.
+/// Decodes the results from one row of parallel arrays.
 pub(super) fn enqueued(rows: &[Row]) -> Result<Vec<Enqueued>> {
     let Some(row) = rows.first() else { return Ok(Vec::new()) };
     let ids: Vec<&str> = get::<Option<_>>(row, 0)?.unwrap_or_default();
     let created: Vec<bool> = get::<Option<_>>(row, 1)?.unwrap_or_default();
     let states: Vec<i16> = get::<Option<_>>(row, 2)?.unwrap_or_default();
     let differs: Vec<bool> = get::<Option<_>>(row, 3)?.unwrap_or_default();
-    let whole = |(((id, created), state), payload_differs)| {
+    let decode = |(((id, created), state), payload_differs)| {
         Ok(Enqueued { id: JobId::trusted(id), created, state: codec::state_of(state)?, payload_differs })
     };
-    ids.into_iter().zip(created).zip(states).zip(differs).map(whole).collect()
+    ids.into_iter().zip(created).zip(states).zip(differs).map(decode).collect()
 }
 
 impl PostgresStore {

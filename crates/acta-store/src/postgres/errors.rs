@@ -1,4 +1,4 @@
-//! PostgreSQL's errors in the ledger's words.
+//! Translates PostgreSQL errors into ledger errors.
 
 use acta_core::policy::{check_budget, check_lease, check_priority};
 use acta_core::store::Openness;
@@ -6,7 +6,7 @@ use acta_core::{Error, Family, Span};
 use serde::Deserialize;
 use tokio_postgres::error::{DbError, SqlState};
 
-/// What a function of the ledger says where it refuses a call; see `_refuse`.
+/// The error detail that `acta._refuse` raises.
 #[derive(Debug, Deserialize)]
 struct Refused {
     code: String,
@@ -19,10 +19,10 @@ struct Refused {
     index: Option<usize>,
 }
 
-/// What the states of all refusals begin with; the last digit is the kind, for callers that read no detail.
+/// The SQLSTATE prefix of the ledger's own errors. The last digit gives the kind, for callers that ignore the detail.
 const REFUSED: &str = "ACTA";
 
-/// An error as the database told it, to whatever driver.
+/// A server error, independent of the driver.
 pub(super) struct ServerError<'e> {
     /// The SQLSTATE.
     pub(super) code: &'e str,
@@ -31,16 +31,16 @@ pub(super) struct ServerError<'e> {
 }
 
 impl<'e> From<&'e DbError> for ServerError<'e> {
-    fn from(said: &'e DbError) -> Self {
-        Self { code: said.code().code(), message: said.message(), detail: said.detail() }
+    fn from(server_error: &'e DbError) -> Self {
+        Self { code: server_error.code().code(), message: server_error.message(), detail: server_error.detail() }
     }
 }
 
-/// What an error of PostgreSQL means for the caller; `place` is the ledger, `family` that of the namespace in hand.
+/// Translates a driver error. `place` is the ledger's URL, and `family` the kind of the queue concerned.
 pub(super) fn translate(place: &str, family: Option<Family>, error: &tokio_postgres::Error) -> Error {
     match error.as_db_error() {
-        Some(said) => of_database(place, family, &said.into()),
-        // A row that can't be read as what it should be.
+        Some(server_error) => of_database(place, family, &server_error.into()),
+        // A column has an unexpected type or value.
         None if !error.is_closed() && error.to_string().contains("deserializing") => {
             Error::Unreadable { place: place.into(), why: with_source(error) }
         }
@@ -68,63 +68,65 @@ fn with_source(error: &dyn std::error::Error) -> String {
     }
 }
 
-pub(super) fn of_database(place: &str, family: Option<Family>, said: &ServerError<'_>) -> Error {
-    let (place, message) = (place.to_owned(), said.message);
-    if said.code.starts_with(REFUSED) {
-        let told = said.detail.and_then(|detail| serde_json::from_str(detail).ok());
-        return match told {
-            Some(told) => refused(place, family, &told, message),
+pub(super) fn of_database(place: &str, family: Option<Family>, server_error: &ServerError<'_>) -> Error {
+    let (place, message) = (place.to_owned(), server_error.message);
+    if server_error.code.starts_with(REFUSED) {
+        let refusal = server_error.detail.and_then(|detail| serde_json::from_str(detail).ok());
+        return match refusal {
+            Some(refusal) => refused(place, family, &refusal, message),
             None => Error::Unreadable { place, why: message.into() },
         };
     }
-    let class = said.code.get(..2).unwrap_or_default();
-    match SqlState::from_code(said.code) {
+    let class = server_error.code.get(..2).unwrap_or_default();
+    match SqlState::from_code(server_error.code) {
         SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_FUNCTION | SqlState::INVALID_SCHEMA_NAME => {
-            let why = format!("{message}; is there a ledger of this release? `orchestrator migrate` makes one");
+            let why = format!("{message}; run `orchestrator migrate` to create or upgrade the ledger");
             Error::Unreadable { place, why }
         }
         // Authentication, an unknown database, privileges and schema mismatches.
         _ if matches!(class, "28" | "3D" | "42") => Error::misconfigured(place, message),
         SqlState::LOCK_NOT_AVAILABLE => Error::Busy { place, why: message.into() },
-        // Constraints repeat the rules: one that is violated means that the ledger would contradict itself.
+        // Constraints repeat the rules, so a violation means inconsistent data.
         _ if class == "23" => {
-            Error::Unreadable { place, why: format!("the ledger would contradict itself: {message}") }
+            Error::Unreadable { place, why: format!("the change violates a constraint of the ledger: {message}") }
         }
         SqlState::CHARACTER_NOT_IN_REPERTOIRE | SqlState::UNTRANSLATABLE_CHARACTER => {
-            Error::invalid("text", message, "holds a character that PostgreSQL can't keep")
+            Error::invalid("text", message, "contains a character that PostgreSQL cannot store")
         }
-        _ => Error::Unavailable { place, why: format!("{message} ({})", said.code) },
+        _ => Error::Unavailable { place, why: format!("{message} ({})", server_error.code) },
     }
 }
 
-fn refused(place: String, family: Option<Family>, told: &Refused, message: &str) -> Error {
-    let error = match told.code.as_str() {
+fn refused(place: String, family: Option<Family>, refusal: &Refused, message: &str) -> Error {
+    let error = match refusal.code.as_str() {
         "case" => Error::CaseDiffers {
-            what: if told.what == "queue" { "queue" } else { "name" },
-            given: told.given.clone(),
-            existing: told.existing.clone(),
+            what: if refusal.what == "queue" { "queue" } else { "name" },
+            given: refusal.given.clone(),
+            existing: refusal.existing.clone(),
         },
-        "missing" => Error::not_found(if told.what == "queue" { "queue" } else { "job" }, &told.given),
+        "missing" => Error::not_found(if refusal.what == "queue" { "queue" } else { "job" }, &refusal.given),
         "closed" => {
-            let openness: Option<Openness> = serde_json::from_str(&told.given).ok();
+            let openness: Option<Openness> = serde_json::from_str(&refusal.given).ok();
             return match openness.map(|openness| openness.check(&place)) {
                 Some(Err(closed)) => closed,
                 _ => Error::Unavailable { place, why: message.into() },
             };
         }
-        "invalid" => said_by_the_rules(family, told).unwrap_or_else(|| Error::invalid("job", &told.given, message)),
+        "invalid" => {
+            validation_error(family, refusal).unwrap_or_else(|| Error::invalid("job", &refusal.given, message))
+        }
         _ => return Error::Unavailable { place, why: message.into() },
     };
-    match told.index {
+    match refusal.index {
         Some(index) => error.at(index),
         None => error,
     }
 }
 
-/// The words stand in the rules: asked the same, they refuse the same.
-fn said_by_the_rules(family: Option<Family>, told: &Refused) -> Option<Error> {
-    let number: i64 = told.given.parse().ok()?;
-    match told.what.as_str() {
+/// Repeats the failed check in `acta-core`, so that every provider gives the same message.
+fn validation_error(family: Option<Family>, refusal: &Refused) -> Option<Error> {
+    let number: i64 = refusal.given.parse().ok()?;
+    match refusal.what.as_str() {
         "priority" => check_priority(family?, u8::try_from(number).unwrap_or(u8::MAX)).err(),
         "maxAttempts" => check_budget(u32::try_from(number).ok()).err(),
         "lease" => check_lease(Some(Span::from_millis(number))).err(),

@@ -11,12 +11,12 @@ impl PostgresStore {
         let params = params![namespace.to_string() => TEXT, true => BOOL, self.given_now() => INT8];
         let rows = self.db.all(None, statement!("recover"), params).await?;
         let changed: Vec<i64> = rows.first().map_or(Ok(Vec::new()), |row| get(row, 0))?;
-        // Whoever looks after a queue looks after the ledger, too.
+        // Ledger-wide maintenance runs with each queue's recovery.
         self.maintain().await?;
         Ok(changed.len())
     }
 
-    /// Folds the counts and moves the floors of the claim scan; see `sql/functions/maintain.sql`.
+    /// Aggregates the counters and raises the claim watermarks; see `sql/functions/maintenance.sql`.
     pub(super) async fn maintain(&self) -> Result<()> {
         self.db.all(None, statement!("maintain"), params![self.given_now() => INT8]).await.map(|_| ())
     }
@@ -25,7 +25,7 @@ impl PostgresStore {
         let most = i64::try_from(limit).unwrap_or(i64::MAX);
         let params = params![namespace.to_string() => TEXT, most => INT8, self.given_now() => INT8];
         let rows = self.db.all(None, statement!("prune"), params).await?;
-        let Some(row) = rows.first() else { return Err(self.db.unreadable("a prune", "has no answer")) };
+        let Some(row) = rows.first() else { return Err(self.db.unreadable("a prune", "returned no row")) };
         let count = |column| Ok::<_, Error>(usize::try_from(get::<i32>(row, column)?).unwrap_or_default());
         Ok((count(0)?, count(1)?))
     }

@@ -161,7 +161,7 @@ impl PostgresStore {
     /// Generates ids for new jobs, without their row numbers.
     fn stems(&self, randoms: &mut RandomValues<'_>, namespace: &Namespace, count: usize) -> Vec<String> {
         let now = self.clock.as_ref().map_or_else(|| SystemClock.now(), |clock| clock.now());
-        let stem = |word| JobId::stem(namespace.name(), now, word);
+        let stem = |bits| JobId::stem(namespace.name(), now, bits);
         randoms.peek(count, stem).unwrap_or_else(|| {
             // No code panics while holding this lock.
             let mut rng = self.rng.lock().unwrap_or_else(PoisonError::into_inner);

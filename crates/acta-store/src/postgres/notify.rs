@@ -18,7 +18,7 @@ use super::connection::Connections;
 use super::listener;
 use super::session::{params, statement};
 
-/// At most one NOTIFY in so long a time.
+/// The minimum interval between two NOTIFY statements.
 const PAUSE: Duration = Duration::from_millis(5);
 /// After this many calls, preparing statements is worth the check for a pooler.
 const CALLS_BEFORE_PROBE: usize = 50;
@@ -177,15 +177,15 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn an_acknowledged_job_survives_a_crash() {
-        // Nothing but commits writes to the disk.
+        // Delay the WAL writer, so that only commits flush the log.
         let server = Server::start(&["wal_writer_delay=10s"]);
         let options = Options { connections: 1, ..Options::default() };
         let store = PostgresStore::new(&server.url("postgres").parse().unwrap(), options).unwrap();
         store.create_or_accept().await.unwrap();
         add(&store).await;
-        for is_emptied in [false, true] {
-            if is_emptied {
-                // It knows the enqueue by then, which had no turn, and not what waits for the disk.
+        for is_deallocated in [false, true] {
+            if is_deallocated {
+                // Prepare the enqueue and then drop it on the server, so that the next one uses the fallback.
                 store.db.may_prepare();
                 add(&store).await;
                 store.db.get().await.unwrap().batch_execute("DEALLOCATE ALL").await.unwrap();
@@ -195,7 +195,7 @@ mod tests {
             server.resume();
             // The pool finds out that its connections are gone.
             while store.job(job.clone()).await.is_err_and(|error| error.is_unavailable()) {}
-            assert!(store.job(job).await.is_ok(), "{is_emptied}");
+            assert!(store.job(job).await.is_ok(), "{is_deallocated}");
         }
     }
 

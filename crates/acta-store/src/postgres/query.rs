@@ -35,23 +35,23 @@ impl PostgresStore {
     pub(super) async fn look<T: Send + 'static>(
         &self,
         namespace: &Namespace,
-        verb: impl FnOnce(&mut Rules<'_, PgRows<'_>>) -> Result<T> + Send + 'static,
+        operation: impl FnOnce(&mut Rules<'_, PgRows<'_>>) -> Result<T> + Send + 'static,
     ) -> Result<Option<T>> {
         let (clock, namespace) = (self.clock.clone(), namespace.clone());
-        self.read(move |session| with_rules(session, clock.as_deref(), &namespace, verb)).await
+        self.read(move |session| with_rules(session, clock.as_deref(), &namespace, operation)).await
     }
 
     /// Runs a read-only operation in a job's namespace.
     pub(super) async fn look_at<T: Send + 'static>(
         &self,
         id: JobId,
-        verb: impl FnOnce(&mut Rules<'_, PgRows<'_>>, &JobId) -> Result<T> + Send + 'static,
+        operation: impl FnOnce(&mut Rules<'_, PgRows<'_>>, &JobId) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let clock = self.clock.clone();
         self.read(move |session| {
             let (ns, _) = locate(session, &id)?;
             let namespace = namespace_of(session, ns)?;
-            let found = with_rules(session, clock.as_deref(), &namespace, |rules| verb(rules, &id))?;
+            let found = with_rules(session, clock.as_deref(), &namespace, |rules| operation(rules, &id))?;
             found.ok_or_else(|| Error::not_found("job", id.as_str()))
         })
         .await

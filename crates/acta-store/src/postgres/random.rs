@@ -34,7 +34,7 @@ impl RandomValues<'_> {
             let next = randoms.source.next_u64();
             randoms.kept.push_back(next);
         }
-        Some(randoms.kept.iter().take(count).map(|&word| of(word)).collect())
+        Some(randoms.kept.iter().take(count).map(|&bits| of(bits)).collect())
     }
 
     /// Consumes the first `count` values.

@@ -26,7 +26,7 @@ impl PostgresStore {
         let worker = beats
             .worker
             .as_ref()
-            .map(super::stats::told)
+            .map(super::stats::encode_worker)
             .transpose()
             .map_err(|error| self.db.unreadable("a worker", error))?;
         let sql = if worker.is_some() { statement!("heartbeat_of") } else { statement!("heartbeat") };

@@ -14,7 +14,7 @@ use tokio_postgres::Row;
 use super::codec::{self, get};
 use super::connection::{Client, Param};
 
-/// A named statement; its text stands in a file of that name.
+/// A named statement from `sql/queries`.
 macro_rules! statement {
     ($name:literal) => {
         query!("postgres/", $name)
@@ -45,12 +45,12 @@ impl Session {
         Self { handle, client, place: place.to_owned() }
     }
 
-    /// The ledger's name.
+    /// The database's URL, without credentials.
     pub(super) fn place(&self) -> &str {
         &self.place
     }
 
-    /// A command without parameters or answer.
+    /// Runs a command that has no parameters and returns no rows.
     pub(super) fn command(&self, sql: &str) -> Result<()> {
         self.handle.block_on(self.client.batch_execute(sql)).map_err(|error| self.client.error(None, &error))
     }
@@ -82,29 +82,29 @@ impl Session {
         self.all_in(None, sql, params)
     }
 
-    /// The same of a statement whose refusals depend on what kind of namespace is in hand.
+    /// Like `all`, for a statement whose errors depend on the kind of queue.
     pub(super) fn all_in(&self, family: Option<Family>, sql: &str, params: &[Param<'_>]) -> Result<Vec<Row>> {
         let run = self.client.query_typed(sql, params);
         self.handle.block_on(run).map_err(|error| self.client.error(family, &error))
     }
 
-    /// Its first row, if it has one.
+    /// The statement's first row, if any.
     pub(super) fn first(&self, sql: &str, params: &[Param<'_>]) -> Result<Option<Row>> {
         Ok(self.all(sql, params)?.into_iter().next())
     }
 
-    /// Its first row; that there is none is a fault of the ledger.
+    /// The statement's first row. A missing row means that the ledger is corrupt.
     pub(super) fn one(&self, sql: &str, params: &[Param<'_>]) -> Result<Row> {
-        self.first(sql, params)?.ok_or_else(|| self.unreadable("an answer", "has no row"))
+        self.first(sql, params)?.ok_or_else(|| self.unreadable("a query result", "has no row"))
     }
 
-    /// Runs a statement for what it does; how many rows it did it to.
+    /// Runs a statement and returns the number of rows affected.
     pub(super) fn execute(&self, sql: &str, params: &[Param<'_>]) -> Result<u64> {
         let run = self.client.execute_typed(sql, params);
         self.handle.block_on(run).map_err(|error| self.client.error(None, &error))
     }
 
-    /// Something in the ledger that can't be understood.
+    /// The error for stored data that cannot be decoded.
     pub(super) fn unreadable(&self, what: &str, why: impl std::fmt::Display) -> Error {
         Error::Unreadable { place: format!("{}, {what}", self.place), why: why.to_string() }
     }
@@ -120,7 +120,7 @@ impl Session {
         self.queue(&row).map(Some)
     }
 
-    /// Makes the namespace if it is not there.
+    /// Creates the namespace if it is missing.
     pub(super) fn ensure_namespace(&self, namespace: &Namespace) -> Result<(NamespaceNumber, Queue)> {
         let row = self.one(statement!("add_namespace"), params![namespace.to_string() => TEXT])?;
         self.queue(&row)
@@ -142,7 +142,7 @@ impl Session {
         Ok((get(row, 0)?, queue))
     }
 
-    /// A name that was used, with its definition if it has one; nothing, if it never was.
+    /// A job name with its definition, if any. Returns `None` for an unknown name.
     pub(super) fn name(&self, name: &Name) -> Result<Option<(Name, Option<Definition>)>> {
         let Some(row) = self.first(statement!("name"), params![name.as_str() => TEXT])? else { return Ok(None) };
         let existing: &str = get(&row, 0)?;
@@ -153,7 +153,7 @@ impl Session {
         self.definition(&row).map(Some)
     }
 
-    /// Every name that was used, with its definition.
+    /// All registered job names, with their definitions.
     pub(super) fn names(&self) -> Result<Vec<(Name, Option<Definition>)>> {
         self.all(statement!("names"), &[])?.iter().map(|row| self.definition(row)).collect()
     }
@@ -179,7 +179,7 @@ impl Session {
         Ok((name, Some(definition)))
     }
 
-    /// Takes note of a name that is used.
+    /// Registers a job name.
     pub(super) fn ensure_name(&self, name: &Name) -> Result<()> {
         if self.name(name)?.is_none() {
             self.execute(statement!("add_name"), params![name.as_str() => TEXT])?;
@@ -209,7 +209,7 @@ impl Session {
         Ok(())
     }
 
-    /// Sets what a queue says about its jobs; makes it if it is not there.
+    /// Saves a queue's settings, creating the queue if it is missing.
     pub(super) fn configure(
         &self,
         namespace: &Namespace,
@@ -228,19 +228,19 @@ impl Session {
             .map_err(|error| self.unreadable("policy", error))
     }
 
-    /// Whether the ledger takes writes.
+    /// Whether the ledger accepts writes.
     pub(super) fn openness(&self) -> Result<Openness> {
         let row = self.one(statement!("openness"), &[])?;
         serde_json::from_str(get(&row, 0)?).map_err(|error| self.unreadable("the ledger's write mode", error))
     }
 
-    /// The database's own instant.
+    /// The database's current time.
     pub(super) fn now(&self) -> Result<Timestamp> {
         Ok(Timestamp::from_millis(get(&self.one(statement!("now"), &[])?, 0)?))
     }
 }
 
-/// A back-off as it is kept.
+/// Encodes a back-off for storage.
 pub(super) fn written(backoff: &Backoff) -> serde_json::Result<String> {
     serde_json::to_string(backoff)
 }
@@ -250,7 +250,7 @@ pub(super) fn count_of(count: u32) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX)
 }
 
-/// One column of what a call gives for each of many jobs; null where no job has a value, which spares carrying it.
+/// One field of each job as an array parameter. It is null if no job has a value, which shortens the request.
 pub(super) fn column<'j, T, V>(jobs: &'j [T], value: impl Fn(&'j T) -> Option<V>) -> Option<Vec<Option<V>>> {
     let values: Vec<Option<V>> = jobs.iter().map(value).collect();
     values.iter().any(Option::is_some).then_some(values)

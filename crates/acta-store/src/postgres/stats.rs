@@ -11,7 +11,7 @@ use super::session::{params, statement};
 const MINUTE_MS: i64 = 60_000;
 
 /// Encodes a worker's registration for the SQL functions.
-pub(super) fn told(worker: &Presence) -> serde_json::Result<String> {
+pub(super) fn encode_worker(worker: &Presence) -> serde_json::Result<String> {
     match worker {
         Presence::Here(card) => serde_json::to_string(card),
         Presence::Gone(id) => Ok(serde_json::json!({ "gone": id }).to_string()),

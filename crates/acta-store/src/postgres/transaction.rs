@@ -7,7 +7,7 @@ use super::PostgresStore;
 use super::rows::PgRows;
 use super::session::Session;
 
-/// The instant of an operation: that of the clock that is handed in, or the database's.
+/// The operation's time, from the injected clock or else the database.
 pub(super) fn now(session: &Session, clock: Option<&dyn Clock>) -> Result<Timestamp> {
     match clock {
         Some(clock) => Ok(clock.now()),
@@ -15,21 +15,21 @@ pub(super) fn now(session: &Session, clock: Option<&dyn Clock>) -> Result<Timest
     }
 }
 
-/// Runs a verb of the rules on a namespace; `None` if there is none.
+/// Runs an operation of the rules. Returns `None` if the namespace does not exist.
 pub(super) fn with_rules<T>(
     session: &Session,
     clock: Option<&dyn Clock>,
     namespace: &Namespace,
-    verb: impl FnOnce(&mut Rules<'_, PgRows<'_>>) -> Result<T>,
+    operation: impl FnOnce(&mut Rules<'_, PgRows<'_>>) -> Result<T>,
 ) -> Result<Option<T>> {
     let Some((ns, queue)) = session.namespace(namespace)? else { return Ok(None) };
     let now = now(session, clock)?;
     let mut rows = PgRows::new(session, ns, queue, now);
-    // None of the verbs that come here draws a number.
+    // These operations use no random values.
     let mut random = Seeded::new(0);
-    let answer = verb(&mut Rules::new(&mut rows, now, &mut random))?;
+    let result = operation(&mut Rules::new(&mut rows, now, &mut random))?;
     rows.finish()?;
-    Ok(Some(answer))
+    Ok(Some(result))
 }
 
 pub(super) fn existing<T>(namespace: &Namespace, found: Option<T>) -> Result<T> {
@@ -47,19 +47,19 @@ impl PostgresStore {
         let session = Session::new(Handle::current(), client, self.db.place());
         let run = move || {
             session.command(begin)?;
-            let answer = work(&session);
-            match &answer {
+            let result = work(&session);
+            match &result {
                 Ok(_) => session.commit()?,
-                // Where not even this is possible the connection is gone, and the transaction with it.
+                // If the rollback fails, the connection is gone and the server has rolled back.
                 Err(_) => session.command("ROLLBACK").unwrap_or_default(),
             }
-            answer
+            result
         };
         let gone = |error: tokio::task::JoinError| super::errors::unavailable(self.db.place(), error.to_string());
         tokio::task::spawn_blocking(run).await.map_err(gone)?
     }
 
-    /// A change. A process that stands still in the middle of it does not keep what it holds from the others for long.
+    /// A write transaction. The idle timeout releases its locks if this process freezes.
     pub(super) async fn write<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
@@ -71,7 +71,7 @@ impl PostgresStore {
         .await
     }
 
-    /// A change that waits for what somebody else has locked for two seconds at most.
+    /// A write transaction that waits at most two seconds for each lock.
     pub(super) async fn write_briefly<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
@@ -80,7 +80,7 @@ impl PostgresStore {
         self.transaction(BEGIN, work).await
     }
 
-    /// A look, at one moment of the ledger.
+    /// A read-only transaction on one snapshot.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,

@@ -17,7 +17,7 @@ use super::tls::Tls;
 const DEFAULT_PORT: &str = "5432";
 /// The default time limit for connecting to one host, including TLS and authentication.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the other end may leave what was sent unacknowledged before the connection counts as lost.
+/// How long sent data may stay unacknowledged before the connection counts as lost.
 const NETWORK_TIMEOUT: Duration = Duration::from_secs(30);
 /// The driver's default, which means that the URL set none.
 const DRIVER_KEEPALIVE: Duration = Duration::from_hours(2);
@@ -178,14 +178,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_silent_network_is_noticed_unless_the_url_says_how_long_to_wait() {
+    fn the_url_overrides_the_default_network_timeouts() {
         let config = |text: &str| text.parse::<Url>().unwrap().hosts().remove(0);
-        let silent = config("postgres://db.example/shop");
-        assert_eq!(silent.get_tcp_user_timeout(), Some(&NETWORK_TIMEOUT));
-        assert_eq!(silent.get_keepalives_idle(), NETWORK_TIMEOUT / 2);
-        let patient = config("postgres://db.example/shop?tcp_user_timeout=90000&keepalives_idle=60");
-        assert_eq!(patient.get_tcp_user_timeout(), Some(&Duration::from_secs(90)));
-        assert_eq!(patient.get_keepalives_idle(), Duration::from_mins(1));
+        let defaults = config("postgres://db.example/shop");
+        assert_eq!(defaults.get_tcp_user_timeout(), Some(&NETWORK_TIMEOUT));
+        assert_eq!(defaults.get_keepalives_idle(), NETWORK_TIMEOUT / 2);
+        let custom = config("postgres://db.example/shop?tcp_user_timeout=90000&keepalives_idle=60");
+        assert_eq!(custom.get_tcp_user_timeout(), Some(&Duration::from_secs(90)));
+        assert_eq!(custom.get_keepalives_idle(), Duration::from_mins(1));
     }
 
     #[test]

@@ -100,8 +100,9 @@ impl EnqueueSnapshot {
             let existing = Name::trusted(text(&row, 1)?);
             common.add_name(&existing);
             page_names.insert(existing, number(&row, 0)?);
-            if let Value::Text(told) = cell(&row, 2)? {
-                let known: Definition = serde_json::from_str(told).map_err(|fault| unreadable(name.as_str(), fault))?;
+            if let Value::Text(encoded) = cell(&row, 2)? {
+                let known: Definition =
+                    serde_json::from_str(encoded).map_err(|fault| unreadable(name.as_str(), fault))?;
                 definitions.insert(known.name.clone(), known);
             }
         }
@@ -149,9 +150,9 @@ impl EnqueueSnapshot {
             self.names.insert(name, number(&row, 0)?);
         }
         if let Some(definition) = &self.definition {
-            let told = serde_json::to_string(definition).map_err(|error| unreadable("a definition", error))?;
+            let encoded = serde_json::to_string(definition).map_err(|error| unreadable("a definition", error))?;
             let of = self.names.get(&definition.name).copied().unwrap_or_default();
-            executor.ask(statement!("save_definition"), &[Cell::Integer(of), Cell::Text(&told)]).await?;
+            executor.ask(statement!("save_definition"), &[Cell::Integer(of), Cell::Text(&encoded)]).await?;
         }
         let contents = self.book.into_contents();
         // Map the book's temporary lane numbers to the database's.

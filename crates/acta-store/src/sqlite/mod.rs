@@ -303,8 +303,8 @@ impl Store for SqliteStore {
         self.reader
             .run(move |session| {
                 let namespace = located(session, &id)?;
-                let told = session.rules(&namespace, |rules| rules.explain(&id))?;
-                told.ok_or_else(|| Error::not_found("job", id.as_str()))
+                let explanation = session.rules(&namespace, |rules| rules.explain(&id))?;
+                explanation.ok_or_else(|| Error::not_found("job", id.as_str()))
             })
             .await
     }

@@ -21,9 +21,9 @@ fn statements() -> Vec<(String, String)> {
 const MAY_SCAN: &[&str] = &[
     "logged_jobs", "schema_objects",
     "export_records",
-    "namespaces", // one row a queue
+    "namespaces", // one row per queue
     "is_used",    // the first row, if there is one
-    "openness",   // one row in all
+    "openness",   // a single row
     "newest_version",
     "main_file", // the names of a connection's files
     "save_openness",
@@ -41,7 +41,7 @@ const MAY_SCAN: &[&str] = &[
     "save_detail",
     "save_last_number",
     "save_step",
-    "vacuum_into", // SQLite's own words, which have no plan
+    "vacuum_into", // maintenance commands, which have no plan
     "integrity_check",
     "journal_mode",
 ];

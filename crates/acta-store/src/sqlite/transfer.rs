@@ -235,14 +235,14 @@ pub(super) fn backup(from: &Path, to: &Path) -> Result<()> {
 pub(super) fn examine(session: &mut Session<'_>, path: &Path) -> Result<Vec<Finding>> {
     let place = path.display().to_string();
     let mut findings = Vec::new();
-    let said = session.db.all(statement!("integrity_check"), [], |row| row.get::<_, String>(0))?;
-    for what in said.into_iter().filter(|what| what != "ok") {
+    let messages = session.db.all(statement!("integrity_check"), [], |row| row.get::<_, String>(0))?;
+    for what in messages.into_iter().filter(|what| what != "ok") {
         let fix = "stop all processes that use the file, keep a copy of it, and restore a backup";
         findings.push(Finding::new(&place, format!("SQLite reports corruption: {what}"), fix));
     }
     let mode = session.db.all(statement!("journal_mode"), [], |row| row.get::<_, String>(0))?;
     if mode != ["wal"] {
-        let fix = "`PRAGMA journal_mode = wal` with nobody else at the file sets it again";
+        let fix = "close all other connections and run `PRAGMA journal_mode = wal`";
         findings.push(Finding::new(&place, format!("its journal mode is {}, not wal", mode.join(" ")), fix));
     }
     findings.extend(super::migrate::schema_differences(session.db)?);

@@ -133,7 +133,7 @@ async fn operate(client: Client, mut seed: u64) -> Result<(), Error> {
 }
 
 /// Recovers and prunes.
-async fn tend(client: Client) -> Result<(), Error> {
+async fn run_maintenance(client: Client) -> Result<(), Error> {
     while client.goes_on() {
         client.store.recover(queue()).await?;
         client.store.prune(queue(), 50).await?;
@@ -173,8 +173,8 @@ async fn at_once(url: &str, length: Duration) {
     }
     tasks.spawn(operate(client("operate"), 0));
     tasks.spawn(operate(client("operate"), 3));
-    tasks.spawn(tend(client("tend")));
-    tasks.spawn(tend(client("tend")));
+    tasks.spawn(run_maintenance(client("run_maintenance")));
+    tasks.spawn(run_maintenance(client("run_maintenance")));
     tasks.spawn(hold(client("hold")));
     let began = Instant::now();
     // On a busy machine, continue until every client has made enough calls.

@@ -26,9 +26,9 @@ pub(crate) async fn copy(settings: &Settings, printer: &Printer, args: &CopyArgs
     if args.give_up {
         let target = if to.exists().await? { Some(settings.open_at(&to).await?) } else { None };
         store::abandon_copy(source.as_ref(), target.as_deref(), (&names.0, &names.1)).await?;
-        printer.line(&format!("{from} takes writes again"))?;
+        printer.line(&format!("{from} accepts writes again"))?;
         if target.is_some() {
-            printer.complain(&format!("throw {to} away: it is not whole"));
+            printer.complain(&format!("delete {to}: the copy is incomplete"));
         }
         return Ok(Exit::Done);
     }
@@ -49,7 +49,9 @@ pub(crate) async fn copy(settings: &Settings, printer: &Printer, args: &CopyArgs
         printer.json(&serde_json::json!({ "from": names.0, "to": names.1, "namespaces": namespaces, "jobs": jobs }))?;
     } else {
         printer.line(&format!("copied to {to}: jobs {jobs}, namespaces {namespaces}"))?;
-        printer.complain(&format!("{from} takes no more writes; --provider and --root name the new ledger"));
+        printer.complain(&format!(
+            "{from} is now read-only; select the new ledger with --provider and --root or --database-url"
+        ));
     }
     Ok(Exit::Done)
 }
@@ -59,21 +61,25 @@ pub(crate) async fn backup(settings: &Settings, printer: &Printer, path: &Path) 
         return Err(CliError::new(Exit::NotFound, format!("there is no ledger at {}", settings.address())).into());
     }
     if path.exists() {
-        let why = "is there already; a backup writes over nothing, name another folder";
+        let why = "already exists; choose a new folder for the backup";
         return Err(Error::invalid("path", &path.display().to_string(), why).into());
     }
     let store = settings.open(printer).await?;
-    // A backup is a root: what `--root` opens.
+    // A backup is a data folder that `--root` can open.
     let file = match settings.address() {
         Address::Sqlite(_) => path.join("acta.db"),
-        // A database says itself how it is backed up.
+        // The PostgreSQL store refuses, and explains how to back up the database.
         Address::File(_) | Address::Postgres(_) => path.to_owned(),
     };
     store.backup(file).await?;
     if printer.is_json() {
         printer.json(&serde_json::json!({ "path": path.display().to_string() }))?;
     } else {
-        printer.line(&format!("{} is in {}; --root opens it", settings.address(), path.display()))?;
+        printer.line(&format!(
+            "backed up {} to {}; open the backup with --root",
+            settings.address(),
+            path.display()
+        ))?;
     }
     Ok(super::unreadable(printer, &store.queues(QueueFilter::default()).await?.unreadable))
 }

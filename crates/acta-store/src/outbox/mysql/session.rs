@@ -12,40 +12,40 @@ use tokio::time::{sleep, timeout};
 use super::bound::{Param, bound};
 
 /// How long a server may take to answer before the connection counts as lost.
-const SILENCE: Duration = Duration::from_secs(30);
-/// How often a statement is tried that another transaction stands in the way of, and how long is waited in between, each time longer.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The attempts after a lock conflict, and the pause between them, which grows with each attempt.
 const TRIES: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(10);
-/// What the server says then: a deadlock, and a lock that was not to be had in time.
-const IN_THE_WAY: [u16; 2] = [1213, 1205];
+/// The error codes for a deadlock and a lock wait timeout.
+const LOCK_CONFLICTS: [u16; 2] = [1213, 1205];
 const NO_SUCH_TABLE: u16 = 1146;
 /// Access denied, an unknown database, table or column, a foreign key or a trigger that forbids a change.
 const PERMANENT: [u16; 9] = [1044, 1045, 1049, 1054, 1142, 1143, NO_SUCH_TABLE, 1451, 1644];
-/// READ COMMITTED: without it a look locks the gaps that the application inserts into.
+/// Without READ COMMITTED, a poll takes gap locks that block the application's inserts.
 const SETUP: [&str; 2] = [
     "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
     "SET SESSION autocommit = 1, innodb_lock_wait_timeout = 5",
 ];
-/// Statements with lists are as many as there are lengths of lists.
+/// The size of the statement cache. Each length of a parameter list needs its own statement.
 const STATEMENTS: usize = 128;
 
-/// What went wrong on a connection, which is dropped then: its server forgets what was begun on it.
+/// An error on a connection. The connection is then dropped, so the server rolls back any open transaction.
 #[derive(Debug)]
 pub(super) enum SessionError {
-    Said(mysql_async::Error),
-    Silent,
+    Driver(mysql_async::Error),
+    Timeout,
 }
 
 impl From<mysql_async::Error> for SessionError {
     fn from(error: mysql_async::Error) -> Self {
-        Self::Said(error)
+        Self::Driver(error)
     }
 }
 
 impl SessionError {
     fn code(&self) -> Option<u16> {
         match self {
-            Self::Said(mysql_async::Error::Server(said)) => Some(said.code),
+            Self::Driver(mysql_async::Error::Server(server_error)) => Some(server_error.code),
             _ => None,
         }
     }
@@ -53,7 +53,7 @@ impl SessionError {
 
 pub(super) type Attempt<T> = std::result::Result<T, SessionError>;
 
-/// A connection. Each statement is a transaction of its own, so that a relay which stands still leaves no lock behind.
+/// A connection. Each statement is its own transaction, so that a frozen relay holds no locks.
 pub(super) struct Session(Conn);
 
 impl Session {
@@ -62,7 +62,7 @@ impl Session {
         self.run_raw(text, values).await
     }
 
-    /// The same with a statement that is bound already.
+    /// Runs a statement whose parameters are already bound.
     pub(super) async fn run_raw(&mut self, text: String, values: Vec<Value>) -> Attempt<Vec<Row>> {
         in_time(self.0.exec(text, Params::Positional(values))).await
     }
@@ -74,16 +74,16 @@ impl Session {
 }
 
 async fn in_time<T>(answer: impl Future<Output = mysql_async::Result<T>>) -> Attempt<T> {
-    timeout(SILENCE, answer).await.map_err(|_| SessionError::Silent)?.map_err(SessionError::Said)
+    timeout(RESPONSE_TIMEOUT, answer).await.map_err(|_| SessionError::Timeout)?.map_err(SessionError::Driver)
 }
 
 /// One column of a row.
 pub(super) fn get<T: FromValue>(row: &Row, column: usize) -> Attempt<T> {
     match row.get_opt(column) {
         Some(Ok(value)) => Ok(value),
-        _ => {
-            Err(SessionError::Said(mysql_async::Error::Driver(mysql_async::DriverError::FromRow { row: row.clone() })))
-        }
+        _ => Err(SessionError::Driver(mysql_async::Error::Driver(mysql_async::DriverError::FromRow {
+            row: row.clone(),
+        }))),
     }
 }
 
@@ -98,9 +98,9 @@ pub(super) struct Connections {
 }
 
 impl Connections {
-    /// Connections to the database at `address`, to which nothing is connected yet; `what` is to be found there.
+    /// A pool for the database at `address` that connects on first use. `what` names the outbox in errors.
     pub(super) fn new(address: &str, what: &str) -> Result<Self> {
-        // The text is not repeated, for its password's sake.
+        // Do not quote the URL, which may contain a password.
         let wrong = |why: String| Error::invalid("source", "mysql://…", why);
         let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
         let (opts, allows_plain) =
@@ -108,7 +108,7 @@ impl Connections {
         let database = opts.db_name().ok_or_else(|| wrong("has no database name".into()))?;
         let place = format!("{what} in mysql://{}:{}/{database}", opts.ip_or_hostname(), opts.tcp_port());
         let opts = OptsBuilder::from_opts(opts)
-            // Another server's socket may be where this one says that its own is.
+            // The socket path that the server reports may belong to a different server on this machine.
             .prefer_socket(false)
             .stmt_cache_size(STATEMENTS)
             .setup(SETUP.to_vec());
@@ -120,7 +120,7 @@ impl Connections {
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Conn>> {
-        // Nobody panics while holding it.
+        // No code panics while holding this lock.
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -130,7 +130,7 @@ impl Connections {
             return Ok(Session(conn));
         }
         let conn = match in_time(Conn::new(self.opts.clone())).await {
-            Err(SessionError::Said(mysql_async::Error::Driver(
+            Err(SessionError::Driver(mysql_async::Error::Driver(
                 mysql_async::DriverError::NoClientSslFlagFromServer,
             ))) if self.allows_plain => {
                 in_time(Conn::new(OptsBuilder::from_opts(self.opts.clone()).ssl_opts(None))).await
@@ -140,12 +140,12 @@ impl Connections {
         conn.map(Session)
     }
 
-    /// Takes back a session on which all went well.
+    /// Returns a healthy connection to the pool.
     pub(super) fn put(&self, session: Session) {
         self.idle().push(session.0);
     }
 
-    /// Does it, again if another transaction stood in the way.
+    /// Runs `once`, and retries it after a lock conflict.
     pub(super) async fn attempts<T, F>(&self, mut once: impl FnMut() -> F) -> Result<T>
     where
         F: Future<Output = Attempt<T>>,
@@ -154,7 +154,7 @@ impl Connections {
         loop {
             match once().await {
                 Ok(answer) => return Ok(answer),
-                Err(error) if tries < TRIES && error.code().is_some_and(|code| IN_THE_WAY.contains(&code)) => {
+                Err(error) if tries < TRIES && error.code().is_some_and(|code| LOCK_CONFLICTS.contains(&code)) => {
                     sleep(PAUSE * tries).await;
                     tries += 1;
                 }
@@ -165,9 +165,9 @@ impl Connections {
 
     pub(super) fn unavailable(&self, error: &SessionError) -> Error {
         let mut why = match error {
-            SessionError::Said(mysql_async::Error::Server(said)) => said.message.clone(),
-            SessionError::Said(other) => other.to_string(),
-            SessionError::Silent => format!("did not respond within {} s", SILENCE.as_secs()),
+            SessionError::Driver(mysql_async::Error::Server(server_error)) => server_error.message.clone(),
+            SessionError::Driver(other) => other.to_string(),
+            SessionError::Timeout => format!("did not respond within {} s", RESPONSE_TIMEOUT.as_secs()),
         };
         if error.code() == Some(NO_SUCH_TABLE) {
             why.push_str("; create it with the script from `orchestrator outbox ddl --for mysql`");

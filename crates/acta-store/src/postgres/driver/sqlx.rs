@@ -41,11 +41,16 @@ fn read(row: &PgRow) -> sqlx::Result<Result<Enqueued>> {
 }
 
 fn translate(scene: &CallerContext, error: &sqlx::Error) -> Error {
-    let said = error.as_database_error().and_then(|said| said.try_downcast_ref::<PgDatabaseError>());
-    match said {
-        Some(said) => {
-            let said = ServerError { code: said.code(), message: said.message(), detail: said.detail() };
-            errors::of_database(&scene.place, scene.family, &said)
+    let server_error =
+        error.as_database_error().and_then(|server_error| server_error.try_downcast_ref::<PgDatabaseError>());
+    match server_error {
+        Some(server_error) => {
+            let server_error = ServerError {
+                code: server_error.code(),
+                message: server_error.message(),
+                detail: server_error.detail(),
+            };
+            errors::of_database(&scene.place, scene.family, &server_error)
         }
         None => errors::unavailable(&scene.place, error.to_string()),
     }

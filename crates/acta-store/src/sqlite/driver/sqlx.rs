@@ -38,12 +38,12 @@ async fn enqueue_on(
     definition: Option<&Definition>,
 ) -> Result<Vec<Enqueued>> {
     let place = store.path().display().to_string();
-    let told = |error: sqlx::Error| translate(&place, &error);
+    let to_error = |error: sqlx::Error| translate(&place, &error);
     // A savepoint in the caller's transaction, also rolled back if the future is dropped.
-    let mut inner = connection.begin().await.map_err(told)?;
+    let mut inner = connection.begin().await.map_err(to_error)?;
     let mut executor = Connection { raw: &mut inner, place: &place };
     match caller::enqueue(&mut executor, (store.path(), &store.world), enqueue, definition).await {
-        Ok(added) => inner.commit().await.map(|()| added).map_err(told),
+        Ok(added) => inner.commit().await.map(|()| added).map_err(to_error),
         Err(error) => {
             // If the rollback fails too, there is nothing left to undo.
             let _ = inner.rollback().await;
@@ -94,8 +94,8 @@ fn value(row: &SqliteRow, column: usize) -> sqlx::Result<Value> {
 
 fn translate(place: &str, error: &sqlx::Error) -> Error {
     match error {
-        sqlx::Error::Database(said) => {
-            let code = said.code().and_then(|code| code.parse().ok());
+        sqlx::Error::Database(database_error) => {
+            let code = database_error.code().and_then(|code| code.parse().ok());
             of_caller(place, code.map(|code| rusqlite::ffi::Error::new(code).code), error)
         }
         // The connection is closed or unusable.

@@ -33,8 +33,8 @@ impl Session {
         let (sender, notified) = tokio::sync::mpsc::unbounded_channel();
         tokio::spawn(async move {
             while let Some(Ok(message)) = std::future::poll_fn(|context| connection.poll_message(context)).await {
-                if let AsyncMessage::Notification(told) = message {
-                    let _ = sender.send((told.channel().to_owned(), told.payload().to_owned()));
+                if let AsyncMessage::Notification(notification) = message {
+                    let _ = sender.send((notification.channel().to_owned(), notification.payload().to_owned()));
                 }
             }
         });
@@ -46,8 +46,8 @@ impl Session {
     /// The rows of a script.
     pub(crate) async fn try_all(&self, script: &str) -> Result<Vec<Row>, Refused> {
         let messages = self.client.simple_query(script).await.map_err(|error| {
-            let said = error.as_db_error().unwrap_or_else(|| panic!("{script}: {error}"));
-            Refused { state: said.code().code().into(), message: said.message().into() }
+            let server_error = error.as_db_error().unwrap_or_else(|| panic!("{script}: {error}"));
+            Refused { state: server_error.code().code().into(), message: server_error.message().into() }
         })?;
         let row = |message| match message {
             SimpleQueryMessage::Row(row) => {

@@ -16,7 +16,7 @@ pub(crate) const SETTINGS: [&str; 6] = [
     "log_min_messages = fatal",
 ];
 
-static TOLD: Mutex<Vec<String>> = Mutex::new(Vec::new());
+static CAPTURED: Mutex<Vec<String>> = Mutex::new(Vec::new());
 static ALONE: Mutex<()> = Mutex::new(());
 
 /// The driver sends notices from all connections to the global logger.
@@ -30,7 +30,7 @@ impl Log for Listener {
     fn log(&self, record: &Record<'_>) {
         let text = record.args().to_string();
         if let Some((_, plan)) = text.split_once("plan:\n") {
-            locked(&TOLD).push(plan.to_owned());
+            locked(&CAPTURED).push(plan.to_owned());
         }
     }
 
@@ -54,8 +54,8 @@ pub(crate) fn alone() -> MutexGuard<'static, ()> {
 
 /// The plans on ledger tables captured since the last call.
 pub(crate) fn take() -> Vec<Plan> {
-    let told = std::mem::take(&mut *locked(&TOLD));
-    let plans = told.iter().map(|plan| Plan(serde_json::from_str(plan).unwrap()));
+    let captured = std::mem::take(&mut *locked(&CAPTURED));
+    let plans = captured.iter().map(|plan| Plan(serde_json::from_str(plan).unwrap()));
     plans.filter(Plan::is_of_the_ledger).collect()
 }
 

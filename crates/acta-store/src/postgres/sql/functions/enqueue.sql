@@ -1,6 +1,6 @@
--- Puts what has arrived in these lanes, whose rows the caller holds, at their ends.
+-- Appends pending jobs to these lanes, which the caller has locked.
 --
--- An enqueue in somebody's own transaction may lock nothing, so its laned jobs stand beside their lanes until now.
+-- An enqueue in an application's transaction must not lock lanes, so its jobs are pending (`arriving`) until this runs.
 CREATE OR REPLACE FUNCTION acta._admit_into(of_ns integer, names text[], now_ms bigint) RETURNS void
 LANGUAGE plpgsql SET enable_hashjoin = on AS $$
 DECLARE
@@ -32,8 +32,7 @@ BEGIN
     PERFORM acta._count(of_ns, now_ms, array_fill({BLOCKED}, ARRAY[cardinality(states)]), states);
 END $$;
 
--- Takes hold of these lanes, in the order of their names, and makes those that are not there. To be called before any job's
--- row is held: that is what keeps two calls from waiting for each other.
+-- Locks these lanes in name order, creating the missing ones. To avoid deadlocks, call it before locking any job row.
 CREATE OR REPLACE FUNCTION acta._lock_lanes(of_ns integer, names text[]) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -42,7 +41,7 @@ BEGIN
     ON CONFLICT (ns, name) DO UPDATE SET live = l.live;
 END $$;
 
--- The lanes in which something has arrived, some of them.
+-- The lanes of up to 1,000 pending jobs.
 CREATE OR REPLACE FUNCTION acta._arrivals(of_ns integer) RETURNS text[]
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -50,7 +49,7 @@ BEGIN
             FROM (SELECT s.arriving FROM acta.standing s WHERE s.ns = of_ns AND s.arriving IS NOT NULL LIMIT 1000) a);
 END $$;
 
--- Puts what has arrived in its lanes. To be called before any job's row is held.
+-- Appends pending jobs to their lanes. Call it before locking any job row.
 CREATE OR REPLACE FUNCTION acta._admit(of_ns integer, now_ms bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -62,7 +61,7 @@ BEGIN
     END IF;
 END $$;
 
--- Refuses the first job that can't be accepted.
+-- Raises an error for the first invalid job.
 CREATE OR REPLACE FUNCTION acta._check_jobs(has_priority boolean, names text[], priorities smallint[], budgets integer[],
                                             leases bigint[]) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -77,7 +76,7 @@ BEGIN
     IF num_nonnulls(names, priorities, budgets, leases) = 0 THEN
         RETURN;
     END IF;
-    -- A name that is known otherwise, or in this very call.
+    -- Find a name that differs only by case from a registered name or from another in this call.
     SELECT c.nth - 1, c.name, c.known INTO clash_at, clash, known
     FROM (
         SELECT i.nth, i.name, n.name AS known, 1 AS which
@@ -114,7 +113,7 @@ BEGIN
     END IF;
 END $$;
 
--- Takes note of names that are used.
+-- Registers job names.
 CREATE OR REPLACE FUNCTION acta._ensure_names(wanted text[]) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -122,15 +121,15 @@ BEGIN
     SELECT DISTINCT w.name FROM (SELECT u COLLATE "C" AS name FROM unnest(wanted) u) w
     WHERE w.name IS NOT NULL AND NOT EXISTS (SELECT 1 FROM acta.names k WHERE k.name = w.name) ORDER BY w.name
     ON CONFLICT DO NOTHING;
-    -- Another call may have written one of them otherwise since they were checked.
+    -- A concurrent call may have registered one of them in a different case since the check.
     IF EXISTS (SELECT 1 FROM unnest(wanted) w WHERE w IS NOT NULL AND NOT EXISTS (SELECT 1 FROM acta.names k WHERE k.name = w))
     THEN
         PERFORM acta._check_jobs(true, wanted, NULL, NULL, NULL);
     END IF;
 END $$;
 
--- Puts jobs at the ends of lanes, in their order: of each the lane's number, whether that is paused, and, for those in a lane,
--- the state that they begin in.
+-- Appends jobs to their lanes, in order. Returns each job's lane number, whether that lane is paused, and the job's
+-- initial state. All three are null for a job without a lane.
 CREATE OR REPLACE FUNCTION acta._join_lanes(of_ns integer, lanes text[], run_ats bigint[], now_ms bigint,
                                             OUT numbers bigint[], OUT pauses boolean[], OUT states smallint[])
 LANGUAGE plpgsql AS $$
@@ -161,13 +160,13 @@ BEGIN
     LEFT JOIN (SELECT g.lane, count(*) AS added FROM asked g GROUP BY g.lane) c ON c.lane = a.lane;
 END $$;
 
--- The ids of new jobs: as many of `stems` as there are numbers, each with its row's number behind it. Where the caller brings none they are
--- made here (acta-core: JobId::stem).
+-- The ids of new jobs: a prefix from `stems` followed by the row number. Without `stems`, the prefixes are generated
+-- here (acta-core: JobId::stem).
 CREATE OR REPLACE FUNCTION acta._ids(queue text, now_ms bigint, numbers bigint[], stems text[]) RETURNS text[]
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     digits constant text := '0123456789abcdefghijklmnopqrstuvwxyz';
-    -- Numbers of one call differ in their last digits, nearly always.
+    -- The numbers of one call usually differ only in the last digit, so the leading digits are cached.
     high bigint := -1;
     before text;
     number bigint;

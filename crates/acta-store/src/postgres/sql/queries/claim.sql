@@ -25,7 +25,7 @@ SELECT * FROM acta._claim($1, $2, $3, $4, $5, $6, $7)
 SELECT pg_advisory_xact_lock({CLAIM_LOCK}, $1)
 
 -- name: due
--- The last condition: under a pause of the queue only requested cancels are carried out.
+-- The last condition: in a paused queue, an expired lease is recovered only if a cancel was requested.
 SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
        s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
        s.settled, s.settled_run_at
@@ -46,7 +46,7 @@ LEFT JOIN LATERAL acta._claim($1, $13, $14, $15, $16, s.randoms_used < 0, $11) W
 LEFT JOIN s r ON coalesce(c.ordinality, 1) = 1
 
 -- name: first_due
--- In the order of the index, which an expiry may put before its job's own instant; so the first one found is only a bound.
+-- The index is ordered by the earlier of a job's expiry and its due time, so the first row gives only a bound.
 WITH bound AS (
     SELECT CASE s.state WHEN {SCHEDULED} THEN s.run_at ELSE s.wait_until END AS at
     FROM acta.standing s

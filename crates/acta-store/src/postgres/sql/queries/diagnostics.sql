@@ -1,8 +1,7 @@
 -- Checks of the database itself.
 
 -- name: drifted
--- Jobs that contradict themselves: not found at the instant at which time changes something, or with a lease or an end that does not go
--- with their state.
+-- Counts inconsistent jobs: `due_at` is wrong, or the lease or finish time does not match the state.
 SELECT count(*) FROM acta.standing s
 WHERE s.due_at IS DISTINCT FROM
       least(CASE s.state WHEN {SCHEDULED} THEN s.run_at WHEN {WAITING} THEN s.wait_until ELSE s.lease_expires_at END,

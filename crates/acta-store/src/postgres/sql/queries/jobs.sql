@@ -16,7 +16,7 @@ DELETE FROM acta.steps WHERE job = $1
 SELECT wait, progress, started_at, output, exception FROM acta.details WHERE job = $1
 
 -- name: enqueue
--- The answers side by side: a thousand rows cost more than what they say.
+-- Returns parallel arrays, which are cheaper to send than one row per job.
 SELECT array_agg(e.id), array_agg(e.created), array_agg(e.state), array_agg(e.payload_differs)
 FROM acta._enqueue($1, true, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18) e
 
@@ -90,7 +90,7 @@ SELECT j.ns, j.job FROM acta.jobs j WHERE j.is_foreign AND j.id = $1
 SELECT nextval('acta.numbers')
 
 -- name: notify
--- Word of a change is nothing that has to survive a crash.
+-- A notification need not survive a crash.
 SELECT set_config('synchronous_commit', 'off', true), pg_notify('acta', p) FROM unnest($1::text[]) p
 
 -- name: now
@@ -121,7 +121,7 @@ INSERT INTO acta.events (ns, job, at, kind, lane, fence, actor, reason, run_at, 
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
 
 -- name: save
--- Whatever the rules have changed by themselves is not fresh any more: the claim scan finds it in the index of late ones.
+-- Clears the FRESH flag: the job may now be below its watermark, so claims must find it in `standing_late`.
 UPDATE acta.standing
 SET state = $2, place = $3, priority = $4, lane = $5, flags = $6, attempts = $7, max_attempts = $8, fence = $9,
     lost_leases = $10, run_at = $11, expires_at = $12, wait_until = $13, lease_expires_at = $14, claimed_by = $15,

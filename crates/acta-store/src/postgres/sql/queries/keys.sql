@@ -1,7 +1,7 @@
 -- Deduplication keys and outbox deliveries.
 
 -- name: keep_deliveries
--- Those that nobody else has kept since the look.
+-- Stores the keys that no other transaction has stored since the lookup.
 INSERT INTO acta.keys AS k (ns, key, id, digest, state, expires_at, job)
 SELECT $1::integer, d.key, d.id, d.digest, d.state, d.expires_at, d.job
 FROM unnest($2::text[], $3::text[], $4::bigint[], $5::smallint[], $6::bigint[], $7::bigint[])
@@ -15,7 +15,7 @@ WHERE k.expires_at <= $8
 SELECT id, state, digest, expires_at FROM acta.keys WHERE ns = $1 AND key = $2 AND id <> ''
 
 -- name: known_deliveries
--- What is known of these deliveries: one look each, however many there are.
+-- The stored keys of these deliveries, with one index lookup each.
 SELECT k.id, k.state, k.digest, k.expires_at, k.key
 FROM unnest($2::text[]) d (key)
 CROSS JOIN LATERAL (SELECT * FROM acta.keys o WHERE o.ns = $1 AND o.key = d.key LIMIT 1) k

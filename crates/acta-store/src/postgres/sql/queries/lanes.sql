@@ -1,7 +1,7 @@
 -- Lanes.
 
 -- name: add_lane
--- Whoever made it meanwhile has made the same.
+-- Uses the existing row if another transaction has created the lane.
 INSERT INTO acta.lanes AS l (ns, name, live) VALUES ($1, $2, 0)
 ON CONFLICT (ns, name) DO UPDATE SET live = l.live
 RETURNING lane, name, live, paused

@@ -33,7 +33,7 @@ SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces ORDER BY lo
 SELECT acta._numbers($1)
 
 -- name: save_definition
--- Every worker that starts says what it knows, and mostly that is nothing new.
+-- Every worker registers its definitions at startup, so skip the write if nothing changed.
 UPDATE acta.names
 SET is_defined = true, lane = $2, priority = $3, max_attempts = $4, retryable = $5, backoff = $6, lease_ms = $7,
     retention_ms = $8

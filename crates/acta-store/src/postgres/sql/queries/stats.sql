@@ -4,7 +4,7 @@
 INSERT INTO acta.changes (ns, at, amounts) VALUES ($1, $2, $3)
 
 -- name: minutes
--- What is folded, and what has changed since.
+-- The aggregated minutes, plus the deltas not yet aggregated.
 SELECT t.minute, sum(t.added)::bigint, sum(t.claimed)::bigint, sum(t.succeeded)::bigint, sum(t.failed)::bigint,
        sum(t.cancelled)::bigint
 FROM (SELECT m.minute, m.added, m.claimed, m.succeeded, m.failed, m.cancelled
@@ -36,7 +36,7 @@ SET robot = excluded.robot, host = excluded.host, pid = excluded.pid, version = 
     concurrency = excluded.concurrency, running = excluded.running, started_at = excluded.started_at, seen_at = excluded.seen_at
 
 -- name: tallies
--- What is counted, and what has changed since it was.
+-- The aggregated counters, plus the deltas not yet aggregated.
 SELECT t.counter, sum(t.value)::bigint
 FROM (SELECT c.counter, c.value FROM acta.counts c WHERE c.ns = $1
       UNION ALL

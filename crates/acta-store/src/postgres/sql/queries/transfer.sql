@@ -4,7 +4,7 @@
 INSERT INTO acta.foreign_members (ns, job, name, value) VALUES ($1, $2, $3, $4)
 
 -- name: close
--- Waits for every write that is under way, also for those in other people's transactions.
+-- Waits for all writes in progress, including those in applications' transactions.
 SELECT pg_advisory_xact_lock({LEDGER_LOCK}, 1), pg_advisory_xact_lock({LEDGER_LOCK}, 2)
 
 -- name: export_events
@@ -14,7 +14,7 @@ SELECT job, at, kind, lane, fence, actor, reason, run_at, exception FROM acta.ev
 SELECT job, name, value FROM acta.foreign_members WHERE ns = $1 ORDER BY member
 
 -- name: export_jobs
--- All of a namespace, for a copy: looking at everything is what is wanted here.
+-- Reads the whole namespace for a copy, so a full scan is intended.
 SELECT w.* FROM acta.whole w WHERE w.ns = $1 ORDER BY w.job
 
 -- name: export_keys

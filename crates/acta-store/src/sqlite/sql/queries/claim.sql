@@ -1,7 +1,7 @@
 -- Candidates, due jobs and the reasons for an empty claim.
 
 -- name: any_head_named
--- Every head is ready, aside, leased or due: four short looks.
+-- Every head is ready, suspended, leased or scheduled: one index lookup for each case.
 SELECT EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_ready
                WHERE s.ns = ?1 AND s.name = ?2 AND s.ready_place IS NOT NULL AND s.limit_key IS NULL)
     OR EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_parked
@@ -22,7 +22,7 @@ FROM acta_standing s JOIN acta_jobs j ON j.job = s.job
 WHERE s.job = ?1
 
 -- name: candidate_keys
--- The order alone; used where several definitions are merged.
+-- Only the sort keys, for merging the candidates of several job names.
 SELECT s.priority, s.ready_place, s.job
 FROM acta_standing s INDEXED BY acta_ready
 WHERE s.ns = ?1 AND s.name = ?2 AND s.ready_place IS NOT NULL AND s.limit_key IS NULL
@@ -31,7 +31,7 @@ ORDER BY s.priority DESC, s.ready_place
 LIMIT ?3
 
 -- name: candidates
--- Of one definition, in claim order, out of the ready index alone.
+-- The candidates of one job name, in claim order, from the ready index.
 SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
        s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
        s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at,
@@ -114,7 +114,7 @@ ORDER BY s.place
 LIMIT ?2
 
 -- name: lapsed
--- Flags: 2 lane paused, 4 cancel requested. ?4: lapses are reclaimed here; otherwise only requested cancels are carried out.
+-- Expired leases. Flags: 2 lane paused, 4 cancel requested. If ?4 is false, only jobs with a cancel request match.
 SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
        s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
        s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
@@ -125,7 +125,7 @@ ORDER BY s.lease_expires_at, s.place
 LIMIT ?3
 
 -- name: next_ready_name
--- The next definition that has a candidate: called until there is none, it steps from name to name, not from job to job.
+-- The next job name that has a candidate. Repeated calls skip through the index by name.
 SELECT s.name
 FROM acta_standing s INDEXED BY acta_ready
 WHERE s.ns = ?1 AND s.name > ?2 AND s.ready_place IS NOT NULL AND s.limit_key IS NULL

@@ -45,7 +45,7 @@ WHERE job = ?1
 ORDER BY event
 
 -- name: hold_last_number
--- Changes nothing, and from then on nobody else writes.
+-- A no-op update that takes the database's write lock.
 UPDATE acta_counters SET value = value WHERE ns = 0 AND counter = 0 RETURNING value
 
 -- name: identity
@@ -58,7 +58,7 @@ INSERT OR FAIL INTO acta_jobs (job, id, name, lane, key, dedup_key, created_at, 
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13)
 
 -- name: insert_standing
--- A job that is new: what is not named here has its default.
+-- A new job. The omitted columns take their defaults.
 INSERT OR FAIL INTO acta_standing (state, place, priority, flags, max_attempts, run_at, expires_at, retention_ms, ready_place,
                            due_at, expires_by, aside, head_of, blocked_in, job, ns, name)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17)

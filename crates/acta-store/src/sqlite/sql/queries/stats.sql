@@ -38,7 +38,7 @@ SET robot = excluded.robot, host = excluded.host, pid = excluded.pid, version = 
     seen_at = excluded.seen_at
 
 -- name: take_count
--- Apart from adding, since a new row could not begin below zero.
+-- Separate from the upsert that adds, because an inserted row must not be negative.
 UPDATE acta_counters SET value = value - ?3 WHERE ns = ?1 AND counter = ?2
 
 -- name: worker

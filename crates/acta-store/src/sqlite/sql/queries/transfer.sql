@@ -10,7 +10,7 @@ SELECT job, at, kind, lane, fence, actor, reason, run_at, exception FROM acta_ev
 SELECT job, name, value FROM acta_foreign WHERE ns = ?1 ORDER BY member
 
 -- name: export_jobs
--- All of a namespace, for a copy: looking at everything is what is wanted here.
+-- Reads the whole namespace for a copy, so a full scan is intended.
 SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
        s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
        s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at,
@@ -38,7 +38,7 @@ WHERE s.ns = ?1 AND s.lease_expires_at > ?2
 LIMIT 1
 
 -- name: import_standing
--- A job of any age, as it comes with a copy.
+-- A copied job, in any state.
 INSERT INTO acta_standing (
     state, place, priority, flags, attempts, max_attempts, fence, lost_leases, run_at, expires_at,
     wait_until, lease_expires_at, claimed_by, claimed_at, finished_at, retention_ms, prune_at, settled,
