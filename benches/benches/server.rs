@@ -136,7 +136,7 @@ impl Bench {
         Ok(())
     }
 
-#[expect(clippy::disallowed_methods, reason = "measures an idle server")]
+    #[expect(clippy::disallowed_methods, reason = "measures an idle server")]
     fn long_polls(&mut self) -> Result<()> {
         let (server, body) = (self.serve()?, r#"{"robot":"r","wait":"60s"}"#);
         let (host, mut sockets) = (server.url.replace("http://", ""), Vec::new());

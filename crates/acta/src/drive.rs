@@ -42,6 +42,8 @@ enum TaskKind {
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
 /// How long results are held for handlers that have not started, unless those handlers occupy every thread.
 const BATCH_DELAY: Duration = Duration::from_millis(5);
+/// From this size, two half batches on two connections are faster than one batch.
+const PARALLEL_FROM_SLOTS: usize = 64;
 
 /// A callback for worker events.
 pub(crate) type Listener = Arc<dyn Fn(&Note) + Send + Sync>;
@@ -85,6 +87,10 @@ impl WorkerLoop {
         let mut random: Box<dyn Random> = Box::new(acta_store::random::system_random()?);
         let registration =
             Registration::new(robot.clone(), version, &handlers.names(), settings.slots, random.as_mut())?;
+        let mut with_prefetch = settings.with_slots(settings.slots.saturating_add(prefetch));
+        if ledger.store().is_parallel() && with_prefetch.slots >= PARALLEL_FROM_SLOTS {
+            with_prefetch.flights = 2;
+        }
         Ok(Self {
             registration,
             ledger: ledger.clone(),
@@ -93,7 +99,7 @@ impl WorkerLoop {
             names: handlers.names(),
             handlers,
             prefetched: Prefetched::new(settings.slots.max(1)),
-            worker: Worker::new(settings.with_slots(settings.slots.saturating_add(prefetch))),
+            worker: Worker::new(with_prefetch),
             listener,
             random,
             tasks: JoinSet::new(),
@@ -179,7 +185,10 @@ impl WorkerLoop {
 
     /// Starts handlers for claimed jobs, as far as the concurrency allows.
     fn start_handlers(&mut self) {
-        while let Some(job) = self.prefetched.next(self.stop_signal.len()) {
+        let now_ms = self.now_ms();
+        while let Some(job) =
+            self.prefetched.next(self.stop_signal.len(), |ticket| self.worker.has_lease(ticket, now_ms))
+        {
             let ticket = Ticket::of(&job);
             let stop_signal = Arc::<StopSignal>::default();
             self.stop_signal.insert(ticket.clone(), Arc::clone(&stop_signal));

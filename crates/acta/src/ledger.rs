@@ -184,7 +184,10 @@ impl Ledger {
         loop {
             match self.job(id).await {
                 Ok(Found { namespace, job }) if job.standing.state.is_final() => {
-                    return Ok(acta_core::Item { state: Some(job.standing.state), ..acta_core::Item::new(&namespace, &job) });
+                    return Ok(acta_core::Item {
+                        state: Some(job.standing.state),
+                        ..acta_core::Item::new(&namespace, &job)
+                    });
                 }
                 Err(error) if error.is_permanent() || !error.is_unavailable() => return Err(error),
                 unfinished => drop(health.observe(unfinished)),

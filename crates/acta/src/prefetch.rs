@@ -22,9 +22,10 @@ impl Prefetched {
         self.waiting.push_back(job);
     }
 
-    /// The next job to start while `running` handlers are busy.
-    pub(crate) fn next(&mut self, running: usize) -> Option<Job> {
-        self.waiting.pop_front_if(|_| running < self.concurrency)
+    /// The next job to start while `running` handlers are busy. A job whose lease may have expired waits for a
+    /// heartbeat, because another worker may be running it.
+    pub(crate) fn next(&mut self, running: usize, has_lease: impl Fn(&Ticket) -> bool) -> Option<Job> {
+        self.waiting.pop_front_if(|job| running < self.concurrency && has_lease(&Ticket::of(job)))
     }
 
     /// Returns whether the job was waiting.

@@ -54,7 +54,7 @@ impl Refusal {
 /// Checks that `claimant` may act on the job.
 ///
 /// An expired lease remains valid until the job is reclaimed, because expiry alone changes no row.
-pub(super) fn claimancy(id: &JobId, standing: &Standing, claimant: &Claimant) -> Result<Ownership> {
+pub(super) fn claim_status(id: &JobId, standing: &Standing, claimant: &Claimant) -> Result<Ownership> {
     if claimant.fence.is_none() && claimant.robot.is_none() {
         return Err(Refusal::NamesNothing.of(id, standing, claimant));
     }

@@ -1,7 +1,7 @@
 //! Heartbeats and progress reports for claimed jobs.
 
 use super::Rules;
-use super::fencing::{Ownership, Refusal, claimancy};
+use super::fencing::{Ownership, Refusal, claim_status};
 use crate::error::{Error, Result};
 use crate::id::JobId;
 use crate::job::{Facts, Standing};
@@ -93,7 +93,7 @@ impl<R: Rows> Rules<'_, R> {
     /// Loads the job if the claimant holds it and has not settled it.
     fn held(&mut self, id: &JobId, claimant: &Claimant) -> Result<(u64, Standing)> {
         let (row, standing) = self.find(id)?;
-        match claimancy(id, &standing, claimant)? {
+        match claim_status(id, &standing, claimant)? {
             Ownership::Holds => Ok((row, standing)),
             Ownership::HasSettled => Err(Refusal::LeaseLost.of(id, &standing, claimant)),
         }

@@ -2,7 +2,7 @@
 
 use super::Rules;
 use super::enqueue::digest_text;
-use super::fencing::{Ownership, Refusal, claimancy};
+use super::fencing::{Ownership, Refusal, claim_status};
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::history::Happening;
@@ -54,7 +54,7 @@ impl<R: Rows> Rules<'_, R> {
         outcome.check()?;
         let (row, mut standing) = self.find(id)?;
         let mark = outcome.mark();
-        if let Ownership::HasSettled = claimancy(id, &standing, claimant)? {
+        if let Ownership::HasSettled = claim_status(id, &standing, claimant)? {
             return match standing.settled {
                 Some(settled) if settled.mark == mark => {
                     Ok(SettleAnswer { state: settled.state, run_at: settled.run_at })

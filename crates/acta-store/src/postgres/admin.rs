@@ -71,7 +71,8 @@ pub(super) fn swap_policy(
     expected: &QueuePolicy,
     policy: &QueuePolicy,
 ) -> Result<bool> {
-    if policy.limits != expected.limits {
+    let changes_only_quotas = !expected.limits.is_empty() && policy.is_partitioned_like(expected);
+    if policy.limits != expected.limits && !changes_only_quotas {
         // A claim in progress has read the old limits. Other writers wait while this waits, hence the timeout.
         session.command("SET LOCAL lock_timeout = '5s'")?;
         session.all(statement!("lock_out_claims"), &[])?;

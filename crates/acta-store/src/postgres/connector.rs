@@ -89,7 +89,10 @@ impl Manager for Connector {
         let (client, transport) = self.connect(None).await?;
         // A failure of the transport reaches the next call on the client.
         let client = ClientWrapper::new(client, tokio::spawn(async move { drop(transport.await) }));
-        let isolation = client.query_typed_one("SHOW default_transaction_isolation", &[]).await;
+        let isolation =
+            tokio::time::timeout(CONNECT_TIMEOUT, client.query_typed_one("SHOW default_transaction_isolation", &[]))
+                .await
+                .map_err(|_| errors::unavailable(&self.place, "no response after connecting".into()))?;
         let isolation = isolation.map_err(|error| errors::translate(&self.place, None, &error))?;
         let is_read_committed = get::<&str>(&isolation, 0)? == "read committed";
         Ok(Connection {

@@ -47,7 +47,11 @@ impl PostgresStore {
         let session = Session::new(Handle::current(), client, self.db.place());
         let run = move || {
             session.command(begin)?;
-            let result = work(&session);
+            let result =
+                std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work(&session))).unwrap_or_else(|_| {
+                    // A panic must not return an open transaction to the pool.
+                    Err(super::errors::unavailable(session.place(), "the operation panicked".into()))
+                });
             match &result {
                 Ok(_) => session.commit()?,
                 // If the rollback fails, the connection is gone and the server has rolled back.

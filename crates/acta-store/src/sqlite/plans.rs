@@ -19,7 +19,8 @@ fn statements() -> Vec<(String, String)> {
 
 /// Statements that may scan a table, because it is small, they read only its newest rows, or they need all of it.
 const MAY_SCAN: &[&str] = &[
-    "logged_jobs", "schema_objects",
+    "logged_jobs",
+    "schema_objects",
     "export_records",
     "namespaces", // one row per queue
     "is_used",    // the first row, if there is one

@@ -238,7 +238,7 @@ impl Writer {
 }
 
 /// How often the reader polls for other processes' commits while a worker is waiting.
-const POLL_INTERVAL: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 struct Reader {
     db: Db,

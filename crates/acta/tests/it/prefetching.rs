@@ -5,6 +5,8 @@ use std::time::Duration;
 use acta::{Context, Job, JobError, Ledger, State, Worker};
 use serde::{Deserialize, Serialize};
 
+use crate::common::memory;
+
 #[derive(Serialize, Deserialize)]
 struct Endless;
 
@@ -36,4 +38,26 @@ async fn prefetched_jobs_are_renewed_cancelled_and_released_without_cost() {
     let released = last().await;
     assert_eq!((released.state, released.attempts, released.fence), (State::Ready, 0, 1));
     assert_eq!(ledger.wait_for(&jobs[0].id).await.unwrap().output.unwrap().as_str(), "7");
+}
+
+#[test]
+fn a_prefetched_job_does_not_start_after_its_lease_has_expired() {
+    memory(async |bench| {
+        for _ in 0..2 {
+            bench.ledger.prepare(&Endless).lease(Duration::from_secs(5)).enqueue().await.unwrap();
+        }
+        let (started, starts) = std::sync::mpsc::channel();
+        let outage = bench.outage.clone();
+        let handler = move |_: Endless, _: Context| {
+            started.send(()).unwrap();
+            outage.fail("heartbeat", usize::MAX);
+            async {
+                tokio::time::sleep(Duration::from_secs(10)).await;
+                Ok::<_, JobError>(())
+            }
+        };
+        let worker = Worker::new(&bench.ledger, Endless::QUEUE).handle(handler).concurrency(1).prefetch(1);
+        worker.run(tokio::time::sleep(Duration::from_secs(15))).await.unwrap();
+        assert_eq!(starts.try_iter().count(), 1);
+    });
 }

@@ -1,6 +1,7 @@
 //! One process for many items: JSON lines in, one settlement line per item out.
 
 use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
 
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
@@ -14,15 +15,36 @@ use super::process::Line;
 use super::watch::{self, Orders};
 use super::work::{Scratch, Work, Worked};
 
-/// Sends each item's outcome as soon as it is printed, and returns the outcome for the unanswered items.
+const UNANSWERED: &str = "unanswered";
+
+/// Sends each item's outcome as soon as it is known. After a stop, the remaining items get none.
 ///
-/// Other output goes to the log of the first item.
+/// An item that went unanswered has its last attempt alone, so that one item that crashes the processor cannot fail the others.
 pub(crate) async fn run_wave(
     work: &Work<'_>,
     jobs: &[Job],
     orders: &mut impl Orders,
     answers: UnboundedSender<(JobId, Outcome)>,
-) -> Result<Outcome> {
+) -> Result<()> {
+    let is_suspect = |job: &Job| {
+        job.standing.attempts >= job.standing.max_attempts
+            && job.detail.exception.as_ref().is_some_and(|exception| exception.code.as_deref() == Some(UNANSWERED))
+    };
+    for group in jobs.chunk_by(|one, next| !is_suspect(one) && !is_suspect(next)) {
+        if run_process(work, group, orders, &answers).await?.is_break() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Output that is not a settlement goes to the log of the first item.
+async fn run_process(
+    work: &Work<'_>,
+    jobs: &[Job],
+    orders: &mut impl Orders,
+    answers: &UnboundedSender<(JobId, Outcome)>,
+) -> Result<ControlFlow<()>> {
     let (mut input, scratch, first) = (String::new(), Scratch::create()?, &jobs[0].identity.id);
     for job in jobs {
         input += &serde_json::to_string(&Item::new(work.namespace, job))?.replace(['\n', '\r'], " ");
@@ -46,19 +68,22 @@ pub(crate) async fn run_wave(
             format!("the processor did not answer for this item{cause}{}", first_error.as_deref().unwrap_or_default());
         let details = Some(Json::trusted(serde_json::json!({ "log": first }).to_string()));
         Outcome::Failed(Failure {
-            code: Some("unanswered".into()),
+            code: Some(UNANSWERED.into()),
             details,
             ..Failure::new(FailureKind::System, message)
         })
     };
+    watch::clear(&mut process).await;
+    log.finish().await;
     let default = match worked {
-        Worked::Stopped(_) => Outcome::Release,
+        Worked::Stopped(_) => return Ok(ControlFlow::Break(())),
         Worked::Ended(Outcome::Failed(failure)) => unanswered(&format!(": {}", failure.message)),
         Worked::Ended(_) => unanswered(""),
     };
-    watch::clear(&mut process).await;
-    log.finish().await;
-    Ok(default)
+    for id in open {
+        answers.send((id.clone(), default.clone()))?;
+    }
+    Ok(ControlFlow::Continue(()))
 }
 
 /// Ignores unknown fields: the work is done by now, and refusing the line would repeat it.

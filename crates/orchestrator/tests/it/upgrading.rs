@@ -103,3 +103,29 @@ fn migrating_gives_no_role_more_than_it_had() {
     }
     sql(&url, &format!("DROP OWNED BY {0}; DROP ROLE {0}", roles.join(", "))).unwrap();
 }
+
+#[test]
+fn a_sql_worker_keeps_running_through_a_migration() {
+    let desk = released("postgres");
+    let url = desk.database_url().unwrap();
+    // A call that overlaps the migration may fail, and is safe to repeat.
+    let call = |script: &str| sql(&url, script).or_else(|_| sql(&url, script)).unwrap().concat();
+    let claim = || {
+        call("SELECT id FROM acta.enqueue('fleet', '1')");
+        call("SELECT id FROM acta.claim('fleet', 'old')")
+    };
+    let complete =
+        |id: &str| assert_eq!(call(&format!("SELECT state FROM acta.complete('fleet', '{id}', 1)")), "succeeded");
+    let held = claim();
+    let mut migration = desk.start(&["migrate"]);
+    while migration.try_wait().unwrap().is_none() {
+        complete(&claim());
+    }
+    assert!(migration.wait().unwrap().success());
+    complete(&held);
+    assert!(
+        desk.json("jobs list --namespace fleet")
+            .iter()
+            .all(|job| job["attempts"] == 1 && job["finishedAt"].is_string())
+    );
+}

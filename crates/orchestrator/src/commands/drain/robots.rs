@@ -55,7 +55,8 @@ impl Robots<'_> {
             match claimed {
                 Some(None) => break,
                 Some(Some(jobs)) if !jobs.is_empty() => self.process(&work, &jobs, &mut health).await?,
-                _ => sleep(POLL).await,
+                Some(Some(_)) => {}
+                None => sleep(POLL).await,
             }
         }
         let gone = Heartbeats {
@@ -68,14 +69,25 @@ impl Robots<'_> {
         Ok(())
     }
 
-    /// Returns `None` when nothing is left to try.
+    /// Returns `None` when nothing is left to try, and no jobs, after a pause, when more are expected.
     async fn claim(&self, robot: &Label) -> acta::Result<Option<Vec<Job>>> {
         let (count, lease) = (self.drain.wave_size.unwrap_or(1).into(), self.jobdef.definition().lease);
         let claim = Claim { count, lease, why: true, ..Claim::one(self.drain.queue.clone(), robot.clone()) };
         Ok(match self.ledger.store().claim(claim).await?.outcome {
             ClaimOutcome::Claimed(jobs) => Some(jobs),
             ClaimOutcome::Nothing(Some(empty)) if !self.expects_more(empty).await? => None,
-            _ => Some(Vec::new()),
+            outcome => {
+                let due_ms = if let ClaimOutcome::Nothing(Some(empty)) = outcome {
+                    empty.next_at.map(|at| at.since_ms(empty.at))
+                } else {
+                    None
+                };
+                sleep(
+                    due_ms.filter(|ms| *ms > 0).map_or(POLL, |ms| POLL.min(Duration::from_millis(ms.unsigned_abs()))),
+                )
+                .await;
+                Some(Vec::new())
+            }
         })
     }
 
@@ -120,7 +132,7 @@ impl Robots<'_> {
         let run = async {
             jobs.iter().try_for_each(|job| self.check(job))?;
             match self.drain.wave_size {
-                Some(_) => run_wave(work, jobs, &mut orders, answers).await,
+                Some(_) => run_wave(work, jobs, &mut orders, answers).await.map(|()| Outcome::Release),
                 None => run_one(work, &jobs[0], &mut orders).await,
             }
         };

@@ -119,3 +119,17 @@ fn a_drain_refuses_items_that_do_not_fit_its_processor() {
         assert_eq!(desk.jobs()[0].job.standing.attempts, 0);
     }
 }
+
+#[test]
+fn an_item_that_crashes_the_processor_fails_alone() {
+    let desk = Desk::new();
+    desk.shell(r#"jq -nc 'inputs | if .payload == 1 then error("crash") else {id, outcome: "succeeded"} end'"#, "");
+    desk.ok("queues set --transactions t --backoff none");
+    for payload in 0..4 {
+        desk.ok(&format!("buildout add --transactions t --payload {payload}"));
+    }
+    desk.run(&["drain", "--transactions", "t", "--processor", "job.json", "--wave-size", "4"]);
+    let succeeded: Vec<_> =
+        desk.jobs().iter().map(|found| found.job.standing.state == acta_core::State::Succeeded).collect();
+    assert_eq!(succeeded, [true, false, true, true]);
+}

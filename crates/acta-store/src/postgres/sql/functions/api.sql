@@ -99,12 +99,12 @@ LANGUAGE plpgsql
 SET search_path = acta, pg_temp AS $$
 #variable_conflict use_column
 DECLARE
-    told record := _members('jobs', jobs, 250000, '{"payload": "json", "name": "text", "lane": "text", "priority": "number",
+    supplied record := _members('jobs', jobs, 250000, '{"payload": "json", "name": "text", "lane": "text", "priority": "number",
         "runAt": "instant", "expiresAt": "instant", "lease": "span", "key": "text", "dedupKey": "text", "whileLive": "flag",
         "maxAttempts": "number", "retryable": "flag", "backoff": "backoff", "traceparent": "text"}');
     a record;
 BEGIN
-    IF told.size = 0 THEN
+    IF supplied.size = 0 THEN
         PERFORM _check_queue(queue);
         RETURN;
     END IF;
@@ -120,7 +120,7 @@ BEGIN
                max(m.val) FILTER (WHERE m.key = 'retryable') AS retryable,
                max(m.val) FILTER (WHERE m.key = 'backoff') AS backoff,
                max(m.val) FILTER (WHERE m.key = 'traceparent') AS traceparent
-        FROM unnest(told.nths, told.keys, told.vals) m (nth, key, val)
+        FROM unnest(supplied.nths, supplied.keys, supplied.vals) m (nth, key, val)
         GROUP BY m.nth
     )
     SELECT array_agg(e.payload ORDER BY n) AS payloads, array_agg(e.name ORDER BY n) AS names,
@@ -132,7 +132,7 @@ BEGIN
            array_agg(e.budget::integer ORDER BY n) AS budgets, array_agg(e.retryable::boolean ORDER BY n) AS retryables,
            array_agg(e.backoff ORDER BY n) AS backoffs, array_agg(e.traceparent ORDER BY n) AS traceparents
     INTO a
-    FROM generate_series(1, told.size) n LEFT JOIN each e ON e.nth = n;
+    FROM generate_series(1, supplied.size) n LEFT JOIN each e ON e.nth = n;
     RETURN QUERY
     SELECT e.id, e.created, e.state, e.payload_differs
     FROM _enqueue_checked(queue, 'jobs[%s].', a.payloads, a.names, a.lanes, a.priorities, a.run_ats, a.expiries, a.leases,
@@ -261,7 +261,7 @@ $$;
 -- Outcome::mark in acta-core, because the repeat may come from Rust.
 CREATE OR REPLACE FUNCTION acta._outcome(
     word text, output text, kind text, message text, code text, details text, retry_ms bigint, until timestamptz, signal text,
-    OUT fault_of text, OUT fault text, OUT outcome smallint, OUT mark bigint, OUT told text, OUT instant bigint
+    OUT fault_of text, OUT fault text, OUT outcome smallint, OUT mark bigint, OUT supplied text, OUT instant bigint
 )
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
@@ -284,7 +284,7 @@ BEGIN
         fault_of := 'output';
         fault := acta._json_fault(output);
         outcome := {SUCCESS};
-        told := output;
+        supplied := output;
         written := '["succeeded",' || output || ']';
     ELSIF word = 'failed' THEN
         fault_of := CASE WHEN message IS NULL THEN 'message' WHEN kind IN ('business', 'system') THEN 'details' ELSE 'kind' END;
@@ -296,7 +296,7 @@ BEGIN
             fault := 'is in the past';
         END IF;
         outcome := CASE kind WHEN 'business' THEN {BUSINESS_FAILURE} ELSE {SYSTEM_FAILURE} END;
-        told := '{"kind":"' || kind || '","message":' || to_json(acta._cut(message, 65536))
+        supplied := '{"kind":"' || kind || '","message":' || to_json(acta._cut(message, 65536))
                 || coalesce(',"code":' || to_json(acta._cut(code, 1024)), '') || coalesce(',"details":' || details, '') || '}';
         instant := retry_ms;
         written := '["failed","' || kind || '",' || to_json(message) || ',' || coalesce(to_json(code)::text, 'null') || ','
@@ -306,7 +306,7 @@ BEGIN
         fault := CASE WHEN signal IS NULL AND until IS NULL THEN 'is missing; a wait requires a deadline or a signal'
                       ELSE acta._name_fault(signal) END;
         outcome := {WAIT};
-        told := signal;
+        supplied := signal;
         instant := acta._ms(until);
         written := '["wait",' || coalesce(at_text, 'null') || ',' || coalesce(to_json(signal)::text, 'null') || ']';
     ELSIF word = 'snooze' THEN
@@ -346,7 +346,7 @@ BEGIN
                          WHEN 'signal' THEN signal WHEN 'until' THEN until::text WHEN 'retryAfter' THEN retry_ms || 'ms' END,
                          o.fault);
     SELECT s.* INTO a FROM acta._settle(queue, ARRAY[acta._row_of(id)], ARRAY[id], ARRAY[fence], NULL, ARRAY[o.outcome],
-                                        ARRAY[o.mark], ARRAY[o.told], ARRAY[o.instant], NULL, NULL, false) s;
+                                        ARRAY[o.mark], ARRAY[o.supplied], ARRAY[o.instant], NULL, NULL, false) s;
     IF a.fault = 'missing' THEN
         PERFORM acta._refuse('missing', format('there is no job %s in queue %s', id, queue), 'job', id);
     ELSIF a.fault = 'lost' THEN
@@ -428,14 +428,14 @@ LANGUAGE plpgsql
 SET search_path = acta, pg_temp AS $$
 #variable_conflict use_column
 DECLARE
-    told record := _members('settlements', settlements, 10000, '{"id": "text", "fence": "large", "outcome": "text",
+    supplied record := _members('settlements', settlements, 10000, '{"id": "text", "fence": "large", "outcome": "text",
         "output": "value", "kind": "text", "message": "text", "code": "text", "details": "value", "retryAfter": "span",
         "until": "instant", "signal": "text"}');
     a record;
     bad record;
 BEGIN
     PERFORM _check_queue(queue);
-    IF told.size = 0 THEN
+    IF supplied.size = 0 THEN
         RETURN;
     END IF;
     WITH each AS (
@@ -447,21 +447,21 @@ BEGIN
                _span_of(max(m.val) FILTER (WHERE m.key = 'retryAfter')) AS retry_ms,
                _instant_of(max(m.val) FILTER (WHERE m.key = 'until')) AS until,
                max(m.val) FILTER (WHERE m.key = 'signal') AS signal
-        FROM unnest(told.nths, told.keys, told.vals) m (nth, key, val)
+        FROM unnest(supplied.nths, supplied.keys, supplied.vals) m (nth, key, val)
         GROUP BY m.nth
     ), judged AS (
         SELECT n.nth, e.id, e.fence, o.*,
                CASE WHEN _id_fault(e.id) IS NOT NULL THEN 'id ' || _id_fault(e.id)
                     WHEN e.fence IS NULL THEN 'fence is missing; pass the fence returned by the claim'
                     WHEN o.fault IS NOT NULL THEN o.fault_of || ' ' || o.fault END AS why
-        FROM generate_series(1, told.size) n (nth)
+        FROM generate_series(1, supplied.size) n (nth)
         LEFT JOIN each e ON e.nth = n.nth
         CROSS JOIN LATERAL _outcome(e.outcome, e.output, coalesce(e.kind, 'system'), e.message, e.code, e.details, e.retry_ms,
                                     e.until, e.signal) o
     )
     SELECT array_agg(j.id ORDER BY j.nth) AS ids, array_agg(j.fence ORDER BY j.nth) AS fences,
            array_agg(j.outcome ORDER BY j.nth) AS outcomes, array_agg(j.mark ORDER BY j.nth) AS marks,
-           array_agg(j.told ORDER BY j.nth) AS tolds, array_agg(j.instant ORDER BY j.nth) AS instants,
+           array_agg(j.supplied ORDER BY j.nth) AS tolds, array_agg(j.instant ORDER BY j.nth) AS instants,
            min(j.nth) FILTER (WHERE j.why IS NOT NULL) AS bad_at,
            (array_agg(j.why ORDER BY j.nth) FILTER (WHERE j.why IS NOT NULL))[1] AS why
     INTO a

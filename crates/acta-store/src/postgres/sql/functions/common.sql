@@ -47,11 +47,11 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._begin(own boolean) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
-    told text := acta._lock_ledger(own);
+    supplied text := acta._lock_ledger(own);
 BEGIN
-    SELECT openness INTO told FROM acta.ledger WHERE NOT is_open;
+    SELECT openness INTO supplied FROM acta.ledger WHERE NOT is_open;
     IF FOUND THEN
-        PERFORM acta._refuse('closed', 'the ledger is read-only: ' || told, 'openness', told);
+        PERFORM acta._refuse('closed', 'the ledger is read-only: ' || supplied, 'openness', supplied);
     END IF;
     RETURN true;
 END $$;

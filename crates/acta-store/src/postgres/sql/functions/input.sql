@@ -78,15 +78,15 @@ $$;
 CREATE OR REPLACE FUNCTION acta._backoff_fault(given text) RETURNS text
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
-    told json := given;
+    supplied json := given;
     known constant text := 'is neither "none" nor an object like {"initial": "1s", "max": "5m"}';
 BEGIN
-    IF json_typeof(told) = 'string' AND told #>> '{}' = 'none' THEN
+    IF json_typeof(supplied) = 'string' AND supplied #>> '{}' = 'none' THEN
         RETURN NULL;
     END IF;
-    IF json_typeof(told) <> 'object' OR (SELECT array_agg(k ORDER BY k) FROM json_object_keys(told) k) <> '{initial,max}'
+    IF json_typeof(supplied) <> 'object' OR (SELECT array_agg(k ORDER BY k) FROM json_object_keys(supplied) k) <> '{initial,max}'
        OR (SELECT bool_or(json_typeof(e.value) <> 'string' OR acta._span_of(e.value #>> '{}') IS NULL)
-           FROM json_each(told) e) IS DISTINCT FROM false THEN
+           FROM json_each(supplied) e) IS DISTINCT FROM false THEN
         RETURN known;
     END IF;
     RETURN NULL;

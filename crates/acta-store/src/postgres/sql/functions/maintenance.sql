@@ -1,14 +1,14 @@
--- What peers do now and then, each as it comes by; nobody leads, and nobody waits.
+-- Periodic maintenance, which any process may run without coordination.
 
--- Folds the changes of the counts into the counts, and what they say has happened into its minute; how many rows of changes there
--- were.
+-- Folds the pending changes into the counters and the per-minute statistics.
+-- Returns the number of changes.
 CREATE OR REPLACE FUNCTION acta._aggregate_counts(most integer, now_ms bigint) RETURNS integer
 LANGUAGE plpgsql
 SET search_path = acta, pg_temp AS $$
 DECLARE
     folded integer;
 BEGIN
-    -- One at a time, and nobody waits for it.
+    -- Skip if another process is doing it.
     IF NOT pg_try_advisory_xact_lock({LEDGER_LOCK}, 3) THEN
         RETURN 0;
     END IF;
@@ -27,7 +27,7 @@ BEGIN
         INSERT INTO acta.minutes AS m (ns, minute, added, claimed, succeeded, failed, cancelled)
         SELECT g.ns, g.at / 60000, sum(f.added), sum(f.claimed), sum(f.succeeded), sum(f.failed), sum(f.cancelled)
         FROM gone g CROSS JOIN LATERAL acta._flow(g.amounts) f
-        -- What came with a copy has no instant.
+        -- Copied jobs have no timestamp.
         WHERE g.at / 60000 >= acta._first_minute(now_ms)
         GROUP BY g.ns, g.at / 60000
         HAVING sum(f.added + f.claimed + f.succeeded + f.failed + f.cancelled) > 0
@@ -40,8 +40,8 @@ BEGIN
     RETURN folded;
 END $$;
 
--- Moves the floors of the claim scan up: to the first job that is ready since its enqueue, but never past a number that an enqueue
--- may hold whose jobs can't be seen yet. Those of other people's transactions are never above a floor: see `own`.
+-- Advances the claim watermarks to the first fresh job, but never past a number that an uncommitted enqueue may hold.
+-- Jobs enqueued in an application's transaction are never fresh.
 CREATE OR REPLACE FUNCTION acta._raise_watermarks(now_ms bigint) RETURNS void
 LANGUAGE plpgsql {STABLE_PLANS} AS $$
 DECLARE
@@ -53,7 +53,7 @@ BEGIN
     IF NOT pg_try_advisory_xact_lock({LEDGER_LOCK}, 4) THEN
         RETURN;
     END IF;
-    -- In this order: who has drawn one of these numbers had taken its lock before, and is in the list unless it has ended.
+    -- The order matters: an enqueue takes its lock before it draws a number, so it is in the list unless it has ended.
     SELECT CASE WHEN n.is_called THEN n.last_value ELSE 0 END INTO last_given FROM acta.numbers n;
     runs := ARRAY(
         SELECT l.virtualtransaction FROM pg_locks l
@@ -76,8 +76,8 @@ BEGIN
               ORDER BY s.place LIMIT 1), bound + 1)) AS floor
           FROM acta.lines o) f
     WHERE l.ns = f.ns AND l.name = f.name AND l.priority = f.priority AND l.floor < f.floor;
-    -- The same for what is due: nothing that is due is below. An expiry that was past when its job was enqueued in somebody's own
-    -- transaction may be, and is found by whoever looks at all (`_recover_queue`).
+    -- Advance the watermark of due times too. A job that had already expired when an application's transaction enqueued it
+    -- may be below it; the full scan of `_recover_queue` finds it.
     UPDATE acta.namespaces n SET due_from = f.due_from
     FROM (SELECT o.ns, least(now_ms - 60000, coalesce((
               SELECT s.due_at FROM acta.standing s WHERE s.ns = o.ns AND s.due_at >= o.due_from
@@ -86,7 +86,7 @@ BEGIN
     WHERE n.ns = f.ns AND n.due_from < f.due_from - 10000;
 END $$;
 
--- Both of these.
+-- Runs both tasks.
 CREATE OR REPLACE FUNCTION acta._maintain(now_ms bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
