@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 const QUEUE: &str = "/queues/jobs/bench";
 const PAGES: [&str; 7] =
-    ["/jobs", "/jobs?state=failed", "/jobs?key=absent", "/queues", "/ui", "/ui/jobs", "/ui/queues/jobs/bench"];
+    ["/jobs", "/jobs?status=failed", "/jobs?key=absent", "/queues", "/ui", "/ui/jobs", "/ui/queues/jobs/bench"];
 
 /// A ledger, and the results measured on it.
 struct Bench {

@@ -63,7 +63,7 @@ async fn main() -> Result<()> {
 
 async fn compare(filters: &[String]) -> Result<()> {
     let peers = Peers::install(Path::new(env!("CARGO_TARGET_TMPDIR")).join("peers"))?;
-    let server = Server::start(&["shared_buffers=1GB", "max_wal_size=8GB"]);
+    let server = Server::start(&["shared_buffers=1GB", "max_wal_size=8GB", "max_connections=200"]);
     let ours = |product| OURS.map(|(workload, setup)| (product, workload, setup));
     let rows = [
         &ours("Acta on PostgreSQL")[..],

@@ -4,7 +4,7 @@ import { makeWorkerUtils, run, WorkerPreset } from "graphile-worker";
 
 const [command, connectionString, mode] = process.argv.slice(2);
 const batching = mode === "batching" ? { localQueue: { size: 2000 }, completeJobBatchDelay: 5 } : {};
-const preset = { extends: [WorkerPreset], worker: { connectionString, concurrentJobs: 100, maxPoolSize: 10, ...batching } };
+const preset = { extends: [WorkerPreset], worker: { connectionString, concurrentJobs: 100, maxPoolSize: 102, ...batching } };
 const utils = await makeWorkerUtils({ connectionString });
 await utils.migrate();
 

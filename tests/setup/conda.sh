@@ -29,7 +29,7 @@ check_target() (
 sqlite_bindings() {
     local folder manifest
     folder=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/sqlite")
-    manifest=$(cargo metadata --format-version 1 | grep -o '[^"]*/libsqlite3-sys-[^/"]*/Cargo.toml' | head -n 1)
+    manifest=$(cargo metadata --quiet --format-version 1 | grep -o '[^"]*/libsqlite3-sys-[^/"]*/Cargo.toml' | head -n 1)
     mkdir -p "$folder"
     cp -p "$(dirname "$manifest")/sqlite3/bindgen_bundled_version.rs" "$folder/bindgen.rs"
     echo "$folder"

@@ -10,13 +10,13 @@ SELECT job, at, kind, lane, fence, actor, reason, run_at, exception FROM acta_ev
 SELECT job, name, value FROM acta_foreign WHERE ns = ?1 ORDER BY member
 
 -- name: export_jobs
--- Reads the whole namespace for a copy, so a full scan is intended.
+-- The subquery sorts only row numbers. Sorting whole jobs would hold the queue in memory.
 SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
        s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
        s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at,
        j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent
 FROM acta_standing s JOIN acta_jobs j ON j.job = s.job
-WHERE s.ns = ?1
+WHERE s.job IN (SELECT job FROM acta_standing WHERE ns = ?1)
 ORDER BY s.job
 
 -- name: export_keys
@@ -29,7 +29,8 @@ SELECT lane, name, live, paused FROM acta_lanes WHERE ns = ?1 ORDER BY name
 SELECT g.job, g.name, g.payload FROM acta_signals g JOIN acta_standing s ON s.job = g.job WHERE s.ns = ?1 ORDER BY g.signal
 
 -- name: export_steps
-SELECT t.job, t.name, t.value FROM acta_steps t JOIN acta_standing s ON s.job = t.job WHERE s.ns = ?1 ORDER BY t.step
+SELECT job, name, value FROM acta_steps
+WHERE step IN (SELECT t.step FROM acta_steps t JOIN acta_standing s ON s.job = t.job WHERE s.ns = ?1) ORDER BY step
 
 -- name: held
 SELECT j.id, s.lease_expires_at
