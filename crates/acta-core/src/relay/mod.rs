@@ -26,7 +26,6 @@ pub use staged::Staged;
 pub use validation::ValidatedRows;
 
 // Former names.
-#[doc(hidden)]
 #[allow(deprecated)]
 pub use {
     backoff::Failing, pacing::Found, pacing::Next, row::Arrival, row::is_of_delivery, source::Held, source::Look,

@@ -32,7 +32,6 @@ pub enum RejectionAction {
 }
 
 // The former name.
-#[doc(hidden)]
 pub use RejectionAction as Next;
 
 /// Decides whether to retry or quarantine a row that has just been rejected.
@@ -59,7 +58,6 @@ pub enum PollOutcome {
 }
 
 // The former name.
-#[doc(hidden)]
 pub use PollOutcome as Found;
 
 /// Computes the delay before the next poll.

@@ -101,7 +101,6 @@ pub enum EmptyReason {
 }
 
 // The former name.
-#[doc(hidden)]
 pub use EmptyReason as Why;
 
 /// The jobs that a claim considered.

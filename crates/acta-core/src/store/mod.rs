@@ -42,7 +42,6 @@ pub use transfer::{
 };
 
 // Former names.
-#[doc(hidden)]
 #[allow(deprecated)]
 pub use {
     claim::Nothing, claim::Why, report::News, transfer::Evidence, transfer::Parcel, transfer::give_up_copy,

@@ -64,5 +64,4 @@ pub enum JobUpdate {
 }
 
 // The former name.
-#[doc(hidden)]
 pub use JobUpdate as News;

@@ -162,7 +162,6 @@ pub enum StopReason {
 }
 
 // The former name.
-#[doc(hidden)]
 pub use StopReason as Word;
 
 /// A worker event for logs and listeners.

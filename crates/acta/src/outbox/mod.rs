@@ -36,7 +36,6 @@ pub use relay::{Relay, Waker};
 pub use stage::Outbox;
 
 // Former names.
-#[doc(hidden)]
 #[allow(deprecated)]
 pub use {
     acta_core::relay::Held, acta_core::relay::Look, acta_core::relay::Standing, acta_core::relay::Which,
