@@ -2,6 +2,7 @@
 # DATABASE_URL must name a ledger with the `orders` table from docs/POSTGRES.md.
 
 import os
+
 import psycopg
 from psycopg.types.json import Json
 
@@ -30,7 +31,9 @@ with psycopg.connect(os.environ["DATABASE_URL"], autocommit=True) as db:
         return True
 
     def claim(worker, lease):
-        row = db.execute("SELECT id, fence, payload FROM acta.claim('orders', %s, lease => %s)", [worker, lease]).fetchone()
+        row = db.execute(
+            "SELECT id, fence, payload FROM acta.claim('orders', %s, lease => %s)", [worker, lease]
+        ).fetchone()
         return {"id": row[0], "order": row[2]["order"]}, row[1]
 
     job, fence = claim("worker-1", "10 minutes")

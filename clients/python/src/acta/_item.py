@@ -55,12 +55,7 @@ class Item(Job):
             return isinstance(error, LeaseLost)
         self._conclude(error)
         if not isinstance(error, KeyboardInterrupt):  # Closing the session releases it, without retries.
-            try:
-            self._session.settle([self])
-        except Exception:
-            # Stop renewing the lease, so that the job can run again.
-            self._session.lose(self, "it could not be settled")
-            raise
+            self._send_outcome()
         return isinstance(error, Exception | Suspend)
 
     def check(self) -> None:
@@ -169,13 +164,16 @@ class Item(Job):
         if self._outcome is not None:
             raise ActaError(f"{self.id} is already settled")
         self._outcome = outcome
+        self._send_outcome()
+        self._require_lease()
+
+    def _send_outcome(self) -> None:
         try:
             self._session.settle([self])
         except Exception:
             # Stop renewing the lease, so that the job can run again.
             self._session.lose(self, "it could not be settled")
             raise
-        self._require_lease()
 
     def _require_lease(self) -> None:
         if self.lost:
