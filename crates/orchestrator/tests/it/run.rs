@@ -225,6 +225,10 @@ fn stop_between_writes(desk: &Desk, child: &Child) {
             std::thread::yield_now();
         }
     };
+    // A write to PostgreSQL is one statement, so a stopped client holds no lock.
+    if desk.provider() == "postgres" {
+        return stop();
+    }
     if desk.provider() == "file" {
         let lock = std::fs::File::open(desk.path().join("root/.lock")).unwrap();
         lock.lock().unwrap();
