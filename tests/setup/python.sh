@@ -6,6 +6,7 @@ ensure_python_client() {
     target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
     python_client=$target/tools/python-client
     export ACTA_TEST_ORCHESTRATOR=$target/debug/orchestrator
+    require OpenSSL openssl command -v openssl
     # The install is editable, so it depends on the checkout's path as well as on the dependencies.
     wanted=$(cksum "$PWD/clients/python/pyproject.toml")
     if [ "$(cat "$python_client/installed" 2>/dev/null)" != "$wanted" ] || ! "$python_client/bin/python" -c '' 2>/dev/null; then

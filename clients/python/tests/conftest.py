@@ -5,7 +5,9 @@ from contextlib import closing
 import pytest
 
 import acta
+from gateway import Gateway
 from support import Proxy, Server
+from tls import TlsServer
 
 
 @pytest.fixture(scope="session")
@@ -50,3 +52,21 @@ def proxy(server):
 def proxied(proxy, queue):
     with acta.Client(proxy.url) as client:
         yield client.queue(queue.name)
+
+
+@pytest.fixture
+def gateway(server):
+    with closing(Gateway(server.url)) as gateway:
+        yield gateway
+
+
+@pytest.fixture
+def gated(gateway, queue):
+    with acta.Client(gateway.url) as client:
+        yield client.queue(queue.name)
+
+
+@pytest.fixture
+def tls_server(tmp_path):
+    with closing(TlsServer(tmp_path)) as server:
+        yield server

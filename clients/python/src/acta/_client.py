@@ -15,7 +15,7 @@ from ._wire import FOREVER, Duration, job_path, seconds
 
 
 class Client:
-    """A thread-safe connection to `orchestrator serve`.
+    """A connection to `orchestrator serve`, which threads and forked children may share.
 
     `url` and `token` default to ACTA_URL and ACTA_TOKEN. Network errors are retried for `retry_for`.
     """

@@ -5,10 +5,12 @@ import random
 import ssl
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import httpx
 
+from ._connections import Connections
 from ._errors import ActaError, ApiError, LeaseLost, Unavailable
 from ._version import __version__
 from ._wire import encode
@@ -32,11 +34,10 @@ class Http:
         self.retry_for = retry_for
         self._url = url.rstrip("/")
         self._host = httpx.URL(url).netloc.decode()
-        # No connection limit: a heartbeat must never wait behind the handlers' requests.
-        self._client = httpx.Client(headers=headers, verify=verify, limits=httpx.Limits(max_connections=None))
+        self._connections = Connections(headers, verify)
 
     def close(self) -> None:
-        self._client.close()
+        self._connections.close()
 
     def request(
         self,
@@ -50,7 +51,8 @@ class Http:
         retry_while: Callable[[], bool] | None = None,
     ) -> Any:
         """Return the response's JSON. Transient errors are retried for `retry_for`, unless `retry_while` decides."""
-        request = self._client.build_request(
+        request = partial(
+            self._connections.request,
             method,
             self._url + path,
             content=None if body is None else encode(body),
@@ -72,9 +74,9 @@ class Http:
             time.sleep(random.uniform(pause / 2, pause))
             pause = min(pause * 2, _MAX_PAUSE)
 
-    def _send(self, request: httpx.Request) -> Any:
+    def _send(self, request: Callable[[], httpx.Response]) -> Any:
         try:
-            response = self._client.send(request)
+            response = request()
         except httpx.LocalProtocolError as error:
             raise ValueError(f"invalid request: {error}") from error
         except httpx.TransportError as error:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from datetime import datetime, timedelta
-from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from typing_extensions import Self
@@ -43,13 +42,17 @@ class Item(Job):
         self._received = self._renewed = time.monotonic()
         self._outcome: Outcome | None = None
         self._sleeps = self._waits = 0
+        self._saved_steps: dict[str, Any] | None = None
 
     def __enter__(self) -> Self:
+        self._session.owner.require(self.id)
         if self._outcome is not None:
             raise ActaError(f"{self.id} is already settled or released; process it inside the loop that claimed it")
         return self
 
     def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
+        if self._session.owner.forked:
+            return False
         if self._outcome is not None:
             # Settled inside the block. An error cannot be recorded any more, so do not hide it.
             return isinstance(error, LeaseLost)
@@ -63,6 +66,7 @@ class Item(Job):
 
         Makes no request, unless heartbeats have failed for a whole lease. Then it waits for the server's answer.
         """
+        self._session.owner.require(self.id)
         if not self.lost and time.monotonic() - self._renewed >= self._lease and not self._session.aborting:
             self._session.renew([self])
         self._require_lease()
@@ -101,6 +105,7 @@ class Item(Job):
 
     def wait_signal(self, name: str, timeout: Duration = _wire.FOREVER) -> Any:
         """Like `sleep`, until a signal arrives. Returns its payload or raises TimeoutError."""
+        self._session.owner.require(self.id)
         self._waits += 1
         saved = self._steps.get(f"wait:{self._waits}")
         if saved is None:
@@ -161,6 +166,7 @@ class Item(Job):
             logger.warning("%s failed: %s", self.id, self._outcome["message"], exc_info=trace)
 
     def _settle(self, outcome: Outcome) -> None:
+        self._session.owner.require(self.id)
         if self._outcome is not None:
             raise ActaError(f"{self.id} is already settled")
         self._outcome = outcome
@@ -180,6 +186,7 @@ class Item(Job):
             raise LeaseLost(f"{self.id} no longer belongs to this robot")
 
     def _report(self, kind: str, **body: Any) -> None:
+        self._session.owner.require(self.id)
         try:
             self._session.post(f"{_wire.job_path(self.id)}/{kind}", {"fence": self.fence, **body})
         except (LeaseLost, ApiError) as error:
@@ -189,10 +196,13 @@ class Item(Job):
                 self._session.lose(self, str(error))
             raise LeaseLost(str(error)) from None
 
-    @cached_property
+    @property
     def _steps(self) -> dict[str, Any]:
-        saved = [] if self.fence == 1 else self._session.get(f"{_wire.job_path(self.id)}/steps")["items"]
-        return {step["name"]: step["value"] for step in saved}
+        # Before Python 3.12, `cached_property` holds one lock for all instances, which a fork can copy.
+        if self._saved_steps is None:
+            saved = [] if self.fence == 1 else self._session.get(f"{_wire.job_path(self.id)}/steps")["items"]
+            self._saved_steps = {step["name"]: step["value"] for step in saved}
+        return self._saved_steps
 
     def _step(self, name: str, work: Callable[[], T]) -> T:
         self.check()

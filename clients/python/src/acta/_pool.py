@@ -13,6 +13,7 @@ from queue import Empty, SimpleQueue
 from ._http import logger
 from ._item import Item
 from ._outcome import RELEASE
+from ._process import exit_child
 from ._session import Session
 from ._shutdown import Shutdown
 from ._wire import FOREVER
@@ -75,6 +76,7 @@ class Pool:
         deadline = time.monotonic() + timeout
         while not condition() and time.monotonic() < deadline:
             time.sleep(_TICK)
+            self._session.owner.require("this run of the worker")  # A signal handler may have forked.
         return condition()
 
     def _spawn(self, name: str, target: Callable[[], None]) -> None:
@@ -130,6 +132,8 @@ class Pool:
                 self._call(item)
             except BaseException as raised:
                 error = raised
+            if self._session.owner.forked:
+                exit_child(error)
             if item._outcome is None:
                 item._conclude(error)
                 self._finished.put(item)

@@ -90,6 +90,7 @@ class Queue:
                 for item in items:
                     if not shutdown.requested and item._begin():
                         yield item
+                        session.owner.require("this loop")
                         if item._outcome is None and not item.lost:
                             raise ActaError(f"{item.id} was not settled; process each item inside `with item:`")
         if shutdown.requested:

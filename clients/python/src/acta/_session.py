@@ -12,6 +12,7 @@ from ._errors import ActaError, ApiError, Unavailable
 from ._http import Http, logger
 from ._item import Item
 from ._outcome import RELEASE, failure
+from ._process import Owner
 from ._version import __version__
 from ._wire import Duration, fields
 
@@ -33,6 +34,7 @@ class Session:
         concurrency: int = 1,
     ) -> None:
         host, pid = socket.gethostname(), os.getpid()
+        self.owner = Owner()
         self.aborting = False
         self._http = http
         self._path = path
@@ -120,7 +122,7 @@ class Session:
 
     def close(self, *, release: bool = True) -> None:
         """Stop the heartbeats and try once to send what is pending. With `release`, give back unfinished items."""
-        if self._closed:
+        if self._closed or self.owner.forked:
             return
         atexit.unregister(self.close)
         with self._changed:

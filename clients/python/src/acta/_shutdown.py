@@ -6,6 +6,8 @@ from typing import Any
 
 from typing_extensions import Self
 
+from ._process import at_fork
+
 _SIGNALS = [getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGBREAK") if hasattr(signal, name)]
 
 
@@ -19,9 +21,11 @@ class Shutdown:
 
     def __enter__(self) -> Self:
         if threading.current_thread() is threading.main_thread():
+            _active.add(self)
             for number in _SIGNALS:
-                if signal.getsignal(number) in (signal.SIG_DFL, signal.default_int_handler):
-                    self._previous[number] = signal.signal(number, self._handle)
+                if (handler := signal.getsignal(number)) in (signal.SIG_DFL, signal.default_int_handler):
+                    self._previous[number] = handler
+                    signal.signal(number, self._handle)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -29,8 +33,34 @@ class Shutdown:
             for number, handler in self._previous.items():
                 if signal.getsignal(number) == self._handle:
                     signal.signal(number, handler)
+            _active.discard(self)
 
     def _handle(self, *_: object) -> None:
         if self.requested:
             raise KeyboardInterrupt
         self.requested = True
+
+
+_active: set[Shutdown] = set()
+_forking = threading.local()
+
+
+def _block_signals() -> None:
+    """Python discards a signal that reaches an inherited handler before the child's fork hooks have run."""
+    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS) if _active else None
+
+
+def _unblock_signals() -> None:
+    if (mask := vars(_forking).pop("mask", None)) is not None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
+def _restore_handlers() -> None:
+    try:
+        for shutdown in list(_active):
+            shutdown.__exit__()
+    finally:
+        _unblock_signals()
+
+
+at_fork(before=_block_signals, after_in_parent=_unblock_signals, after_in_child=_restore_handlers)

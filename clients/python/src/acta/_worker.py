@@ -7,6 +7,7 @@ from typing import Any, TypeVar, overload
 
 from ._item import Item
 from ._pool import Pool
+from ._process import PerProcess
 from ._queue import Queue
 from ._session import Session
 from ._shutdown import Shutdown
@@ -40,7 +41,7 @@ class Worker:
         self._grace = seconds("grace", grace)
         self._robot = robot
         self._handlers: dict[str | None, Handler] = {}
-        self._shutdown = Shutdown()
+        self._shutdown = PerProcess(Shutdown)
 
     @overload
     def handler(self, name: str | None = None, /) -> Callable[[H], H]: ...
@@ -65,18 +66,18 @@ class Worker:
             raise ValueError("the worker has no handlers; decorate a function with @worker.handler")
         wait = seconds("wait", wait)
         names = None if None in self._handlers else sorted(filter(None, self._handlers))
-        with self._shutdown as shutdown:
+        with self._shutdown.get() as shutdown:
             session = Session(self._queue._http, self._queue._path, self._robot, self._lease, names, self._concurrency)
             try:
                 Pool(session, shutdown, self._call, self._concurrency, self._prefetch).run(wait, self._grace)
             finally:
-                self._shutdown = Shutdown()
+                self._shutdown.set(Shutdown())
                 # A thread cannot be killed, so an item that is still running must not be offered to others yet.
                 session.close(release=False)
 
     def stop(self) -> None:
         """Begin a graceful shutdown. Safe to call from any thread and from a signal handler."""
-        self._shutdown.requested = True
+        self._shutdown.get().requested = True
 
     def _call(self, item: Item) -> None:
         output = (self._handlers.get(item.name) or self._handlers[None])(item)

@@ -18,6 +18,7 @@ from ._errors import ActaError
 from ._item import Item
 from ._job import NewItem
 from ._outcome import traceback_details
+from ._process import Owner
 from ._session import Session
 from ._wire import seconds, snapshot
 
@@ -37,6 +38,7 @@ class ActaAdapter(BaseAdapter):
             raise ActaError("set ACTA_INPUT_QUEUE, ACTA_OUTPUT_QUEUE or both to the name of a transaction queue")
         self._wait = seconds("ACTA_WAIT", _json_setting("ACTA_WAIT", 0))
         self._key_field = os.environ.get("ACTA_OUTPUT_KEY")
+        self._owner = Owner()
         self._client = Client()
         self._target = self._client.queue(target) if target else None
         self._session = Session(self._client._http, self._client.queue(source)._path) if source else None
@@ -52,6 +54,7 @@ class ActaAdapter(BaseAdapter):
             atexit.register(self._enqueue_outputs)
 
     def reserve_input(self) -> str:
+        self._owner.require("the work item adapter")
         if self._session:
             while items := self._session.claim(1, self._wait):
                 if items[0]._begin():
@@ -64,6 +67,8 @@ class ActaAdapter(BaseAdapter):
         raise EmptyQueue("the input queue has no item to claim; set ACTA_WAIT to the seconds to wait for one")
 
     def release_input(self, item_id: str, state: State, exception: dict[str, Any] | None = None) -> None:
+        if self._owner.forked:  # The library also calls this when a child unwinds `with item:`.
+            return
         item, self._item = self._item, None
         if item is None:
             self._enqueue_outputs()
@@ -82,6 +87,7 @@ class ActaAdapter(BaseAdapter):
             _fail(item, exception or {})
 
     def create_output(self, parent_id: str, payload: Any = None) -> str:
+        self._owner.require(parent_id)
         if self._target is None:
             raise ActaError("set ACTA_OUTPUT_QUEUE to the transaction queue that receives this robot's outputs")
         output_id = f"output:{uuid.uuid4().hex}"
@@ -93,6 +99,7 @@ class ActaAdapter(BaseAdapter):
         return snapshot(self._payloads[item_id])
 
     def save_payload(self, item_id: str, payload: Any) -> None:
+        self._owner.require(item_id)
         payload = snapshot(payload)
         if self._item and item_id == self._item.id:
             self._item.output = payload
@@ -122,6 +129,8 @@ class ActaAdapter(BaseAdapter):
         return item_id
 
     def _enqueue_outputs(self) -> None:
+        if self._owner.forked:
+            return
         pending, self._pending = self._pending, {}
         if self._target:
             self._target.enqueue_many(
@@ -142,6 +151,8 @@ class ActaAdapter(BaseAdapter):
     def _until_task_ends(self) -> Iterator[None]:
         """Complete an input that is still open. If the task failed, the library has failed the input by then."""
         yield
+        if self._owner.forked:
+            return
         task = get_current_task()
         try:
             if self._input_id and task:
