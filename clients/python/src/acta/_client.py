@@ -1,7 +1,6 @@
 """The connection to a server, and operations on single jobs."""
 
 import os
-import ssl
 import time
 from typing import Any
 
@@ -11,6 +10,7 @@ from ._errors import JobFailed
 from ._http import Http
 from ._job import Job
 from ._queue import Queue
+from ._trust import Verify
 from ._wire import FOREVER, Duration, job_path, seconds
 
 
@@ -18,6 +18,7 @@ class Client:
     """A connection to `orchestrator serve`, which threads and forked children may share.
 
     `url` and `token` default to ACTA_URL and ACTA_TOKEN. Network errors are retried for `retry_for`.
+    `verify` may name a CA file, which each new connection reads again.
     """
 
     def __init__(
@@ -26,7 +27,7 @@ class Client:
         token: str | None = None,
         *,
         retry_for: Duration = 60,
-        verify: ssl.SSLContext | bool = True,
+        verify: Verify = True,
     ) -> None:
         url = url or os.environ.get("ACTA_URL") or "http://127.0.0.1:7878"
         self._http = Http(url, token or os.environ.get("ACTA_TOKEN"), seconds("retry_for", retry_for), verify)

@@ -4,14 +4,15 @@
 import encodings.idna  # noqa: F401
 import os
 import socket
-import ssl
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 from weakref import WeakSet
 
 import httpx
 
 from ._process import PerProcess, at_fork
+from ._trust import ReloadingContext, Verify, resolve
 
 # No connection limit: a heartbeat must never wait behind other requests.
 _LIMITS = httpx.Limits(max_connections=None)
@@ -20,8 +21,14 @@ _sockets: WeakSet[socket.socket] = WeakSet()
 
 
 class Connections:
-    def __init__(self, headers: dict[str, str], verify: ssl.SSLContext | bool) -> None:
-        self._clients = PerProcess(lambda: httpx.Client(headers=headers, verify=verify, limits=_LIMITS))
+    def __init__(self, headers: dict[str, str], verify: Verify) -> None:
+        trusted = resolve(verify)
+
+        def create() -> httpx.Client:
+            context = ReloadingContext(trusted) if isinstance(trusted, Path) else trusted
+            return httpx.Client(headers=headers, verify=context, limits=_LIMITS)
+
+        self._clients = PerProcess(create)
         self._clients.get()  # Report invalid settings now.
 
     def request(self, method: str, url: str, **options: Any) -> httpx.Response:

@@ -2,7 +2,6 @@
 
 import logging
 import random
-import ssl
 import time
 from collections.abc import Callable
 from functools import partial
@@ -12,6 +11,7 @@ import httpx
 
 from ._connections import Connections
 from ._errors import ActaError, ApiError, LeaseLost, Unavailable
+from ._trust import Verify
 from ._version import __version__
 from ._wire import encode
 
@@ -23,7 +23,7 @@ _MAX_PAUSE = 2.0
 
 
 class Http:
-    def __init__(self, url: str, token: str | None, retry_for: float, verify: ssl.SSLContext | bool) -> None:
+    def __init__(self, url: str, token: str | None, retry_for: float, verify: Verify) -> None:
         if not url.startswith(("http://", "https://")):
             raise ValueError("the server's URL must start with http:// or https://")
         headers = {"User-Agent": f"acta-python/{__version__}", "Content-Type": "application/json"}

@@ -1,0 +1,39 @@
+import shutil
+from contextlib import closing
+
+import pytest
+
+import acta
+from tls import TlsServer
+
+
+@pytest.mark.parametrize("setting", ["verify", "SSL_CERT_FILE"])
+def test_new_connections_read_a_rotated_ca_file(tls_server, tmp_path, monkeypatch, setting):
+    trusted = shutil.copy(tls_server.certificate, tmp_path / "ca.pem")
+    if setting == "SSL_CERT_FILE":
+        monkeypatch.setenv(setting, str(trusted))
+    with acta.Client(tls_server.url, verify=trusted if setting == "verify" else True) as client:
+        job = client.queue("q").enqueue(1)
+        tls_server.close()
+        tls_server.start()
+        with pytest.raises(acta.ActaError, match="not trusted"):
+            client.job(job.id)
+        shutil.copy(tls_server.certificate, trusted)
+        assert client.job(job.id).payload == 1
+
+
+def test_a_removed_ca_is_no_longer_trusted(tls_server, tmp_path_factory):
+    with closing(TlsServer(tmp_path_factory.mktemp("other"))) as other:
+        trusted = shutil.copy(tls_server.certificate, other.certificate.with_name("ca.pem"))
+    with acta.Client(tls_server.url, verify=str(trusted)) as client:
+        shutil.copy(other.certificate, trusted)
+        with pytest.raises(acta.ActaError, match="not trusted"):
+            client.queue("q").enqueue()
+
+
+def test_a_half_written_ca_file_changes_nothing(tls_server, tmp_path, caplog):
+    trusted = shutil.copy(tls_server.certificate, tmp_path / "ca.pem")
+    with acta.Client(tls_server.url, verify=trusted) as client:
+        trusted.write_bytes(trusted.read_bytes()[:100])
+        assert client.queue("q").enqueue().created
+    assert "previous certificates stay in use" in caplog.text
