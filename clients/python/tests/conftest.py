@@ -1,10 +1,12 @@
 import os
 import uuid
 from contextlib import closing
+from functools import partial
 
 import pytest
 
 import acta
+import robots
 from gateway import Gateway
 from support import Proxy, Server
 from tls import TlsServer
@@ -70,3 +72,8 @@ def gated(gateway, queue):
 def tls_server(tmp_path):
     with closing(TlsServer(tmp_path)) as server:
         yield server
+
+
+@pytest.fixture(params=[robots.loop, robots.worker, robots.robocorp])
+def drain(request, monkeypatch):
+    return partial(request.param, monkeypatch)

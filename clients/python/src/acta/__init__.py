@@ -5,6 +5,7 @@ from ._errors import ActaError, ApiError, BusinessException, Cancelled, JobFaile
 from ._item import Item
 from ._job import Added, Failure, ItemOptions, Job, NewItem
 from ._queue import Queue
+from ._remainder import Remainder
 from ._version import __version__
 from ._wire import FOREVER
 from ._worker import Worker
@@ -25,6 +26,7 @@ __all__ = [
     "LeaseLost",
     "NewItem",
     "Queue",
+    "Remainder",
     "Unavailable",
     "Worker",
     "__version__",

@@ -39,7 +39,12 @@ class Http:
     def close(self) -> None:
         self._connections.close()
 
-    def request(
+    def request(self, method: str, path: str, body: Any = None, **options: Any) -> Any:
+        """Like `send`, but return the response's JSON."""
+        response = self.send(method, path, body, **options)
+        return None if response.status_code == 204 else response.json()
+
+    def send(
         self,
         method: str,
         path: str,
@@ -49,8 +54,8 @@ class Http:
         headers: dict[str, str] | None = None,
         timeout: float = 30.0,
         retry_while: Callable[[], bool] | None = None,
-    ) -> Any:
-        """Return the response's JSON. Transient errors are retried for `retry_for`, unless `retry_while` decides."""
+    ) -> httpx.Response:
+        """Return a successful response. Transient errors are retried for `retry_for`, unless `retry_while` decides."""
         request = partial(
             self._connections.request,
             method,
@@ -74,7 +79,7 @@ class Http:
             time.sleep(random.uniform(pause / 2, pause))
             pause = min(pause * 2, _MAX_PAUSE)
 
-    def _send(self, request: Callable[[], httpx.Response]) -> Any:
+    def _send(self, request: Callable[[], httpx.Response]) -> httpx.Response:
         try:
             response = request()
         except httpx.LocalProtocolError as error:
@@ -84,11 +89,9 @@ class Http:
                 raise ActaError(f"{self._host} is not trusted ({error}); set SSL_CERT_FILE to its CA") from error
             raise Unavailable(f"no response from `orchestrator serve` at {self._host}: {error!r}") from error
         status = response.status_code
-        if status == 204:
-            return None
         media_type = response.headers.get("content-type", "")
-        if response.is_success and media_type.startswith("application/json"):
-            return response.json()
+        if status == 204 or (response.is_success and media_type.startswith("application/json")):
+            return response
         problem = response.json() if media_type.startswith("application/problem+json") else {}
         detail = problem.get("detail", f"HTTP {status} from {self._host} is not an Acta response; check the URL")
         if status in _TRANSIENT:

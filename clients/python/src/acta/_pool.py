@@ -11,6 +11,7 @@ from contextlib import suppress
 from queue import Empty, SimpleQueue
 
 from ._http import logger
+from ._intake import Intake
 from ._item import Item
 from ._outcome import RELEASE
 from ._process import exit_child
@@ -44,12 +45,12 @@ class Pool:
         self._finished: SimpleQueue[Item | None] = SimpleQueue()
         self._error: BaseException | None = None
 
-    def run(self, wait: float, grace: float) -> None:
+    def run(self, intake: Intake, grace: float) -> None:
         try:
             for number in range(self._concurrency):
                 self._spawn(f"handler-{number}", self._work)
             self._spawn("settler", self._settle)
-            self._spawn("poller", lambda: self._poll(wait))
+            self._spawn("poller", lambda: self._poll(intake))
             self._wait_for(lambda: self._stopping() or not self._polling, FOREVER)
             with suppress(Empty):
                 while item := self._ready.get_nowait():
@@ -107,15 +108,16 @@ class Pool:
             else:
                 self._ready.put(item)
 
-    def _poll(self, wait: float) -> None:
+    def _poll(self, intake: Intake) -> None:
         try:
             while not self._stopping():
                 with self._changed:
                     if not self._changed.wait_for(lambda: self._occupied < self._slots, _TICK):
                         continue
                     free, idle = self._slots - self._occupied, not self._occupied
-                items = self._session.claim(free, wait if idle or wait == FOREVER else _IDLE_CHECK, self._stopping)
-                if idle and not items:
+                if not idle and intake.wait != FOREVER:
+                    items = self._session.claim(free, _IDLE_CHECK, self._stopping)
+                elif not (items := intake.claim(free, self._stopping)):
                     return
                 self._refill(0, items)
         finally:

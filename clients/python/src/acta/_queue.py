@@ -10,8 +10,11 @@ from typing_extensions import Unpack
 
 from ._errors import ActaError
 from ._http import Http
+from ._intake import Intake
 from ._item import Item
 from ._job import Added, ItemOptions, Job, NewItem
+from ._process import PerProcess
+from ._remainder import Remainder
 from ._session import Session
 from ._shutdown import Shutdown
 from ._wire import Duration, fields, seconds, segment
@@ -30,6 +33,12 @@ class Queue:
             raise ValueError(f"invalid queue {name!r}: write NAME, transactions/NAME, jobs/NAME or plain/NAME")
         self._http = http
         self._path = f"/queues/{kind}/{segment('queue name', rest)}"
+        self._remainder: PerProcess[Remainder | None] = PerProcess(lambda: None)
+
+    @property
+    def remainder(self) -> Remainder | None:
+        """What the latest loop or worker on this object left, and why. None until it has run out of items."""
+        return self._remainder.get()
 
     def enqueue(self, payload: Any = None, **options: Unpack[ItemOptions]) -> Added:
         """Add one item."""
@@ -79,14 +88,17 @@ class Queue:
         lease: Duration | None = None,
         names: list[str] | None = None,
         robot: str | None = None,
+        wait_for_limits: bool = True,
     ) -> Generator[Item, None, None]:
         """Claim items, `wave` at a time, until none has been available for `wait`. Process each in `with item:`.
 
+        With `wait_for_limits`, the loop goes on while a limit holds ready items back. `remainder` says what it left.
         After Ctrl+C or SIGTERM the current item finishes, the others are released, and the loop raises SystemExit(0).
         """
         wait = seconds("wait", wait)
         with Shutdown() as shutdown, closing(Session(self._http, self._path, robot, lease, names)) as session:
-            while items := session.claim(wave, wait, lambda: shutdown.requested):
+            intake = Intake(self, session, wait, wait_for_limits)
+            while items := intake.claim(wave, lambda: shutdown.requested):
                 for item in items:
                     if not shutdown.requested and item._begin():
                         yield item

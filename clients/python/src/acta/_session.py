@@ -8,6 +8,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+import httpx
+
 from ._errors import ActaError, ApiError, Unavailable
 from ._http import Http, logger
 from ._item import Item
@@ -17,7 +19,7 @@ from ._version import __version__
 from ._wire import Duration, fields
 
 # Windows cannot interrupt a blocked read, so the length of a long poll bounds the time that a shutdown takes.
-_LONG_POLL = 2.0
+LONG_POLL = 2.0
 # Heartbeats also fetch cancel requests, so they are frequent even under a long lease.
 _MAX_HEARTBEAT_INTERVAL = 5.0
 _HEARTBEAT_TIMEOUT = 10.0
@@ -36,6 +38,8 @@ class Session:
         host, pid = socket.gethostname(), os.getpid()
         self.owner = Owner()
         self.aborting = False
+        # The headers of the latest empty claim.
+        self.empty_claim = httpx.Headers()
         self._http = http
         self._path = path
         self._robot = robot or f"{host}-{pid}"
@@ -59,10 +63,10 @@ class Session:
     def get(self, path: str) -> Any:
         return self._http.request("GET", path, retry_while=lambda: not self._closed)
 
-    def post(self, path: str, body: dict[str, Any], **options: Any) -> Any:
+    def post(self, path: str, body: dict[str, Any], **options: Any) -> httpx.Response:
         """By default, retry until the session closes: an outage must not fail an item or discard its result."""
         options.setdefault("retry_while", lambda: not self._closed)
-        return self._http.request("POST", path, {"robot": self._robot, **body}, **options)
+        return self._http.send("POST", path, {"robot": self._robot, **body}, **options)
 
     def claim(self, count: int, wait: float, stopped: Callable[[], bool] = lambda: False) -> list[Item]:
         """Claim up to `count` items. Returns none after `wait` seconds, or once `stopped`."""
@@ -72,11 +76,13 @@ class Session:
             return not stopped() and time.monotonic() < deadline + self._http.retry_for
 
         while not stopped():
-            poll = min(max(deadline - time.monotonic(), 0), _LONG_POLL)
+            poll = min(max(deadline - time.monotonic(), 0), LONG_POLL)
             body = {"count": count, **self._claim, **fields({"wait": poll})}
             try:
-                if reply := self.post(f"{self._path}/claim", body, retry_while=should_retry):
-                    return self._track(reply["items"])
+                response = self.post(f"{self._path}/claim", body, retry_while=should_retry)
+                if response.status_code != 204:
+                    return self._track(response.json()["items"])
+                self.empty_claim = response.headers
             except Unavailable:
                 if not stopped():
                     raise
@@ -105,7 +111,7 @@ class Session:
         leases = [{"id": item.id, "fence": item.fence} for item in items]
         body = {"items": leases, "worker": {**self._worker, "stopped": self._closed}, **self._lease}
         sent = time.monotonic()
-        reply = self.post(f"{self._path}/heartbeat", body, timeout=_HEARTBEAT_TIMEOUT, **options)
+        reply = self.post(f"{self._path}/heartbeat", body, timeout=_HEARTBEAT_TIMEOUT, **options).json()
         for item, result in zip(items, reply["results"], strict=True):
             if "fault" not in result:
                 item._renewed = sent
@@ -147,7 +153,7 @@ class Session:
             "settlements": [{"id": item.id, "fence": item.fence, **(item._outcome or RELEASE)} for item in items],
             "claim": {"count": claim, **self._claim} if claim else None,
         }
-        reply = self.post(f"{self._path}/settle", body)
+        reply = self.post(f"{self._path}/settle", body).json()
         for item, result in zip(items, reply["results"], strict=True):
             if "fault" in result:
                 self.lose(item, result["detail"])

@@ -5,6 +5,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any, TypeVar, overload
 
+from ._intake import Intake
 from ._item import Item
 from ._pool import Pool
 from ._process import PerProcess
@@ -60,8 +61,11 @@ class Worker:
 
         return register
 
-    def run(self, *, wait: Duration = FOREVER) -> None:
-        """Work until Ctrl+C, SIGTERM or `stop`, or until there has been nothing to do for `wait`."""
+    def run(self, *, wait: Duration = FOREVER, wait_for_limits: bool = True) -> None:
+        """Work until Ctrl+C, SIGTERM or `stop`, or until there has been nothing to do for `wait`.
+
+        With `wait_for_limits`, go on while a limit holds ready items back. The queue's `remainder` says what is left.
+        """
         if not self._handlers:
             raise ValueError("the worker has no handlers; decorate a function with @worker.handler")
         wait = seconds("wait", wait)
@@ -69,7 +73,8 @@ class Worker:
         with self._shutdown.get() as shutdown:
             session = Session(self._queue._http, self._queue._path, self._robot, self._lease, names, self._concurrency)
             try:
-                Pool(session, shutdown, self._call, self._concurrency, self._prefetch).run(wait, self._grace)
+                intake = Intake(self._queue, session, wait, wait_for_limits)
+                Pool(session, shutdown, self._call, self._concurrency, self._prefetch).run(intake, self._grace)
             finally:
                 self._shutdown.set(Shutdown())
                 # A thread cannot be killed, so an item that is still running must not be offered to others yet.

@@ -15,14 +15,25 @@ from robocorp.workitems import BaseAdapter, EmptyQueue, State
 
 from ._client import Client
 from ._errors import ActaError
+from ._intake import Intake
 from ._item import Item
 from ._job import NewItem
 from ._outcome import traceback_details
-from ._process import Owner
+from ._process import Owner, PerProcess
+from ._queue import Queue
+from ._remainder import Remainder
 from ._session import Session
 from ._wire import seconds, snapshot
 
-__all__ = ["ActaAdapter"]
+__all__ = ["ActaAdapter", "remainder"]
+
+_input_queue: PerProcess[Queue | None] = PerProcess(lambda: None)
+
+
+def remainder() -> Remainder | None:
+    """What the latest task left in its input queue, and why. None until it has run out of inputs."""
+    queue = _input_queue.get()
+    return queue.remainder if queue else None
 
 
 class ActaAdapter(BaseAdapter):
@@ -36,12 +47,16 @@ class ActaAdapter(BaseAdapter):
         source, target = os.environ.get("ACTA_INPUT_QUEUE"), os.environ.get("ACTA_OUTPUT_QUEUE")
         if not source and not target:
             raise ActaError("set ACTA_INPUT_QUEUE, ACTA_OUTPUT_QUEUE or both to the name of a transaction queue")
-        self._wait = seconds("ACTA_WAIT", _json_setting("ACTA_WAIT", 0))
+        wait = seconds("ACTA_WAIT", _json_setting("ACTA_WAIT", 0))
+        wait_for_limits = bool(_json_setting("ACTA_WAIT_FOR_LIMITS", True))
         self._key_field = os.environ.get("ACTA_OUTPUT_KEY")
         self._owner = Owner()
         self._client = Client()
         self._target = self._client.queue(target) if target else None
-        self._session = Session(self._client._http, self._client.queue(source)._path) if source else None
+        queue = self._client.queue(source) if source else None
+        _input_queue.set(queue)
+        self._session = Session(queue._http, queue._path) if queue else None
+        self._intake = Intake(queue, self._session, wait, wait_for_limits) if queue and self._session else None
         self._input_id: str | None = None
         self._item: Item | None = None
         self._payloads: dict[str, Any] = {}
@@ -55,8 +70,8 @@ class ActaAdapter(BaseAdapter):
 
     def reserve_input(self) -> str:
         self._owner.require("the work item adapter")
-        if self._session:
-            while items := self._session.claim(1, self._wait):
+        if self._intake:
+            while items := self._intake.claim(1):
                 if items[0]._begin():
                     self._item = items[0]
                     return self._set_input(self._item.id, self._item.payload)
@@ -185,7 +200,7 @@ def _json_setting(name: str, default: Any) -> Any:
     try:
         return json.loads(text) if text else default
     except ValueError as error:
-        raise ActaError(f"{name} must be a JSON value such as {default}: {error}") from None
+        raise ActaError(f"{name} must be a JSON value such as {json.dumps(default)}: {error}") from None
 
 
 def _refuse_file(name: str) -> NoReturn:

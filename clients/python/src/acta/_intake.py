@@ -1,0 +1,73 @@
+"""Decides when a robot has run out of work, and reports what it leaves."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from ._errors import ActaError, ApiError
+from ._http import logger
+from ._item import Item
+from ._remainder import Remainder
+from ._session import LONG_POLL, Session
+from ._wire import parse_time
+
+if TYPE_CHECKING:
+    from ._queue import Queue
+
+# The server looks up the limits after the claim, so it does not name one that has let go in between. Ready jobs
+# without a named limit therefore get a few more short polls. They may also just be paused.
+_RECHECKS = 3
+_RECHECK_POLL = 0.1
+
+
+class Intake:
+    def __init__(self, queue: Queue, session: Session, wait: float, wait_for_limits: bool) -> None:
+        self.wait = wait
+        self._queue = queue
+        self._session = session
+        self._wait_for_limits = wait_for_limits
+        self._warned = False
+        queue._remainder.set(None)
+
+    def claim(self, count: int, stopped: Callable[[], bool] = lambda: False) -> list[Item]:
+        """Claim for a robot that holds nothing. No items means that its run is over."""
+        wait, rechecks, limited = self.wait, 0, False
+        while not (items := self._session.claim(count, wait, stopped)) and not stopped():
+            remainder = self._read_remainder(stopped)
+            held_back = self._wait_for_limits and _may_be_held_back(remainder)
+            if held_back and remainder.limits:
+                if limited and not self._warned:
+                    logger.warning("waiting for a limit on %s", remainder)
+                    self._warned = True
+                wait, rechecks, limited = LONG_POLL, 0, True
+            elif held_back and rechecks < _RECHECKS:
+                wait, rechecks = _RECHECK_POLL, rechecks + 1
+            else:
+                level = logging.INFO if remainder.unfinished == 0 else logging.WARNING
+                logger.log(level, "nothing more to claim in %s", remainder)
+                self._queue._remainder.set(remainder)
+                break
+        return items
+
+    def _read_remainder(self, stopped: Callable[[], bool]) -> Remainder:
+        queue, headers = self._queue, self._session.empty_claim
+        deadline = time.monotonic() + queue._http.retry_for
+        try:
+            states = queue._http.request(
+                "GET", queue._path, retry_while=lambda: not stopped() and time.monotonic() < deadline
+            )["states"]
+        except ActaError as error:
+            logger.debug("could not read the counts of %s: %s", queue.name, error)
+            states = {} if isinstance(error, ApiError) and error.code == "not-found" else None
+        next_at = parse_time(headers["acta-next-at"]) if "acta-next-at" in headers else None
+        reason = headers.get("acta-reason", "unknown")
+        return Remainder(queue.name, states, reason, next_at, tuple(headers.get_list("acta-limit")))
+
+
+def _may_be_held_back(remainder: Remainder) -> bool:
+    if remainder.states is None:
+        return bool(remainder.limits)
+    return remainder.reason not in ("queue-paused", "other-names") and remainder.states.get("ready", 0) > 0

@@ -1,0 +1,39 @@
+"""What a robot leaves in its queue, and why."""
+
+from dataclasses import dataclass
+from datetime import datetime
+
+_FINAL = ("succeeded", "failed", "cancelled")
+
+
+@dataclass(frozen=True)
+class Remainder:
+    """A queue at the time when a loop or worker found nothing more to claim.
+
+    `states` counts all its jobs by state, and is None if the counts could not be read. `reason` says why the last
+    claim was empty, `next_at` when that may change, and `limits` which limits were reached.
+    """
+
+    queue: str
+    states: dict[str, int] | None
+    reason: str
+    next_at: datetime | None
+    limits: tuple[str, ...]
+
+    @property
+    def unfinished(self) -> int | None:
+        """How many jobs have not succeeded, failed or been cancelled, including those that other robots hold."""
+        if self.states is None:
+            return None
+        return sum(count for state, count in self.states.items() if state not in _FINAL)
+
+    def __str__(self) -> str:
+        counts = ", ".join(f"{count} {state}" for state, count in (self.states or {}).items())
+        parts = [
+            "counts unavailable" if self.states is None else f"{self.unfinished} unfinished",
+            counts and f"states: {counts}",
+            f"reason: {self.reason}",
+            f"next at {self.next_at.isoformat(timespec='milliseconds')}" if self.next_at else "",
+            *self.limits,
+        ]
+        return f"{self.queue}: {'; '.join(filter(None, parts))}"

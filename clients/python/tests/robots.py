@@ -1,0 +1,34 @@
+"""Each way to complete a queue's items until none is left. They return a function that reads the remainder."""
+
+import json
+from contextlib import closing, suppress
+
+from robocorp.workitems import EmptyQueue
+from robocorp.workitems._context import Context
+
+import acta.robocorp
+
+
+def loop(_monkeypatch, queue, **options):
+    for item in queue.items(**options):
+        item.succeed()
+    return lambda: queue.remainder
+
+
+def worker(_monkeypatch, queue, **options):
+    worker = acta.Worker(queue, concurrency=2)
+    worker.handler(lambda _: None)
+    worker.run(wait=0, **options)
+    return lambda: queue.remainder
+
+
+def robocorp(monkeypatch, queue, **options):
+    monkeypatch.setenv("ACTA_URL", queue._http._url)
+    monkeypatch.setenv("ACTA_INPUT_QUEUE", queue.name)
+    for name, value in options.items():
+        monkeypatch.setenv(f"ACTA_{name.upper()}", json.dumps(value))
+    context = Context(acta.robocorp.ActaAdapter())
+    with closing(context.adapter._session), suppress(EmptyQueue):
+        while True:
+            context.reserve_input().done()
+    return lambda: acta.robocorp.remainder()

@@ -1,0 +1,113 @@
+import logging
+from datetime import datetime, timezone
+
+import httpx
+import pytest
+
+import acta
+from support import TIMEOUT, background, eventually
+
+
+@pytest.fixture
+def operate(server):
+    def operate(method, path, **body):
+        httpx.request(method, server.url + path, json=body, timeout=TIMEOUT).raise_for_status()
+
+    return operate
+
+
+@pytest.fixture
+def limit(operate, queue):
+    return lambda **quota: operate("PUT", f"/queues/{queue.name}/limits/api", **quota)
+
+
+@pytest.fixture
+def reports(caplog):
+    caplog.set_level(logging.INFO, "acta")
+    return lambda: [(line.levelname, line.message) for line in caplog.records if "nothing more" in line.message]
+
+
+def test_unfinished_items_are_a_warning(drain, queue, reports):
+    due = datetime(2999, 1, 1, tzinfo=timezone.utc)
+    queue.enqueue_many([{}, {"run_at": due}])
+    remainder = drain(queue)
+    facts = "1 unfinished; states: 1 scheduled, 1 succeeded; reason: deferred; next at 2999-01-01T00:00:00.000+00:00"
+    assert reports() == [("WARNING", f"nothing more to claim in {queue.name}: {facts}")]
+    assert remainder() == acta.Remainder(queue.name, {"scheduled": 1, "succeeded": 1}, "deferred", due, ())
+
+
+@pytest.mark.parametrize(("count", "reason"), [(0, "no-such-queue"), (1, "empty")])
+def test_a_finished_queue_is_no_warning(drain, queue, reports, count, reason):
+    queue.enqueue_many([{}] * count)
+    remainder = drain(queue)
+    assert [level for level, _ in reports()] == ["INFO"]
+    assert (remainder().unfinished, remainder().reason) == (0, reason)
+
+
+@pytest.mark.parametrize(("rate", "count"), [("1/1s", 3), ("100/1s", 60)])
+def test_a_rate_limit_does_not_end_a_run(drain, queue, limit, rate, count):
+    queue.enqueue_many([{}] * count)
+    limit(rate=rate)
+    drain(queue)
+    assert [job.state for job in queue.find()] == ["succeeded"] * count
+
+
+def test_a_concurrency_limit_does_not_end_a_run(drain, queue, limit, caplog):
+    queue.enqueue_many([{}] * 2)
+    limit(concurrency=1)
+    for item in queue.items(robot="holder"):
+        running = background(lambda: drain(queue))
+        eventually(lambda running=running: "waiting for a limit" in caplog.text or running.done())
+        item.succeed()
+        break
+    running.result(TIMEOUT)
+    assert [job.state for job in queue.find()] == ["succeeded"] * 2
+
+
+def test_a_run_that_does_not_wait_names_the_limit(drain, queue, limit, reports):
+    queue.enqueue_many([{}] * 3)
+    limit(rate="1/1h")
+    remainder = drain(queue, wait_for_limits=False)()
+    assert (remainder.unfinished, remainder.reason, len(remainder.limits)) == (2, "deferred", 1)
+    assert "limit api allows the next start" in reports()[0][1]
+
+
+def test_a_limit_that_holds_nothing_back_is_not_awaited(drain, queue, limit):
+    queue.enqueue_many([{}, {"run_at": 86400}])
+    limit(rate="1/1h")
+    assert drain(queue)().unfinished == 1
+
+
+def test_a_stop_ends_the_wait_for_a_limit(queue, limit, caplog):
+    queue.enqueue_many([{}] * 2)
+    limit(rate="1/1h")
+    worker = acta.Worker(queue)
+    worker.handler(lambda _: None)
+    background(lambda: eventually(lambda: "waiting for a limit" in caplog.text) and worker.stop())
+    worker.run(wait=0)
+    assert queue.remainder is None
+
+
+@pytest.mark.parametrize("reason", ["queue-paused", "held", "other-names"])
+def test_ready_items_that_cannot_be_claimed_end_a_run(queue, operate, reason):
+    job = queue.enqueue(name="other" if reason == "other-names" else "mine")
+    if reason != "other-names":
+        operate("POST", f"/jobs/{job.id}/pause" if reason == "held" else f"/queues/{queue.name}/pause")
+    assert list(queue.items(names=["mine"])) == []
+    assert (queue.remainder.unfinished, queue.remainder.reason) == (1, reason)
+
+
+def test_a_run_that_is_cut_short_has_no_remainder(queue):
+    list(queue.items())
+    queue.enqueue()
+    next(queue.items())
+    assert queue.remainder is None
+
+
+def test_counts_that_cannot_be_read_are_not_taken_for_zero(gateway, queue, reports):
+    queue.enqueue(run_at=86400)
+    gateway.drops = lambda exchange: exchange.response.request.method == "GET"
+    gated = acta.Client(gateway.url, retry_for=0).queue(queue.name)
+    assert list(gated.items()) == []
+    assert [level for level, _ in reports()] == ["WARNING"]
+    assert (gated.remainder.unfinished, gated.remainder.reason) == (None, "deferred")
