@@ -31,6 +31,8 @@ class ApiError(ActaError):
 class Unavailable(ActaError):
     """The server did not answer, despite retries. The request may have been applied."""
 
+    _retry_after = 0.0
+
 
 class LeaseLost(ActaError):
     """The item no longer belongs to this robot. Another robot may be working on it."""

@@ -76,7 +76,7 @@ class Http:
                 if first_failure is None:
                     first_failure = time.monotonic()
                     logger.warning("%s; retrying", error)
-            time.sleep(random.uniform(pause / 2, pause))
+                time.sleep(error._retry_after + random.uniform(pause / 2, pause))
             pause = min(pause * 2, _MAX_PAUSE)
 
     def _send(self, request: Callable[[], httpx.Response]) -> httpx.Response:
@@ -95,7 +95,11 @@ class Http:
         problem = response.json() if media_type.startswith("application/problem+json") else {}
         detail = problem.get("detail", f"HTTP {status} from {self._host} is not an Acta response; check the URL")
         if status in _TRANSIENT:
-            raise Unavailable(detail)
+            unavailable = Unavailable(detail)
+            if (retry_after := response.headers.get("retry-after", "")).isdecimal():
+                # Capped, because a robot notices a shutdown only between attempts.
+                unavailable._retry_after = min(float(retry_after), _MAX_PAUSE)
+            raise unavailable
         if problem.get("code") == "lease-lost":
             raise LeaseLost(detail)
         raise ApiError(detail, status, problem.get("code", "unexpected"), problem.get("field"))
