@@ -28,14 +28,19 @@ pub(super) fn delete_queue(session: &mut Session<'_>, namespace: &Namespace, for
     session.rules(namespace, |rules| rules.check_deletion(force))?;
     // Earlier operations of this transaction may have counts for the queue that are not written yet.
     session.finish()?;
-    let by_job = ["details", "signals", "steps", "logs", "jobs"]
-        .map(|table| format!("DELETE FROM acta_{table} WHERE job IN (SELECT job FROM acta_standing WHERE ns = ?1)"));
-    let by_queue =
-        ["standing", "events", "foreign", "keys", "lanes", "counters", "minutes", "workers", "throttles", "namespaces"]
-            .map(|table| format!("DELETE FROM acta_{table} WHERE ns = ?1"));
-    for sql in by_job.iter().chain(&by_queue) {
-        session.db.raw.execute(sql, [ns]).map_err(|error| session.db.fault(&error))?;
+    for sql in queue_deletions() {
+        session.db.raw.execute(&sql, [ns]).map_err(|error| session.db.fault(&error))?;
     }
     *session.memory = Memory::default();
     Ok(())
+}
+
+/// The statements that delete a queue, in order.
+pub(super) fn queue_deletions() -> impl Iterator<Item = String> {
+    let by_job = ["details", "signals", "steps", "logs", "events", "jobs"]
+        .map(|table| format!("DELETE FROM acta_{table} WHERE job IN (SELECT job FROM acta_standing WHERE ns = ?1)"));
+    let by_queue =
+        ["standing", "foreign", "keys", "lanes", "counters", "minutes", "workers", "throttles", "namespaces"]
+            .map(|table| format!("DELETE FROM acta_{table} WHERE ns = ?1"));
+    by_job.into_iter().chain(["DELETE FROM acta_events WHERE ns = ?1 AND job IS NULL".into()]).chain(by_queue)
 }

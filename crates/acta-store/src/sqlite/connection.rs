@@ -64,7 +64,7 @@ pub(super) fn chunk_of(left: usize) -> usize {
 }
 
 /// How many jobs one statement looks up or changes at most.
-const MAX_LISTED: usize = 512;
+pub(super) const MAX_LISTED: usize = 512;
 
 /// Pads a list of jobs to a power of two by repeating the last, so that few distinct statements are prepared.
 fn padded(jobs: &[i64]) -> impl ExactSizeIterator<Item = i64> {
@@ -76,10 +76,18 @@ fn marks(count: usize) -> String {
     vec!["?"; count].join(", ")
 }
 
-/// The statement that finds this many jobs.
+/// The statement that finds this many jobs. Without the `+`, a long list makes the planner read the whole queue.
 pub(super) fn find_of(jobs: usize) -> String {
     let one = query!("sqlite/find");
-    one.replace("s.job = ?1 AND s.ns = ?2", &format!("s.ns = ? AND s.job IN ({})", marks(jobs)))
+    one.replace("s.job = ?1 AND s.ns = ?2", &format!("+s.ns = ? AND s.job IN ({})", marks(jobs)))
+}
+
+/// Expands a single-row insert to this many rows.
+pub(super) fn insert_of(one: &str, rows: usize) -> String {
+    let (head, values) = one.split_once("VALUES").unwrap_or((one, ""));
+    let (row, tail) = values.split_once(')').unwrap_or_default();
+    let row = format!("({})", marks(row.matches('?').count()));
+    format!("{head}VALUES {}{tail}", vec![row; rows].join(", "))
 }
 
 /// The statement that updates the columns in `mask` for this many jobs.
@@ -212,12 +220,7 @@ impl Db {
     /// Like [`update_of`], it needs no statement journal.
     pub(super) fn insert_many(&self, statement: Statement, rows: usize, cells: &[Cell<'_>]) -> Result<()> {
         let mut inserts = self.inserts.borrow_mut();
-        let sql = inserts.entry((statement.name, rows)).or_insert_with(|| {
-            let (head, values) = statement.sql.split_once("VALUES").unwrap_or((statement.sql, ""));
-            let (_, tail) = values.split_once(')').unwrap_or_default();
-            let row = format!("({})", marks(cells.len() / rows));
-            format!("{head}VALUES {}{tail}", vec![row; rows].join(", "))
-        });
+        let sql = inserts.entry((statement.name, rows)).or_insert_with(|| insert_of(statement.sql, rows));
         let run = || self.raw.prepare_cached(sql)?.execute(codec::bind(cells.iter().copied()));
         run().map_err(|error| self.fault(&error))?;
         failpoint(statement.name);

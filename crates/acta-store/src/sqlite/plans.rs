@@ -1,23 +1,43 @@
-//! Snapshots of the query plans. A full table scan fails the test.
+//! The query plans of all statements, named and generated. Reading a whole table or a whole queue fails the test.
 
 use std::fmt::Write;
 use std::path::Path;
 
-use super::connection::{Db, Synchronous, find_of, update_of};
-use super::migrate;
+use super::connection::{Db, MAX_LISTED, Synchronous, chunk_of, find_of, insert_of, update_of};
+use super::{admin, codec, migrate};
+use crate::search::Window;
 
-/// The name and text of every query that must use an index.
+/// The name and text of every query in `sql/queries`, and of the statements derived from them that have one size.
 fn statements() -> Vec<(String, String)> {
     let files = std::fs::read_dir(Path::new(env!("OUT_DIR")).join("sqlite")).unwrap().map(|file| file.unwrap().path());
     let mut all: Vec<_> = files
         .map(|path| (path.file_stem().unwrap().display().to_string(), std::fs::read_to_string(path).unwrap()))
-        .filter(|(name, _)| !MAY_SCAN.contains(&name.as_str()))
         .collect();
+    let ascending = Window { low: 0, high: 0, limit: 0, ascending: true };
+    for (name, sql) in all.clone().iter().filter(|(name, _)| name.starts_with("search_")) {
+        all.push((format!("{name}, ascending"), ascending.ordered(sql)));
+    }
+    all.extend(admin::queue_deletions().map(|sql| (format!("delete_queue, {}", sql.split(' ').nth(2).unwrap()), sql)));
     all.sort();
     all
 }
 
-/// Statements that may scan a table, because it is small, they read only its newest rows, or they need all of it.
+/// The statements that list their rows, in every size that is prepared.
+fn sized_statements() -> Vec<String> {
+    let mut all = Vec::new();
+    for size in (1..=MAX_LISTED).filter(|size| size.is_power_of_two()) {
+        all.push(find_of(size));
+        let masks = (0..codec::CELLS).map(|column| 1 << column).chain([(1 << codec::CELLS) - 1]);
+        all.extend(masks.map(|mask| update_of(mask, size)));
+    }
+    for size in (1..=MAX_LISTED).filter(|size| chunk_of(*size) == *size) {
+        let inserts = [query!("sqlite/insert_job"), query!("sqlite/insert_standing"), query!("sqlite/save_key")];
+        all.extend(inserts.map(|one| insert_of(one, size)));
+    }
+    all
+}
+
+/// Statements that may read everything, because the table is small or they need all of it.
 const MAY_SCAN: &[&str] = &[
     "logged_jobs",
     "schema_objects",
@@ -36,16 +56,12 @@ const MAY_SCAN: &[&str] = &[
     "export_signals",
     "export_steps",
     "export_foreign",
-    "save_namespace_paused", // by primary key, listed here since they are not in the golden file
-    "save_settings",
-    "save_definition",
-    "save_detail",
-    "save_last_number",
-    "save_step",
-    "vacuum_into", // maintenance commands, which have no plan
-    "integrity_check",
-    "journal_mode",
+    "delete_queue, acta_foreign", // has rows only after a copy from edited files
 ];
+
+/// Statements that may search by queue alone: it has few such rows, they stop after a few, or they need them all.
+const MAY_READ_A_QUEUE: [&str; 8] =
+    ["counts", "throttles", "remove_throttles", "workers", "remove_workers", "heads", "unpark_all", "delete_queue"];
 
 /// Statements that sort what they have found: a bounded number of heads, the steps of one job, the workers of
 /// a queue.
@@ -54,6 +70,18 @@ const MAY_SORT: [&str; 5] = ["search_key", "search_status", "heads", "steps", "w
 /// Plan lines that do not scan a ledger table.
 const SMALL: [&str; 7] =
     ["SCAN blocks", "SCAN hits", "SCAN g", "SCAN q ", "SCAN json_each", "SCAN CONSTANT ROW", "SCAN (subquery"];
+
+/// Statistics of a ledger whose jobs are all alike.
+const ANALYZE: &str = "
+    WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 20000)
+    INSERT INTO acta_standing (job, ns, name, state, place, priority, flags, max_attempts, finished_at, prune_at)
+    SELECT i, 1, 0, 6, i, 50, 0, 1, 1, 1 FROM n;
+    ANALYZE;";
+
+/// Whether the statement, or the one that it is derived from, is in a list.
+fn is_in(list: &[&str], name: &str) -> bool {
+    list.contains(&name) || name.split_once(',').is_some_and(|(base, _)| list.contains(&base))
+}
 
 fn plan(db: &Db, sql: &str) -> String {
     let mut explain = db.raw.prepare(&format!("EXPLAIN QUERY PLAN {sql}")).unwrap();
@@ -79,16 +107,29 @@ fn no_statement_scans_a_table() {
     let mut golden = String::new();
     for (name, sql) in &statements() {
         let plan = plan(&db, sql);
+        writeln!(golden, "{name}\n{}", indented(&plan)).unwrap();
+        if is_in(MAY_SCAN, name) {
+            continue;
+        }
         let scans = |line: &str| line.starts_with("SCAN") && !SMALL.iter().any(|small| line.starts_with(small));
         assert!(!plan.lines().any(scans), "{name} scans:\n{plan}");
-        let sorts = plan.contains("TEMP B-TREE") && !MAY_SORT.contains(&name.as_str());
-        assert!(!sorts, "{name} sorts:\n{plan}");
-        writeln!(golden, "{name}\n{}", indented(&plan)).unwrap();
-    }
-    for (name, sql) in [("save, of 16 jobs", update_of(0b1111, 16)), ("find_many, of 4 jobs", find_of(4))] {
-        writeln!(golden, "{name}\n{}", indented(&plan(&db, &sql))).unwrap();
+        assert!(!plan.contains("(ns=?)") || is_in(&MAY_READ_A_QUEUE, name), "{name} reads a whole queue:\n{plan}");
+        assert!(!plan.contains("TEMP B-TREE") || is_in(&MAY_SORT, name), "{name} sorts:\n{plan}");
     }
     insta::assert_snapshot!("plans", golden);
+}
+
+#[test]
+fn listed_rows_are_looked_up_by_number_at_every_size() {
+    let (_folder, db) = ledger();
+    for script in ["", ANALYZE] {
+        db.raw.execute_batch(script).unwrap();
+        for sql in sized_statements() {
+            for line in plan(&db, &sql).lines() {
+                assert!(line.ends_with("PRIMARY KEY (rowid=?)") || line.ends_with("VALUES CLAUSE"), "{line}: {sql}");
+            }
+        }
+    }
 }
 
 fn indented(text: &str) -> String {
@@ -102,16 +143,11 @@ fn indented(text: &str) -> String {
 #[test]
 fn plans_do_not_depend_on_statistics() {
     let (_folder, db) = ledger();
-    let before: Vec<String> = statements().iter().map(|statement| plan(&db, &statement.1)).collect();
-    db.raw
-        .execute_batch(
-            "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 20000)
-             INSERT INTO acta_standing (job, ns, name, state, place, priority, flags, max_attempts, finished_at, prune_at)
-             SELECT i, 1, 0, 6, i, 50, 0, 1, 1, 1 FROM n;
-             ANALYZE;",
-        )
-        .unwrap();
-    for (statement, before) in statements().iter().zip(before) {
+    let mut statements = statements();
+    statements.retain(|(name, _)| !is_in(MAY_SCAN, name) && !is_in(&["delete_queue"], name));
+    let before: Vec<String> = statements.iter().map(|statement| plan(&db, &statement.1)).collect();
+    db.raw.execute_batch(ANALYZE).unwrap();
+    for (statement, before) in statements.iter().zip(before) {
         assert_eq!(plan(&db, &statement.1), before, "{}", statement.0);
     }
 }
