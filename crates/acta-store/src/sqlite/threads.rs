@@ -42,7 +42,7 @@ where
     T: Send,
 {
     fn run(&mut self, session: &mut Session<'_>) -> Result<()> {
-        if let Some(operation) = self.operation.take() {
+        if let Some(operation) = self.operation.take().filter(|_| !self.sender.is_closed()) {
             self.answer = Some(session.operation(operation)?);
         }
         Ok(())
@@ -141,8 +141,8 @@ impl ConnectionThread {
         Ok(Self { sender, place, closed: Mutex::new(closed) })
     }
 
-    /// Runs an operation and waits until it is durable. An operation that was begun is not undone when the caller
-    /// stops waiting.
+    /// Runs an operation and waits until it is durable. If the caller stops waiting, an operation that has not begun
+    /// is dropped, and one that has is not undone.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         operation: impl FnOnce(&mut Session<'_>) -> Result<T> + Send + 'static,
@@ -210,7 +210,9 @@ impl Writer {
     /// Runs the first operation and those queued behind it in one transaction, up to the group limits.
     fn commit(&mut self, group: &mut Vec<Box<dyn Work>>, receiver: &Receiver<Box<dyn Work>>) -> Result<()> {
         let Self { db, turn, memory, world, changes } = self;
-        let mut session = turn.take(|| Session::begin(db, memory, world, "BEGIN IMMEDIATE"))?;
+        // Operations that were queued during a failed wait share its error, so that their waits do not add up.
+        let begun = turn.take(|| Session::begin(db, memory, world, "BEGIN IMMEDIATE"));
+        let mut session = begun.inspect_err(|_| group.extend(receiver.try_iter()))?;
         failpoint("begin");
         let start = Instant::now();
         let mut done = 0;
