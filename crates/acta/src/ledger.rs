@@ -223,16 +223,21 @@ pub(crate) fn unwritable(what: &'static str, error: &serde_json::Error) -> Error
     Error::invalid(what, "", format!("cannot be serialised as JSON: {error}"))
 }
 
-/// Enqueues the jobs of different callers in one call. If one of them is refused, each is sent alone.
+/// Enqueues the jobs of different callers in one call. If one of them is refused or locked, each is sent alone.
 async fn enqueue_each(store: Arc<dyn Store>, namespace: Namespace, jobs: Vec<NewJob>) -> Vec<Result<Enqueued>> {
     let enqueue = |jobs| store.enqueue(Enqueue { namespace: namespace.clone(), jobs });
+    let alone = async |job| enqueue(vec![job]).await.map(|mut added| added.remove(0)).map_err(Error::alone);
     match enqueue(jobs.clone()).await {
         Ok(added) => added.into_iter().map(Ok).collect(),
+        // Together, so that the waits do not add up.
+        Err(error) if jobs.len() > 1 && error.is_busy() => {
+            futures_util::future::join_all(jobs.into_iter().map(alone)).await
+        }
         Err(error) if jobs.len() == 1 || !error.is_job_specific() => vec![Err(error.alone()); jobs.len()],
         Err(_) => {
             let mut results = Vec::new();
             for job in jobs {
-                results.push(enqueue(vec![job]).await.map(|mut added| added.remove(0)).map_err(Error::alone));
+                results.push(alone(job).await);
             }
             results
         }

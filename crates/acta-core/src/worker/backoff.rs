@@ -35,6 +35,14 @@ impl Retry {
         delay_ms
     }
 
+    /// Like [`Retry::failed`], with the delays of an outage.
+    pub(super) fn failed_briefly(&mut self, now_ms: u64, random: &mut dyn Random) -> u64 {
+        let policy = std::mem::replace(&mut self.policy, Self::of_outage().policy);
+        let delay_ms = self.failed(now_ms, random);
+        self.policy = policy;
+        delay_ms
+    }
+
     /// Records a success and returns whether the previous call failed.
     pub(super) fn succeeded(&mut self) -> bool {
         self.next_ms = 0;

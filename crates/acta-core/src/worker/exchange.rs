@@ -120,11 +120,13 @@ impl Worker {
     }
 
     fn on_exchange_failed(&mut self, now_ms: u64, flight: InFlight, error: &Error, random: &mut dyn Random) {
-        // The store is healthy but rejected the request. The claim may be the cause, so retry the results immediately
-        // without it.
-        let is_claim_error = flight.wanted > 0 && !error.is_unavailable();
-        let retry = if is_claim_error { &mut self.refusal } else { &mut self.outage };
-        let again_in_ms = retry.failed(now_ms, random);
+        // If the store is healthy but rejected the request or met a lock, the claim may be the cause. The results are
+        // then retried immediately without it.
+        let again_in_ms = match flight.wanted {
+            1.. if error.is_busy() => self.refusal.failed_briefly(now_ms, random),
+            1.. if !error.is_unavailable() => self.refusal.failed(now_ms, random),
+            _ => self.outage.failed(now_ms, random),
+        };
         self.note(Note::Failing(error.clone(), again_in_ms));
         self.may_have_work |= flight.wanted > 0;
         let mut owed = flight.settlements;
