@@ -88,13 +88,20 @@ pub(super) fn get<T: FromValue>(row: &Row, column: usize) -> Attempt<T> {
 }
 
 /// Connections that are opened when they are needed.
-#[derive(Debug)]
 pub(super) struct Connections {
+    /// The part of the URL after the scheme.
+    url: String,
     opts: Opts,
     /// Connect without TLS if the server offers none.
     allows_plain: bool,
     place: String,
     idle: Mutex<Vec<Conn>>,
+}
+
+impl std::fmt::Debug for Connections {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Connections({})", self.place)
+    }
 }
 
 impl Connections {
@@ -112,7 +119,7 @@ impl Connections {
             .prefer_socket(false)
             .stmt_cache_size(STATEMENTS)
             .setup(SETUP.to_vec());
-        Ok(Self { opts: opts.into(), allows_plain, place, idle: Mutex::default() })
+        Ok(Self { url: rest.into(), opts: opts.into(), allows_plain, place, idle: Mutex::default() })
     }
 
     pub(super) fn place(&self) -> &str {
@@ -129,7 +136,10 @@ impl Connections {
         if let Some(conn) = idle {
             return Ok(Session(conn));
         }
-        let conn = match in_time(Conn::new(self.opts.clone())).await {
+        // The certificate files may have been replaced. While they cannot be read, the first ones serve.
+        let current = super::url::parse(&self.url).map_or_else(|_| self.opts.clone(), |(opts, _)| opts);
+        let opts = OptsBuilder::from_opts(self.opts.clone()).ssl_opts(current.ssl_opts().cloned());
+        let conn = match in_time(Conn::new(opts)).await {
             Err(SessionError::Driver(mysql_async::Error::Driver(
                 mysql_async::DriverError::NoClientSslFlagFromServer,
             ))) if self.allows_plain => {
