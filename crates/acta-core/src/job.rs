@@ -339,3 +339,11 @@ impl Standing {
         }
     }
 }
+
+impl Identity {
+    /// The tick for which a schedule enqueued the job. It stays the same over late starts, retries and restarts.
+    pub fn scheduled_at(&self) -> Option<Timestamp> {
+        let (_, tick) = self.dedup_key.as_ref()?.as_str().strip_prefix("schedule:")?.split_once(':')?;
+        tick.split('#').next()?.parse().ok()
+    }
+}

@@ -10,6 +10,10 @@ use acta_core::{Error, Result};
 
 use crate::platform;
 
+/// The size of a trial write. A smaller one could fit into space that no enqueue fits into.
+#[cfg(any(feature = "sqlite", feature = "file"))]
+pub(crate) const PROBE_BYTES: usize = 128 << 10;
+
 /// Creates the parent directories of `path`.
 pub fn make_parents(path: &Path) -> Result<()> {
     let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) else { return Ok(()) };
@@ -38,7 +42,7 @@ pub(crate) fn unwritable(path: &Path) -> Option<Finding> {
         return None;
     }
     let fix = "grant the current user write access, or run as a user who has it";
-    Some(Finding::new(path.display(), format!("cannot be serialised: {error}"), fix))
+    Some(Finding::new(path.display(), format!("cannot be written: {error}"), fix))
 }
 
 /// Fails if the path exists.

@@ -173,17 +173,7 @@ async fn apply(desk: &Desk, step: &Step) -> String {
             };
             format!("{:?}", store.report(Report { namespace: namespace(PATHS[*path]), id, claimant, news }).await)
         }
-        Step::Operate(path, picks, action, number) => {
-            let ids = jobs_of(store).await;
-            let operation = Operation {
-                namespace: namespace(PATHS[*path]),
-                ids: picks.iter().map(|pick| picked(&ids, *pick)).collect(),
-                action: act(*action, *number, now(desk)),
-                actor: (*number > 0).then(|| label("operator")),
-                reason: (*number > 50).then(|| "because".into()),
-            };
-            format!("{:?}", store.operate(operation).await)
-        }
+        Step::Operate(path, picks, action, number) => operate(desk, *path, picks, *action, *number).await,
         Step::Hold(path, lane, paused) => {
             let hold = Hold {
                 namespace: namespace(PATHS[*path]),
@@ -196,12 +186,42 @@ async fn apply(desk: &Desk, step: &Step) -> String {
         }
         Step::Recover(path) => format!("{:?}", store.recover(namespace(PATHS[*path])).await),
         Step::Prune(path, limit) => format!("{:?}", store.prune(namespace(PATHS[*path]), usize::from(*limit)).await),
+        Step::ApplyRetention(path) => {
+            format!("{:?}", store.apply_retention(namespace(PATHS[*path]), jobs_of(store).await).await)
+        }
+        Step::ClaimOnce(path, shape, key) => {
+            claim_twice(store, claim(desk, *path, shape).await, &key.to_string()).await
+        }
         Step::Define(what, number) => format!("{:?}", store.define(define(*what, *number)).await),
         Step::Pass(millis) => {
             desk.clock.advance_ms(i64::from(*millis));
             String::new()
         }
     }
+}
+
+async fn operate(desk: &Desk, path: usize, picks: &[Pick], action: u8, number: i8) -> String {
+    let ids = jobs_of(desk.store.as_ref()).await;
+    let operation = Operation {
+        namespace: namespace(PATHS[path]),
+        ids: picks.iter().map(|pick| picked(&ids, *pick)).collect(),
+        action: act(action, number, now(desk)),
+        actor: (number > 0).then(|| label("operator")),
+        reason: (number > 50).then(|| "because".into()),
+    };
+    format!("{:?}", desk.store.operate(operation).await)
+}
+
+async fn claim_twice(store: &dyn Store, claim: Claim, key: &str) -> String {
+    use acta_core::store::receipt::{KIND, Receipt};
+    let wave = Wave { namespace: claim.namespace.clone(), settlements: Vec::new() };
+    let first = store.exchange_once(wave.clone(), claim.clone(), key.into()).await;
+    if first.is_err() {
+        return format!("{first:?}");
+    }
+    let second = store.exchange_once(wave, Claim::one(claim.namespace, claim.robot), key.into()).await;
+    let record = store.records(KIND.into(), Some(key.into())).await.unwrap_or_else(|error| panic!("{error}")).pop();
+    format!("{first:?} {second:?} {:?}", record.map(|record| (record.decode::<Receipt>(), record.expires_at)))
 }
 
 async fn claim_and_settle(desk: &Desk, path: usize, shapes: &[(ClaimantShape, OutcomeShape)]) -> String {
@@ -362,7 +382,7 @@ async fn ledger(store: &dyn Store) -> String {
         let id = &found.job.identity.id;
         let item = serde_json::to_string(&Item::new(&found.namespace, &found.job)).unwrap_or_default();
         let place = (found.job.standing.place, found.job.standing.lane_paused, found.job.standing.settled);
-        let _ = writeln!(text, "{item} {place:?}");
+        let _ = writeln!(text, "{item} {place:?} {:?}", found.job.standing.prune_at);
         // Three more calls for each job of a large ledger would take most of the time.
         if jobs.len() > 150 && index % crate::scaled(16, 1) > 0 {
             continue;

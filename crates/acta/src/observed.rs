@@ -12,12 +12,13 @@ use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::job::FailureKind;
 use acta_core::limit::LimitUsage;
+use acta_core::rows::KeyRecord;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, ClaimOutcome, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found,
     Heartbeats, Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Outcome, Overview, Page,
     PartReceiver, PartSender, QueueFilter, Record, Report, SettleAnswer, Wave,
 };
-use acta_core::{JobId, Json, Label, Namespace, Result, Store};
+use acta_core::{Error, JobId, Json, Label, Namespace, Result, Store, Timestamp};
 use async_trait::async_trait;
 use tracing::Instrument as _;
 
@@ -30,11 +31,13 @@ use tracing::Instrument as _;
 /// | --- | --- | --- |
 /// | `acta_calls_total` | counter | `verb` |
 /// | `acta_call_errors_total` | counter | `verb` |
+/// | `acta_call_failures_total` | counter | `verb` |
 /// | `acta_call_seconds` | histogram | `verb` |
 /// | `acta_jobs_enqueued_total` | counter | `namespace` |
 /// | `acta_jobs_claimed_total` | counter | `namespace` |
 /// | `acta_jobs_settled_total` | counter | `namespace`, `outcome` |
 ///
+/// Errors include refused requests, such as one for an unknown job. Failures are only those of the ledger itself.
 /// Waiting for changes ([`Store::changed`]) is not counted.
 pub struct Observed {
     store: Arc<dyn Store>,
@@ -47,10 +50,28 @@ impl std::fmt::Debug for Observed {
 }
 
 impl Observed {
-    /// Observes the calls of a store.
+    /// Observes the calls of a store. Install the recorder first, so that it gets the metrics' descriptions.
     pub fn over(store: Arc<dyn Store>) -> Self {
+        describe_metrics();
         Self { store }
     }
+}
+
+fn describe_metrics() {
+    for (name, description) in [
+        ("acta_calls_total", "Calls to the ledger."),
+        ("acta_call_errors_total", "Calls that were refused or failed."),
+        ("acta_call_failures_total", "Calls that failed because the ledger was unavailable, locked or unreadable."),
+        ("acta_jobs_enqueued_total", "Jobs that this process added."),
+        ("acta_jobs_claimed_total", "Jobs that this process claimed."),
+        ("acta_jobs_settled_total", "Claims that this process settled."),
+        ("acta_results_dropped_total", "Results that could not be settled."),
+        ("acta_outbox_delivered_total", "Outbox rows that this process delivered."),
+        ("acta_outbox_quarantined_total", "Outbox rows that this process quarantined."),
+    ] {
+        metrics::describe_counter!(name, description);
+    }
+    metrics::describe_histogram!("acta_call_seconds", "Duration of calls to the ledger.");
 }
 
 /// Runs a call inside a span and records its metrics.
@@ -65,7 +86,13 @@ async fn call<T>(
     metrics::counter!("acta_calls_total", "verb" => verb).increment(1);
     metrics::histogram!("acta_call_seconds", "verb" => verb).record(start.elapsed());
     if let Err(fault) = &answer {
-        metrics::counter!("acta_call_errors_total", "verb" => verb).increment(1);
+        // Workers poll their queue before its first job creates it.
+        if !matches!((verb, fault), ("recover" | "heartbeat", Error::NotFound { what: "queue", .. })) {
+            metrics::counter!("acta_call_errors_total", "verb" => verb).increment(1);
+        }
+        if !fault.is_job_specific() {
+            metrics::counter!("acta_call_failures_total", "verb" => verb).increment(1);
+        }
         span.in_scope(|| tracing::debug!(%fault, "refused or failed"));
     }
     answer
@@ -285,6 +312,36 @@ impl Store for Observed {
 
     async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
         call("swap_record", None, self.store.swap_record(expected, record)).await
+    }
+
+    async fn exchange_once(
+        &self,
+        wave: Wave,
+        claim: Claim,
+        key: String,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        let (namespace, words) = (wave.namespace.clone(), words_of(&wave));
+        let verb = if words.is_empty() { "claim" } else { "exchange" };
+        let (answers, answer) = call(verb, Some(&namespace), self.store.exchange_once(wave, claim, key)).await?;
+        count_settled(&namespace, &words, &answers);
+        count_claimed(&namespace, &answer);
+        Ok((answers, answer))
+    }
+
+    async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
+        call("key_records", None, self.store.key_records(namespace, keys)).await
+    }
+
+    async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
+        call("apply_retention", None, self.store.apply_retention(namespace, ids)).await
+    }
+
+    async fn check_writable(&self) -> Result<()> {
+        call("check_writable", None, self.store.check_writable()).await
+    }
+
+    async fn database_time(&self) -> Result<Option<Timestamp>> {
+        call("database_time", None, self.store.database_time()).await
     }
 
     fn is_parallel(&self) -> bool {

@@ -83,9 +83,13 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Whether a claim would find something that is ready.
     pub fn is_candidate_there(&mut self, claim: &Claim) -> Result<bool> {
-        Ok(!self.rows.queue().paused
-            && self.policy()?.limits.is_empty()
-            && !self.rows.candidates(self.now, claim.names.as_deref(), 1)?.is_empty())
+        if self.rows.queue().paused {
+            return Ok(false);
+        }
+        match self.rows.candidates(self.now, claim.names.as_deref(), 1)?.pop() {
+            Some((_, _, job)) => self.has_room_for(&job),
+            None => Ok(false),
+        }
     }
 
     /// Why a claim finds nothing, and when that may change.
@@ -97,7 +101,8 @@ impl<R: Rows> Rules<'_, R> {
             return because(EmptyReason::QueuePaused, None);
         }
         let is_live = |(tally, count): (&Tally, &u64)| !tally.0.is_final() && *count > 0;
-        if !self.rows.tallies()?.iter().any(is_live) {
+        let tallies = self.rows.tallies()?;
+        if !tallies.iter().any(is_live) {
             return because(EmptyReason::Empty, None);
         }
         if let Some(names) = names
@@ -107,10 +112,13 @@ impl<R: Rows> Rules<'_, R> {
         }
         // Ready jobs that a claim did not get are held back by a limit, perhaps by slots that other names hold.
         let mut usage = self.limit_usage()?;
-        if !usage.is_empty() && !self.rows.tallies()?.contains_key(&Tally(State::Ready, false)) {
+        if !usage.is_empty() && !self.has_candidates(names)? {
             usage.clear();
         }
-        let lapse = self.rows.first_lapse(names.filter(|_| !usage.iter().any(|usage| usage.full)))?;
+        let is_full = usage.iter().any(|usage| usage.full);
+        // PostgreSQL would read past every scheduled job to find that there is no lease.
+        let has_leases = tallies.keys().any(|tally| tally.0.is_held());
+        let lapse = if has_leases { self.rows.first_lapse(names.filter(|_| !is_full))? } else { None };
         let due = usage.iter().filter_map(|usage| usage.next_start_at).chain(self.rows.first_due(names)?).min();
         let earliest = match (lapse, due) {
             (Some(one), Some(other)) => Some(one.min(other)),
@@ -118,6 +126,10 @@ impl<R: Rows> Rules<'_, R> {
         };
         match (lapse, due) {
             (Some(_), _) => because(EmptyReason::Leased, earliest),
+            // The slots are held by paused jobs or in paused lanes.
+            (None, _) if is_full => because(EmptyReason::Leased, earliest),
+            // A claim handles only so many due jobs. Ending the next ones may free their lanes.
+            (None, _) if !self.rows.due(at, true, 1)?.is_empty() => because(EmptyReason::Deferred, Some(at)),
             (None, Some(_)) => because(EmptyReason::Deferred, earliest),
             (None, None) => because(EmptyReason::Held, None),
         }

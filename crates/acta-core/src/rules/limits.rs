@@ -3,6 +3,7 @@
 //! A slot is nothing but a claimed or running job, so no transition has to free one. Candidates that the walk passes
 //! over are parked under their partition, which keeps them out of later walks and changes no result.
 
+use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -72,6 +73,23 @@ impl<R: Rows> Rules<'_, R> {
             }
         }
         Ok(Load { policy, holders, throttles: self.rows.throttles(now_us)?, now_us })
+    }
+
+    /// Whether the limits let this job start now.
+    pub(super) fn has_room_for(&mut self, job: &Identity) -> Result<bool> {
+        if self.policy()?.limits.is_empty() {
+            return Ok(true);
+        }
+        let load = self.load()?;
+        Ok(load.policy.overall_key().into_iter().chain(load.policy.limit_key(job)).all(|key| load.room(&key) > 0))
+    }
+
+    /// Whether a claim would find a job if there were no limits.
+    pub(super) fn has_candidates(&mut self, names: Option<&[Name]>) -> Result<bool> {
+        // One job of one partition is enough.
+        let wanted = Cell::new(1);
+        Ok(!self.rows.candidates(self.now, names, 1)?.is_empty()
+            || !self.rows.parked(self.now, names, &|_| wanted.take())?.is_empty())
     }
 
     /// The candidates that the limits admit, in claim order.

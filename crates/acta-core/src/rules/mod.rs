@@ -33,7 +33,7 @@ use crate::job::{LaneNumber, Tally};
 use crate::json::Json;
 use crate::name::Label;
 use crate::random::Random;
-use crate::rows::Rows;
+use crate::rows::{KeyRecord, Rows};
 use crate::stats::{Flow, minute_of};
 use crate::transition::{Effect, Event, transition};
 
@@ -99,6 +99,11 @@ impl<'a, R: Rows> Rules<'a, R> {
     pub fn key_holder(&mut self, key: &Label) -> Result<Option<JobId>> {
         let record = self.rows.key(key)?;
         Ok(record.filter(|record| record.expires_at.is_none()).map(|record| record.id))
+    }
+
+    /// The owner of each deduplication key, pruned or not.
+    pub fn key_records(&mut self, keys: &[Label]) -> Result<Vec<Option<KeyRecord>>> {
+        self.rows.keys(&keys.iter().collect::<Vec<_>>())
     }
 
     /// The saved results of a job's steps and waits.

@@ -2,6 +2,7 @@
 
 mod admin;
 mod memory;
+mod receipts;
 mod shared;
 mod transfer;
 
@@ -58,6 +59,11 @@ pub trait Keeper {
     fn examine(&mut self) -> Result<Vec<Finding>>;
     /// Saves the ledger-wide data durably.
     fn save_common(&mut self, common: &Common) -> Result<()>;
+    /// Checks that there is room and permission to save.
+    fn check_writable(&mut self) -> Result<()> {
+        let common = self.common()?;
+        self.save_common(&common)
+    }
     /// Deletes a queue and its statistics.
     fn remove(&mut self, _namespace: &Namespace) -> Result<()> {
         Err(Error::unsupported("deleting queues"))
@@ -161,7 +167,13 @@ impl<K: Keeper> Shelf<K> {
         let before = book.common().clone();
         before.openness.check(self.keeper.place())?;
         let answer = verb(&mut Rules::new(&mut book, self.clock.now(), self.random.as_mut()))?;
-        if *book.common() != before {
+        self.save(book, &before, is_new)?;
+        Ok(answer)
+    }
+
+    /// Saves what an operation has changed. `before` is the ledger-wide data as it was loaded.
+    fn save(&mut self, mut book: Book, before: &Common, is_new: bool) -> Result<()> {
+        if book.common() != before {
             // Save the counter first: skipping a number is harmless, but reusing one is not.
             self.keeper.save_common(book.common())?;
         }
@@ -179,7 +191,7 @@ impl<K: Keeper> Shelf<K> {
             self.keeper.put_back(book.into_contents());
             self.keep_vitals(&namespace, vitals)?;
         }
-        Ok(answer)
+        Ok(())
     }
 
     fn keep_vitals(&mut self, namespace: &Namespace, changed: Option<(Vitals, bool)>) -> Result<()> {
@@ -233,10 +245,7 @@ impl<K: Keeper> Shelf<K> {
 
     /// [`crate::Store::exchange`].
     pub fn exchange(&mut self, wave: &Wave, claim: &Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        if wave.namespace != claim.namespace {
-            let why = "is not the namespace of the claim";
-            return Err(Error::invalid("namespace", &wave.namespace.to_string(), why));
-        }
+        crate::store::receipt::check_same_queue(wave, claim)?;
         match self.find(&wave.namespace)? {
             None => Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim))),
             Some(book) => self.run(book, false, |rules| rules.exchange(&wave.settlements, claim)),
@@ -278,10 +287,11 @@ impl<K: Keeper> Shelf<K> {
         book.common().openness.check(self.keeper.place())?;
         // Logs go first, so that a crash leaves none without a job.
         let now = self.clock.now();
-        for (row, _) in book.prunable(now, limit)? {
-            self.keeper.remove_log(&book.identity(row)?.id)?;
+        let ended = Rules::new(&mut book, now, self.random.as_mut()).past_retention(limit)?;
+        for (_, _, job) in &ended {
+            self.keeper.remove_log(&job.id)?;
         }
-        self.run(book, false, |rules| rules.at(now).prune(limit))
+        self.run(book, false, |rules| rules.at(now).delete(&ended, limit))
     }
 
     /// [`crate::Store::define`].

@@ -14,6 +14,7 @@ use crate::id::JobId;
 use crate::json::Json;
 use crate::limit::LimitUsage;
 use crate::name::{Label, Namespace};
+use crate::rows::KeyRecord;
 use crate::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found, Heartbeats,
     Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, QueueFilter, Record, Report,
@@ -188,6 +189,35 @@ impl<S: Shared> Store for S {
 
     async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
         self.run(Access::Change, move |shelf| shelf.swap_record(expected.as_ref(), record)).await
+    }
+
+    async fn exchange_once(
+        &self,
+        wave: Wave,
+        claim: Claim,
+        key: String,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        self.run(Access::Change, move |shelf| shelf.exchange_once(&wave, &claim, &key)).await
+    }
+
+    async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
+        self.run(Access::Look, move |shelf| {
+            let queue = shelf.book(&namespace)?;
+            shelf.look(queue, |rules| rules.key_records(&keys))
+        })
+        .await
+    }
+
+    async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
+        self.run(Access::Change, move |shelf| shelf.on(&namespace, |rules| rules.apply_retention(&ids))).await
+    }
+
+    async fn check_writable(&self) -> Result<()> {
+        self.run(Access::Change, |shelf| {
+            shelf.keeper.common()?.openness.check(shelf.keeper.place())?;
+            shelf.keeper.check_writable()
+        })
+        .await
     }
 
     fn is_parallel(&self) -> bool {

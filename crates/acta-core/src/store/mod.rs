@@ -9,6 +9,8 @@ pub mod log;
 mod operate;
 pub(crate) mod parts;
 mod query;
+#[doc(hidden)]
+pub mod receipt;
 mod record;
 mod report;
 mod settle;
@@ -18,7 +20,6 @@ use std::path::PathBuf;
 
 use async_trait::async_trait;
 
-use crate::QueuePolicy;
 use crate::error::{Error, Result};
 use crate::explain::{Explanation, LaneView};
 use crate::history::Entry;
@@ -26,6 +27,8 @@ use crate::id::JobId;
 use crate::json::Json;
 use crate::limit::LimitUsage;
 use crate::name::{Label, Namespace};
+use crate::rows::KeyRecord;
+use crate::{QueuePolicy, Timestamp};
 
 pub use claim::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
 pub use deliver::{Deliver, Delivered, Deliveries};
@@ -183,5 +186,45 @@ pub trait Store: Send + Sync {
     async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
         let _ = (expected, record);
         Err(Error::unsupported("swap_record"))
+    }
+
+    /// Like [`Store::exchange`], and records the claimed jobs under `key` in the same commit. While that record exists,
+    /// a repeat settles but claims nothing. The default needs a second commit for the record.
+    async fn exchange_once(
+        &self,
+        wave: Wave,
+        claim: Claim,
+        key: String,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        receipt::exchange_then_record(self, wave, claim, key).await
+    }
+
+    /// The owner of each deduplication key, pruned or not. The default finds only owners that still exist.
+    async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
+        let mut records = vec![None; keys.len()];
+        for (key, record) in keys.into_iter().zip(&mut records) {
+            if let Some(id) = self.key_holder(namespace.clone(), key).await? {
+                let job = self.job(id.clone()).await?.job;
+                let digest = crate::rules::digest(&job.identity.payload);
+                *record = Some(KeyRecord { id, state: job.standing.state, digest, expires_at: None });
+            }
+        }
+        Ok(records)
+    }
+
+    /// Gives finished jobs the current retention, even if it is shorter than theirs. Other ids are ignored.
+    async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
+        let _ = (namespace, ids);
+        Err(Error::unsupported("apply_retention"))
+    }
+
+    /// Makes a write that leaves nothing behind. It fails if the storage is full, read-only or closed.
+    async fn check_writable(&self) -> Result<()> {
+        self.swap_record(None, Record::new("probe", "", &())?.expiring(Timestamp::MIN)).await.map(drop)
+    }
+
+    /// The time by the database's clock, if the store follows that instead of this machine's.
+    async fn database_time(&self) -> Result<Option<Timestamp>> {
+        Ok(None)
     }
 }

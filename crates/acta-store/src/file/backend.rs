@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use acta_core::book::{Common, Contents};
 use acta_core::shelf::Keeper;
@@ -44,6 +44,8 @@ pub struct Files {
     clock: Arc<dyn Clock>,
     turn: Option<Turnstile>,
     tick: Option<WriteLock>,
+    /// When the last attempt to take the lock failed, and why.
+    lock_failure: Option<(Instant, Error)>,
     common: Option<CachedCommon>,
     seen: BTreeMap<Namespace, CachedNamespace>,
     /// The stamps of watched namespace files at the last poll.
@@ -101,6 +103,7 @@ impl Files {
             clock,
             turn: None,
             tick: None,
+            lock_failure: None,
             common: None,
             seen: BTreeMap::new(),
             stamps: BTreeMap::new(),
@@ -115,9 +118,13 @@ impl Files {
     }
 
     /// Takes the lock, if this process does not have it yet.
-    pub(super) fn lock(&mut self) -> Result<()> {
+    pub(super) fn lock(&mut self, asked_at: Instant) -> Result<()> {
         if self.tick.is_some() {
             return Ok(());
+        }
+        // Calls that were queued during a failed wait share its error, so that their waits do not add up.
+        if let Some((_, error)) = self.lock_failure.as_ref().filter(|(failed_at, _)| asked_at < *failed_at) {
+            return Err(error.clone());
         }
         disk::make_folder(&self.root)?;
         let turn = match self.turn.take() {
@@ -126,7 +133,7 @@ impl Files {
         };
         let taken = turn.take(|| WriteLock::take(&self.root));
         self.turn = Some(turn);
-        self.tick = Some(taken?);
+        self.tick = Some(taken.inspect_err(|error| self.lock_failure = Some((Instant::now(), error.clone())))?);
         Ok(())
     }
 
@@ -363,6 +370,15 @@ impl Keeper for Files {
 
     fn remove_log(&mut self, id: &JobId) -> Result<()> {
         disk::remove(&logs::path(&self.root, id))
+    }
+
+    /// A write needs room for a second copy of its queue's file.
+    fn check_writable(&mut self) -> Result<()> {
+        let sizes = self.namespaces()?.into_iter().filter_map(|namespace| disk::stamp(&self.path(&namespace)));
+        let largest = sizes.map(|(_, size, _)| usize::try_from(size).unwrap_or_default()).max().unwrap_or_default();
+        let path = self.root.join(".probe");
+        let written = disk::write_through(&path, &vec![b' '; largest + crate::filesystem::PROBE_BYTES]);
+        written.map_err(|error| unavailable(&self.root, error)).and(disk::remove(&path))
     }
 
     fn place(&self) -> String {

@@ -143,9 +143,13 @@ impl Shared for FileStore {
         operation: impl FnOnce(&mut Shelf<Files>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let (sender, receiver) = oneshot::channel();
+        let asked_at = Instant::now();
         let work = move |shelf: &mut Shelf<Files>| {
             // Readers need no lock, because files are replaced atomically.
-            let is_ready = if access == Access::Change { shelf.keeper.lock() } else { Ok(()) };
+            let is_ready = if access == Access::Change { shelf.keeper.lock(asked_at) } else { Ok(()) };
+            if sender.is_closed() {
+                return;
+            }
             let result = is_ready.and_then(|()| operation(shelf));
             // The caller may have stopped waiting.
             let _ = sender.send(result);

@@ -8,6 +8,9 @@ use super::PostgresStore;
 use super::session::{Session, params, statement};
 use super::transaction::{existing, with_rules};
 
+/// All writers queue behind a request for the whole ledger, heartbeats too. It therefore waits in short attempts.
+const WAIT_BRIEFLY: &str = "SET LOCAL lock_timeout = '500ms'";
+
 impl PostgresStore {
     pub(super) async fn operate_on(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
         let clock = self.clock.clone();
@@ -56,9 +59,9 @@ impl PostgresStore {
     pub(super) async fn define_one(&self, define: Define) -> Result<()> {
         self.write(move |session| {
             session.all(statement!("begin"), &[])?;
-            match define {
-                Define::Job(definition) => session.define(&definition),
-                Define::Queue(namespace, settings) => session.configure(&namespace, &settings).map(|_| ()),
+            match &define {
+                Define::Job(definition) => session.define(definition),
+                Define::Queue(namespace, settings) => session.configure(namespace, settings).map(|_| ()),
             }
         })
         .await
@@ -73,8 +76,8 @@ pub(super) fn swap_policy(
 ) -> Result<bool> {
     let changes_only_quotas = !expected.limits.is_empty() && policy.is_partitioned_like(expected);
     if policy.limits != expected.limits && !changes_only_quotas {
-        // A claim in progress has read the old limits. Other writers wait while this waits, hence the timeout.
-        session.command("SET LOCAL lock_timeout = '5s'")?;
+        // A claim in progress has read the old limits.
+        session.command(WAIT_BRIEFLY)?;
         session.all(statement!("lock_out_claims"), &[])?;
     }
     session.all(statement!("begin"), &[])?;
@@ -99,9 +102,8 @@ pub(super) fn write_policy(
 }
 
 pub(super) fn delete_queue(session: &Session, namespace: &Namespace, force: bool) -> Result<()> {
-    // Exclude all writers: an enqueue in progress would otherwise leave jobs without a queue. They wait while this
-    // waits, hence the timeout.
-    session.command("SET LOCAL lock_timeout = '2s'")?;
+    // Exclude all writers: an enqueue in progress would otherwise leave jobs without a queue.
+    session.command(WAIT_BRIEFLY)?;
     session.all(statement!("close"), &[])?;
     session.all(statement!("begin"), &[])?;
     let (ns, _) = session.namespace(namespace)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))?;

@@ -1,9 +1,10 @@
 //! Claiming.
 
-use acta_core::store::{Claim, ClaimAnswer, ClaimOutcome, SettleAnswer, Wave};
-use acta_core::{Clock, Name, Result, Span};
+use acta_core::store::{Claim, ClaimAnswer, ClaimOutcome, SettleAnswer, Wave, receipt};
+use acta_core::{Clock, Error, Name, Result, Span, State};
 use tokio_postgres::Row;
 
+use super::capacity::Call;
 use super::codec::get;
 use super::connection::Param;
 use super::session::{Session, params, statement};
@@ -18,12 +19,13 @@ struct ClaimParams<'c> {
     count: i32,
     lease: Option<i64>,
     names: Option<Vec<&'c str>>,
+    receipt: Option<&'c str>,
     admits: bool,
     now: Option<i64>,
 }
 
 impl<'c> ClaimParams<'c> {
-    fn new(claim: &'c Claim, admits: bool, now: Option<i64>) -> Self {
+    fn new(claim: &'c Claim, receipt: Option<&'c str>, admits: bool, now: Option<i64>) -> Self {
         let (count, lease) = (i32::try_from(claim.count).unwrap_or(i32::MAX), claim.lease.map(Span::as_millis));
         let names = claim.names.as_ref().map(|names| names.iter().map(Name::as_str).collect());
         Self {
@@ -33,6 +35,7 @@ impl<'c> ClaimParams<'c> {
             count,
             lease,
             names,
+            receipt,
             admits,
             now,
         }
@@ -41,7 +44,7 @@ impl<'c> ClaimParams<'c> {
     fn params(&self) -> Vec<Param<'_>> {
         params![
             self.queue => TEXT, self.robot => TEXT, self.count => INT4, self.lease => INT8, self.names => TEXT_ARRAY,
-            self.admits => BOOL, self.now => INT8,
+            self.receipt => TEXT, self.admits => BOOL, self.now => INT8,
         ]
         .to_vec()
     }
@@ -57,25 +60,56 @@ impl<'c> ClaimParams<'c> {
 }
 
 impl PostgresStore {
-    async fn claim_jobs(&self, claim: &Claim) -> Result<ClaimAnswer> {
-        let call = ClaimParams::new(claim, true, self.given_now());
-        call.result(&self.db.all(Some(claim.namespace.family()), statement!("claim"), &call.params()).await?)
+    /// Settles a wave, if there is one, and claims. `key` names the claim's receipt.
+    pub(super) async fn exchange_jobs(
+        &self,
+        wave: Option<&Wave>,
+        claim: Claim,
+        key: Option<&str>,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        wave.map_or(Ok(()), |wave| receipt::check_same_queue(wave, &claim))?;
+        // Without settlements, the claim alone is the cheaper statement.
+        let wave = wave.filter(|wave| !wave.settlements.is_empty());
+        let done = match wave.map_or(Ok(()), Wave::check).and_then(|()| claim.check()) {
+            Err(error) => self.refuse(&claim.namespace, error).await,
+            Ok(()) => self.settle_and_claim(wave, &claim, key).await,
+        };
+        let (settled, answer) = match done {
+            Err(Error::NotFound { what: "queue", .. }) => {
+                return Ok((wave.map(Wave::no_such_queue).unwrap_or_default(), ClaimAnswer::no_such_queue(&claim)));
+            }
+            done => done?,
+        };
+        // Other workers can claim the ready jobs that this call left.
+        if settled.iter().flatten().any(|settled| settled.state == State::Ready) {
+            self.notifier.notify(&claim.namespace);
+        } else if wave.is_some() {
+            self.notifier.wake_local(&claim.namespace);
+        }
+        Ok((settled, self.with_reason(answer, claim, key).await?))
+    }
+
+    async fn claim_jobs(&self, claim: &Claim, key: Option<&str>) -> Result<ClaimAnswer> {
+        let (call, family) = (ClaimParams::new(claim, key, true, self.given_now()), Some(claim.namespace.family()));
+        call.result(&self.db.all_as(Call::Claim, family, statement!("claim"), &call.params()).await?)
     }
 
     /// Claims, after settling `wave` in the same transaction. Only a trace or an expected id takes more than one round trip.
-    pub(super) async fn settle_and_claim(
+    async fn settle_and_claim(
         &self,
         wave: Option<&Wave>,
         claim: &Claim,
+        key: Option<&str>,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         let now = self.given_now();
         if claim.trace || claim.expect.is_some() {
             let mut randoms = self.randoms().await;
             let values = wave.and_then(|wave| randoms.peek(wave.settlements.len(), u64::cast_signed));
             let (clock, wave, claim) = (self.clock.clone(), wave.cloned(), claim.clone());
+            let key = key.map(str::to_owned);
             let ((settled, used), claimed) = self
                 .write(move |session| {
-                    let settle = wave.as_ref().map(|wave| SettleParams::new(wave, values, now, true));
+                    let settle = wave.as_ref().map(|wave| SettleParams::new(wave, values.clone(), now, true));
                     let settled = settle
                         .map(|settle| settle.results(&session.all(statement!("settle"), &settle.params())?))
                         .transpose()?;
@@ -84,7 +118,7 @@ impl PostgresStore {
                         claim_inspected(
                             session,
                             clock.as_deref(),
-                            &ClaimParams::new(&claim, false, now),
+                            &ClaimParams::new(&claim, key.as_deref(), false, now),
                             wave.is_none(),
                         )?,
                     ))
@@ -93,17 +127,17 @@ impl PostgresStore {
             randoms.take(used);
             return Ok((settled, claimed));
         }
-        let Some(wave) = wave else { return Ok((Vec::new(), self.claim_jobs(claim).await?)) };
-        let call = ClaimParams::new(claim, false, now);
-        let (settled, rows) = self.settle_wave(wave, &call.params()[1..5]).await?;
+        let Some(wave) = wave else { return Ok((Vec::new(), self.claim_jobs(claim, key).await?)) };
+        let call = ClaimParams::new(claim, key, false, now);
+        let (settled, rows) = self.settle_wave(wave, &call.params()[1..6]).await?;
         Ok((settled, call.result(&rows)?))
     }
 
     /// Adds the reason to an empty claim, if it was requested.
     ///
     /// Most claims succeed, so the reason is a separate query. If that finds a candidate, the claim is repeated: another
-    /// transaction may have had the row locked.
-    pub(super) async fn with_reason(&self, mut answer: ClaimAnswer, claim: Claim) -> Result<ClaimAnswer> {
+    /// transaction may have had the row locked, a limit may have room again, or a job may have arrived for its lane.
+    async fn with_reason(&self, mut answer: ClaimAnswer, claim: Claim, key: Option<&str>) -> Result<ClaimAnswer> {
         const TRIES: usize = 3;
         if !claim.why {
             return Ok(answer);
@@ -112,13 +146,17 @@ impl PostgresStore {
             if answer.outcome != ClaimOutcome::Nothing(None) {
                 return Ok(answer);
             }
-            let asked = claim.clone();
-            let found = self.look(&claim.namespace, move |rules| {
-                Ok((rules.is_candidate_there(&asked)?, rules.why_nothing(&asked)?))
+            let (asked, clock) = (claim.clone(), self.clock.clone());
+            let found = self.read_rows(move |session| {
+                let arrivals =
+                    session.one(statement!("queue_has_arrivals"), params![asked.namespace.to_string() => TEXT])?;
+                with_rules(session, clock.as_deref(), &asked.namespace, |rules| {
+                    Ok((get(&arrivals, 0)? || rules.is_candidate_there(&asked)?, rules.why_nothing(&asked)?))
+                })
             });
             match found.await? {
                 None => return Ok(ClaimAnswer::no_such_queue(&claim)),
-                Some((true, _)) => answer = self.claim_jobs(&claim).await?,
+                Some((true, _)) => answer = self.claim_jobs(&claim, key).await?,
                 Some((false, why)) => answer.outcome = ClaimOutcome::Nothing(Some(why)),
             }
         }

@@ -1,22 +1,60 @@
 //! The connection pool, and statements that are their own transaction.
 
+use std::ops::Deref;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use acta_core::{Error, Family, Result};
 use deadpool::managed::{Object, Pool, PoolError, QueueMode};
 use futures_util::future::join3;
+use tokio::runtime::Handle;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 
-use super::connector::Connector;
+use super::capacity::{Call, Capacity};
+use super::connector::{Connection, Connector};
 use super::errors;
 use super::url::Url;
 
 /// A parameter with its type. Known types allow one round trip with no session state, as transaction poolers require.
 pub(crate) type Param<'a> = (&'a (dyn ToSql + Sync), Type);
 
-pub(crate) type Client = Object<Connector>;
+/// A borrowed connection. It returns to the pool with its last clone.
+#[derive(Clone)]
+pub(crate) struct Client(Arc<(Object<Connector>, OwnedSemaphorePermit)>);
+
+impl Deref for Client {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        &self.0.0
+    }
+}
+
+impl Client {
+    /// Awaits work on this connection. If the caller stops waiting, the statement is cancelled: it would otherwise keep
+    /// its locks, and the connection's next user would wait behind it.
+    pub(crate) async fn attend<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut guard = CancelOnDrop(Some(self));
+        let result = work.await;
+        guard.0 = None;
+        result
+    }
+}
+
+struct CancelOnDrop<'c>(Option<&'c Client>);
+
+impl Drop for CancelOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Some(client) = self.0.cloned()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(async move { client.cancel().await });
+        }
+    }
+}
 
 type Rows = std::result::Result<Vec<Row>, tokio_postgres::Error>;
 
@@ -24,6 +62,7 @@ type Rows = std::result::Result<Vec<Row>, tokio_postgres::Error>;
 #[derive(Debug)]
 pub(crate) struct Connections {
     pool: Pool<Connector>,
+    capacity: Capacity,
     place: String,
     /// Session state survives between transactions, so there is no transaction pooler. The listener finds this out.
     keeps_sessions: AtomicBool,
@@ -36,7 +75,7 @@ impl Connections {
         // LIFO reuses the sessions that have already planned their statements.
         let pool = Pool::builder(Connector::new(url)?).max_size(size.max(1)).queue_mode(QueueMode::Lifo).build();
         let pool = pool.map_err(|error| errors::unavailable(&place, error.to_string()))?;
-        Ok(Self { pool, place, keeps_sessions: AtomicBool::new(false) })
+        Ok(Self { pool, capacity: Capacity::new(size.max(1)), place, keeps_sessions: AtomicBool::new(false) })
     }
 
     /// The database's URL, without credentials.
@@ -49,10 +88,35 @@ impl Connections {
     }
 
     pub(crate) async fn get(&self) -> Result<Client> {
-        Box::pin(self.pool.get()).await.map_err(|error| match error {
-            PoolError::Backend(error) => error,
-            other => errors::unavailable(&self.place, other.to_string()),
-        })
+        self.get_for(Call::Other).await
+    }
+
+    async fn get_for(&self, call: Call) -> Result<Client> {
+        let permit = self.capacity.admit(call).await;
+        match Box::pin(self.pool.get()).await {
+            Ok(connection) => Ok(Client(Arc::new((connection, permit)))),
+            Err(PoolError::Backend(error)) => Err(error),
+            Err(other) => Err(errors::unavailable(&self.place, other.to_string())),
+        }
+    }
+
+    /// Runs a transaction, given its connection and its `lock_timeout`. Repeats it while it times out and may wait on.
+    pub(super) async fn bounded<T, F>(&self, call: Call, attempt: impl Fn(Client, String) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let mut client = self.get_for(call).await?;
+        let mut budget = self.capacity.lock_budget(call);
+        loop {
+            let error = match attempt(client, budget.timeout_ms()).await {
+                Err(error) if error.is_busy() => error,
+                result => return result,
+            };
+            if !budget.pause().await {
+                return Err(error);
+            }
+            client = self.get_for(call).await?;
+        }
     }
 
     /// Prepares statements from now on, which saves the server about a quarter of the time of a small call.
@@ -64,10 +128,26 @@ impl Connections {
         self.keeps_sessions.load(Ordering::Relaxed)
     }
 
-    /// Runs one statement as its own transaction.
+    /// Runs one SELECT as its own transaction.
     pub(super) async fn all(&self, family: Option<Family>, sql: &str, params: &[Param<'_>]) -> Result<Vec<Row>> {
-        let client = self.get().await?;
-        self.query(&client, sql, params).await.map_err(|error| client.commit_error(family, &error))
+        self.all_as(Call::Other, family, sql, params).await
+    }
+
+    pub(super) async fn all_as(
+        &self,
+        call: Call,
+        family: Option<Family>,
+        sql: &str,
+        params: &[Param<'_>],
+    ) -> Result<Vec<Row>> {
+        // The condition is evaluated once, before the query. It costs no round trip and leaves no session state.
+        let last = params.len() + 1;
+        let sql = &format!("SELECT * FROM ({sql}) q WHERE (SELECT set_config('lock_timeout', ${last}, true)) <> ''");
+        Box::pin(self.bounded(call, |client, lock_timeout| async move {
+            let params = [params, &[(&lock_timeout, Type::TEXT)]].concat();
+            client.attend(self.query(&client, sql, &params)).await.map_err(|error| client.commit_error(family, &error))
+        }))
+        .await
     }
 
     async fn query(&self, client: &Client, sql: &str, params: &[Param<'_>]) -> Rows {

@@ -1,13 +1,14 @@
 //! Opens connections to the first suitable host, and retires them after a failover.
 
 use std::ops::Deref;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use acta_core::{Error, Family, Random as _, Result};
 use deadpool::managed::{Manager, Metrics, RecycleError, RecycleResult};
 use deadpool_postgres::ClientWrapper;
-use tokio_postgres::config::LoadBalanceHosts;
+use tokio_postgres::config::{LoadBalanceHosts, SslMode};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres::{Client, Config, Socket};
@@ -16,13 +17,28 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use super::codec::get;
 use super::errors;
 use super::url::{CONNECT_TIMEOUT, Url};
+use crate::health::Health;
 use crate::random::system_random;
 
 type Transport = tokio_postgres::Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>;
 
-pub(crate) struct Connector {
+/// How long an abandoned statement may go on. Most end in that time, which saves a new connection.
+const CANCEL_AFTER: Duration = Duration::from_millis(250);
+/// How long the disk counts as full after a write has failed for lack of space.
+const FULL_FOR: Duration = Duration::from_secs(10);
+
+/// The settings that come from files, as they were last readable.
+struct Credentials {
     hosts: Vec<Config>,
     tls: MakeRustlsConnect,
+    health: Health,
+}
+
+pub(crate) struct Connector {
+    url: Url,
+    credentials: Mutex<Credentials>,
+    /// When a write last failed for lack of space.
+    full_at: Arc<Mutex<Option<Instant>>>,
     place: String,
     /// The last host that worked. Trying it first avoids a timeout on every new connection.
     preferred: AtomicUsize,
@@ -42,20 +58,40 @@ impl Connector {
         let is_balanced = hosts.iter().any(|host| host.get_load_balance_hosts() == LoadBalanceHosts::Random);
         let first = if is_balanced { system_random()?.next_u64().to_le_bytes()[0] } else { 0 };
         Ok(Self {
-            hosts,
-            tls: url.connector()?,
+            url: url.clone(),
+            credentials: Mutex::new(Credentials {
+                hosts,
+                tls: url.connector()?,
+                health: Health::new(format!("reading the credentials for {url}")),
+            }),
+            full_at: Arc::default(),
             place: url.to_string(),
             preferred: usize::from(first).into(),
             generation: Arc::default(),
         })
     }
 
+    /// Reads the password and the certificates again, since their files may have been replaced.
+    fn credentials(&self) -> (Vec<Config>, MakeRustlsConnect) {
+        let current = self.url.current_hosts().and_then(|hosts| Ok((hosts, self.url.connector()?)));
+        let mut kept = self.credentials.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(current) = kept.health.observe(current) {
+            (kept.hosts, kept.tls) = current;
+        }
+        (kept.hosts.clone(), kept.tls.clone())
+    }
+
+    pub(super) fn check_recent_writes(&self) -> Result<()> {
+        match *self.full_at.lock().unwrap_or_else(PoisonError::into_inner) {
+            Some(at) if at.elapsed() < FULL_FOR => Err(errors::unavailable(&self.place, "the disk is full".into())),
+            _ => Ok(()),
+        }
+    }
+
     /// Tries each host in turn. The driver's own timeout covers only TCP, so a frozen server would block it for ever.
     pub(super) async fn connect(&self, application_name: Option<&str>) -> Result<(Client, Transport)> {
-        let mut errors = Vec::new();
-        for (index, host) in
-            self.hosts.iter().enumerate().cycle().skip(self.preferred.load(Relaxed)).take(self.hosts.len())
-        {
+        let ((hosts, tls), mut errors) = (self.credentials(), Vec::new());
+        for (index, host) in hosts.iter().enumerate().cycle().skip(self.preferred.load(Relaxed)).take(hosts.len()) {
             let mut host = host.clone();
             if let Some(name) = application_name {
                 host.application_name(name);
@@ -63,7 +99,7 @@ impl Connector {
             let limit = host.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
             // Leaves time for a second address of the same name.
             host.connect_timeout(limit / 2);
-            match tokio::time::timeout(limit, host.connect(self.tls.clone())).await {
+            match tokio::time::timeout(limit, Box::pin(connect_to(host, &tls))).await {
                 Ok(Ok(connected)) => {
                     self.preferred.store(index, Relaxed);
                     return Ok(connected);
@@ -78,6 +114,21 @@ impl Connector {
         let error = errors.into_iter().min_by_key(|error| matches!(error, Error::Unavailable { .. }));
         Err(error.unwrap_or_else(|| Error::misconfigured(&self.place, "no host is given")))
     }
+}
+
+/// Where TLS is only preferred, a failed handshake or a refusal by `pg_hba.conf` is followed by an attempt without it.
+async fn connect_to(mut host: Config, tls: &MakeRustlsConnect) -> Result<(Client, Transport), tokio_postgres::Error> {
+    let is_refusal =
+        |error: &tokio_postgres::Error| error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION);
+    let first = match host.connect(tls.clone()).await {
+        Err(error) if host.get_ssl_mode() == SslMode::Prefer => error,
+        result => return result,
+    };
+    if !is_refusal(&first) && !first.to_string().contains("TLS handshake") {
+        return Err(first);
+    }
+    let second = host.ssl_mode(SslMode::Disable).connect(tls.clone()).await;
+    second.map_err(|second| if is_refusal(&second) { first } else { second })
 }
 
 impl Manager for Connector {
@@ -97,6 +148,9 @@ impl Manager for Connector {
         let is_read_committed = get::<&str>(&isolation, 0)? == "read committed";
         Ok(Connection {
             client,
+            tls: self.credentials.lock().unwrap_or_else(PoisonError::into_inner).tls.clone(),
+            is_cancelled: AtomicBool::new(false),
+            full_at: Arc::clone(&self.full_at),
             is_read_committed,
             place: self.place.clone(),
             opened_in,
@@ -105,16 +159,22 @@ impl Manager for Connector {
     }
 
     async fn recycle(&self, connection: &mut Connection, _: &Metrics) -> RecycleResult<Error> {
-        if connection.is_closed() || connection.opened_in != self.generation.load(Relaxed) {
-            return Err(RecycleError::message("closed or read-only"));
+        if connection.is_closed()
+            || connection.is_cancelled.load(Relaxed)
+            || connection.opened_in != self.generation.load(Relaxed)
+        {
+            return Err(RecycleError::message("closed, cancelled or read-only"));
         }
         Ok(())
     }
 }
 
-#[derive(Debug)]
 pub(crate) struct Connection {
     client: ClientWrapper,
+    tls: MakeRustlsConnect,
+    /// A cancel request can arrive late and hit another statement, so the connection is not used again.
+    is_cancelled: AtomicBool,
+    full_at: Arc<Mutex<Option<Instant>>>,
     /// The session's default isolation level is the one that the ledger needs.
     pub(super) is_read_committed: bool,
     place: String,
@@ -122,7 +182,28 @@ pub(crate) struct Connection {
     generation: Arc<AtomicUsize>,
 }
 
+impl std::fmt::Debug for Connection {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Connection({})", self.place)
+    }
+}
+
 impl Connection {
+    /// Cancels the running statement, unless it ends soon.
+    pub(super) async fn cancel(&self) {
+        let mut idle = std::pin::pin!(self.client.batch_execute(""));
+        if tokio::time::timeout(CANCEL_AFTER, &mut idle).await.is_ok() {
+            return;
+        }
+        self.is_cancelled.store(true, Relaxed);
+        // A pooler forwards the request only while the connection is open. If it fails, the lock timeout remains.
+        let cancel = async {
+            self.client.cancel_token().cancel_query(self.tls.clone()).await?;
+            idle.await
+        };
+        let _ = tokio::time::timeout(CONNECT_TIMEOUT, Box::pin(cancel)).await;
+    }
+
     /// Makes the pool look for the primary again if the error comes from a read-only server.
     pub(crate) fn detect_failover(&self, error: &tokio_postgres::Error) {
         if error.code() == Some(&SqlState::READ_ONLY_SQL_TRANSACTION) {
@@ -132,6 +213,9 @@ impl Connection {
 
     pub(super) fn error(&self, family: Option<Family>, error: &tokio_postgres::Error) -> Error {
         self.detect_failover(error);
+        if error.code() == Some(&SqlState::DISK_FULL) {
+            *self.full_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        }
         errors::translate(&self.place, family, error)
     }
 

@@ -9,6 +9,7 @@ use acta_core::rules::digest;
 use acta_core::store::{Dedup, Deliver, Delivered, Deliveries, Enqueue, Enqueued, NewJob};
 use acta_core::{Error, Label, Result, Timestamp};
 
+use super::capacity::Call;
 use super::cells::millis;
 use super::enqueue::{Columns, enqueued};
 use super::session::{NamespaceNumber, Session, params, statement};
@@ -28,11 +29,11 @@ impl PostgresStore {
         let answers = loop {
             let (deliver, clock, stems) = (Arc::clone(&deliver), clock.clone(), stems.clone());
             // An application's open transaction may have locked a needed key. That must not delay other queues.
-            let done = self.write_briefly(move |session| {
+            let done = self.write_as(Call::Delivery, move |session| {
                 session.all(statement!("begin"), &[])?;
                 let (ns, _) = session.ensure_namespace(&deliver.namespace)?;
                 let now = transaction::now(session, clock.as_deref())?;
-                DeliveryContext { session, ns, now }.deliver(&deliver, stems, given)
+                DeliveryContext { session, ns, now }.deliver(&deliver, stems.clone(), given)
             });
             match done.await {
                 Err(error) if tries < TRIES && is_contended(&error) => tries += 1,
@@ -88,15 +89,8 @@ impl DeliveryContext<'_> {
 
     /// Looks up each delivery without taking locks.
     fn known(&self, keys: &[&Label]) -> Result<Known> {
-        let texts: Vec<&str> = keys.iter().map(|key| key.as_str()).collect();
-        let rows = self.session.all(statement!("known_deliveries"), params![self.ns => INT4, texts => TEXT_ARRAY])?;
-        let mut known = Known::new();
-        for row in &rows {
-            let record = codec::key_record(row, 0)?;
-            let key = codec::label(row, 4)?.ok_or_else(|| Error::not_found("key", ""))?;
-            known.extend(Delivered::of(&record, self.now).map(|answer| (key, answer)));
-        }
-        Ok(known)
+        let records = key_records(self.session, self.ns, keys.iter().copied())?.into_iter();
+        Ok(records.filter_map(|(key, record)| Some((key, Delivered::of(&record, self.now)?))).collect())
     }
 
     /// Stores the keys. A conflict means that the lookup was stale, and fails the whole call.
@@ -127,6 +121,17 @@ impl DeliveryContext<'_> {
         }
         Ok(())
     }
+}
+
+/// The records of those keys that are stored.
+pub(super) fn key_records<'k>(
+    session: &Session,
+    ns: NamespaceNumber,
+    keys: impl Iterator<Item = &'k Label>,
+) -> Result<BTreeMap<Label, KeyRecord>> {
+    let texts: Vec<&str> = keys.map(Label::as_str).collect();
+    let rows = session.all(statement!("known_deliveries"), params![ns => INT4, texts => TEXT_ARRAY])?;
+    rows.iter().map(|row| Ok((Label::trusted(codec::get::<&str>(row, 4)?), codec::key_record(row, 0)?))).collect()
 }
 
 /// The results in key order. Repeats of a new key are reported as known.

@@ -6,21 +6,32 @@ use acta_core::Result;
 use acta_core::store::Finding;
 
 use super::PostgresStore;
+use super::capacity::Call;
 use super::codec::get;
-use super::session::{Session, statement};
+use super::session::{Session, params, statement};
 
 /// The output of the query `schema_objects` on a new ledger. A test keeps it current.
 const EXPECTED_SCHEMA: &str = include_str!("sql/schema_objects.txt");
 
+/// More than the free space that a table usually has, so that it must grow.
+const THOROUGH_PROBE_BYTES: i32 = 4 << 20;
+
 impl PostgresStore {
+    /// Commits a write of about this size that leaves no row behind.
+    pub(super) async fn try_write(&self, call: Call, bytes: i32) -> Result<()> {
+        self.db.all_as(call, None, statement!("try_write"), params![bytes => INT4]).await.map(drop)
+    }
+
     pub(super) async fn findings(&self) -> Result<Vec<Finding>> {
         let mut findings = self.read(check_schema).await?;
         if findings.is_empty() {
             findings = self.read(check_rows).await?;
         }
         findings.extend(self.read(check_server).await?);
-        if let Err(error) = self.write_briefly(|session| session.execute(statement!("try_write"), &[])).await {
-            let fix = "connect to the primary, as a role that may write to the ledger";
+        if let Err(error) = self.try_write(Call::Other, THOROUGH_PROBE_BYTES).await
+            && !error.is_closed()
+        {
+            let fix = "connect to the primary, as a role that may write to the ledger, and check its disk space";
             findings.push(Finding::new(self.db.place(), format!("writes fail: {error}"), fix));
         }
         Ok(findings)

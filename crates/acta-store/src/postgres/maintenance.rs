@@ -1,6 +1,6 @@
 //! Recovery, pruning, counters and watermarks.
 
-use acta_core::{Error, Namespace, Result};
+use acta_core::{Error, JobId, Namespace, Result};
 
 use super::PostgresStore;
 use super::codec::get;
@@ -19,6 +19,12 @@ impl PostgresStore {
     /// Aggregates the counters and raises the claim watermarks; see `sql/functions/maintenance.sql`.
     pub(super) async fn maintain(&self) -> Result<()> {
         self.db.all(None, statement!("maintain"), params![self.given_now() => INT8]).await.map(|_| ())
+    }
+
+    pub(super) async fn apply_retention_to(&self, namespace: &Namespace, ids: &[JobId]) -> Result<()> {
+        let (rows, ids): (Vec<_>, Vec<_>) = ids.iter().map(|id| (id.row().map(u64::cast_signed), id.as_str())).unzip();
+        let params = params![namespace.to_string() => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY];
+        self.db.all(None, statement!("apply_retention"), params).await.map(drop)
     }
 
     pub(super) async fn prune_some(&self, namespace: &Namespace, limit: usize) -> Result<(usize, usize)> {

@@ -6,6 +6,7 @@
 mod admin;
 #[cfg(any(feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
+mod capacity;
 mod cells;
 mod certificate;
 mod claim;
@@ -56,18 +57,20 @@ use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::limit::LimitUsage;
 use acta_core::random::Random;
+use acta_core::rows::KeyRecord;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found, Heartbeats,
     Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, PartReceiver, PartSender,
     QueueFilter, Record, Report, SettleAnswer, Wave,
 };
-use acta_core::{Clock, Error, JobId, Json, Label, Namespace, Result, Seeded, State, Store, SystemClock};
+use acta_core::{Clock, Error, JobId, Json, Label, Namespace, Result, Seeded, Store, SystemClock, Timestamp};
 use async_trait::async_trait;
 use tokio::sync::Mutex;
 
 use crate::batcher::Batcher;
 use crate::migration::Migration;
 use crate::random::system_random;
+use capacity::Call;
 use connection::Connections;
 use notify::Notifier;
 use random::{RandomBuffer, RandomValues};
@@ -77,11 +80,12 @@ pub use migrate::pending;
 pub use url::Url;
 
 /// The default connection limit per store.
-pub const CONNECTIONS: usize = 4;
+pub const CONNECTIONS: usize = 5;
 
 /// Options for opening a ledger.
 pub struct Options {
-    /// The maximum number of connections, including one that listens for notifications.
+    /// The maximum number of connections, including one that listens for notifications. From five on, one is
+    /// opened only when slow statements keep a heartbeat or a readiness check waiting.
     pub connections: usize,
     /// The clock. Defaults to the database's clock, which all machines share.
     pub clock: Option<Arc<dyn Clock>>,
@@ -199,12 +203,7 @@ impl Store for PostgresStore {
     }
 
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
-        if let Err(error) = claim.check() {
-            let exists = self.look(&claim.namespace, |_| Ok(())).await?.is_some();
-            return if exists { Err(error) } else { Ok(ClaimAnswer::no_such_queue(&claim)) };
-        }
-        let (_, answer) = self.settle_and_claim(None, &claim).await?;
-        self.with_reason(answer, claim).await
+        Ok(self.exchange_jobs(None, claim, None).await?.1)
     }
 
     async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
@@ -220,29 +219,7 @@ impl Store for PostgresStore {
     }
 
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        if wave.namespace != claim.namespace {
-            let why = "is not the namespace of the claim";
-            return Err(Error::invalid("namespace", &wave.namespace.to_string(), why));
-        }
-        let answer = match wave.check().and_then(|()| claim.check()) {
-            Err(error) => self.refuse(&wave.namespace, error).await,
-            Ok(()) => self.settle_and_claim(Some(&wave), &claim).await,
-        };
-        match answer {
-            Err(Error::NotFound { what: "queue", .. }) => {
-                Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(&claim)))
-            }
-            Err(error) => Err(error),
-            Ok((settled, answer)) => {
-                // Other workers can claim the ready jobs that this call left.
-                if settled.iter().flatten().any(|settled| settled.state == State::Ready) {
-                    self.notifier.notify(&wave.namespace);
-                } else {
-                    self.notifier.wake_local(&wave.namespace);
-                }
-                Ok((settled, self.with_reason(answer, claim).await?))
-            }
-        }
+        self.exchange_jobs(Some(&wave), claim, None).await
     }
 
     async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
@@ -333,7 +310,10 @@ impl Store for PostgresStore {
     }
 
     async fn import(&self, parcel: ExportChunk) -> Result<()> {
-        self.write(move |session| transfer::import(session, &parcel.common, parcel.contents.into_iter().map(Ok))).await
+        self.transaction(transaction::BEGIN_WRITE, move |session| {
+            transfer::import(session, &parcel.common, parcel.contents.into_iter().map(Ok))
+        })
+        .await
     }
 
     async fn export_parts(&self, namespace: Namespace, parts: PartSender) -> Result<()> {
@@ -350,7 +330,8 @@ impl Store for PostgresStore {
 
     async fn mark(&self, mark: Mark) -> Result<()> {
         let clock = self.clock.clone();
-        self.write(move |session| transfer::mark(session, &mark, clock.as_deref())).await
+        self.transaction(transaction::BEGIN_WRITE, move |session| transfer::mark(session, &mark, clock.as_deref()))
+            .await
     }
 
     async fn backup(&self, _path: PathBuf) -> Result<()> {
@@ -402,6 +383,34 @@ impl Store for PostgresStore {
     async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
         let now = self.given_now();
         self.write(move |session| records::swap(session, expected.as_ref(), &record, now)).await
+    }
+
+    async fn exchange_once(
+        &self,
+        wave: Wave,
+        claim: Claim,
+        key: String,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        self.exchange_jobs(Some(&wave), claim, Some(&key)).await
+    }
+
+    async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
+        transaction::existing(&namespace, self.look(&namespace, move |rules| rules.key_records(&keys)).await?)
+    }
+
+    async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
+        self.apply_retention_to(&namespace, &ids).await
+    }
+
+    async fn check_writable(&self) -> Result<()> {
+        // Frequent probes must be small, and may then fit into free space of their table while others cannot grow.
+        self.try_write(Call::Urgent, 8 << 10).await.and_then(|()| self.db.connector().check_recent_writes())
+    }
+
+    async fn database_time(&self) -> Result<Option<Timestamp>> {
+        let rows =
+            if self.clock.is_some() { Vec::new() } else { self.db.all(None, query!("postgres/now"), &[]).await? };
+        rows.first().map(|row| codec::get(row, 0).map(Timestamp::from_millis)).transpose()
     }
 
     fn is_parallel(&self) -> bool {

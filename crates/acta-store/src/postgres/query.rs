@@ -38,7 +38,7 @@ impl PostgresStore {
         operation: impl FnOnce(&mut Rules<'_, PgRows<'_>>) -> Result<T> + Send + 'static,
     ) -> Result<Option<T>> {
         let (clock, namespace) = (self.clock.clone(), namespace.clone());
-        self.read(move |session| with_rules(session, clock.as_deref(), &namespace, operation)).await
+        self.read_rows(move |session| with_rules(session, clock.as_deref(), &namespace, operation)).await
     }
 
     /// Runs a read-only operation in a job's namespace.
@@ -48,7 +48,7 @@ impl PostgresStore {
         operation: impl FnOnce(&mut Rules<'_, PgRows<'_>>, &JobId) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let clock = self.clock.clone();
-        self.read(move |session| {
+        self.read_rows(move |session| {
             let (ns, _) = locate(session, &id)?;
             let namespace = namespace_of(session, ns)?;
             let found = with_rules(session, clock.as_deref(), &namespace, |rules| operation(rules, &id))?;
@@ -58,7 +58,7 @@ impl PostgresStore {
     }
 
     pub(super) async fn find(&self, id: JobId) -> Result<Found> {
-        self.read(move |session| {
+        self.read_rows(move |session| {
             let (ns, row) = locate(session, &id)?;
             let namespace = namespace_of(session, ns)?;
             let found = session.first(statement!("whole"), params![row => INT8])?;
@@ -83,7 +83,7 @@ impl PostgresStore {
     }
 
     pub(super) async fn history_of(&self, id: JobId) -> Result<Vec<Entry>> {
-        self.read(move |session| {
+        self.read_rows(move |session| {
             let (_, row) = locate(session, &id)?;
             session.all(statement!("history"), params![row => INT8])?.iter().map(codec::entry).collect()
         })

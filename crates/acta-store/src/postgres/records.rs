@@ -4,6 +4,7 @@ use acta_core::store::Record;
 use acta_core::{Json, Result, Timestamp};
 use tokio_postgres::Row;
 
+use super::capacity::Call;
 use super::codec::{self, get};
 use super::connection::Connections;
 use super::session::{Session, params, statement};
@@ -14,7 +15,11 @@ pub(super) fn decode(row: &Row) -> Result<Record> {
 
 pub(super) async fn list(db: &Connections, kind: &str, key: Option<&str>, now: Option<i64>) -> Result<Vec<Record>> {
     let sql = if key.is_some() { statement!("find_record") } else { statement!("records") };
-    db.all(None, sql, params![kind => TEXT, now => INT8, key => TEXT]).await?.iter().map(decode).collect()
+    db.all_as(Call::Urgent, None, sql, params![kind => TEXT, now => INT8, key => TEXT])
+        .await?
+        .iter()
+        .map(decode)
+        .collect()
 }
 
 pub(super) fn put(session: &Session, record: &Record) -> Result<()> {

@@ -8,6 +8,7 @@ use acta_core::{Error, JobId, Result, Span, Timestamp};
 use tokio_postgres::Row;
 
 use super::PostgresStore;
+use super::capacity::Call;
 use super::claimants::{Claimants, refusal};
 use super::codec::get;
 use super::connection::Connections;
@@ -35,8 +36,8 @@ impl PostgresStore {
         for _ in 0..BUSY_TRIES {
             let open: Vec<_> = beats.beats.iter().zip(&mut results).filter(|(_, result)| result.is_none()).collect();
             let claimants = Claimants::new(&beats.namespace, open.iter().map(|((id, claimant), _)| (id, claimant)));
-            let rows =
-                self.db.all(None, sql, &claimants.params(params![lease => INT8, now => INT8, worker => TEXT])).await?;
+            let params = claimants.params(params![lease => INT8, now => INT8, worker => TEXT]);
+            let rows = self.db.all_as(Call::Urgent, None, sql, &params).await?;
             for (row, ((id, claimant), result)) in rows.iter().zip(open) {
                 *result = match get(row, 0)? {
                     Some("busy") => None,

@@ -362,6 +362,11 @@ impl Rows for PgRows<'_> {
         found.map(|row| codec::key_record(&row, 0)).transpose()
     }
 
+    fn keys(&mut self, keys: &[&Label]) -> Result<Vec<Option<KeyRecord>>> {
+        let records = super::deliver::key_records(self.session, self.ns, keys.iter().copied())?;
+        Ok(keys.iter().map(|key| records.get(*key).cloned()).collect())
+    }
+
     fn save_key(&mut self, key: &Label, record: &KeyRecord) -> Result<()> {
         let row = self.row_of(&record.id)?;
         self.session.execute(

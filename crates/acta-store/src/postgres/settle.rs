@@ -5,6 +5,7 @@ use acta_core::store::{Outcome, SettleAnswer, Settlement, Wave};
 use acta_core::{Result, Span, Timestamp};
 use tokio_postgres::Row;
 
+use super::capacity::Call;
 use super::claimants::{Claimants, refusal};
 use super::codec::get;
 use super::connection::Param;
@@ -98,8 +99,10 @@ impl PostgresStore {
             self.given_now(),
             !claim.is_empty(),
         );
-        let sql = if claim.is_empty() { statement!("settle") } else { statement!("exchange") };
-        let rows = self.db.all(Some(wave.namespace.family()), sql, &[&settle.params(), claim].concat()).await?;
+        let (call, sql) =
+            if claim.is_empty() { (Call::Other, statement!("settle")) } else { (Call::Claim, statement!("exchange")) };
+        let rows =
+            self.db.all_as(call, Some(wave.namespace.family()), sql, &[&settle.params(), claim].concat()).await?;
         let (results, used) = settle.results(&rows)?;
         randoms.take(used);
         Ok((results, rows))

@@ -1,11 +1,26 @@
 //! Transactions in which the rules of `acta-core` run against the rows.
 
+use std::sync::Arc;
+
 use acta_core::{Clock, Error, Namespace, Result, Rules, Seeded, Timestamp};
 use tokio::runtime::Handle;
 
 use super::PostgresStore;
+use super::capacity::Call;
+use super::connection::Client;
 use super::rows::PgRows;
 use super::session::Session;
+
+/// The idle timeout releases the transaction's locks if this process freezes.
+pub(super) const BEGIN_WRITE: &str =
+    "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '15s'";
+/// A queue's statistics are always stale, and the rules read only a few rows at a time.
+const NO_SCANS: &str = "SET LOCAL enable_seqscan = off; SET LOCAL jit = off";
+const ROW_BY_ROW: &str =
+    "SET LOCAL enable_bitmapscan = off; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off";
+/// A read waits only for locks on whole tables.
+const BEGIN_READ: &str =
+    "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL jit = off; SET LOCAL lock_timeout = '5s'";
 
 /// The operation's time, from the injected clock or else the database.
 pub(super) fn now(session: &Session, clock: Option<&dyn Clock>) -> Result<Timestamp> {
@@ -43,10 +58,18 @@ impl PostgresStore {
         begin: &'static str,
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let client = self.db.get().await?;
-        let session = Session::new(Handle::current(), client, self.db.place());
+        self.transaction_on(self.db.get().await?, begin.into(), work).await
+    }
+
+    async fn transaction_on<T: Send + 'static>(
+        &self,
+        client: Client,
+        begin: String,
+        work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let session = Session::new(Handle::current(), client.clone(), self.db.place());
         let run = move || {
-            session.command(begin)?;
+            session.command(&begin)?;
             let result =
                 std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work(&session))).unwrap_or_else(|_| {
                     // A panic must not return an open transaction to the pool.
@@ -60,28 +83,37 @@ impl PostgresStore {
             result
         };
         let gone = |error: tokio::task::JoinError| super::errors::unavailable(self.db.place(), error.to_string());
-        tokio::task::spawn_blocking(run).await.map_err(gone)?
+        client.attend(tokio::task::spawn_blocking(run)).await.map_err(gone)?
     }
 
-    /// A write transaction. The idle timeout releases its locks if this process freezes.
+    /// A write transaction with bounded lock waits. `work` runs again if it was rolled back for one.
     pub(super) async fn write<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
+        work: impl Fn(&Session) -> Result<T> + Send + Sync + 'static,
     ) -> Result<T> {
-        self.transaction(
-            "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '15s'",
-            work,
-        )
-        .await
+        self.write_as(Call::Other, work).await
     }
 
-    /// A write transaction that waits at most two seconds for each lock.
-    pub(super) async fn write_briefly<T: Send + 'static>(
+    pub(super) async fn write_as<T: Send + 'static>(
+        &self,
+        call: Call,
+        work: impl Fn(&Session) -> Result<T> + Send + Sync + 'static,
+    ) -> Result<T> {
+        let work = Arc::new(work);
+        let attempt = |client, lock_timeout| {
+            let (work, begin) =
+                (Arc::clone(&work), format!("{BEGIN_WRITE}; {NO_SCANS}; SET LOCAL lock_timeout = {lock_timeout}"));
+            self.transaction_on(client, begin, move |session| work(session))
+        };
+        self.db.bounded(call, attempt).await
+    }
+
+    /// Like [`PostgresStore::read`], for lookups that must use their indexes.
+    pub(super) async fn read_rows<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '15s'; SET LOCAL lock_timeout = '2s'";
-        self.transaction(BEGIN, work).await
+        self.transaction_on(self.db.get().await?, format!("{BEGIN_READ}; {NO_SCANS}; {ROW_BY_ROW}"), work).await
     }
 
     /// A read-only transaction on one snapshot.
@@ -89,6 +121,6 @@ impl PostgresStore {
         &self,
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        self.transaction("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL jit = off", work).await
+        self.transaction(BEGIN_READ, work).await
     }
 }

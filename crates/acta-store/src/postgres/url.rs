@@ -26,15 +26,39 @@ const DRIVER_KEEPALIVE: Duration = Duration::from_hours(2);
 ///
 /// Parsing follows libpq, including the `PG*` variables and the service and password files. `Display` and `Debug`
 /// leave out the credentials.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub struct Url {
+    text: String,
     config: Config,
     /// The same settings once for each host.
     hosts: Vec<Config>,
     tls: Tls,
 }
 
+impl PartialEq for Url {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.config, &self.tls) == (&other.config, &other.tls)
+    }
+}
+
+impl Eq for Url {}
+
 impl Url {
+    /// Like [`Url::hosts`], with the user and the password that the service and password files give now. The address
+    /// stays, so that a running process never moves to another ledger.
+    pub(super) fn current_hosts(&self) -> Result<Vec<Config>> {
+        let (current, mut hosts) = (self.text.parse::<Self>()?, self.hosts());
+        for host in hosts.iter_mut().filter(|_| current.to_string() == self.to_string()) {
+            if let Some(user) = current.config.get_user() {
+                host.user(user);
+            }
+            if let Some(password) = current.config.get_password() {
+                host.password(password);
+            }
+        }
+        Ok(hosts)
+    }
+
     /// The settings for each host, in order.
     pub(super) fn hosts(&self) -> Vec<Config> {
         self.hosts.iter().map(|host| self.with_defaults(host.clone())).collect()
@@ -120,7 +144,7 @@ impl Url {
             }
             build(&settings)
         });
-        Ok(Self { hosts: hosts.collect::<std::result::Result<_, _>>()?, config, tls })
+        Ok(Self { text: text.into(), hosts: hosts.collect::<std::result::Result<_, _>>()?, config, tls })
     }
 }
 

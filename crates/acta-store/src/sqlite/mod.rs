@@ -32,10 +32,11 @@ use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::limit::LimitUsage;
 use acta_core::random::Random;
+use acta_core::rows::KeyRecord;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found, Heartbeats,
     Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, PartReceiver, PartSender,
-    QueueFilter, Record, Report, SettleAnswer, Wave,
+    QueueFilter, Record, Report, SettleAnswer, Wave, receipt,
 };
 use acta_core::{Changes, Clock, Error, JobId, Json, Label, Namespace, Result, Rules, Seeded, Store, SystemClock};
 use async_trait::async_trait;
@@ -208,10 +209,7 @@ impl Store for SqliteStore {
     }
 
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        if wave.namespace != claim.namespace {
-            let why = "is not the namespace of the claim";
-            return Err(Error::invalid("namespace", &wave.namespace.to_string(), why));
-        }
+        receipt::check_same_queue(&wave, &claim)?;
         self.write(move |session| {
             let answer = session.rules(&wave.namespace, |rules| rules.exchange(&wave.settlements, &claim))?;
             Ok(answer.unwrap_or_else(|| (wave.no_such_queue(), ClaimAnswer::no_such_queue(&claim))))
@@ -418,6 +416,43 @@ impl Store for SqliteStore {
     async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
         let now = self.world.clock.now();
         self.write(move |session| records::swap(session.db, expected.as_ref(), &record, now)).await
+    }
+
+    async fn exchange_once(
+        &self,
+        wave: Wave,
+        claim: Claim,
+        key: String,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        receipt::check_same_queue(&wave, &claim)?;
+        self.write(move |session| {
+            let now = session.world.clock.now();
+            let is_repeat = !records::list(session.db, receipt::KIND, Some(&key), now)?.is_empty();
+            let done = session.rules(&wave.namespace, |rules| {
+                Ok((rules.settle(&wave.settlements)?, if is_repeat { receipt::REPEATED } else { rules.claim(&claim)? }))
+            })?;
+            let (settled, answer) = done.unwrap_or_else(|| (wave.no_such_queue(), ClaimAnswer::no_such_queue(&claim)));
+            if let Some(record) = receipt::of(&key, &answer)? {
+                records::swap(session.db, None, &record, now)?;
+            }
+            Ok((settled, answer))
+        })
+        .await
+    }
+
+    async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
+        self.reader.run(move |session| existing(session, &namespace, |rules| rules.key_records(&keys))).await
+    }
+
+    async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
+        self.change(namespace, move |rules| rules.apply_retention(&ids)).await
+    }
+
+    async fn check_writable(&self) -> Result<()> {
+        // Two commits, because SQLite does not write pages that a transaction has freed again.
+        let probe = Record::new("probe", "", &" ".repeat(filesystem::PROBE_BYTES))?.expiring(acta_core::Timestamp::MIN);
+        self.write(move |session| records::put(session.db, &probe)).await?;
+        self.write(|session| session.db.execute(statement!("remove_expired_records"), [0]).map(drop)).await
     }
 
     fn is_parallel(&self) -> bool {

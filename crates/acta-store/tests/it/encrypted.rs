@@ -141,3 +141,47 @@ fn connections_succeed_and_fail_as_they_do_with_psql() {
         }
     }
 }
+
+/// Replaces the server's access rules for the role `robot`, and waits until new connections follow them.
+fn admit_robot(server: &Server, rule: &str) {
+    let admin = |script| sql(&server.url("postgres"), script).unwrap().concat();
+    admin("CREATE ROLE robot LOGIN SUPERUSER PASSWORD 'first'");
+    std::fs::write(admin("SHOW hba_file"), format!("{rule}\nhost all postgres all trust\n")).unwrap();
+    let loaded = admin("SELECT pg_conf_load_time()");
+    admin("SELECT pg_reload_conf()");
+    while admin("SELECT pg_conf_load_time()") == loaded {}
+}
+
+#[test]
+fn preferred_tls_falls_back_where_the_server_admits_only_plaintext() {
+    let (server, _) = encrypted();
+    admit_robot(&server, "hostnossl all robot all trust");
+    for (mode, works) in [("prefer", true), ("allow", true), ("require", false)] {
+        let url = format!("{}?user=robot&sslmode={mode}", server.url("postgres"));
+        let opened = acta_testkit::block_on(async { try_open(&url).await.map(drop) });
+        assert_eq!(opened.is_ok(), works, "{mode}: {opened:?}");
+    }
+}
+
+#[test]
+fn new_connections_use_a_rotated_password_and_authority() {
+    let (server, authority) = encrypted();
+    admit_robot(&server, "hostssl all robot all scram-sha-256");
+    let [passwords, roots] = [(); 2].map(|()| tempfile::NamedTempFile::new().unwrap().into_temp_path());
+    std::fs::write(&passwords, "*:*:*:robot:outdated\n").unwrap();
+    std::fs::write(&roots, rcgen::generate_simple_self_signed([]).unwrap().cert.pem()).unwrap();
+    let options =
+        format!("user=robot&sslmode=verify-ca&passfile={}&sslrootcert={}", passwords.display(), roots.display());
+    let url = format!("{}?{options}", server.url("postgres"));
+    acta_testkit::block_on(async {
+        let store = PostgresStore::new(&url.parse().unwrap(), postgres::Options::default()).unwrap();
+        for (expected, file, text) in
+            [("certificate", &roots, &*authority), ("password", &passwords, "*:*:*:robot:first\n")]
+        {
+            let error = store.exists().await.unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+            std::fs::write(file, text).unwrap();
+        }
+        assert_eq!(store.exists().await, Ok(false));
+    });
+}

@@ -1,5 +1,6 @@
 //! The integration tests of this crate, in one binary so that they link once.
 
+mod blocking;
 mod by_hand;
 mod common;
 mod contention;

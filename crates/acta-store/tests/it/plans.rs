@@ -31,6 +31,9 @@ const NARROWED_BY: [(&str, &[&str]); 8] = [
 /// minute after the first jobs.
 const BEFORE_ANALYSE: [&str; 2] = ["keys_pkey", "lanes_ns_name_key"];
 
+/// The beginnings of the queries that read a queue's due times in order and stop at the first match.
+const FIRST_MATCH: [&str; 2] = ["SELECT s.lease_expires_at FROM", "-- The index is ordered by the earlier"];
+
 /// A plan's full scans of large tables and indexes.
 fn scans(plan: &Plan) -> Vec<String> {
     let mut wrong = Vec::new();
@@ -45,6 +48,11 @@ fn scans(plan: &Plan) -> Vec<String> {
         };
         let is_wrong = match node.kind() {
             "Seq Scan" | "Parallel Seq Scan" | "Sample Scan" => is_large,
+            "Index Scan"
+                if index == Some("standing_due") && FIRST_MATCH.iter().any(|start| plan.query().starts_with(start)) =>
+            {
+                !condition.is_some_and(|condition| mentions(condition, "ns"))
+            }
             "Index Scan" | "Index Only Scan" | "Bitmap Index Scan" => is_large && !condition.is_some_and(is_narrow),
             _ => false,
         };

@@ -9,6 +9,8 @@ pub mod keys;
 pub mod leases;
 pub mod operating;
 pub mod ordering;
+pub mod reasons;
+pub mod retaining;
 pub mod settling;
 pub mod watching;
 
@@ -23,6 +25,15 @@ macro_rules! conformance {
                 a_log_is_bounded_and_pruned_with_its_job,
                 records_are_compared_and_swapped,
                 every_combination_of_filters_pages_through_its_matches,
+            ],
+            retaining: [
+                a_longer_retention_applies_to_finished_jobs,
+                a_shorter_retention_applies_on_request,
+            ],
+            reasons: [
+                a_slot_held_in_a_paused_lane_is_reported_as_leased,
+                a_rate_is_no_reason_when_every_job_is_paused,
+                jobs_behind_expired_ones_are_not_reported_as_held,
             ],
             ordering: [
                 c001_retried_job_stays_at_the_lane_head,
@@ -185,6 +196,10 @@ mod tests {
             include_str!("leases.rs"),
             include_str!("operating.rs"),
             include_str!("ordering.rs"),
+            include_str!("administering.rs"),
+            include_str!("delivering.rs"),
+            include_str!("reasons.rs"),
+            include_str!("retaining.rs"),
             include_str!("settling.rs"),
             include_str!("watching.rs"),
         ];

@@ -36,6 +36,10 @@ pub enum Step {
     Recover(usize),
     /// Prunes.
     Prune(usize, u8),
+    /// Gives all finished jobs the current retention.
+    ApplyRetention(usize),
+    /// Claims under an idempotency key, twice.
+    ClaimOnce(usize, ClaimShape, u64),
     /// Registers a definition or settings.
     Define(u8, u8),
     /// Time passes, in milliseconds.
@@ -162,6 +166,9 @@ pub fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
         2 => (path(), prop::option::weighted(0.7, 0..3_u8), any::<bool>())
             .prop_map(|(path, lane, paused)| Step::Hold(path, lane, paused)),
         1 => path().prop_map(Step::Recover),
+        1 => path().prop_map(Step::ApplyRetention),
+        2 => (path(), claim_shape(), any::<u64>().no_shrink())
+            .prop_map(|(path, claim, key)| Step::ClaimOnce(path, claim, key)),
         2 => (path(), any::<u8>()).prop_map(|(path, bits)| Step::Policy(path, bits)),
         2 => (path(), wave_shape(5)).prop_map(|(path, wave)| Step::Wave(path, wave)),
         1 => (path(), 0..4_u8).prop_map(|(path, limit)| Step::Prune(path, limit)),

@@ -4,9 +4,12 @@ use std::sync::{Arc, OnceLock};
 
 use acta_core::job::FailureKind;
 use acta_core::store::{
-    Claim, ClaimOutcome, Claimant, Dedup, Enqueue, Failure, Heartbeats, NewJob, Outcome, Settlement, Wave,
+    Action, Claim, ClaimOutcome, Claimant, Dedup, Enqueue, Failure, Heartbeats, Hold, JobUpdate, NewJob, Operation,
+    Outcome, Report, Settlement, Wave,
 };
-use acta_core::{Clock, Job, Json, Label, ManualClock, Name, Namespace, Seeded, Span, Store, SystemClock, Timestamp};
+use acta_core::{
+    Clock, Job, Json, Label, ManualClock, Name, Namespace, QueuePolicy, Seeded, Span, Store, SystemClock, Timestamp,
+};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::postgres::{Database, Server, sql};
 use tokio_postgres::NoTls;
@@ -230,6 +233,18 @@ impl Stage {
 
         self.in_sql().await;
         told("by the functions for all languages");
+        self.store.exchange_once(Self::wave(&[], |_| Outcome::Release), Self::asks(100), "key".into()).await.unwrap();
+        told("claim, with a receipt");
+        self.read_and_operate(&claimed[0], &heads[0]).await;
+        told("reports, reads and operator actions");
+        self.store.apply_retention(queue(), acta_testkit::desk::ids(&plain_ones)).await.unwrap();
+        told("apply the retention");
+        let limits = r#"{"limits": [{"name": "tenants", "by": "/tenant", "rate": "5/1s", "concurrency": 5000}]}"#;
+        self.store.swap_policy(queue(), QueuePolicy::default(), serde_json::from_str(limits).unwrap()).await.unwrap();
+        capture::take();
+        self.claim(1).await;
+        self.store.claim(Claim { why: true, ..Self::asks(1) }).await.unwrap();
+        told("claim under a limit, and the reason for an empty one");
         self.clock.advance_ms(700_000);
         self.store.recover(queue()).await.unwrap();
         told("recover and tend: schedules, leases, expiries, waits");
@@ -240,6 +255,31 @@ impl Stage {
         self.store.prune(queue(), 1_000).await.unwrap();
         told("prune, keys as well");
         verbs
+    }
+
+    async fn read_and_operate(&self, held: &Job, finished: &Job) {
+        let (store, id) = (&self.store, || held.identity.id.clone());
+        let step = JobUpdate::Step { name: "step".into(), value: Json::null() };
+        for news in [JobUpdate::Started, step] {
+            let claimant = Claimant::fence(held.standing.fence);
+            store.report(Report { namespace: queue(), id: id(), claimant, news }).await.unwrap();
+        }
+        store.append_log(id(), "text".into()).await.unwrap();
+        store.read_log(id(), 0).await.unwrap();
+        for action in [Action::Cancel { force: true }, Action::Restart, Action::Pause, Action::Resume] {
+            let operation = Operation { namespace: queue(), ids: vec![id()], action, actor: None, reason: None };
+            store.operate(operation).await.unwrap().remove(0).unwrap();
+        }
+        for paused in [true, false] {
+            let lane = finished.identity.lane.clone();
+            store.hold(Hold { namespace: queue(), lane, paused, actor: None, reason: None }).await.unwrap();
+        }
+        store.job(id()).await.unwrap();
+        store.history(id()).await.unwrap();
+        store.steps(id()).await.unwrap();
+        store.explain(id()).await.unwrap();
+        store.key_records(queue(), vec![Label::trusted("key 7")]).await.unwrap();
+        store.check_writable().await.unwrap();
     }
 
     /// Calls the public SQL functions, as a client in another language would.

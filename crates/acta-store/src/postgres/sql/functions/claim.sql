@@ -52,7 +52,9 @@ END $$;
 -- Claims up to `most` jobs and returns them in no particular order.
 --
 -- With `admits`, pending lane members are attached first. That waits for lanes, so the transaction must hold no row yet.
-CREATE OR REPLACE FUNCTION acta._claim(queue text, robot text, most integer, lease bigint, names text[], admits boolean, now_ms bigint)
+-- With `receipt`, the claim is recorded under that key, and takes nothing if it has been recorded before.
+CREATE OR REPLACE FUNCTION acta._claim(queue text, robot text, most integer, lease bigint, names text[], admits boolean, now_ms bigint,
+                                       receipt text DEFAULT NULL)
 RETURNS TABLE (
     job bigint, place bigint, priority smallint, lane_number bigint, flags smallint, attempts integer, max_attempts integer,
     fence bigint, lost_leases integer, run_at bigint, expires_at bigint, lease_expires_at bigint, claimed_at bigint,
@@ -69,6 +71,7 @@ DECLARE
     picked tid[];
     limit_keys text[];
     seen bigint;
+    claimed bigint[];
 BEGIN
     IF space.ns IS NULL THEN
         RETURN;
@@ -82,6 +85,9 @@ BEGIN
     IF space.policy ? 'limits' THEN
         PERFORM pg_advisory_xact_lock({CLAIM_LOCK}, space.ns);
         space := _open(queue);
+    END IF;
+    IF receipt IS NOT NULL AND _has_receipt(receipt, now_ms) THEN
+        RETURN;
     END IF;
     now_ms := _now(now_ms);
     IF EXISTS (SELECT FROM standing s WHERE s.ns = space.ns AND s.due_at BETWEEN space.due_from AND now_ms) THEN
@@ -103,6 +109,9 @@ BEGIN
         END LOOP;
     END IF;
     IF picked <> '{}' THEN
+        IF receipt IS NOT NULL THEN
+            claimed := ARRAY(SELECT s.job FROM standing s WHERE s.ctid = ANY (picked));
+        END IF;
         RETURN QUERY
         UPDATE standing s
         SET state = {CLAIMED}, attempts = s.attempts + 1, fence = s.fence + 1, settled = NULL, settled_run_at = NULL,
@@ -121,5 +130,8 @@ BEGIN
                       SELECT json_build_array(d.wait, d.progress, d.started_at, d.output, d.exception)::text
                       FROM details d WHERE d.job = s.job) END;
         PERFORM _count(space.ns, now_ms, array_fill({READY}, ARRAY[cardinality(picked)]), array_fill({CLAIMED}, ARRAY[cardinality(picked)]));
+        IF receipt IS NOT NULL THEN
+            PERFORM _keep_receipt(receipt, claimed, now_ms);
+        END IF;
     END IF;
 END $$;

@@ -12,6 +12,44 @@ BEGIN
     DELETE FROM acta.foreign_members m WHERE m.job = ANY (of_jobs);
 END $$;
 
+-- The end of a finished job's retention, by the current settings of its definition and its queue.
+CREATE OR REPLACE FUNCTION acta._kept_until(finished_at bigint, of_name integer, queue_retention bigint) RETURNS TABLE (until bigint)
+LANGUAGE sql STABLE AS $$
+    SELECT least({MAX_TIME}, finished_at + coalesce((SELECT n.retention_ms FROM acta.names n WHERE n.number = of_name),
+                                                    queue_retention, {RETENTION}))
+$$;
+
+-- Gives finished jobs the current retention, even if it is shorter than theirs.
+CREATE OR REPLACE FUNCTION acta._apply_retention(queue text, rows bigint[], ids text[]) RETURNS void
+LANGUAGE plpgsql {INDEX_PLANS} AS $$
+DECLARE
+    space namespaces := _open(queue);
+BEGIN
+    rows := ARRAY(SELECT j.job FROM unnest(rows, ids) i (job, id), _find(space.ns, i.job, i.id) j);
+    rows := ARRAY(SELECT s.job FROM standing s WHERE s.job = ANY (rows) AND s.state >= {SUCCEEDED} ORDER BY s.job FOR UPDATE);
+    UPDATE standing s SET prune_at = (SELECT k.until FROM _kept_until(s.finished_at, s.name, space.retention_ms) k)
+    WHERE s.job = ANY (rows);
+END $$;
+
+-- Up to `most` jobs to delete. A job whose retention was raised after it finished gets its new date instead.
+CREATE OR REPLACE FUNCTION acta._past_retention(space acta.namespaces, most bigint, now_ms bigint, OUT ended bigint[])
+LANGUAGE plpgsql AS $$
+DECLARE
+    kept bigint[];
+BEGIN
+    FOR round IN 1 .. 10 LOOP
+        SELECT array_agg(s.job) FILTER (WHERE k.until <= now_ms), array_agg(s.job) FILTER (WHERE k.until > now_ms) INTO ended, kept
+        FROM (SELECT o.job, o.finished_at, o.name FROM acta.standing o WHERE o.ns = space.ns AND o.prune_at <= now_ms
+              ORDER BY o.prune_at, o.job LIMIT most) s,
+             acta._kept_until(s.finished_at, s.name, space.retention_ms) k;
+        EXIT WHEN kept IS NULL;
+        kept := ARRAY(SELECT s.job FROM acta.standing s WHERE s.job = ANY (kept) AND s.state >= {SUCCEEDED} FOR UPDATE SKIP LOCKED);
+        UPDATE acta.standing s SET prune_at = (SELECT k.until FROM acta._kept_until(s.finished_at, s.name, space.retention_ms) k)
+        WHERE s.job = ANY (kept);
+        EXIT WHEN ended IS NOT NULL;
+    END LOOP;
+END $$;
+
 -- Deletes a limited number of jobs past their retention and of expired keys, and returns how many. Locked rows are
 -- skipped until a later call.
 CREATE OR REPLACE FUNCTION acta._prune(queue text, most bigint, now_ms bigint, OUT pruned integer, OUT freed integer)
@@ -23,8 +61,7 @@ DECLARE
 BEGIN
     space := acta._open(queue);
     now_ms := acta._now(now_ms);
-    found_jobs := ARRAY(SELECT s.job FROM acta.standing s WHERE s.ns = space.ns AND s.prune_at <= now_ms
-                        ORDER BY s.prune_at, s.job LIMIT most);
+    found_jobs := acta._past_retention(space, most, now_ms);
     -- Keys before rows.
     held_keys := ARRAY(SELECT k.key FROM acta.keys k WHERE k.ns = space.ns AND k.key = ANY (
                            SELECT j.dedup_key FROM acta.jobs j WHERE j.job = ANY (found_jobs) AND j.dedup_key IS NOT NULL)

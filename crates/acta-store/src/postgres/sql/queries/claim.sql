@@ -19,7 +19,10 @@ SELECT w.* FROM acta.whole w WHERE w.job = ANY (ARRAY(
 ORDER BY w.priority DESC, w.place
 
 -- name: claim
-SELECT * FROM acta._claim($1, $2, $3, $4, $5, $6, $7)
+SELECT * FROM acta._claim($1, $2, $3, $4, $5, $7, $8, $6)
+
+-- name: queue_has_arrivals
+SELECT acta._arrivals((SELECT ns FROM acta.namespaces WHERE path = $1 AND NOT paused)) IS NOT NULL
 
 -- name: lock_claims
 SELECT pg_advisory_xact_lock({CLAIM_LOCK}, $1)
@@ -42,7 +45,7 @@ WITH s AS (
            array_agg(holder) AS holders, count(*) FILTER (WHERE drew) AS randoms_used
     FROM acta._settle($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12))
 SELECT c.*, r.* FROM s
-LEFT JOIN LATERAL acta._claim($1, $13, $14, $15, $16, s.randoms_used < 0, $11) WITH ORDINALITY c ON true
+LEFT JOIN LATERAL acta._claim($1, $13, $14, $15, $16, s.randoms_used < 0, $11, $17) WITH ORDINALITY c ON true
 LEFT JOIN s r ON coalesce(c.ordinality, 1) = 1
 
 -- name: first_due

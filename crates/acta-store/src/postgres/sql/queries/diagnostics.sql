@@ -34,4 +34,4 @@ UNION ALL
 SELECT 'function ' || proname FROM pg_proc WHERE pronamespace = 'acta'::regnamespace
 
 -- name: try_write
-UPDATE acta.standing SET flags = flags WHERE false
+SELECT acta._try_write($1)

@@ -110,6 +110,9 @@ WHERE s.ns = $1 AND s.prune_at <= $2
 ORDER BY s.prune_at, s.job
 LIMIT $3
 
+-- name: apply_retention
+SELECT acta._apply_retention($1, $2, $3)
+
 -- name: prune
 SELECT pruned, freed FROM acta._prune($1, $2, $3)
 

@@ -14,8 +14,7 @@ INSERT INTO acta.records (kind, key, value, expires_at) VALUES ($1, $2, $3, $4)
 ON CONFLICT (kind, key) DO UPDATE SET value = excluded.value, expires_at = excluded.expires_at
 
 -- name: remove_expired_records
-DELETE FROM acta.records WHERE ctid = ANY (ARRAY(
-    SELECT ctid FROM acta.records WHERE expires_at <= (SELECT acta._now($1)) ORDER BY expires_at LIMIT 100 FOR UPDATE SKIP LOCKED))
+SELECT acta._remove_expired_records(acta._now($1))
 
 -- name: lock_record
 -- A row lock would not cover a record that does not exist yet.

@@ -1,0 +1,50 @@
+//! Claims with an idempotency key, for stores that load whole queues.
+
+use super::{Keeper, Shelf};
+use crate::store::receipt::{self, Receipt};
+use crate::store::{Claim, ClaimAnswer, Record, SettleAnswer, Wave};
+use crate::{Book, Result, Rules, Timestamp};
+
+impl<K: Keeper> Shelf<K> {
+    /// The receipt is saved before the jobs. After a crash between the two, it lists claims that do not exist, which
+    /// its reader must expect anyway.
+    pub(super) fn exchange_once(
+        &mut self,
+        wave: &Wave,
+        claim: &Claim,
+        key: &str,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        receipt::check_same_queue(wave, claim)?;
+        let is_repeat = !self.records(receipt::KIND, Some(key))?.is_empty();
+        let Some(mut book) = self.find(&wave.namespace)? else {
+            return Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim)));
+        };
+        let (before, now) = (book.common().clone(), self.clock.now());
+        before.openness.check(self.keeper.place())?;
+        let mut rules = Rules::new(&mut book, now, self.random.as_mut());
+        let settled = rules.settle(&wave.settlements)?;
+        let answer = if is_repeat { receipt::REPEATED } else { rules.claim(claim)? };
+        if let Some(record) = receipt::of(key, &answer)? {
+            // Every call reads all records, so they must not pile up for a whole lease.
+            for record in before.records() {
+                if is_spent(record, &book) {
+                    book.common_mut().put_record(record.clone().expiring(Timestamp::MIN));
+                }
+            }
+            book.common_mut().put_record(record);
+            book.common_mut().remove_expired_records(now);
+        }
+        self.save(book, &before, false)?;
+        Ok((settled, answer))
+    }
+}
+
+/// Whether a record is a receipt of this queue whose claims have all ended.
+fn is_spent(record: &Record, queue: &Book) -> bool {
+    record.kind == receipt::KIND
+        && record.decode::<Receipt>().is_ok_and(|claims| {
+            claims.iter().all(|(id, fence)| {
+                queue.job(id).is_some_and(|job| !job.standing.state.is_held() || job.standing.fence != *fence)
+            })
+        })
+}

@@ -1,0 +1,128 @@
+//! Who gets a pooled connection, and how long it may wait for a lock with it.
+//!
+//! An application's open transaction can block any number of calls. They must not take all connections, so one always
+//! stays in circulation: a call that meets a lock there gives it back soon, and tries again later.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep, timeout};
+
+/// How long a call waits for locks before it fails as busy.
+const LOCK_WAIT: Duration = Duration::from_secs(5);
+/// The lock wait on the last connection. It covers ordinary contention, and shrinks as blocked calls pile up.
+const BRIEF_WAIT: Duration = Duration::from_millis(200);
+const MIN_WAIT: Duration = Duration::from_millis(5);
+/// How long an urgent call waits for a shared connection before it takes the reserved one.
+const RESERVE_AFTER: Duration = Duration::from_millis(500);
+/// Smaller pools reserve no connection.
+const RESERVE_FROM: usize = 4;
+
+/// The kind of a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Call {
+    /// A heartbeat, a readiness check or a token lookup. It is short, and waits only for locks on the whole ledger.
+    Urgent,
+    /// Gives up early, because its worker's results wait behind it while their leases run out.
+    Claim,
+    /// Gives up early, because the relay has other queues to serve.
+    Delivery,
+    Other,
+}
+
+#[derive(Debug)]
+pub(super) struct Capacity {
+    /// Calls that are not urgent queue here, so that an urgent one has at most one of them ahead of it.
+    line: Mutex<()>,
+    shared: Arc<Semaphore>,
+    reserved: Arc<Semaphore>,
+    /// The rights to wait long for a lock: one fewer than there are shared connections.
+    long_waits: Arc<Semaphore>,
+    /// Each call that has met a lock holds a clone.
+    blocked: Arc<()>,
+}
+
+impl Capacity {
+    pub(super) fn new(size: usize) -> Self {
+        let reserved = usize::from(size >= RESERVE_FROM);
+        let [shared, reserved, long_waits] =
+            [size - reserved, reserved, size - reserved - 1].map(|permits| Arc::new(Semaphore::new(permits)));
+        Self { line: Mutex::default(), shared, reserved, long_waits, blocked: Arc::default() }
+    }
+
+    /// Waits for the right to use a connection.
+    pub(super) async fn admit(&self, call: Call) -> OwnedSemaphorePermit {
+        if call != Call::Urgent {
+            let _front = self.line.lock().await;
+            return acquire(&self.shared).await;
+        }
+        let reserved = async {
+            sleep(RESERVE_AFTER).await;
+            acquire(&self.reserved).await
+        };
+        tokio::select! {
+            biased;
+            permit = acquire(&self.shared) => permit,
+            permit = reserved => permit,
+        }
+    }
+
+    /// Starts the time in which a call may wait for locks.
+    pub(super) fn lock_budget(&self, call: Call) -> LockBudget<'_> {
+        let limit = match call {
+            Call::Claim => Duration::from_secs(1),
+            Call::Delivery => Duration::from_secs(2),
+            Call::Urgent | Call::Other => LOCK_WAIT,
+        };
+        let deadline = Instant::now() + limit;
+        LockBudget { capacity: self, call, deadline, pause: BRIEF_WAIT / 2, long_wait: None, blocked: None }
+    }
+}
+
+async fn acquire(semaphore: &Arc<Semaphore>) -> OwnedSemaphorePermit {
+    Arc::clone(semaphore).acquire_owned().await.expect("the semaphore is never closed")
+}
+
+/// The lock waits of one call, over all its attempts.
+pub(super) struct LockBudget<'c> {
+    capacity: &'c Capacity,
+    call: Call,
+    deadline: Instant,
+    pause: Duration,
+    long_wait: Option<OwnedSemaphorePermit>,
+    blocked: Option<Arc<()>>,
+}
+
+impl LockBudget<'_> {
+    fn left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    /// The `lock_timeout` of the next attempt, in milliseconds.
+    pub(super) fn timeout_ms(&mut self) -> String {
+        let mut wait = self.left();
+        if self.call != Call::Urgent && self.long_wait.is_none() {
+            self.long_wait = Arc::clone(&self.capacity.long_waits).try_acquire_owned().ok();
+            if self.long_wait.is_none() {
+                let blocked = u32::try_from(Arc::strong_count(&self.capacity.blocked)).unwrap_or(u32::MAX);
+                wait = wait.min(BRIEF_WAIT / blocked.saturating_pow(2));
+            }
+        }
+        (wait.max(MIN_WAIT).as_millis() + 1).to_string()
+    }
+
+    /// After an attempt has timed out, waits without a connection. Returns whether there is time for another.
+    pub(super) async fn pause(&mut self) -> bool {
+        self.blocked.get_or_insert_with(|| Arc::clone(&self.capacity.blocked));
+        let pause = self.pause.min(self.left());
+        self.pause *= 2;
+        if self.long_wait.take().is_some() {
+            // The attempt chose a shorter timeout, to let others pass.
+            sleep(pause).await;
+        } else {
+            self.long_wait = timeout(pause, acquire(&self.capacity.long_waits)).await.ok();
+        }
+        !self.left().is_zero()
+    }
+}

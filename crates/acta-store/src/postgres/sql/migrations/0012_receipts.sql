@@ -1,0 +1,1 @@
+-- Only functions change: claims keep receipts, and pruning follows a raised retention.

@@ -1,0 +1,128 @@
+//! What the PostgreSQL store does while an application's open transaction holds a lock.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueue, Enqueued, Heartbeats, NewJob};
+use acta_core::{QueuePolicy, Result, Store};
+use acta_store::{PostgresStore, postgres};
+use acta_testkit::desk::{label, namespace, new_job, with_key};
+use acta_testkit::postgres::Database;
+use tokio::task::JoinHandle;
+
+use crate::common::session::{Session, ledger};
+
+struct Fixture {
+    store: Arc<PostgresStore>,
+    application: Session,
+    observer: Session,
+    _database: Database,
+}
+
+/// Turns a hang into a failure.
+async fn eventually<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(40), future).await.expect("the call hangs")
+}
+
+impl Fixture {
+    /// A ledger with a job in each of the queues `a` and `b`.
+    async fn new() -> Self {
+        let database = ledger();
+        let url = database.url();
+        let fixture = Self {
+            store: Arc::new(PostgresStore::new(&url.parse().unwrap(), postgres::Options::default()).unwrap()),
+            application: Session::open(&url).await,
+            observer: Session::open(&url).await,
+            _database: database,
+        };
+        for queue in ["a", "b"] {
+            fixture.add(queue, new_job()).await.unwrap().unwrap();
+        }
+        fixture
+    }
+
+    fn add(&self, queue: &str, job: NewJob) -> JoinHandle<Result<Vec<Enqueued>>> {
+        let (store, namespace) = (Arc::clone(&self.store), namespace(queue));
+        tokio::spawn(async move { store.enqueue(Enqueue { namespace, jobs: vec![job] }).await })
+    }
+
+    /// Claims a job and returns its heartbeat.
+    async fn claim(&self, queue: &str) -> Heartbeats {
+        let claimed = eventually(self.store.claim(Claim::one(namespace(queue), label("r")))).await.unwrap();
+        let ClaimOutcome::Claimed(jobs) = claimed.outcome else { panic!("{claimed:?}") };
+        let beats = vec![(jobs[0].identity.id.clone(), Claimant::fence(1))];
+        Heartbeats { namespace: namespace(queue), beats, lease: None, worker: None }
+    }
+
+    /// Waits until the number of sessions that wait for a lock or sleep meets an SQL comparison.
+    async fn until_waiting(&self, comparison: &str) {
+        let query = format!(
+            "SELECT count(*) {comparison} FROM pg_stat_activity
+             WHERE datname = current_database() AND wait_event_type IN ('Lock', 'Timeout')"
+        );
+        eventually(async { while self.observer.one(&query).await != "t" {} }).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocked_enqueues_give_up_and_hold_up_no_other_call() {
+    let fixture = Fixture::new().await;
+    fixture
+        .application
+        .run("BEGIN; SELECT acta.enqueue(q, '1', dedup_key => 'k') FROM unnest('{a,b}'::text[]) q")
+        .await;
+    let blocked: Vec<_> = ["a", "b"].repeat(6).into_iter().map(|queue| fixture.add(queue, with_key("k"))).collect();
+    fixture.until_waiting(">= 2").await;
+    let beats = fixture.claim("b").await;
+    assert!(fixture.store.heartbeat(beats).await.unwrap()[0].is_ok());
+    fixture.add("a", with_key("another")).await.unwrap().unwrap();
+    assert!(!blocked.iter().any(JoinHandle::is_finished), "the other calls waited for a blocked one");
+    for call in blocked {
+        assert!(eventually(call).await.unwrap().unwrap_err().is_busy());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocked_enqueues_succeed_when_the_lock_is_freed() {
+    let fixture = Fixture::new().await;
+    fixture.application.run("BEGIN; SELECT acta.enqueue('a', '1', dedup_key => 'k')").await;
+    let blocked = [(); 6].map(|()| fixture.add("a", with_key("k")));
+    fixture.until_waiting(">= 2").await;
+    fixture.application.run("SELECT pg_sleep(0.5); ROLLBACK").await;
+    let mut created = 0;
+    for call in blocked {
+        created += usize::from(call.await.unwrap().unwrap()[0].created);
+    }
+    assert_eq!(created, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_statements_leave_room_for_heartbeats_and_are_cancelled_when_abandoned() {
+    let fixture = Fixture::new().await;
+    let beats = fixture.claim("b").await;
+    let slow =
+        "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); RETURN NEW; END';
+                CREATE TRIGGER slow BEFORE INSERT ON acta.jobs FOR EACH ROW EXECUTE FUNCTION slow()";
+    fixture.application.run(slow).await;
+    let slow = [(); 6].map(|()| fixture.add("a", new_job()));
+    fixture.until_waiting("= 3").await;
+    assert!(eventually(fixture.store.heartbeat(beats)).await.unwrap()[0].is_ok());
+    slow.iter().for_each(JoinHandle::abort);
+    fixture.until_waiting("= 0").await;
+    fixture.claim("a").await;
+    assert_eq!(fixture.observer.one("SELECT count(*) FROM acta.jobs").await, "2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limit_change_that_waits_lets_heartbeats_through() {
+    let fixture = Fixture::new().await;
+    let beats = fixture.claim("b").await;
+    fixture.application.run("BEGIN; SELECT acta.claim('a', 'sql')").await;
+    let policy = serde_json::from_str(r#"{"limits": [{"name": "all", "concurrency": 1}]}"#).unwrap();
+    let store = Arc::clone(&fixture.store);
+    let change = tokio::spawn(async move { store.swap_policy(namespace("a"), QueuePolicy::default(), policy).await });
+    fixture.until_waiting("= 1").await;
+    assert!(fixture.store.heartbeat(beats).await.unwrap()[0].is_ok());
+    fixture.application.run("COMMIT").await;
+    assert_eq!(change.await.unwrap(), Ok(true));
+}
