@@ -77,6 +77,11 @@ impl Context {
         &self.inner.job.identity.id
     }
 
+    /// The tick for which a schedule enqueued the job, however late it runs. A manual trigger has none.
+    pub fn scheduled_at(&self) -> Option<Timestamp> {
+        self.inner.job.identity.scheduled_at()
+    }
+
     /// Which attempt this is, from 1. Durable waits do not count.
     pub fn attempt(&self) -> u32 {
         self.inner.job.standing.attempts

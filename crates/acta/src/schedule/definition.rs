@@ -100,12 +100,13 @@ impl Schedule {
         Timetable::parse(&self.expression, &self.timezone)
     }
 
-    /// The job for a tick, or for a manual trigger.
-    pub(super) fn job(&self, tick: Option<Timestamp>) -> Enqueue {
+    /// The job for a tick, or for a manual trigger. [`acta_core::Identity::scheduled_at`] reads the tick from its key.
+    pub(super) fn job(&self, tick: Option<Timestamp>, is_repeat: bool) -> Enqueue {
+        let suffix = if is_repeat { "#2" } else { "" };
         let key = Label::trusted(format!("schedule:{}", self.name));
         let job = NewJob {
             name: Some(self.definition.name.clone()),
-            dedup: tick.map(|tick| Dedup { key: Label::trusted(format!("{key}:{tick}")), while_live: false }),
+            dedup: tick.map(|tick| Dedup { key: Label::trusted(format!("{key}:{tick}{suffix}")), while_live: false }),
             lane: (self.overlap == Overlap::Queue && self.definition.lane.is_none()).then_some(key),
             ..NewJob::new(self.payload.clone())
         };

@@ -1,17 +1,19 @@
 //! Recurring jobs.
 
+mod clock;
 mod definition;
 mod status;
 mod timetable;
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use acta_core::{Error, Result, Timestamp};
 use acta_store::health::Health;
 use futures_util::future::join_all;
-use tokio::sync::OnceCell;
 
 use crate::Ledger;
+use clock::LedgerClock;
 
 pub use definition::{Missed, Overlap, Schedule};
 pub use status::ScheduleStatus;
@@ -26,19 +28,20 @@ const POLL_MS: i64 = 1_000;
 #[must_use = "nothing fires before `run` is called"]
 pub struct Scheduler {
     ledger: Ledger,
-    /// Each with whether it has been registered.
-    schedules: Vec<(Schedule, OnceCell<()>)>,
+    clock: LedgerClock,
+    /// Each with the time at which it was registered.
+    schedules: Vec<(Schedule, OnceLock<Timestamp>)>,
 }
 
 impl Scheduler {
     /// A scheduler without schedules.
     pub fn new(ledger: &Ledger) -> Self {
-        Self { ledger: ledger.clone(), schedules: Vec::new() }
+        Self { ledger: ledger.clone(), clock: LedgerClock::default(), schedules: Vec::new() }
     }
 
-    /// Adds a schedule. It replaces the one of the same name in the ledger.
+    /// Adds a schedule. It replaces the one of the same name in the ledger, for as long as this scheduler runs.
     pub fn schedule(mut self, schedule: Schedule) -> Self {
-        self.schedules.push((schedule, OnceCell::new()));
+        self.schedules.push((schedule, OnceLock::new()));
         self
     }
 
@@ -65,37 +68,60 @@ impl Scheduler {
             .try_for_each(|next| next.map(drop))
     }
 
-    async fn keep_firing(&self, entry: &(Schedule, OnceCell<()>)) {
+    async fn keep_firing(&self, entry: &(Schedule, OnceLock<Timestamp>)) {
         let mut health = Health::new(format!("schedule {}", entry.0.name));
         loop {
             let next = health.observe(self.fire_due(entry).await).flatten();
-            let pause = next.map_or(POLL_MS, |tick| tick.since_ms(self.ledger.clock().now()).clamp(1, POLL_MS));
+            let pause = next.map_or(POLL_MS, |in_ms| in_ms.clamp(1, POLL_MS));
             tokio::time::sleep(Duration::from_millis(pause.unsigned_abs())).await;
         }
     }
 
-    /// Returns the next tick.
-    async fn fire_due(&self, (schedule, registered): &(Schedule, OnceCell<()>)) -> Result<Option<Timestamp>> {
-        registered.get_or_try_init(|| self.register(schedule)).await?;
-        loop {
-            let (mut status, loaded) = match ScheduleStatus::load(&self.ledger, schedule.name.as_str()).await {
-                Err(error) if error.is_not_found() => return self.register(schedule).await.map(|()| None),
-                loaded => loaded?,
-            };
-            let (now, skipped) = (self.ledger.clock().now(), status.skipped);
-            if let Some(tick) = status.pending.take() {
-                status.last_job =
-                    self.ledger.store().enqueue(status.schedule.job(Some(tick))).await?.pop().map(|job| job.id);
-            } else if let Some(tick) = status.next_at.filter(|tick| *tick <= now) {
-                let is_blocked = self.is_blocked(&status).await?;
-                status.advance(tick, now, is_blocked)?;
-            } else {
-                return Ok(status.next_at);
-            }
-            if status.save(&self.ledger, Some(loaded)).await? && status.skipped > skipped {
-                tracing::info!(schedule = %schedule.name, count = status.skipped - skipped, "skipped missed or overlapping ticks");
+    /// Returns the milliseconds until the next tick.
+    async fn fire_due(&self, (own, started): &(Schedule, OnceLock<Timestamp>)) -> Result<Option<i64>> {
+        let (ledger, name) = (&self.ledger, own.name.as_str());
+        if started.get().is_none() {
+            ledger.register(own.definition.clone()).await?;
+            if let Some(mark) = ScheduleStatus::removal(ledger, name).await? {
+                ledger.store().swap_record(Some(mark.value.clone()), mark.expiring(Timestamp::MIN)).await?;
             }
         }
+        loop {
+            let stored = ScheduleStatus::load(ledger, name).await;
+            // After the load, so that a peer's progress does not look like a clock that was set back.
+            let now = self.clock.now(ledger).await?;
+            let (before, loaded) = match stored {
+                Ok((status, loaded)) => (status, Some(loaded)),
+                Err(error) if !error.is_not_found() => return Err(error),
+                Err(_) if ScheduleStatus::removal(ledger, name).await?.is_some() => return Ok(None),
+                Err(_) => (ScheduleStatus::new(own, now)?, None),
+            };
+            let mut status = before.clone();
+            let is_blocked = status.due(now).is_some() && self.is_blocked(&status).await?;
+            let is_set_back = status.follow_clock(now)?;
+            status.declare(own, started.get().copied(), now, is_blocked)?;
+            if status.schedule != before.schedule {
+                ledger.register(own.definition.clone()).await?;
+            } else if status == before {
+                self.fire(&mut status, now, is_blocked).await?;
+            }
+            if status != before && !status.save(ledger, loaded).await? {
+                continue;
+            }
+            started.get_or_init(|| now);
+            if status == before {
+                return Ok(status.next_at.map(|tick| tick.since_ms(now)));
+            }
+            report(&before, &status, is_set_back);
+        }
+    }
+
+    /// Enqueues the pending tick, or else decides on the one that is due.
+    async fn fire(&self, status: &mut ScheduleStatus, now: Timestamp, is_blocked: bool) -> Result<()> {
+        let Some(tick) = status.pending.take() else { return status.advance(now, is_blocked) };
+        let job = status.schedule.job(Some(tick), Some(tick) < status.repeats_until);
+        status.last_job = self.ledger.store().enqueue(job).await?.pop().map(|job| job.id);
+        Ok(())
     }
 
     async fn is_blocked(&self, status: &ScheduleStatus) -> Result<bool> {
@@ -105,27 +131,20 @@ impl Scheduler {
             found => Ok(!found?.job.standing.state.is_final()),
         }
     }
+}
 
-    async fn register(&self, schedule: &Schedule) -> Result<()> {
-        self.ledger.register(schedule.definition.clone()).await?;
-        loop {
-            let (next_at, schedule) = (schedule.timetable()?.after(self.ledger.clock().now()), schedule.clone());
-            let (status, loaded) = match ScheduleStatus::load(&self.ledger, schedule.name.as_str()).await {
-                Ok((old, loaded)) => {
-                    let is_same = (&old.schedule.expression, &old.schedule.timezone)
-                        == (&schedule.expression, &schedule.timezone);
-                    let next_at = if is_same || old.paused { old.next_at } else { next_at };
-                    (ScheduleStatus { schedule, next_at, ..old }, Some(loaded))
-                }
-                Err(error) if error.is_not_found() => (
-                    ScheduleStatus { schedule, paused: false, next_at, last_job: None, skipped: 0, pending: None },
-                    None,
-                ),
-                Err(error) => return Err(error),
-            };
-            if status.save(&self.ledger, loaded).await? {
-                return Ok(());
-            }
-        }
+/// Logs the saved changes that an operator would not expect.
+fn report(before: &ScheduleStatus, after: &ScheduleStatus, is_set_back: bool) {
+    let (schedule, next) = (after.schedule.name.as_str(), after.next_at.map(tracing::field::display));
+    if is_set_back {
+        tracing::warn!(schedule, next, "the clock was set back; the schedule follows it");
+    }
+    if after.schedule != before.schedule {
+        let (from, to) = (&before.schedule.expression, &after.schedule.expression);
+        tracing::info!(schedule, from, to, next, "this process's declaration of the schedule is now in force");
+    }
+    if after.skipped > before.skipped {
+        let (count, first) = (after.skipped - before.skipped, before.next_at.map(tracing::field::display));
+        tracing::warn!(schedule, count, first, "skipped missed or overlapping ticks");
     }
 }

@@ -4,16 +4,25 @@ use acta_core::store::Record;
 use acta_core::{Error, JobId, Json, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::clock::LedgerClock;
 use super::{Missed, Schedule};
 use crate::Ledger;
 
 const KIND: &str = "schedule";
+/// Marks a schedule that running schedulers must not register again.
+const REMOVED: &str = "schedule-removed";
 /// A tick that is at most this late still fires, so that a restart loses none.
 const GRACE_MS: i64 = 60_000;
 /// How long a schedule that no scheduler runs stays listed.
 const KEPT_MS: i64 = 90 * 86_400_000;
-/// Missed ticks are counted one by one, up to this number per outage.
-const MAX_COUNTED: usize = 10_000;
+/// How often a scheduler confirms that the stored declaration is its own.
+const CONFIRM_MS: i64 = 5_000;
+/// Without a confirmation for this long, a scheduler with an older declaration puts that in force.
+const ABANDONED_MS: i64 = 3 * CONFIRM_MS;
+/// Peers' readings of the clock may differ by this much.
+const SKEW_MS: i64 = 5_000;
+/// A clock that is set back by more than this was wrong, and the ticks that it fired early fire again.
+const WRONG_CLOCK_MS: i64 = 3 * 3_600_000;
 
 /// A schedule and how far it has come.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +41,12 @@ pub struct ScheduleStatus {
     pub skipped: u64,
     /// A tick that is decided but perhaps not enqueued. Any peer completes it; the deduplication key makes that safe.
     pub(super) pending: Option<Timestamp>,
+    /// When the scheduler whose declaration is in force started.
+    declared_at: Option<Timestamp>,
+    /// When a scheduler with that declaration was last known to run.
+    confirmed_at: Option<Timestamp>,
+    /// The ticks before this time were passed under a wrong clock, and have a second deduplication key.
+    pub(super) repeats_until: Option<Timestamp>,
 }
 
 impl ScheduleStatus {
@@ -40,20 +55,95 @@ impl ScheduleStatus {
         Ok(self.schedule.timetable()?.from(self.next_at).take(count).collect())
     }
 
+    pub(super) fn new(schedule: &Schedule, now: Timestamp) -> Result<Self> {
+        Ok(Self {
+            schedule: schedule.clone(),
+            paused: false,
+            next_at: schedule.timetable()?.after(now),
+            last_job: None,
+            skipped: 0,
+            pending: None,
+            declared_at: None,
+            confirmed_at: None,
+            repeats_until: None,
+        })
+    }
+
+    /// The next tick, if its time has come.
+    pub(super) fn due(&self, now: Timestamp) -> Option<Timestamp> {
+        self.next_at.filter(|tick| *tick <= now)
+    }
+
     /// Moves past the tick that is due, and marks it pending unless it is missed or `is_blocked`.
-    pub(super) fn advance(&mut self, tick: Timestamp, now: Timestamp, is_blocked: bool) -> Result<()> {
+    pub(super) fn advance(&mut self, now: Timestamp, is_blocked: bool) -> Result<()> {
+        match self.due(now) {
+            Some(tick) => self.pass(if now.since_ms(tick) > GRACE_MS { now } else { tick }, is_blocked),
+            None => Ok(()),
+        }
+    }
+
+    /// Moves past all ticks up to `until`. At most one becomes pending, and the others count as skipped.
+    fn pass(&mut self, until: Timestamp, is_blocked: bool) -> Result<()> {
+        let Some(first) = self.due(until) else { return Ok(()) };
         let timetable = self.schedule.timetable()?;
-        let is_missed = now.since_ms(tick) > GRACE_MS;
         // After an outage, the latest tick still fires if it is within the grace period.
-        let recent = || timetable.from(timetable.after(now.plus_ms(-GRACE_MS))).take_while(|tick| *tick <= now).last();
-        let fired =
-            if is_missed { recent().or((self.schedule.missed == Missed::Once).then_some(tick)) } else { Some(tick) };
-        let until = if is_missed { now } else { tick };
-        let passed = timetable.from(Some(tick)).take(MAX_COUNTED).take_while(|tick| *tick <= until).count();
-        self.pending = fired.filter(|_| !is_blocked);
-        self.skipped += passed as u64 - u64::from(self.pending.is_some());
+        let recent = timetable.from(timetable.after(until.plus_ms(-GRACE_MS)).max(Some(first)));
+        let fired = recent.take_while(|tick| *tick <= until).last();
+        let fired = fired.or((first == until || self.schedule.missed == Missed::Once).then_some(first));
+        let fired = fired.filter(|_| !is_blocked && self.pending.is_none());
+        self.pending = self.pending.or(fired);
+        self.skipped += timetable.count(first, until) - u64::from(fired.is_some());
         self.next_at = timetable.after(until);
         Ok(())
+    }
+
+    /// Brings the next tick back after the clock was set back. Returns whether that was needed.
+    pub(super) fn follow_clock(&mut self, now: Timestamp) -> Result<bool> {
+        let timetable = self.schedule.timetable()?;
+        if self.next_at <= timetable.after(now.plus_ms(SKEW_MS)) {
+            return Ok(false);
+        }
+        // A pending tick must keep its key.
+        if self.pending.is_none() && self.confirmed_at > Some(now.plus_ms(WRONG_CLOCK_MS)) {
+            self.repeats_until = self.repeats_until.max(self.next_at);
+        }
+        self.next_at = timetable.after(now);
+        Ok(true)
+    }
+
+    /// Confirms the declaration of a scheduler, or puts it in force if the scheduler is starting, is newer than the one
+    /// in force, or has outlived it.
+    pub(super) fn declare(
+        &mut self,
+        own: &Schedule,
+        started_at: Option<Timestamp>,
+        now: Timestamp,
+        is_blocked: bool,
+    ) -> Result<()> {
+        let silent_ms = self.confirmed_at.map_or(i64::MAX, |at| now.since_ms(at).abs());
+        let is_newer = started_at.is_none() || started_at > self.declared_at;
+        if self.schedule == *own {
+            if is_newer || silent_ms >= CONFIRM_MS {
+                (self.declared_at, self.confirmed_at) = (self.declared_at.max(started_at.or(Some(now))), Some(now));
+            }
+            return Ok(());
+        }
+        if !is_newer && silent_ms <= ABANDONED_MS {
+            return Ok(());
+        }
+        if !self.paused && (&self.schedule.expression, &self.schedule.timezone) != (&own.expression, &own.timezone) {
+            self.pass(now, is_blocked)?;
+            // An abandoned timetable ended with its scheduler.
+            let since = self.confirmed_at.filter(|_| !is_newer).map_or(now, |at| at.min(now));
+            self.next_at = own.timetable()?.after(since);
+        }
+        (self.schedule, self.declared_at, self.confirmed_at) = (own.clone(), started_at.or(Some(now)), Some(now));
+        Ok(())
+    }
+
+    /// The mark that [`Ledger::remove_schedule`] leaves.
+    pub(super) async fn removal(ledger: &Ledger, name: &str) -> Result<Option<Record>> {
+        Ok(ledger.store().records(REMOVED.into(), Some(name.into())).await?.pop())
     }
 
     /// The status, and the stored value to pass to [`ScheduleStatus::save`].
@@ -80,7 +170,7 @@ impl Ledger {
     /// Enqueues a schedule's job now, even if the schedule is paused or its previous job is unfinished.
     pub async fn trigger_schedule(&self, name: &str) -> Result<ScheduleStatus> {
         let (status, _) = ScheduleStatus::load(self, name).await?;
-        let id = self.store().enqueue(status.schedule.job(None)).await?.pop().map(|job| job.id);
+        let id = self.store().enqueue(status.schedule.job(None, false)).await?.pop().map(|job| job.id);
         loop {
             let (mut status, loaded) = ScheduleStatus::load(self, name).await?;
             status.last_job.clone_from(&id);
@@ -90,13 +180,32 @@ impl Ledger {
         }
     }
 
-    /// Pauses or resumes a schedule for all schedulers.
+    /// Removes a schedule for all running schedulers, and returns its last status. Its jobs stay.
+    ///
+    /// A scheduler that starts later and still declares the schedule registers it again.
+    pub async fn remove_schedule(&self, name: &str) -> Result<ScheduleStatus> {
+        loop {
+            let (status, loaded) = ScheduleStatus::load(self, name).await?;
+            self.store().swap_record(None, Record::new(REMOVED, name, &true)?).await?;
+            if self
+                .store()
+                .swap_record(Some(loaded), Record::new(KIND, name, &status)?.expiring(Timestamp::MIN))
+                .await?
+            {
+                return Ok(ScheduleStatus { next_at: None, ..status });
+            }
+        }
+    }
+
+    /// Pauses or resumes a schedule for all schedulers. Ticks that are overdue at a pause count as skipped.
     pub async fn set_schedule_paused(&self, name: &str, paused: bool) -> Result<ScheduleStatus> {
         loop {
             let (mut status, loaded) = ScheduleStatus::load(self, name).await?;
             if status.paused != paused {
+                let now = LedgerClock::default().now(self).await?;
+                status.pass(now, true)?;
                 status.paused = paused;
-                status.next_at = status.schedule.timetable()?.after(self.clock().now()).filter(|_| !paused);
+                status.next_at = status.schedule.timetable()?.after(now).filter(|_| !paused);
             }
             if status.save(self, Some(loaded)).await? {
                 return Ok(status);

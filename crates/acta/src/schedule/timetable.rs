@@ -21,12 +21,15 @@ impl Timetable {
                 millis => Ok(Self::Every(millis)),
             };
         }
+        // The parser would take `*/1` as a restriction, which changes how the two day fields combine.
+        let fields: Vec<_> =
+            expression.split_whitespace().map(|field| if field == "*/1" { "*" } else { field }).collect();
         // A schedule that names its hours follows the wall clock when daylight saving changes. One that runs every
         // hour follows elapsed time, so that it neither pauses nor doubles.
-        let is_hourly = expression.trim() == "@hourly" || expression.split_whitespace().nth_back(3) == Some("*");
+        let is_hourly = matches!(fields[..], ["@hourly"] | [.., "*", _, _, _]);
         let rule = if is_hourly { FixedTimeRule::SingleValue } else { FixedTimeRule::All };
         let parser = CronParser::builder().seconds(Seconds::Optional).year(Year::Disallowed).sloppy_ranges(true);
-        let cron = parser.fixed_time_rule(rule).build().parse(expression).map_err(|error| {
+        let cron = parser.fixed_time_rule(rule).build().parse(&fields.join(" ")).map_err(|error| {
             Error::invalid(
                 "schedule",
                 expression,
@@ -49,6 +52,14 @@ impl Timetable {
             }
         };
         Some(Timestamp::from_millis(millis)).filter(|tick| *tick > time)
+    }
+
+    /// The number of ticks from `first` to `until`, inclusive. Those of a cron expression are counted up to 100,000.
+    pub(super) fn count(&self, first: Timestamp, until: Timestamp) -> u64 {
+        match self {
+            Self::Every(interval) => u64::try_from(until.since_ms(first).div_euclid(*interval) + 1).unwrap_or(0),
+            Self::Cron(..) => self.from(Some(first)).take(100_000).take_while(|tick| *tick <= until).count() as u64,
+        }
     }
 
     /// `first` and the ticks after it.

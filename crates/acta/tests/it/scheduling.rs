@@ -61,3 +61,114 @@ fn a_schedule_that_cannot_fire_is_refused() {
     }
     assert!(every("@daily").unwrap().timezone("Berlin").is_err());
 }
+
+/// A ledger whose clock stands at 09:12:00.
+fn ledger() -> (Desk, Ledger) {
+    let desk = Desk::open(book);
+    let ledger = Ledger::by_clock(Arc::clone(&desk.store), desk.clock.clone());
+    (desk, ledger)
+}
+
+async fn started(ledger: &Ledger, expression: &str) -> Scheduler {
+    let scheduler = Scheduler::new(ledger).schedule(every(expression).unwrap());
+    scheduler.tick().await.unwrap();
+    scheduler
+}
+
+/// The numbers of jobs and of skipped ticks.
+async fn counts(ledger: &Ledger) -> (usize, u64) {
+    let jobs = ledger.store().jobs(acta::store::JobFilter { limit: 1_000, ..Default::default() }).await.unwrap().jobs;
+    (jobs.len(), ledger.schedules().await.unwrap()[0].skipped)
+}
+
+#[tokio::test]
+async fn a_schedule_follows_a_clock_that_is_set_back() {
+    const DAY: i64 = 86_400;
+    let (desk, ledger) = ledger();
+    let scheduler = started(&ledger, "* * * * *").await;
+    // The tick that fired a day early fires again when it is really due. After a small correction it does not.
+    for (seconds, jobs) in [(DAY, 1), (-DAY, 1), (60, 2), (DAY - 60, 3), (-30, 3), (30, 3), (60, 4)] {
+        desk.pass(seconds);
+        scheduler.tick().await.unwrap();
+        assert_eq!(counts(&ledger).await.0, jobs, "at {}", desk.clock_at());
+    }
+}
+
+#[tokio::test]
+async fn the_newest_running_declaration_is_in_force() {
+    let (desk, ledger) = ledger();
+    let old = started(&ledger, "@every 10s").await;
+    desk.pass(1);
+    let new = started(&ledger, "@yearly").await;
+    for _ in 0..60 {
+        desk.pass(1);
+        tokio::try_join!(old.tick(), new.tick()).unwrap();
+    }
+    assert_eq!(counts(&ledger).await, (0, 0));
+    // The deployment is rolled back. The ticks since its last sign of life are not lost.
+    for _ in 0..30 {
+        desk.pass(1);
+        old.tick().await.unwrap();
+    }
+    assert_eq!(counts(&ledger).await, (3, 0));
+    // It was only frozen.
+    new.tick().await.unwrap();
+    assert_eq!(ledger.schedules().await.unwrap()[0].schedule.expression, "@yearly");
+}
+
+#[tokio::test]
+async fn due_ticks_survive_a_new_timetable_and_are_counted_at_a_pause() {
+    let (desk, ledger) = ledger();
+    drop(started(&ledger, "* * * * *").await);
+    desk.pass(190);
+    drop(started(&ledger, "@every 1s").await);
+    assert_eq!(counts(&ledger).await, (1, 2));
+    desk.pass(50_000);
+    ledger.set_schedule_paused("report", true).await.unwrap();
+    assert_eq!(counts(&ledger).await, (1, 50_002));
+}
+
+#[tokio::test]
+async fn a_step_of_one_is_a_star_and_two_day_fields_are_alternatives() {
+    let upcoming = async |expression, count| {
+        let (_desk, ledger) = ledger();
+        let schedule = every(expression).unwrap().timezone("Europe/Berlin").unwrap();
+        Scheduler::new(&ledger).schedule(schedule).tick().await.unwrap();
+        ledger.schedules().await.unwrap()[0].upcoming(count).unwrap()
+    };
+    // 600 hours include the end of daylight saving.
+    for (stepped, plain) in
+        [("0 9 */1 * MON", "0 9 * * MON"), ("0 9 7 */1 */1", "0 9 7 * *"), ("30 */1 * * *", "30 * * * *")]
+    {
+        assert!(upcoming(stepped, 600).await == upcoming(plain, 600).await, "{stepped}");
+    }
+    let days = ["05", "07", "12"].map(|day| format!("2026-10-{day}T07:00:00Z").parse().unwrap());
+    assert_eq!(upcoming("0 9 7 * MON", 3).await, days);
+}
+
+#[tokio::test]
+async fn a_late_job_knows_its_tick_and_a_removed_schedule_returns_only_with_a_new_scheduler() {
+    let (desk, ledger) = ledger();
+    let scheduler = started(&ledger, "* * * * *").await;
+    desk.pass(90);
+    scheduler.tick().await.unwrap();
+    assert_eq!(desk.all("q").await[0].job.identity.scheduled_at(), Some(Desk::at(60)));
+    ledger.remove_schedule("report").await.unwrap();
+    desk.pass(60);
+    scheduler.tick().await.unwrap();
+    assert!(ledger.remove_schedule("report").await.unwrap_err().is_not_found());
+    drop(started(&ledger, "* * * * *").await);
+    assert_eq!(counts(&ledger).await, (1, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_postgres_a_machine_with_a_wrong_clock_does_not_move_the_schedule() {
+    use acta_testkit::postgres::{Database, Server};
+    let database = Database::new(Server::shared_url(), None);
+    let ledger = Ledger::open(&database.url()).await.unwrap();
+    drop(started(&ledger, "@every 36500d").await);
+    let next_at = ledger.schedules().await.unwrap()[0].next_at.unwrap();
+    let ahead = Ledger::by_clock(Arc::clone(ledger.store()), Arc::new(acta::ManualClock::new(next_at)));
+    drop(started(&ahead, "@every 36500d").await);
+    assert_eq!(counts(&ledger).await, (0, 0));
+}
