@@ -7,10 +7,14 @@ use serde_json::Value;
 
 use crate::common::{Desk, PROVIDERS, repository};
 
-const RELEASE: &str = "tests/releases/2d09d3a";
+const RELEASES: [&str; 2] = ["tests/releases/2d09d3a", "tests/releases/9c48f7e"];
 
-/// A copy of the released ledger.
+/// A copy of the first release's ledger.
 pub(crate) fn released(provider: &'static str) -> Desk {
+    ledger_of(RELEASES[0], provider)
+}
+
+fn ledger_of(release: &str, provider: &'static str) -> Desk {
     let desk = Desk::on(provider);
     let script = match provider {
         // Older versions of psql do not know \restrict.
@@ -18,7 +22,7 @@ pub(crate) fn released(provider: &'static str) -> Desk {
         _ => r#"mkdir root && tar -xzf "$0.tar.gz" -C root --strip-components 1"#,
     };
     let mut shell = Command::new("sh");
-    shell.args(["-c", script]).arg(repository(RELEASE).join(provider)).arg(program("psql")).args(desk.database_url());
+    shell.args(["-c", script]).arg(repository(release).join(provider)).arg(program("psql")).args(desk.database_url());
     let output = shell.current_dir(desk.path()).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     desk
@@ -26,15 +30,15 @@ pub(crate) fn released(provider: &'static str) -> Desk {
 
 #[test]
 fn released_ledgers_open_unchanged_and_their_jobs_finish() {
-    for provider in PROVIDERS {
-        let desk = released(provider);
+    for (release, provider) in RELEASES.into_iter().flat_map(|release| PROVIDERS.map(|provider| (release, provider))) {
+        let desk = ledger_of(release, provider);
         desk.ok("migrate");
-        let expected = std::fs::read_to_string(repository(&format!("{RELEASE}/{provider}.expected.jsonl"))).unwrap();
+        let expected = std::fs::read_to_string(repository(&format!("{release}/{provider}.expected.jsonl"))).unwrap();
         assert_eq!(desk.ok("jobs list --json"), expected, "{provider}");
         for number in 1..=6 {
             desk.ok(&format!("buildout add --transactions invoices --key INV-{number} --unique --payload 1"));
         }
-        assert_eq!(desk.jobs().len(), 12, "the keys are still known");
+        assert_eq!(desk.jobs().len(), expected.lines().count(), "the keys are still known");
         let finish = |queue: &str, field: &str| -> Vec<Value> {
             let items = desk.json(&format!("buildout claim {queue} --robot r --count 9"));
             for item in &items {
@@ -44,17 +48,39 @@ fn released_ledgers_open_unchanged_and_their_jobs_finish() {
         };
         assert_eq!(finish("--transactions invoices", "key"), ["INV-3", "INV-4"]);
         assert_eq!(finish("--transactions invoices", "key"), ["INV-5", "INV-6"]);
-        desk.ok("lanes resume held --namespace mail");
-        assert_eq!(finish("--namespace mail", "payload"), [2, 3, 1]);
-        desk.ok("jobs resume --queue later --status ready --yes");
-        assert_eq!(finish("--queue later", "payload"), [2]);
+        // Only the first sample has these queues.
+        if release == RELEASES[0] {
+            desk.ok("lanes resume held --namespace mail");
+            assert_eq!(finish("--namespace mail", "payload"), [2, 3, 1]);
+            desk.ok("jobs resume --queue later --status ready --yes");
+            assert_eq!(finish("--queue later", "payload"), [2]);
+        }
         desk.ok("doctor");
     }
 }
 
 #[test]
+fn released_tokens_schedules_logs_and_limits_are_kept() {
+    for provider in PROVIDERS {
+        let desk = ledger_of(RELEASES[1], provider);
+        desk.ok("migrate");
+        assert_eq!(desk.json("tokens list")[0]["name"], "sample");
+        let schedule = desk.json("schedules list").remove(0);
+        assert!(schedule["name"] == "report" && schedule["paused"] == true, "{schedule}");
+        let id = desk.json("jobs list --queue report")[0]["id"].take();
+        assert_ne!(desk.ok(&format!("jobs logs {}", id.as_str().unwrap())), "");
+        assert_eq!(desk.json("buildout claim --queue sync --robot r --count 9").len(), 1);
+    }
+}
+
+#[test]
 fn migrating_gives_no_role_more_than_it_had() {
-    let desk = released("postgres");
+    for release in RELEASES {
+        roles_keep_their_privileges(&ledger_of(release, "postgres"));
+    }
+}
+
+fn roles_keep_their_privileges(desk: &Desk) {
     let url = desk.database_url().unwrap();
     let roles = ["reader", "writer", "visitor"].map(|role| format!("upgrade_{role}_{}", std::process::id()));
     let [reader, writer, visitor] = &roles;
@@ -90,7 +116,7 @@ fn migrating_gives_no_role_more_than_it_had() {
     for line in [
         "jobs list",
         "queues list",
-        "lanes list --namespace mail",
+        "lanes list --transactions invoices",
         &format!("jobs show {id}"),
         &format!("jobs explain {id}"),
     ] {
@@ -106,7 +132,12 @@ fn migrating_gives_no_role_more_than_it_had() {
 
 #[test]
 fn a_sql_worker_keeps_running_through_a_migration() {
-    let desk = released("postgres");
+    for release in RELEASES {
+        work_through_the_migration(&ledger_of(release, "postgres"));
+    }
+}
+
+fn work_through_the_migration(desk: &Desk) {
     let url = desk.database_url().unwrap();
     // A call that overlaps the migration may fail, and is safe to repeat.
     let call = |script: &str| sql(&url, script).or_else(|_| sql(&url, script)).unwrap().concat();
