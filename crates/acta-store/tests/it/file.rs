@@ -7,7 +7,7 @@ acta_testkit::conformance!(crate::common::files);
 /// For any sequence of operations, the file store, SQLite and the reference model give the same results and items.
 #[test]
 fn random_operations_leave_the_same_ledger_as_the_specification() {
-    let cases = acta_testkit::scaled(10, 1_000);
+    let cases = acta_testkit::scaled(60, 1_000);
     acta_testkit::model::compare(&[common::files, common::sqlite], cases, 60);
 }
 

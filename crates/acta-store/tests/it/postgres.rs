@@ -7,7 +7,7 @@ acta_testkit::conformance!(crate::common::postgres);
 /// For any sequence of operations, PostgreSQL gives the same results and state as the reference model.
 #[test]
 fn random_operations_leave_the_same_ledger_as_the_specification() {
-    let cases = acta_testkit::scaled(8, 1_000);
+    let cases = acta_testkit::scaled(40, 1_000);
     acta_testkit::model::compare(&[common::postgres], cases, 60);
 }
 

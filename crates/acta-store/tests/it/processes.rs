@@ -226,7 +226,6 @@ fn c048_concurrent_processes_get_no_lock_errors_on_sqlite() {
 }
 
 #[test]
-#[ignore = "runs in ./test long"]
 fn c048_concurrent_processes_get_no_lock_errors_on_files() {
     concurrent_processes_get_no_lock_errors(FILES);
 }
@@ -259,7 +258,6 @@ fn c044_kills_lose_no_acknowledged_write_on_sqlite() {
 }
 
 #[test]
-#[ignore = "runs in ./test long"]
 fn c044_kills_lose_no_acknowledged_write_on_files() {
     two_hundred_kills_lose_nothing(FILES);
 }

@@ -7,7 +7,7 @@ acta_testkit::conformance!(crate::common::sqlite);
 /// For any sequence of operations, SQLite gives the same results and state as the reference model.
 #[test]
 fn random_operations_leave_the_same_ledger_as_the_specification() {
-    let cases = acta_testkit::scaled(30, 3_000);
+    let cases = acta_testkit::scaled(150, 3_000);
     acta_testkit::model::compare(&[common::sqlite], cases, 60);
 }
 

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::common::{Desk, Running, ended, repository};
+use crate::common::{Desk, PROVIDERS, Running, ended, repository};
 
 fn read(page: &str) -> String {
     std::fs::read_to_string(repository(page)).unwrap()
@@ -37,12 +37,14 @@ fn check_page(page: &str, folder: &Path, variables: &[(&str, &str)]) {
 
 #[test]
 fn the_readme_command_runs_a_job() {
-    let (desk, script) = (Desk::new(), blocks("README.md", "sh"));
+    let script = blocks("README.md", "sh");
     let arguments: Vec<&str> =
         script.strip_prefix("cargo run --release -p orchestrator -- ").unwrap().split_whitespace().collect();
-    let result = ended(desk.command(&arguments).current_dir(repository(".")).output().unwrap());
-    assert!(result.code == Some(0) && result.out.starts_with("completed invoices-item-"), "{result:?}");
-    assert!(desk.ok("jobs list --status completed").contains("invoices-item-"));
+    for desk in PROVIDERS.map(Desk::on) {
+        let result = ended(desk.command(&arguments).current_dir(repository(".")).output().unwrap());
+        assert!(result.code == Some(0) && result.out.starts_with("completed invoices-item-"), "{result:?}");
+        assert!(desk.ok("jobs list --status completed").contains("invoices-item-"));
+    }
     assert!(blocks("README.md", "bash").contains("./test"));
 }
 
@@ -62,13 +64,18 @@ fn the_guides_run_in_an_empty_folder() {
 
 #[test]
 fn the_invoice_example_prints_what_its_readme_shows() {
-    let folder = tempfile::tempdir().unwrap();
-    let examples = folder.path().join("examples");
-    std::fs::create_dir(&examples).unwrap();
-    assert!(
-        Command::new("cp").arg("-R").arg(repository("examples/invoices")).arg(examples).status().unwrap().success()
-    );
-    check_page("examples/invoices/README.md", folder.path(), &[]);
+    for desk in PROVIDERS.map(Desk::on) {
+        let (examples, url) = (desk.path().join("examples"), desk.database_url().unwrap_or_default());
+        std::fs::create_dir(&examples).unwrap();
+        assert!(
+            Command::new("cp").arg("-R").arg(repository("examples/invoices")).arg(examples).status().unwrap().success()
+        );
+        check_page(
+            "examples/invoices/README.md",
+            desk.path(),
+            &[("TS_QUEUE_PROVIDER", desk.provider()), ("DATABASE_URL", &url)],
+        );
+    }
 }
 
 #[test]

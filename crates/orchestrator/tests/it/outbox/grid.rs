@@ -146,25 +146,21 @@ fn orders_arrive_from_sqlite_in_sqlite() {
 }
 
 #[test]
-#[ignore = "runs in ./test long"]
 fn orders_arrive_from_sqlite_in_files() {
     orders_arrive("sqlite", "file");
 }
 
 #[test]
-#[ignore = "runs in ./test long"]
 fn orders_arrive_from_sqlite_in_postgres() {
     orders_arrive("sqlite", "postgres");
 }
 
 #[test]
-#[ignore = "runs in ./test long"]
 fn orders_arrive_from_postgres_in_sqlite() {
     orders_arrive("postgres", "sqlite");
 }
 
 #[test]
-#[ignore = "runs in ./test long"]
 fn orders_arrive_from_postgres_in_files() {
     orders_arrive("postgres", "file");
 }
@@ -175,19 +171,16 @@ fn orders_arrive_from_postgres_in_postgres() {
 }
 
 #[test]
-#[ignore = "runs in ./test long"]
 fn orders_arrive_from_mysql_in_sqlite() {
     orders_arrive("mysql", "sqlite");
 }
 
 #[test]
-#[ignore = "runs in ./test long"]
 fn orders_arrive_from_mysql_in_files() {
     orders_arrive("mysql", "file");
 }
 
 #[test]
-#[ignore = "runs in ./test long"]
 fn orders_arrive_from_mysql_in_postgres() {
     orders_arrive("mysql", "postgres");
 }

@@ -12,7 +12,6 @@ const JOBS: usize = 600;
 const LANES: usize = 12;
 
 #[test]
-#[ignore = "long: ./test long runs it"]
 fn a_promotion_loses_nothing_and_needs_no_restart() {
     let primary = Server::start(&[]);
     let standby = primary.standby();

@@ -55,6 +55,8 @@ fn sigterm_ends_long_polls_and_lets_running_work_finish() {
     let desk = Desk::new();
     desk.shell("touch started; until [ -e go ]; do sleep 0.05; done", "");
     let mut server = Served::start(&desk, &["--jobdefs", "job.json"]);
+    // The address is printed before the first connection is accepted.
+    server.ok("GET /healthz", "");
     std::thread::scope(|scope| {
         let poll = scope.spawn(|| server.send("POST Q/claim", &[], r#"{"robot": "r", "wait": "60s"}"#));
         desk.ok("buildout add --queue work --name work");
