@@ -1,5 +1,5 @@
-# Prometheus alert rules for a scrape job named "orchestrator". Scrape /metrics with a reader token that is not bound to
-# queues. Adjust the thresholds to your workload.
+# Prometheus alert rules for a scrape job named "orchestrator". Scrape /metrics with the token from
+# `orchestrator tokens create prometheus --grant metrics`. Adjust the thresholds to your workload.
 groups:
   - name: acta
     rules:
@@ -8,6 +8,12 @@ groups:
         for: 2m
         annotations:
           summary: "{{ $labels.instance }} is down or cannot read the ledger"
+
+      - alert: ActaLedgerTakesNoWrites
+        expr: acta_ledger_writable == 0
+        for: 2m
+        annotations:
+          summary: "{{ $labels.instance }} cannot write to the ledger; check the disk and run orchestrator doctor"
 
       - alert: ActaQueueIsBehind
         expr: >
@@ -18,7 +24,7 @@ groups:
           summary: "A job in {{ $labels.namespace }} has waited over 15 minutes; run orchestrator jobs explain"
 
       - alert: ActaLedgerErrors
-        expr: sum by (instance) (rate(acta_call_errors_total[5m])) > 0.1
+        expr: sum by (instance) (rate(acta_call_failures_total[5m])) > 0.1
         for: 10m
         annotations:
           summary: "Ledger calls keep failing on {{ $labels.instance }}"

@@ -79,3 +79,20 @@ test("the axum example serves the dashboard and its session under a prefix", asy
   const headers = { Authorization: `Bearer ${token}`, Origin: server.url.replace("http", "https") };
   assert.match((await page.request.post("/admin/acta/session", { headers })).headers()["set-cookie"], /; Secure/);
 });
+
+test("an open server warns once a request has come through a proxy", async (t) => {
+  const { page } = await open(t);
+  await page.setExtraHTTPHeaders({ "X-Forwarded-For": "192.0.2.1" });
+  await page.goto("/ui");
+  await page.getByText("requests seem to come through a proxy").waitFor();
+  await assertAccessible(page);
+  await assertFitsPhone(page);
+});
+
+test("a token that may not read is told so at the sign-in", async (t) => {
+  const { server, page } = await open(t);
+  const token = server.cli("tokens", "create", "prometheus", "--grant", "metrics");
+  await page.goto("/ui");
+  await signIn(page, token);
+  await page.getByText("lacks the read right").waitFor();
+});

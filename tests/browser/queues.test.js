@@ -86,7 +86,7 @@ test("add an item, edit the queue's settings, then delete it", async (t) => {
   await page.getByText("No queues yet").waitFor();
 });
 
-test("trigger and pause a schedule; requeue and discard quarantined rows", async (t) => {
+test("trigger, pause and remove a schedule; requeue and discard quarantined rows", async (t) => {
   const { server, page } = await open(t, shopServer());
   await page.goto("/ui/schedules");
   const schedule = page.getByRole("row", { name: "daily-digest" });
@@ -95,6 +95,9 @@ test("trigger and pause a schedule; requeue and discard quarantined rows", async
   await schedule.getByText("Last job").waitFor();
   await button(schedule, "Pause").click();
   await schedule.getByText("paused").waitFor();
+  await button(schedule, "Remove").click();
+  await button(page.getByRole("dialog"), "Remove").click();
+  await schedule.waitFor({ state: "detached" });
 
   await page.goto("/ui/outbox");
   await button(page, "Discard").nth(1).click();

@@ -55,3 +55,9 @@ impl Author {
 pub async fn list(ledger: &Ledger) -> Result<Vec<AuditEntry>> {
     ledger.store().records(KIND.into(), None).await?.iter().rev().take(1_000).map(Record::decode).collect()
 }
+
+/// Whether any entry's action starts with `prefix`.
+pub(crate) async fn has_action(ledger: &Ledger, prefix: &str) -> Result<bool> {
+    let records = ledger.store().records(KIND.into(), None).await?;
+    Ok(records.iter().flat_map(Record::decode::<AuditEntry>).any(|entry| entry.action.starts_with(prefix)))
+}

@@ -63,7 +63,7 @@ pub async fn export(store: &dyn Store, query: JobQuery, format: Format) -> Resul
     let mut columns: IndexSet<String> = FIXED.into_iter().map(Into::into).collect();
     let mut unreadable = crate::jobs::for_each(store, query, |found| {
         let line = if format == Format::Jsonl {
-            serde_json::to_string(&Item::new(&found.namespace, &found.job))
+            serde_json::to_string(&crate::jobs::ItemView::new(&found.namespace, &found.job))
         } else {
             let row = row(&found);
             columns.extend(row.keys().skip(FIXED.len()).cloned());

@@ -1,7 +1,7 @@
 //! Adding items.
 
 use acta::Ledger;
-use acta_core::store::{Dedup, Deliver, Delivered, Deliveries, Enqueue, Enqueued, NewJob, Record};
+use acta_core::store::{Dedup, Enqueued, NewJob};
 use acta_core::{Backoff, Error, JobId, Json, Label, Name, Namespace, Result, Span, State, Timestamp, Traceparent};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -168,7 +168,7 @@ pub struct Added {
     pub created: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<State>,
-    /// The existing item has another payload. Not checked for requests with an idempotency key.
+    /// The existing item has another payload.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub payload_differs: bool,
 }
@@ -177,30 +177,6 @@ impl From<Enqueued> for Added {
     fn from(Enqueued { id, created, state, payload_differs }: Enqueued) -> Self {
         Self { id, created, state: Some(state), payload_differs }
     }
-}
-
-/// Adds jobs once, however often the request with this idempotency key and body digest is repeated.
-pub async fn add_once(ledger: &Ledger, enqueue: Enqueue, key: &str, digest: &str) -> Result<Vec<Added>> {
-    const KIND: &str = "request";
-    /// How long another body under the same key is refused. Repeats are recognised as long as deduplication keys last.
-    const CHECKED_MS: i64 = 3_600_000;
-    let (store, Enqueue { namespace, jobs }) = (ledger.store(), enqueue);
-    let record = Record::new(KIND, &crate::sha256(format!("{namespace} {key}")), &digest)?;
-    if !store.swap_record(None, record.clone().expiring(ledger.clock().now().plus_ms(CHECKED_MS))).await?
-        && store.records(KIND.into(), Some(record.key)).await?.iter().any(|first| first.value != record.value)
-    {
-        return Err(Error::conflict("this Idempotency-Key was used for a different request; use a new key"));
-    }
-    let request = crate::sha256(format!("{key} {digest}"));
-    let keys = (0..jobs.len()).map(|index| Label::trusted(format!("request:{}:{index}", &request[..32])));
-    let delivered =
-        store.deliver(Deliver { namespace, deliveries: Deliveries::Arrive(keys.zip(jobs).collect()) }).await?;
-    let added = |delivered| match delivered {
-        Delivered::Now { id, created, state } => Ok(Added { id, created, state: Some(state), payload_differs: false }),
-        Delivered::Before(id) => Ok(Added { id, created: false, state: None, payload_differs: false }),
-        Delivered::Closed => Err(Error::conflict("this Idempotency-Key is closed; use a new key")),
-    };
-    delivered.into_iter().map(added).collect()
 }
 
 /// The key under which each job is deduplicated, and a warning if a queue with unique keys gets jobs without one.

@@ -1,7 +1,7 @@
 //! Finding jobs and acting on them.
 
 use acta_core::store::{Action, Found, JobFilter, JobQuery, LaneFilter, Operated, Operation};
-use acta_core::{Error, JobId, Label, Name, Namespace, Result, State, Store, Timestamp};
+use acta_core::{Error, Item, Job, JobId, Label, Name, Namespace, Result, State, Store, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -10,6 +10,22 @@ use crate::items::{label, timestamp};
 
 /// Jobs per read or write in a bulk operation.
 pub const BATCH: usize = 1_000;
+
+/// A job as commands and routes print it. [`Item`] itself cannot gain a field.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ItemView {
+    #[serde(flatten)]
+    item: Item,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scheduled_at: Option<Timestamp>,
+}
+
+impl ItemView {
+    pub fn new(namespace: &Namespace, job: &Job) -> Self {
+        Self { item: Item::new(namespace, job), scheduled_at: job.identity.scheduled_at() }
+    }
+}
 
 /// Which jobs. All conditions must hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -199,3 +199,22 @@ pub async fn delete(ledger: &Ledger, namespace: &Namespace, force: bool, author:
     author.record(ledger, format!("delete queue {namespace}")).await;
     Ok(())
 }
+
+/// Gives the queue's finished jobs the current retention, even if that is shorter than theirs.
+pub async fn apply_retention(ledger: &Ledger, namespace: &Namespace, author: &Author) -> Result<()> {
+    // First, because an interrupted run has deleted jobs too.
+    author.record(ledger, format!("apply the retention of {namespace} to its finished jobs")).await;
+    for state in State::ALL.into_iter().filter(|state| state.is_final()) {
+        let mut query = crate::jobs::oldest(namespace, state, crate::jobs::BATCH);
+        loop {
+            let page = ledger.store().search(query.clone()).await?;
+            let ids = page.jobs.into_iter().map(|found| found.job.identity.id).collect();
+            ledger.store().apply_retention(namespace.clone(), ids).await?;
+            query.filter.after_row = page.next;
+            if page.next.is_none() {
+                break;
+            }
+        }
+    }
+    Ok(())
+}

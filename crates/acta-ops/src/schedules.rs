@@ -44,6 +44,7 @@ pub enum ScheduleAction {
     Trigger,
     Pause,
     Resume,
+    Remove,
 }
 
 pub async fn apply(ledger: &Ledger, name: &Name, action: ScheduleAction, author: &Author) -> Result<ScheduleView> {
@@ -51,6 +52,7 @@ pub async fn apply(ledger: &Ledger, name: &Name, action: ScheduleAction, author:
         ScheduleAction::Trigger => ("trigger", ledger.trigger_schedule(name.as_str()).await?),
         ScheduleAction::Pause => ("pause", ledger.set_schedule_paused(name.as_str(), true).await?),
         ScheduleAction::Resume => ("resume", ledger.set_schedule_paused(name.as_str(), false).await?),
+        ScheduleAction::Remove => ("remove", ledger.remove_schedule(name.as_str()).await?),
     };
     author.record(ledger, format!("{verb} schedule {name}")).await;
     view(status)

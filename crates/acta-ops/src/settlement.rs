@@ -45,6 +45,24 @@ impl SettlementInput {
     pub const FIELDS: [&str; 11] =
         ["id", "fence", "outcome", "output", "kind", "message", "code", "details", "retryAfter", "until", "signal"];
 
+    /// The fields that are given but do not apply to the outcome.
+    pub fn ignored(&self) -> Vec<&'static str> {
+        use OutcomeName::{Failed, Snooze, Succeeded, Wait};
+        let fields: [(_, _, &[_]); 8] = [
+            ("output", self.output.is_some(), &[Succeeded]),
+            ("kind", self.kind.is_some(), &[Failed]),
+            ("message", self.message.is_some(), &[Failed]),
+            ("code", self.code.is_some(), &[Failed]),
+            ("details", self.details.is_some(), &[Failed]),
+            ("retryAfter", self.retry_after.is_some(), &[Failed]),
+            ("until", self.until.is_some(), &[Snooze, Wait]),
+            ("signal", self.signal.is_some(), &[Wait]),
+        ];
+        let ignored =
+            fields.into_iter().filter(|(_, is_given, outcomes)| *is_given && !outcomes.contains(&self.outcome));
+        ignored.map(|(name, ..)| name).collect()
+    }
+
     pub fn into_outcome(self) -> Result<Outcome> {
         let outcome = match self.outcome {
             OutcomeName::Succeeded => Outcome::Succeeded(self.output),

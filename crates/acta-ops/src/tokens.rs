@@ -5,9 +5,16 @@ use acta_core::store::Record;
 use acta_core::{Error, Name, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::audit::Author;
+use crate::audit::{self, Author};
+use crate::grants::{Grant, Right, Scope};
 
 const KIND: &str = "token";
+/// The record that outlasts the last token.
+const CLOSED: &str = "tokens-required";
+/// Precedes the digest of a token with grants or an expiry. A release that knows neither would let such a token read
+/// everything for ever; this way it does not recognise the token.
+const RESTRICTED: &str = "restricted:";
+pub const SECRET_PREFIX: &str = "acta_";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -19,6 +26,16 @@ pub enum Role {
 }
 
 impl Role {
+    /// Every role may also read its queues.
+    fn right(self) -> Right {
+        match self {
+            Self::Reader => Right::Read,
+            Self::Producer => Right::Add,
+            Self::Robot => Right::Consume,
+            Self::Operator => Right::Operate,
+        }
+    }
+
     pub fn name(self) -> &'static str {
         match self {
             Self::Reader => "reader",
@@ -39,14 +56,37 @@ impl std::str::FromStr for Role {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Token {
     pub name: Name,
     pub roles: Vec<Role>,
-    /// The queues that the token is bound to; all if empty.
+    /// The queues that its roles are bound to; all if empty.
     pub queues: Vec<Namespace>,
     pub created_at: Timestamp,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub grants: Vec<Grant>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<Timestamp>,
+}
+
+impl Token {
+    pub fn allows(&self, right: Right, scope: Scope<'_>) -> bool {
+        let by_role = |role: &Role| role.right().includes(right) || (right == Right::Read && scope != Scope::Ledger);
+        (scope.is_within(&self.queues) && self.roles.iter().any(by_role))
+            || self.grants.iter().any(|grant| grant.right.includes(right) && scope.is_within(grant.queue.as_slice()))
+    }
+
+    /// The queues on which it has a right; `None` for all.
+    pub fn queues_with(&self, right: Right) -> Option<Vec<Namespace>> {
+        let named = self.queues.iter().chain(self.grants.iter().flat_map(|grant| &grant.queue));
+        (!self.allows(right, Scope::AllQueues))
+            .then(|| named.filter(|queue| self.allows(right, Scope::Queue(queue))).cloned().collect())
+    }
+
+    pub fn is_expired(&self, now: Timestamp) -> bool {
+        self.expires_at.is_some_and(|at| at <= now)
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -55,10 +95,21 @@ pub struct StoredToken {
     pub sha256: String,
 }
 
+impl StoredToken {
+    pub fn has_digest(&self, digest: &str) -> bool {
+        self.sha256.trim_start_matches(RESTRICTED) == digest
+    }
+}
+
 /// Stores a token and returns its secret.
 pub async fn create(ledger: &Ledger, token: Token, author: &Author) -> Result<String> {
-    let (secret, name) = (format!("acta_{}", crate::random_hex::<32>()?), token.name.clone());
-    let record = Record::new(KIND, name.as_str(), &StoredToken { token, sha256: crate::sha256(&secret) })?;
+    if let Some(at) = token.expires_at.filter(|_| token.is_expired(token.created_at)) {
+        return Err(Error::invalid("expiry", &at.to_string(), "is not in the future"));
+    }
+    let (secret, name) = (format!("{SECRET_PREFIX}{}", crate::random_hex::<32>()?), token.name.clone());
+    let prefix = if token.grants.is_empty() && token.expires_at.is_none() { "" } else { RESTRICTED };
+    let sha256 = format!("{prefix}{}", crate::sha256(&secret));
+    let record = Record::new(KIND, name.as_str(), &StoredToken { token, sha256 })?;
     if !ledger.store().swap_record(None, record).await? {
         return Err(Error::conflict(format!("a token named {name} exists; revoke it or choose another name")));
     }
@@ -73,8 +124,30 @@ pub async fn list(ledger: &Ledger) -> Result<Vec<StoredToken>> {
 pub async fn revoke(ledger: &Ledger, name: &str, author: &Author) -> Result<()> {
     let record = ledger.store().records(KIND.into(), Some(name.into())).await?.pop();
     let record = record.ok_or_else(|| Error::not_found("token", name))?;
+    close(ledger).await?;
     // Tokens never change, so a failed swap means that this one is already gone.
     ledger.store().swap_record(Some(record.value.clone()), record.expiring(Timestamp::MIN)).await?;
     author.record(ledger, format!("revoke token {name}")).await;
     Ok(())
+}
+
+async fn close(ledger: &Ledger) -> Result<()> {
+    ledger.store().swap_record(None, Record::new(CLOSED, "", &true)?).await.map(drop)
+}
+
+/// Whether a token was ever revoked, so that having none does not mean that none is needed.
+pub async fn were_revoked(ledger: &Ledger) -> Result<bool> {
+    Ok(!ledger.store().records(CLOSED.into(), None).await?.is_empty())
+}
+
+/// Like [`were_revoked`], and also searches the audit log, which is the only trace that earlier releases left.
+pub async fn find_revocations(ledger: &Ledger) -> Result<bool> {
+    if were_revoked(ledger).await? {
+        return Ok(true);
+    }
+    let is_found = audit::has_action(ledger, "revoke token ").await?;
+    if is_found && let Err(error) = close(ledger).await {
+        tracing::warn!(%error, "could not record that this ledger requires tokens");
+    }
+    Ok(is_found)
 }

@@ -50,8 +50,12 @@ function toJson(form) {
  */
 const senders = {
   post: (form, path) => api("POST", path, toJson(form)),
-  put: (form, path) => api("PUT", path, toJson(form)),
   upload,
+
+  settings(form, path) {
+    const { applyRetention = false, ...settings } = JSON.parse(toJson(form));
+    return api("PUT", `${path}?applyRetention=${applyRetention}`, settings);
+  },
 
   async item(form, path) {
     const [{ id, created }] = (await api("POST", `${path}/items`, `{"items":[${toJson(form)}]}`)).items;

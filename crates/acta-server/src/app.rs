@@ -1,6 +1,6 @@
 //! The state that all handlers share.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,14 +10,15 @@ use acta_core::store::QueueFilter;
 use acta_core::{Error, Name, Result, Store, Timestamp};
 use acta_ops::outbox::OutboxStatus;
 use acta_ops::queues::{self, QueueSummary};
-use acta_ops::tokens::StoredToken;
 use axum::extract::State;
 use axum::http::StatusCode;
 use futures_util::future::join_all;
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::anonymous::Anonymous;
+use crate::auth::Tokens;
 use crate::polls::Polls;
 use crate::problem::Problem;
 
@@ -27,7 +28,7 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_mins(2);
 const MAX_WAITING: usize = 2_000;
 /// Imports and exports at once. Others wait their turn.
 const MAX_FILE_TASKS: usize = 2;
-pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 pub(crate) type AppState = State<Arc<App>>;
@@ -36,10 +37,11 @@ type Queues = (Vec<QueueSummary>, Vec<Error>);
 
 #[derive(Default)]
 pub(crate) struct Config {
-    pub(crate) allows_anonymous: bool,
+    pub(crate) anonymous: Anonymous,
     pub(crate) hosts: Vec<String>,
     pub(crate) outboxes: BTreeMap<Name, Arc<dyn Source>>,
-    pub(crate) processors: BTreeSet<Name>,
+    /// Each jobdef with the name of the queue that it is declared for, if that is known.
+    pub(crate) processors: BTreeMap<Name, Option<Name>>,
     pub(crate) metrics: Option<Box<dyn Fn() -> String + Send + Sync>>,
     pub(crate) shutdown: CancellationToken,
 }
@@ -47,7 +49,11 @@ pub(crate) struct Config {
 pub(crate) struct App {
     pub(crate) ledger: Ledger,
     pub(crate) config: Config,
-    pub(crate) tokens: Cached<Vec<StoredToken>>,
+    pub(crate) tokens: Cached<Tokens>,
+    pub(crate) earlier_revocations: OnceCell<bool>,
+    /// Set by the first anonymous request that came through a proxy.
+    pub(crate) is_behind_proxy: std::sync::OnceLock<()>,
+    write_probe: Cached<()>,
     /// Revoking the last token must not open the server.
     pub(crate) has_seen_tokens: std::sync::OnceLock<()>,
     pub(crate) polls: Polls,
@@ -63,6 +69,9 @@ impl App {
             ledger,
             config,
             tokens: Cached::default(),
+            earlier_revocations: OnceCell::new(),
+            is_behind_proxy: std::sync::OnceLock::new(),
+            write_probe: Cached::default(),
             has_seen_tokens: std::sync::OnceLock::new(),
             polls: Polls::default(),
             queues: Cached::default(),
@@ -78,6 +87,14 @@ impl App {
 
     pub(crate) fn now(&self) -> Timestamp {
         self.ledger.clock().now()
+    }
+
+    /// Checks that the ledger takes a write, at most once a second.
+    pub(crate) async fn check_writable(&self) -> Result<(), String> {
+        match timeout(PROBE_TIMEOUT, self.write_probe.get(SECOND, self.store().check_writable())).await {
+            Ok(result) => result.map(drop).map_err(|error| error.to_string()),
+            Err(_) => Err(format!("a trial write took more than {} s", PROBE_TIMEOUT.as_secs())),
+        }
     }
 
     /// All queues with their last hour.

@@ -1,113 +1,206 @@
 //! Who makes a request, and what they may do.
 
-use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::store::{Claimant, JobQuery};
-use acta_core::{Label, Namespace};
+use acta_core::store::{Claimant, Found, JobQuery};
+use acta_core::{Label, Name, Namespace};
 use acta_ops::audit::Author;
+use acta_ops::grants::{Right, Scope};
 use acta_ops::jobs::Filter;
-use acta_ops::tokens::{self, Role, Token};
+use acta_ops::tokens::{self, StoredToken, Token};
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::http::uri::Authority;
 
+use crate::anonymous::{self, Anonymous};
 use crate::app::{App, SECOND};
 use crate::extract::header;
-use crate::problem::Problem;
+use crate::problem::{LEDGER_FAILURES, Problem};
 
 pub(crate) const COOKIE: &str = "acta_token";
 /// Another site's page cannot send this header without a CORS preflight, which the server never grants.
 const CSRF_HEADER: &str = "acta-dashboard";
 
-/// What a route requires. An operator has every role.
+/// What a route requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     Public,
-    /// Any token, for the queues that it is bound to.
-    Read,
-    Role(Role),
-    /// The role, and no binding to queues.
-    Global(Role),
+    /// The right on the queue in question. A list shows the queues on which the caller has it.
+    Queue(Right),
+    /// The right to read, or for a queue's counts and the caller's own jobs the right to consume.
+    ReadOwn,
+    /// The right on the whole ledger.
+    Global(Right),
 }
 
-/// The token of a request, or none on a server that allows anonymous requests.
+impl Access {
+    pub(crate) const READ: Self = Self::Queue(Right::Read);
+
+    pub(crate) fn right(self) -> Right {
+        match self {
+            Self::Public | Self::ReadOwn => Right::Read,
+            Self::Queue(right) | Self::Global(right) => right,
+        }
+    }
+}
+
+/// A ledger's tokens.
+#[derive(Default)]
+pub(crate) struct Tokens {
+    stored: Vec<StoredToken>,
+    /// Known only while there are none.
+    were_revoked: bool,
+}
+
+impl Tokens {
+    async fn load(app: &App, max_age: Duration) -> Result<Arc<Self>, Problem> {
+        let load = async {
+            let stored = tokens::list(&app.ledger).await?;
+            if !stored.is_empty() {
+                app.has_seen_tokens.get_or_init(|| ());
+            }
+            let were_revoked = stored.is_empty()
+                && (*app.earlier_revocations.get_or_try_init(|| tokens::find_revocations(&app.ledger)).await?
+                    || tokens::were_revoked(&app.ledger).await?);
+            Ok(Self { stored, were_revoked })
+        };
+        app.tokens.get(max_age, load).await.map_err(hidden)
+    }
+
+    fn are_optional(&self, app: &App) -> bool {
+        app.has_seen_tokens.get().is_none()
+            && match app.config.anonymous {
+                Anonymous::Never => false,
+                Anonymous::UntilFirstToken => !self.were_revoked,
+                Anonymous::WithoutTokens => true,
+            }
+    }
+}
+
+/// Who makes a request, on a route that requires `access`.
 #[derive(Clone, Debug)]
-pub(crate) struct Caller(pub(crate) Option<Token>);
+pub(crate) struct Caller {
+    /// `None` on a server that allows anonymous requests.
+    pub(crate) token: Option<Token>,
+    access: Access,
+}
 
 impl Caller {
-    pub(crate) async fn authenticate(app: &App, request: &Parts) -> Result<Self, Problem> {
+    /// Checks what can be checked without knowing the queue.
+    pub(crate) async fn authenticate(app: &App, request: &Parts, access: Access) -> Result<Self, Problem> {
         let bearer = header(&request.headers, "authorization").and_then(|value| value.split_once(' '));
         let bearer =
             bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, secret)| secret.trim());
-        let caller = Self::of_secret(app, bearer.or_else(|| cookie(request))).await?;
-        if caller.0.is_none() {
-            check_host(app, request)?;
-            check_origin(request)?;
+        let caller = Self::of_secret(app, bearer.or_else(|| cookie(request)), access).await?;
+        // Even an open server tells a program that its token is revoked. A browser's old cookie does no harm.
+        if caller.token.is_none() {
+            if bearer.is_some_and(|secret| secret.starts_with(tokens::SECRET_PREFIX))
+                && Tokens::load(app, SECOND).await?.were_revoked
+            {
+                return Err(unauthorized());
+            }
+            anonymous::check(app, request)?;
         } else if bearer.is_none() && !request.method.is_safe() && !request.headers.contains_key(CSRF_HEADER) {
             return Err(Problem::forbidden("a write with a session cookie needs the Acta-Dashboard header"));
         }
         Ok(caller)
     }
 
-    pub(crate) async fn of_secret(app: &App, secret: Option<&str>) -> Result<Self, Problem> {
+    pub(crate) async fn of_secret(app: &App, secret: Option<&str>, access: Access) -> Result<Self, Problem> {
         let digest = secret.map(acta_ops::sha256);
+        let find = |tokens: &Tokens| {
+            let digest = digest.as_ref()?;
+            tokens.stored.iter().find(|stored| stored.has_digest(digest)).map(|stored| stored.token.clone())
+        };
+        let mut token = find(&*Tokens::load(app, SECOND).await?);
         // Reload on a miss, so that a new token works at once.
-        for max_age in [SECOND, Duration::ZERO] {
-            let tokens = app.tokens.get(max_age, tokens::list(&app.ledger)).await.map_err(hidden)?;
-            if !tokens.is_empty() {
-                app.has_seen_tokens.get_or_init(|| ());
-            }
-            match tokens.iter().find(|stored| Some(&stored.sha256) == digest.as_ref()) {
-                Some(stored) => return Ok(Self(Some(stored.token.clone()))),
-                None if digest.is_some() && !max_age.is_zero() => {}
-                None if app.has_seen_tokens.get().is_none() && app.config.allows_anonymous => return Ok(Self(None)),
-                None => break,
-            }
+        if token.is_none() && digest.is_some() {
+            token = find(&*Tokens::load(app, Duration::ZERO).await?);
         }
-        let detail = "send a valid token as `Authorization: Bearer TOKEN`; `orchestrator tokens create` makes one";
-        Err(Problem::new(StatusCode::UNAUTHORIZED, detail))
+        let caller = Self { token, access };
+        caller.check_current(app).await?;
+        caller.require_for_route(if matches!(access, Access::Global(_)) { Scope::Ledger } else { Scope::SomeQueue })?;
+        Ok(caller)
     }
 
-    pub(crate) fn has(&self, role: Role) -> bool {
-        self.0.as_ref().is_none_or(|token| token.roles.contains(&role) || token.roles.contains(&Role::Operator))
-    }
-
-    pub(crate) fn require(&self, access: Access) -> Result<(), Problem> {
-        match access {
-            Access::Role(role) | Access::Global(role) if !self.has(role) => {
-                Err(Problem::forbidden(format!("this needs a token with the {} role", role.name())))
+    /// Refuses a caller whose token is revoked or has expired, or who needs one. Requests that wait repeat this.
+    pub(crate) async fn check_current(&self, app: &App) -> Result<(), Problem> {
+        let tokens = Tokens::load(app, SECOND).await?;
+        match &self.token {
+            Some(token) if token.is_expired(app.now()) => {
+                let detail =
+                    format!("the token {} has expired; `orchestrator tokens create` makes another", token.name);
+                Err(Problem::new(StatusCode::UNAUTHORIZED, detail))
             }
-            Access::Global(_) if !self.bound_to().is_empty() => {
-                Err(Problem::forbidden("this needs a token that is not bound to queues"))
-            }
-            _ => Ok(()),
+            Some(token) if tokens.stored.iter().any(|stored| stored.token == *token) => Ok(()),
+            None if tokens.are_optional(app) => Ok(()),
+            _ => Err(unauthorized()),
         }
     }
 
-    fn bound_to(&self) -> &[Namespace] {
-        self.0.as_ref().map_or(&[], |token| &token.queues)
+    pub(crate) fn may(&self, right: Right, scope: Scope<'_>) -> bool {
+        self.token.as_ref().is_none_or(|token| token.allows(right, scope))
+    }
+
+    pub(crate) fn require(&self, right: Right, scope: Scope<'_>) -> Result<(), Problem> {
+        let place = match scope {
+            _ if self.may(right, scope) => return Ok(()),
+            Scope::SomeQueue => "",
+            Scope::Queue(_) => " on this queue",
+            Scope::AllQueues | Scope::Ledger => " on the whole ledger",
+        };
+        let (name, right) = (self.name(), right.name());
+        Err(Problem::forbidden(format!(
+            "the token {name} lacks the {right} right{place}; see `orchestrator tokens list`"
+        )))
+    }
+
+    fn require_for_route(&self, scope: Scope<'_>) -> Result<(), Problem> {
+        if self.access == Access::ReadOwn && self.may(Right::Consume, scope) {
+            return Ok(());
+        }
+        self.require(self.access.right(), scope)
     }
 
     pub(crate) fn sees(&self, queue: &Namespace) -> bool {
-        self.bound_to().is_empty() || self.bound_to().contains(queue)
+        self.may(Right::Read, Scope::Queue(queue))
     }
 
     pub(crate) fn require_queue(&self, queue: &Namespace) -> Result<(), Problem> {
-        if self.sees(queue) { Ok(()) } else { Err(Problem::forbidden("this token is bound to other queues")) }
+        self.require_for_route(Scope::Queue(queue))
     }
 
-    /// The filter as a query over the queues that the caller may see.
+    pub(crate) fn require_job(&self, found: &Found) -> Result<(), Problem> {
+        let holder = found.job.standing.claimed_by.as_ref().and_then(|robot| robot.as_str().split('/').next());
+        if holder == Some(self.name()) {
+            return self.require_queue(&found.namespace);
+        }
+        self.require(self.access.right(), Scope::Queue(&found.namespace))
+    }
+
+    /// The server's jobdefs that are declared for queues on which the caller has a right.
+    pub(crate) fn processors(&self, app: &App, right: Right) -> Vec<Name> {
+        let queues = self.token.as_ref().and_then(|token| token.queues_with(right));
+        let is_allowed = |declared: Option<&Name>| {
+            queues.as_ref().is_none_or(|queues| queues.iter().any(|queue| Some(queue.name()) == declared))
+        };
+        let allowed = app.config.processors.iter().filter(|(_, queue)| is_allowed(queue.as_ref()));
+        allowed.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The filter as a query over the queues on which the caller has the route's right.
     pub(crate) fn query(&self, app: &App, filter: &Filter, limit: usize) -> Result<JobQuery, Problem> {
         let mut query = filter.query(app.now(), limit)?;
         query.filter.namespace.iter().try_for_each(|queue| self.require_queue(queue))?;
-        query.within = self.bound_to().to_vec();
+        // An empty list would stand for all queues.
+        self.require(self.access.right(), Scope::SomeQueue)?;
+        query.within = self.token.as_ref().and_then(|token| token.queues_with(self.access.right())).unwrap_or_default();
         Ok(query)
     }
 
     pub(crate) fn name(&self) -> &str {
-        self.0.as_ref().map_or("anonymous", |token| token.name.as_str())
+        self.token.as_ref().map_or("anonymous", |token| token.name.as_str())
     }
 
     pub(crate) fn author(&self, reason: Option<String>) -> Result<Author, Problem> {
@@ -116,7 +209,7 @@ impl Caller {
 
     /// The name that jobs are claimed under. It starts with the token's, so that no token can act for another.
     pub(crate) fn robot(&self, robot: Label) -> Result<Label, Problem> {
-        match &self.0 {
+        match &self.token {
             Some(token) if robot.as_str().split('/').next() != Some(token.name.as_str()) => {
                 Ok(Label::new("robot", &format!("{}/{robot}", token.name))?)
             }
@@ -125,13 +218,18 @@ impl Caller {
     }
 }
 
+fn unauthorized() -> Problem {
+    let detail = "send a valid token as `Authorization: Bearer TOKEN`; `orchestrator tokens create` makes one";
+    Problem::new(StatusCode::UNAUTHORIZED, detail)
+}
+
 pub(crate) fn claimant(robot: &Label, fence: u64) -> Claimant {
     Claimant { fence: Some(fence), robot: Some(robot.clone()) }
 }
 
 /// A ledger error for a caller who is not authenticated: the details go to the log only.
 pub(crate) fn hidden(error: impl std::fmt::Display) -> Problem {
-    tracing::warn!(%error, "the ledger is unavailable");
+    LEDGER_FAILURES.warn(&error);
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the ledger is unavailable; see the server's log")
 }
 
@@ -146,36 +244,4 @@ impl<S: Sync> FromRequestParts<S> for Caller {
 fn cookie(request: &Parts) -> Option<&str> {
     let lines = request.headers.get_all("cookie").iter().filter_map(|line| line.to_str().ok());
     lines.flat_map(|line| line.split(';')).find_map(|pair| pair.trim().strip_prefix(COOKIE)?.strip_prefix('='))
-}
-
-fn authority(request: &Parts) -> &str {
-    header(&request.headers, "host").or(request.uri.authority().map(Authority::as_str)).unwrap_or_default()
-}
-
-/// Defeats DNS rebinding, where another site's name is made to resolve to this machine.
-fn check_host(app: &App, request: &Parts) -> Result<(), Problem> {
-    let is_allowed = authority(request).parse::<Authority>().is_ok_and(|authority| {
-        let host = authority.host();
-        host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-            || app
-                .config
-                .hosts
-                .iter()
-                .map(String::as_str)
-                .chain(["localhost"])
-                .any(|name| name.eq_ignore_ascii_case(host))
-    });
-    if is_allowed {
-        Ok(())
-    } else {
-        Err(Problem::forbidden("without tokens, the Host must be localhost; create a token"))
-    }
-}
-
-pub(crate) fn check_origin(request: &Parts) -> Result<(), Problem> {
-    // A proxy may rewrite Host. Browsers state the relation themselves.
-    let is_same = header(&request.headers, "sec-fetch-site") == Some("same-origin")
-        || header(&request.headers, "origin")
-            .is_none_or(|origin| origin.split_once("://").is_some_and(|(_, host)| host == authority(request)));
-    if is_same { Ok(()) } else { Err(Problem::forbidden("requests from another origin are refused")) }
 }

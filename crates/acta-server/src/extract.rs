@@ -3,8 +3,8 @@
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use acta_core::Namespace;
 use acta_core::store::Found;
+use acta_core::{Label, Namespace};
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
@@ -18,6 +18,18 @@ use crate::problem::Problem;
 
 pub(crate) fn header<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
     headers.get(name)?.to_str().ok()
+}
+
+/// The `Idempotency-Key` header.
+pub(crate) struct IdempotencyKey(pub(crate) Option<Label>);
+
+impl<S: Sync> FromRequestParts<S> for IdempotencyKey {
+    type Rejection = Problem;
+
+    async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Problem> {
+        let text = request.headers.get("idempotency-key").map(|key| String::from_utf8_lossy(key.as_bytes()));
+        Ok(Self(acta_ops::items::label("Idempotency-Key", text.as_deref())?))
+    }
 }
 
 /// A request body and its media type.
@@ -118,6 +130,10 @@ impl<S: Sync> FromRequestParts<S> for Params {
 }
 
 impl Params {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(name, _)| name.as_str())
+    }
+
     /// Removes every value of a parameter.
     pub(crate) fn take_all(&mut self, name: &str) -> Vec<String> {
         self.0.extract_if(.., |(key, _)| key == name).map(|(_, value)| value).collect()
@@ -186,7 +202,7 @@ impl FromRequestParts<Arc<App>> for Job {
     async fn from_request_parts(request: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
         let Path(Id { id }) = Path::from_request_parts(request, app).await?;
         let found = acta_ops::jobs::find(app.store(), &id).await?;
-        Caller::from_request_parts(request, app).await?.require_queue(&found.namespace)?;
+        Caller::from_request_parts(request, app).await?.require_job(&found)?;
         Ok(Self(found))
     }
 }

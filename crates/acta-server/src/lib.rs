@@ -7,6 +7,7 @@
 //! # Ok(()) }
 //! ```
 
+mod anonymous;
 mod api;
 mod app;
 mod auth;
@@ -14,6 +15,7 @@ mod extract;
 mod polls;
 mod problem;
 mod ui;
+mod unread;
 
 use std::sync::Arc;
 
@@ -22,19 +24,20 @@ use acta::{Ledger, Name};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::{HeaderValue, StatusCode, header};
-use axum::middleware::{Next, from_fn};
+use axum::middleware::{Next, from_fn, map_request};
 use axum::response::{IntoResponse, Response};
 use tokio_util::sync::CancellationToken;
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::set_header::SetResponseHeaderLayer;
 
+use anonymous::Anonymous;
 use app::{App, Config, MAX_BODY_BYTES, REQUEST_TIMEOUT};
 use problem::Problem;
 
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// Builds the router. Every request needs a token, unless [`Server::allow_anonymous`] is set.
+/// Builds the router. Every request needs a token, unless [`Server::allow_anonymous_until_first_token`] is set.
 #[must_use]
 pub struct Server {
     ledger: Ledger,
@@ -53,11 +56,18 @@ impl Server {
         Self { ledger: ledger.clone(), config: Config::default() }
     }
 
-    /// While the ledger has no tokens, treats requests addressed to `localhost` as an operator's.
+    /// If the ledger has never had a token, treats requests addressed to `localhost` as an operator's.
     ///
     /// Set this only on a loopback listener or behind your own authentication: clients choose their `Host` header.
+    pub fn allow_anonymous_until_first_token(mut self, allow: bool) -> Self {
+        self.config.anonymous = if allow { Anonymous::UntilFirstToken } else { Anonymous::Never };
+        self
+    }
+
+    /// Like [`Server::allow_anonymous_until_first_token`], but also for a ledger whose tokens were all revoked before
+    /// the server started.
     pub fn allow_anonymous(mut self, allow: bool) -> Self {
-        self.config.allows_anonymous = allow;
+        self.config.anonymous = if allow { Anonymous::WithoutTokens } else { Anonymous::Never };
         self
     }
 
@@ -73,9 +83,16 @@ impl Server {
         self
     }
 
-    /// The jobdefs that a drain may name. An `orchestrator serve` on the same ledger must have them.
+    /// A jobdef that a drain may name, and the name of the queue that it is declared for. An `orchestrator serve` on the
+    /// same ledger must have it. A token that is bound to queues may use only the jobdefs declared for them.
+    pub fn processor(mut self, name: Name, queue: Name) -> Self {
+        self.config.processors.insert(name, Some(queue));
+        self
+    }
+
+    /// Like [`Server::processor`], for jobdefs that no token bound to queues may use.
     pub fn processors(mut self, names: impl IntoIterator<Item = Name>) -> Self {
-        self.config.processors.extend(names);
+        self.config.processors.extend(names.into_iter().map(|name| (name, None)));
         self
     }
 
@@ -106,6 +123,7 @@ impl Server {
                 set(header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
                 set(header::CACHE_CONTROL, "no-store"),
                 CatchPanicLayer::custom(|_| Problem::internal("a handler panicked").into_response()),
+                map_request(unread::discard_rest),
                 from_fn(enforce_limits),
                 DefaultBodyLimit::max(MAX_BODY_BYTES),
             ))

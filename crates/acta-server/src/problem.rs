@@ -1,6 +1,7 @@
 //! Errors as `application/problem+json` (RFC 9457).
 
 use acta_core::Error;
+use acta_store::health::Recurring;
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -8,6 +9,8 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::app::MAX_BODY_BYTES;
+
+pub(crate) static LEDGER_FAILURES: Recurring = Recurring::new("the ledger failed a request");
 
 pub(crate) type Reply<T> = Result<Json<T>, Problem>;
 
@@ -87,7 +90,7 @@ impl From<Error> for Problem {
             _ if error.is_lease_lost() => Self { code: "lease-lost", ..Self::new(StatusCode::CONFLICT, detail) },
             _ if error.is_refused() || error.is_closed() => Self::new(StatusCode::CONFLICT, detail),
             _ => {
-                tracing::warn!(error = detail, "the ledger failed a request");
+                LEDGER_FAILURES.warn(&detail);
                 Self::new(StatusCode::SERVICE_UNAVAILABLE, detail)
             }
         }

@@ -1,6 +1,7 @@
-//! Logging for background loops.
+//! Logging for failures that repeat.
 
 use std::fmt::Display;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// How often a failure that continues is logged again.
@@ -52,5 +53,30 @@ impl Health {
             Err(error) => self.failed(error),
         }
         result.ok()
+    }
+}
+
+/// A warning that any number of requests can cause. It is logged at once, then at most every 30 seconds with a count.
+#[derive(Debug)]
+pub struct Recurring {
+    message: &'static str,
+    /// When it was last logged, and how often it has occurred since.
+    state: Mutex<(Option<Instant>, u64)>,
+}
+
+impl Recurring {
+    /// A warning with this text.
+    pub const fn new(message: &'static str) -> Self {
+        Self { message, state: Mutex::new((None, 0)) }
+    }
+
+    /// Records an occurrence.
+    pub fn warn(&self, error: &dyn Display) {
+        let (logged, times) = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        *times += 1;
+        if logged.is_none_or(|at| at.elapsed() >= REMINDER) {
+            tracing::warn!(error = error.to_string(), times = *times, "{}", self.message);
+            (*logged, *times) = (Some(Instant::now()), 0);
+        }
     }
 }

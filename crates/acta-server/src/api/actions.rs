@@ -2,6 +2,7 @@
 
 use acta_core::store::{Action, Found, Operated};
 use acta_core::{Error, JobId, Name, Timestamp};
+use acta_ops::grants::{Right, Scope};
 use acta_ops::jobs;
 use acta_ops::jobs::Filter;
 use axum::Json;
@@ -13,7 +14,7 @@ use super::OPERATOR;
 use super::robots::ItemResult;
 use super::route::{Route, route};
 use crate::app::AppState;
-use crate::auth::Caller;
+use crate::auth::{Access, Caller};
 use crate::extract::{Body, Job, Path};
 use crate::problem::{Problem, Reply};
 
@@ -23,9 +24,9 @@ const LISTED: usize = 100;
 pub(super) fn routes() -> Vec<Route> {
     const ACTION: &str = "{action:cancel|pause|resume|restart|postpone|reprioritise|signal}";
     vec![
-        route(&format!("POST /jobs/{{id}}/{ACTION}"), OPERATOR, one, "Act on a job")
+        route(&format!("POST /jobs/{{id}}/{ACTION}"), Access::Queue(Right::Signal), one, "Act on a job")
             .body::<ActionRequest>()
-            .returns::<Operated>(),
+            .returns::<ActionResult>(),
         route(&format!("POST /jobs/bulk/{ACTION}"), OPERATOR, bulk, "Act on every job that matches a filter")
             .body::<ActionRequest>()
             .returns::<BulkResult>(),
@@ -62,7 +63,27 @@ struct ActionRequest {
     dry_run: bool,
 }
 
+#[derive(Serialize, ToSchema)]
+struct ActionResult {
+    #[serde(flatten)]
+    operated: Operated,
+    /// The request's fields that do not apply to this action and had no effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ignored: Vec<&'static str>,
+}
+
 impl ActionRequest {
+    fn ignored(&self, action: &str) -> Vec<&'static str> {
+        let fields = [
+            ("force", self.force, "cancel"),
+            ("runAt", self.run_at.is_some(), "postpone"),
+            ("priority", self.priority.is_some(), "reprioritise"),
+            ("name", self.name.is_some(), "signal"),
+            ("payload", self.payload.is_some(), "signal"),
+        ];
+        fields.into_iter().filter(|(_, is_given, of)| *is_given && *of != action).map(|(name, ..)| name).collect()
+    }
+
     fn action(&self, name: &str, now: Timestamp) -> Result<Action, Problem> {
         let missing = |field| Problem::invalid(field, format!("{name} needs {field}"));
         Ok(match name {
@@ -92,12 +113,16 @@ async fn one(
     Job(found): Job,
     Path(named): Path<Named>,
     Body(request): Body<ActionRequest>,
-) -> Reply<Operated> {
+) -> Reply<ActionResult> {
+    if named.action != "signal" {
+        caller.require(Right::Operate, Scope::Queue(&found.namespace))?;
+    }
     if request.dry_run || request.filter.is_some() || request.failure_group.is_some() {
         return Err(Problem::invalid("body", "dryRun, filter and failureGroup belong to /jobs/bulk"));
     }
-    let action = request.action(&named.action, app.now())?;
-    Ok(Json(jobs::apply_one(app.store(), found.into(), &action, &caller.author(request.reason)?).await?))
+    let (action, ignored) = (request.action(&named.action, app.now())?, request.ignored(&named.action));
+    let operated = jobs::apply_one(app.store(), found.into(), &action, &caller.author(request.reason)?).await?;
+    Ok(Json(ActionResult { operated, ignored }))
 }
 
 #[derive(Serialize, ToSchema)]
@@ -112,6 +137,9 @@ struct BulkResult {
     refusals: Vec<ItemResult>,
     /// The server's time. Send it as `filter.until` after a dry run, to leave out newer jobs.
     at: Timestamp,
+    /// The request's fields that do not apply to this action and had no effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ignored: Vec<&'static str>,
 }
 
 async fn bulk(
@@ -120,7 +148,7 @@ async fn bulk(
     Path(named): Path<Named>,
     Body(request): Body<ActionRequest>,
 ) -> Reply<BulkResult> {
-    let at = app.now();
+    let (at, ignored) = (app.now(), request.ignored(&named.action));
     let (action, author) = (request.action(&named.action, at)?, caller.author(request.reason)?);
     let filter = request.filter.filter(|filter| *filter != Filter::default());
     let filter = filter.ok_or_else(|| Problem::invalid("filter", "give a filter with at least one condition"))?;
@@ -130,7 +158,8 @@ async fn bulk(
         jobs::select(app.store(), caller.query(&app, &filter, 1)?, &action, is_in_group).await?;
     unreadable.pop().map_or(Ok(()), Err)?;
     let ids = targets.iter().take(LISTED).map(|target| target.id.clone()).collect();
-    let mut result = BulkResult { matched: targets.len(), changed: 0, refused: 0, ids, refusals: Vec::new(), at };
+    let mut result =
+        BulkResult { matched: targets.len(), changed: 0, refused: 0, ids, refusals: Vec::new(), at, ignored };
     if !request.dry_run {
         jobs::apply(app.store(), targets, &action, &author, |id, outcome| {
             match outcome {

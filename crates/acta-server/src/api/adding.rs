@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use acta_core::Family;
 use acta_core::policy::MAX_ENQUEUED;
 use acta_core::store::Enqueue;
-use acta_core::{Family, Label};
+use acta_ops::grants::Right;
+use acta_ops::idempotency;
 use acta_ops::import::{self, Format, Imported, Options};
 use acta_ops::items::{self, Added, NewItem, Preview};
-use acta_ops::tokens::Role;
 use axum::Json;
 use axum::extract::State;
-use axum::http::Uri;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{StatusCode, Uri};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -19,7 +19,7 @@ use super::route::{Route, route};
 use super::{JSONL, XLSX};
 use crate::app::{App, AppState};
 use crate::auth::{Access, Caller};
-use crate::extract::{Params, Queue, Upload};
+use crate::extract::{IdempotencyKey, Params, Queue, Upload};
 use crate::problem::{Problem, Reply};
 
 /// How many items a preview shows.
@@ -28,10 +28,10 @@ const PREVIEWED: usize = 20;
 pub(super) fn routes() -> Vec<Route> {
     let upload = |route: Route| route.query::<ImportParams>().body::<NewItems>().accepts(&["text/csv", JSONL, XLSX]);
     vec![
-        upload(route("POST Q/items", Access::Role(Role::Producer), add, "Add items, all or none; creates the queue"))
+        upload(route("POST Q/items", Access::Queue(Right::Add), add, "Add items, all or none; creates the queue"))
             .header("Idempotency-Key", "A repeated request with the same key adds nothing and returns the same ids.")
             .returns::<AddedItems>(),
-        upload(route("POST Q/items/preview", Access::Role(Role::Producer), preview, "Show what an upload would add"))
+        upload(route("POST Q/items/preview", Access::Queue(Right::Add), preview, "Show what an upload would add"))
             .returns::<PreviewedItems>(),
     ]
 }
@@ -90,14 +90,10 @@ async fn add(
     caller: Caller,
     Queue(namespace): Queue,
     uri: Uri,
-    headers: HeaderMap,
+    IdempotencyKey(key): IdempotencyKey,
     params: Params,
     upload: Upload,
 ) -> Reply<AddedItems> {
-    let key = headers
-        .get("idempotency-key")
-        .map(|key| Label::new("Idempotency-Key", &String::from_utf8_lossy(key.as_bytes())))
-        .transpose()?;
     let Imported { jobs, mut warnings, .. } = read(&app, namespace.family(), params, &upload).await?;
     let (keys, keyless) = items::unique_keys(&app.ledger, &namespace, &jobs).await?;
     warnings.extend(keyless);
@@ -105,7 +101,7 @@ async fn add(
     let items = match key {
         Some(key) => {
             let digest = acta_ops::sha256(acta_ops::sha256(&upload.bytes) + uri.query().unwrap_or_default());
-            items::add_once(&app.ledger, enqueue, &format!("{} {key}", caller.name()), &digest).await?
+            idempotency::add_once(&app.ledger, enqueue, &keys, &format!("{} {key}", caller.name()), &digest).await?
         }
         None => app.store().enqueue(enqueue).await?.into_iter().map(Added::from).collect(),
     };
@@ -130,6 +126,8 @@ async fn preview(State(app): AppState, Queue(queue): Queue, params: Params, uplo
 }
 
 async fn read(app: &App, family: Family, mut params: Params, upload: &Upload) -> Result<Imported, Problem> {
+    let for_files = params.names().filter(|name| !["unique", "jobName"].contains(name));
+    let warnings = for_files.map(|name| format!("ignored {name}: it applies only to files")).collect();
     let ImportParams { map, keep, sheet, delimiter, encoding, header_row, date_format, timezone, unique, job_name } =
         ImportParams { map: params.take_all("map"), keep: params.take_all("keep"), ..params.parse()? };
     let (defaults, now) = (NewItem { unique, name: job_name, ..NewItem::default() }, app.now());
@@ -143,7 +141,7 @@ async fn read(app: &App, family: Family, mut params: Params, upload: &Upload) ->
                 .into_iter()
                 .enumerate()
                 .map(|(index, item)| job(item).map_err(|error| error.at(index)));
-            return Ok(Imported { jobs: jobs.collect::<Result<_, _>>()?, ..Imported::default() });
+            return Ok(Imported { jobs: jobs.collect::<Result<_, _>>()?, warnings, ..Imported::default() });
         }
         "application/json" | "application/jsonl" | "application/x-jsonlines" | JSONL => Some(Format::Jsonl),
         "text/csv" | "text/tab-separated-values" => Some(Format::Csv),

@@ -2,6 +2,7 @@
 
 use acta_core::Error;
 use acta_ops::drains::{self, Drain, DrainRequest};
+use acta_ops::grants::{Right, Scope};
 use axum::Json;
 use axum::extract::State;
 
@@ -18,8 +19,8 @@ pub(super) fn routes() -> Vec<Route> {
             .query::<WithReason>()
             .body::<DrainRequest>()
             .returns::<Drain>(),
-        route("GET Q/drains", Access::Read, all, "List a queue's drains, newest first").lists::<Drain>(),
-        route("GET Q/drains/{id}", Access::Read, show, "Get a drain's progress, rate and time left").returns::<Drain>(),
+        route("GET Q/drains", Access::READ, all, "List a queue's drains, newest first").lists::<Drain>(),
+        route("GET Q/drains/{id}", Access::READ, show, "Get a drain's progress, rate and time left").returns::<Drain>(),
         route("POST Q/drains/{id}/cancel", OPERATOR, cancel, "Stop a drain; running processes finish")
             .body::<WithReason>()
             .returns::<Drain>(),
@@ -33,8 +34,14 @@ async fn start(
     params: Params,
     Body(request): Body<DrainRequest>,
 ) -> Reply<Drain> {
-    if !app.config.processors.contains(&request.processor) {
-        let known = serde_json::json!(app.config.processors);
+    let processors = caller.processors(&app, Right::Operate);
+    if !processors.contains(&request.processor) {
+        let known = serde_json::json!(processors);
+        // The answer does not tell whether the server has such a jobdef.
+        if !caller.may(Right::Operate, Scope::AllQueues) {
+            let detail = format!("this token may use only jobdefs whose \"queue\" is one that it operates: {known}");
+            return Err(Problem::forbidden(detail));
+        }
         return Err(Problem::invalid(
             "processor",
             format!("{} is not among the server's jobdefs, {known}; see `serve --jobdefs`", request.processor),

@@ -5,7 +5,8 @@ use acta_core::history::Entry;
 use acta_core::store::Found;
 use acta_ops::explain::{Diagnosis, diagnose};
 use acta_ops::import::Format;
-use acta_ops::jobs::Filter;
+use acta_ops::jobs::{Filter, ItemView};
+use acta_store::health::Recurring;
 use axum::Json;
 use axum::extract::State;
 use axum::http::header;
@@ -23,19 +24,19 @@ use crate::problem::{Problem, Reply};
 pub(super) fn routes() -> Vec<Route> {
     let listing = |route: Route| route.query::<Filter>().query::<Paging>().returns::<ItemPage>();
     vec![
-        listing(route("GET /jobs", Access::Read, all, "List jobs, newest first")),
-        listing(route("GET Q/items", Access::Read, of_queue, "List a queue's items, newest first")),
-        route("GET /jobs/export", Access::Read, export, "Download a report of the matching jobs")
+        listing(route("GET /jobs", Access::READ, all, "List jobs, newest first")),
+        listing(route("GET Q/items", Access::READ, of_queue, "List a queue's items, newest first")),
+        route("GET /jobs/export", Access::READ, export, "Download a report of the matching jobs")
             .query::<Filter>()
             .query::<ExportParams>()
             .produces(&["text/csv", XLSX, JSONL]),
-        route("GET /jobs/{id}", Access::Read, show, "Get a job").returns::<Item>(),
-        route("GET /jobs/{id}/history", Access::Read, history, "List a job's failures, waits and operator actions")
+        route("GET /jobs/{id}", Access::ReadOwn, show, "Get a job").returns::<Item>(),
+        route("GET /jobs/{id}/history", Access::ReadOwn, history, "List a job's failures, waits and operator actions")
             .lists::<Entry>(),
-        route("GET /jobs/{id}/explanation", Access::Read, explain, "Explain why a job is not running")
+        route("GET /jobs/{id}/explanation", Access::ReadOwn, explain, "Explain why a job is not running")
             .returns::<Diagnosis>(),
-        route("GET /jobs/{id}/steps", Access::Read, steps, "List a job's saved steps").lists::<Step>(),
-        route("GET /jobs/{id}/logs", Access::Read, logs, "Read a job's log").query::<LogParams>().returns::<Log>(),
+        route("GET /jobs/{id}/steps", Access::ReadOwn, steps, "List a job's saved steps").lists::<Step>(),
+        route("GET /jobs/{id}/logs", Access::ReadOwn, logs, "Read a job's log").query::<LogParams>().returns::<Log>(),
     ]
 }
 
@@ -75,7 +76,8 @@ impl Paging {
         }
         let page = app.store().search(query).await?;
         for error in page.unreadable {
-            tracing::warn!(%error, "a queue is missing from a job list");
+            static MISSING: Recurring = Recurring::new("a queue is missing from a job list");
+            MISSING.warn(&error);
         }
         Ok((page.jobs, page.next.map(|row| format!("{digest}{row:x}"))))
     }
@@ -84,7 +86,8 @@ impl Paging {
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 struct ItemPage {
-    items: Vec<Item>,
+    #[schema(value_type = Vec<Item>)]
+    items: Vec<ItemView>,
     /// Null on the last page.
     next: Option<String>,
 }
@@ -92,7 +95,7 @@ struct ItemPage {
 async fn page(app: &App, caller: &Caller, queue: Option<String>, mut params: Params) -> Reply<ItemPage> {
     let (paging, filter): (_, Filter) = (Paging::take(&mut params)?, params.parse()?);
     let (jobs, next) = paging.fetch(app, caller, &Filter { queue: queue.or(filter.queue), ..filter }).await?;
-    Ok(Json(ItemPage { items: jobs.iter().map(|found| Item::new(&found.namespace, &found.job)).collect(), next }))
+    Ok(Json(ItemPage { items: jobs.iter().map(|found| ItemView::new(&found.namespace, &found.job)).collect(), next }))
 }
 
 async fn all(State(app): AppState, caller: Caller, params: Params) -> Reply<ItemPage> {
@@ -126,8 +129,8 @@ async fn export(State(app): AppState, caller: Caller, mut params: Params) -> Res
     Ok(([(header::CONTENT_TYPE, media_type), (header::CONTENT_DISPOSITION, &disposition)], body).into_response())
 }
 
-async fn show(Job(found): Job) -> Json<Item> {
-    Json(Item::new(&found.namespace, &found.job))
+async fn show(Job(found): Job) -> Json<ItemView> {
+    Json(ItemView::new(&found.namespace, &found.job))
 }
 
 async fn history(State(app): AppState, Job(found): Job) -> Reply<List<Entry>> {

@@ -16,7 +16,7 @@ use crate::problem::{Problem, Reply};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        route("GET Q/limits", Access::Read, all, "List a queue's limits with their usage").lists::<LimitView>(),
+        route("GET Q/limits", Access::READ, all, "List a queue's limits with their usage").lists::<LimitView>(),
         route("PUT Q/limits/{limit}", OPERATOR, set, "Add or replace a limit")
             .query::<WithReason>()
             .body::<LimitRequest>()

@@ -14,7 +14,7 @@ mod schedules;
 
 use std::sync::{Arc, LazyLock};
 
-use acta_ops::tokens::Role;
+use acta_ops::grants::Right;
 use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -24,7 +24,7 @@ use crate::app::App;
 use crate::auth::Access;
 use route::Route;
 
-const OPERATOR: Access = Access::Role(Role::Operator);
+const OPERATOR: Access = Access::Queue(Right::Operate);
 const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 const JSONL: &str = "application/x-ndjson";
 
@@ -61,6 +61,10 @@ pub(crate) static OPENAPI: LazyLock<Value> = LazyLock::new(|| {
             route.describe(tag, &mut document);
         }
     }
+    // The field that `ItemView` adds.
+    document["components"]["schemas"]["Item"]["properties"]["scheduledAt"] = json!({
+        "type": "string", "format": "date-time", "description": "The tick for which a schedule enqueued the job.",
+    });
     document
 });
 

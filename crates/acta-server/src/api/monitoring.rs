@@ -7,13 +7,12 @@ use std::time::Duration;
 use acta_core::Namespace;
 use acta_core::stats::WorkerView;
 use acta_ops::audit::{self, AuditEntry};
+use acta_ops::grants::Right;
 use acta_ops::outbox::OutboxStatus;
 use acta_ops::queues::QueueSummary;
-use acta_ops::tokens::Role;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::http::request::Parts;
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::unfold;
@@ -23,33 +22,28 @@ use utoipa::ToSchema;
 
 use super::route::{Route, route};
 use super::{List, list};
-use crate::app::{AppState, PROBE_TIMEOUT, SECOND};
+use crate::app::{AppState, SECOND};
 use crate::auth::hidden;
 use crate::auth::{Access, Caller};
 use crate::problem::{Problem, Reply};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        route("GET /workers", Access::Read, workers, "List workers").lists::<QueueWorker>(),
-        route(
-            "GET /audit",
-            Access::Global(Role::Reader),
-            audited,
-            "List operator actions that are in no job's history",
-        )
-        .lists::<AuditEntry>(),
+        route("GET /workers", Access::READ, workers, "List workers").lists::<QueueWorker>(),
+        route("GET /audit", Access::Global(Right::Read), audited, "List operator actions that are in no job's history")
+            .lists::<AuditEntry>(),
         route(
             "GET /events",
-            Access::Read,
+            Access::READ,
             events,
             "Stream an event each second: `queues` with the counts if they changed, else `tick`",
         )
         .produces(&["text/event-stream"]),
-        route("GET /metrics", Access::Global(Role::Reader), metrics, "Get Prometheus metrics")
+        route("GET /metrics", Access::Global(Right::Metrics), metrics, "Get Prometheus metrics")
             .produces(&["text/plain"]),
         route("GET /healthz", Access::Public, async || "ok\n", "Check that the process is alive")
             .produces(&["text/plain"]),
-        route("GET /readyz", Access::Public, ready, "Check that the ledger answers").produces(&["text/plain"]),
+        route("GET /readyz", Access::Public, ready, "Check that the ledger takes writes").produces(&["text/plain"]),
         route("GET /openapi.json", Access::Public, async || Json(&*super::OPENAPI), "Get this API's description")
             .produces(&["application/json"]),
     ]
@@ -79,20 +73,19 @@ async fn ready(State(app): AppState) -> Result<&'static str, Problem> {
     if app.config.shutdown.is_cancelled() {
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the server is shutting down"));
     }
-    let probe = app.tokens.get(SECOND, acta_ops::tokens::list(&app.ledger));
-    tokio::time::timeout(PROBE_TIMEOUT, probe).await.map_err(hidden)?.map_err(hidden)?;
+    app.check_writable().await.map_err(hidden)?;
     Ok("ok\n")
 }
 
 /// The stream ends on shutdown, when the token is revoked and when the ledger fails. Clients reconnect.
-async fn events(State(app): AppState, request: Parts) -> Result<Response, Problem> {
-    let shared = (app.admit_waiting()?, app, request);
+async fn events(State(app): AppState, caller: Caller) -> Result<Response, Problem> {
+    let shared = (app.admit_waiting()?, app, caller);
     let stream = unfold((shared, Value::Null), async |(shared, previous)| {
-        let (_, app, request) = &shared;
+        let (_, app, caller) = &shared;
         if !previous.is_null() {
             app.config.shutdown.run_until_cancelled(tokio::time::sleep(SECOND)).await?;
         }
-        let caller = Caller::authenticate(app, request).await.ok()?;
+        caller.check_current(app).await.ok()?;
         let queues = app.queues(SECOND).await.map_err(hidden).ok()?;
         let counts = |queue: &QueueSummary| json!({ "namespace": queue.namespace, "paused": queue.paused, "statuses": queue.statuses, "states": queue.states });
         let current = json!({ "items": queues.0.iter().filter(|queue| caller.sees(&queue.namespace)).map(counts).collect::<Value>() });
@@ -105,6 +98,7 @@ async fn events(State(app): AppState, request: Parts) -> Result<Response, Proble
 /// Label values are validated names, so they need no escaping.
 async fn metrics(State(app): AppState) -> Result<Response, Problem> {
     let (queues, outboxes) = (app.queues(SECOND).await?, app.outboxes(SECOND).await?);
+    let is_writable = app.check_writable().await.map_err(hidden).is_ok();
     let mut text = app.config.metrics.as_ref().map(|render| render()).unwrap_or_default();
     let mut gauge = |name: &str, help: &str, samples: Vec<(String, u64)>| {
         let _ = writeln!(text, "# HELP acta_{name} {help}\n# TYPE acta_{name} gauge");
@@ -126,6 +120,7 @@ async fn metrics(State(app): AppState) -> Result<Response, Problem> {
     let age = |queue: &QueueSummary| {
         queue.activity.as_ref().and_then(|activity| activity.oldest_eligible_age_ms).unwrap_or(0).unsigned_abs() / 1_000
     };
+    gauge("ledger_writable", "1 if the ledger takes writes.", vec![(String::new(), is_writable.into())]);
     gauge("jobs", "Jobs by state.", by_state.collect());
     gauge("oldest_eligible_age_seconds", "Age of the oldest job that could be claimed.", by_queue(age));
     gauge("queue_paused", "1 if the queue is paused.", by_queue(|queue| queue.paused.into()));

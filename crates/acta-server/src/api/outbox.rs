@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use acta::outbox::{self, DiscardAudit, QuarantineFilter, Source};
 use acta_core::{Error, Name};
+use acta_ops::grants::Right;
 use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
-use acta_ops::tokens::Role;
 use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -22,7 +22,7 @@ const MAX_ROWS: usize = 100;
 
 pub(super) fn routes() -> Vec<Route> {
     let releasing = |route: Route| route.body::<RowIds>().returns::<Released>();
-    let (reader, operator) = (Access::Global(Role::Reader), Access::Global(Role::Operator));
+    let (reader, operator) = (Access::Global(Right::Read), Access::Global(Right::Operate));
     vec![
         route("GET /outbox", reader, all, "List outboxes with their backlog and lag").lists::<OutboxStatus>(),
         route("GET /outbox/{name}/quarantine", reader, quarantine, "List up to 100 quarantined rows")

@@ -24,17 +24,17 @@ use crate::problem::{Problem, Reply};
 pub(super) fn routes() -> Vec<Route> {
     let pausing = |route: Route| route.body::<WithReason>().returns::<Paused>();
     vec![
-        route("GET /queues", Access::Read, all, "List queues with their counts, rates and workers")
+        route("GET /queues", Access::READ, all, "List queues with their counts, rates and workers")
             .lists::<QueueSummary>(),
-        route("GET Q", Access::Read, show, "Get a queue").returns::<QueueSummary>(),
+        route("GET Q", Access::ReadOwn, show, "Get a queue").returns::<QueueSummary>(),
         route("PUT Q", OPERATOR, configure, "Create a queue or replace its settings")
-            .query::<WithReason>()
+            .query::<Configuring>()
             .body::<QueueConfig>()
             .returns::<QueueSummary>(),
         route("DELETE Q", OPERATOR, delete, "Delete a queue with its jobs").query::<Deletion>().no_content("Deleted."),
         pausing(route("POST Q/pause", OPERATOR, pause::<true>, "Pause a queue; running jobs finish")),
         pausing(route("POST Q/resume", OPERATOR, pause::<false>, "Resume a queue")),
-        route("GET Q/lanes", Access::Read, lanes, "List lanes that have unfinished jobs or are paused")
+        route("GET Q/lanes", Access::READ, lanes, "List lanes that have unfinished jobs or are paused")
             .query::<Paging>()
             .returns::<LanePage>(),
         pausing(route("POST Q/lanes/{lane}/pause", OPERATOR, pause::<true>, "Pause a lane")),
@@ -53,6 +53,15 @@ async fn show(State(app): AppState, Queue(queue): Queue) -> Reply<QueueSummary> 
     Ok(Json(queues::summary(app.store(), QueueFilter::closely(queue)).await?))
 }
 
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Configuring {
+    /// Apply a shorter retention to the jobs that have already finished. A longer one always applies to them.
+    #[serde(default)]
+    apply_retention: bool,
+    reason: Option<String>,
+}
+
 async fn configure(
     app: AppState,
     caller: Caller,
@@ -60,7 +69,12 @@ async fn configure(
     params: Params,
     Body(config): Body<QueueConfig>,
 ) -> Reply<QueueSummary> {
-    queues::configure(&app.ledger, &queue.0, &config, &caller.author(params.parse::<WithReason>()?.reason)?).await?;
+    let Configuring { apply_retention, reason } = params.parse()?;
+    let author = caller.author(reason)?;
+    queues::configure(&app.ledger, &queue.0, &config, &author).await?;
+    if apply_retention {
+        queues::apply_retention(&app.ledger, &queue.0, &author).await?;
+    }
     show(app, queue).await
 }
 

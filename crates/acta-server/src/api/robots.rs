@@ -7,8 +7,9 @@ use acta_core::stats::{Card, Presence};
 use acta_core::store::{Beat, Claim, ClaimOutcome, Found, Heartbeats, JobUpdate, Report, Settlement, Wave};
 use acta_core::worker_names;
 use acta_core::{Error, Item, JobId, Label, Name, Namespace, Span, Timestamp};
+use acta_ops::grants::Right;
+use acta_ops::jobs::ItemView;
 use acta_ops::settlement::SettlementInput;
-use acta_ops::tokens::Role;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -20,7 +21,7 @@ use super::route::{Route, route};
 use crate::app::{App, AppState};
 use crate::auth::claimant;
 use crate::auth::{Access, Caller};
-use crate::extract::{Body, Job, Queue};
+use crate::extract::{Body, IdempotencyKey, Job, Queue};
 use crate::polls;
 use crate::problem::{Problem, Reply};
 
@@ -28,13 +29,16 @@ const MAX_WAIT: Duration = Duration::from_mins(1);
 const MAX_NAMES: usize = 1_000;
 
 pub(super) fn routes() -> Vec<Route> {
-    const ROBOT: Access = Access::Role(Role::Robot);
+    const ROBOT: Access = Access::Queue(Right::Consume);
+    const KEY: &str = "A repeated claim with the same key returns the items that the robot still holds from the first.";
     vec![
         route("POST Q/claim", ROBOT, claim, "Claim items, optionally waiting for one")
+            .header("Idempotency-Key", KEY)
             .body::<ClaimRequest>()
             .lists::<Item>()
             .no_content("Nothing to claim. `Acta-Reason` says why, `Acta-Next-At` until when, and `Acta-Limit` which limits are reached."),
         route("POST Q/settle", ROBOT, settle, "Settle items in one write, and optionally claim the next")
+            .header("Idempotency-Key", KEY)
             .body::<SettleRequest>()
             .returns::<Settled>(),
         route("POST Q/heartbeat", ROBOT, heartbeat, "Extend leases; reports cancel requests and lost leases")
@@ -80,15 +84,16 @@ impl ClaimRequest {
     }
 }
 
-fn items(queue: &Namespace, outcome: &ClaimOutcome) -> Vec<Item> {
+fn items(queue: &Namespace, outcome: &ClaimOutcome) -> Vec<ItemView> {
     let ClaimOutcome::Claimed(jobs) = outcome else { return Vec::new() };
-    jobs.iter().map(|job| Item::new(queue, job)).collect()
+    jobs.iter().map(|job| ItemView::new(queue, job)).collect()
 }
 
 async fn claim(
     State(app): AppState,
     caller: Caller,
     Queue(queue): Queue,
+    IdempotencyKey(key): IdempotencyKey,
     Body(mut request): Body<ClaimRequest>,
 ) -> Result<Response, Problem> {
     let robot =
@@ -98,7 +103,7 @@ async fn claim(
         return Err(Problem::invalid("wait", format!("wait may be at most {}s", MAX_WAIT.as_secs())));
     }
     let claim = Claim { why: true, ..request.into_claim(&queue, robot)? };
-    let outcome = polls::claim(&app, claim, wait).await?;
+    let outcome = polls::claim(&app, &caller, claim, key, wait).await?;
     let ClaimOutcome::Nothing(empty) = outcome else { return Ok(super::list(items(&queue, &outcome)).into_response()) };
     // There is no reason when other robots were claiming the remaining jobs at that moment.
     let reason = serde_json::json!(empty.map(|empty| empty.why)).as_str().unwrap_or("leased").to_owned();
@@ -139,6 +144,9 @@ pub(super) struct ItemResult {
     fault: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     detail: Option<String>,
+    /// The settlement's fields that do not apply to its outcome and had no effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ignored: Vec<&'static str>,
 }
 
 impl ItemResult {
@@ -154,17 +162,19 @@ struct Settled {
     results: Vec<ItemResult>,
     /// The items of the next claim, if one was asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
-    items: Option<Vec<Item>>,
+    #[schema(value_type = Option<Vec<Item>>)]
+    items: Option<Vec<ItemView>>,
 }
 
 async fn settle(
     State(app): AppState,
     caller: Caller,
     Queue(queue): Queue,
+    IdempotencyKey(key): IdempotencyKey,
     Body(request): Body<SettleRequest>,
 ) -> Reply<Settled> {
     let robot = caller.robot(request.robot)?;
-    let ids: Vec<JobId> = request.settlements.iter().map(|input| input.id.clone()).collect();
+    let inputs: Vec<_> = request.settlements.iter().map(|input| (input.id.clone(), input.ignored())).collect();
     let settlement = |input: SettlementInput| {
         let fence = input.fence.ok_or_else(|| Problem::invalid("fence", "send the fence that the claim returned"))?;
         Ok::<_, Problem>(Settlement {
@@ -186,15 +196,16 @@ async fn settle(
         Some(mut next) => {
             let robot = next.robot.take().map_or(Ok(robot), |robot| caller.robot(robot))?;
             let (results, outcome) =
-                polls::settle_and_claim(&app, settlements, next.into_claim(&queue, robot)?).await?;
+                polls::settle_and_claim(&app, settlements, next.into_claim(&queue, robot)?, key).await?;
             (results, Some(items(&queue, &outcome)))
         }
         None => (app.store().settle(Wave { namespace: queue, settlements }).await?, None),
     };
-    let results = ids.iter().zip(results).map(|(id, result)| {
+    let results = inputs.into_iter().zip(results).map(|((id, ignored), result)| {
         ItemResult::of(
-            id,
+            &id,
             result.map(|settled| ItemResult {
+                ignored,
                 state: Some(settled.state),
                 run_at: settled.run_at,
                 ..ItemResult::default()

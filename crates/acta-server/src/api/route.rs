@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use acta_ops::grants::Right;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::handler::Handler;
@@ -67,8 +68,13 @@ impl Route {
             .join("/");
         let role = match access {
             Access::Public => "none",
-            Access::Read => "any",
-            Access::Role(role) | Access::Global(role) => role.name(),
+            Access::READ | Access::ReadOwn => "any",
+            Access::Queue(right) | Access::Global(right) => match right {
+                Right::Read | Right::Metrics => "reader",
+                Right::Add => "producer",
+                Right::Consume => "robot",
+                Right::Signal | Right::Operate => "operator",
+            },
         };
         let security = if access == Access::Public { json!([]) } else { json!([{ "token": [] }]) };
         let operation = json!({ "summary": summary, "x-role": role, "security": security });
@@ -161,8 +167,7 @@ pub(crate) async fn guard(
 ) -> Result<Response, Problem> {
     let (mut parts, body) = request.into_parts();
     if access != Access::Public {
-        let caller = Caller::authenticate(&app, &parts).await?;
-        caller.require(access)?;
+        let caller = Caller::authenticate(&app, &parts, access).await?;
         parts.extensions.insert(caller);
     }
     Ok(next.run(Request::from_parts(parts, body)).await)

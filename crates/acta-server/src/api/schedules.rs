@@ -15,12 +15,12 @@ use crate::problem::Reply;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        route("GET /schedules", Access::Read, all, "List schedules with their next firings").lists::<ScheduleView>(),
+        route("GET /schedules", Access::READ, all, "List schedules with their next firings").lists::<ScheduleView>(),
         route(
-            "POST /schedules/{name}/{action:trigger|pause|resume}",
+            "POST /schedules/{name}/{action:trigger|pause|resume|remove}",
             OPERATOR,
             act,
-            "Trigger, pause or resume a schedule",
+            "Trigger, pause, resume or remove a schedule",
         )
         .body::<WithReason>()
         .returns::<ScheduleView>(),

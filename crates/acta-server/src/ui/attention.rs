@@ -3,15 +3,15 @@
 use std::cmp::Reverse;
 
 use acta_core::{Result, State};
+use acta_ops::grants::{Right, Scope};
 use acta_ops::outbox::OutboxStatus;
 use acta_ops::queues::QueueSummary;
-use acta_ops::tokens::Role;
 
 use super::format::{CountExt, MillisExt, QueueExt, encode};
 use super::lanes::{self, optional};
 use super::summary::SummaryExt;
 use crate::app::{App, SECOND};
-use crate::auth::{Access, Caller};
+use crate::auth::Caller;
 
 const UNCLAIMED_MS: i64 = 60_000;
 const OUTBOX_LAG_MS: i64 = 30_000;
@@ -40,7 +40,7 @@ pub(super) async fn alerts(app: &App, caller: &Caller, queues: &[QueueSummary]) 
     for queue in searched.into_iter().take(SEARCHED_QUEUES) {
         alerts.extend(of_lanes(app, queue).await?);
     }
-    if caller.require(Access::Global(Role::Reader)).is_ok() {
+    if caller.may(Right::Read, Scope::Ledger) {
         alerts.extend(app.outboxes(SECOND).await?.iter().flat_map(of_outbox).flatten());
     }
     alerts.sort_by_cached_key(|alert| (!alert.is_urgent, alert.kind, alert.subject.clone()));

@@ -80,7 +80,7 @@ pub(super) async fn show(State(app): AppState, page: Page, extract::Job(found): 
     let timeline = Timeline::new(&job, app.store().history(id.clone()).await?);
     let steps = app.store().steps(id.clone()).await?;
     let path = format!("/jobs/{}", encode(id.as_str()));
-    render(&JobPage { page, now: app.now(), path, namespace, job, causes, timeline, steps })
+    render(&JobPage { page: page.about(&namespace), now: app.now(), path, namespace, job, causes, timeline, steps })
 }
 
 async fn causes(app: &App, found: &Found) -> Result<Vec<(Cause, Vec<Job>)>> {

@@ -3,10 +3,10 @@
 use acta::outbox::QuarantineFilter;
 use acta_core::Timestamp;
 use acta_ops::drains::{Drain, DrainState};
+use acta_ops::grants::{Right, Scope};
 use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
 use acta_ops::queues::QueueSummary;
 use acta_ops::schedules::ScheduleView;
-use acta_ops::tokens::Role;
 use askama::Template;
 use axum::extract::State;
 use serde::Deserialize;
@@ -15,7 +15,7 @@ use super::format::{CountExt, MillisExt, QueueExt, TimeExt};
 use super::page::{Page, Rendered, render};
 use super::summary::{HOUR, SummaryExt, visible};
 use crate::app::{AppState, SECOND};
-use crate::auth::{Access, Caller};
+use crate::auth::Caller;
 use crate::extract::Params;
 
 const MAX_DRAINS: usize = 100;
@@ -103,7 +103,7 @@ struct Cursor {
 }
 
 pub(super) async fn outbox(State(app): AppState, page: Page, caller: Caller, params: Params) -> Rendered {
-    caller.require(Access::Global(Role::Reader))?;
+    caller.require(Right::Read, Scope::Ledger)?;
     let cursor: Cursor = params.parse()?;
     let mut outboxes = Vec::new();
     for (status, source) in app.outboxes(SECOND / 2).await?.iter().zip(app.config.outboxes.values()) {

@@ -49,7 +49,7 @@ pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
         .route("/ui/api", get(reference::show))
         .route("/ui/{*unknown}", get(async || Problem::new(StatusCode::NOT_FOUND, "there is no such page")))
         .merge(lab::router())
-        .route_layer(from_fn_with_state((Arc::clone(app), Access::Read), guard))
+        .route_layer(from_fn_with_state((Arc::clone(app), Access::READ), guard))
         .route_layer(from_fn(page::show_problems))
         .merge(assets::router(assets::SHARED))
         .route("/", get(home))

@@ -1,6 +1,9 @@
 //! What every page needs, and the pages that stand in for errors.
 
-use acta_ops::tokens::Role;
+use std::sync::Arc;
+
+use acta_core::Namespace;
+use acta_ops::grants::{Right, Scope};
 use askama::Template;
 use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
@@ -9,7 +12,7 @@ use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
 use serde_json::Value;
 
-use crate::app::MAX_BODY_BYTES;
+use crate::app::{App, MAX_BODY_BYTES};
 use crate::auth::Caller;
 use crate::extract::header;
 use crate::problem::Problem;
@@ -24,38 +27,62 @@ pub(super) struct Page {
     section: String,
     /// Unknown on an error page.
     caller: Option<Caller>,
+    /// The queue that the page is about, if it is about one.
+    queue: Option<Namespace>,
+    /// The server needs no token, and requests have come through a proxy.
+    pub(super) is_exposed: bool,
 }
 
 impl Page {
     fn new(uri: &Uri, caller: Option<Caller>) -> Self {
         let depth = uri.path().matches('/').count().saturating_sub(1);
         let root = if depth == 0 { ".".into() } else { vec![".."; depth].join("/") };
-        Self { root, section: uri.path().split('/').nth(2).unwrap_or_default().into(), caller }
+        Self {
+            root,
+            section: uri.path().split('/').nth(2).unwrap_or_default().into(),
+            caller,
+            queue: None,
+            is_exposed: false,
+        }
     }
 
     pub(super) fn is_in(&self, section: &str) -> bool {
         self.section == section
     }
 
+    /// Offers only the actions that the caller may take on this queue.
+    pub(super) fn about(self, queue: &Namespace) -> Self {
+        Self { queue: Some(queue.clone()), ..self }
+    }
+
+    fn may(&self, right: Right, queue: Option<&Namespace>) -> bool {
+        self.caller.as_ref().is_some_and(|caller| caller.may(right, queue.map_or(Scope::SomeQueue, Scope::Queue)))
+    }
+
     pub(super) fn may_operate(&self) -> bool {
-        self.caller.as_ref().is_some_and(|caller| caller.has(Role::Operator))
+        self.may(Right::Operate, self.queue.as_ref())
+    }
+
+    pub(super) fn may_operate_on(&self, queue: &Namespace) -> bool {
+        self.may(Right::Operate, Some(queue))
     }
 
     pub(super) fn may_add(&self) -> bool {
-        self.caller.as_ref().is_some_and(|caller| caller.has(Role::Producer))
+        self.may(Right::Add, self.queue.as_ref())
     }
 
     pub(super) fn token_name(&self) -> Option<&str> {
-        Some(self.caller.as_ref()?.0.as_ref()?.name.as_str())
+        Some(self.caller.as_ref()?.token.as_ref()?.name.as_str())
     }
 }
 
-impl<S: Sync> FromRequestParts<S> for Page {
+impl FromRequestParts<Arc<App>> for Page {
     type Rejection = Problem;
 
-    async fn from_request_parts(request: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let caller = Caller::from_request_parts(request, state).await?;
-        Ok(Self::new(&request.uri, Some(caller)))
+    async fn from_request_parts(request: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
+        let caller = Caller::from_request_parts(request, app).await?;
+        let is_exposed = caller.token.is_none() && app.is_behind_proxy.get().is_some();
+        Ok(Self { is_exposed, ..Self::new(&request.uri, Some(caller)) })
     }
 }
 

@@ -4,6 +4,7 @@ use acta_core::policy::{MAX_LOST_LEASES, RETENTION};
 use acta_core::store::{LaneFilter, QueueFilter};
 use acta_core::{Backoff, Label, Name, Namespace, Span, Timestamp};
 use acta_ops::drains::{self, Drain, DrainState};
+use acta_ops::grants::Right;
 use acta_ops::limits::{self, LimitView};
 use acta_ops::queues::{self, QueueSummary};
 use askama::Template;
@@ -19,6 +20,7 @@ use super::limits::{ACTIVE_PARTITIONS, rows as limit_rows};
 use super::page::{Page, Rendered, render};
 use super::summary::SummaryExt;
 use crate::app::AppState;
+use crate::auth::Caller;
 use crate::extract::{Params, Queue};
 
 const LANES_PER_PAGE: usize = 20;
@@ -83,7 +85,13 @@ impl QueuePage {
     }
 }
 
-pub(super) async fn show(State(app): AppState, page: Page, Queue(namespace): Queue, params: Params) -> Rendered {
+pub(super) async fn show(
+    State(app): AppState,
+    page: Page,
+    caller: Caller,
+    Queue(namespace): Queue,
+    params: Params,
+) -> Rendered {
     let query: Query = params.parse()?;
     let filter = QueueFilter { namespace: Some(namespace.clone()), activity: Some(query.range.minutes()) };
     let queue = queues::summary(app.store(), filter).await?;
@@ -95,10 +103,11 @@ pub(super) async fn show(State(app): AppState, page: Page, Queue(namespace): Que
     let mut drains = drains::list(&app.ledger).await?;
     drains.retain(|drain| drain.queue == namespace);
     drains.truncate(RECENT_DRAINS);
+    let page = page.about(&namespace);
     render(&QueuePage {
         needs_worker: needs_worker(&app, &queue).await?,
         charts: charts(std::slice::from_ref(&queue), query.range),
-        processors: app.config.processors.iter().cloned().collect(),
+        processors: caller.processors(&app, if page.may_operate() { Right::Operate } else { Right::Add }),
         limits: limits::list(app.store(), &namespace).await?,
         now: app.now(),
         page,

@@ -5,15 +5,16 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 
+use crate::anonymous::check_origin;
 use crate::app::AppState;
-use crate::auth::{COOKIE, Caller, check_origin};
+use crate::auth::{Access, COOKIE, Caller};
 use crate::extract::header;
 use crate::problem::Problem;
 
 /// Stores the request's bearer token in the cookie.
 pub(super) async fn sign_in(State(app): AppState, request: Parts) -> Result<Response, Problem> {
     let secret = header(&request.headers, "authorization").and_then(|value| value.strip_prefix("Bearer "));
-    let token = Caller::of_secret(&app, secret).await?.0;
+    let token = Caller::of_secret(&app, secret, Access::READ).await?.token;
     set_cookie(&request, token.and(secret))
 }
 

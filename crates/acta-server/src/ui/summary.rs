@@ -2,6 +2,7 @@
 
 use acta_core::store::QueueFilter;
 use acta_core::{Result, State};
+use acta_ops::grants::{Right, Scope};
 use acta_ops::queues::{self, QueueSummary};
 
 use crate::app::{App, SECOND};
@@ -19,7 +20,7 @@ pub(super) async fn visible(
         Some(HOUR) => app.queues(SECOND / 2).await?,
         activity => queues::summaries(app.store(), QueueFilter { namespace: None, activity }).await?.into(),
     };
-    let sees_all = caller.0.as_ref().is_none_or(|token| token.queues.is_empty());
+    let sees_all = caller.may(Right::Read, Scope::AllQueues);
     Ok((
         loaded.0.iter().filter(|queue| caller.sees(&queue.namespace)).cloned().collect(),
         loaded.1.iter().filter(|_| sees_all).map(ToString::to_string).collect(),

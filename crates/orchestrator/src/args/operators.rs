@@ -162,6 +162,10 @@ pub(crate) struct QueueSetArgs {
     #[arg(long, value_name = "DURATION")]
     pub(crate) retention: Option<Span>,
 
+    /// Apply a shorter retention to the jobs that have already finished; a longer one always applies to them
+    #[arg(long)]
+    pub(crate) apply_retention: bool,
+
     /// Attempts for new jobs whose definition sets none
     #[arg(long, value_name = "N")]
     pub(crate) max_attempts: Option<u32>,

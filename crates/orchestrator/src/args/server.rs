@@ -4,6 +4,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
 use acta_core::{Namespace, Span};
+use acta_ops::grants::Grant;
 use acta_ops::tokens::Role;
 use clap::Subcommand;
 
@@ -19,6 +20,10 @@ pub(crate) struct ServeArgs {
     /// Job definition files or folders [default: ROOT/jobdefs]
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub(crate) jobdefs: Vec<PathBuf>,
+
+    /// Treat every local caller as an operator, although the ledger has had tokens; all must be revoked
+    #[arg(long, conflicts_with = "no_api")]
+    pub(crate) allow_anonymous: bool,
 
     /// Jobs to run at once on each jobdef's queue; 0 runs none
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(..=1000))]
@@ -101,27 +106,37 @@ pub(crate) struct DrainArgs {
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokensCommand {
     /// Create a token and print it once
-    #[command(after_help = "Example:
-  orchestrator tokens create invoice-robot --role robot --transactions invoices")]
+    #[command(after_help = "Examples:
+  orchestrator tokens create admin --role operator
+  orchestrator tokens create prometheus --grant metrics
+  orchestrator tokens create scanner --grant consume=transactions/scans --grant add=transactions/invoices --expires 90d")]
     Create {
         /// Token name, recorded as the actor of its requests
         #[arg(value_name = "NAME")]
         name: String,
 
-        /// One or more of reader, producer, robot and operator
-        #[arg(long, required = true, value_delimiter = ',')]
+        /// A right on one queue or on all: add, consume, signal, read, metrics or operate; may be repeated
+        #[arg(long, value_name = "RIGHT[=QUEUE]")]
+        grant: Vec<Grant>,
+
+        /// When the token stops working: a duration from now, or a time with a zone
+        #[arg(long, value_name = "TIME")]
+        expires: Option<String>,
+
+        /// One or more of reader, producer, robot and operator; each may also read all jobs of its queues
+        #[arg(long, required_unless_present = "grant", value_delimiter = ',')]
         role: Vec<Role>,
 
-        /// Restrict the token to this job queue; may be repeated
-        #[arg(long, value_name = "QUEUE", value_parser = Namespace::job_queue)]
+        /// Restrict the roles to this job queue; may be repeated
+        #[arg(long, value_name = "QUEUE", conflicts_with = "grant", value_parser = Namespace::job_queue)]
         queue: Vec<Namespace>,
 
-        /// Restrict the token to this transaction queue; may be repeated
-        #[arg(long, value_name = "QUEUE", value_parser = Namespace::transaction_queue)]
+        /// Restrict the roles to this transaction queue; may be repeated
+        #[arg(long, value_name = "QUEUE", conflicts_with = "grant", value_parser = Namespace::transaction_queue)]
         transactions: Vec<Namespace>,
 
-        /// Restrict the token to this plain queue; may be repeated
-        #[arg(long, value_name = "NAME", value_parser = Namespace::plain)]
+        /// Restrict the roles to this plain queue; may be repeated
+        #[arg(long, value_name = "NAME", conflicts_with = "grant", value_parser = Namespace::plain)]
         namespace: Vec<Namespace>,
 
         #[command(flatten)]
@@ -148,6 +163,8 @@ pub(crate) enum SchedulesCommand {
     Pause(ScheduleArgs),
     /// Resume a schedule from its next tick
     Resume(ScheduleArgs),
+    /// Remove a schedule from all servers, until one that still declares it starts
+    Remove(ScheduleArgs),
 }
 
 #[derive(Debug, clap::Args)]

@@ -47,6 +47,14 @@ fn refused(place: &str, error: &anyhow::Error) -> Finding {
 
 async fn check(store: &dyn Store, place: &str, now: Timestamp) -> Result<Vec<Finding>> {
     let mut findings = store.examine().await?;
+    // A damaged ledger gets no trial write, and a closed one is reported below.
+    if findings.is_empty()
+        && let Err(error) = store.check_writable().await
+        && !error.is_closed()
+    {
+        let fix = "free some disk space, or end the process that holds the ledger's lock";
+        findings.push(Finding::new(place, format!("writes fail: {error}"), fix));
+    }
     let overview = match store.queues(QueueFilter::default()).await {
         Ok(overview) => overview,
         Err(fault) => {

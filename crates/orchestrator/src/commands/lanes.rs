@@ -2,7 +2,8 @@
 
 use acta_core::explain::LaneView;
 use acta_core::store::{Found, Hold, JobFilter, LaneFilter};
-use acta_core::{Error, Item, Label, Namespace, Store};
+use acta_core::{Error, Label, Namespace, Store};
+use acta_ops::jobs::ItemView;
 use anyhow::Result;
 
 use super::act;
@@ -80,7 +81,7 @@ async fn show(settings: &Settings, printer: &Printer, args: &LaneArgs) -> Result
     let members = members(store.as_ref(), &namespace, &lane, view.live).await?;
     if printer.is_json() {
         for found in &members {
-            printer.json(&Item::new(&found.namespace, &found.job))?;
+            printer.json(&ItemView::new(&found.namespace, &found.job))?;
         }
         return Ok(Exit::Done);
     }

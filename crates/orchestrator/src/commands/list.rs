@@ -2,6 +2,7 @@
 
 use acta_core::store::Found;
 use acta_core::{Item, Label};
+use acta_ops::jobs::ItemView;
 use anyhow::Result;
 
 use crate::args::ListArgs;
@@ -18,7 +19,7 @@ pub(crate) async fn list(settings: &Settings, printer: &mut Printer, args: &List
     page.jobs.truncate(limit);
     if printer.is_json() {
         for found in &page.jobs {
-            printer.json(&Item::new(&found.namespace, &found.job))?;
+            printer.json(&ItemView::new(&found.namespace, &found.job))?;
         }
         return Ok(super::unreadable(printer, &page.unreadable));
     }

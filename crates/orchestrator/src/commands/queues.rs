@@ -1,6 +1,7 @@
 //! `queues`.
 
 use acta_core::State;
+use acta_core::policy::RETENTION;
 use acta_core::store::Hold;
 use acta_core::store::QueueFilter;
 use acta_ops::queues::{self, QueueConfig, QueueSummary};
@@ -77,6 +78,8 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Resu
     let namespace = args.target.queue.the_namespace()?;
     let ledger = settings.ledger(settings.open_or_make().await?);
     let (mut existing, _) = queues::summaries(&**ledger.store(), QueueFilter::closely(namespace.clone())).await?;
+    let with_history = existing.last().filter(|queue| queue.count(State::is_final) > 0);
+    let retained = with_history.map(|queue| queue.settings.retention.unwrap_or(RETENTION));
     let old = existing.pop().filter(|_| !args.reset).map(|queue| queue.settings).unwrap_or_default();
     let config = QueueConfig {
         lease: args.lease.or(old.lease),
@@ -87,7 +90,13 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Resu
         job_name: args.job_name.or(old.job_name),
         max_lost_leases: args.max_lost_leases.or(old.max_lost_leases),
     };
-    queues::configure(&ledger, &namespace, &config, &args.target.why.author()?).await?;
+    let author = args.target.why.author()?;
+    queues::configure(&ledger, &namespace, &config, &author).await?;
+    if args.apply_retention {
+        queues::apply_retention(&ledger, &namespace, &author).await?;
+    } else if retained.is_some_and(|before| config.retention.unwrap_or(RETENTION).as_millis() < before.as_millis()) {
+        printer.complain("jobs that have already finished keep their retention; --apply-retention shortens it");
+    }
     show(settings, printer, &args.target.queue).await
 }
 

@@ -21,6 +21,11 @@ pub(crate) async fn schedules(settings: &Settings, printer: &Printer, command: S
         SchedulesCommand::Trigger(args) => apply(args, ScheduleAction::Trigger).await?,
         SchedulesCommand::Pause(args) => apply(args, ScheduleAction::Pause).await?,
         SchedulesCommand::Resume(args) => apply(args, ScheduleAction::Resume).await?,
+        SchedulesCommand::Remove(args) => {
+            let name = apply(args, ScheduleAction::Remove).await?.remove(0).name;
+            let text = format!("removed {name}; it returns when a server that still declares it starts");
+            return printer.result(&serde_json::json!({ "name": name, "removed": true }), &text);
+        }
     };
     let empty = "no schedules; `orchestrator serve` registers the jobdefs that have a \"schedule\"";
     printer.list(&views, empty, &["NAME", "SCHEDULE", "TIME ZONE", "NEXT", "SKIPPED", "LAST JOB"], |view| {

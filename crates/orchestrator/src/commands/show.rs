@@ -12,7 +12,7 @@ pub(crate) async fn show(settings: &Settings, printer: &mut Printer, id: &str) -
     let (store, found) = super::find(settings, printer, id).await?;
     let item = Item::new(&found.namespace, &found.job);
     if printer.is_json() {
-        printer.json(&item)?;
+        printer.json(&acta_ops::jobs::ItemView::new(&found.namespace, &found.job))?;
         return Ok(Exit::Done);
     }
     let history = store.history(item.id.clone()).await?;

@@ -1,6 +1,6 @@
 //! `tokens`.
 
-use acta_core::Name;
+use acta_core::{Name, Timestamp};
 use acta_ops::tokens::{self, Token};
 use anyhow::Result;
 
@@ -11,9 +11,12 @@ use crate::settings::Settings;
 
 pub(crate) async fn tokens(settings: &Settings, printer: &Printer, command: TokensCommand) -> Result<Exit> {
     match command {
-        TokensCommand::Create { name, role, queue, transactions, namespace, why } => {
+        TokensCommand::Create { name, grant, expires, role, queue, transactions, namespace, why } => {
             let (name, queues) = (Name::new("token", &name)?, [queue, transactions, namespace].concat());
-            let token = Token { name: name.clone(), roles: role, queues, created_at: settings.now() };
+            let created_at = settings.now();
+            let expires_at =
+                expires.map(|text| acta_ops::items::timestamp("--expires", &text, created_at, 1)).transpose()?;
+            let token = Token { name: name.clone(), roles: role, queues, created_at, grants: grant, expires_at };
             let secret =
                 tokens::create(&settings.ledger(settings.open_or_make().await?), token, &why.author()?).await?;
             printer.complain("this token is shown only once; the server now requires tokens");
@@ -22,11 +25,8 @@ pub(crate) async fn tokens(settings: &Settings, printer: &Printer, command: Toke
         TokensCommand::List => {
             let stored = tokens::list(&settings.ledger(settings.open(printer).await?)).await?;
             let all: Vec<_> = stored.into_iter().map(|stored| stored.token).collect();
-            printer.list(&all, "no tokens", &["NAME", "ROLES", "QUEUES", "CREATED"], |token| {
-                let roles: Vec<_> = token.roles.iter().map(|role| role.name()).collect();
-                let queues: Vec<_> = token.queues.iter().map(ToString::to_string).collect();
-                let queues = if queues.is_empty() { "all".into() } else { queues.join(",") };
-                vec![token.name.to_string(), roles.join(","), queues, token.created_at.to_string()]
+            printer.list(&all, "no tokens", &["NAME", "ROLES", "QUEUES", "CREATED", "GRANTS", "EXPIRES"], |token| {
+                row(token, settings.now())
             })
         }
         TokensCommand::Revoke { name, why } => {
@@ -34,4 +34,19 @@ pub(crate) async fn tokens(settings: &Settings, printer: &Printer, command: Toke
             printer.result(&serde_json::json!({ "name": name, "revoked": true }), &format!("revoked {name}"))
         }
     }
+}
+
+fn row(token: &Token, now: Timestamp) -> Vec<String> {
+    fn joined(values: impl IntoIterator<Item = impl ToString>, empty: &str) -> String {
+        let values: Vec<_> = values.into_iter().map(|value| value.to_string()).collect();
+        if values.is_empty() { empty.into() } else { values.join(",") }
+    }
+    vec![
+        token.name.to_string(),
+        joined(token.roles.iter().map(|role| role.name()), "-"),
+        joined(&token.queues, if token.roles.is_empty() { "-" } else { "all" }),
+        token.created_at.to_string(),
+        joined(&token.grants, "-"),
+        if token.is_expired(now) { "expired".into() } else { joined(token.expires_at, "never") },
+    ]
 }

@@ -5,3 +5,13 @@
 mod system;
 
 pub(crate) use system::{Group, INHERITED_VARIABLES, Interrupts, raise_open_file_limit, signal_of};
+
+/// Whether this machine lacks something for the moment: file descriptors, processes, memory or disk space, or a program
+/// that is being replaced. That is no fault of the job.
+pub(crate) fn is_shortage(error: &std::io::Error) -> bool {
+    use std::io::ErrorKind::{ExecutableFileBusy, OutOfMemory, QuotaExceeded, StorageFull, WouldBlock};
+    // By its text, because `tempfile` wraps errors in a way that hides their number.
+    let has_code = |code: &i32| error.to_string().contains(&std::io::Error::from_raw_os_error(*code).to_string());
+    matches!(error.kind(), WouldBlock | OutOfMemory | StorageFull | QuotaExceeded | ExecutableFileBusy)
+        || system::SHORTAGES.iter().any(has_code)
+}

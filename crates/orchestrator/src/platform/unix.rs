@@ -5,12 +5,16 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{ExitStatus, Stdio};
 
 use futures_util::future::select_all;
+use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The environment variables that a job's process inherits.
 pub(crate) const INHERITED_VARIABLES: &[&str] = &["PATH", "HOME", "USER", "LANG", "LC_ALL", "TZ", "TMPDIR", "SHELL"];
+
+/// The errors for too many open files, in the process and in the system.
+pub(super) const SHORTAGES: [i32; 2] = [Errno::MFILE.raw_os_error(), Errno::NFILE.raw_os_error()];
 
 fn shell(script: &str) -> std::process::Command {
     let mut command = std::process::Command::new("/bin/sh");
@@ -62,7 +66,10 @@ pub(crate) struct Group {
 impl Group {
     pub(crate) fn spawn(command: &mut Command) -> Result<(Child, Self)> {
         let script = r#"trap '' INT TERM HUP QUIT; read -r group || exit; read -r _; kill -s KILL -- "-$group""#;
-        let watchdog = shell(script).stdin(Stdio::piped()).process_group(0).spawn();
+        let watchdog = match shell(script).stdin(Stdio::piped()).process_group(0).spawn() {
+            Err(error) if super::is_shortage(&error) => return Err(error),
+            watchdog => watchdog,
+        };
         let watchdog =
             watchdog.inspect_err(|error| tracing::warn!(%error, "without /bin/sh, a job can outlive a killed worker"));
         let mut group = Self { id: None, watchdog: watchdog.ok() };

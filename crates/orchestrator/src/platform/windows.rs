@@ -70,3 +70,6 @@ impl Drop for Group {
         let _ = self.0.as_ref().map(|job| job.set_extended_limit_info(&ExtendedLimitInfo::new()));
     }
 }
+
+/// The errors for too many open files, no system resources and a full paging file.
+pub(super) const SHORTAGES: [i32; 3] = [4, 1450, 1455];

@@ -26,3 +26,8 @@ pub(crate) fn robot_name(given: Option<&str>) -> Result<Label> {
     }
     Ok(Label::new("robot", &format!("{}-{}", acta_store::host_name(), std::process::id()))?)
 }
+
+/// Whether an attempt could not start because this machine lacks something for the moment.
+pub(crate) fn is_shortage(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(crate::platform::is_shortage)
+}

@@ -1,8 +1,6 @@
 //! Maps a process's exit to a job outcome.
 
-use std::fs::File;
-use std::io::Read;
-use std::path::Path;
+use std::io;
 use std::process::ExitStatus;
 
 use acta_core::Json;
@@ -33,7 +31,11 @@ struct FailureReport {
 }
 
 /// The outcome of an attempt.
-pub(crate) fn outcome_of(ending: &AttemptResult, result_file: &Path, last_stderr_line: Option<&str>) -> Outcome {
+pub(crate) fn outcome_of(
+    ending: &AttemptResult,
+    result_file: io::Result<Vec<u8>>,
+    last_stderr_line: Option<&str>,
+) -> Outcome {
     let status = match ending {
         AttemptResult::NotStarted(why) => return failed(FailureKind::System, "not-started", why.clone()),
         AttemptResult::TimedOut(limit) => {
@@ -41,7 +43,7 @@ pub(crate) fn outcome_of(ending: &AttemptResult, result_file: &Path, last_stderr
         }
         AttemptResult::Exited(status) => *status,
     };
-    let result = read_result(result_file);
+    let result = parse_result(result_file);
     if status.success() {
         return match result {
             Ok(result) => Outcome::Succeeded(result),
@@ -70,12 +72,8 @@ fn failed(kind: FailureKind, code: &str, message: String) -> Outcome {
     Outcome::Failed(Failure { code: Some(code.into()), ..Failure::new(kind, message) })
 }
 
-fn read_result(path: &Path) -> Result<Option<Json>, String> {
-    let limit = Json::MAX_BYTES as u64 + 1;
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(limit).read_to_end(&mut bytes))
-        .map_err(|error| format!("cannot read the result file: {error}"))?;
+fn parse_result(file: io::Result<Vec<u8>>) -> Result<Option<Json>, String> {
+    let bytes = file.map_err(|error| format!("cannot read the result file: {error}"))?;
     if bytes.iter().all(u8::is_ascii_whitespace) {
         return Ok(None);
     }
@@ -90,9 +88,7 @@ mod tests {
     use super::*;
 
     fn after(code: i32, result: &str, last_stderr_line: Option<&str>) -> Outcome {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), result).unwrap();
-        outcome_of(&AttemptResult::Exited(ExitStatus::from_raw(code << 8)), file.path(), last_stderr_line)
+        outcome_of(&AttemptResult::Exited(ExitStatus::from_raw(code << 8)), Ok(result.into()), last_stderr_line)
     }
 
     #[test]
@@ -116,8 +112,7 @@ mod tests {
         assert_eq!((rejected.kind, rejected.message.as_str()), (FailureKind::Business, "no such customer"));
         let malformed = failure(after(0, "{", None));
         assert_eq!((malformed.kind, malformed.code.as_deref()), (FailureKind::System, Some("bad-result")));
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let killed = failure(outcome_of(&AttemptResult::Exited(ExitStatus::from_raw(9)), file.path(), None));
+        let killed = failure(outcome_of(&AttemptResult::Exited(ExitStatus::from_raw(9)), Ok(Vec::new()), None));
         assert_eq!((killed.kind, killed.message.as_str()), (FailureKind::System, "killed by signal 9"));
     }
 }

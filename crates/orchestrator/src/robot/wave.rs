@@ -5,7 +5,8 @@ use std::ops::ControlFlow;
 
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
-use acta_core::{Item, Job, JobId, Json};
+use acta_core::{Job, JobId, Json};
+use acta_ops::jobs::ItemView;
 use acta_ops::settlement::SettlementInput;
 use anyhow::Result;
 use tokio::sync::mpsc::UnboundedSender;
@@ -47,7 +48,7 @@ async fn run_process(
 ) -> Result<ControlFlow<()>> {
     let (mut input, scratch, first) = (String::new(), Scratch::create()?, &jobs[0].identity.id);
     for job in jobs {
-        input += &serde_json::to_string(&Item::new(work.namespace, job))?.replace(['\n', '\r'], " ");
+        input += &serde_json::to_string(&ItemView::new(work.namespace, job))?.replace(['\n', '\r'], " ");
         input.push('\n');
     }
     let mut process = work.start([], input)?;

@@ -1,10 +1,14 @@
 //! One attempt of a job, as a process.
 
+use std::fs::File;
+use std::io::Read as _;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use acta_core::store::Outcome;
-use acta_core::{Job, Label, Namespace, Store};
+use acta_core::{Job, Json, Label, Namespace, Store};
+use acta_store::health::Health;
 use anyhow::Context;
 use anyhow::Result;
 
@@ -22,6 +26,19 @@ pub(crate) struct Scratch(tempfile::TempPath);
 impl Scratch {
     pub(crate) fn create() -> Result<Self> {
         Ok(Self(tempfile::NamedTempFile::new().context("cannot create a result file")?.into_temp_path()))
+    }
+
+    /// The work is done by now, so this waits out a shortage of file descriptors instead of failing the job.
+    async fn read(&self) -> std::io::Result<Vec<u8>> {
+        let mut health = Health::new("reading a job's result");
+        loop {
+            let mut bytes = Vec::new();
+            match File::open(&self.0).and_then(|file| file.take(Json::MAX_BYTES as u64 + 1).read_to_end(&mut bytes)) {
+                Err(error) if crate::platform::is_shortage(&error) => health.failed(&error),
+                read => return read.map(|_| bytes),
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -62,12 +79,15 @@ impl Work<'_> {
         ];
         let trace = job.identity.traceparent.as_ref().map(|parent| ("TRACEPARENT", parent.to_string()));
         let key = job.identity.key.as_ref().map(|key| ("ACTA_KEY", key.to_string()));
-        let mut process = match self.start(variables.into_iter().chain(trace).chain(key), input.to_string()) {
+        let tick = job.identity.scheduled_at().map(|tick| ("ACTA_SCHEDULED_AT", tick.to_string()));
+        let mut process = match self.start(variables.into_iter().chain(trace).chain(key).chain(tick), input.to_string())
+        {
             Ok(process) => process,
+            Err(error) if super::is_shortage(&error) => return Err(error),
             Err(error) => {
                 return Ok(Worked::Ended(outcome_of(
                     &AttemptResult::NotStarted(format!("{error:#}")),
-                    scratch.path(),
+                    Ok(Vec::new()),
                     None,
                 )));
             }
@@ -98,7 +118,7 @@ impl Work<'_> {
         let watched = Watch { output, orders, timeout }.until_the_end(process).await?;
         Ok(match watched.stop {
             Some(Stop::TimedOut(_)) | None => {
-                Worked::Ended(outcome_of(&watched.ending, scratch.path(), watched.last_words.as_deref()))
+                Worked::Ended(outcome_of(&watched.ending, scratch.read().await, watched.last_words.as_deref()))
             }
             Some(stop) => Worked::Stopped(stop),
         })

@@ -1,7 +1,8 @@
 //! `buildout claim`
 
 use acta_core::store::{Claim, ClaimOutcome, EmptyClaim, EmptyReason};
-use acta_core::{Item, JobId, Label, Namespace, Span};
+use acta_core::{JobId, Label, Namespace, Span};
+use acta_ops::jobs::ItemView;
 use anyhow::{Context, Result};
 
 use crate::args::ClaimArgs;
@@ -24,7 +25,7 @@ pub(crate) async fn claim(settings: &Settings, printer: &mut Printer, args: &Cla
         ClaimOutcome::Claimed(jobs) => {
             for job in &jobs {
                 let id = &job.identity.id;
-                printer.json(&Item::new(&namespace, job)).with_context(|| {
+                printer.json(&ItemView::new(&namespace, job)).with_context(|| {
                     format!("{id} was claimed, but could not be printed; `buildout release` returns it to the queue")
                 })?;
             }

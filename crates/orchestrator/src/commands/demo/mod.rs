@@ -63,6 +63,7 @@ fn serve_args(listen: SocketAddr) -> ServeArgs {
     ServeArgs {
         listen,
         jobdefs: Vec::new(),
+        allow_anonymous: false,
         robots: 0,
         outbox: Vec::new(),
         tls_cert: None,

@@ -1,8 +1,11 @@
 //! `drain`.
 
+use std::time::Duration;
+
 use acta_core::Error;
 use acta_core::store::QueueFilter;
-use acta_ops::drains::{self, Drain, DrainCounts, DrainRequest, DrainState};
+use acta_ops::drains::{Counters, Drain, DrainCounts, DrainRequest, DrainState};
+use acta_store::health::Health;
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio_util::sync::CancellationToken;
@@ -20,6 +23,9 @@ mod supervisor;
 
 pub(crate) use supervisor::Supervisor;
 
+/// How often a drain reads its progress from the ledger.
+const INTERVAL: Duration = Duration::from_millis(500);
+
 pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainArgs) -> Result<Exit> {
     let (queue, jobdef, mut interrupts) =
         (args.queue.the_namespace()?, processor(settings, args)?, Interrupts::listen()?);
@@ -32,40 +38,48 @@ pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainAr
             drain.queue.flag()
         ));
     }
-    let (counts, mut progress) = tokio::sync::watch::channel(drain.counts);
+    let (counts, started) = (tokio::sync::watch::Sender::new(drain.counts), drain.clone());
     let (stop, abort) = (CancellationToken::new(), CancellationToken::new());
-    let robots = robots::Robots { ledger: &ledger, drain: &drain, jobdef: &jobdef, counts, stop: stop.clone(), abort };
+    let robots =
+        robots::Robots { ledger: &ledger, drain: &started, jobdef: &jobdef, counts, stop: stop.clone(), abort };
     let bar = ProgressBar::new(drain.remaining)
         .with_style(ProgressStyle::with_template("{bar:30} {pos}/{len}, {eta} left; {msg}")?);
     let watching = async {
+        let mut health = Health::new("reading the drain's progress");
         loop {
-            tokio::select! {
-                _ = progress.changed() => {
-                    bar.set_message(summary(&progress.borrow()));
-                    bar.set_position(progress.borrow().done());
-                }
-                () = interrupts.next() => if stop.is_cancelled() {
-                    robots.abort.cancel();
-                } else {
-                    bar.suspend(|| printer.complain("finishing the running items; interrupt again to stop them"));
-                    stop.cancel();
-                },
+            tokio::time::sleep(INTERVAL).await;
+            if let Some(counters) = health.observe(Counters::read(&ledger, &drain.queue).await) {
+                drain.set_progress(&counters, *robots.counts.borrow(), settings.now());
+                bar.set_message(summary(&drain.counts));
+                bar.set_length(drain.counts.done() + drain.remaining);
+                bar.set_position(drain.counts.done());
             }
         }
+    };
+    let interrupting = async {
+        interrupts.next().await;
+        bar.suspend(|| printer.complain("finishing the running items; interrupt again to stop them"));
+        stop.cancel();
+        interrupts.next().await;
+        robots.abort.cancel();
+        std::future::pending().await
     };
     let result = tokio::select! {
         result = robots.run() => result,
         never = watching => never,
+        never = interrupting => never,
     };
     bar.finish_and_clear();
-    result.map_err(|error| {
+    drain.left = result.map_err(|error| {
         if error.is::<Error>() { error } else { CliError::new(Exit::Usage, format!("{error:#}")).into() }
     })?;
-    let remaining = drains::remaining(&ledger, &drain.queue).await?;
+    let counters = Counters::read(&ledger, &drain.queue).await?;
     drain.state = if stop.is_cancelled() { DrainState::Cancelled } else { DrainState::Finished };
-    drain.set_progress(*progress.borrow(), remaining, settings.now());
+    drain.set_progress(&counters, *robots.counts.borrow(), settings.now());
+    let remaining = drain.remaining;
     let took = super::show::seconds(drain.updated_at.since_ms(drain.started_at));
     printer.result(&drain, &format!("{}: {}, left {remaining}, in {took}", drain.queue, summary(&drain.counts)))?;
+    drain.left.iter().for_each(|line| printer.complain(&format!("left {line}")));
     Ok(match drain.counts.system_exceptions {
         _ if stop.is_cancelled() => Exit::Interrupted,
         0 => Exit::Done,

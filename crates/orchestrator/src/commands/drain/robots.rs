@@ -11,7 +11,7 @@ use acta_core::store::{Claim, ClaimOutcome, Claimant, Failure, Outcome, Report, 
 use acta_core::store::{EmptyClaim, EmptyReason, Heartbeats, JobUpdate};
 use acta_core::{Job, JobId, Label, State};
 use acta_ops::drains::{Drain, DrainCounts};
-use acta_store::health::Health;
+use acta_store::health::{Health, Recurring};
 use anyhow::Result;
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, watch};
@@ -19,9 +19,13 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::jobdef::Jobdef;
-use crate::robot::{Heartbeat, HeartbeatEvent, Order, Orders, Scratch, Stop, Work, Worked, robot_name, run_wave};
+use crate::robot::{
+    Heartbeat, HeartbeatEvent, Order, Orders, Scratch, Stop, Work, Worked, is_shortage, robot_name, run_wave,
+};
 
 const POLL: Duration = Duration::from_millis(200);
+/// How long a robot rests after its machine could not start a process for lack of resources.
+const SHORTAGE_PAUSE: Duration = Duration::from_secs(2);
 /// A drain waits for retries, but not for items whose first attempt is further away than this.
 const HORIZON_MS: i64 = 60_000;
 
@@ -29,6 +33,7 @@ pub(super) struct Robots<'a> {
     pub(super) ledger: &'a Ledger,
     pub(super) drain: &'a Drain,
     pub(super) jobdef: &'a Jobdef,
+    /// What these robots know to have happened. The totals come from the ledger.
     pub(super) counts: watch::Sender<DrainCounts>,
     /// Stops claiming.
     pub(super) stop: CancellationToken,
@@ -37,9 +42,16 @@ pub(super) struct Robots<'a> {
 }
 
 impl Robots<'_> {
-    pub(super) async fn run(&self) -> Result<()> {
+    /// Works the queue. Unless it is stopped, it returns what is left and why.
+    pub(super) async fn run(&self) -> Result<Vec<String>> {
         let robot = async |number| self.work(number).await.inspect_err(|_| self.stop.cancel());
-        join_all((1..=self.drain.robots).map(robot)).await.into_iter().collect()
+        join_all((1..=self.drain.robots).map(robot)).await.into_iter().collect::<Result<()>>()?;
+        if self.stop.is_cancelled() {
+            return Ok(Vec::new());
+        }
+        let known = *self.counts.borrow();
+        self.counts.send_replace(self.drain.classify_failures(self.ledger, known).await?);
+        Ok(acta_ops::leftovers::describe(self.ledger, &self.drain.queue, None).await?)
     }
 
     async fn work(&self, number: u16) -> Result<()> {
@@ -47,6 +59,7 @@ impl Robots<'_> {
         let work =
             Work { store: self.ledger.store(), jobdef: self.jobdef, namespace: &self.drain.queue, robot: &robot };
         let mut health = Health::new(format!("drain of {}", self.drain.queue));
+        let mut machine = Health::new(format!("starting {}", self.drain.processor));
         while !self.stop.is_cancelled() {
             let claimed = match self.claim(&robot).await {
                 Err(error) if error.is_permanent() || !error.is_unavailable() => return Err(error.into()),
@@ -54,7 +67,14 @@ impl Robots<'_> {
             };
             match claimed {
                 Some(None) => break,
-                Some(Some(jobs)) if !jobs.is_empty() => self.process(&work, &jobs, &mut health).await?,
+                Some(Some(jobs)) if !jobs.is_empty() => match self.process(&work, &jobs, &mut health).await {
+                    Ok(()) => machine.succeeded(),
+                    Err(error) if is_shortage(&error) => {
+                        machine.failed(&format!("{error:#}"));
+                        self.stop.run_until_cancelled(sleep(SHORTAGE_PAUSE)).await;
+                    }
+                    Err(error) => return Err(error),
+                },
                 Some(Some(_)) => {}
                 None => sleep(POLL).await,
             }
@@ -93,20 +113,29 @@ impl Robots<'_> {
 
     async fn expects_more(&self, empty: EmptyClaim) -> acta::Result<bool> {
         match empty.why {
-            EmptyReason::NoSuchQueue | EmptyReason::Empty | EmptyReason::OtherNames | EmptyReason::Held => {
-                return Ok(false);
-            }
+            EmptyReason::NoSuchQueue => return Err(acta::Error::not_found("queue", &self.drain.queue.to_string())),
+            EmptyReason::Empty => return Ok(false),
+            EmptyReason::OtherNames | EmptyReason::Held => {}
             EmptyReason::Deferred if empty.next_at > Some(empty.at.plus_ms(HORIZON_MS)) => {}
+            EmptyReason::Leased if empty.next_at.is_none() => {
+                static STUCK: Recurring = Recurring::new("a drain is waiting");
+                STUCK.warn(&format!("paused jobs or lanes hold the slots of {}; see `limits list`", self.drain.queue));
+                return Ok(true);
+            }
             EmptyReason::QueuePaused | EmptyReason::Leased | EmptyReason::Deferred => return Ok(true),
         }
+        // The jobs themselves decide: a retry, a job under a slow rate, or one that still runs in a paused lane.
         let mut has_more = false;
-        for state in [State::Scheduled, State::Ready] {
+        for state in [State::Scheduled, State::Ready, State::Claimed, State::Running] {
             acta_ops::jobs::for_each(
                 &**self.ledger.store(),
                 acta_ops::jobs::oldest(&self.drain.queue, state, 1),
                 |found| {
-                    has_more |=
-                        !found.job.standing.is_aside() && (state == State::Ready || found.job.standing.attempts > 0);
+                    let job = &found.job.standing;
+                    has_more |= match job.state {
+                        State::Scheduled => !job.is_aside() && job.attempts > 0,
+                        _ => !job.is_aside() && !job.is_lapsed(empty.at),
+                    };
                     Ok(())
                 },
             )
@@ -147,7 +176,7 @@ impl Robots<'_> {
         };
         let (rest, ()) = tokio::join!(run, settle_answers);
         if !open.is_empty() {
-            // A processor that cannot start ends the drain instead of failing every item.
+            // A processor that cannot start costs its items no attempt.
             let outcome = rest.as_ref().unwrap_or(&Outcome::Release);
             self.settle(open.into_values().map(|job| (job, outcome.clone())).collect()).await;
         }

@@ -2,12 +2,11 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use acta::Ledger;
 use acta_core::Name;
-use acta_ops::drains::{self, Drain, DrainState};
-use acta_store::health::Health;
+use acta_ops::drains::{self, Counters, Drain, DrainCounts, DrainState};
+use acta_store::health::{Health, Recurring};
 use anyhow::Result;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -15,10 +14,10 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use super::INTERVAL;
 use super::robots::Robots;
 use crate::jobdef::Jobdef;
 
-const INTERVAL: Duration = Duration::from_millis(500);
 /// A drain without a progress report for this long is taken over. Leases on items keep an overlap safe.
 const TAKEOVER_MS: i64 = 5_000;
 
@@ -78,7 +77,10 @@ impl Supervisor {
     }
 
     async fn work(&self, drain: &Drain, jobdef: &Jobdef) {
-        let (counts, stop, abort) = (watch::Sender::new(drain.counts), self.stop.child_token(), self.abort.clone());
+        static INTERRUPTIONS: Recurring = Recurring::new("the ledger interrupted a drain; it will be resumed");
+        // Some of the stored system exceptions may yet turn out to be business exceptions.
+        let known = DrainCounts { system_exceptions: 0, ..drain.counts };
+        let (counts, stop, abort) = (watch::Sender::new(known), self.stop.child_token(), self.abort.clone());
         let robots = Robots { ledger: &self.ledger, drain, jobdef, counts, stop, abort };
         let mut health = Health::new(format!("the progress report of {}", drain.id));
         let reporting = async {
@@ -97,26 +99,34 @@ impl Supervisor {
             never = reporting => never,
         };
         if let Err(error) = &result {
+            if error.downcast_ref::<acta::Error>().is_some_and(|error| !error.is_job_specific()) {
+                // Without progress reports, it is taken over in a few seconds.
+                return INTERRUPTIONS.warn(error);
+            }
             tracing::error!(drain = %drain.id, error = format!("{error:#}"), "a drain failed");
         }
         health.observe(self.report(&robots, Some(&result)).await);
     }
 
     /// Stores the progress, and with `result` the end of this server's work on the drain.
-    async fn report(&self, robots: &Robots<'_>, result: Option<&Result<()>>) -> acta::Result<Drain> {
-        let remaining = match drains::remaining(&self.ledger, &robots.drain.queue).await {
-            Err(error) if error.is_not_found() => 0,
-            remaining => remaining?,
+    async fn report(&self, robots: &Robots<'_>, result: Option<&Result<Vec<String>>>) -> acta::Result<Drain> {
+        let counters = match Counters::read(&self.ledger, &robots.drain.queue).await {
+            Err(error) if error.is_not_found() => None,
+            counters => Some(counters?),
         };
         drains::update(&self.ledger, &robots.drain.id, |drain| {
             match result.filter(|_| drain.is_running()) {
                 _ if !self.owns(drain) => return,
                 Some(Err(error)) => (drain.state, drain.error) = (DrainState::Failed, Some(format!("{error:#}"))),
-                Some(Ok(())) if robots.stop.is_cancelled() => drain.runner = None,
-                Some(Ok(())) => drain.state = DrainState::Finished,
+                Some(Ok(_)) if robots.stop.is_cancelled() => drain.runner = None,
+                Some(Ok(left)) => (drain.state, drain.left) = (DrainState::Finished, left.clone()),
                 None => {}
             }
-            drain.set_progress(*robots.counts.borrow(), remaining, self.ledger.clock().now());
+            let now = self.ledger.clock().now();
+            (drain.remaining, drain.seconds_left, drain.updated_at) = (0, None, now);
+            if let Some(counters) = &counters {
+                drain.set_progress(counters, *robots.counts.borrow(), now);
+            }
         })
         .await
     }

@@ -4,37 +4,47 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use acta::Ledger;
+use acta_ops::tokens;
 use acta_server::Server;
+use acta_store::health::Recurring;
 use anyhow::Result;
-use axum_server::accept::NoDelayAcceptor;
-use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
+use axum_server::tls_rustls::RustlsAcceptor;
 use hyper_util::rt::TokioTimer;
 use tokio_util::sync::CancellationToken;
 
+use super::certificates::Certificates;
+use super::stalls::{Acceptor, STALL_TIMEOUT};
 use crate::args::ServeArgs;
 use crate::exit::{CliError, Exit};
 
 /// How long a client may take to send its headers, and how long an idle connection stays open.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(75);
 
+const CREATE_TOKEN: &str = "`orchestrator tokens create admin --role operator`";
+
 pub(super) struct Listener {
     socket: TcpListener,
-    tls: Option<RustlsConfig>,
+    tls: Option<Certificates>,
     allows_anonymous: bool,
+    has_had_tokens: bool,
 }
 
 impl Listener {
     pub(super) async fn bind(ledger: &Ledger, args: &ServeArgs) -> Result<Self> {
-        let (address, has_tokens) = (args.listen, !acta_ops::tokens::list(ledger).await?.is_empty());
+        let (address, has_tokens) = (args.listen, !tokens::list(ledger).await?.is_empty());
+        if has_tokens && args.allow_anonymous {
+            let error = CliError::new(Exit::Usage, "--allow-anonymous needs a ledger without tokens");
+            return Err(error.hint("remove the flag, or revoke those that `orchestrator tokens list` shows").into());
+        }
         if !address.ip().is_loopback() && !has_tokens {
-            let hint = "create one with `orchestrator tokens create admin --role operator`";
+            let hint = format!("create one with {CREATE_TOKEN}");
             return Err(CliError::new(Exit::Usage, format!("refusing to listen on {address} without tokens"))
                 .hint(hint)
                 .into());
         }
         let mut tls = None;
         if let Some((certificate, key)) = args.tls_cert.as_ref().zip(args.tls_key.as_ref()) {
-            tls = Some(RustlsConfig::from_pem_file(certificate, key).await.map_err(|error| {
+            tls = Some(Certificates::load([certificate.clone(), key.clone()]).await.map_err(|error| {
                 CliError::new(
                     Exit::Usage,
                     format!("--tls-cert and --tls-key must be a matching pair of PEM files: {error}"),
@@ -48,8 +58,16 @@ impl Listener {
             CliError::new(Exit::Unavailable, format!("cannot listen on {address}: {error}"))
                 .hint("choose another address with --listen")
         })?;
-        // Revoking the last token does not open a server that started with tokens.
-        Ok(Self { socket: socket.into_std()?, tls, allows_anonymous: !has_tokens })
+        let has_had_tokens = has_tokens || tokens::find_revocations(ledger).await?;
+        let allows_anonymous = args.allow_anonymous || !has_had_tokens;
+        if allows_anonymous {
+            tracing::warn!("this server is open: every local caller is an operator; {CREATE_TOKEN} closes it");
+        } else if !has_tokens {
+            tracing::warn!(
+                "all tokens are revoked, so requests are refused; run {CREATE_TOKEN}, or serve with --allow-anonymous"
+            );
+        }
+        Ok(Self { socket: socket.into_std()?, tls, allows_anonymous, has_had_tokens })
     }
 
     pub(super) fn url(&self) -> Result<String> {
@@ -58,18 +76,41 @@ impl Listener {
 
     /// Serves until `stop`, then gives open requests `grace` to finish.
     pub(super) async fn run(self, server: Server, stop: CancellationToken, grace: Duration) -> Result<()> {
-        let service =
-            server.allow_anonymous(self.allows_anonymous).shutdown(stop.clone()).router::<()>().into_make_service();
+        static REFUSED: Recurring = Recurring::new("cannot accept connections");
+        let server = if self.has_had_tokens {
+            server.allow_anonymous(self.allows_anonymous)
+        } else {
+            server.allow_anonymous_until_first_token(self.allows_anonymous)
+        };
+        let service = server.shutdown(stop.clone()).router::<()>().into_make_service();
         let handle = axum_server::Handle::new();
-        let mut http = axum_server::from_tcp(self.socket)?.handle(handle.clone());
+        let mut http = axum_server::from_tcp(self.socket)?
+            .handle(handle.clone())
+            .first_request_timeout(HEADER_TIMEOUT)
+            .accept_error_handler(|client, error| {
+                // With a client's address, the error is that client's, such as a failed handshake.
+                if client.is_none() {
+                    REFUSED.warn(error);
+                }
+            });
         http.http_builder().http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
+        // Flow control stops an HTTP/2 response before the socket fills up.
+        http.http_builder()
+            .http2()
+            .timer(TokioTimer::new())
+            .keep_alive_interval(STALL_TIMEOUT)
+            .keep_alive_timeout(STALL_TIMEOUT);
         tokio::spawn(async move {
             stop.cancelled().await;
             handle.graceful_shutdown(Some(grace));
         });
         Ok(match self.tls {
-            Some(tls) => http.acceptor(RustlsAcceptor::new(tls).acceptor(NoDelayAcceptor::new())).serve(service).await,
-            None => http.acceptor(NoDelayAcceptor::new()).serve(service).await,
+            Some(tls) => {
+                let acceptor = RustlsAcceptor::new(tls.config.clone()).acceptor(Acceptor);
+                tokio::spawn(tls.keep_current());
+                http.acceptor(acceptor).serve(service).await
+            }
+            None => http.acceptor(Acceptor).serve(service).await,
         }?)
     }
 }

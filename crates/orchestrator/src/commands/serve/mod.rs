@@ -13,7 +13,7 @@ use acta_server::Server;
 use acta_store::health::Health;
 use anyhow::Result;
 use futures_util::TryFutureExt;
-use metrics_exporter_prometheus::PrometheusBuilder;
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -29,7 +29,9 @@ use crate::robot::{STOPPING, robot_name};
 use crate::settings::OutboxSettings;
 use crate::settings::Settings;
 
+mod certificates;
 mod listener;
+mod stalls;
 
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 const LATENCY_BUCKETS: [f64; 8] = [0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 5.0, 30.0];
@@ -38,6 +40,7 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     let has_jobdefs = !args.jobdefs.is_empty() || settings.jobdefs().is_dir();
     let files = if has_jobdefs { jobdefs::all(settings, &args.jobdefs)? } else { Vec::new() };
     let (outboxes, interrupts) = (outboxes(settings, args)?, Interrupts::listen()?);
+    let recorder = (!args.no_api).then(install_recorder).transpose()?;
     let ledger = settings.ledger(Arc::new(Observed::over(settings.open_or_make().await?)));
     let (mut scheduler, mut jobdefs) = (Scheduler::new(&ledger), Vec::new());
     for (path, jobdef) in files {
@@ -50,10 +53,10 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     let (stop, abort, grace) = (CancellationToken::new(), CancellationToken::new(), args.grace.to_std());
     let stopped = || stop.clone().cancelled_owned();
     let mut tasks = JoinSet::new();
-    if !args.no_api {
+    if let Some(recorder) = recorder {
         let listener = listener::Listener::bind(&ledger, args).await?;
         let url = listener.url()?;
-        tasks.spawn(listener.run(api(&ledger, &jobdefs, &outboxes)?, stop.clone(), grace));
+        tasks.spawn(listener.run(api(&ledger, &jobdefs, &outboxes, recorder), stop.clone(), grace));
         printer.result(&serde_json::json!({ "url": url }), &format!("listening on {url}"))?;
     }
     if !args.no_scheduler {
@@ -104,7 +107,7 @@ async fn supervise(
     }
 }
 
-fn api(ledger: &Ledger, jobdefs: &[Jobdef], outboxes: &BTreeMap<Name, Arc<dyn Source>>) -> Result<Server> {
+fn install_recorder() -> Result<PrometheusHandle> {
     let recorder = PrometheusBuilder::new().set_buckets(&LATENCY_BUCKETS)?.install_recorder()?;
     // Samples pile up until they are rendered or aggregated.
     let upkeep = recorder.clone();
@@ -114,10 +117,19 @@ fn api(ledger: &Ledger, jobdefs: &[Jobdef], outboxes: &BTreeMap<Name, Arc<dyn So
             upkeep.run_upkeep();
         }
     });
-    let server = Server::new(ledger)
-        .processors(jobdefs.iter().map(|jobdef| jobdef.name.clone()))
-        .metrics(move || recorder.render());
-    Ok(outboxes.iter().fold(server, |server, (name, source)| server.outbox(name.clone(), Arc::clone(source))))
+    Ok(recorder)
+}
+
+fn api(
+    ledger: &Ledger,
+    jobdefs: &[Jobdef],
+    outboxes: &BTreeMap<Name, Arc<dyn Source>>,
+    recorder: PrometheusHandle,
+) -> Server {
+    let server = Server::new(ledger).metrics(move || recorder.render());
+    let server =
+        jobdefs.iter().fold(server, |server, jobdef| server.processor(jobdef.name.clone(), jobdef.queue().clone()));
+    outboxes.iter().fold(server, |server, (name, source)| server.outbox(name.clone(), Arc::clone(source)))
 }
 
 fn outboxes(settings: &Settings, args: &ServeArgs) -> Result<BTreeMap<Name, Arc<dyn Source>>> {

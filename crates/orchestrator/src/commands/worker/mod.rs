@@ -44,8 +44,14 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let (news, mut events) = mpsc::unbounded_channel();
     let (kill, is_over) = watch::channel(false);
     let ledger = Ledger::by_clock(store, Arc::clone(settings.clock()));
-    let runner =
-        Runner { namespace, robot: robot.clone(), store: Arc::clone(ledger.store()), is_over, news: news.clone() };
+    let names: Vec<_> = jobdefs.iter().map(|jobdef| jobdef.name.clone()).collect();
+    let runner = Runner {
+        namespace: namespace.clone(),
+        robot: robot.clone(),
+        store: Arc::clone(ledger.store()),
+        is_over,
+        news: news.clone(),
+    };
     let worker = set_up(&ledger, runner, jobdefs)
         .concurrency(args.robots.into())
         .grace(args.grace.to_std())
@@ -81,6 +87,12 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     ended?;
     let had_nothing = reporter.began() == 0;
     reporter.close()?;
+    if args.once && shut_down.is_some() {
+        match acta_ops::leftovers::describe(&ledger, &namespace, Some(&names)).await {
+            Ok(lines) => lines.iter().for_each(|line| printer.complain(&format!("left {line}"))),
+            Err(error) => printer.complain(&format!("warning: cannot tell what is left: {error}")),
+        }
+    }
     Ok(match give_up_at {
         Some(_) => Exit::Interrupted,
         None if args.once && shut_down.is_some() && had_nothing => Exit::Nothing,

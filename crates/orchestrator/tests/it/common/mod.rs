@@ -67,6 +67,11 @@ impl Desk {
         path
     }
 
+    /// A file's text; empty if it does not exist.
+    pub(crate) fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.path().join(name)).unwrap_or_default()
+    }
+
     /// Writes a job definition for a shell command, with extra fields.
     pub(crate) fn shell(&self, script: &str, more: &str) -> PathBuf {
         let script = serde_json::to_string(script).unwrap();
@@ -220,6 +225,12 @@ pub(crate) const PROVIDERS: [&str; 3] = ["sqlite", "file", "postgres"];
 /// A path in the repository.
 pub(crate) fn repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
+}
+
+/// Sets a soft limit of a running process, such as `nofile=20`.
+pub(crate) fn limit_resource(process: &Running, limit: &str) {
+    let arguments = [format!("--pid={}", process.0.id()), format!("--{limit}:")];
+    assert!(Command::new("prlimit").args(arguments).status().unwrap().success());
 }
 
 /// A process that is killed when the test ends.

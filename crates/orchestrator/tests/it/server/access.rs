@@ -5,9 +5,30 @@ use std::process::Command;
 use serde_json::json;
 
 use super::Served;
-use crate::common::{Desk, until};
+use crate::common::{Desk, PROVIDERS, until};
 
-fn token(desk: &Desk, arguments: &str) -> String {
+/// The method and path template of every route, and a request line for the queue `t` and the job `id`.
+pub(super) fn routes(server: &Served, id: &str) -> Vec<(String, String)> {
+    let values = [
+        ("{family}", "transactions"),
+        ("{name}", "t"),
+        ("{id}", id),
+        ("{lane}", "a"),
+        ("{limit}", "l"),
+        ("{action}", "pause"),
+    ];
+    let mut routes = Vec::new();
+    for (path, methods) in server.ok("GET /openapi.json", "")["paths"].as_object().unwrap() {
+        for method in methods.as_object().unwrap().keys() {
+            let template = format!("{} {path}", method.to_uppercase());
+            let line = values.iter().fold(template.clone(), |line, (name, value)| line.replace(name, value));
+            routes.push((template, line));
+        }
+    }
+    routes
+}
+
+pub(super) fn token(desk: &Desk, arguments: &str) -> String {
     format!("Bearer {}", desk.ok(&format!("tokens create {arguments}")).trim())
 }
 
@@ -21,38 +42,27 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
     let server = Served::start(&desk, &["--jobdefs", "job.json"]);
     until("the schedule is registered", || !desk.json("schedules list").is_empty());
     let mut checked = 0;
-    for (template, methods) in server.ok("GET /openapi.json", "")["paths"].as_object().unwrap() {
-        let values = [
-            ("{family}", "transactions"),
-            ("{name}", "t"),
-            ("{id}", id.trim()),
-            ("{lane}", "a"),
-            ("{limit}", "l"),
-            ("{action}", "pause"),
-        ];
-        let path = values.iter().fold(template.clone(), |path, (name, value)| path.replace(name, value));
-        for method in methods.as_object().unwrap().keys() {
-            let allowed = match (method.as_str(), path.rsplit('/').next().unwrap()) {
-                ("get", "healthz" | "readyz" | "openapi.json") => continue,
-                ("get", "metrics" | "audit" | "outbox" | "quarantine") => "reader",
-                ("get", _) => "reader producer robot",
-                ("post", "items" | "preview") => "producer",
-                ("post", "claim" | "settle" | "heartbeat" | "start" | "progress" | "steps" | "logs") => "robot",
-                _ => "",
-            };
-            let line = format!("{} {path}", method.to_uppercase());
-            let body = if path.contains("bulk") { r#"{"filter": {"queue": "transactions/t"}}"# } else { "" };
-            let send = |token: &str| server.send(&line, &[("authorization", token)], body);
-            assert_eq!((server.send(&line, &[], body).status, send("Bearer wrong").status), (401, 401), "{line}");
-            for (role, token) in &roles {
-                assert_eq!(send(token).status == 403, !allowed.contains(role), "{line} as {role}");
-            }
-            let answer = send(&stranger);
-            let is_empty_list =
-                answer.text.contains(r#""items":[]"#) || (path == "/jobs/export" && answer.text.lines().count() == 1);
-            assert!(answer.status == 403 || (is_empty_list && !template.contains('{')), "{line}: {answer:?}");
-            checked += 1;
+    for (template, line) in routes(&server, id.trim()) {
+        let (method, path) = line.split_once(' ').unwrap();
+        let allowed = match (method, path.rsplit('/').next().unwrap()) {
+            ("GET", "healthz" | "readyz" | "openapi.json") => continue,
+            ("GET", "metrics" | "audit" | "outbox" | "quarantine") => "reader",
+            ("GET", _) => "reader producer robot",
+            ("POST", "items" | "preview") => "producer",
+            ("POST", "claim" | "settle" | "heartbeat" | "start" | "progress" | "steps" | "logs") => "robot",
+            _ => "",
+        };
+        let body = if path.contains("bulk") { r#"{"filter": {"queue": "transactions/t"}}"# } else { "" };
+        let send = |token: &str| server.send(&line, &[("authorization", token)], body);
+        assert_eq!((server.send(&line, &[], body).status, send("Bearer wrong").status), (401, 401), "{line}");
+        for (role, token) in &roles {
+            assert_eq!(send(token).status == 403, !allowed.contains(role), "{line} as {role}");
         }
+        let answer = send(&stranger);
+        let is_empty_list =
+            answer.text.contains(r#""items":[]"#) || (path == "/jobs/export" && answer.text.lines().count() == 1);
+        assert!(answer.status == 403 || (is_empty_list && !template.contains('{')), "{line}: {answer:?}");
+        checked += 1;
     }
     assert!(checked >= 40, "{checked}");
 }
@@ -121,4 +131,83 @@ fn a_copy_takes_tokens_settings_and_logs_along() {
     for line in ["tokens list", "queues list --json", &format!("jobs logs {}", id.as_str().unwrap())] {
         assert_eq!(desk.ok(&format!("{line} --root new")), desk.ok(line));
     }
+}
+
+#[test]
+fn a_ledger_that_has_had_tokens_stays_closed() {
+    for provider in PROVIDERS {
+        let desk = Desk::on(provider);
+        let running = Served::start(&desk, &[]);
+        running.ok("GET /queues", "");
+        let revoked = token(&desk, "last --role reader");
+        desk.ok("tokens revoke last");
+        let statuses = |server: &Served| {
+            [&[][..], &[("authorization", &*revoked)]].map(|headers| server.send("GET /queues", headers, "").status)
+        };
+        assert_eq!(statuses(&Served::logged(&desk, &[])), [401, 401]);
+        assert!(desk.read("log").contains("--allow-anonymous"));
+        until("the server that never saw the token closes", || statuses(&running) == [401, 401]);
+        assert_eq!(statuses(&Served::start(&desk, &["--allow-anonymous"])), [200, 401]);
+        token(&desk, "new --role reader");
+        assert_eq!(desk.run(&["serve", "--allow-anonymous"]).code, Some(2));
+    }
+}
+
+#[test]
+fn a_revocation_by_an_earlier_release_closes_the_ledger_too() {
+    let desk = Desk::new();
+    let entry = json!({ "at": "2026-10-03T09:12:00Z", "action": "revoke token last" });
+    let record = acta_core::store::Record::new("audit", "1", &entry).unwrap();
+    acta_testkit::block_on(desk.store().swap_record(None, record)).unwrap();
+    assert_eq!(Served::start(&desk, &[]).send("GET /queues", &[], "").status, 401);
+}
+
+#[test]
+fn an_open_server_says_so_and_warns_about_a_proxy() {
+    let desk = Desk::new();
+    let server = Served::logged(&desk, &[]);
+    assert!(desk.read("log").contains("this server is open"));
+    let warnings =
+        || [desk.read("log"), server.send("GET /ui", &[], "").text].map(|text| text.matches("through a proxy").count());
+    assert_eq!(warnings(), [0, 0]);
+    for header in ["x-forwarded-for", "via"] {
+        server.send("GET /queues", &[(header, "192.0.2.1")], "");
+        assert_eq!(warnings(), [1, 1]);
+    }
+}
+
+#[test]
+fn a_bound_token_uses_and_lists_only_the_processors_of_its_queues() {
+    let desk = Desk::new();
+    desk.write("ours.json", r#"{"name": "book", "queue": "t", "command": ["true"]}"#);
+    desk.write("theirs.json", r#"{"name": "payroll", "command": ["true"]}"#);
+    desk.ok("buildout add --transactions t --payload 1");
+    let bound = token(&desk, "bound --role operator --transactions t");
+    let server = Served::start(&desk, &["--jobdefs", "ours.json", "theirs.json"]);
+    let drain =
+        |name| server.send("POST Q/drains", &[("authorization", &bound)], &json!({ "processor": name }).to_string());
+    let refused = drain("payroll");
+    assert_eq!((refused.status, &refused.text), (403, &drain("unknown").text));
+    for text in [refused.text, server.send("GET /uiQ", &[("authorization", &bound)], "").text] {
+        assert!(text.contains("book") && !text.contains("payroll"), "{text}");
+    }
+    assert_eq!(drain("book").status, 200);
+}
+
+#[test]
+fn a_revocation_ends_a_long_poll() {
+    let desk = Desk::new();
+    let (robot, reader) = (token(&desk, "robot --role robot"), token(&desk, "reader --role reader"));
+    let server = Served::start(&desk, &[]);
+    std::thread::scope(|scope| {
+        let poll = scope
+            .spawn(|| server.send("POST Q/claim", &[("authorization", &robot)], r#"{"robot": "r", "wait": "60s"}"#));
+        until("it waits", || {
+            server.send("GET /metrics", &[("authorization", &reader)], "").text.contains(r#"verb="claim""#)
+        });
+        desk.ok("tokens revoke robot");
+        until("the token is refused", || server.send("GET Q", &[("authorization", &robot)], "").status == 401);
+        desk.ok("buildout add --transactions t --payload 1");
+        assert_eq!(poll.join().unwrap().status, 401);
+    });
 }

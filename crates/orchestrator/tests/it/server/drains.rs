@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{Q, Served};
 use crate::common::{Desk, PROVIDERS, repository, until};
 
-fn finished(server: &Served, drain: &Value) -> Value {
+pub(super) fn finished(server: &Served, drain: &Value) -> Value {
     let line = format!("GET Q/drains/{}", drain["id"].as_str().unwrap());
     until("the drain ends", || server.ok(&line, "")["state"] != "running");
     server.ok(&line, "")

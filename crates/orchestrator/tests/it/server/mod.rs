@@ -2,10 +2,19 @@
 
 mod access;
 mod api;
+mod blocking;
+mod connections;
 mod drains;
 mod failover;
+mod grants;
+mod health;
+mod idempotency;
 mod limits;
+mod retention;
+mod schedules;
+mod shortages;
 mod survival;
+mod totals;
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -15,6 +24,8 @@ use serde_json::Value;
 use crate::common::{Desk, Running};
 
 pub(crate) const Q: &str = "/queues/transactions/t";
+
+const SERVE: [&str; 3] = ["serve", "--listen", "127.0.0.1:0"];
 
 pub(crate) struct Served {
     pub(crate) process: Running,
@@ -31,8 +42,16 @@ pub(crate) struct Answer {
 
 impl Served {
     pub(crate) fn start(desk: &Desk, flags: &[&str]) -> Self {
-        let mut child =
-            desk.command(&["serve", "--listen", "127.0.0.1:0"]).args(flags).stdout(Stdio::piped()).spawn().unwrap();
+        Self::spawn(desk.command(&SERVE).args(flags))
+    }
+
+    /// Writes the server's log to the file `log`.
+    fn logged(desk: &Desk, flags: &[&str]) -> Self {
+        Self::spawn(desk.command(&SERVE).args(flags).stderr(std::fs::File::create(desk.path().join("log")).unwrap()))
+    }
+
+    fn spawn(command: &mut Command) -> Self {
+        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let line = BufReader::new(child.stdout.take().unwrap()).lines().next().expect("the server starts").unwrap();
         Self { process: Running(child), url: line.strip_prefix("listening on ").unwrap().into() }
     }

@@ -1,13 +1,18 @@
 //! Drains: requests to work a queue until nothing is left to try. They are kept in the ledger, so any server that
 //! has the processor can run one or take it over.
 
+mod totals;
+
 use acta::Ledger;
-use acta_core::store::{QueueFilter, Record};
-use acta_core::{Error, Name, Namespace, Result, Timestamp};
+use acta_core::store::Record;
+use acta_core::{Error, Name, Namespace, Result, State, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::audit::Author;
+use crate::jobs;
+pub use totals::Counters;
+use totals::Reading;
 
 const KIND: &str = "drain";
 const KEPT_MS: i64 = 7 * 86_400_000;
@@ -31,11 +36,11 @@ pub enum DrainState {
     Running,
     Finished,
     Cancelled,
-    /// The processor could not be started.
+    /// The processor could not be started, an item did not fit it, or the queue was deleted.
     Failed,
 }
 
-/// What a drain has settled.
+/// The items of the queue that ended during a drain. Expired and cancelled ones are system exceptions.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DrainCounts {
@@ -77,6 +82,13 @@ pub struct Drain {
     pub runner: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// What a finished drain has left, and why.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left: Vec<String>,
+    /// Absent from drains that an earlier release started.
+    #[serde(skip_serializing)]
+    #[schema(ignore, value_type = Object)]
+    reading: Option<Reading>,
 }
 
 impl Drain {
@@ -87,10 +99,12 @@ impl Drain {
                 return Err(Error::invalid(what, &value.to_string(), format!("is not between 1 and {max}")));
             }
         }
-        let now = ledger.clock().now();
+        let (now, counters) = (ledger.clock().now(), Counters::read(ledger, &queue).await?);
         Ok(Self {
             id: Name::trusted(format!("drain-{}", crate::random_hex::<6>()?)),
-            remaining: remaining(ledger, &queue).await?,
+            remaining: counters.unfinished(),
+            left: Vec::new(),
+            reading: Some(Reading::first(&counters, DrainCounts::default())),
             queue,
             processor: request.processor,
             robots: request.robots.unwrap_or(1),
@@ -110,8 +124,27 @@ impl Drain {
         self.state == DrainState::Running
     }
 
+    /// Adds to what the drain's robots have counted the business exceptions that they did not see. The counters miss
+    /// those while older ones are being pruned. This reads the queue's failures, so it is for the end of a drain.
+    pub async fn classify_failures(&self, ledger: &Ledger, known: DrainCounts) -> Result<DrainCounts> {
+        let Some(mut reading) = self.reading else { return Ok(known) };
+        let (totals, mut found) = (reading.advance(&Counters::read(ledger, &self.queue).await?, known), 0);
+        if totals.system_exceptions > known.system_exceptions {
+            jobs::for_each(&**ledger.store(), jobs::oldest(&self.queue, State::Failed, 1), |failed| {
+                found +=
+                    u64::from(failed.job.standing.business && failed.job.standing.finished_at > Some(reading.began_at));
+                Ok(())
+            })
+            .await?;
+        }
+        Ok(DrainCounts { business_exceptions: found.max(known.business_exceptions), ..known })
+    }
+
+    /// Takes the totals from the ledger's counters. `known` is what the drain's robots have counted.
     #[expect(clippy::cast_precision_loss, reason = "a rate is an estimate")]
-    pub fn set_progress(&mut self, counts: DrainCounts, remaining: u64, now: Timestamp) {
+    pub fn set_progress(&mut self, counters: &Counters, known: DrainCounts, now: Timestamp) {
+        let reading = self.reading.get_or_insert_with(|| Reading::first(counters, self.counts));
+        let (counts, remaining) = (reading.advance(counters, known), counters.unfinished());
         let rate = counts.done() as f64 * 1_000.0 / now.since_ms(self.started_at).max(1) as f64;
         (self.counts, self.remaining, self.updated_at) = (counts, remaining, now);
         self.per_second = (rate * 100.0).round() / 100.0;
@@ -120,13 +153,10 @@ impl Drain {
 
     fn record(&self) -> Result<Record> {
         let expires_at = if self.is_running() { Timestamp::MAX } else { self.updated_at.plus_ms(KEPT_MS) };
-        Ok(Record::new(KIND, self.id.as_str(), self)?.expiring(expires_at))
+        let mut stored = serde_json::json!(self);
+        stored["reading"] = serde_json::json!(self.reading);
+        Ok(Record::new(KIND, self.id.as_str(), &stored)?.expiring(expires_at))
     }
-}
-
-pub async fn remaining(ledger: &Ledger, queue: &Namespace) -> Result<u64> {
-    let filter = QueueFilter { namespace: Some(queue.clone()), activity: None };
-    Ok(crate::queues::summary(&**ledger.store(), filter).await?.count(|state| !state.is_final()))
 }
 
 pub async fn start(ledger: &Ledger, drain: &Drain, author: &Author) -> Result<()> {

@@ -1,0 +1,59 @@
+//! When requests need no token, and the checks that replace one.
+
+use std::net::IpAddr;
+
+use axum::http::Version;
+use axum::http::request::Parts;
+use axum::http::uri::Authority;
+
+use crate::app::App;
+use crate::extract::header;
+use crate::problem::Problem;
+
+/// When a request without a token is an operator's.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Anonymous {
+    #[default]
+    Never,
+    UntilFirstToken,
+    WithoutTokens,
+}
+
+pub(crate) fn check(app: &App, request: &Parts) -> Result<(), Problem> {
+    let authority = authority(request).parse::<Authority>().ok();
+    let host = authority.as_ref().map_or("", Authority::host);
+    // An application that names its hosts has authentication of its own in front.
+    if app.config.hosts.iter().any(|name| name.eq_ignore_ascii_case(host)) {
+        return check_origin(request);
+    }
+    if is_proxied(request) && app.is_behind_proxy.set(()).is_ok() {
+        tracing::warn!(
+            "requests seem to come through a proxy, and this server needs no token: anyone who reaches the proxy may \
+             be an operator; run `orchestrator tokens create admin --role operator`"
+        );
+    }
+    // Defeats DNS rebinding, where another site's name is made to resolve to this machine.
+    let is_loopback = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    if !is_loopback && !host.eq_ignore_ascii_case("localhost") {
+        return Err(Problem::forbidden("without tokens, the Host must be localhost; create a token"));
+    }
+    check_origin(request)
+}
+
+/// A bare `proxy_pass` in nginx adds no header, but speaks HTTP/1.0.
+fn is_proxied(request: &Parts) -> bool {
+    let is_sign = |name: &str| name.starts_with("x-forwarded-") || ["forwarded", "via", "x-real-ip"].contains(&name);
+    request.version == Version::HTTP_10 || request.headers.keys().any(|name| is_sign(name.as_str()))
+}
+
+fn authority(request: &Parts) -> &str {
+    header(&request.headers, "host").or(request.uri.authority().map(Authority::as_str)).unwrap_or_default()
+}
+
+pub(crate) fn check_origin(request: &Parts) -> Result<(), Problem> {
+    // A proxy may rewrite Host. Browsers state the relation themselves.
+    let is_same = header(&request.headers, "sec-fetch-site") == Some("same-origin")
+        || header(&request.headers, "origin")
+            .is_none_or(|origin| origin.split_once("://").is_some_and(|(_, host)| host == authority(request)));
+    if is_same { Ok(()) } else { Err(Problem::forbidden("requests from another origin are refused")) }
+}

@@ -1,0 +1,95 @@
+//! Tokens with single rights, and their expiry.
+
+use super::Served;
+use super::access::{routes, token};
+use crate::common::{Desk, until};
+
+#[test]
+fn each_right_opens_only_its_routes_and_shows_no_payload() {
+    let desk = Desk::new();
+    let id = desk.ok(r#"buildout add --transactions t --payload "confidential""#);
+    let server = Served::start(&desk, &[]);
+    let mut lines: Vec<_> = routes(&server, id.trim()).into_iter().map(|(_, line)| line).collect();
+    lines.extend([format!("POST /jobs/{}/signal", id.trim()), format!("GET /ui/jobs/{}", id.trim())]);
+    lines.extend(["POST /jobs/bulk/signal", "GET /ui", "GET /ui/jobs", "POST /session"].map(String::from));
+    let grants = [
+        ("add=transactions/t", "POST items, POST preview"),
+        ("add", "POST items, POST preview"),
+        ("signal=transactions/t", "POST signal"),
+        ("metrics", "GET metrics"),
+        (
+            "consume=transactions/t",
+            "GET t, POST claim, POST heartbeat, POST logs, POST progress, POST settle, POST start, POST steps",
+        ),
+        ("add=jobs/t --grant consume=plain/t --grant signal=transactions/other", ""),
+    ];
+    for (index, (grant, expected)) in grants.into_iter().enumerate() {
+        let (token, mut opened) = (token(&desk, &format!("t{index} --grant {grant}")), Vec::new());
+        for line in &lines {
+            let (answer, last) =
+                (server.send(line, &[("authorization", &token)], ""), line.rsplit('/').next().unwrap());
+            assert!(answer.status != 401 && !answer.text.contains("confidential"), "{grant}: {line}");
+            if answer.status != 403 && !["healthz", "readyz", "openapi.json"].contains(&last) {
+                opened.push(format!("{} {last}", line.split(' ').next().unwrap()));
+            }
+        }
+        opened.sort();
+        assert_eq!(opened.join(", "), expected, "{grant}");
+    }
+}
+
+#[test]
+fn rights_differ_by_queue() {
+    let desk = Desk::new();
+    let [own, other, watched, _] = ["t", "t", "watched", "managed"]
+        .map(|queue| desk.ok(&format!("buildout add --transactions {queue} --payload 1")).trim().to_owned());
+    let grants = "consume=transactions/t --grant add=jobs/out --grant read=transactions/watched --grant operate=transactions/managed";
+    let token = token(&desk, &format!("mixed --grant {grants}"));
+    let server = Served::start(&desk, &[]);
+    let send = |line: &str, body| server.send(line, &[("authorization", &token)], body);
+    let (claim, items) = (r#"{"robot": "r"}"#, r#"{"items": [{"payload": 1}]}"#);
+    for (line, body, status) in [
+        ("POST Q/claim", claim, 200),
+        ("POST Q/items", items, 403),
+        ("POST /queues/jobs/out/items", items, 200),
+        ("POST /queues/jobs/out/claim", claim, 403),
+        (&format!("GET /jobs/{own}/steps"), "", 200),
+        (&format!("GET /jobs/{other}"), "", 403),
+        (&format!("POST /jobs/{own}/cancel"), "", 403),
+        (&format!("POST /jobs/{watched}/cancel"), "", 403),
+    ] {
+        assert_eq!(send(line, body).status, status, "{line}");
+    }
+    assert_eq!(send("GET /jobs", "").json["items"].as_array().unwrap().len(), 2);
+    assert_eq!(send("POST /jobs/bulk/cancel", r#"{"filter": {"status": "pending"}}"#).json["matched"], 1);
+    for (queue, has_actions) in [("watched", false), ("managed", true)] {
+        assert_eq!(send(&format!("GET /ui/queues/transactions/{queue}"), "").text.contains("data-post"), has_actions);
+    }
+}
+
+#[test]
+fn a_token_expires_and_leaves_the_server_closed() {
+    let desk = Desk::new();
+    let server = Served::start(&desk, &[]);
+    let get = |token: &str| server.send("GET /queues", &[("authorization", token)], "");
+    let brief = token(&desk, "brief --role reader --expires 1s");
+    until("it expires", || get(&brief).text.contains("has expired"));
+    assert_eq!(server.send("GET /queues", &[], "").status, 401);
+    assert!(desk.ok("tokens list").contains("expired"));
+    assert_eq!(get(&token(&desk, "long --role reader --expires 90d")).status, 200);
+}
+
+#[test]
+fn a_grant_that_could_be_misread_is_refused() {
+    let desk = Desk::new();
+    for (flags, fix) in [
+        ("--grant add=t", "transactions/NAME"),
+        ("--grant write", "consume"),
+        ("--grant metrics=jobs/t", "whole ledger"),
+        ("--grant add --transactions t", "cannot be used with"),
+        ("--grant add --expires 2020-01-01T00:00:00Z", "not in the future"),
+    ] {
+        let ended = desk.run(&format!("tokens create x {flags}").split(' ').collect::<Vec<_>>());
+        assert!(ended.code == Some(2) && ended.err.contains(fix), "{flags}: {ended:?}");
+    }
+}

@@ -1,0 +1,104 @@
+//! Readiness, metrics and the log tell the truth.
+
+use std::process::Command;
+
+use acta_testkit::postgres::sql;
+
+use super::{SERVE, Served};
+use crate::common::{Desk, ended, limit_resource, repository, until};
+
+const ITEM: &str = r#"{"items": [{"payload": 1}]}"#;
+
+/// A command whose writes fail beyond a file size, as they do on a full disk.
+fn with_file_size_limit(desk: &Desk, bytes: &str, arguments: &[&str]) -> Command {
+    let (inner, mut outer) = (desk.command(arguments), Command::new("sh"));
+    outer.args(["-c", r#"trap '' XFSZ; exec prlimit "--fsize=$0:" "$@""#, bytes]).arg(inner.get_program());
+    outer
+        .args(arguments)
+        .envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))))
+        .current_dir(desk.path());
+    outer.stderr(std::process::Stdio::null());
+    outer
+}
+
+fn until_ready(server: &Served, is_ready: bool) {
+    until("readiness changes", || server.send("GET /readyz", &[], "").status == if is_ready { 200 } else { 503 });
+    let sample = format!("acta_ledger_writable{{}} {}", u8::from(is_ready));
+    until("the metric follows", || server.send("GET /metrics", &[], "").text.contains(&sample));
+}
+
+#[test]
+fn a_ledger_without_room_is_not_ready() {
+    for provider in ["sqlite", "file"] {
+        let desk = Desk::on(provider);
+        let server = Served::spawn(&mut with_file_size_limit(&desk, "unlimited", &SERVE));
+        server.add();
+        let doctor = ended(with_file_size_limit(&desk, "100", &["doctor"]).output().unwrap());
+        assert!(doctor.code == Some(1) && doctor.out.contains("writes fail"), "{provider}: {doctor:?}");
+        limit_resource(&server.process, "fsize=100");
+        assert_eq!(server.send("POST Q/items", &[], ITEM).status, 503);
+        until_ready(&server, false);
+        limit_resource(&server.process, "fsize=unlimited");
+        until_ready(&server, true);
+        desk.ok("doctor");
+    }
+}
+
+#[test]
+fn a_ledger_that_was_copied_away_is_not_ready() {
+    let desk = Desk::on("sqlite");
+    let server = Served::start(&desk, &[]);
+    desk.ok("copy --from sqlite:root/acta.db --to file:elsewhere");
+    until_ready(&server, false);
+}
+
+#[test]
+fn a_full_postgres_is_not_ready_and_is_not_logged_for_every_request() {
+    let desk = Desk::on("postgres");
+    let server = Served::logged(&desk, &[]);
+    let admin = |script| sql(&desk.database_url().unwrap(), script).unwrap();
+    // Only this table has to grow.
+    admin(
+        "CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
+         CREATE TRIGGER no_room BEFORE INSERT ON acta.jobs EXECUTE FUNCTION no_room()",
+    );
+    for _ in 0..50 {
+        assert_eq!(server.send("POST Q/items", &[], ITEM).status, 503);
+    }
+    assert!((1..5).contains(&desk.read("log").matches("failed a request").count()), "{}", desk.read("log"));
+    until_ready(&server, false);
+    assert!(server.send("GET /metrics", &[], "").text.contains(r#"acta_call_failures_total{verb="enqueue"} 50"#));
+    admin("DROP TRIGGER no_room ON acta.jobs");
+    until_ready(&server, true);
+}
+
+#[test]
+fn an_idle_server_counts_no_errors() {
+    let desk = Desk::new();
+    desk.shell("true", "");
+    let server = Served::start(&desk, &["--jobdefs", "job.json"]);
+    let metrics = || server.send("GET /metrics", &[], "").text;
+    until("its worker has looked for the queue", || metrics().contains(r#"verb="recover""#));
+    assert!(!metrics().contains("acta_call_errors_total"), "{}", metrics());
+    assert_eq!(server.send("GET /jobs/unknown", &[], "").status, 404);
+    assert!(!metrics().contains("acta_call_failures_total"), "a client's mistake would raise the alert");
+}
+
+#[test]
+fn promtool_accepts_the_metrics_and_the_alert_rules() {
+    let desk = Desk::new();
+    desk.shell("true", "");
+    let application = rusqlite::Connection::open(desk.path().join("app.db")).unwrap();
+    application.execute_batch(&desk.ok("outbox ddl --for sqlite")).unwrap();
+    let rows = "INSERT INTO acta_outbox (namespace, name, payload) VALUES ('queues/work', 'work', '1'), ('no such', 'work', '1')";
+    application.execute_batch(rows).unwrap();
+    let server = Served::start(&desk, &["--jobdefs", "job.json", "--outbox", "sqlite:app.db"]);
+    server.send("GET /jobs/unknown", &[], "");
+    let metrics = || server.send("GET /metrics", &[], "").text;
+    until("the job is settled", || metrics().contains("acta_jobs_settled_total"));
+    for arguments in [&["metrics"][..], &["rules", repository("examples/deploy/alerts.yml").to_str().unwrap()]] {
+        let input = std::fs::File::open(desk.write("metrics", &metrics())).unwrap();
+        let checked = ended(Command::new("promtool").arg("check").args(arguments).stdin(input).output().unwrap());
+        assert_eq!(checked.code, Some(0), "{checked:?}");
+    }
+}

@@ -1,0 +1,22 @@
+//! Shortening the retention of finished jobs.
+
+use super::Served;
+use crate::common::{Desk, PROVIDERS, until};
+
+#[test]
+fn a_shorter_retention_reaches_finished_jobs_on_request() {
+    for (provider, by_http) in PROVIDERS.into_iter().zip([false, true, true]) {
+        let desk = Desk::on(provider);
+        let server = Served::start(&desk, &[]);
+        desk.ok(&format!("jobs cancel {}", server.add()));
+        let before = desk.jobs()[0].job.standing.prune_at;
+        let set = desk.run(&["queues", "set", "--transactions", "t", "--retention", "1s"]);
+        assert!(set.err.contains("--apply-retention") && desk.jobs()[0].job.standing.prune_at == before, "{set:?}");
+        if by_http {
+            server.ok("PUT Q?applyRetention=true", r#"{"retention": "1s"}"#);
+        } else {
+            desk.ok("queues set --transactions t --apply-retention");
+        }
+        until("the job is pruned", || desk.jobs().is_empty());
+    }
+}
