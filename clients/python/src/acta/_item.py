@@ -23,6 +23,7 @@ T = TypeVar("T")
 
 _MAX_PROGRESS_BYTES = 4096
 _MAX_STEP_NAME_BYTES = 200
+_MIN_ESTIMATED_LEASE = 0.3
 
 
 class Item(Job):
@@ -31,14 +32,17 @@ class Item(Job):
     `with item:` settles it: as a success with `item.output`, or as a failure if the block raises.
     """
 
-    def __init__(self, session: Session, raw: dict[str, Any]) -> None:
+    def __init__(self, session: Session, raw: dict[str, Any], age: float = 0.0) -> None:
         super().__init__(raw)
         self.fence: int = raw["fence"]
         self.lost = False
         self.cancel_requested = False
         self._session = session
-        self._claimed_at = _wire.parse_time(raw["claimedAt"])
-        self._lease = (_wire.parse_time(raw["leaseExpiresAt"]) - self._claimed_at).total_seconds()
+        claimed_at = _wire.parse_time(raw["claimedAt"])
+        held_for = (_wire.parse_time(raw["leaseExpiresAt"]) - claimed_at).total_seconds()
+        # A repeated claim has renewed the lease, up to `age` seconds after `claimedAt`.
+        self._lease = max(held_for - age, min(held_for, _MIN_ESTIMATED_LEASE))
+        self._leased_at = claimed_at + timedelta(seconds=age)
         self._received = self._renewed = time.monotonic()
         self._outcome: Outcome | None = None
         self._sleeps = self._waits = 0
@@ -214,7 +218,7 @@ class Item(Job):
 
     def _now(self) -> datetime:
         """The server's time, whatever this machine's clock says."""
-        return self._claimed_at + timedelta(seconds=time.monotonic() - self._received)
+        return self._leased_at + timedelta(seconds=time.monotonic() - self._received)
 
     def _after(self, name: str, duration: Duration) -> str:
         return _wire.timestamp(name, self._now() + timedelta(seconds=_wire.seconds(name, duration)))

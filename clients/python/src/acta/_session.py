@@ -10,19 +10,21 @@ from typing import Any
 
 import httpx
 
+from ._claim import Claim
 from ._errors import ActaError, ApiError, Unavailable
 from ._http import Http, logger
 from ._item import Item
 from ._outcome import RELEASE, failure
 from ._process import Owner
 from ._version import __version__
-from ._wire import Duration, fields
+from ._wire import Duration, fields, parse_time
 
 # Windows cannot interrupt a blocked read, so the length of a long poll bounds the time that a shutdown takes.
 LONG_POLL = 2.0
 # Heartbeats also fetch cancel requests, so they are frequent even under a long lease.
 _MAX_HEARTBEAT_INTERVAL = 5.0
 _HEARTBEAT_TIMEOUT = 10.0
+_RECOVERY_TIMEOUT = 5.0
 
 
 class Session:
@@ -55,6 +57,7 @@ class Session:
         self._closed = False
         self._changed = threading.Condition()
         self._items: set[Item] = set()
+        self._unanswered: set[Claim] = set()
         self._next_heartbeat = 0.0
         self._thread = threading.Thread(target=self._send_heartbeats, name="acta-heartbeat", daemon=True)
         self._thread.start()
@@ -73,16 +76,14 @@ class Session:
         deadline = time.monotonic() + wait
 
         def should_retry() -> bool:
-            return not stopped() and time.monotonic() < deadline + self._http.retry_for
+            return not (stopped() or self._closed) and time.monotonic() < deadline + self._http.retry_for
 
         while not stopped():
             poll = min(max(deadline - time.monotonic(), 0), LONG_POLL)
             body = {"count": count, **self._claim, **fields({"wait": poll})}
             try:
-                response = self.post(f"{self._path}/claim", body, retry_while=should_retry)
-                if response.status_code != 204:
-                    return self._track(response.json()["items"])
-                self.empty_claim = response.headers
+                if items := self._send_claim("claim", body, Claim(count, should_retry))[1]:
+                    return items
             except Unavailable:
                 if not stopped():
                     raise
@@ -142,6 +143,9 @@ class Session:
                     item._outcome, item.lost = RELEASE, True
             if items:
                 self.settle(items)
+            for claim in self._unanswered.copy():
+                # The server keeps a keyed claim's items after a disconnect. Only a repeat tells which they are.
+                self._send_claim("claim", {"count": claim.count, **self._claim}, claim, timeout=_RECOVERY_TIMEOUT)
             self.renew([])
         except (ActaError, RuntimeError) as error:  # httpx raises RuntimeError once the client is closed.
             logger.debug("could not sign off: %s", error)
@@ -153,23 +157,47 @@ class Session:
             "settlements": [{"id": item.id, "fence": item.fence, **(item._outcome or RELEASE)} for item in items],
             "claim": {"count": claim, **self._claim} if claim else None,
         }
-        reply = self.post(f"{self._path}/settle", body).json()
+        if claim:
+            reply, claimed = self._send_claim("settle", body, Claim(claim, lambda: not self._closed))
+        else:
+            reply, claimed = self.post(f"{self._path}/settle", body).json(), []
         for item, result in zip(items, reply["results"], strict=True):
             if "fault" in result:
                 self.lose(item, result["detail"])
         with self._changed:
             self._items.difference_update(items)
-        return self._track(reply.get("items", []))
+        return claimed
 
-    def _track(self, claimed: list[dict[str, Any]]) -> list[Item]:
-        items = [Item(self, raw) for raw in claimed]
+    def _send_claim(self, route: str, body: dict[str, Any], claim: Claim, **options: Any) -> tuple[Any, list[Item]]:
+        """Send a request that claims, and return its reply and its items. `close` repeats one that has no answer."""
+        self._unanswered.add(claim)
+        try:
+            response = self.post(
+                f"{self._path}/{route}", body, headers=claim.headers, retry_while=claim.should_retry, **options
+            )
+        except ApiError as error:
+            if error.status < 500:
+                self._unanswered.discard(claim)
+            raise
+        if response.status_code == 204:
+            self.empty_claim, reply = response.headers, {}
+        else:
+            reply = response.json()
+        items = [Item(self, raw, claim.age(parse_time(raw["claimedAt"]), response)) for raw in reply.get("items", [])]
+        return reply, self._track(claim, items)
+
+    def _track(self, claim: Claim, items: list[Item]) -> list[Item]:
+        """Keep the items' leases alive, or release the items if the session has closed."""
         due = _heartbeat_due(items)
         with self._changed:
             self._items.update(items)
+            self._unanswered.discard(claim)
             if due < self._next_heartbeat:
                 self._next_heartbeat = due
                 self._changed.notify()
-        return items
+            if not (self._closed and items):
+                return items
+        return self._settle(items, 0)
 
     def _send_heartbeats(self) -> None:
         warned = False
