@@ -1,10 +1,10 @@
 """The data that requests and responses carry."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Literal, TypedDict
 
-from ._wire import Duration
+from ._wire import Duration, parse_time
 
 # The server omits `state` where the status implies it.
 _STATE_OF_STATUS = {
@@ -42,10 +42,14 @@ class NewItem(ItemOptions, total=False):
 
 @dataclass(frozen=True)
 class Added:
-    """`created` is false for a duplicate, and when a retry found that its first request had arrived."""
+    """`created` is false for a duplicate, and when a retry found that its first request had arrived.
+
+    `payload_differs` is true for a duplicate whose payload is not that of the existing item, which is kept.
+    """
 
     id: str
     created: bool
+    payload_differs: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True)
@@ -77,6 +81,12 @@ class Job:
     def failure(self) -> Failure | None:
         raw = self.raw.get("exception")
         return Failure(raw["kind"], raw["message"], raw.get("code"), raw.get("details")) if raw else None
+
+    @property
+    def scheduled_at(self) -> datetime | None:
+        """The tick for which a schedule enqueued the job."""
+        tick = self.raw.get("scheduledAt")
+        return parse_time(tick) if tick else None
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.id} {self.status}>"

@@ -59,7 +59,7 @@ class Queue:
         reply = self._http.request(
             "POST", f"{self._path}/items", {"items": batch}, headers=headers, timeout=_ENQUEUE_TIMEOUT
         )
-        return [Added(added["id"], added["created"]) for added in reply["items"]]
+        return [Added(added["id"], added["created"], added.get("payloadDiffers", False)) for added in reply["items"]]
 
     def find(
         self,

@@ -1,0 +1,41 @@
+import json
+import subprocess
+from contextlib import closing
+
+import acta
+from acta._wire import parse_time
+from support import TIMEOUT, Server
+
+
+class Scheduler(Server):
+    def __init__(self, folder):
+        self.jobdefs = folder / "jobdefs"
+        self.jobdefs.mkdir()
+        jobdef = {"name": "tick", "command": ["true"], "schedule": "@every 1s"}
+        (self.jobdefs / "tick.json").write_text(json.dumps(jobdef))
+        super().__init__(folder / "ledger")
+
+    def start(self):
+        arguments = ["serve", "--listen", "127.0.0.1:0", "--robots", "0", "--jobdefs", self.jobdefs]
+        self.process = subprocess.Popen([*self.command, *arguments], stdout=subprocess.PIPE)
+        self.url = json.loads(self.process.stdout.readline())["url"]
+
+
+def test_a_duplicate_says_whether_its_payload_differs(queue):
+    added = [queue.enqueue(payload, key="k", unique=True) for payload in (1, 1, 2)]
+    assert [(item.created, item.payload_differs) for item in added] == [(True, False), (False, False), (False, True)]
+    assert added[2] == acta.Added(added[0].id, created=False)
+
+
+def test_a_differing_payload_survives_a_lost_response(queue, gateway, gated):
+    queue.enqueue(1, key="k", unique=True)
+    gateway.on_first("items", drop=True)
+    assert gated.enqueue(2, key="k", unique=True).payload_differs
+
+
+def test_a_scheduled_job_has_its_tick(tmp_path):
+    with closing(Scheduler(tmp_path)) as server, acta.Client(server.url) as client:
+        item = next(client.queue("jobs/tick").items(wait=TIMEOUT))
+        assert item.scheduled_at.microsecond == 0
+        assert client.job(item.id).scheduled_at == item.scheduled_at <= parse_time(item.raw["createdAt"])
+        assert client.job(client.queue("q").enqueue().id).scheduled_at is None
