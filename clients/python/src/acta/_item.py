@@ -204,7 +204,14 @@ class Item(Job):
     def _steps(self) -> dict[str, Any]:
         # Before Python 3.12, `cached_property` holds one lock for all instances, which a fork can copy.
         if self._saved_steps is None:
-            saved = [] if self.fence == 1 else self._session.get(f"{_wire.job_path(self.id)}/steps")["items"]
+            try:
+                saved = [] if self.fence == 1 else self._session.get(f"{_wire.job_path(self.id)}/steps")["items"]
+            except ApiError as error:
+                if error.code in ("forbidden", "not-found"):
+                    # A token that only consumes cannot read a job that another token has claimed since.
+                    self._session.renew([self])
+                    self._require_lease()
+                raise
             self._saved_steps = {step["name"]: step["value"] for step in saved}
         return self._saved_steps
 
