@@ -1,0 +1,138 @@
+"""The clients. Each is a process in the run's folder: `python -m system.actors ROLE NAME SEED QUEUE ACCESS`."""
+
+import itertools
+import json
+import os
+import random
+import sys
+import time
+import uuid
+from concurrent import futures
+from pathlib import Path
+
+from . import workload
+from .api import Api
+from .databases import SqlError, sql
+from .history import read, record
+
+HERE = Path()
+STOP = Path("stop-producing")
+# Producers wait at this backlog, so that a slow machine gets less work.
+BACKLOG = 20
+
+
+class Actor:
+    def __init__(self, role, name, seed, queue, access):
+        """`access` is a token, or for the application its database's URL."""
+        self.role, self.name, self.seed, self.queue, self.access = role, name, seed, queue, access
+        self.api = Api(HERE, access)
+
+    def record(self, event, **fields):
+        record(HERE, event, role=self.role, actor=self.name, **fields)
+
+    def post(self, route, body, key=None):
+        return self.api.call(f"/queues/{self.queue}/{route}", body, key)
+
+    def pass_trap(self, job, fence=0):
+        """If a fault is looking for a victim of this role, waits for it to strike."""
+        try:
+            caught = Path(f"trap-{self.role}").rename(f"caught/{os.getpid()} {job} {fence}")
+        except FileNotFoundError:
+            return
+        while caught.exists():
+            time.sleep(0.05)
+
+    def batches(self, marker):
+        """Resumes after the last batch with a `marker` event. Yields at least one, to resolve a request in doubt."""
+        done = sum(event["event"] == marker and event["actor"] == self.name for event in read(HERE / "history.jsonl"))
+        for number in itertools.count(done):
+            yield number, workload.batch(self.seed, self.name, number, self.queue)
+            if STOP.exists():
+                return
+            time.sleep(0.2)
+
+
+class Producer(Actor):
+    def run(self):
+        for number, items in self.batches("added"):
+            while self.api.unfinished(self.queue) > BACKLOG and not STOP.exists():
+                time.sleep(0.2)
+            answers = self.post("items", {"items": items}, f"{self.name}-{number}")["items"]
+            # A producer that is killed here has to send the batch again.
+            self.pass_trap(answers[0]["id"])
+            added = [{**item, "id": answer["id"]} for item, answer in zip(items, answers, strict=True)]
+            self.record("added", items=added)
+
+
+class Application(Actor):
+    """Saves orders together with their outbox rows. If a commit is in doubt, the orders tell what happened."""
+
+    def run(self):
+        for number, items in self.batches("staged"):
+            end = "ROLLBACK" if number % 4 == 1 else "COMMIT"
+            self.record("staged", items=items, end=end)
+            try:
+                sql(self.access, f"BEGIN; {''.join(map(self.inserts, items))} {end};")
+            except SqlError as error:
+                print(error, file=sys.stderr)
+            time.sleep(0.2)
+
+    def inserts(self, item):
+        options = json.dumps({"key": item["key"], "priority": item["priority"]})
+        values = workload.name(self.queue), item["name"], json.dumps(item["payload"]), item.get("lane"), options
+        row = ", ".join(f"'{value}'" if value else "NULL" for value in values)
+        return f"""
+            INSERT INTO orders VALUES ('{item["key"]}');
+            INSERT INTO acta_outbox (namespace, name, payload, lane, options) VALUES ({row});"""
+
+
+class HttpWorker(Actor):
+    def run(self):
+        rng, pool, settlements = random.Random(f"{self.seed} {self.name}"), futures.ThreadPoolExecutor(3), []
+        while True:
+            key, claim = uuid.uuid4().hex, {"count": rng.randint(1, 3)}
+            items = self.exchange(key, settlements, claim)
+            if rng.random() < 0.25:
+                # As if the response had been lost.
+                items = self.exchange(key, settlements, claim)
+            running = [pool.submit(self.work, item) for item in items]
+            while futures.wait(running, workload.LEASE_S / 4).not_done:
+                self.heartbeat(items)
+            settlements = [future.result() for future in running]
+
+    def exchange(self, key, settlements, claim):
+        if settlements:
+            answer = self.post("settle", {"robot": self.name, "settlements": settlements, "claim": claim}, key)
+            for sent, result in zip(settlements, answer["results"], strict=True):
+                outcome = result.get("fault") or result["state"]
+                outcome = "retried" if outcome in ("ready", "scheduled") else outcome
+                self.record("settled", id=sent["id"], fence=sent["fence"], outcome=outcome)
+        else:
+            answer = self.post("claim", {"robot": self.name, "wait": "300ms", **claim}, key)
+        items = answer.get("items", [])
+        leases = [{field: item[field] for field in ("id", "fence", "claimedAt", "leaseExpiresAt")} for item in items]
+        self.record("claimed", key=key, queue=self.queue, items=leases, at_ms=time.time() * 1000)
+        return items
+
+    def heartbeat(self, items):
+        """Carries on after a lost lease, so that the ledger has to refuse the result."""
+        claims = [{"id": item["id"], "fence": item["fence"]} for item in items]
+        results = self.post("heartbeat", {"robot": self.name, "items": claims})["results"]
+        renewed = [claim | result for claim, result in zip(claims, results, strict=True) if "fault" not in result]
+        self.record("renewed", items=renewed)
+
+    def work(self, item):
+        claim = {"id": item["id"], "fence": item["fence"]}
+        seconds, first, later = item["payload"]["script"].split()
+        outcome = first if item["attempts"] == 1 else later
+        self.record("start", **claim, attempt=item["attempts"], input=item["payload"])
+        self.pass_trap(item["id"], item["fence"])
+        time.sleep(float(seconds))
+        self.record("end", **claim, outcome=outcome)
+        if outcome == "succeeded":
+            return {**claim, "outcome": "succeeded", "output": f"{item['id']} {item['fence']}"}
+        return {**claim, "outcome": "failed", "kind": outcome}
+
+
+if __name__ == "__main__":
+    {"producer": Producer, "application": Application, "http": HttpWorker}[sys.argv[1]](*sys.argv[1:]).run()

@@ -1,0 +1,60 @@
+"""An HTTP client that alternates between the servers, and repeats a request until one answers."""
+
+import itertools
+import json
+import time
+from contextlib import closing
+from http.client import HTTPConnection, HTTPException
+
+from .history import record
+
+DEADLINE_S = 120
+SERVERS = "server-1", "server-2"
+
+
+def wait_for(what, condition, interval_s=0.05):
+    deadline = time.monotonic() + DEADLINE_S
+    while not (value := condition()):
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"waited {DEADLINE_S} s for {what}")
+        time.sleep(interval_s)
+    return value
+
+
+class Api:
+    def __init__(self, folder, token):
+        self.folder, self.token, self.servers = folder, token, itertools.cycle(SERVERS)
+
+    def call(self, path, body=None, key=None):
+        deadline = time.monotonic() + DEADLINE_S
+        # Impatient at first, so that a frozen server wakes up to requests that were since repeated elsewhere.
+        timeout_s = 0.7
+        while time.monotonic() < deadline:
+            try:
+                status, answer = self.send(path, body, key, timeout_s)
+            except TimeoutError:
+                timeout_s *= 1.5
+            except (OSError, HTTPException):
+                pass
+            else:
+                if status < 300:
+                    return answer
+                if status not in (408, 429, 503):
+                    record(self.folder, "error", what=f"{path}: {answer}")
+            time.sleep(0.05)
+        raise TimeoutError(f"no server accepted {path} in {DEADLINE_S} s")
+
+    def send(self, path, body=None, key=None, timeout_s=DEADLINE_S):
+        """One attempt, at the next server."""
+        port = int((self.folder / f"{next(self.servers)}.port").read_text())
+        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json"}
+        if key:
+            headers["Idempotency-Key"] = key
+        with closing(HTTPConnection("127.0.0.1", port, timeout=timeout_s)) as connection:
+            connection.request("POST" if body else "GET", path, body and json.dumps(body).encode(), headers)
+            response = connection.getresponse()
+            return response.status, json.loads(response.read() or "{}")
+
+    def unfinished(self, queue):
+        states = self.call(f"/queues/{queue}")["states"]
+        return sum(count for state, count in states.items() if state not in ("succeeded", "failed", "cancelled"))

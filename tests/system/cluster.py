@@ -1,0 +1,100 @@
+"""The databases and processes of one run. A process is named ROLE-SUFFIX, and writes to logs/NAME.PID.*."""
+
+import signal
+import subprocess
+from pathlib import Path
+
+from .api import DEADLINE_S, Api, wait_for
+from .databases import ENVIRONMENT, Postgres, sql
+from .history import read, record
+
+
+class Cluster:
+    def __init__(self, binary, provider, folder):
+        self.binary, self.folder = binary, folder
+        self.commands, self.processes = {}, {}
+        self.environment = {**ENVIRONMENT, "TS_QUEUE_PROVIDER": provider, "PYTHONPATH": str(Path(__file__).parents[1])}
+        # Killed workers leave their temporary files behind.
+        self.environment["TMPDIR"] = str(folder / "scratch")
+        for name in "logs", "caught", "scratch":
+            (folder / name).mkdir()
+        (folder / "history.jsonl").touch()
+        self.postgres = Postgres(folder / "logs/postgres.log") if provider == "postgres" else None
+        self.shop = self.postgres.url("shop") if self.postgres else f"sqlite:{folder}/shop.db"
+
+    def create_databases(self):
+        if self.postgres:
+            self.postgres.create()
+            self.environment["DATABASE_URL"] = self.postgres.url("postgres")
+            sql(self.postgres.url("postgres"), "CREATE DATABASE shop")
+        else:
+            sql(self.shop, "PRAGMA journal_mode = wal")
+        ddl = self.cli("outbox", "ddl", "--for", self.environment["TS_QUEUE_PROVIDER"]).stdout
+        sql(self.shop, f"{ddl} CREATE TABLE orders (name text PRIMARY KEY);")
+        self.cli("migrate")
+        self.api = Api(self.folder, self.token("operator", "--role=operator"))
+
+    def cli(self, *arguments, check=True):
+        options = {"cwd": self.folder, "env": self.environment, "timeout": DEADLINE_S}
+        done = subprocess.run([self.binary, *arguments], capture_output=True, text=True, **options)
+        assert not (check and done.returncode), f"{arguments}: {done.stderr}"
+        return done
+
+    def token(self, name, *rights):
+        return self.cli("tokens", "create", name, *rights).stdout.strip()
+
+    def named(self, *roles):
+        return [name for name in self.commands if name.split("-")[0] in roles]
+
+    def name_of(self, pid):
+        return next((name for name, process in self.processes.items() if process.pid == int(pid)), None)
+
+    def log(self, name, stream):
+        return self.folder / f"logs/{name}.{self.processes[name].pid}.{stream}"
+
+    def start(self, *names):
+        """Waits until they are up, because a process may exit if its database is down when it starts."""
+        # The kernel kills them if the test dies. Their jobs' programs end with them.
+        wrapper = "setpriv", "--pdeathsig=KILL", "sh", "-c", 'exec "$@" </dev/null >"logs/$0.$$.out" 2>"logs/$0.$$.err"'
+        for name in names:
+            command = [*wrapper, name, *self.commands[name]]
+            self.processes[name] = subprocess.Popen(command, cwd=self.folder, env=self.environment)
+        for name in names:
+            wait_for(f"{name} to start", lambda name=name: self.log(name, "err").exists() and self.is_up(name))
+
+    def is_up(self, name):
+        assert self.processes[name].poll() is None, f"{name} exited: {self.log(name, 'err').read_text()}"
+        if name in self.named("server"):
+            if lines := read(self.log(name, "out")):
+                draft = self.folder / "port"
+                draft.write_text(lines[0]["url"].rpartition(":")[2])
+                draft.rename(self.folder / f"{name}.port")
+            return bool(lines)
+        if name in self.named("library"):
+            return any(worker["pid"] == self.processes[name].pid for worker in self.api.call("/workers")["items"])
+        return name not in self.named("relay") or "relaying" in self.log(name, "err").read_text()
+
+    def stop(self, *names, how=signal.SIGKILL):
+        for name in names:
+            # Another program may get the port.
+            (self.folder / f"{name}.port").unlink(missing_ok=True)
+            self.processes[name].send_signal(how)
+        self.join(*names, expected=-how if how == signal.SIGKILL else 0)
+
+    def join(self, *names, expected=0):
+        for name in names:
+            if (code := self.processes[name].wait(DEADLINE_S)) != expected:
+                record(self.folder, "error", what=f"{name} exited with {code}: {self.log(name, 'err').read_text()}")
+            del self.processes[name]
+
+    def release_caught(self):
+        for path in [*self.folder.glob("trap-*"), *self.folder.glob("caught/*")]:
+            path.unlink(missing_ok=True)
+
+    def close(self):
+        try:
+            self.stop(*self.processes)
+            self.release_caught()
+        finally:
+            if self.postgres:
+                self.postgres.close()

@@ -1,0 +1,88 @@
+"""The fault plan, and how each fault finds a victim with work in flight."""
+
+import random
+import signal
+import time
+
+from .api import wait_for
+from .databases import sql
+from .history import record
+from .workload import LEASE_S
+
+WORKERS = "http", "library", "server"
+FAULTS = [
+    *(("kill", role) for role in (*WORKERS, "relay", "producer")),
+    *(("freeze", role) for role in (*WORKERS, "relay")),
+    ("crash", "library"),
+]
+RELAY_HOLD_S = 1
+DRAIN_TAKEOVER_S = 5
+
+
+def plan(seed, rounds):
+    """Each round has every fault once: its kind, the victim's role, and a delay in seconds."""
+    rng = random.Random(f"{seed} faults")
+    return [(*fault, rng.uniform(0, 0.4)) for _ in range(rounds) for fault in rng.sample(FAULTS, len(FAULTS))]
+
+
+def inject(cluster, kind, role, delay_s):
+    find = find_relay if role == "relay" else trap
+    victim, work = wait_for(f"work in flight in the role {role}", lambda: find(cluster, role, delay_s))
+    record(cluster.folder, "fault", kind=kind, role=role, victim=victim, at_ms=time.time() * 1000, **work)
+    {"kill": kill, "freeze": freeze, "crash": crash}[kind](cluster, victim, work)
+    cluster.release_caught()
+
+
+def trap(cluster, role, delay_s):
+    """Makes one handler or producer wait in mid-work. A worker's other jobs go on, so the fault hits them anywhere."""
+    cluster.release_caught()
+    (cluster.folder / f"trap-{role}").touch()
+    [caught] = wait_for(f"the role {role} to get work", lambda: list(cluster.folder.glob("caught/*")))
+    pid, job, fence = caught.name.split()
+    time.sleep(delay_s)
+    victim, work = cluster.name_of(pid), {"id": job, "fence": int(fence)}
+    # The trap may have caught a zombie of an earlier fault.
+    return victim and (role == "producer" or is_held(cluster, work)) and (victim, work)
+
+
+def find_relay(cluster, _role, delay_s):
+    """The relay that holds the outbox, at a moment when that has rows."""
+    time.sleep(delay_s)
+    query = "SELECT relay || ':' || message FROM acta_outbox_source, acta_outbox WHERE relay IS NOT NULL"
+    _, pid, _, row = wait_for("a row in the outbox", lambda: sql(cluster.shop, query), 0.01)[0].split(":")
+    victim = cluster.name_of(pid)
+    return victim and (victim, {"id": row})
+
+
+def is_held(cluster, work):
+    job = cluster.api.call(f"/jobs/{work['id']}")
+    return job["fence"] == work["fence"] and "leaseExpiresAt" in job
+
+
+def kill(cluster, victim, _work):
+    cluster.stop(victim)
+    cluster.start(victim)
+
+
+def freeze(cluster, victim, work):
+    role = victim.split("-")[0]
+    cluster.processes[victim].send_signal(signal.SIGSTOP)
+    # A frozen worker's programs run on.
+    if role != "http":
+        cluster.release_caught()
+    time.sleep((DRAIN_TAKEOVER_S if role == "server" else LEASE_S) + 0.7)
+    # On SQLite, a frozen process may have the write lock, and then nobody can take its job.
+    if role == "http" or (cluster.postgres and role in WORKERS):
+        wait_for(f"the frozen {victim} to lose its lease", lambda: not is_held(cluster, work))
+    cluster.processes[victim].send_signal(signal.SIGCONT)
+
+
+def crash(cluster, _victim, _work):
+    if cluster.postgres:
+        cluster.postgres.crash()
+        cluster.release_caught()
+        time.sleep(LEASE_S / 2)
+        cluster.postgres.start()
+    else:
+        cluster.stop(*cluster.commands)
+        cluster.start(*cluster.commands)

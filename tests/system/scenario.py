@@ -1,0 +1,153 @@
+"""One run: set up, work under faults, let everything finish, and collect the evidence."""
+
+import json
+import signal
+import sys
+
+from . import faults, workload
+from .actors import STOP
+from .api import SERVERS, wait_for
+from .databases import sql
+from .history import Evidence, read, record
+from .workload import DRAINED, LIMITED, MIXED, QUEUES, flag, name
+
+
+def run(cluster, seed, rounds):
+    cluster.create_databases()
+    configure_queues(cluster)
+    define_processes(cluster, seed)
+    cluster.start(*SERVERS)
+
+    # The drain must not count the first item. It has to wait for the second, and so meets every fault.
+    complete(cluster, add_and_claim(cluster, "before-the-drain"))
+    anchor = add_and_claim(cluster, "anchor")
+    status, drain = cluster.api.send(f"/queues/{DRAINED}/drains", {"processor": name(DRAINED), "robots": 3})
+    assert status < 300, drain
+    drain_path = f"/queues/{DRAINED}/drains/{drain['id']}"
+    before = wait_for("the schedules", lambda: schedules(cluster))
+    cluster.start(*(process for process in cluster.commands if process not in SERVERS))
+
+    for fault in faults.plan(seed, rounds):
+        faults.inject(cluster, *fault)
+
+    after = stop_schedules(cluster)
+    (cluster.folder / STOP).touch()
+    cluster.join(*cluster.named("producer", "application"))
+    add_last_items(cluster)
+    complete(cluster, anchor)
+    try:
+        wait_for("an empty outbox", lambda: not outbox_rows(cluster))
+        wait_for("the drain to end", lambda: cluster.api.call(drain_path)["state"] != "running", 0.2)
+        wait_until_idle(cluster)
+    except TimeoutError as error:
+        # The checks say what is left.
+        record(cluster.folder, "error", what=str(error))
+    return collect(cluster, schedules=[before, after], drain=cluster.api.call(drain_path))
+
+
+def configure_queues(cluster):
+    for queue in QUEUES:
+        # A slow machine loses leases even without faults, which must not end a job.
+        cluster.cli("queues", "set", flag(queue), "--backoff=50ms", "--max-lost-leases=100")
+    for queue, slots in workload.CONCURRENCY.items():
+        cluster.cli("limits", "set", "tenants", flag(queue), "--by=/tenant", f"--concurrency={slots}")
+    for queue, (rate, burst) in workload.RATES.items():
+        cluster.cli("limits", "set", "rate", flag(queue), f"--rate={rate}/1s", f"--burst={burst}")
+    for role, jobdef in workload.jobdefs():
+        (cluster.folder / role).mkdir(exist_ok=True)
+        (cluster.folder / role / f"{jobdef['name']}.json").write_text(json.dumps(jobdef))
+
+
+def define_processes(cluster, seed):
+    def orchestrator(process, *arguments):
+        cluster.commands[process] = [cluster.binary, *arguments]
+
+    def actor(role, queue, *rights):
+        process = f"{role}-{name(queue)}"
+        access = cluster.token(process, *(f"--grant={right}={queue}" for right in rights)) if rights else cluster.shop
+        cluster.commands[process] = [sys.executable, "-m", "system.actors", role, process, seed, queue, access]
+
+    for server in SERVERS:
+        orchestrator(server, "serve", "--listen=127.0.0.1:0", "--jobdefs=server", "--robots=2", "--json")
+    for queue in MIXED, LIMITED:
+        orchestrator(f"library-{name(queue)}", "worker", flag(queue), "--jobdefs=library", "--robots=3", "--json")
+        actor("http", queue, "consume")
+    for relay in "relay-1", "relay-2":
+        orchestrator(relay, "outbox", "relay", f"--source={cluster.shop}", f"--hold={faults.RELAY_HOLD_S}s")
+    for queue in workload.FED:
+        actor("producer", queue, "add", "read")
+    actor("application", MIXED)
+
+
+def add_and_claim(cluster, key):
+    job = cluster.cli("buildout", "add", flag(DRAINED), f"--key={key}", "--payload={}").stdout.strip()
+    record(cluster.folder, "added", actor="test", items=[{"id": job, "key": key, "payload": {}}])
+    cluster.cli("buildout", "claim", flag(DRAINED), "--robot=test", "--lease=1h")
+    record(cluster.folder, "start", id=job, fence=1, attempt=1, input={})
+    return job
+
+
+def complete(cluster, job):
+    record(cluster.folder, "end", id=job, fence=1, outcome="succeeded")
+    cluster.cli("buildout", "complete", job, "--fence=1", f'--output="{job} 1"')
+
+
+def add_last_items(cluster):
+    """A backlog that only the rate limit holds up, which the drain must not mistake for its end."""
+    items = [{"key": f"last-{number}", "payload": {"script": "0 succeeded succeeded"}} for number in range(30)]
+    cluster.api.call(f"/queues/{DRAINED}/items", {"items": items}, "last")
+    record(cluster.folder, "added", actor="test", items=items)
+
+
+def schedules(cluster):
+    found = {schedule["name"]: schedule for schedule in cluster.api.call("/schedules")["items"]}
+    return found if found.keys() == workload.SCHEDULES.keys() else None
+
+
+def stop_schedules(cluster):
+    """Returns their last status. A rolling restart stops them, since a tick under way could outlive a pause."""
+    last = schedules(cluster)
+    # A schedule moves on only after it has enqueued its previous tick.
+    wait_for("another tick", lambda: all(now["next"] > last[job]["next"] for job, now in schedules(cluster).items()))
+    for server in SERVERS:
+        cluster.stop(server, how=signal.SIGTERM)
+        cluster.commands[server].append("--no-scheduler")
+        cluster.start(server)
+    return last
+
+
+def outbox_rows(cluster):
+    return int(sql(cluster.shop, "SELECT count(*) FROM acta_outbox")[0])
+
+
+def wait_until_idle(cluster):
+    """The deadline applies to each step of progress, so a slow machine may take as long as it needs."""
+
+    def unfinished():
+        return sum(map(cluster.api.unfinished, QUEUES))
+
+    while left := unfinished():
+        wait_for(f"one of the last {left} jobs to finish", lambda: unfinished() < left, 0.2)
+
+
+def collect(cluster, **facts):
+    cluster.stop(*cluster.named("library", "relay"), how=signal.SIGTERM)
+    cluster.stop(*cluster.named("http"))
+    jobs = {}
+    for queue in QUEUES:
+        for job in map(json.loads, cluster.cli("jobs", "export", flag(queue), "--format=jsonl").stdout.splitlines()):
+            jobs[job["id"]] = job | {"queue": queue, "history": cluster.api.call(f"/jobs/{job['id']}/history")["items"]}
+    cluster.stop(*SERVERS, how=signal.SIGTERM)
+    events = read(cluster.folder / "history.jsonl")
+    # A library worker prints the ledger's answers to its settles. No check depends on their position.
+    for log in cluster.folder.glob("logs/library-*.out"):
+        events += [line | {"event": "settled", "role": "library"} for line in read(log) if line.get("event") == "ended"]
+    doctor = cluster.cli("doctor", "--json", check=False)
+    return Evidence(
+        events=events,
+        jobs=jobs,
+        orders=sql(cluster.shop, "SELECT name FROM orders"),
+        outbox_rows=outbox_rows(cluster),
+        doctor={"code": doctor.returncode, "findings": doctor.stdout},
+        **facts,
+    )

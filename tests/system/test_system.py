@@ -1,0 +1,24 @@
+import copy
+
+import pytest
+
+from .checks import CHECKS
+from .corruptions import CORRUPTIONS
+
+
+@pytest.mark.parametrize("check", CHECKS)
+def test_guarantee(run, check):
+    if violations := list(check(run)):
+        pytest.fail("\n".join([f"violations: {len(violations)}", *violations[:10]]), pytrace=False)
+
+
+@pytest.mark.parametrize("corrupt", CORRUPTIONS)
+def test_corruption_is_reported(run, corrupt):
+    check, corrupted = CORRUPTIONS[corrupt], copy.deepcopy(run)
+    corrupt(corrupted)
+    reported = set(check(corrupted)) - set(check(run))
+    assert reported, f"{check.__name__} did not notice"
+
+
+def test_every_check_has_a_corruption():
+    assert set(CORRUPTIONS.values()) == set(CHECKS)

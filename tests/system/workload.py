@@ -1,0 +1,68 @@
+"""The queues, limits and schedules, and the items that a seed stands for."""
+
+import random
+from pathlib import Path
+
+LEASE_S = 2
+MAX_ATTEMPTS = 3
+
+# Library and HTTP workers compete for the first two queues. The servers work the other two.
+MIXED, LIMITED, DRAINED, TICKS = QUEUES = "plain/mixed", "transactions/limited", "transactions/drained", "jobs/ticks"
+FED = MIXED, LIMITED, DRAINED
+
+# Jobs at once for each tenant; and claims a second, with the burst.
+CONCURRENCY = {LIMITED: 2}
+RATES = {LIMITED: (10, 3), DRAINED: (20, 1)}
+
+# Each fires every second, with this overlap policy and run time. The slow one has to skip ticks.
+SCHEDULES = {"quick": ("allow", 0), "slow": ("skip", 1.2)}
+
+# What a handler does on the first attempt, and on later ones.
+BEHAVIOURS = {
+    ("succeeded", "succeeded"): 14,
+    ("system", "succeeded"): 3,
+    ("system", "system"): 1,
+    ("business", "business"): 2,
+}
+
+
+def name(queue):
+    return queue.split("/")[1]
+
+
+def flag(queue):
+    option = {"plain": "--namespace", "transactions": "--transactions", "jobs": "--queue"}[queue.split("/")[0]]
+    return f"{option}={name(queue)}"
+
+
+def batch(seed, source, number, queue):
+    """A source's nth batch. Each source has its own lanes, because concurrent producers have no order."""
+    rng = random.Random(f"{seed} {source} {number}")
+    # Longer jobs and fewer lanes make the limits the bottleneck.
+    seconds, in_lanes = ([0, 0.2, 0.4], 0.3) if queue == LIMITED else ([0, 0.03, 0.15], 0.6)
+    items = []
+    for index in range(rng.randint(1, 4)):
+        [(first, later)] = rng.choices(list(BEHAVIOURS), list(BEHAVIOURS.values()))
+        payload = {"script": f"{rng.choice(seconds)} {first} {later}", "tenant": rng.choice("aab")}
+        item = {"key": f"{source}-{number}-{index}", "name": name(queue), "payload": payload}
+        if rng.random() < in_lanes:
+            item["lane"] = f"{source}-{rng.randrange(3)}"
+        if queue == MIXED:
+            item["priority"] = rng.choice([10, 50, 90])
+        items.append(item)
+    return items
+
+
+def jobdef(job, queue, role, **fields):
+    command = ["sh", str(Path(__file__).with_name("job.sh")), role]
+    policy = {"lease": f"{LEASE_S}s", "maxAttempts": MAX_ATTEMPTS}
+    return {"name": job, "queue": name(queue), "command": command, "cwd": "..", **policy, **fields}
+
+
+def jobdefs():
+    """Yields each jobdef with the role that runs it."""
+    for queue, role in (MIXED, "library"), (LIMITED, "library"), (DRAINED, "server"):
+        yield role, jobdef(name(queue), queue, role)
+    for job, (overlap, seconds) in SCHEDULES.items():
+        script = {"script": f"{seconds} succeeded succeeded"}
+        yield "server", jobdef(job, TICKS, "schedule", schedule="@every 1s", overlap=overlap, input=script)
