@@ -5,12 +5,13 @@ mod definition;
 mod status;
 mod timetable;
 
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use acta_core::{Error, Result, Timestamp};
 use acta_store::health::Health;
 use futures_util::future::join_all;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use crate::Ledger;
 use clock::LedgerClock;
@@ -21,6 +22,14 @@ pub use status::ScheduleStatus;
 /// How soon a scheduler notices a resume, a change of the clock or a peer's unfinished tick.
 const POLL_MS: i64 = 1_000;
 
+/// After an outage, peers get this long to confirm their declarations before they count as gone.
+const RECOVERY: Duration = Duration::from_secs(10);
+/// A slower pass counts as an outage.
+const SLOW: Duration = Duration::from_secs(3);
+
+/// A schedule, and the time at which it was registered.
+type Entry = (Schedule, Mutex<Option<Timestamp>>);
+
 /// Enqueues jobs on their schedules.
 ///
 /// Run one in every process if you like. There is no leader, and each tick enqueues one job.
@@ -29,8 +38,7 @@ const POLL_MS: i64 = 1_000;
 pub struct Scheduler {
     ledger: Ledger,
     clock: LedgerClock,
-    /// Each with the time at which it was registered.
-    schedules: Vec<(Schedule, OnceLock<Timestamp>)>,
+    schedules: Vec<Entry>,
 }
 
 impl Scheduler {
@@ -41,7 +49,7 @@ impl Scheduler {
 
     /// Adds a schedule. It replaces the one of the same name in the ledger, for as long as this scheduler runs.
     pub fn schedule(mut self, schedule: Schedule) -> Self {
-        self.schedules.push((schedule, OnceLock::new()));
+        self.schedules.push((schedule, Mutex::default()));
         self
     }
 
@@ -62,25 +70,32 @@ impl Scheduler {
 
     /// Fires whatever is due now, for tests and for applications with a loop of their own.
     pub async fn tick(&self) -> Result<()> {
-        join_all(self.schedules.iter().map(|entry| self.fire_due(entry)))
+        join_all(self.schedules.iter().map(|entry| self.fire_due(entry, true)))
             .await
             .into_iter()
             .try_for_each(|next| next.map(drop))
     }
 
-    async fn keep_firing(&self, entry: &(Schedule, OnceLock<Timestamp>)) {
+    async fn keep_firing(&self, entry: &Entry) {
         let mut health = Health::new(format!("schedule {}", entry.0.name));
+        let mut healthy_since = Instant::now();
         loop {
-            let next = health.observe(self.fire_due(entry).await).flatten();
+            let began = Instant::now();
+            let fired = self.fire_due(entry, healthy_since.elapsed() > RECOVERY).await;
+            if fired.is_err() || began.elapsed() > SLOW {
+                healthy_since = Instant::now();
+            }
+            let next = health.observe(fired).flatten();
             let pause = next.map_or(POLL_MS, |in_ms| in_ms.clamp(1, POLL_MS));
             tokio::time::sleep(Duration::from_millis(pause.unsigned_abs())).await;
         }
     }
 
     /// Returns the milliseconds until the next tick.
-    async fn fire_due(&self, (own, started): &(Schedule, OnceLock<Timestamp>)) -> Result<Option<i64>> {
+    async fn fire_due(&self, (own, started): &Entry, has_watched: bool) -> Result<Option<i64>> {
         let (ledger, name) = (&self.ledger, own.name.as_str());
-        if started.get().is_none() {
+        let (mut started, began) = (started.lock().await, Instant::now());
+        if started.is_none() {
             ledger.register(own.definition.clone()).await?;
             if let Some(mark) = ScheduleStatus::removal(ledger, name).await? {
                 ledger.store().swap_record(Some(mark.value.clone()), mark.expiring(Timestamp::MIN)).await?;
@@ -99,7 +114,9 @@ impl Scheduler {
             let mut status = before.clone();
             let is_blocked = status.due(now).is_some() && self.is_blocked(&status).await?;
             let is_set_back = status.follow_clock(now)?;
-            status.declare(own, started.get().copied(), now, is_blocked)?;
+            // A start under a clock that was ahead must not outrank later ones.
+            *started = started.map(|at| if at > now.plus_ms(status::SKEW_MS) { now } else { at });
+            status.declare(own, *started, has_watched && began.elapsed() <= SLOW, now, is_blocked)?;
             if status.schedule != before.schedule {
                 ledger.register(own.definition.clone()).await?;
             } else if status == before {
@@ -108,7 +125,7 @@ impl Scheduler {
             if status != before && !status.save(ledger, loaded).await? {
                 continue;
             }
-            started.get_or_init(|| now);
+            started.get_or_insert(now);
             if status == before {
                 return Ok(status.next_at.map(|tick| tick.since_ms(now)));
             }
@@ -120,7 +137,12 @@ impl Scheduler {
     async fn fire(&self, status: &mut ScheduleStatus, now: Timestamp, is_blocked: bool) -> Result<()> {
         let Some(tick) = status.pending.take() else { return status.advance(now, is_blocked) };
         let job = status.schedule.job(Some(tick), Some(tick) < status.repeats_until);
-        status.last_job = self.ledger.store().enqueue(job).await?.pop().map(|job| job.id);
+        let added = self.ledger.store().enqueue(job).await?.pop();
+        if let Some(job) = added.as_ref().filter(|job| !job.created && Some(tick) < status.rewound_from) {
+            let schedule = status.schedule.name.as_str();
+            tracing::warn!(schedule, %tick, job = %job.id, "the clock was set back, and this tick already has a job");
+        }
+        status.last_job = added.map(|job| job.id);
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 use acta_core::store::Record;
 use acta_core::{Error, JobId, Json, Result, Timestamp};
+use acta_store::health::Recurring;
 use serde::{Deserialize, Serialize};
 
 use super::clock::LedgerClock;
@@ -20,7 +21,7 @@ const CONFIRM_MS: i64 = 5_000;
 /// Without a confirmation for this long, a scheduler with an older declaration puts that in force.
 const ABANDONED_MS: i64 = 3 * CONFIRM_MS;
 /// Peers' readings of the clock may differ by this much.
-const SKEW_MS: i64 = 5_000;
+pub(super) const SKEW_MS: i64 = 5_000;
 /// A clock that is set back by more than this was wrong, and the ticks that it fired early fire again.
 const WRONG_CLOCK_MS: i64 = 3 * 3_600_000;
 
@@ -45,7 +46,11 @@ pub struct ScheduleStatus {
     declared_at: Option<Timestamp>,
     /// When a scheduler with that declaration was last known to run.
     confirmed_at: Option<Timestamp>,
-    /// The ticks before this time were passed under a wrong clock, and have a second deduplication key.
+    /// Up to when ticks have fired or been skipped.
+    passed_at: Option<Timestamp>,
+    /// The ticks before this time were passed once before the clock was set back.
+    pub(super) rewound_from: Option<Timestamp>,
+    /// Those before this time have a second deduplication key, and so fire again.
     pub(super) repeats_until: Option<Timestamp>,
 }
 
@@ -65,6 +70,8 @@ impl ScheduleStatus {
             pending: None,
             declared_at: None,
             confirmed_at: None,
+            passed_at: None,
+            rewound_from: None,
             repeats_until: None,
         })
     }
@@ -77,6 +84,11 @@ impl ScheduleStatus {
     /// Moves past the tick that is due, and marks it pending unless it is missed or `is_blocked`.
     pub(super) fn advance(&mut self, now: Timestamp, is_blocked: bool) -> Result<()> {
         match self.due(now) {
+            // The clock has jumped forward again, so it was right the first time, and these ticks are accounted for.
+            Some(tick) if now.since_ms(tick) > GRACE_MS && Some(tick) < self.rewound_from => {
+                self.next_at = self.schedule.timetable()?.after(now).min(self.rewound_from);
+                Ok(())
+            }
             Some(tick) => self.pass(if now.since_ms(tick) > GRACE_MS { now } else { tick }, is_blocked),
             None => Ok(()),
         }
@@ -93,7 +105,7 @@ impl ScheduleStatus {
         let fired = fired.filter(|_| !is_blocked && self.pending.is_none());
         self.pending = self.pending.or(fired);
         self.skipped += timetable.count(first, until) - u64::from(fired.is_some());
-        self.next_at = timetable.after(until);
+        (self.passed_at, self.next_at) = (Some(until), timetable.after(until));
         Ok(())
     }
 
@@ -103,23 +115,32 @@ impl ScheduleStatus {
         if self.next_at <= timetable.after(now.plus_ms(SKEW_MS)) {
             return Ok(false);
         }
+        let horizon = now.plus_ms(WRONG_CLOCK_MS);
         // A pending tick must keep its key.
-        if self.pending.is_none() && self.confirmed_at > Some(now.plus_ms(WRONG_CLOCK_MS)) {
+        if self.pending.is_none() && (self.confirmed_at > Some(horizon) || self.next_at > timetable.after(horizon)) {
             self.repeats_until = self.repeats_until.max(self.next_at);
+        }
+        // Without a tick that was passed, the schedule was only registered under the wrong clock.
+        if self.last_job.is_some() || self.skipped > 0 {
+            self.rewound_from = self.rewound_from.max(self.next_at);
         }
         self.next_at = timetable.after(now);
         Ok(true)
     }
 
     /// Confirms the declaration of a scheduler, or puts it in force if the scheduler is starting, is newer than the one
-    /// in force, or has outlived it.
+    /// in force, or has outlived it. Silence shows that only to a scheduler that `has_watched` a working ledger.
     pub(super) fn declare(
         &mut self,
         own: &Schedule,
         started_at: Option<Timestamp>,
+        has_watched: bool,
         now: Timestamp,
         is_blocked: bool,
     ) -> Result<()> {
+        if self.declared_at > Some(now.plus_ms(SKEW_MS)) {
+            self.declared_at = Some(now);
+        }
         let silent_ms = self.confirmed_at.map_or(i64::MAX, |at| now.since_ms(at).abs());
         let is_newer = started_at.is_none() || started_at > self.declared_at;
         if self.schedule == *own {
@@ -128,13 +149,21 @@ impl ScheduleStatus {
             }
             return Ok(());
         }
-        if !is_newer && silent_ms <= ABANDONED_MS {
+        if started_at.is_some() && self.declared_at.is_none() {
+            // That release declares only at its start, and does not confirm.
+            static MIXED: Recurring =
+                Recurring::new("an earlier release has replaced this process's declaration of a schedule");
+            MIXED.warn(&format!("restart this process to put its {} in force", own.name));
+            return Ok(());
+        }
+        if !is_newer && (silent_ms <= ABANDONED_MS || !has_watched) {
             return Ok(());
         }
         if !self.paused && (&self.schedule.expression, &self.schedule.timezone) != (&own.expression, &own.timezone) {
             self.pass(now, is_blocked)?;
-            // An abandoned timetable ended with its scheduler.
-            let since = self.confirmed_at.filter(|_| !is_newer).map_or(now, |at| at.min(now));
+            // An abandoned timetable ended with its scheduler, or with the last tick that was taken from it.
+            self.rewound_from = None;
+            let since = self.confirmed_at.max(self.passed_at).filter(|_| !is_newer).map_or(now, |at| at.min(now));
             self.next_at = own.timetable()?.after(since);
         }
         (self.schedule, self.declared_at, self.confirmed_at) = (own.clone(), started_at.or(Some(now)), Some(now));

@@ -87,7 +87,7 @@ async fn a_schedule_follows_a_clock_that_is_set_back() {
     let (desk, ledger) = ledger();
     let scheduler = started(&ledger, "* * * * *").await;
     // The tick that fired a day early fires again when it is really due. After a small correction it does not.
-    for (seconds, jobs) in [(DAY, 1), (-DAY, 1), (60, 2), (DAY - 60, 3), (-30, 3), (30, 3), (60, 4)] {
+    for (seconds, jobs) in [(DAY, 1), (-DAY, 1), (60, 2), (DAY - 90, 2), (30, 3), (-30, 3), (30, 3), (60, 4)] {
         desk.pass(seconds);
         scheduler.tick().await.unwrap();
         assert_eq!(counts(&ledger).await.0, jobs, "at {}", desk.clock_at());
@@ -171,4 +171,28 @@ async fn on_postgres_a_machine_with_a_wrong_clock_does_not_move_the_schedule() {
     let ahead = Ledger::by_clock(Arc::clone(ledger.store()), Arc::new(acta::ManualClock::new(next_at)));
     drop(started(&ahead, "@every 36500d").await);
     assert_eq!(counts(&ledger).await, (0, 0));
+}
+
+#[tokio::test]
+async fn a_clock_that_is_briefly_behind_repeats_no_tick() {
+    let (desk, ledger) = ledger();
+    let scheduler = Scheduler::new(&ledger).schedule(every("13 9 * * *").unwrap().missed(Missed::Once));
+    for seconds in [0, 60, -20_000, 40_000] {
+        desk.pass(seconds);
+        scheduler.tick().await.unwrap();
+    }
+    assert_eq!(counts(&ledger).await, (1, 0));
+}
+
+#[tokio::test]
+async fn a_rollback_to_an_earlier_release_keeps_its_timetable() {
+    let (desk, ledger) = ledger();
+    let scheduler = started(&ledger, "@yearly").await;
+    let stored = desk.store.records("schedule".into(), None).await.unwrap().remove(0);
+    let released = serde_json::json!({ "schedule": every("@daily").unwrap(), "paused": false, "skipped": 0 });
+    let record = acta::store::Record::new("schedule", "report", &released).unwrap();
+    assert!(desk.store.swap_record(Some(stored.value), record).await.unwrap());
+    desk.pass(60);
+    scheduler.tick().await.unwrap();
+    assert_eq!(ledger.schedules().await.unwrap()[0].schedule.expression, "@daily");
 }
