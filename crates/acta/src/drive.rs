@@ -262,8 +262,9 @@ impl WorkerLoop {
         match action {
             Action::Exchange { number, settlements, wanted } => {
                 let (queue, robot, names) = (self.queue.clone(), self.robot.clone(), self.names.clone());
+                let is_idle = self.worker.running() == 0;
                 self.spawn(TaskKind::Exchange(number), async move {
-                    let answer = exchange(&queue, robot, names, settlements, wanted).await;
+                    let answer = exchange(&queue, robot, names, settlements, wanted, is_idle).await;
                     TaskOutput::Event(Event::Exchanged { number, answer })
                 });
             }
@@ -328,6 +329,7 @@ async fn exchange(
     names: Vec<Name>,
     settlements: Vec<(Ticket, Outcome)>,
     wanted: usize,
+    is_idle: bool,
 ) -> Result<Exchanged> {
     let QueueHandle { store, namespace, .. } = queue;
     let settle = |(ticket, outcome): (Ticket, Outcome)| Settlement {
@@ -342,7 +344,8 @@ async fn exchange(
         return Ok(Exchanged { settled, claimed: Vec::new(), next_in_ms: None });
     }
     let claim = Claim { count: wanted, names: Some(names), why: true, ..Claim::one(namespace.clone(), robot) };
-    let (settled, answer) = if wave.settlements.is_empty() {
+    // Where a lock can block only the claim, an exchange gives up sooner, so that results do not wait behind it.
+    let (settled, answer) = if wave.settlements.is_empty() && (is_idle || !store.is_parallel()) {
         (Vec::new(), store.claim(claim).await?)
     } else {
         store.exchange(wave, claim).await?

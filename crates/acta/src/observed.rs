@@ -171,7 +171,8 @@ impl Store for Observed {
 
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         let (namespace, words) = (wave.namespace.clone(), words_of(&wave));
-        let (answers, answer) = call("exchange", Some(&namespace), self.store.exchange(wave, claim)).await?;
+        let verb = if words.is_empty() { "claim" } else { "exchange" };
+        let (answers, answer) = call(verb, Some(&namespace), self.store.exchange(wave, claim)).await?;
         count_settled(&namespace, &words, &answers);
         count_claimed(&namespace, &answer);
         Ok((answers, answer))

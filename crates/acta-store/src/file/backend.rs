@@ -375,9 +375,12 @@ impl Keeper for Files {
     /// A write needs room for a second copy of its queue's file.
     fn check_writable(&mut self) -> Result<()> {
         let sizes = self.namespaces()?.into_iter().filter_map(|namespace| disk::stamp(&self.path(&namespace)));
-        let largest = sizes.map(|(_, size, _)| usize::try_from(size).unwrap_or_default()).max().unwrap_or_default();
+        let largest = sizes.map(|(_, size, _)| size).max().unwrap_or_default();
+        if crate::platform::free_space(&self.root).is_some_and(|free| free < largest) {
+            return Err(unavailable(&self.root, "the disk has no room to rewrite the largest queue file"));
+        }
         let path = self.root.join(".probe");
-        let written = disk::write_through(&path, &vec![b' '; largest + crate::filesystem::PROBE_BYTES]);
+        let written = disk::write_through(&path, &vec![b' '; crate::filesystem::PROBE_BYTES]);
         written.map_err(|error| unavailable(&self.root, error)).and(disk::remove(&path))
     }
 

@@ -1,5 +1,7 @@
 //! Operator actions, definitions, queue policies and the deletion of queues.
 
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use acta_core::QueuePolicy;
 use acta_core::store::{Action, Define, Hold, Operated, Operation};
 use acta_core::{Error, JobId, Namespace, Result};
@@ -8,8 +10,16 @@ use super::PostgresStore;
 use super::session::{Session, params, statement};
 use super::transaction::{existing, with_rules};
 
-/// All writers queue behind a request for the whole ledger, heartbeats too. It therefore waits in short attempts.
-const WAIT_BRIEFLY: &str = "SET LOCAL lock_timeout = '500ms'";
+/// All writers queue behind a request for the whole ledger, heartbeats too. It therefore waits in several
+/// attempts, which grow until they outlast ordinary transactions.
+#[derive(Default)]
+pub(super) struct Attempts(AtomicU32);
+
+impl Attempts {
+    fn bound_next(&self, session: &Session) -> Result<()> {
+        session.command(&format!("SET LOCAL lock_timeout = {}", 500 << self.0.fetch_add(1, Ordering::Relaxed).min(2)))
+    }
+}
 
 impl PostgresStore {
     pub(super) async fn operate_on(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
@@ -70,6 +80,7 @@ impl PostgresStore {
 
 pub(super) fn swap_policy(
     session: &Session,
+    attempts: &Attempts,
     namespace: &Namespace,
     expected: &QueuePolicy,
     policy: &QueuePolicy,
@@ -77,7 +88,7 @@ pub(super) fn swap_policy(
     let changes_only_quotas = !expected.limits.is_empty() && policy.is_partitioned_like(expected);
     if policy.limits != expected.limits && !changes_only_quotas {
         // A claim in progress has read the old limits.
-        session.command(WAIT_BRIEFLY)?;
+        attempts.bound_next(session)?;
         session.all(statement!("lock_out_claims"), &[])?;
     }
     session.all(statement!("begin"), &[])?;
@@ -101,9 +112,9 @@ pub(super) fn write_policy(
     Ok(is_swapped)
 }
 
-pub(super) fn delete_queue(session: &Session, namespace: &Namespace, force: bool) -> Result<()> {
+pub(super) fn delete_queue(session: &Session, attempts: &Attempts, namespace: &Namespace, force: bool) -> Result<()> {
     // Exclude all writers: an enqueue in progress would otherwise leave jobs without a queue.
-    session.command(WAIT_BRIEFLY)?;
+    attempts.bound_next(session)?;
     session.all(statement!("close"), &[])?;
     session.all(statement!("begin"), &[])?;
     let (ns, _) = session.namespace(namespace)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))?;

@@ -25,7 +25,7 @@ pub(super) enum Call {
     /// A heartbeat, a readiness check or a token lookup. It is short, and waits only for locks on the whole ledger.
     Urgent,
     /// Gives up early, because its worker's results wait behind it while their leases run out.
-    Claim,
+    Exchange,
     /// Gives up early, because the relay has other queues to serve.
     Delivery,
     Other,
@@ -71,7 +71,7 @@ impl Capacity {
     /// Starts the time in which a call may wait for locks.
     pub(super) fn lock_budget(&self, call: Call) -> LockBudget<'_> {
         let limit = match call {
-            Call::Claim => Duration::from_secs(1),
+            Call::Exchange => Duration::from_secs(1),
             Call::Delivery => Duration::from_secs(2),
             Call::Urgent | Call::Other => LOCK_WAIT,
         };

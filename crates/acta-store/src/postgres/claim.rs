@@ -1,6 +1,6 @@
 //! Claiming.
 
-use acta_core::store::{Claim, ClaimAnswer, ClaimOutcome, SettleAnswer, Wave, receipt};
+use acta_core::store::{Claim, ClaimAnswer, ClaimOutcome, SettleAnswer, Store as _, Wave, receipt};
 use acta_core::{Clock, Error, Name, Result, Span, State};
 use tokio_postgres::Row;
 
@@ -68,15 +68,22 @@ impl PostgresStore {
         key: Option<&str>,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         wave.map_or(Ok(()), |wave| receipt::check_same_queue(wave, &claim))?;
+        let call = if wave.is_some() { Call::Exchange } else { Call::Other };
         // Without settlements, the claim alone is the cheaper statement.
         let wave = wave.filter(|wave| !wave.settlements.is_empty());
         let done = match wave.map_or(Ok(()), Wave::check).and_then(|()| claim.check()) {
             Err(error) => self.refuse(&claim.namespace, error).await,
-            Ok(()) => self.settle_and_claim(wave, &claim, key).await,
+            Ok(()) => self.settle_and_claim(call, wave, &claim, key).await,
         };
         let (settled, answer) = match done {
             Err(Error::NotFound { what: "queue", .. }) => {
                 return Ok((wave.map(Wave::no_such_queue).unwrap_or_default(), ClaimAnswer::no_such_queue(&claim)));
+            }
+            // A blocked claim must not hold up results until their leases expire.
+            Err(error) if error.is_busy() => {
+                let settled = self.settle(wave.ok_or(error)?.clone()).await?;
+                let claimed = self.settle_and_claim(call, None, &claim, key).await;
+                return Ok((settled, or_nothing(claimed.map(|(_, answer)| answer))?));
             }
             done => done?,
         };
@@ -86,17 +93,18 @@ impl PostgresStore {
         } else if wave.is_some() {
             self.notifier.wake_local(&claim.namespace);
         }
-        Ok((settled, self.with_reason(answer, claim, key).await?))
+        Ok((settled, or_nothing(self.with_reason(answer, claim, key).await)?))
     }
 
-    async fn claim_jobs(&self, claim: &Claim, key: Option<&str>) -> Result<ClaimAnswer> {
+    async fn claim_jobs(&self, kind: Call, claim: &Claim, key: Option<&str>) -> Result<ClaimAnswer> {
         let (call, family) = (ClaimParams::new(claim, key, true, self.given_now()), Some(claim.namespace.family()));
-        call.result(&self.db.all_as(Call::Claim, family, statement!("claim"), &call.params()).await?)
+        call.result(&self.db.all_as(kind, family, statement!("claim"), &call.params()).await?)
     }
 
     /// Claims, after settling `wave` in the same transaction. Only a trace or an expected id takes more than one round trip.
     async fn settle_and_claim(
         &self,
+        kind: Call,
         wave: Option<&Wave>,
         claim: &Claim,
         key: Option<&str>,
@@ -127,7 +135,7 @@ impl PostgresStore {
             randoms.take(used);
             return Ok((settled, claimed));
         }
-        let Some(wave) = wave else { return Ok((Vec::new(), self.claim_jobs(claim, key).await?)) };
+        let Some(wave) = wave else { return Ok((Vec::new(), self.claim_jobs(kind, claim, key).await?)) };
         let call = ClaimParams::new(claim, key, false, now);
         let (settled, rows) = self.settle_wave(wave, &call.params()[1..6]).await?;
         Ok((settled, call.result(&rows)?))
@@ -156,11 +164,19 @@ impl PostgresStore {
             });
             match found.await? {
                 None => return Ok(ClaimAnswer::no_such_queue(&claim)),
-                Some((true, _)) => answer = self.claim_jobs(&claim, key).await?,
+                Some((true, _)) => answer = self.claim_jobs(Call::Exchange, &claim, key).await?,
                 Some((false, why)) => answer.outcome = ClaimOutcome::Nothing(Some(why)),
             }
         }
         Ok(answer)
+    }
+}
+
+/// A repeated claim that meets a lock is empty, as when other transactions have locked all candidates.
+fn or_nothing(claimed: Result<ClaimAnswer>) -> Result<ClaimAnswer> {
+    match claimed {
+        Err(error) if error.is_busy() => Ok(ClaimAnswer { outcome: ClaimOutcome::Nothing(None), trace: None }),
+        claimed => claimed,
     }
 }
 

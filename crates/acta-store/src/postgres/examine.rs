@@ -1,6 +1,7 @@
 //! Checks of the server and the schema, for `doctor`.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering::Relaxed;
 
 use acta_core::Result;
 use acta_core::store::Finding;
@@ -15,10 +16,23 @@ const EXPECTED_SCHEMA: &str = include_str!("sql/schema_objects.txt");
 
 /// More than the free space that a table usually has, so that it must grow.
 const THOROUGH_PROBE_BYTES: i32 = 4 << 20;
+const PROBE_BYTES: i32 = 8 << 10;
 
 impl PostgresStore {
+    /// The first probe is thorough, and so are those after a failure. Frequent ones must be small, and may then fit into
+    /// free space of their table while others cannot grow, so recent failures of real writes count too.
+    pub(super) async fn probe_writes(&self) -> Result<()> {
+        let bytes = if self.has_room.load(Relaxed) { PROBE_BYTES } else { THOROUGH_PROBE_BYTES };
+        let result = match self.db.connector().check_recent_writes() {
+            Ok(()) => self.try_write(Call::Urgent, bytes).await,
+            full => full,
+        };
+        self.has_room.store(result.is_ok(), Relaxed);
+        result
+    }
+
     /// Commits a write of about this size that leaves no row behind.
-    pub(super) async fn try_write(&self, call: Call, bytes: i32) -> Result<()> {
+    async fn try_write(&self, call: Call, bytes: i32) -> Result<()> {
         self.db.all_as(call, None, statement!("try_write"), params![bytes => INT4]).await.map(drop)
     }
 
@@ -28,7 +42,7 @@ impl PostgresStore {
             findings = self.read(check_rows).await?;
         }
         findings.extend(self.read(check_server).await?);
-        if let Err(error) = self.try_write(Call::Other, THOROUGH_PROBE_BYTES).await
+        if let Err(error) = self.try_write(Call::Other, 0).await
             && !error.is_closed()
         {
             let fix = "connect to the primary, as a role that may write to the ledger, and check its disk space";

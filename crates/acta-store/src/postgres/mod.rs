@@ -49,6 +49,7 @@ pub(crate) mod client {
 }
 
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, PoisonError};
 
 use acta_core::QueuePolicy;
@@ -70,7 +71,6 @@ use tokio::sync::Mutex;
 use crate::batcher::Batcher;
 use crate::migration::Migration;
 use crate::random::system_random;
-use capacity::Call;
 use connection::Connections;
 use notify::Notifier;
 use random::{RandomBuffer, RandomValues};
@@ -112,6 +112,8 @@ pub struct PostgresStore {
     /// Generates ids when no random source is injected. It is locked only briefly.
     rng: std::sync::Mutex<Seeded>,
     reports: Arc<Batcher<Report, ()>>,
+    /// Whether the last trial write succeeded.
+    has_room: AtomicBool,
 }
 
 impl PostgresStore {
@@ -127,6 +129,7 @@ impl PostgresStore {
             randoms: options.random.map(|random| Mutex::new(RandomBuffer::new(random))),
             rng: std::sync::Mutex::new(system_random()?),
             reports: Arc::default(),
+            has_room: AtomicBool::new(false),
         })
     }
 
@@ -353,7 +356,8 @@ impl Store for PostgresStore {
 
     async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
         policy.check()?;
-        self.write(move |session| admin::swap_policy(session, &namespace, &expected, &policy)).await
+        let attempts = admin::Attempts::default();
+        self.write(move |session| admin::swap_policy(session, &attempts, &namespace, &expected, &policy)).await
     }
 
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
@@ -361,7 +365,8 @@ impl Store for PostgresStore {
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
-        self.write(move |session| admin::delete_queue(session, &namespace, force)).await
+        let attempts = admin::Attempts::default();
+        self.write(move |session| admin::delete_queue(session, &attempts, &namespace, force)).await
     }
 
     async fn append_log(&self, id: JobId, text: String) -> Result<()> {
@@ -391,7 +396,7 @@ impl Store for PostgresStore {
         claim: Claim,
         key: String,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        self.exchange_jobs(Some(&wave), claim, Some(&key)).await
+        self.exchange_jobs(Some(&wave).filter(|wave| !wave.settlements.is_empty()), claim, Some(&key)).await
     }
 
     async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
@@ -403,8 +408,7 @@ impl Store for PostgresStore {
     }
 
     async fn check_writable(&self) -> Result<()> {
-        // Frequent probes must be small, and may then fit into free space of their table while others cannot grow.
-        self.try_write(Call::Urgent, 8 << 10).await.and_then(|()| self.db.connector().check_recent_writes())
+        self.probe_writes().await
     }
 
     async fn database_time(&self) -> Result<Option<Timestamp>> {

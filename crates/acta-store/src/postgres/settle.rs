@@ -99,8 +99,11 @@ impl PostgresStore {
             self.given_now(),
             !claim.is_empty(),
         );
-        let (call, sql) =
-            if claim.is_empty() { (Call::Other, statement!("settle")) } else { (Call::Claim, statement!("exchange")) };
+        let (call, sql) = if claim.is_empty() {
+            (Call::Other, statement!("settle"))
+        } else {
+            (Call::Exchange, statement!("exchange"))
+        };
         let rows =
             self.db.all_as(call, Some(wave.namespace.family()), sql, &[&settle.params(), claim].concat()).await?;
         let (results, used) = settle.results(&rows)?;

@@ -139,6 +139,7 @@ fn inspect(db: &Db) -> Result<Schema> {
 
 /// Compares the tables and indexes with those that the migrations create in an empty database.
 pub(super) fn schema_differences(db: &Db) -> Result<Vec<Finding>> {
+    static EXPECTED: std::sync::OnceLock<Vec<(String, String, String)>> = std::sync::OnceLock::new();
     let objects = super::connection::statement!("schema_objects");
     let read = |row: &rusqlite::Row<'_>| <(String, String, String)>::try_from(row);
     let expected = || {
@@ -146,7 +147,9 @@ pub(super) fn schema_differences(db: &Db) -> Result<Vec<Finding>> {
         MIGRATIONS.iter().try_for_each(|migration| empty.execute_batch(migration.sql))?;
         empty.prepare(objects.sql)?.query_map([], read)?.collect::<rusqlite::Result<Vec<_>>>()
     };
-    let (mut missing, actual) = (expected().map_err(|error| db.fault(&error))?, db.all(objects, [], read)?);
+    let mut missing = EXPECTED.get().cloned().map_or_else(expected, Ok).map_err(|error| db.fault(&error))?;
+    EXPECTED.get_or_init(|| missing.clone());
+    let actual = db.all(objects, [], read)?;
     missing.retain(|(name, columns, _)| !actual.iter().any(|other| (name, columns) == (&other.0, &other.1)));
     let finding = |(name, _, sql)| {
         Finding::new(db.place(), format!("{name} is missing or changed"), format!("recreate it: {sql}"))

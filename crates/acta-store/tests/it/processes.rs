@@ -226,14 +226,15 @@ fn c048_concurrent_processes_get_no_lock_errors_on_sqlite() {
 }
 
 #[test]
+#[ignore = "runs in ./test long"]
 fn c048_concurrent_processes_get_no_lock_errors_on_files() {
     concurrent_processes_get_no_lock_errors(FILES);
 }
 
 /// Kills processes at random points with operations in flight. No acknowledged write may be lost or duplicated.
-fn two_hundred_kills_lose_nothing(kind: &str) {
+fn kills_lose_nothing(kind: &str, rounds: usize) {
     let mut random = Seeded::new(u64::from(std::process::id()));
-    for round in 0..10 {
+    for round in 0..rounds {
         let folder = tempfile::tempdir().unwrap();
         let ledger = folder.path().join(kind);
         let mut all = Vec::new();
@@ -254,12 +255,12 @@ fn two_hundred_kills_lose_nothing(kind: &str) {
 
 #[test]
 fn c044_kills_lose_no_acknowledged_write_on_sqlite() {
-    two_hundred_kills_lose_nothing(SQLITE);
+    kills_lose_nothing(SQLITE, 10);
 }
 
 #[test]
 fn c044_kills_lose_no_acknowledged_write_on_files() {
-    two_hundred_kills_lose_nothing(FILES);
+    kills_lose_nothing(FILES, acta_testkit::scaled(1, 10));
 }
 
 /// A killed process releases its locks, and a stalled holder of the turnstile delays a writer only once.
