@@ -6,6 +6,8 @@ use std::str::FromStr;
 use acta_core::{Error, Namespace, Result};
 use serde::{Deserialize, Serialize};
 
+use crate::tokens::Role;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Right {
@@ -31,6 +33,16 @@ impl Right {
             Self::Consume => "consume",
             Self::Metrics => "metrics",
             Self::Operate => "operate",
+        }
+    }
+
+    /// The least role that has this right.
+    pub fn role(self) -> Role {
+        match self {
+            Self::Read | Self::Metrics => Role::Reader,
+            Self::Add => Role::Producer,
+            Self::Consume => Role::Robot,
+            Self::Signal | Self::Operate => Role::Operator,
         }
     }
 

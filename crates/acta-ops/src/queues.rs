@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use acta::Ledger;
 use acta_core::explain::Pause;
-use acta_core::job::Tally;
+use acta_core::job::{Standing, Tally};
+use acta_core::policy::RETENTION;
 use acta_core::stats::{Activity, Flow, Minute, WorkerView};
 use acta_core::store::{Define, QueueFilter};
 use acta_core::{
@@ -189,6 +190,14 @@ pub async fn configure(ledger: &Ledger, namespace: &Namespace, config: &QueueCon
             Ok(())
         })
         .await?;
+    // A raise reaches a finished job only when it is due for pruning, so it must be written down before a cut.
+    let filter = QueueFilter { namespace: Some(namespace.clone()), activity: None };
+    let outgoing = summary(&**ledger.store(), filter).await?.settings.retention.unwrap_or(RETENTION).as_millis();
+    if config.retention.unwrap_or(RETENTION).as_millis() < outgoing {
+        let is_raised =
+            |job: &Standing| job.retention.is_none() && job.prune_at < job.finished_at.map(|at| at.plus_ms(outgoing));
+        redate(ledger, namespace, is_raised).await?;
+    }
     ledger.store().define(define).await?;
     author.record(ledger, format!("set queue {namespace} to {}", serde_json::json!(config))).await;
     Ok(())
@@ -204,11 +213,21 @@ pub async fn delete(ledger: &Ledger, namespace: &Namespace, force: bool, author:
 pub async fn apply_retention(ledger: &Ledger, namespace: &Namespace, author: &Author) -> Result<()> {
     // First, because an interrupted run has deleted jobs too.
     author.record(ledger, format!("apply the retention of {namespace} to its finished jobs")).await;
+    redate(ledger, namespace, |_| true).await
+}
+
+/// Gives the finished jobs that `select` accepts the current retention, a page per write.
+async fn redate(ledger: &Ledger, namespace: &Namespace, select: impl Fn(&Standing) -> bool) -> Result<()> {
     for state in State::ALL.into_iter().filter(|state| state.is_final()) {
         let mut query = crate::jobs::oldest(namespace, state, crate::jobs::BATCH);
         loop {
             let page = ledger.store().search(query.clone()).await?;
-            let ids = page.jobs.into_iter().map(|found| found.job.identity.id).collect();
+            let ids = page
+                .jobs
+                .into_iter()
+                .filter(|found| select(&found.job.standing))
+                .map(|found| found.job.identity.id)
+                .collect();
             ledger.store().apply_retention(namespace.clone(), ids).await?;
             query.filter.after_row = page.next;
             if page.next.is_none() {

@@ -110,6 +110,8 @@ pub async fn create(ledger: &Ledger, token: Token, author: &Author) -> Result<St
     let prefix = if token.grants.is_empty() && token.expires_at.is_none() { "" } else { RESTRICTED };
     let sha256 = format!("{prefix}{}", crate::sha256(&secret));
     let record = Record::new(KIND, name.as_str(), &StoredToken { token, sha256 })?;
+    // Now as well as at a revocation, which an earlier release may perform.
+    close(ledger).await?;
     if !ledger.store().swap_record(None, record).await? {
         return Err(Error::conflict(format!("a token named {name} exists; revoke it or choose another name")));
     }
@@ -135,7 +137,7 @@ async fn close(ledger: &Ledger) -> Result<()> {
     ledger.store().swap_record(None, Record::new(CLOSED, "", &true)?).await.map(drop)
 }
 
-/// Whether a token was ever revoked, so that having none does not mean that none is needed.
+/// For a ledger without tokens: whether it has had some, and so still requires them.
 pub async fn were_revoked(ledger: &Ledger) -> Result<bool> {
     Ok(!ledger.store().records(CLOSED.into(), None).await?.is_empty())
 }

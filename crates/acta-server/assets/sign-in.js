@@ -13,7 +13,7 @@ document.addEventListener("submit", async (event) => {
     openPage();
   } catch (error) {
     const isRefused = error instanceof Problem && error.status === 401;
-    find("[role=alert]", HTMLElement).textContent = isRefused ? "This token is unknown or revoked." : messageOf(error);
+    find("[role=alert]", HTMLElement).textContent = isRefused ? "This token is unknown or revoked, or has expired." : messageOf(error);
   }
 });
 

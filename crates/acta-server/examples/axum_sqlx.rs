@@ -99,9 +99,8 @@ async fn main() -> anyhow::Result<()> {
     sqlx::query(SCHEMA).execute(&shop.db).await?;
 
     let shutdown = CancellationToken::new();
-    let dashboard = acta_server::Server::new(&ledger)
-        .allow_anonymous_until_first_token(args.listen.ip().is_loopback())
-        .shutdown(shutdown.clone());
+    let dashboard =
+        acta_server::Server::new(&ledger).allow_anonymous(args.listen.ip().is_loopback()).shutdown(shutdown.clone());
     let app = Router::new()
         .route("/orders", post(create_order))
         .nest("/admin/acta", dashboard.router())

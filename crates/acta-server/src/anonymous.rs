@@ -1,4 +1,4 @@
-//! When requests need no token, and the checks that replace one.
+//! The checks that replace a token on an open server.
 
 use std::net::IpAddr;
 
@@ -9,15 +9,6 @@ use axum::http::uri::Authority;
 use crate::app::App;
 use crate::extract::header;
 use crate::problem::Problem;
-
-/// When a request without a token is an operator's.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Anonymous {
-    #[default]
-    Never,
-    UntilFirstToken,
-    WithoutTokens,
-}
 
 pub(crate) fn check(app: &App, request: &Parts) -> Result<(), Problem> {
     let authority = authority(request).parse::<Authority>().ok();

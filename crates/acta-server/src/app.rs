@@ -17,7 +17,6 @@ use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::anonymous::Anonymous;
 use crate::auth::Tokens;
 use crate::polls::Polls;
 use crate::problem::Problem;
@@ -37,7 +36,8 @@ type Queues = (Vec<QueueSummary>, Vec<Error>);
 
 #[derive(Default)]
 pub(crate) struct Config {
-    pub(crate) anonymous: Anonymous,
+    pub(crate) allows_anonymous: bool,
+    pub(crate) ignores_revocations: bool,
     pub(crate) hosts: Vec<String>,
     pub(crate) outboxes: BTreeMap<Name, Arc<dyn Source>>,
     /// Each jobdef with the name of the queue that it is declared for, if that is known.

@@ -13,7 +13,7 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 
-use crate::anonymous::{self, Anonymous};
+use crate::anonymous;
 use crate::app::{App, SECOND};
 use crate::extract::header;
 use crate::problem::{LEDGER_FAILURES, Problem};
@@ -70,11 +70,8 @@ impl Tokens {
 
     fn are_optional(&self, app: &App) -> bool {
         app.has_seen_tokens.get().is_none()
-            && match app.config.anonymous {
-                Anonymous::Never => false,
-                Anonymous::UntilFirstToken => !self.were_revoked,
-                Anonymous::WithoutTokens => true,
-            }
+            && app.config.allows_anonymous
+            && (!self.were_revoked || app.config.ignores_revocations)
     }
 }
 
@@ -150,9 +147,9 @@ impl Caller {
             Scope::Queue(_) => " on this queue",
             Scope::AllQueues | Scope::Ledger => " on the whole ledger",
         };
-        let (name, right) = (self.name(), right.name());
+        let (name, role, right) = (self.name(), right.role().name(), right.name());
         Err(Problem::forbidden(format!(
-            "the token {name} lacks the {right} right{place}; see `orchestrator tokens list`"
+            "the token {name} lacks the {right} right{place}; use one with that grant or the {role} role"
         )))
     }
 

@@ -30,14 +30,13 @@ use tokio_util::sync::CancellationToken;
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::set_header::SetResponseHeaderLayer;
 
-use anonymous::Anonymous;
 use app::{App, Config, MAX_BODY_BYTES, REQUEST_TIMEOUT};
 use problem::Problem;
 
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// Builds the router. Every request needs a token, unless [`Server::allow_anonymous_until_first_token`] is set.
+/// Builds the router. Every request needs a token, unless [`Server::allow_anonymous`] is set.
 #[must_use]
 pub struct Server {
     ledger: Ledger,
@@ -59,15 +58,14 @@ impl Server {
     /// If the ledger has never had a token, treats requests addressed to `localhost` as an operator's.
     ///
     /// Set this only on a loopback listener or behind your own authentication: clients choose their `Host` header.
-    pub fn allow_anonymous_until_first_token(mut self, allow: bool) -> Self {
-        self.config.anonymous = if allow { Anonymous::UntilFirstToken } else { Anonymous::Never };
+    pub fn allow_anonymous(mut self, allow: bool) -> Self {
+        self.config.allows_anonymous = allow;
         self
     }
 
-    /// Like [`Server::allow_anonymous_until_first_token`], but also for a ledger whose tokens were all revoked before
-    /// the server started.
-    pub fn allow_anonymous(mut self, allow: bool) -> Self {
-        self.config.anonymous = if allow { Anonymous::WithoutTokens } else { Anonymous::Never };
+    /// Lets [`Server::allow_anonymous`] also open a ledger whose tokens were all revoked before the server started.
+    pub fn reopen_after_revocation(mut self, reopen: bool) -> Self {
+        self.config.ignores_revocations = reopen;
         self
     }
 

@@ -3,6 +3,7 @@
 //! Polls for the same queue and names wait in line, and only the first one queries the ledger.
 
 use std::collections::HashMap;
+use std::hash::Hash;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
@@ -10,12 +11,15 @@ use acta_core::store::{Claim, ClaimOutcome, Claimant, EmptyClaim, Outcome, Settl
 use acta_core::{Job, Label, Name, Namespace, Result, Store};
 use acta_ops::idempotency;
 use acta_store::health::Recurring;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::app::{App, SECOND};
 use crate::auth::Caller;
 use crate::problem::Problem;
+
+/// How often a poll that waits in line checks whether its first request has taken jobs on another server.
+const RECEIPT_INTERVAL: Duration = Duration::from_secs(10);
 
 type Key = (Namespace, Option<Vec<Name>>);
 
@@ -25,21 +29,21 @@ pub(crate) struct Polls(Mutex<HashMap<Key, Weak<Line>>>);
 #[derive(Default)]
 struct Line {
     front: tokio::sync::Mutex<()>,
+    /// Wakes the polls that wait with an idempotency key.
+    repeats: Mutex<HashMap<Label, Weak<Notify>>>,
     /// Why the latest claim was empty; `None` if it was not.
     empty: watch::Sender<Option<EmptyClaim>>,
 }
 
-impl Polls {
-    fn line(&self, claim: &Claim) -> Arc<Line> {
-        let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = (claim.namespace.clone(), claim.names.clone());
-        lines.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
-            lines.retain(|_, line| line.strong_count() > 0);
-            let line = Arc::default();
-            lines.insert(key, Arc::downgrade(&line));
-            line
-        })
-    }
+/// The value that all current users of `key` share.
+fn shared<K: Eq + Hash, V: Default>(values: &Mutex<HashMap<K, Weak<V>>>, key: K) -> Arc<V> {
+    let mut values = values.lock().unwrap_or_else(PoisonError::into_inner);
+    values.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
+        values.retain(|_, value| value.strong_count() > 0);
+        let value = Arc::default();
+        values.insert(key, Arc::downgrade(&value));
+        value
+    })
 }
 
 /// Claims, waiting up to `wait` for a job.
@@ -57,26 +61,32 @@ pub(crate) async fn claim(
     if wait.is_zero() {
         return attempt().await;
     }
-    let (_permit, line, deadline) = (app.admit_waiting()?, app.polls.line(&claim), Instant::now() + wait);
+    let (_permit, deadline) = (app.admit_waiting()?, Instant::now() + wait);
+    let line = shared(&app.polls.0, (claim.namespace.clone(), claim.names.clone()));
+    let repeats = key.clone().map(|key| shared(&line.repeats, key)).unwrap_or_default();
     // A repeat must not wait in line for the jobs that it already holds.
     let is_repeat = async || match &key {
         Some(key) => idempotency::find_receipt(app.store(), &claim, key).await.map(|receipt| receipt.is_some()),
         None => Ok(false),
     };
-    if line.front.try_lock().is_err()
-        && is_repeat().await?
-        && let held @ ClaimOutcome::Claimed(_) = attempt().await?
-    {
-        return Ok(held);
-    }
     let mut over = std::pin::pin!(app.config.shutdown.run_until_cancelled(sleep_until(deadline)));
-    let _front = tokio::select! {
-        biased;
-        _ = &mut over => {
-            let empty = *line.empty.borrow();
-            return if empty.is_some() && !is_repeat().await? { Ok(ClaimOutcome::Nothing(empty)) } else { attempt().await };
+    let (mut turn, mut pause) = (std::pin::pin!(line.front.lock()), Duration::ZERO);
+    let _front = loop {
+        tokio::select! {
+            biased;
+            _ = &mut over => {
+                let empty = *line.empty.borrow();
+                return if empty.is_some() && !is_repeat().await? { Ok(ClaimOutcome::Nothing(empty)) } else { attempt().await };
+            }
+            front = &mut turn => break front,
+            _ = tokio::time::timeout(pause, repeats.notified()) => pause = RECEIPT_INTERVAL,
         }
-        front = line.front.lock() => front,
+        if is_repeat().await?
+            && let held @ ClaimOutcome::Claimed(_) = attempt().await?
+        {
+            repeats.notify_one();
+            return Ok(held);
+        }
     };
     loop {
         // Read the version first, so that a job added during the claim wakes the poll.
@@ -84,6 +94,7 @@ pub(crate) async fn claim(
         let outcome = attempt().await?;
         let ClaimOutcome::Nothing(empty) = outcome else {
             line.empty.send_replace(None);
+            repeats.notify_one();
             return Ok(outcome);
         };
         line.empty.send_replace(empty);
@@ -119,24 +130,12 @@ pub(crate) async fn settle_and_claim(
 }
 
 async fn exchange(store: &dyn Store, wave: Wave, claim: &Claim, key: Option<&Label>) -> Result<Exchanged> {
-    let result = match key {
-        Some(key) => idempotency::exchange_once(store, wave.clone(), claim, key).await,
-        None if wave.settlements.is_empty() => {
-            store.claim(claim.clone()).await.map(|answer| (Vec::new(), answer.outcome))
-        }
-        None => store.exchange(wave.clone(), claim.clone()).await.map(|(settled, answer)| (settled, answer.outcome)),
+    let (settled, answer) = match key {
+        Some(key) => return idempotency::exchange_once(store, wave, claim, key).await,
+        None if wave.settlements.is_empty() => (Vec::new(), store.claim(claim.clone()).await?),
+        None => store.exchange(wave, claim.clone()).await?,
     };
-    match result {
-        Err(error) if error.is_busy() && !wave.settlements.is_empty() => {
-            // A blocked claim must not hold up results until their leases expire.
-            let settled = store.settle(wave).await?;
-            match key {
-                Some(key) if idempotency::find_receipt(store, claim, key).await?.is_some() => Err(error),
-                _ => Ok((settled, ClaimOutcome::Nothing(None))),
-            }
-        }
-        result => result,
-    }
+    Ok((settled, answer.outcome))
 }
 
 async fn release(store: &dyn Store, namespace: Namespace, jobs: Vec<Job>) {

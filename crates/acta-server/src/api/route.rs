@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use acta_ops::grants::Right;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::handler::Handler;
@@ -69,12 +68,7 @@ impl Route {
         let role = match access {
             Access::Public => "none",
             Access::READ | Access::ReadOwn => "any",
-            Access::Queue(right) | Access::Global(right) => match right {
-                Right::Read | Right::Metrics => "reader",
-                Right::Add => "producer",
-                Right::Consume => "robot",
-                Right::Signal | Right::Operate => "operator",
-            },
+            Access::Queue(right) | Access::Global(right) => right.role().name(),
         };
         let security = if access == Access::Public { json!([]) } else { json!([{ "token": [] }]) };
         let operation = json!({ "summary": summary, "x-role": role, "security": security });

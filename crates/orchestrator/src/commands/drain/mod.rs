@@ -64,16 +64,18 @@ pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainAr
         robots.abort.cancel();
         std::future::pending().await
     };
+    let working =
+        async { anyhow::Ok((robots.run().await?, robots.read(|| Counters::read(&ledger, &started.queue)).await?)) };
     let result = tokio::select! {
-        result = robots.run() => result,
+        result = working => result,
         never = watching => never,
         never = interrupting => never,
     };
     bar.finish_and_clear();
-    drain.left = result.map_err(|error| {
+    let (left, counters) = result.map_err(|error| {
         if error.is::<Error>() { error } else { CliError::new(Exit::Usage, format!("{error:#}")).into() }
     })?;
-    let counters = Counters::read(&ledger, &drain.queue).await?;
+    drain.left = left;
     drain.state = if stop.is_cancelled() { DrainState::Cancelled } else { DrainState::Finished };
     drain.set_progress(&counters, *robots.counts.borrow(), settings.now());
     let remaining = drain.remaining;

@@ -50,8 +50,22 @@ impl Robots<'_> {
             return Ok(Vec::new());
         }
         let known = *self.counts.borrow();
-        self.counts.send_replace(self.drain.classify_failures(self.ledger, known).await?);
-        Ok(acta_ops::leftovers::describe(self.ledger, &self.drain.queue, None).await?)
+        self.counts.send_replace(self.read(|| self.drain.classify_failures(self.ledger, known)).await?);
+        Ok(self.read(|| acta_ops::leftovers::describe(self.ledger, &self.drain.queue, None)).await?)
+    }
+
+    /// Repeats a read through an outage, until the drain is stopped.
+    pub(super) async fn read<T, F: Future<Output = acta::Result<T>>>(&self, read: impl Fn() -> F) -> acta::Result<T> {
+        let mut health = Health::new(format!("reading the totals of {}", self.drain.queue));
+        loop {
+            match read().await {
+                Err(error) if error.is_unavailable() && !error.is_permanent() && !self.stop.is_cancelled() => {
+                    health.failed(&error);
+                }
+                result => return result,
+            }
+            sleep(POLL).await;
+        }
     }
 
     async fn work(&self, number: u16) -> Result<()> {

@@ -77,11 +77,7 @@ impl Listener {
     /// Serves until `stop`, then gives open requests `grace` to finish.
     pub(super) async fn run(self, server: Server, stop: CancellationToken, grace: Duration) -> Result<()> {
         static REFUSED: Recurring = Recurring::new("cannot accept connections");
-        let server = if self.has_had_tokens {
-            server.allow_anonymous(self.allows_anonymous)
-        } else {
-            server.allow_anonymous_until_first_token(self.allows_anonymous)
-        };
+        let server = server.allow_anonymous(self.allows_anonymous).reopen_after_revocation(self.has_had_tokens);
         let service = server.shutdown(stop.clone()).router::<()>().into_make_service();
         let handle = axum_server::Handle::new();
         let mut http = axum_server::from_tcp(self.socket)?

@@ -64,14 +64,14 @@ fn a_rotated_certificate_is_served_once_its_key_matches() {
     desk.write("cert.pem", &old.cert.pem());
     desk.write("key.pem", &old.signing_key.serialize_pem());
     let server = Served::logged(&desk, &["--tls-cert", "cert.pem", "--tls-key", "key.pem"]);
-    let serves = |certificate: &rcgen::Certificate| {
+    let presents = |certificate: &rcgen::Certificate| {
         let mut curl = Command::new("curl");
         curl.arg("--cacert").arg(desk.write("trusted.pem", &certificate.pem())).arg(format!("{}/healthz", server.url));
         curl.output().unwrap().status.success()
     };
     desk.write("cert.pem", &new.cert.pem());
     until("the mismatch is logged", || desk.read("log").contains("reloading the certificate"));
-    assert!(serves(&old.cert) && !serves(&new.cert));
+    assert!(presents(&old.cert) && !presents(&new.cert));
     desk.write("key.pem", &new.signing_key.serialize_pem());
-    until("the new pair is served", || serves(&new.cert));
+    until("the new pair is served", || presents(&new.cert));
 }

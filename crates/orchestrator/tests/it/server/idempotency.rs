@@ -110,3 +110,26 @@ fn fields_that_do_not_apply_are_reported() {
         server.ok("POST Q/items?map=key=Reference", r#"{"items": []}"#)["warnings"].to_string().contains("ignored map")
     );
 }
+
+#[test]
+fn a_repeat_that_waits_in_line_gets_what_its_first_request_takes() {
+    let desk = Desk::new();
+    let server = Served::start(&desk, &[]);
+    let claim = |key| server.send("POST Q/claim", &[("idempotency-key", key)], r#"{"robot": "r", "wait": "30s"}"#).json;
+    let calls = || {
+        let metrics = server.send("GET /metrics", &[], "").text;
+        let count = metrics.lines().find_map(|line| line.strip_prefix(r#"acta_calls_total{verb="claim"} "#));
+        count.map_or(0, |count| count.parse().unwrap())
+    };
+    std::thread::scope(|scope| {
+        let [first, other, repeat] = ["one", "two", "one"].map(|key| {
+            let (before, poll) = (calls(), scope.spawn(move || claim(key)));
+            until("the line has been polled since", || calls() > before + 1);
+            poll
+        });
+        let id = server.add();
+        assert!([first, repeat].into_iter().all(|poll| poll.join().unwrap()["items"][0]["id"] == id));
+        assert!(!other.is_finished());
+        server.add();
+    });
+}

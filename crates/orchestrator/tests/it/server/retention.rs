@@ -9,7 +9,8 @@ fn a_shorter_retention_reaches_finished_jobs_on_request() {
         let desk = Desk::on(provider);
         let server = Served::start(&desk, &[]);
         desk.ok(&format!("jobs cancel {}", server.add()));
-        let before = desk.jobs()[0].job.standing.prune_at;
+        desk.ok("queues set --transactions t --retention 365d");
+        let before = desk.jobs()[0].job.standing.finished_at.map(|at| at.plus_ms(365 * 86_400_000));
         let set = desk.run(&["queues", "set", "--transactions", "t", "--retention", "1s"]);
         assert!(set.err.contains("--apply-retention") && desk.jobs()[0].job.standing.prune_at == before, "{set:?}");
         if by_http {
