@@ -1,11 +1,11 @@
-//! What the PostgreSQL store does while an application's open transaction holds a lock.
+//! What the stores do while another process holds a lock.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueue, Enqueued, Heartbeats, NewJob};
 use acta_core::{QueuePolicy, Result, Store};
-use acta_store::{PostgresStore, postgres};
+use acta_store::{FileStore, PostgresStore, SqliteStore, file, postgres, sqlite};
 use acta_testkit::desk::{label, namespace, new_job, with_key};
 use acta_testkit::postgres::Database;
 use tokio::task::JoinHandle;
@@ -125,4 +125,24 @@ async fn a_limit_change_that_waits_lets_heartbeats_through() {
     assert!(fixture.store.heartbeat(beats).await.unwrap()[0].is_ok());
     fixture.application.run("COMMIT").await;
     assert_eq!(change.await.unwrap(), Ok(true));
+}
+
+/// Queues two writes behind a lock, which is freed when the first has given up.
+async fn queued_writes_give_up_together(store: &dyn Store, lock: impl Sized) {
+    let add = || store.enqueue(Enqueue { namespace: namespace("q"), jobs: vec![new_job()] });
+    let (first, second) = tokio::join!(async { add().await.inspect_err(|_| drop(lock)) }, add());
+    assert!(first.unwrap_err().is_unavailable() && second.unwrap_err().is_unavailable());
+    add().await.unwrap();
+}
+
+#[tokio::test]
+async fn lock_waits_do_not_add_up_on_sqlite_and_files() {
+    let folder = tempfile::tempdir().unwrap();
+    let database = SqliteStore::open(folder.path().join("acta.db"), sqlite::Options::default()).unwrap();
+    let transaction = rusqlite::Connection::open(database.path()).unwrap();
+    transaction.execute_batch("BEGIN IMMEDIATE").unwrap();
+    let files = FileStore::open(folder.path(), file::Options::default()).unwrap();
+    let lock = std::fs::File::create(folder.path().join(".lock")).unwrap();
+    lock.lock().unwrap();
+    tokio::join!(queued_writes_give_up_together(&database, transaction), queued_writes_give_up_together(&files, lock));
 }

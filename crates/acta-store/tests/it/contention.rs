@@ -148,9 +148,12 @@ fn concurrent_operations_cause_no_deadlock_or_stranded_lane() {
     // Use a linguistic collation if the server has one that needs no system locale.
     let options = if version >= 150_000 { "LOCALE_PROVIDER icu ICU_LOCALE 'en'" } else { "" };
     let database = Database::speaking(server, options);
+    // Report a deadlock before a lock timeout and its retry can hide it.
+    let url = database.url();
+    sql(server, &format!("ALTER DATABASE {} SET deadlock_timeout = '50ms'", url.rsplit('/').next().unwrap())).unwrap();
     let seconds = if std::env::var_os("ACTA_LONG").is_some() { 60 } else { 5 };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    runtime.block_on(at_once(&database.url(), Duration::from_secs(seconds)));
+    runtime.block_on(at_once(&url, Duration::from_secs(seconds)));
 }
 
 async fn at_once(url: &str, length: Duration) {
