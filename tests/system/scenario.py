@@ -82,7 +82,8 @@ def define_processes(cluster, seed):
 def add_and_claim(cluster, key):
     job = cluster.cli("buildout", "add", flag(DRAINED), f"--key={key}", "--payload={}").stdout.strip()
     record(cluster.folder, "added", actor="test", items=[{"id": job, "key": key, "payload": {}}])
-    cluster.cli("buildout", "claim", flag(DRAINED), "--robot=test", "--lease=1h")
+    claim = ("buildout", "claim", flag(DRAINED), "--robot=test", "--lease=1h")
+    wait_for("the rate limit", lambda: cluster.cli(*claim, check=False).returncode == 0)
     record(cluster.folder, "start", id=job, fence=1, attempt=1, input={})
     return job
 
