@@ -89,7 +89,7 @@ test("an open server warns once a request has come through a proxy", async (t) =
   await assertFitsPhone(page);
 });
 
-test("a token that may not read is told so at the sign-in", async (t) => {
+test("sign-in explains that a token lacks the read grant", async (t) => {
   const { server, page } = await open(t);
   const token = server.cli("tokens", "create", "prometheus", "--grant", "metrics");
   await page.goto("/ui");

@@ -1,4 +1,4 @@
-//! A drain's totals: the items of its queue that have ended since it began, whoever or whatever ended them.
+//! A drain's totals: the items of its queue that have ended since it began, from any cause.
 //!
 //! The ledger has two sources, and each gives a lower bound. Its counts by state drop when jobs are pruned or restarted.
 //! Its per-minute throughput does not, but is kept for a day, is not copied, and does not tell the exceptions apart.

@@ -186,25 +186,25 @@ impl Stage {
     /// Runs the hot operations and collects their plans.
     pub(crate) async fn hot_verbs(&self) -> Vec<Verb> {
         let mut verbs = Vec::new();
-        let mut told = |name| verbs.push(Verb { name, plans: capture::take() });
+        let mut record_plans = |name| verbs.push(Verb { name, plans: capture::take() });
         capture::take();
 
         self.add(jobs(100, named)).await;
-        told("enqueue");
+        record_plans("enqueue");
         self.add(jobs(100, |number| NewJob { priority: Some(90), ..in_lane(number) })).await;
-        told("enqueue, in lanes");
+        record_plans("enqueue, in lanes");
         self.add(jobs(100, |number| with_key(number + 1_950))).await;
-        told("enqueue, with keys");
+        record_plans("enqueue, with keys");
         self.add(jobs(50, |number| NewJob { run_at: Some(self.later(60)), ..named(number) })).await;
-        told("enqueue, scheduled");
+        record_plans("enqueue, scheduled");
         self.add(jobs(50, |number| NewJob { expires_at: Some(self.later(60)), ..plain(number) })).await;
-        told("enqueue, expiring");
+        record_plans("enqueue, expiring");
 
         self.claim(100).await;
-        told("claim");
+        record_plans("claim");
         let names = Some(vec![Name::new("name", "send").unwrap()]);
         self.store.claim(Claim { names, ..Self::asks(10) }).await.unwrap();
-        told("claim, by name");
+        record_plans("claim, by name");
 
         let plain_ones = self.fresh(100, 100, plain).await;
         let exchanged = self.fresh(100, 100, plain).await;
@@ -213,47 +213,47 @@ impl Stage {
         let keyed = self.fresh(50, 50, |number| with_key(2 * number + 10_000)).await;
         capture::take();
         self.settle(&plain_ones, |_| Outcome::Succeeded(None)).await;
-        told("settle, plain successes");
+        record_plans("settle, plain successes");
         self.settle(&heads, |_| Outcome::Succeeded(None)).await;
-        told("settle, plain successes in lanes");
+        record_plans("settle, plain successes in lanes");
         self.settle(&keyed, |_| Outcome::Succeeded(None)).await;
-        told("settle, keys that hold while their jobs live");
+        record_plans("settle, keys that hold while their jobs live");
         let special = self.claim(40).await;
         capture::take();
         self.settle(&special, |number| self.outcome(number)).await;
-        told("settle, of all kinds");
+        record_plans("settle, of all kinds");
         let wave = Self::wave(&exchanged, |_| Outcome::Succeeded(None));
         let (_, answer) = self.store.exchange(wave, Self::asks(100)).await.unwrap();
-        told("exchange");
+        record_plans("exchange");
         let ClaimOutcome::Claimed(claimed) = answer.outcome else { panic!("{answer:?}") };
         let beats = claimed.iter().map(|job| (job.identity.id.clone(), Claimant::fence(job.standing.fence))).collect();
         let lease = Some(Span::from_millis(600_000));
         self.store.heartbeat(Heartbeats { namespace: queue(), beats, lease, worker: None }).await.unwrap();
-        told("heartbeat");
+        record_plans("heartbeat");
 
         self.in_sql().await;
-        told("by the functions for all languages");
+        record_plans("by the functions for all languages");
         self.store.exchange_once(Self::wave(&[], |_| Outcome::Release), Self::asks(100), "key".into()).await.unwrap();
-        told("claim, with a receipt");
+        record_plans("claim, with a receipt");
         self.read_and_operate(&claimed[0], &heads[0]).await;
-        told("reports, reads and operator actions");
+        record_plans("reports, reads and operator actions");
         self.store.apply_retention(queue(), acta_testkit::desk::ids(&plain_ones)).await.unwrap();
-        told("apply the retention");
+        record_plans("apply the retention");
         let limits = r#"{"limits": [{"name": "tenants", "by": "/tenant", "rate": "5/1s", "concurrency": 5000}]}"#;
         self.store.swap_policy(queue(), QueuePolicy::default(), serde_json::from_str(limits).unwrap()).await.unwrap();
         capture::take();
         self.claim(1).await;
         self.store.claim(Claim { why: true, ..Self::asks(1) }).await.unwrap();
-        told("claim under a limit, and the reason for an empty one");
+        record_plans("claim under a limit, and the reason for an empty one");
         self.clock.advance_ms(700_000);
         self.store.recover(queue()).await.unwrap();
-        told("recover and tend: schedules, leases, expiries, waits");
+        record_plans("recover and tend: schedules, leases, expiries, waits");
         self.clock.advance_ms(31 * 86_400_000);
         self.store.prune(queue(), 100).await.unwrap();
-        told("prune");
+        record_plans("prune");
         self.clock.advance_ms(100 * 86_400_000);
         self.store.prune(queue(), 1_000).await.unwrap();
-        told("prune, keys as well");
+        record_plans("prune, keys as well");
         verbs
     }
 
