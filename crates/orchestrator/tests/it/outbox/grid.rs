@@ -1,6 +1,7 @@
 //! Every combination of outbox database and ledger store, with relay and server crashes.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 use acta_testkit::{mariadb, postgres};
@@ -12,7 +13,7 @@ use crate::common::Desk;
 
 const PRODUCERS: usize = 8;
 
-/// Stops the thread that kills relays.
+/// Stops the thread that kills relays, and releases waiting producers.
 struct StopOnDrop<'d>(&'d AtomicBool);
 
 impl Drop for StopOnDrop<'_> {
@@ -73,7 +74,7 @@ fn set_up(kind: &str, ledger: &'static str) -> (Desk, Shop, Vec<Server>) {
     (desk, shop, servers)
 }
 
-/// Runs eight producers and two relays, kills a relay every half second and crashes the servers twice. Every committed
+/// Runs eight producers and two relays, kills a relay every half second and crashes each server twice. Every committed
 /// order must be delivered once, in lane order.
 fn orders_arrive(kind: &str, ledger: &'static str) {
     let long = std::env::var_os("ACTA_LONG").is_some();
@@ -82,14 +83,24 @@ fn orders_arrive(kind: &str, ledger: &'static str) {
     let began = Instant::now();
     let mut relays = [Relay::start(&desk, &shop), Relay::start(&desk, &shop)];
     let (done, staged) = (AtomicBool::new(false), AtomicUsize::new(0));
+    // The crashes divide the orders into equal parts. Producers stop halfway through a part until the crash that began it
+    // is over, so a slow restart cannot leave the next crash without load.
+    let part = total / (2 * servers.len() + 1);
+    let allowed = AtomicUsize::new(part + part / 2);
     std::thread::scope(|scope| {
-        let (desk, shop, done, staged) = (&desk, &shop, &done, &staged);
+        let (desk, shop, done, staged, allowed) = (&desk, &shop, &done, &staged, &allowed);
+        let wait_until = move |is_met: &dyn Fn() -> bool| {
+            while !is_met() && !done.load(Ordering::SeqCst) {
+                std::thread::park_timeout(Duration::from_millis(5));
+            }
+        };
         let producers: Vec<_> = (0..PRODUCERS)
             .map(|producer| {
                 scope.spawn(move || {
                     // Each lane has one producer, so its orders are staged sequentially.
                     for number in (producer..total).step_by(PRODUCERS) {
                         let lane = producer + PRODUCERS * ((number / PRODUCERS) % (lanes / PRODUCERS));
+                        wait_until(&|| number < allowed.load(Ordering::SeqCst));
                         shop.order(number, &format!("lane {lane}"), !number.is_multiple_of(11));
                         staged.fetch_add(1, Ordering::SeqCst);
                     }
@@ -108,20 +119,17 @@ fn orders_arrive(kind: &str, ledger: &'static str) {
             }
             (relays, next)
         });
-        let servers = &servers;
-        let crashes = scope.spawn(move || {
-            for part in [total / 3, 2 * total / 3] {
-                while staged.load(Ordering::SeqCst) < part && !done.load(Ordering::SeqCst) {
-                    std::thread::park_timeout(Duration::from_millis(5));
-                }
-                assert!(staged.load(Ordering::SeqCst) < total, "the servers must crash under load");
-                servers.iter().for_each(Server::restart);
-            }
-        });
+        for (crash, server) in servers.iter().chain(&servers).enumerate() {
+            // No producer can finish yet, unless it panicked.
+            let has_failed = || producers.iter().any(ScopedJoinHandle::is_finished);
+            wait_until(&|| staged.load(Ordering::SeqCst) >= part * (crash + 1) || has_failed());
+            assert!(staged.load(Ordering::SeqCst) < total, "the servers must crash under load");
+            server.restart();
+            allowed.fetch_add(part, Ordering::SeqCst);
+        }
         for producer in producers {
             producer.join().unwrap();
         }
-        crashes.join().unwrap();
         let deadline = Instant::now() + Duration::from_secs(if long { 600 } else { 60 });
         while shop.left() > 0 {
             assert!(Instant::now() < deadline, "{} rows are still there", shop.left());
