@@ -1,6 +1,9 @@
 import json
 import subprocess
 from contextlib import closing
+from datetime import datetime, timedelta, timezone
+
+import pytest
 
 import acta
 from acta._wire import parse_time
@@ -39,3 +42,25 @@ def test_a_scheduled_job_has_its_tick(tmp_path):
         assert item.scheduled_at.microsecond == 0
         assert client.job(item.id).scheduled_at == item.scheduled_at <= parse_time(item.raw["createdAt"])
         assert client.job(client.queue("q").enqueue().id).scheduled_at is None
+
+
+@pytest.mark.parametrize("year", [2020, 2999])
+def test_an_item_stands_for_a_time_without_waiting_for_it(client, queue, year):
+    tick = datetime(year, 1, 1, 6, 30, tzinfo=timezone(timedelta(hours=2)))
+    job = queue.enqueue(scheduled_at=tick)
+    queue.enqueue_many([{"scheduled_at": tick}, {"scheduled_at": None}])
+    assert client.job(job.id).scheduled_at == tick
+    seen = []
+    for item in queue.items():
+        seen.append(item.scheduled_at)
+        item.succeed()
+    assert seen == [tick, tick, None]
+
+
+@pytest.mark.parametrize(
+    ("value", "message"),
+    [(datetime(2020, 1, 1), "has no time zone"), (60, "must be a datetime"), (timedelta(1), "must be a datetime")],
+)
+def test_scheduled_at_is_a_point_in_time(queue, value, message):
+    with pytest.raises(ValueError, match=f"scheduled_at {message}"):
+        queue.enqueue(scheduled_at=value)

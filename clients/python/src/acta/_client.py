@@ -42,7 +42,10 @@ class Client:
         self._http.close()
 
     def queue(self, name: str) -> Queue:
-        """Refer to `transactions/NAME`, `jobs/NAME` or `plain/NAME`. A bare name is a transaction queue."""
+        """Refer to `jobs/NAME` (or `queues/NAME`), `transactions/NAME` or `plain/NAME`.
+
+        A bare name is a transaction queue.
+        """
         return Queue(self._http, name)
 
     def job(self, job_id: str) -> Job:

@@ -64,7 +64,8 @@ class Intake:
             states = {} if isinstance(error, ApiError) and error.code == "not-found" else None
         next_at = parse_time(headers["acta-next-at"]) if "acta-next-at" in headers else None
         reason = headers.get("acta-reason", "unknown")
-        return Remainder(queue.name, states, reason, next_at, tuple(headers.get_list("acta-limit")))
+        limits = tuple(headers.get_list("acta-limit"))
+        return Remainder(queue.name, states, reason, next_at, limits, self._session.other_queues)
 
 
 def _may_be_held_back(remainder: Remainder) -> bool:

@@ -13,6 +13,7 @@ _STATE_OF_STATUS = {
     "completed": "succeeded",
     "business-exception": "failed",
 }
+_JOB_QUEUE_STATUSES = ("queued", "completed", "failed")
 
 
 class ItemOptions(TypedDict, total=False):
@@ -27,6 +28,7 @@ class ItemOptions(TypedDict, total=False):
     priority: int
     run_at: datetime | Duration | None
     expires_at: datetime | Duration | None
+    scheduled_at: datetime | None
     lease: Duration
     max_attempts: int
     retryable: bool
@@ -78,13 +80,23 @@ class Job:
         self.output: Any = raw.get("output")
 
     @property
+    def queue(self) -> str:
+        """The qualified name of the job's queue, for `Client.queue`. The name in `raw` lacks the kind."""
+        if "namespace" in self.raw:
+            return f"plain/{self.raw['namespace']}"
+        # Only the status tells the other kinds apart. Both have `claimed`, but in a job queue it covers two states,
+        # so there it comes with `state`.
+        in_job_queue = "state" in self.raw if self.status == "claimed" else self.status in _JOB_QUEUE_STATUSES
+        return f"{'jobs' if in_job_queue else 'transactions'}/{self.raw['queue']}"
+
+    @property
     def failure(self) -> Failure | None:
         raw = self.raw.get("exception")
         return Failure(raw["kind"], raw["message"], raw.get("code"), raw.get("details")) if raw else None
 
     @property
     def scheduled_at(self) -> datetime | None:
-        """The tick for which a schedule enqueued the job."""
+        """The time that the job stands for: its schedule's tick, or the `scheduled_at` that it was enqueued with."""
         tick = self.raw.get("scheduledAt")
         return parse_time(tick) if tick else None
 

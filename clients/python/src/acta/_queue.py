@@ -17,20 +17,18 @@ from ._process import PerProcess
 from ._remainder import Remainder
 from ._session import Session
 from ._shutdown import Shutdown
-from ._wire import Duration, fields, seconds, segment
+from ._wire import Duration, fields, seconds, segment, split_queue
 
 # Longer than the server's own limit, so that a large batch is not sent again while it is being written.
 _ENQUEUE_TIMEOUT = 130.0
 
 
 class Queue:
-    """A queue, from `Client.queue`. Its first item creates it."""
+    """A queue, from `Client.queue`. Its first item creates it. `name` is qualified, such as `jobs/mail`."""
 
     def __init__(self, http: Http, name: str) -> None:
-        self.name = name if "/" in name else f"transactions/{name}"
-        kind, _, rest = self.name.partition("/")
-        if kind not in ("transactions", "jobs", "plain"):
-            raise ValueError(f"invalid queue {name!r}: write NAME, transactions/NAME, jobs/NAME or plain/NAME")
+        kind, rest = split_queue(name)
+        self.name = f"{kind}/{rest}"
         self._http = http
         self._path = f"/queues/{kind}/{segment('queue name', rest)}"
         self._remainder: PerProcess[Remainder | None] = PerProcess(lambda: None)

@@ -11,7 +11,8 @@ class Remainder:
     """A queue at the time when a loop or worker found nothing more to claim.
 
     `states` counts all its jobs by state, and is None if the counts could not be read. `reason` says why the last
-    claim was empty, `next_at` when that may change, and `limits` which limits were reached.
+    claim was empty, `next_at` when that may change, and `limits` which limits were reached. If the queue does not
+    exist, `other_queues` has the queues of other kinds with the same name.
     """
 
     queue: str
@@ -19,6 +20,7 @@ class Remainder:
     reason: str
     next_at: datetime | None
     limits: tuple[str, ...]
+    other_queues: tuple[str, ...] = ()
 
     @property
     def unfinished(self) -> int | None:
@@ -35,5 +37,10 @@ class Remainder:
             f"reason: {self.reason}",
             f"next at {self.next_at.isoformat(timespec='milliseconds')}" if self.next_at else "",
             *self.limits,
+            suggest(self.other_queues) if self.other_queues else "",
         ]
         return f"{self.queue}: {'; '.join(filter(None, parts))}"
+
+
+def suggest(queues: tuple[str, ...]) -> str:
+    return f"did you mean {' or '.join(queues)}?"

@@ -16,6 +16,7 @@ from ._http import Http, logger
 from ._item import Item
 from ._outcome import RELEASE, failure
 from ._process import Owner
+from ._remainder import suggest
 from ._version import __version__
 from ._wire import Duration, fields, parse_time
 
@@ -42,6 +43,7 @@ class Session:
         self.aborting = False
         # The headers of the latest empty claim.
         self.empty_claim = httpx.Headers()
+        self._warned_of_other_queues = False
         self._http = http
         self._path = path
         self._robot = robot or f"{host}-{pid}"
@@ -62,6 +64,11 @@ class Session:
         self._thread = threading.Thread(target=self._send_heartbeats, name="acta-heartbeat", daemon=True)
         self._thread.start()
         atexit.register(self.close)
+
+    @property
+    def other_queues(self) -> tuple[str, ...]:
+        """If the latest empty claim found no queue: the queues of other kinds that have its name."""
+        return tuple(self.empty_claim.get_list("acta-other-queues", split_commas=True))
 
     def get(self, path: str) -> Any:
         return self._http.request("GET", path, retry_while=lambda: not self._closed)
@@ -181,10 +188,17 @@ class Session:
             raise
         if response.status_code == 204:
             self.empty_claim, reply = response.headers, {}
+            self._warn_of_other_queues()
         else:
             reply = response.json()
         items = [Item(self, raw, claim.age(parse_time(raw["claimedAt"]), response)) for raw in reply.get("items", [])]
         return reply, self._track(claim, items)
+
+    def _warn_of_other_queues(self) -> None:
+        """A missing queue alone is no cause for a warning: robots often start before the first enqueue."""
+        if (others := self.other_queues) and not self._warned_of_other_queues:
+            self._warned_of_other_queues = True
+            logger.warning("%s does not exist; %s", self._path.removeprefix("/queues/"), suggest(others))
 
     def _track(self, claim: Claim, items: list[Item]) -> list[Item]:
         """Keep the items' leases alive, or release the items if the session has closed."""

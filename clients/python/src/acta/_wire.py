@@ -12,6 +12,8 @@ Duration = float | timedelta
 
 FOREVER = math.inf
 
+_KIND_OF_PREFIX = {"jobs": "jobs", "queues": "jobs", "transactions": "transactions", "plain": "plain"}
+
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
@@ -61,9 +63,11 @@ def fields(options: Mapping[str, Any]) -> dict[str, Any]:
     for name, value in options.items():
         if value is None:
             continue
+        if name == "scheduled_at" and not isinstance(value, datetime):
+            raise ValueError(f"scheduled_at must be a datetime, not {value!r}; to delay an item, use run_at")
         if name in ("lease", "retry_after", "wait"):
             value = duration(name, value)
-        elif name in ("run_at", "expires_at", "since", "until"):
+        elif name in ("run_at", "expires_at", "scheduled_at", "since", "until"):
             value = timestamp(name, value)
         first, *rest = name.split("_")
         result[first + "".join(map(str.title, rest))] = value
@@ -74,6 +78,19 @@ def segment(name: str, value: str) -> str:
     if not isinstance(value, str) or value in ("", ".", ".."):
         raise ValueError(f"{value!r} is not a {name}")
     return quote(value, safe="")
+
+
+def split_queue(queue: str) -> tuple[str, str]:
+    """Return a queue's kind, spelled as every server accepts it in a URL, and its bare name."""
+    prefix, slash, name = queue.partition("/")
+    if not slash:
+        return "transactions", queue
+    if prefix not in _KIND_OF_PREFIX:
+        raise ValueError(
+            f"invalid queue {queue!r}: {prefix!r} is not a kind of queue; "
+            "write jobs/NAME, transactions/NAME or plain/NAME"
+        )
+    return _KIND_OF_PREFIX[prefix], name
 
 
 def job_path(job_id: str) -> str:

@@ -1,4 +1,4 @@
-"""Runs `robocorp-workitems` robots on transaction queues: set RC_WORKITEM_ADAPTER=acta.robocorp.ActaAdapter."""
+"""Runs `robocorp-workitems` robots on Acta's queues: set RC_WORKITEM_ADAPTER=acta.robocorp.ActaAdapter."""
 
 import atexit
 import hashlib
@@ -46,7 +46,7 @@ class ActaAdapter(BaseAdapter):
     def __init__(self) -> None:
         source, target = os.environ.get("ACTA_INPUT_QUEUE"), os.environ.get("ACTA_OUTPUT_QUEUE")
         if not source and not target:
-            raise ActaError("set ACTA_INPUT_QUEUE, ACTA_OUTPUT_QUEUE or both to the name of a transaction queue")
+            raise ActaError("set ACTA_INPUT_QUEUE, ACTA_OUTPUT_QUEUE or both to a queue, such as transactions/invoices")
         wait = seconds("ACTA_WAIT", _json_setting("ACTA_WAIT", 0))
         wait_for_limits = bool(_json_setting("ACTA_WAIT_FOR_LIMITS", True))
         self._key_field = os.environ.get("ACTA_OUTPUT_KEY")
@@ -104,7 +104,7 @@ class ActaAdapter(BaseAdapter):
     def create_output(self, parent_id: str, payload: Any = None) -> str:
         self._owner.require(parent_id)
         if self._target is None:
-            raise ActaError("set ACTA_OUTPUT_QUEUE to the transaction queue that receives this robot's outputs")
+            raise ActaError("set ACTA_OUTPUT_QUEUE to the queue that receives this robot's outputs")
         output_id = f"output:{uuid.uuid4().hex}"
         self._payloads[output_id] = snapshot(payload)
         self._pending[output_id] = parent_id
