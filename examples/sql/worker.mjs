@@ -22,12 +22,12 @@ async function transaction(work) {
 await transaction(async () => {
   await db.query("INSERT INTO orders (id, customer) VALUES (3001, 'north'), (3002, 'south')");
   const jobs = [3001, 3002].map((order) => ({ payload: { order }, key: String(order), maxAttempts: 5 }));
-  await db.query("SELECT id FROM acta.enqueue_many('orders', $1)", [JSON.stringify(jobs)]);
+  await db.query("SELECT id FROM acta.enqueue_many('plain/orders', $1)", [JSON.stringify(jobs)]);
 });
 
 // A fence is a bigint, which pg represents as a string.
 async function claim(worker, lease) {
-  const { rows } = await db.query("SELECT id, fence, payload FROM acta.claim('orders', $1, lease => $2)", [worker, lease]);
+  const { rows } = await db.query("SELECT id, fence, payload FROM acta.claim('plain/orders', $1, lease => $2)", [worker, lease]);
   return rows[0];
 }
 
@@ -35,7 +35,7 @@ async function ship({ id, payload }, fence) {
   try {
     await transaction(async () => {
       await db.query("UPDATE orders SET shipped = now() WHERE id = $1", [payload.order]);
-      await db.query("SELECT acta.complete('orders', $1, $2)", [id, fence]);
+      await db.query("SELECT acta.complete('plain/orders', $1, $2)", [id, fence]);
     });
   } catch (error) {
     if (error.code !== LEASE_LOST) throw error;
@@ -47,7 +47,7 @@ async function ship({ id, payload }, fence) {
 }
 
 const first = await claim("worker-1", "10 minutes");
-await db.query("SELECT * FROM acta.heartbeat('orders', $1, $2)", [[first.id], [first.fence]]);
+await db.query("SELECT * FROM acta.heartbeat('plain/orders', $1, $2)", [[first.id], [first.fence]]);
 if (!(await ship(first, first.fence))) process.exit(1);
 
 // Too slow: another worker has taken over before this one is done.

@@ -13,7 +13,8 @@ with psycopg.connect(os.environ["DATABASE_URL"], autocommit=True) as db:
         db.execute("INSERT INTO orders (id, customer) VALUES (2001, 'north'), (2002, 'south')")
         for order in (2001, 2002):
             db.execute(
-                "SELECT acta.enqueue('orders', %s, key => %s, max_attempts => 5)", [Json({"order": order}), str(order)]
+                "SELECT acta.enqueue('plain/orders', %s, key => %s, max_attempts => 5)",
+                [Json({"order": order}), str(order)],
             )
 
     def ship(job, fence):
@@ -21,7 +22,7 @@ with psycopg.connect(os.environ["DATABASE_URL"], autocommit=True) as db:
         try:
             with db.transaction():
                 db.execute("UPDATE orders SET shipped = now() WHERE id = %s", [job["order"]])
-                db.execute("SELECT acta.complete('orders', %s, %s)", [job["id"], fence])
+                db.execute("SELECT acta.complete('plain/orders', %s, %s)", [job["id"], fence])
         except psycopg.Error as error:
             if error.sqlstate != LEASE_LOST:
                 raise
@@ -32,12 +33,12 @@ with psycopg.connect(os.environ["DATABASE_URL"], autocommit=True) as db:
 
     def claim(worker, lease):
         row = db.execute(
-            "SELECT id, fence, payload FROM acta.claim('orders', %s, lease => %s)", [worker, lease]
+            "SELECT id, fence, payload FROM acta.claim('plain/orders', %s, lease => %s)", [worker, lease]
         ).fetchone()
         return {"id": row[0], "order": row[2]["order"]}, row[1]
 
     job, fence = claim("worker-1", "10 minutes")
-    db.execute("SELECT * FROM acta.heartbeat('orders', %s, %s)", [[job["id"]], [fence]])
+    db.execute("SELECT * FROM acta.heartbeat('plain/orders', %s, %s)", [[job["id"]], [fence]])
     assert ship(job, fence)
 
     # Too slow: another worker has taken over before this one is done.
