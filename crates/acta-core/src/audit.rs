@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 
-use crate::book::Contents;
 use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::job::{Job, Tally};
+use crate::memory::Contents;
 use crate::name::{Namespace, shell_quote};
 use crate::rows::{Queue, Tallies};
 use crate::state::State;
 use crate::store::{Finding, QueueFilter, Store, parts};
+
+pub use crate::compat::names::audit::*;
 
 /// Tolerance for future timestamps, which occasional adjustments of a machine's clock can cause.
 const MAX_AHEAD_MS: i64 = 60_000;
@@ -138,10 +140,6 @@ pub struct UniquenessCheck {
     rows: BTreeMap<u64, usize>,
     paths: BTreeMap<String, usize>,
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `UniquenessCheck`")]
-pub type Whole = UniquenessCheck;
 
 impl UniquenessCheck {
     /// Adds a namespace, or its next part, and returns the conflicts with what was added earlier.

@@ -201,12 +201,6 @@ impl Error {
         !self.is_permanent() && !self.is_unavailable()
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `is_job_specific`")]
-    pub fn is_of_one_job(&self) -> bool {
-        self.is_job_specific()
-    }
-
     /// The database will keep failing this way until an operator intervenes.
     pub fn is_permanent(&self) -> bool {
         matches!(self.root(), Self::Closed { .. } | Self::Unreadable { .. } | Self::Misconfigured { .. })

@@ -6,11 +6,13 @@ use crate::clock::Timestamp;
 use crate::json::Json;
 use crate::name::Label;
 
+pub use crate::compat::names::history::*;
+
 /// The kind of a history entry. A success on the first attempt creates no entry, because the job itself records it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub enum Happening {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Happening))]
+pub enum EventKind {
     /// An attempt failed and the job ended.
     Failed,
     /// An attempt failed and the job was requeued.
@@ -53,7 +55,7 @@ pub struct Entry {
     /// When the event occurred.
     pub at: Timestamp,
     /// The kind of event.
-    pub event: Happening,
+    pub event: EventKind,
     /// The job's row number, or `None` for a namespace or lane event.
     #[serde(skip)]
     pub row: Option<u64>,
@@ -79,7 +81,7 @@ pub struct Entry {
 
 impl Entry {
     /// An entry about the job in `row`.
-    pub(crate) fn of_job(at: Timestamp, row: u64, event: Happening) -> Self {
+    pub(crate) fn of_job(at: Timestamp, row: u64, event: EventKind) -> Self {
         Self {
             at,
             event,

@@ -11,6 +11,8 @@ use crate::state::State;
 use crate::traceparent::Traceparent;
 use crate::transition::{Effect, Step};
 
+pub use crate::compat::names::job::*;
+
 /// A complete job record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Job {
@@ -19,7 +21,7 @@ pub struct Job {
     /// The immutable fields.
     pub identity: Identity,
     /// The mutable state.
-    pub standing: Standing,
+    pub standing: JobState,
     /// Optional fields that most jobs lack.
     pub detail: Detail,
 }
@@ -72,7 +74,7 @@ pub enum KeyHold {
 /// The mutable state of a job: the narrow row that every transition reads and writes.
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct JobState {
     /// The lifecycle state.
     pub state: State,
     /// The position in the namespace's queue order.
@@ -211,7 +213,7 @@ impl Facts<'_> {
     }
 }
 
-impl Standing {
+impl JobState {
     /// The time of the next timed transition: lease expiry, `runAt`, wait deadline or job expiry.
     pub fn due_at(&self) -> Option<Timestamp> {
         match (self.moves_at().or(self.lease_expires_at), self.expires_by()) {

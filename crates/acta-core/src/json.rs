@@ -18,14 +18,8 @@ pub struct Json(Arc<str>);
 impl Json {
     /// Maximum size in bytes.
     pub const MAX_BYTES: usize = 1024 * 1024;
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_BYTES`")]
-    pub const MOST_BYTES: usize = Self::MAX_BYTES;
     /// Maximum nesting depth of arrays and objects.
     pub const MAX_DEPTH: usize = 128;
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_DEPTH`")]
-    pub const MOST_DEPTH: usize = Self::MAX_DEPTH;
 
     /// Validates that `text` is a single JSON value within the size and depth limits.
     pub fn new(text: impl AsRef<str>) -> Result<Self, Error> {

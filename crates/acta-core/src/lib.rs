@@ -1,13 +1,13 @@
 //! The rules of the Acta ledger.
 //!
 //! This crate defines the job lifecycle. It does no I/O, and callers supply the time and randomness. [`Rules`]
-//! implements each operation on top of [`Rows`], a small set of indexed reads and writes. [`Book`] implements those in
+//! implements each operation on top of [`Rows`], a small set of indexed reads and writes. [`MemoryQueue`] implements those in
 //! memory, and the SQLite store implements them in SQL. Applications use the [`Store`] trait.
 
 pub mod audit;
-pub mod book;
 pub mod changes;
 pub mod clock;
+mod compat;
 pub mod error;
 pub mod explain;
 pub mod history;
@@ -16,6 +16,7 @@ pub mod item;
 pub mod job;
 pub mod json;
 pub mod limit;
+pub mod memory;
 pub mod name;
 #[cfg(feature = "openapi")]
 mod openapi;
@@ -26,7 +27,7 @@ pub mod random;
 pub mod relay;
 pub mod rows;
 pub mod rules;
-pub mod shelf;
+pub mod snapshot;
 pub mod state;
 pub mod stats;
 pub mod store;
@@ -36,14 +37,14 @@ pub mod worker;
 #[doc(hidden)]
 pub mod worker_names;
 
-pub use book::Book;
 pub use changes::Changes;
 pub use clock::{Clock, ManualClock, SystemClock, Timestamp};
 pub use error::{Error, Result};
 pub use id::JobId;
 pub use item::Item;
-pub use job::{Detail, Identity, Job, Standing};
+pub use job::{Detail, Identity, Job, JobState};
 pub use json::Json;
+pub use memory::MemoryQueue;
 pub use name::{Family, Label, Name, Namespace};
 pub use policy::{Backoff, Definition, QueueSettings, Span};
 pub use queue_policy::QueuePolicy;
@@ -54,8 +55,4 @@ pub use state::State;
 pub use store::Store;
 pub use traceparent::Traceparent;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `stats`")]
-pub mod vitals {
-    pub use crate::stats::*;
-}
+pub use crate::compat::names::root::*;

@@ -9,6 +9,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::error::Error;
 use crate::state::State;
 
+pub use crate::compat::names::name::*;
+
 /// The name of a queue, a plain namespace, a job definition or a signal: `[A-Za-z0-9][A-Za-z0-9._-]{0,99}`.
 ///
 /// A store rejects a name that differs from an existing one only by case.
@@ -170,12 +172,6 @@ impl Family {
         let word = self.word(state, business);
         State::ALL.into_iter().any(|other| other != state && self.word(other, false) == word)
     }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `status_is_ambiguous`")]
-    pub fn word_is_shared(self, state: State, business: bool) -> bool {
-        self.status_is_ambiguous(state, business)
-    }
 }
 
 /// Quotes `text` as one shell argument if necessary, so that suggested commands are safe to paste.
@@ -185,12 +181,6 @@ pub fn shell_quote(text: &str) -> String {
         return text.to_owned();
     }
     format!("'{}'", text.replace('\'', "'\\''"))
-}
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `shell_quote`")]
-pub fn shell_word(text: &str) -> String {
-    shell_quote(text)
 }
 
 /// The scope of claims, lanes and keys: `queues/<queue>`, `transactions/<queue>` or `<name>`.

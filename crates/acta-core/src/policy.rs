@@ -9,34 +9,21 @@ use crate::error::Error;
 use crate::name::{Family, Label, Name};
 use crate::random::Random;
 
+pub use crate::compat::names::policy::*;
+
 /// The number of consecutive lost leases that a job survives. The next one fails it, so that an input that crashes its
 /// robot is not retried forever.
 pub const MAX_LOST_LEASES: u32 = 5;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_LOST_LEASES`")]
-pub const MOST_LOST_LEASES: u32 = MAX_LOST_LEASES;
 /// The maximum number of due jobs that one claim or recover processes.
 pub const MAX_DUE: usize = 1_000;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_DUE`")]
-pub const MOST_DUE: usize = MAX_DUE;
 /// How many jobs one call may claim, settle or operate on.
 pub const MAX_PER_CALL: usize = 10_000;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_PER_CALL`")]
-pub const MOST_PER_CALL: usize = MAX_PER_CALL;
 /// The maximum number of jobs in one enqueue, large enough to import a file atomically.
 pub const MAX_ENQUEUED: usize = 250_000;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_ENQUEUED`")]
-pub const MOST_ENQUEUED: usize = MAX_ENQUEUED;
 /// The priority of a job that sets none.
 pub const DEFAULT_PRIORITY: u8 = 50;
 /// The highest priority.
 pub const MAX_PRIORITY: u8 = 100;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_PRIORITY`")]
-pub const MOST_PRIORITY: u8 = MAX_PRIORITY;
 /// How long a finished job is kept unless its definition or queue says otherwise.
 pub const RETENTION: Span = Span(30 * 86_400_000);
 /// How long a deduplication key stays reserved after its job finishes.
@@ -51,9 +38,6 @@ pub const WORKER_KEPT: Span = Span(86_400_000);
 pub const MINUTES_KEPT: usize = 24 * 60;
 /// How many workers of a namespace are shown.
 pub const MAX_WORKERS: usize = 1_000;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_WORKERS`")]
-pub const MOST_WORKERS: usize = MAX_WORKERS;
 
 /// Rejects a priority that is out of range or that the kind of queue does not support.
 pub fn check_priority(family: Family, priority: u8) -> Result<(), Error> {

@@ -7,7 +7,7 @@ use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::history::Entry;
 use crate::id::JobId;
-use crate::job::{Detail, Identity, Job, LaneNumber, Standing, Tally};
+use crate::job::{Detail, Identity, Job, JobState, LaneNumber, Tally};
 use crate::json::Json;
 use crate::limit::Throttle;
 use crate::name::{Label, Name, Namespace};
@@ -76,7 +76,7 @@ pub trait Rows {
     /// Inserts a new job that has never been claimed.
     fn insert(&mut self, job: Job) -> Result<()>;
     /// The job with this id.
-    fn find(&mut self, id: &JobId) -> Result<Option<(u64, Standing)>>;
+    fn find(&mut self, id: &JobId) -> Result<Option<(u64, JobState)>>;
     /// Announces upcoming [`Rows::find`] calls, so that the store can load the jobs in one query.
     fn prefetch(&mut self, ids: &mut dyn Iterator<Item = &JobId>) -> Result<()> {
         let _ = ids;
@@ -85,11 +85,11 @@ pub trait Rows {
     /// The immutable fields of the job in `row`.
     fn identity(&mut self, row: u64) -> Result<Identity>;
     /// The mutable state of the job in `row`.
-    fn standing(&mut self, row: u64) -> Result<Standing>;
+    fn standing(&mut self, row: u64) -> Result<JobState>;
     /// The rarely set fields of the job in `row`.
     fn detail(&mut self, row: u64) -> Result<Detail>;
     /// Saves the mutable state of the job in `row`.
-    fn save(&mut self, row: u64, standing: &Standing) -> Result<()>;
+    fn save(&mut self, row: u64, standing: &JobState) -> Result<()>;
     /// Saves the rarely set fields of the job in `row`.
     fn save_detail(&mut self, row: u64, detail: &Detail) -> Result<()>;
     /// Deletes the job in `row` and all its data except its deduplication key.
@@ -120,17 +120,17 @@ pub trait Rows {
     /// Removes workers that were last seen before `before`.
     fn remove_workers(&mut self, before: Timestamp, limit: usize) -> Result<()>;
 
-    /// Live jobs whose [`Standing::due_at`] is not after `now`, by that time, then position. Where `lapses` is false,
+    /// Live jobs whose [`JobState::due_at`] is not after `now`, by that time, then position. Where `lapses` is false,
     /// jobs with an expired lease whose cancel was not requested are left out; they always are while their lane is
     /// paused.
-    fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, Standing)>>;
+    fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, JobState)>>;
     /// Unexpired jobs that are claimable at `now`, in claim order. `names` restricts the result to those definitions.
     fn candidates(
         &mut self,
         now: Timestamp,
         names: Option<&[Name]>,
         limit: usize,
-    ) -> Result<Vec<(u64, Standing, Identity)>>;
+    ) -> Result<Vec<(u64, JobState, Identity)>>;
     /// Whether any head or unlaned live job has one of these names.
     fn any_head_named(&mut self, names: &[Name]) -> Result<bool>;
     /// The earliest lease expiry that makes a job claimable or completes a cancellation. Excludes paused jobs and
@@ -139,9 +139,9 @@ pub trait Rows {
     /// The earliest `runAt` or deadline of a scheduled or waiting job that is not suspended.
     fn first_due(&mut self, names: Option<&[Name]>) -> Result<Option<Timestamp>>;
     /// Some live jobs that are not blocked, by position; for explanations only.
-    fn heads(&mut self, limit: usize) -> Result<Vec<(u64, Standing)>>;
-    /// Finished jobs whose [`Standing::prune_at`] is not after `now`, oldest first.
-    fn prunable(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, Standing)>>;
+    fn heads(&mut self, limit: usize) -> Result<Vec<(u64, JobState)>>;
+    /// Finished jobs whose [`JobState::prune_at`] is not after `now`, oldest first.
+    fn prunable(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, JobState)>>;
 
     /// The latest pause or resume of a lane or the namespace in the history.
     fn last_hold(&mut self, lane: Option<&Label>) -> Result<Option<Entry>>;
@@ -158,9 +158,9 @@ pub trait Rows {
     /// Removes a lane.
     fn remove_lane(&mut self, number: LaneNumber) -> Result<()>;
     /// Its only live member that is not blocked.
-    fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, Standing)>>;
+    fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>>;
     /// Its first blocked member, by position.
-    fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, Standing)>>;
+    fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>>;
 
     /// The owner of a deduplication key.
     fn key(&mut self, key: &Label) -> Result<Option<KeyRecord>>;
@@ -213,7 +213,7 @@ pub trait Rows {
         now: Timestamp,
         names: Option<&[Name]>,
         room: &dyn Fn(&str) -> usize,
-    ) -> Result<Vec<(u64, Standing, Identity)>> {
+    ) -> Result<Vec<(u64, JobState, Identity)>> {
         let _ = (now, names, room);
         Ok(Vec::new())
     }

@@ -63,12 +63,6 @@ impl State {
         Self::ALL.into_iter().find(|state| state.word() == word)
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `from_name`")]
-    pub fn from_word(word: &str) -> Option<Self> {
-        Self::from_name(word)
-    }
-
     /// The code stored in databases: the state's index in [`State::ALL`].
     pub fn code(self) -> u8 {
         match self {

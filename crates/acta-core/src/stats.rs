@@ -13,11 +13,13 @@ use crate::name::Label;
 use crate::policy::{MINUTES_KEPT, WORKER_LOST};
 use crate::state::State;
 
+pub use crate::compat::names::stats::*;
+
 /// The metadata that a worker process reports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Card {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Card))]
+pub struct WorkerInfo {
     /// A unique random id, generated at startup.
     pub id: Label,
     /// The name recorded on the worker's claims.
@@ -38,7 +40,7 @@ pub struct Card {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Presence {
     /// The worker is running.
-    Here(Card),
+    Here(WorkerInfo),
     /// The worker with this id has stopped.
     Gone(Label),
 }
@@ -50,7 +52,7 @@ pub enum Presence {
 pub struct Registered {
     /// The latest reported metadata.
     #[serde(flatten)]
-    pub card: Card,
+    pub card: WorkerInfo,
     /// When the worker first reported.
     pub started_at: Timestamp,
     /// When the worker last reported.

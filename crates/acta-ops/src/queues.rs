@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use acta::Ledger;
 use acta_core::explain::Pause;
-use acta_core::job::{Standing, Tally};
+use acta_core::job::{JobState, Tally};
 use acta_core::policy::RETENTION;
 use acta_core::stats::{Activity, Flow, Minute, WorkerView};
 use acta_core::store::{Define, QueueFilter};
@@ -195,7 +195,7 @@ pub async fn configure(ledger: &Ledger, namespace: &Namespace, config: &QueueCon
     let outgoing = summary(&**ledger.store(), filter).await?.settings.retention.unwrap_or(RETENTION).as_millis();
     if config.retention.unwrap_or(RETENTION).as_millis() < outgoing {
         let is_raised =
-            |job: &Standing| job.retention.is_none() && job.prune_at < job.finished_at.map(|at| at.plus_ms(outgoing));
+            |job: &JobState| job.retention.is_none() && job.prune_at < job.finished_at.map(|at| at.plus_ms(outgoing));
         redate(ledger, namespace, is_raised).await?;
     }
     ledger.store().define(define).await?;
@@ -217,7 +217,7 @@ pub async fn apply_retention(ledger: &Ledger, namespace: &Namespace, author: &Au
 }
 
 /// Gives the finished jobs that `select` accepts the current retention, a page per write.
-async fn redate(ledger: &Ledger, namespace: &Namespace, select: impl Fn(&Standing) -> bool) -> Result<()> {
+async fn redate(ledger: &Ledger, namespace: &Namespace, select: impl Fn(&JobState) -> bool) -> Result<()> {
     for state in State::ALL.into_iter().filter(|state| state.is_final()) {
         let mut query = crate::jobs::oldest(namespace, state, crate::jobs::BATCH);
         loop {

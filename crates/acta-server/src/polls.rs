@@ -24,10 +24,10 @@ const RECEIPT_INTERVAL: Duration = Duration::from_secs(10);
 type Key = (Namespace, Option<Vec<Name>>);
 
 #[derive(Default)]
-pub(crate) struct Polls(Mutex<HashMap<Key, Weak<Line>>>);
+pub(crate) struct Polls(Mutex<HashMap<Key, Weak<Waiters>>>);
 
 #[derive(Default)]
-struct Line {
+struct Waiters {
     front: tokio::sync::Mutex<()>,
     /// Wakes the polls that wait with an idempotency key.
     repeats: Mutex<HashMap<Label, Weak<Notify>>>,
@@ -62,20 +62,20 @@ pub(crate) async fn claim(
         return attempt().await;
     }
     let (_permit, deadline) = (app.admit_waiting()?, Instant::now() + wait);
-    let line = shared(&app.polls.0, (claim.namespace.clone(), claim.names.clone()));
-    let repeats = key.clone().map(|key| shared(&line.repeats, key)).unwrap_or_default();
+    let waiters = shared(&app.polls.0, (claim.namespace.clone(), claim.names.clone()));
+    let repeats = key.clone().map(|key| shared(&waiters.repeats, key)).unwrap_or_default();
     // A repeat must not wait in line for the jobs that it already holds.
     let is_repeat = async || match &key {
         Some(key) => idempotency::find_receipt(app.store(), &claim, key).await.map(|receipt| receipt.is_some()),
         None => Ok(false),
     };
     let mut over = std::pin::pin!(app.config.shutdown.run_until_cancelled(sleep_until(deadline)));
-    let (mut turn, mut pause) = (std::pin::pin!(line.front.lock()), Duration::ZERO);
+    let (mut turn, mut pause) = (std::pin::pin!(waiters.front.lock()), Duration::ZERO);
     let _front = loop {
         tokio::select! {
             biased;
             _ = &mut over => {
-                let empty = *line.empty.borrow();
+                let empty = *waiters.empty.borrow();
                 return if empty.is_some() && !is_repeat().await? { Ok(ClaimOutcome::Nothing(empty)) } else { attempt().await };
             }
             front = &mut turn => break front,
@@ -93,11 +93,11 @@ pub(crate) async fn claim(
         let seen = app.store().changed(claim.namespace.clone(), None).await?;
         let outcome = attempt().await?;
         let ClaimOutcome::Nothing(empty) = outcome else {
-            line.empty.send_replace(None);
+            waiters.empty.send_replace(None);
             repeats.notify_one();
             return Ok(outcome);
         };
-        line.empty.send_replace(empty);
+        waiters.empty.send_replace(empty);
         let due = empty.and_then(|empty| Some(empty.next_at?.since_ms(empty.at).max(10).unsigned_abs()));
         tokio::select! {
             biased;

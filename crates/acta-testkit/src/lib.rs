@@ -7,14 +7,14 @@
 #![allow(clippy::missing_panics_doc, reason = "test helpers report failure by panicking")]
 
 pub mod conformance;
-pub mod desk;
+pub mod fixture;
 pub mod invariants;
 pub mod mariadb;
 pub mod model;
 pub mod postgres;
 pub mod proxy;
 
-pub use desk::{Desk, block_on};
+pub use fixture::{Fixture, block_on};
 
 /// `long` under `./test long`, otherwise `short`.
 pub fn scaled<T>(short: T, long: T) -> T {

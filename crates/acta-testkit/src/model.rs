@@ -5,7 +5,7 @@ mod generators;
 use std::fmt::Write;
 
 use acta_core::job::FailureKind;
-use acta_core::stats::{Card, Presence};
+use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{
     Action, Claim, Claimant, Dedup, Define, Deliver, Deliveries, Enqueue, Failure, Heartbeats, Hold, JobUpdate,
     LaneFilter, NewJob, Operation, Outcome, QueueFilter, Report, Settlement, Wave,
@@ -14,7 +14,7 @@ use acta_core::{Backoff, Definition, Item, JobId, Name, QueueSettings, Span, Sto
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
 
-use crate::desk::{Desk, Provider, block_on, book, json, label, namespace};
+use crate::fixture::{Fixture, Provider, block_on, json, label, namespace, reference};
 use crate::invariants::{all_jobs, violations};
 pub use generators::{ClaimShape, ClaimantShape, JobShape, OutcomeShape, Step, steps};
 use generators::{NAMES, PATHS, Pick, backlog_steps};
@@ -56,8 +56,8 @@ fn compare_sequences(providers: &[Provider], cases: u32, sequences: &impl Strate
 }
 
 async fn run(providers: &[Provider], steps: &[Step]) -> Result<(), String> {
-    let model = Desk::open(book);
-    let tested: Vec<Desk> = providers.iter().map(|provider| Desk::open(*provider)).collect();
+    let model = Fixture::open(reference);
+    let tested: Vec<Fixture> = providers.iter().map(|provider| Fixture::open(*provider)).collect();
     let mut before = seen(&model).await;
     for (index, step) in steps.iter().enumerate() {
         let answer = without_lane_numbers(&apply(&model, step).await);
@@ -86,8 +86,8 @@ async fn run(providers: &[Provider], steps: &[Step]) -> Result<(), String> {
     Ok(())
 }
 
-async fn seen(desk: &Desk) -> String {
-    without_lane_numbers(&ledger(desk.store.as_ref()).await)
+async fn seen(fixture: &Fixture) -> String {
+    without_lane_numbers(&ledger(fixture.store.as_ref()).await)
 }
 
 /// Removes lane numbers, which may differ between stores.
@@ -107,16 +107,16 @@ fn is_refusal(answer: &str) -> bool {
 }
 
 /// Runs a step and returns its result as text.
-async fn apply(desk: &Desk, step: &Step) -> String {
-    let store = desk.store.as_ref();
+async fn apply(fixture: &Fixture, step: &Step) -> String {
+    let store = fixture.store.as_ref();
     match step {
         Step::Enqueue(path, jobs) => {
-            let jobs = jobs.iter().map(|shape| new_job(shape, *path, now(desk))).collect();
+            let jobs = jobs.iter().map(|shape| new_job(shape, *path, now(fixture))).collect();
             format!("{:?}", store.enqueue(Enqueue { namespace: namespace(PATHS[*path]), jobs }).await)
         }
         Step::Deliver(path, what, shapes) => {
             let key = |number: u8| label(&format!("delivery {number}"));
-            let job = |shape| new_job(shape, *path, now(desk));
+            let job = |shape| new_job(shape, *path, now(fixture));
             let deliveries = if *what == 0 {
                 Deliveries::Close(shapes.iter().map(|(number, _)| key(*number)).collect())
             } else {
@@ -131,19 +131,19 @@ async fn apply(desk: &Desk, step: &Step) -> String {
                 store.swap_policy(queue.clone(), store.policy(queue).await.unwrap_or_default(), policy(*bits)).await
             )
         }
-        Step::Wave(path, shapes) => claim_and_settle(desk, *path, shapes).await,
-        Step::Claim(path, shape) => format!("{:?}", store.claim(claim(desk, *path, shape).await).await),
+        Step::Wave(path, shapes) => claim_and_settle(fixture, *path, shapes).await,
+        Step::Claim(path, shape) => format!("{:?}", store.claim(claim(fixture, *path, shape).await).await),
         Step::Settle(path, wave, then) => {
             let ids = jobs_of(store).await;
             let mut settlements = Vec::new();
             for (pick, who, how) in wave {
                 let id = picked(&ids, *pick);
                 let claimant = claimant(store, &id, *who).await;
-                settlements.push(Settlement { id, claimant, outcome: outcome(*how, now(desk)) });
+                settlements.push(Settlement { id, claimant, outcome: outcome(*how, now(fixture)) });
             }
             let wave = Wave { namespace: namespace(PATHS[*path]), settlements };
             match then {
-                Some(shape) => format!("{:?}", store.exchange(wave, claim(desk, *path, shape).await).await),
+                Some(shape) => format!("{:?}", store.exchange(wave, claim(fixture, *path, shape).await).await),
                 None => format!("{:?}", store.settle(wave).await),
             }
         }
@@ -173,7 +173,7 @@ async fn apply(desk: &Desk, step: &Step) -> String {
             };
             format!("{:?}", store.report(Report { namespace: namespace(PATHS[*path]), id, claimant, news }).await)
         }
-        Step::Operate(path, picks, action, number) => operate(desk, *path, picks, *action, *number).await,
+        Step::Operate(path, picks, action, number) => operate(fixture, *path, picks, *action, *number).await,
         Step::Hold(path, lane, paused) => {
             let hold = Hold {
                 namespace: namespace(PATHS[*path]),
@@ -190,26 +190,26 @@ async fn apply(desk: &Desk, step: &Step) -> String {
             format!("{:?}", store.apply_retention(namespace(PATHS[*path]), jobs_of(store).await).await)
         }
         Step::ClaimOnce(path, shape, key) => {
-            claim_twice(store, claim(desk, *path, shape).await, &key.to_string()).await
+            claim_twice(store, claim(fixture, *path, shape).await, &key.to_string()).await
         }
         Step::Define(what, number) => format!("{:?}", store.define(define(*what, *number)).await),
         Step::Pass(millis) => {
-            desk.clock.advance_ms(i64::from(*millis));
+            fixture.clock.advance_ms(i64::from(*millis));
             String::new()
         }
     }
 }
 
-async fn operate(desk: &Desk, path: usize, picks: &[Pick], action: u8, number: i8) -> String {
-    let ids = jobs_of(desk.store.as_ref()).await;
+async fn operate(fixture: &Fixture, path: usize, picks: &[Pick], action: u8, number: i8) -> String {
+    let ids = jobs_of(fixture.store.as_ref()).await;
     let operation = Operation {
         namespace: namespace(PATHS[path]),
         ids: picks.iter().map(|pick| picked(&ids, *pick)).collect(),
-        action: act(action, number, now(desk)),
+        action: act(action, number, now(fixture)),
         actor: (number > 0).then(|| label("operator")),
         reason: (number > 50).then(|| "because".into()),
     };
-    format!("{:?}", desk.store.operate(operation).await)
+    format!("{:?}", fixture.store.operate(operation).await)
 }
 
 async fn claim_twice(store: &dyn Store, claim: Claim, key: &str) -> String {
@@ -224,19 +224,19 @@ async fn claim_twice(store: &dyn Store, claim: Claim, key: &str) -> String {
     format!("{first:?} {second:?} {:?}", record.map(|record| (record.decode::<Receipt>(), record.expires_at)))
 }
 
-async fn claim_and_settle(desk: &Desk, path: usize, shapes: &[(ClaimantShape, OutcomeShape)]) -> String {
-    let store = desk.store.as_ref();
-    let jobs = desk.claim(PATHS[path], "wave", shapes.len().min(200)).await;
+async fn claim_and_settle(fixture: &Fixture, path: usize, shapes: &[(ClaimantShape, OutcomeShape)]) -> String {
+    let store = fixture.store.as_ref();
+    let jobs = fixture.claim(PATHS[path], "wave", shapes.len().min(200)).await;
     let mut settlements = Vec::new();
     for (job, (who, how)) in jobs.iter().chain(jobs.iter().step_by(9)).zip(shapes) {
         let claimant = claimant(store, &job.identity.id, *who).await;
-        settlements.push(Settlement { id: job.identity.id.clone(), claimant, outcome: outcome(*how, now(desk)) });
+        settlements.push(Settlement { id: job.identity.id.clone(), claimant, outcome: outcome(*how, now(fixture)) });
     }
     format!("{jobs:?} {:?}", store.settle(Wave { namespace: namespace(PATHS[path]), settlements }).await)
 }
 
-fn now(desk: &Desk) -> Timestamp {
-    acta_core::Clock::now(desk.clock.as_ref())
+fn now(fixture: &Fixture) -> Timestamp {
+    acta_core::Clock::now(fixture.clock.as_ref())
 }
 
 fn seconds(count: u8) -> Span {
@@ -262,7 +262,7 @@ fn presence(number: u8, running: u8) -> Presence {
     }
     let said = || label(&format!("of {number} \"{running}\""));
     let (pid, running) = (u32::from(number), u32::from(running));
-    Presence::Here(Card { id, robot: said(), host: said(), pid, version: said(), concurrency: 4, running })
+    Presence::Here(WorkerInfo { id, robot: said(), host: said(), pid, version: said(), concurrency: 4, running })
 }
 
 fn new_job(shape: &JobShape, path: usize, now: Timestamp) -> NewJob {
@@ -284,8 +284,8 @@ fn new_job(shape: &JobShape, path: usize, now: Timestamp) -> NewJob {
     }
 }
 
-async fn claim(desk: &Desk, path: usize, shape: &ClaimShape) -> Claim {
-    let ids = jobs_of(desk.store.as_ref()).await;
+async fn claim(fixture: &Fixture, path: usize, shape: &ClaimShape) -> Claim {
+    let ids = jobs_of(fixture.store.as_ref()).await;
     Claim {
         namespace: namespace(PATHS[path]),
         robot: label(&format!("robot {}", shape.robot)),

@@ -131,12 +131,6 @@ impl Context {
         self.inner.stop_signal.changed_from(known).await
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `stop_reason_changed`")]
-    pub async fn cancelled_otherwise(&self, known: Option<StopReason>) -> StopReason {
-        self.stop_reason_changed(known).await
-    }
-
     /// Marks the job as `running`, or `processing` in a transaction queue. This is optional and costs one write.
     pub async fn started(&self) -> Result<()> {
         self.report(JobUpdate::Started).await

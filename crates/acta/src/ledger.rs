@@ -166,7 +166,7 @@ impl Ledger {
             .await
     }
 
-    pub(crate) fn desk(&self, namespace: Namespace) -> QueueHandle {
+    pub(crate) fn queue_handle(&self, namespace: Namespace) -> QueueHandle {
         QueueHandle { store: Arc::clone(&self.inner.store), clock: Arc::clone(&self.inner.clock), namespace }
     }
 

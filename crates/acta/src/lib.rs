@@ -8,8 +8,8 @@
 
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
+mod compat;
 mod context;
-mod drive;
 mod error;
 mod handler;
 mod job;
@@ -28,6 +28,7 @@ mod stop_signal;
 pub mod testing;
 mod trace_context;
 mod worker;
+mod worker_loop;
 
 /// The rules and all types of the [`Store`] trait, for applications that depend on `acta` alone.
 pub use acta_core;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use acta_core::QueuePolicy;
-use acta_core::book::Common;
 use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::job::FailureKind;
 use acta_core::limit::LimitUsage;
+use acta_core::memory::Common;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, ClaimOutcome, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found,

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use acta_core::policy::WORKER_PAUSE;
-use acta_core::stats::{Card, Presence};
+use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{Beat, Heartbeats};
 use acta_core::{Label, Name, Random, Result, worker_names};
 use acta_store::health::Health;
@@ -23,7 +23,7 @@ const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 /// A worker's registration. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Registration {
-    card: Card,
+    card: WorkerInfo,
     names: Arc<[Name]>,
     running: Arc<AtomicU32>,
     /// The time of the last successful registration, in milliseconds since `start`; 0 if there was none.
@@ -41,7 +41,7 @@ impl Registration {
         concurrency: usize,
         random: &mut dyn Random,
     ) -> Result<Self> {
-        let card = Card {
+        let card = WorkerInfo {
             id: Label::new("worker", &format!("{:016x}{}", random.next_u64(), worker_names::digest(names)))?,
             robot,
             host: Label::new("host", &host())?,
@@ -66,7 +66,7 @@ impl Registration {
 
     /// The worker details to send with a heartbeat.
     pub(crate) fn presence(&self) -> Presence {
-        Presence::Here(Card { running: self.running.load(Ordering::Relaxed), ..self.card.clone() })
+        Presence::Here(WorkerInfo { running: self.running.load(Ordering::Relaxed), ..self.card.clone() })
     }
 
     /// Sends a heartbeat that refreshes the registration.

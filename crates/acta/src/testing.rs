@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::shelf::MemoryStore;
+use acta_core::snapshot::MemoryStore;
 use acta_core::store::{Claim, ClaimOutcome, Claimant, JobFilter, Outcome, Settlement, Wave};
 use acta_core::worker::Ticket;
 use acta_core::{Clock, Item, JobId, Label, ManualClock, Result, Seeded, Span, State, Store, Timestamp};
@@ -77,7 +77,7 @@ impl TestLedger {
             for job in jobs {
                 assert!(ran.len() < MAX_JOBS, "{MAX_JOBS} jobs have run, and there are more");
                 let Ticket { id, fence } = Ticket::of(&job);
-                let running = handlers.run(self.ledger.desk(namespace.clone()), job, Arc::default());
+                let running = handlers.run(self.ledger.queue_handle(namespace.clone()), job, Arc::default());
                 let outcome = tokio::spawn(running).await.unwrap_or_else(panicked);
                 let claimant = Claimant::fence(fence);
                 let settlement = Settlement { id: id.clone(), claimant, outcome: outcome.clone() };

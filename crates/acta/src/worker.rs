@@ -11,11 +11,11 @@ use acta_core::{Definition, Error, Label, Namespace, Result};
 use serde::Serialize;
 
 use crate::context::Context;
-use crate::drive::{Listener, WorkerLoop};
 use crate::error::JobError;
 use crate::handler::Handlers;
 use crate::job::Job;
 use crate::ledger::Ledger;
+use crate::worker_loop::{Listener, WorkerLoop};
 
 /// Claims jobs from one queue, runs a handler for each and settles them.
 ///
@@ -176,7 +176,7 @@ impl Worker {
             None => default_robot()?,
         };
         let version = Label::new("version", self.version.as_deref().unwrap_or(env!("CARGO_PKG_VERSION")))?;
-        let drive = WorkerLoop::new(
+        let worker_loop = WorkerLoop::new(
             &self.ledger,
             namespace,
             (robot, version),
@@ -185,7 +185,7 @@ impl Worker {
             self.prefetch,
             self.listener,
         )?;
-        drive.run(shutdown).await;
+        worker_loop.run(shutdown).await;
         Ok(())
     }
 

@@ -14,7 +14,7 @@ pub(crate) fn install(args: &Args, printer: &Printer) {
         .with_targets([("acta", LevelFilter::INFO), ("orchestrator", LevelFilter::INFO)]);
     if matches!(args.command, Command::Worker(_)) {
         // The command prints these events itself.
-        filter = filter.with_target("acta::drive", LevelFilter::OFF);
+        filter = filter.with_target("acta::worker_loop", LevelFilter::OFF);
     }
     match std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty()).map(|text| text.parse()) {
         Some(Ok(chosen)) => filter = chosen,

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use acta_core::shelf::MemoryStore;
+use acta_core::snapshot::MemoryStore;
 use acta_core::{Clock, Namespace, Seeded, Store, SystemClock, Timestamp};
 use acta_store::Address;
 use anyhow::Result;

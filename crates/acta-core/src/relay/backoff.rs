@@ -15,10 +15,6 @@ const ATTEMPT_TIME_FACTOR: u32 = 2;
 #[derive(Debug, Default)]
 pub struct QueueBackoff(BTreeMap<String, Failed>);
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `QueueBackoff`")]
-pub type Failing = QueueBackoff;
-
 #[derive(Clone, Copy, Debug, Default)]
 struct Failed {
     times: u32,
@@ -38,12 +34,6 @@ impl QueueBackoff {
     /// Resets the queue's back-off after a successful delivery.
     pub fn record_success(&mut self, queue: &str) {
         self.0.remove(queue);
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `record_success`")]
-    pub fn went_well(&mut self, queue: &str) {
-        self.record_success(queue);
     }
 
     /// The queues to skip at `now`.

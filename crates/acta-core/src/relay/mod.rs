@@ -25,12 +25,7 @@ pub use source::{
 pub use staged::Staged;
 pub use validation::ValidatedRows;
 
-// Former names.
-#[allow(deprecated)]
-pub use {
-    backoff::Failing, pacing::Found, pacing::Next, row::Arrival, row::is_of_delivery, source::Held, source::Look,
-    source::Standing, source::Which, source::Why, validation::Judged,
-};
+pub use crate::compat::names::relay::*;
 
 /// Default duration of a relay's exclusive lease on an outbox. If the relay crashes, delivery stalls for up to this
 /// long. The lease is renewed after a third of its duration.
@@ -39,27 +34,15 @@ pub const HOLD: Span = Span::of(Duration::from_secs(10));
 const MIN_LEASE: Span = Span::of(Duration::from_millis(100));
 /// Maximum lease duration. Also limits how long other relays are locked out if the source's clock is set back.
 pub const MAX_LEASE: Span = Span::of(Duration::from_mins(5));
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_LEASE`")]
-pub const MOST_HOLD: Span = MAX_LEASE;
 /// Timeout for a call to the ledger.
 pub const PATIENCE: Duration = Duration::from_secs(15);
 /// Maximum number of rows delivered at once.
 pub const MAX_TAKEN: usize = 1_000;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_TAKEN`")]
-pub const MOST_TAKEN: usize = MAX_TAKEN;
 /// Number of rejections after which a row is quarantined.
 pub const MAX_REFUSALS: u32 = 5;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_REFUSALS`")]
-pub const MOST_REFUSALS: u32 = MAX_REFUSALS;
 /// How long the ledger is guaranteed to remember a delivery. A row that may have been delivered longer ago cannot be
 /// deduplicated, so it is quarantined.
 pub const DEDUP_WINDOW: Span = Span::of(Duration::from_hours(89 * 24));
-#[doc(hidden)]
-#[deprecated(note = "renamed to `DEDUP_WINDOW`")]
-pub const KNOWN_FOR: Span = DEDUP_WINDOW;
 
 /// Rejects a lease duration that is out of range.
 pub fn check_relay_lease(hold: Span) -> Result<()> {
@@ -67,12 +50,6 @@ pub fn check_relay_lease(hold: Span) -> Result<()> {
         return Ok(());
     }
     Err(Error::invalid("hold", &hold.to_string(), format!("is not between {MIN_LEASE} and {MAX_LEASE}")))
-}
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `check_relay_lease`")]
-pub fn check_hold(hold: Span) -> Result<()> {
-    check_relay_lease(hold)
 }
 
 /// The reason for quarantining a row.

@@ -31,9 +31,6 @@ pub enum RejectionAction {
     Quarantine,
 }
 
-// The former name.
-pub use RejectionAction as Next;
-
 /// Decides whether to retry or quarantine a row that has just been rejected.
 pub fn after_refusal(refusals_before: u32, random: &mut dyn Random) -> RejectionAction {
     let refusals = refusals_before.saturating_add(1);
@@ -56,9 +53,6 @@ pub enum PollOutcome {
     /// Another relay holds the lease.
     Another,
 }
-
-// The former name.
-pub use PollOutcome as Found;
 
 /// Computes the delay before the next poll.
 #[derive(Clone, Copy, Debug)]
@@ -88,12 +82,6 @@ impl Pace {
             PollOutcome::Something => 0,
             PollOutcome::Another => STANDBY_MS,
         }
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `record_success`")]
-    pub fn went_well(&mut self, found: PollOutcome) -> u64 {
-        self.record_success(found)
     }
 
     /// Records a source or ledger failure and returns the delay in milliseconds.

@@ -49,10 +49,6 @@ pub struct ValidatedRow {
     pub job: NewJob,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ValidatedRow`")]
-pub type Arrival = ValidatedRow;
-
 const DELIVERY_PREFIX: &str = "outbox:";
 
 /// Builds a delivery's idempotency key from the outbox id and the message id. Neither id is ever reused, so keys stay
@@ -64,12 +60,6 @@ pub fn delivery_key(source: &str, message: &str) -> Result<Label, Error> {
 /// Whether `key` is a delivery key.
 pub fn is_delivery_key(key: &Label) -> bool {
     key.as_str().starts_with(DELIVERY_PREFIX)
-}
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `is_delivery_key`")]
-pub fn is_of_delivery(key: &Label) -> bool {
-    is_delivery_key(key)
 }
 
 /// Generates a message id in the format of the column default: a timestamp followed by random digits.

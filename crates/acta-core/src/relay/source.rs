@@ -16,10 +16,6 @@ pub struct PollResult {
     pub has_found: bool,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PollResult`")]
-pub type Look = PollResult;
-
 /// A relay's exclusive lease on an outbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RelayLease {
@@ -28,10 +24,6 @@ pub struct RelayLease {
     /// The current time on the source's clock.
     pub now: Timestamp,
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `RelayLease`")]
-pub type Held = RelayLease;
 
 /// Backlog statistics of an outbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,10 +43,6 @@ pub struct OutboxStats {
     /// The relay that holds the lease, and the lease's expiry time.
     pub relay: Option<(String, Timestamp)>,
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `OutboxStats`")]
-pub type Standing = OutboxStats;
 
 /// A row in quarantine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,10 +75,6 @@ pub struct DiscardAudit {
     pub reason: Option<String>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `DiscardAudit`")]
-pub type Why = DiscardAudit;
-
 /// A filter for quarantined or discarded rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuarantineFilter {
@@ -105,10 +89,6 @@ pub struct QuarantineFilter {
     /// Maximum number of rows.
     pub limit: usize,
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `QuarantineFilter`")]
-pub type Which = QuarantineFilter;
 
 /// A quarantined row to requeue. It needs a new message id, because the ledger has closed delivery of the old one.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,10 +15,6 @@ pub struct ValidatedRows {
     pub ids: Vec<i64>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ValidatedRows`")]
-pub type Judged = ValidatedRows;
-
 impl ValidatedRows {
     /// Validates and batches the rows of outbox `id`, in order. Rows that follow an undeliverable row in its lane are
     /// left for a later poll, after that row has been quarantined.

@@ -3,15 +3,15 @@
 use super::Rules;
 use crate::clock::Timestamp;
 use crate::error::Result;
-use crate::history::Happening;
-use crate::job::{Facts, Standing};
+use crate::history::EventKind;
+use crate::job::{Facts, JobState};
 use crate::json::Json;
 use crate::policy::MAX_DUE;
 use crate::rows::Rows;
 use crate::transition::Event;
 
 /// The transition that is due for a job at `now`, if any.
-pub(super) fn judge(standing: &Standing, now: Timestamp, queue_paused: bool, max_lost: u32) -> Option<Event> {
+pub(super) fn judge(standing: &JobState, now: Timestamp, queue_paused: bool, max_lost: u32) -> Option<Event> {
     let has_come = |instant: Option<Timestamp>| instant.is_some_and(|at| at <= now);
     if standing.is_expired(now) {
         return Some(Event::Expire);
@@ -57,36 +57,36 @@ impl<R: Rows> Rules<'_, R> {
         Ok(changed)
     }
 
-    fn bring_in(&mut self, row: u64, standing: &mut Standing, event: Event) -> Result<()> {
-        let lost = |entry: &mut crate::history::Entry, standing: &Standing| {
+    fn bring_in(&mut self, row: u64, standing: &mut JobState, event: Event) -> Result<()> {
+        let lost = |entry: &mut crate::history::Entry, standing: &JobState| {
             entry.fence = Some(standing.fence);
             entry.actor.clone_from(&standing.claimed_by);
         };
         match event {
             Event::Expire => {
                 let message = "not claimed before it expired".to_owned();
-                self.note(row, Happening::Expired, |_| {})?;
+                self.note(row, EventKind::Expired, |_| {})?;
                 self.end_with(row, standing, event, "expired", message)
             }
             Event::LapseExhausted => {
-                self.note(row, Happening::LeaseLost, |entry| lost(entry, standing))?;
+                self.note(row, EventKind::LeaseLost, |entry| lost(entry, standing))?;
                 let message = format!("lease lost {} times", standing.lost_leases + 1);
                 self.end_with(row, standing, event, "lease-lost", message)
             }
             Event::LapseCancelled => {
-                self.note(row, Happening::LeaseLost, |entry| lost(entry, standing))?;
-                self.note(row, Happening::Cancelled, |_| {})?;
+                self.note(row, EventKind::LeaseLost, |entry| lost(entry, standing))?;
+                self.note(row, EventKind::Cancelled, |_| {})?;
                 let message = "cancelled; the lease expired".to_owned();
                 self.end_with(row, standing, event, "cancelled", message)
             }
             Event::Due if standing.wait_until.is_some() => {
-                self.note(row, Happening::WaitTimedOut, |_| {})?;
+                self.note(row, EventKind::WaitTimedOut, |_| {})?;
                 self.end_wait(row, standing, None)?;
                 self.advance(row, standing, event, &Facts::at(self.now))
             }
             other => {
                 if other == Event::Lapse {
-                    self.note(row, Happening::LeaseLost, |entry| lost(entry, standing))?;
+                    self.note(row, EventKind::LeaseLost, |entry| lost(entry, standing))?;
                 }
                 self.advance(row, standing, other, &Facts::at(self.now))
             }
@@ -94,7 +94,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Saves a wait's result as the job's next `wait:<n>` step, for the handler's next run.
-    pub(super) fn end_wait(&mut self, row: u64, standing: &mut Standing, payload: Option<&Json>) -> Result<()> {
+    pub(super) fn end_wait(&mut self, row: u64, standing: &mut JobState, payload: Option<&Json>) -> Result<()> {
         let signal = if standing.has_detail { self.rows.detail(row)?.wait } else { None };
         let Some(signal) = signal else { return Ok(()) };
         self.keep_wait(row, signal.as_str(), payload)?;

@@ -10,7 +10,7 @@ use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::id::JobId;
 use crate::job::Tally;
-use crate::job::{Detail, Identity, Job, KeyHold, Standing};
+use crate::job::{Detail, Identity, Job, JobState, KeyHold};
 use crate::json::Json;
 use crate::name::{Family, Label, Name};
 use crate::policy::{DEFAULT_PRIORITY, Definition, MAX_ENQUEUED, check_budget, check_lease, check_priority};
@@ -72,7 +72,7 @@ impl<R: Rows> Rules<'_, R> {
         let family = queue.namespace.family();
         let id = JobId::of_row(queue.namespace.name(), self.now, row, self.random);
         let lane = new.lane.clone().or_else(|| definition.and_then(|definition| definition.lane.clone()));
-        let mut standing = Standing {
+        let mut standing = JobState {
             state: State::Ready,
             place: row,
             priority: new.priority.or(definition.and_then(|of| of.priority)).unwrap_or(DEFAULT_PRIORITY),
@@ -144,7 +144,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Puts a job at the end of a lane.
-    pub(super) fn join_lane(&mut self, name: &Label, standing: &mut Standing) -> Result<()> {
+    pub(super) fn join_lane(&mut self, name: &Label, standing: &mut JobState) -> Result<()> {
         let mut lane = self.lane_to_join(name)?;
         join(&mut lane, standing);
         self.rows.save_lane(&lane)
@@ -182,7 +182,7 @@ impl<R: Rows> Rules<'_, R> {
 pub(super) struct Lanes(BTreeMap<Label, Lane>);
 
 /// Adds a job to a lane: as the head if the lane is empty, otherwise blocked.
-fn join(lane: &mut Lane, standing: &mut Standing) {
+fn join(lane: &mut Lane, standing: &mut JobState) {
     standing.lane = Some(lane.number);
     if lane.live > 0 {
         standing.state = State::Blocked;

@@ -8,7 +8,7 @@ use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::explain::{Blocker, Explanation, Reason};
 use crate::id::JobId;
-use crate::job::Standing;
+use crate::job::JobState;
 use crate::name::{Label, shell_quote};
 use crate::policy::MAX_DUE;
 use crate::rows::Rows;
@@ -49,7 +49,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(explanation)
     }
 
-    fn explain_blocked(&mut self, standing: &Standing, explanation: &mut Explanation) -> Result<()> {
+    fn explain_blocked(&mut self, standing: &JobState, explanation: &mut Explanation) -> Result<()> {
         explanation.reason = Reason::BehindHead;
         explanation.advice = "it runs after the earlier jobs in its lane have finished".into();
         let Some(number) = standing.lane else { return Ok(()) };
@@ -71,7 +71,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(())
     }
 
-    fn explain_unclaimed(&mut self, row: u64, standing: &Standing, explanation: &mut Explanation) -> Result<()> {
+    fn explain_unclaimed(&mut self, row: u64, standing: &JobState, explanation: &mut Explanation) -> Result<()> {
         let id = explanation.id.clone();
         if standing.is_expired(self.now) {
             explanation.reason = Reason::Expired;
@@ -129,7 +129,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// The job that the next claim would take, including jobs that have become due.
-    fn next_taken(&mut self) -> Result<Option<(u64, Standing)>> {
+    fn next_taken(&mut self) -> Result<Option<(u64, JobState)>> {
         let max_lost = self.policy()?.lost_lease_limit();
         let ready = self
             .rows
@@ -163,7 +163,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(())
     }
 
-    fn explain_held(&mut self, standing: &Standing, max_lost: u32, explanation: &mut Explanation) {
+    fn explain_held(&mut self, standing: &JobState, max_lost: u32, explanation: &mut Explanation) {
         explanation.since = standing.claimed_at;
         explanation.until = standing.lease_expires_at;
         let robot = standing.claimed_by.as_ref().map_or("a robot", |robot| robot.as_str());
@@ -192,7 +192,7 @@ impl<R: Rows> Rules<'_, R> {
         }
     }
 
-    pub(super) fn blocker(&mut self, row: u64, standing: &Standing) -> Result<Blocker> {
+    pub(super) fn blocker(&mut self, row: u64, standing: &JobState) -> Result<Blocker> {
         let is_held = standing.state.is_held();
         Ok(Blocker {
             id: self.rows.identity(row)?.id,

@@ -2,7 +2,7 @@
 
 use crate::error::{Error, Result};
 use crate::id::JobId;
-use crate::job::Standing;
+use crate::job::JobState;
 use crate::name::Label;
 use crate::state::State;
 use crate::store::Claimant;
@@ -46,7 +46,7 @@ impl Refusal {
         }
     }
 
-    pub(super) fn of(self, id: &JobId, standing: &Standing, claimant: &Claimant) -> Error {
+    pub(super) fn of(self, id: &JobId, standing: &JobState, claimant: &Claimant) -> Error {
         self.error(id, standing.state, standing.fence, standing.claimed_by.as_ref(), claimant)
     }
 }
@@ -54,7 +54,7 @@ impl Refusal {
 /// Checks that `claimant` may act on the job.
 ///
 /// An expired lease remains valid until the job is reclaimed, because expiry alone changes no row.
-pub(super) fn claim_status(id: &JobId, standing: &Standing, claimant: &Claimant) -> Result<Ownership> {
+pub(super) fn claim_status(id: &JobId, standing: &JobState, claimant: &Claimant) -> Result<Ownership> {
     if claimant.fence.is_none() && claimant.robot.is_none() {
         return Err(Refusal::NamesNothing.of(id, standing, claimant));
     }

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use super::Rules;
 use crate::limit::{LimitUsage, Throttle};
 use crate::store::Claim;
-use crate::{Identity, JobId, Name, QueuePolicy, Result, Rows, Standing, Timestamp};
+use crate::{Identity, JobId, JobState, Name, QueuePolicy, Result, Rows, Timestamp};
 
 /// How many candidates are parked in one step.
 const MAX_PARKED: usize = 10_000;
 
-type Candidate = (u64, Standing, Identity);
+type Candidate = (u64, JobState, Identity);
 
 /// What is in use, by limit key.
 struct Load {

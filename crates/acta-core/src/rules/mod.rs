@@ -26,9 +26,9 @@ use std::sync::Arc;
 use crate::QueuePolicy;
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
-use crate::history::{Entry, Happening};
+use crate::history::{Entry, EventKind};
 use crate::id::JobId;
-use crate::job::{Detail, Exception, Facts, FailureKind, Job, KeyHold, Standing};
+use crate::job::{Detail, Exception, Facts, FailureKind, Job, JobState, KeyHold};
 use crate::job::{LaneNumber, Tally};
 use crate::json::Json;
 use crate::name::Label;
@@ -112,12 +112,12 @@ impl<'a, R: Rows> Rules<'a, R> {
         self.rows.steps(row)
     }
 
-    fn find(&mut self, id: &JobId) -> Result<(u64, Standing)> {
+    fn find(&mut self, id: &JobId) -> Result<(u64, JobState)> {
         self.rows.find(id)?.ok_or_else(|| Error::not_found("job", id.as_str()))
     }
 
     /// Applies the event's transition and saves the row. If a lane head finishes, promotes the next job.
-    fn advance(&mut self, row: u64, standing: &mut Standing, event: Event, facts: &Facts<'_>) -> Result<()> {
+    fn advance(&mut self, row: u64, standing: &mut JobState, event: Event, facts: &Facts<'_>) -> Result<()> {
         let Some(step) = transition(standing.state, event) else {
             let id = self.rows.identity(row)?.id;
             let why = format!("{event:?} is not possible in this state");
@@ -154,7 +154,7 @@ impl<'a, R: Rows> Rules<'a, R> {
     }
 
     /// Starts a finished job's retention, frees a while-live key and removes the job from its lane.
-    fn finish(&mut self, row: u64, standing: &mut Standing) -> Result<Option<LaneNumber>> {
+    fn finish(&mut self, row: u64, standing: &mut JobState) -> Result<Option<LaneNumber>> {
         standing.prune_at = Some(standing.pruned_from(&self.rows.queue().settings, self.now));
         if standing.key_hold == KeyHold::WhileLive {
             let identity = self.rows.identity(row)?;
@@ -185,7 +185,7 @@ impl<'a, R: Rows> Rules<'a, R> {
     }
 
     /// Changes a job's detail. The caller must save `standing` afterwards.
-    fn change_detail(&mut self, row: u64, standing: &mut Standing, change: impl FnOnce(&mut Detail)) -> Result<()> {
+    fn change_detail(&mut self, row: u64, standing: &mut JobState, change: impl FnOnce(&mut Detail)) -> Result<()> {
         let before = if standing.has_detail { self.rows.detail(row)? } else { Detail::default() };
         let mut after = before.clone();
         change(&mut after);
@@ -197,7 +197,7 @@ impl<'a, R: Rows> Rules<'a, R> {
     }
 
     /// Fails a job for a reason that the ledger detected itself.
-    fn end_with(&mut self, row: u64, standing: &mut Standing, event: Event, code: &str, message: String) -> Result<()> {
+    fn end_with(&mut self, row: u64, standing: &mut JobState, event: Event, code: &str, message: String) -> Result<()> {
         let exception = Exception { kind: FailureKind::System, message, code: Some(code.into()), details: None };
         self.change_detail(row, standing, |detail| detail.exception = Some(exception))?;
         standing.business = false;
@@ -205,7 +205,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         self.advance(row, standing, event, &facts)
     }
 
-    fn note(&mut self, row: u64, event: Happening, fill: impl FnOnce(&mut Entry)) -> Result<()> {
+    fn note(&mut self, row: u64, event: EventKind, fill: impl FnOnce(&mut Entry)) -> Result<()> {
         let mut entry = Entry::of_job(self.now, row, event);
         fill(&mut entry);
         self.rows.record(&entry)

@@ -2,9 +2,9 @@
 
 use super::Rules;
 use crate::error::{Error, Result};
-use crate::history::{Entry, Happening};
+use crate::history::{Entry, EventKind};
 use crate::id::JobId;
-use crate::job::{Detail, Exception, Facts, FailureKind, Identity, Standing};
+use crate::job::{Detail, Exception, Facts, FailureKind, Identity, JobState};
 use crate::name::Label;
 use crate::policy::{MAX_PER_CALL, check_priority};
 use crate::rows::{KeyRecord, Rows};
@@ -58,21 +58,21 @@ impl<R: Rows> Rules<'_, R> {
                 self.cancel(id, row, &mut standing, false, operation)?;
             }
             Action::Pause if standing.paused => {}
-            Action::Pause => self.mark(id, row, &mut standing, Event::Pause, Happening::Paused, operation)?,
+            Action::Pause => self.mark(id, row, &mut standing, Event::Pause, EventKind::Paused, operation)?,
             Action::Resume if !standing.paused && !standing.state.is_final() => {}
-            Action::Resume => self.mark(id, row, &mut standing, Event::Resume, Happening::Resumed, operation)?,
+            Action::Resume => self.mark(id, row, &mut standing, Event::Resume, EventKind::Resumed, operation)?,
             Action::Reprioritise(priority) => {
                 check_priority(self.rows.queue().namespace.family(), *priority)?;
                 let facts = Facts { priority: *priority, ..Facts::at(self.now) };
                 self.try_advance(id, row, &mut standing, Event::Reprioritise, &facts)?;
-                self.note(row, Happening::Reprioritised, |entry| sign(entry, operation))?;
+                self.note(row, EventKind::Reprioritised, |entry| sign(entry, operation))?;
             }
             Action::Postpone(until) => {
                 let run_at = Some(*until).filter(|&at| at > self.now);
                 let event = if run_at.is_some() { Event::PostponeLater } else { Event::PostponeNow };
                 let facts = Facts { run_at, ..Facts::at(self.now) };
                 self.try_advance(id, row, &mut standing, event, &facts)?;
-                self.note(row, Happening::Postponed, |entry| {
+                self.note(row, EventKind::Postponed, |entry| {
                     sign(entry, operation);
                     entry.run_at = run_at;
                 })?;
@@ -87,7 +87,7 @@ impl<R: Rows> Rules<'_, R> {
                     self.try_advance(id, row, &mut standing, Event::SignalKept, &Facts::at(self.now))?;
                     self.rows.push_signal(row, name, payload)?;
                 }
-                self.note(row, Happening::Signalled, |entry| {
+                self.note(row, EventKind::Signalled, |entry| {
                     sign(entry, operation);
                     entry.reason.get_or_insert_with(|| name.to_string());
                 })?;
@@ -107,7 +107,7 @@ impl<R: Rows> Rules<'_, R> {
         &mut self,
         id: &JobId,
         row: u64,
-        standing: &mut Standing,
+        standing: &mut JobState,
         force: bool,
         operation: &Operation,
     ) -> Result<()> {
@@ -123,7 +123,7 @@ impl<R: Rows> Rules<'_, R> {
             }
         };
         if event == Event::RequestCancel {
-            return self.mark(id, row, standing, event, Happening::CancelRequested, operation);
+            return self.mark(id, row, standing, event, EventKind::CancelRequested, operation);
         }
         let message = match &operation.reason {
             Some(reason) => format!("cancelled: {reason}"),
@@ -134,21 +134,21 @@ impl<R: Rows> Rules<'_, R> {
             detail.exception = Some(exception);
             detail.wait = None;
         })?;
-        self.mark(id, row, standing, event, Happening::Cancelled, operation)
+        self.mark(id, row, standing, event, EventKind::Cancelled, operation)
     }
 
     fn mark(
         &mut self,
         id: &JobId,
         row: u64,
-        standing: &mut Standing,
+        standing: &mut JobState,
         event: Event,
-        happening: Happening,
+        event_kind: EventKind,
         operation: &Operation,
     ) -> Result<()> {
         let fence = Some(standing.fence).filter(|_| standing.state.is_held());
         self.try_advance(id, row, standing, event, &Facts::at(self.now))?;
-        self.note(row, happening, |entry| {
+        self.note(row, event_kind, |entry| {
             sign(entry, operation);
             entry.fence = fence;
         })
@@ -158,7 +158,7 @@ impl<R: Rows> Rules<'_, R> {
         &mut self,
         id: &JobId,
         row: u64,
-        standing: &mut Standing,
+        standing: &mut JobState,
         event: Event,
         facts: &Facts<'_>,
     ) -> Result<()> {
@@ -193,7 +193,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Restarts a job at the back of its queue and lane, keeping its fence and keys.
-    fn restart(&mut self, id: &JobId, row: u64, standing: &mut Standing, operation: &Operation) -> Result<()> {
+    fn restart(&mut self, id: &JobId, row: u64, standing: &mut JobState, operation: &Operation) -> Result<()> {
         if !matches!(standing.state, State::Failed | State::Cancelled) {
             return Err(refused(id, standing, "only a failed or cancelled job can be restarted"));
         }
@@ -204,7 +204,7 @@ impl<R: Rows> Rules<'_, R> {
         let place = self.rows.next_number()?;
         let mut event = Event::RestartNow;
         if let Some(lane) = &identity.lane {
-            let mut joined = Standing { state: State::Ready, ..standing.clone() };
+            let mut joined = JobState { state: State::Ready, ..standing.clone() };
             self.join_lane(lane, &mut joined)?;
             standing.lane = joined.lane;
             standing.lane_paused = joined.lane_paused;
@@ -218,7 +218,7 @@ impl<R: Rows> Rules<'_, R> {
         }
         self.rows.forget(row)?;
         self.advance(row, standing, event, &Facts { place, ..Facts::at(self.now) })?;
-        self.note(row, Happening::Restarted, |entry| sign(entry, operation))
+        self.note(row, EventKind::Restarted, |entry| sign(entry, operation))
     }
 }
 
@@ -234,7 +234,7 @@ pub(super) fn check_reason(reason: Option<&str>) -> Result<()> {
     }
 }
 
-fn refused(id: &JobId, standing: &Standing, why: &str) -> Error {
+fn refused(id: &JobId, standing: &JobState, why: &str) -> Error {
     Error::Refused { id: id.clone(), state: standing.state, why: why.into() }
 }
 

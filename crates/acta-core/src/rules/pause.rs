@@ -2,7 +2,7 @@
 
 use super::Rules;
 use crate::error::{Error, Result};
-use crate::history::{Entry, Happening};
+use crate::history::{Entry, EventKind};
 use crate::rows::{Lane, Rows};
 use crate::store::Hold;
 
@@ -41,7 +41,7 @@ impl<R: Rows> Rules<'_, R> {
         }
         self.rows.record(&Entry {
             at: self.now,
-            event: if hold.paused { Happening::Paused } else { Happening::Resumed },
+            event: if hold.paused { EventKind::Paused } else { EventKind::Resumed },
             row: None,
             lane: hold.lane.clone(),
             fence: None,

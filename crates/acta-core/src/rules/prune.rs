@@ -5,12 +5,12 @@ use crate::error::Result;
 use crate::policy::{MINUTES_KEPT, RETENTION, TOMBSTONE, WORKER_KEPT};
 use crate::rows::{KeyRecord, Rows};
 use crate::stats::first_minute;
-use crate::{Identity, JobId, Standing, Timestamp};
+use crate::{Identity, JobId, JobState, Timestamp};
 
 /// How many batches one call reads while it finds only jobs whose retention was raised.
 const MAX_ROUNDS: usize = 10;
 
-pub(crate) type Finished = (u64, Standing, Identity);
+pub(crate) type Finished = (u64, JobState, Identity);
 
 impl<R: Rows> Rules<'_, R> {
     /// Deletes up to `limit` finished jobs past their retention and up to `limit` expired tombstones, and returns both
@@ -27,14 +27,14 @@ impl<R: Rows> Rules<'_, R> {
             if let Some((row, standing)) = self.rows.find(id)?.filter(|(_, standing)| standing.state.is_final()) {
                 let identity = self.rows.identity(row)?;
                 let prune_at = self.kept_until(&standing, &identity)?;
-                self.rows.save(row, &Standing { prune_at, ..standing })?;
+                self.rows.save(row, &JobState { prune_at, ..standing })?;
             }
         }
         Ok(())
     }
 
     /// The end of a finished job's retention, by the current settings of its definition and its queue.
-    fn kept_until(&mut self, standing: &Standing, identity: &Identity) -> Result<Option<Timestamp>> {
+    fn kept_until(&mut self, standing: &JobState, identity: &Identity) -> Result<Option<Timestamp>> {
         let definition = identity.name.as_ref().map(|name| self.rows.definition(name)).transpose()?.flatten();
         let retention = definition.and_then(|definition| definition.retention).or(self.rows.queue().settings.retention);
         Ok(standing.finished_at.map(|at| at.plus_ms(retention.unwrap_or(RETENTION).as_millis())))
@@ -51,7 +51,7 @@ impl<R: Rows> Rules<'_, R> {
                 let identity = self.rows.identity(row)?;
                 let prune_at = self.kept_until(&standing, &identity)?;
                 if prune_at > Some(self.now) {
-                    self.rows.save(row, &Standing { prune_at, ..standing })?;
+                    self.rows.save(row, &JobState { prune_at, ..standing })?;
                 } else {
                     ended.push((row, standing, identity));
                 }

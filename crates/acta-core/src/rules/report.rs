@@ -4,10 +4,10 @@ use super::Rules;
 use super::fencing::{Ownership, Refusal, claim_status};
 use crate::error::{Error, Result};
 use crate::id::JobId;
-use crate::job::{Facts, Standing};
+use crate::job::{Facts, JobState};
 use crate::policy::{MAX_PER_CALL, check_lease};
 use crate::rows::Rows;
-use crate::stats::{Card, Presence, Registered};
+use crate::stats::{Presence, Registered, WorkerInfo};
 use crate::store::{Beat, Claimant, Heartbeats, JobUpdate, Report};
 use crate::transition::Event;
 
@@ -54,7 +54,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Records that a worker is alive.
-    fn see(&mut self, card: &Card) -> Result<()> {
+    fn see(&mut self, card: &WorkerInfo) -> Result<()> {
         let started_at = self.rows.worker(&card.id)?.map_or(self.now, |known| known.started_at);
         self.rows.save_worker(&Registered { card: card.clone(), started_at, seen_at: self.now })
     }
@@ -91,7 +91,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Loads the job if the claimant holds it and has not settled it.
-    fn held(&mut self, id: &JobId, claimant: &Claimant) -> Result<(u64, Standing)> {
+    fn held(&mut self, id: &JobId, claimant: &Claimant) -> Result<(u64, JobState)> {
         let (row, standing) = self.find(id)?;
         match claim_status(id, &standing, claimant)? {
             Ownership::Holds => Ok((row, standing)),

@@ -5,8 +5,8 @@ use super::enqueue::digest_text;
 use super::fencing::{Ownership, Refusal, claim_status};
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
-use crate::history::Happening;
-use crate::job::{Exception, Facts, FailureKind, Settled, Standing};
+use crate::history::EventKind;
+use crate::job::{Exception, Facts, FailureKind, JobState, Settled};
 use crate::json::Json;
 use crate::policy::{MAX_PER_CALL, Span, asked_delay_ms};
 use crate::rows::Rows;
@@ -65,7 +65,7 @@ impl<R: Rows> Rules<'_, R> {
         self.end_claim(row, &mut standing, outcome, mark)
     }
 
-    fn end_claim(&mut self, row: u64, standing: &mut Standing, outcome: &Outcome, mark: i64) -> Result<SettleAnswer> {
+    fn end_claim(&mut self, row: u64, standing: &mut JobState, outcome: &Outcome, mark: i64) -> Result<SettleAnswer> {
         let mut facts = Facts::at(self.now);
         let event = self.judge(row, standing, outcome, &mut facts)?;
         self.write_outcome(row, standing, outcome, event, facts.run_at)?;
@@ -82,7 +82,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Maps an outcome to an event. Only a success under a valid fence overrides a requested cancellation.
-    fn judge(&mut self, row: u64, standing: &Standing, outcome: &Outcome, facts: &mut Facts<'_>) -> Result<Event> {
+    fn judge(&mut self, row: u64, standing: &JobState, outcome: &Outcome, facts: &mut Facts<'_>) -> Result<Event> {
         let later = |at: Option<Timestamp>, now| at.filter(|&at| at > now);
         Ok(match outcome {
             Outcome::Succeeded(_) => Event::Succeed,
@@ -118,7 +118,7 @@ impl<R: Rows> Rules<'_, R> {
         })
     }
 
-    fn delay_ms(&mut self, row: u64, standing: &Standing, retry_after: Option<Span>) -> Result<i64> {
+    fn delay_ms(&mut self, row: u64, standing: &JobState, retry_after: Option<Span>) -> Result<i64> {
         if let Some(asked) = retry_after {
             return Ok(asked_delay_ms(asked, self.random));
         }
@@ -130,14 +130,14 @@ impl<R: Rows> Rules<'_, R> {
     fn write_outcome(
         &mut self,
         row: u64,
-        standing: &mut Standing,
+        standing: &mut JobState,
         outcome: &Outcome,
         event: Event,
         run_at: Option<Timestamp>,
     ) -> Result<()> {
         let fence = standing.fence;
         let actor = standing.claimed_by.clone();
-        let mut happening = None;
+        let mut event_kind = None;
         let mut exception = None;
         match (event, outcome) {
             (Event::Succeed, Outcome::Succeeded(output)) => {
@@ -150,7 +150,7 @@ impl<R: Rows> Rules<'_, R> {
                 }
             }
             (Event::Withdraw, outcome) => {
-                happening = Some(Happening::Cancelled);
+                event_kind = Some(EventKind::Cancelled);
                 exception = Some(match outcome {
                     Outcome::Failed(failure) => failure.exception(),
                     _ => Failure {
@@ -162,23 +162,23 @@ impl<R: Rows> Rules<'_, R> {
             }
             (_, Outcome::Failed(failure)) => {
                 standing.business = event == Event::Fail && failure.kind == FailureKind::Business;
-                happening = Some(if event == Event::Fail { Happening::Failed } else { Happening::Retried });
+                event_kind = Some(if event == Event::Fail { EventKind::Failed } else { EventKind::Retried });
                 exception = Some(failure.exception());
             }
             (Event::Wait, Outcome::Wait { signal: Some(signal), .. }) => {
-                happening = Some(Happening::Waited);
+                event_kind = Some(EventKind::Waited);
                 self.change_detail(row, standing, |detail| detail.wait = Some(signal.clone()))?;
             }
-            (Event::SnoozeNow | Event::SnoozeLater, _) => happening = Some(Happening::Snoozed),
-            (Event::Release, _) => happening = Some(Happening::Released),
+            (Event::SnoozeNow | Event::SnoozeLater, _) => event_kind = Some(EventKind::Snoozed),
+            (Event::Release, _) => event_kind = Some(EventKind::Released),
             (_, _) => {}
         }
         if let Some(exception) = &exception {
             self.change_detail(row, standing, |detail| detail.exception = Some(exception.clone()))?;
         }
-        let Some(happening) = happening else { return Ok(()) };
+        let Some(event_kind) = event_kind else { return Ok(()) };
         let exception = exception.and_then(|exception| serde_json::to_string(&exception).ok()).map(Json::trusted);
-        self.note(row, happening, |entry| {
+        self.note(row, event_kind, |entry| {
             entry.fence = Some(fence);
             entry.actor = actor;
             entry.run_at = run_at;

@@ -76,10 +76,6 @@ pub struct EmptyClaim {
     pub next_at: Option<Timestamp>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `EmptyClaim`")]
-pub type Nothing = EmptyClaim;
-
 /// The reasons for an empty claim, in order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -99,9 +95,6 @@ pub enum EmptyReason {
     /// Jobs are paused or waiting for a signal.
     Held,
 }
-
-// The former name.
-pub use EmptyReason as Why;
 
 /// The jobs that a claim considered.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize)]

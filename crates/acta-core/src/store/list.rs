@@ -63,12 +63,6 @@ impl JobFilter {
         words
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `status_names`")]
-    pub fn status_words() -> Vec<&'static str> {
-        Self::status_names()
-    }
-
     /// The states that a status name can mean in any kind of queue.
     pub fn states_of(word: &str) -> Vec<State> {
         let families = [Family::JobQueue, Family::TransactionQueue, Family::Plain];

@@ -44,12 +44,7 @@ pub use transfer::{
     CopyPreconditions, ExportChunk, Finding, Mark, Openness, abandon_copy, check_copy_source, copy, copy_with_progress,
 };
 
-// Former names.
-#[allow(deprecated)]
-pub use {
-    claim::Nothing, claim::Why, report::News, transfer::Evidence, transfer::Parcel, transfer::give_up_copy,
-    transfer::may_leave,
-};
+pub use crate::compat::names::store::*;
 
 /// A durable ledger. Each operation is atomic, and durable once it returns successfully.
 #[async_trait]
@@ -122,7 +117,7 @@ pub trait Store: Send + Sync {
     }
 
     /// Like [`Store::import`], from a stream. The default collects it in memory.
-    async fn import_parts(&self, common: crate::book::Common, parts: PartReceiver) -> Result<()> {
+    async fn import_parts(&self, common: crate::memory::Common, parts: PartReceiver) -> Result<()> {
         self.import(ExportChunk { common, contents: Some(parts.collect().await?) }).await
     }
     /// Whether concurrent calls run in parallel rather than one at a time.

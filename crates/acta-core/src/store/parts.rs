@@ -6,8 +6,8 @@ use async_channel::{Receiver, Sender};
 use futures_util::future::join;
 
 use super::Store;
-use crate::book::Contents;
 use crate::error::{Error, Result};
+use crate::memory::Contents;
 use crate::name::Namespace;
 
 const PART_BYTES: usize = 2 << 20;

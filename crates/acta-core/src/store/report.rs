@@ -62,6 +62,3 @@ pub enum JobUpdate {
         value: Json,
     },
 }
-
-// The former name.
-pub use JobUpdate as News;

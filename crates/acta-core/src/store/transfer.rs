@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{QueueFilter, Store};
 use crate::audit;
-use crate::book::{Common, Contents};
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::id::JobId;
+use crate::memory::{Common, Contents};
 
 /// An exported part of a ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,10 +19,6 @@ pub struct ExportChunk {
     /// One namespace, or `None` if only ledger-wide data was exported.
     pub contents: Option<Contents>,
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ExportChunk`")]
-pub type Parcel = ExportChunk;
 
 /// Whether a ledger accepts writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,10 +76,6 @@ pub struct CopyPreconditions {
     /// A leased job and its lease expiry.
     pub held: Option<(JobId, Timestamp)>,
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `CopyPreconditions`")]
-pub type Evidence = CopyPreconditions;
 
 impl Openness {
     /// Fails unless the ledger is writable. `place` names the ledger in the error.
@@ -187,12 +179,6 @@ pub async fn check_copy_source(from: &dyn Store, now: Timestamp) -> Result<()> {
     Ok(())
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `check_copy_source`")]
-pub async fn may_leave(from: &dyn Store, now: Timestamp) -> Result<()> {
-    check_copy_source(from, now).await
-}
-
 /// Copies a ledger into an empty one and returns the numbers of namespaces and jobs. `names` are the two addresses.
 ///
 /// The source becomes read-only. Calling this again resumes an interrupted copy, and does nothing after a finished one.
@@ -263,12 +249,6 @@ pub async fn abandon_copy(from: &dyn Store, to: Option<&dyn Store>, names: (&str
         }
     }
     from.mark(Mark::Staying { to: names.1.to_owned() }).await
-}
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `abandon_copy`")]
-pub async fn give_up_copy(from: &dyn Store, to: Option<&dyn Store>, names: (&str, &str)) -> Result<()> {
-    abandon_copy(from, to, names).await
 }
 
 async fn openness(store: &dyn Store) -> Result<Openness> {

@@ -32,6 +32,8 @@ use heartbeat::HeartbeatState;
 use running::RunningJob;
 use shutdown::Phase;
 
+pub use crate::compat::names::worker::*;
+
 /// A worker's configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
@@ -160,9 +162,6 @@ pub enum StopReason {
     /// The worker is shutting down and its grace period is over.
     Stop,
 }
-
-// The former name.
-pub use StopReason as Word;
 
 /// A worker event for logs and listeners.
 #[derive(Clone, Debug, PartialEq)]

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::clock::Timestamp;
-use crate::job::{Detail, FailureKind, Identity, KeyHold, Standing};
+use crate::job::{Detail, FailureKind, Identity, JobState, KeyHold};
 use crate::json::Json;
 use crate::random::Seeded;
 use crate::state::State;
@@ -25,7 +25,7 @@ pub(super) fn job(name: &str, fence: u64) -> Job {
         lease: None,
         traceparent: None,
     };
-    let standing = Standing {
+    let standing = JobState {
         state: State::Claimed,
         place: 1,
         priority: 50,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use acta_core::policy::MAX_PER_CALL;
-use acta_core::stats::{Card, Presence};
+use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{Beat, Claim, ClaimOutcome, Found, Heartbeats, JobUpdate, Report, Settlement, Wave};
 use acta_core::worker_names;
 use acta_core::{Error, Item, JobId, Label, Name, Namespace, Span, Timestamp};
@@ -224,7 +224,7 @@ struct HeartbeatRequest {
     /// From now. A heartbeat never shortens a lease.
     lease: Option<Span>,
     /// Lists the robot under `/workers`. Send it at least every 30 seconds.
-    worker: Option<WorkerInfo>,
+    worker: Option<WorkerInput>,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -236,7 +236,8 @@ struct Lease {
 
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct WorkerInfo {
+#[schema(as = WorkerInfo)]
+struct WorkerInput {
     host: Label,
     pid: u32,
     version: Label,
@@ -253,8 +254,8 @@ struct Renewed {
     results: Vec<ItemResult>,
 }
 
-async fn presence(app: &App, robot: Label, worker: WorkerInfo, running: usize) -> Result<Presence, Problem> {
-    let WorkerInfo { host, pid, version, concurrency, names, stopped } = worker;
+async fn presence(app: &App, robot: Label, worker: WorkerInput, running: usize) -> Result<Presence, Problem> {
+    let WorkerInput { host, pid, version, concurrency, names, stopped } = worker;
     let mut id = acta_ops::sha256(format!("{robot} {host} {pid}"))[..16].to_owned();
     if let Some(Names(names)) = names {
         worker_names::register(app.store(), &names).await?;
@@ -264,7 +265,7 @@ async fn presence(app: &App, robot: Label, worker: WorkerInfo, running: usize) -
     Ok(if stopped {
         Presence::Gone(id)
     } else {
-        Presence::Here(Card { id, robot, host, pid, version, concurrency, running })
+        Presence::Here(WorkerInfo { id, robot, host, pid, version, concurrency, running })
     })
 }
 

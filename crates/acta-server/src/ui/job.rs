@@ -1,7 +1,7 @@
 //! The page of one job.
 
 use acta_core::store::{Action, Found, QueueFilter};
-use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as JobState, Timestamp};
+use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as LifecycleState, Timestamp};
 use acta_ops::explain::{Cause, CauseCode, diagnose};
 use askama::Template;
 use axum::extract::State;

@@ -1,7 +1,7 @@
 //! The job list and the search box.
 
 use acta_core::store::{Action, Found, JobFilter};
-use acta_core::{Error, State as JobState, Timestamp};
+use acta_core::{Error, State as LifecycleState, Timestamp};
 use acta_ops::jobs::{self, Filter};
 use acta_ops::queues::QueueSummary;
 use askama::Template;
@@ -82,7 +82,7 @@ impl JobsPage {
 
     /// The bulk actions that the chosen status allows, each with its consequence.
     fn bulk_actions(&self) -> Vec<(&'static str, &'static str)> {
-        let states = self.filter.status.as_deref().map_or(JobState::ALL.to_vec(), JobFilter::states_of);
+        let states = self.filter.status.as_deref().map_or(LifecycleState::ALL.to_vec(), JobFilter::states_of);
         [
             (Action::Restart, "Restart", "They run again, from the end of their queue or lane."),
             (Action::Pause, "Pause", "They are not claimed until you resume them."),

@@ -1,6 +1,6 @@
 //! A job's history, merged with the times that only its row records.
 
-use acta_core::history::{Entry, Happening};
+use acta_core::history::{Entry, EventKind};
 use acta_core::job::Exception;
 use acta_core::{Job, Label, State, Timestamp};
 
@@ -58,22 +58,22 @@ impl Timeline {
 impl From<Entry> for Event {
     fn from(entry: Entry) -> Self {
         let (title, tone) = match entry.event {
-            Happening::Failed => ("Failed", "bad"),
-            Happening::Retried => ("Attempt failed", "bad"),
-            Happening::LeaseLost => ("Lease lost", "bad"),
-            Happening::Expired => ("Expired", "bad"),
-            Happening::Waited => ("Began waiting for a signal", "warn"),
-            Happening::WaitTimedOut => ("Wait timed out", "warn"),
-            Happening::Snoozed => ("Snoozed", "warn"),
-            Happening::Released => ("Released", "neutral"),
-            Happening::Cancelled => ("Cancelled", "neutral"),
-            Happening::CancelRequested => ("Asked to stop", "neutral"),
-            Happening::Paused => ("Paused", "warn"),
-            Happening::Resumed => ("Resumed", "accent"),
-            Happening::Reprioritised => ("Priority changed", "neutral"),
-            Happening::Postponed => ("Rescheduled", "neutral"),
-            Happening::Restarted => ("Restarted", "accent"),
-            Happening::Signalled => ("Signal received", "accent"),
+            EventKind::Failed => ("Failed", "bad"),
+            EventKind::Retried => ("Attempt failed", "bad"),
+            EventKind::LeaseLost => ("Lease lost", "bad"),
+            EventKind::Expired => ("Expired", "bad"),
+            EventKind::Waited => ("Began waiting for a signal", "warn"),
+            EventKind::WaitTimedOut => ("Wait timed out", "warn"),
+            EventKind::Snoozed => ("Snoozed", "warn"),
+            EventKind::Released => ("Released", "neutral"),
+            EventKind::Cancelled => ("Cancelled", "neutral"),
+            EventKind::CancelRequested => ("Asked to stop", "neutral"),
+            EventKind::Paused => ("Paused", "warn"),
+            EventKind::Resumed => ("Resumed", "accent"),
+            EventKind::Reprioritised => ("Priority changed", "neutral"),
+            EventKind::Postponed => ("Rescheduled", "neutral"),
+            EventKind::Restarted => ("Restarted", "accent"),
+            EventKind::Signalled => ("Signal received", "accent"),
         };
         let title = match entry.run_at.filter(|due| *due > entry.at) {
             Some(due) => format!("{title}, due {} later", due.since_ms(entry.at).duration()),

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use acta_core::book::{Common, Contents};
-use acta_core::shelf::Keeper;
+use acta_core::memory::{Common, Contents};
+use acta_core::snapshot::SnapshotBackend;
 use acta_core::stats::Vitals;
 use acta_core::store::{Finding, Openness, Record};
 use acta_core::{Clock, Definition, Error, Family, JobId, Name, Namespace, QueuePolicy, Result, Timestamp};
@@ -274,7 +274,7 @@ fn unreadable(path: &Path, ParseError { line, column, why }: ParseError) -> Erro
     Error::Unreadable { place: format!("{}: line {line}, column {column}", path.display()), why }
 }
 
-impl Keeper for Files {
+impl SnapshotBackend for Files {
     fn namespaces(&mut self) -> Result<Vec<Namespace>> {
         let mut namespaces = Vec::new();
         for (family, folder) in FOLDERS {

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use acta_core::book::{Common, Contents};
 use acta_core::history::Entry;
+use acta_core::memory::{Common, Contents};
 use acta_core::rows::{KeyRecord, Lane, Queue};
 use acta_core::{Item, Job, JobId, Label, Namespace, QueueSettings, State, Timestamp};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-use super::line;
+use super::job_record;
 use super::metadata::{JobMetadata, MAX_NUMBER};
 use super::reconcile;
 use super::text::{self, Fields, Members, ParseError};
@@ -72,7 +72,7 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
                 format!("a number in the \"ledger\" field of {id} is out of range"),
             ));
         }
-        let job = line::read(&contents.queue, text, &id, &mut fields, &aside, now, &mut repairs)?;
+        let job = job_record::read(&contents.queue, text, &id, &mut fields, &aside, now, &mut repairs)?;
         read.push((job, aside, fields.into_unknown()));
     }
     repairs.extend(reconcile::number(namespace, common, read.iter_mut().map(|(job, aside, _)| (job, &*aside))));
@@ -159,11 +159,11 @@ impl Serialize for Document<'_> {
         let mut in_order: Vec<&Job> = jobs.values().collect();
         in_order.sort_by_key(|job| job.standing.place);
         let mut map = serializer.serialize_map(None)?;
-        let line = |job: &&Job| ItemRecord {
+        let record = |job: &&Job| ItemRecord {
             item: Item::new(&queue.namespace, job),
             unknown: Members(foreign.of_jobs.get(&job.row).map_or(&[], Vec::as_slice)),
         };
-        map.serialize_entry("items", &in_order.iter().map(line).collect::<Vec<_>>())?;
+        map.serialize_entry("items", &in_order.iter().map(record).collect::<Vec<_>>())?;
         if queue.paused {
             map.serialize_entry("paused", &true)?;
         }
@@ -177,7 +177,7 @@ impl Serialize for Document<'_> {
         }
         let mut metadata = BTreeMap::new();
         for job in in_order {
-            let mut aside = line::aside(queue, job);
+            let mut aside = job_record::aside(queue, job);
             aside.signals = signals.get(&job.row).cloned().unwrap_or_default();
             aside.steps = steps.get(&job.row).cloned().unwrap_or_default();
             if aside != JobMetadata::default() {

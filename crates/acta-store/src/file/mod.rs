@@ -8,7 +8,7 @@ mod backend;
 mod backup;
 mod disk;
 mod document;
-mod line;
+mod job_record;
 mod logs;
 mod metadata;
 mod reconcile;
@@ -21,7 +21,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
 use acta_core::random::Random;
-use acta_core::shelf::{Access, Shared, Shelf};
+use acta_core::snapshot::{Access, Shared, SnapshotStore};
 use acta_core::{Changes, Clock, Error, Namespace, Result, SystemClock};
 use tokio::sync::oneshot;
 
@@ -43,7 +43,7 @@ impl Default for Options {
     }
 }
 
-type Work = Box<dyn FnOnce(&mut Shelf<Files>) + Send>;
+type Work = Box<dyn FnOnce(&mut SnapshotStore<Files>) + Send>;
 
 /// How long the lock is kept after a call, so that an immediately following call need not reread the file.
 const LINGER: Duration = Duration::from_millis(2);
@@ -72,12 +72,12 @@ impl FileStore {
             Some(random) => random,
             None => Box::new(crate::random::system_random()?),
         };
-        let shelf = Shelf::new(Files::new(root.clone(), Arc::clone(&options.clock)), options.clock, random);
-        let changes = Arc::clone(shelf.changes());
+        let store = SnapshotStore::new(Files::new(root.clone(), Arc::clone(&options.clock)), options.clock, random);
+        let changes = Arc::clone(store.changes());
         let (sender, receiver) = channel();
         std::thread::Builder::new()
             .name("acta-files".into())
-            .spawn(move || work(shelf, &receiver))
+            .spawn(move || work(store, &receiver))
             .map_err(|error| disk::unavailable(&root, format!("cannot start a thread: {error}")))?;
         Ok(Self { root, changes, sender })
     }
@@ -89,7 +89,7 @@ impl FileStore {
 
     /// Counts this store's reads and writes of queue files.
     pub async fn traffic(&self) -> Result<Traffic> {
-        self.run(Access::Look, |shelf| Ok(shelf.keeper.traffic)).await
+        self.run(Access::Look, |store| Ok(store.keeper.traffic)).await
     }
 
     fn thread_ended(&self) -> Error {
@@ -100,15 +100,15 @@ impl FileStore {
 /// How often files are checked for changes while a worker is waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-fn work(mut shelf: Shelf<Files>, receiver: &Receiver<Work>) {
-    let changes = Arc::clone(shelf.changes());
+fn work(mut store: SnapshotStore<Files>, receiver: &Receiver<Work>) {
+    let changes = Arc::clone(store.changes());
     let mut polled_at = Instant::now();
     loop {
-        let lingers = shelf.keeper.locked_for().is_some_and(|since| since < MAX_TIME);
+        let lingers = store.keeper.locked_for().is_some_and(|since| since < MAX_TIME);
         let next = if lingers {
             receiver.recv_timeout(LINGER)
         } else {
-            shelf.keeper.unlock();
+            store.keeper.unlock();
             if changes.is_awaited() {
                 receiver.recv_timeout(POLL_INTERVAL)
             } else {
@@ -116,21 +116,21 @@ fn work(mut shelf: Shelf<Files>, receiver: &Receiver<Work>) {
             }
         };
         match next {
-            Ok(work) => work(&mut shelf),
-            Err(RecvTimeoutError::Timeout) => shelf.keeper.unlock(),
+            Ok(work) => work(&mut store),
+            Err(RecvTimeoutError::Timeout) => store.keeper.unlock(),
             Err(RecvTimeoutError::Disconnected) => return,
         }
         if polled_at.elapsed() >= POLL_INTERVAL {
-            changes.awaited().iter().for_each(|namespace| poll(&mut shelf, namespace));
+            changes.awaited().iter().for_each(|namespace| poll(&mut store, namespace));
             polled_at = Instant::now();
         }
     }
 }
 
 /// Wakes the namespace's watchers if its file was replaced since the last poll.
-fn poll(shelf: &mut Shelf<Files>, namespace: &Namespace) {
-    if shelf.keeper.is_replaced(namespace) {
-        shelf.changes().note(namespace);
+fn poll(store: &mut SnapshotStore<Files>, namespace: &Namespace) {
+    if store.keeper.is_replaced(namespace) {
+        store.changes().note(namespace);
     }
 }
 
@@ -140,17 +140,17 @@ impl Shared for FileStore {
     async fn run<T: Send + 'static>(
         &self,
         access: Access,
-        operation: impl FnOnce(&mut Shelf<Files>) -> Result<T> + Send + 'static,
+        operation: impl FnOnce(&mut SnapshotStore<Files>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let (sender, receiver) = oneshot::channel();
         let asked_at = Instant::now();
-        let work = move |shelf: &mut Shelf<Files>| {
+        let work = move |store: &mut SnapshotStore<Files>| {
             // Readers need no lock, because files are replaced atomically.
-            let is_ready = if access == Access::Change { shelf.keeper.lock(asked_at) } else { Ok(()) };
+            let is_ready = if access == Access::Change { store.keeper.lock(asked_at) } else { Ok(()) };
             if sender.is_closed() {
                 return;
             }
-            let result = is_ready.and_then(|()| operation(shelf));
+            let result = is_ready.and_then(|()| operation(store));
             // The caller may have stopped waiting.
             let _ = sender.send(result);
         };
@@ -161,8 +161,8 @@ impl Shared for FileStore {
     async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64> {
         let watch = self.changes.watch(&namespace);
         // This call also wakes the store's thread, which then starts polling for the new watcher.
-        self.run(Access::Look, move |shelf| {
-            poll(shelf, &namespace);
+        self.run(Access::Look, move |store| {
+            poll(store, &namespace);
             Ok(())
         })
         .await?;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use acta_core::book::{Common, Contents};
 use acta_core::job::{KeyHold, LaneNumber};
+use acta_core::memory::{Common, Contents};
 use acta_core::policy::TOMBSTONE;
 use acta_core::relay::is_delivery_key;
 use acta_core::rows::{KeyRecord, Lane};

@@ -1,6 +1,6 @@
 //! A job's mutable state as statement parameters.
 
-use acta_core::{Label, Span, Standing, Timestamp};
+use acta_core::{JobState, Label, Span, Timestamp};
 use tokio_postgres::types::{ToSql, Type};
 
 use super::codec;
@@ -38,7 +38,7 @@ pub(super) fn millis(instant: Option<Timestamp>) -> Option<i64> {
 }
 
 impl<'j> Cells<'j> {
-    pub(super) fn of(standing: &'j Standing) -> Self {
+    pub(super) fn of(standing: &'j JobState) -> Self {
         Self {
             state: i16::from(standing.state.code()),
             place: standing.place.cast_signed(),

@@ -6,7 +6,7 @@ use acta_core::history::Entry;
 use acta_core::job::{KeyHold, LaneNumber, Settled, Tally};
 use acta_core::rows::{KeyRecord, Lane};
 use acta_core::{
-    Detail, Error, Identity, Job, JobId, Json, Label, Name, Result, Span, Standing, State, Timestamp, Traceparent,
+    Detail, Error, Identity, Job, JobId, JobState, Json, Label, Name, Result, Span, State, Timestamp, Traceparent,
 };
 use tokio_postgres::Row;
 use tokio_postgres::types::FromSql;
@@ -68,7 +68,7 @@ mod flag {
 }
 
 /// Encodes the `flags` column.
-pub(super) fn flags_of(standing: &Standing) -> i16 {
+pub(super) fn flags_of(standing: &JobState) -> i16 {
     let bit = |is: bool, bit: i16| if is { bit } else { 0 };
     bit(standing.paused, flag::PAUSED)
         | bit(standing.lane_paused, flag::LANE_PAUSED)
@@ -86,7 +86,7 @@ pub(super) fn packed(settled: Settled) -> i64 {
 }
 
 /// Decodes the row number and mutable state from the leading columns of `acta.whole`.
-pub(super) fn row_and_standing(row: &Row, from: usize) -> Result<(u64, Standing)> {
+pub(super) fn row_and_standing(row: &Row, from: usize) -> Result<(u64, JobState)> {
     let at = |offset: usize| from + offset;
     let settled = match get::<Option<i64>>(row, at(19))? {
         Some(packed) => Some(Settled {
@@ -96,7 +96,7 @@ pub(super) fn row_and_standing(row: &Row, from: usize) -> Result<(u64, Standing)
         }),
         None => None,
     };
-    let standing = Standing {
+    let standing = JobState {
         place: number(row, at(2))?,
         priority: priority(row, at(3))?,
         lane: lane_number(row, at(4))?,
@@ -119,10 +119,10 @@ pub(super) fn row_and_standing(row: &Row, from: usize) -> Result<(u64, Standing)
     Ok((number(row, at(0))?, standing))
 }
 
-/// A `Standing` with only its state and flags set.
-fn flagged(state: State, flags: i16) -> Standing {
+/// A `JobState` with only its state and flags set.
+fn flagged(state: State, flags: i16) -> JobState {
     let is = |bit: i16| flags & bit != 0;
-    Standing {
+    JobState {
         state,
         place: 0,
         priority: 0,
@@ -287,7 +287,7 @@ pub(super) fn key_record(row: &Row, from: usize) -> Result<KeyRecord> {
 }
 
 fn claimed_one(row: &Row, robot: &Label) -> Result<Job> {
-    let standing = Standing {
+    let standing = JobState {
         place: number(row, 1)?,
         priority: priority(row, 2)?,
         lane: lane_number(row, 3)?,

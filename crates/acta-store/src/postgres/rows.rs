@@ -8,7 +8,7 @@ use acta_core::limit::Throttle;
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use acta_core::stats::{Flow, Minute, Registered};
 use acta_core::{
-    Definition, Detail, Identity, Job, JobId, Json, Label, Name, QueuePolicy, Result, Span, Standing, Timestamp,
+    Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, QueuePolicy, Result, Span, Timestamp,
     Traceparent,
 };
 
@@ -77,11 +77,11 @@ impl<'s> PgRows<'s> {
         Ok(())
     }
 
-    fn standings(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<(u64, Standing)>> {
+    fn standings(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<(u64, JobState)>> {
         self.session.all(sql, params)?.iter().map(|row| codec::row_and_standing(row, 0)).collect()
     }
 
-    fn one_standing(&self, sql: &str, params: &[Param<'_>]) -> Result<Option<(u64, Standing)>> {
+    fn one_standing(&self, sql: &str, params: &[Param<'_>]) -> Result<Option<(u64, JobState)>> {
         self.session.first(sql, params)?.map(|row| codec::row_and_standing(&row, 0)).transpose()
     }
 
@@ -110,7 +110,7 @@ impl<'s> PgRows<'s> {
         Ok(self.find_row(id)?.map(|(row, _)| row.cast_signed()))
     }
 
-    fn find_row(&self, id: &JobId) -> Result<Option<(u64, Standing)>> {
+    fn find_row(&self, id: &JobId) -> Result<Option<(u64, JobState)>> {
         if let Some(row) = id.row() {
             let params = params![row.cast_signed() => INT8, id.as_str() => TEXT, self.ns => INT4];
             if let Some(found) = self.one_standing(statement!("find"), params)? {
@@ -164,7 +164,7 @@ impl Rows for PgRows<'_> {
         self.insert_whole(&job)
     }
 
-    fn find(&mut self, id: &JobId) -> Result<Option<(u64, Standing)>> {
+    fn find(&mut self, id: &JobId) -> Result<Option<(u64, JobState)>> {
         self.find_row(id)
     }
 
@@ -173,7 +173,7 @@ impl Rows for PgRows<'_> {
         codec::identity(&found.ok_or_else(|| self.missing(row))?, 0)
     }
 
-    fn standing(&mut self, row: u64) -> Result<Standing> {
+    fn standing(&mut self, row: u64) -> Result<JobState> {
         let found = self.one_standing(statement!("standing"), params![row.cast_signed() => INT8])?;
         found.map(|(_, standing)| standing).ok_or_else(|| self.missing(row))
     }
@@ -183,7 +183,7 @@ impl Rows for PgRows<'_> {
         found.map_or(Ok(Detail::default()), |row| codec::detail(&row, 0))
     }
 
-    fn save(&mut self, row: u64, standing: &Standing) -> Result<()> {
+    fn save(&mut self, row: u64, standing: &JobState) -> Result<()> {
         let cells = Cells::of(standing);
         match self.session.execute(statement!("save"), &cells.behind(params![row.cast_signed() => INT8]))? {
             0 => Err(self.missing(row)),
@@ -271,7 +271,7 @@ impl Rows for PgRows<'_> {
         self.forget_workers(before, limit)
     }
 
-    fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, Standing)>> {
+    fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, JobState)>> {
         let params = params![self.ns => INT4, now.as_millis() => INT8, lapses => BOOL, most(limit) => INT8];
         self.standings(statement!("due"), params)
     }
@@ -281,7 +281,7 @@ impl Rows for PgRows<'_> {
         now: Timestamp,
         names: Option<&[Name]>,
         limit: usize,
-    ) -> Result<Vec<(u64, Standing, Identity)>> {
+    ) -> Result<Vec<(u64, JobState, Identity)>> {
         let numbers = self.numbers(names)?;
         let params = params![self.ns => INT4, numbers => INT4_ARRAY, now.as_millis() => INT8, most(limit) => INT8];
         let found = self.session.all(statement!("candidates"), params)?;
@@ -303,11 +303,11 @@ impl Rows for PgRows<'_> {
         self.earliest(statement!("first_due"), names)
     }
 
-    fn heads(&mut self, limit: usize) -> Result<Vec<(u64, Standing)>> {
+    fn heads(&mut self, limit: usize) -> Result<Vec<(u64, JobState)>> {
         self.standings(statement!("heads"), params![self.ns => INT4, most(limit) => INT8])
     }
 
-    fn prunable(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, Standing)>> {
+    fn prunable(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, JobState)>> {
         let params = params![self.ns => INT4, now.as_millis() => INT8, most(limit) => INT8];
         self.standings(statement!("prunable"), params)
     }
@@ -349,11 +349,11 @@ impl Rows for PgRows<'_> {
         Ok(())
     }
 
-    fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, Standing)>> {
+    fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
         self.one_standing(statement!("lane_head"), params![number.0.cast_signed() => INT8])
     }
 
-    fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, Standing)>> {
+    fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
         self.one_standing(statement!("lane_next"), params![number.0.cast_signed() => INT8])
     }
 

@@ -1,6 +1,6 @@
 //! The worker registry and per-minute throughput.
 
-use acta_core::stats::{Card, Flow, Minute, Presence, Registered};
+use acta_core::stats::{Flow, Minute, Presence, Registered, WorkerInfo};
 use acta_core::{Label, Result, Timestamp};
 use tokio_postgres::Row;
 
@@ -32,7 +32,7 @@ fn minute(row: &Row) -> Result<Minute> {
 fn worker(row: &Row) -> Result<Registered> {
     let label = |column| Ok::<_, acta_core::Error>(Label::trusted(get::<&str>(row, column)?));
     let number = |column| Ok::<_, acta_core::Error>(u32::try_from(get::<i64>(row, column)?).unwrap_or_default());
-    let card = Card {
+    let card = WorkerInfo {
         id: label(0)?,
         robot: label(1)?,
         host: label(2)?,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::book::{Common, Contents};
 use acta_core::job::LaneNumber;
+use acta_core::memory::{Common, Contents};
 use acta_core::rows::Rows;
 use acta_core::store::{CopyPreconditions, ExportChunk, Mark, Openness, PartSender, PartWriter};
 use acta_core::{Clock, Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueuePolicy, Result, Timestamp};

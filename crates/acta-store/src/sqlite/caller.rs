@@ -1,6 +1,6 @@
 //! Enqueues inside the application's transaction, through any supported driver.
 //!
-//! An enqueue reads only a namespace and a few names, lanes and keys. These are loaded into an in-memory book, the
+//! An enqueue reads only a namespace and a few names, lanes and keys. These are loaded into an in-memory queue, the
 //! rules run on it, and the changes are written back, all on the caller's connection. The first statement takes
 //! SQLite's write lock, so the loaded data stays current. Other connections see the jobs when the caller commits.
 
@@ -9,11 +9,11 @@ use std::future::Future;
 use std::path::Path;
 use std::sync::PoisonError;
 
-use acta_core::book::{Common, Contents};
 use acta_core::job::LaneNumber;
+use acta_core::memory::{Common, Contents};
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows};
 use acta_core::store::{Enqueue, Enqueued, NewJob, Openness};
-use acta_core::{Book, Definition, Error, Job, JobId, Label, Name, Namespace, Result, Rules, State, Timestamp};
+use acta_core::{Definition, Error, Job, JobId, Label, MemoryQueue, Name, Namespace, Result, Rules, State, Timestamp};
 
 use super::codec::{self, Cell};
 use super::connection::{Statement, statement};
@@ -45,15 +45,15 @@ pub(super) trait SqlExecutor {
 /// `definition` is registered with them, unless the ledger knows it already.
 pub(super) async fn enqueue(
     executor: &mut impl SqlExecutor,
-    (path, world): (&Path, &Environment),
+    (path, environment): (&Path, &Environment),
     enqueue: &Enqueue,
     definition: Option<&Definition>,
 ) -> Result<Vec<Enqueued>> {
     let mut snapshot = EnqueueSnapshot::read(executor, path, enqueue, definition).await?;
     let answers = {
         // Ignore poisoning: a random number generator is valid in any state.
-        let mut random = world.random.lock().unwrap_or_else(PoisonError::into_inner);
-        Rules::new(&mut snapshot.book, world.clock.now(), random.as_mut()).enqueue(&enqueue.jobs)?
+        let mut random = environment.random.lock().unwrap_or_else(PoisonError::into_inner);
+        Rules::new(&mut snapshot.memory, environment.clock.now(), random.as_mut()).enqueue(&enqueue.jobs)?
     };
     snapshot.write(executor).await?;
     Ok(answers)
@@ -61,7 +61,7 @@ pub(super) async fn enqueue(
 
 /// The data that an enqueue reads, as it was before the enqueue.
 struct EnqueueSnapshot {
-    book: Book,
+    memory: MemoryQueue,
     ns: i64,
     last_number: u64,
     /// The row ids of existing job names.
@@ -128,21 +128,21 @@ impl EnqueueSnapshot {
             common.define(definition)?;
         }
         let (lanes, keys) = (contents.lanes.keys().copied().collect(), contents.keys.clone());
-        let book = Book::open(contents, common);
-        Ok(Self { book, ns, last_number, names: page_names, definition, lanes, keys })
+        let memory = MemoryQueue::open(contents, common);
+        Ok(Self { memory, ns, last_number, names: page_names, definition, lanes, keys })
     }
 
     /// Writes what has changed.
     async fn write(mut self, executor: &mut impl SqlExecutor) -> Result<()> {
         let ns = Cell::Integer(self.ns);
-        let last = self.book.common().last_number;
+        let last = self.memory.common().last_number;
         if last != self.last_number {
             executor.ask(statement!("save_last_number"), &[Cell::Integer(last.cast_signed())]).await?;
         }
-        let tallies = self.book.tallies()?;
-        let minutes = self.book.changed_vitals().map(|(vitals, _)| vitals.minutes).unwrap_or_default();
+        let tallies = self.memory.tallies()?;
+        let minutes = self.memory.changed_vitals().map(|(vitals, _)| vitals.minutes).unwrap_or_default();
         let is_new = |name: &&Name| !self.names.contains_key(*name);
-        let new_names: Vec<Name> = self.book.common().names().filter(is_new).cloned().collect();
+        let new_names: Vec<Name> = self.memory.common().names().filter(is_new).cloned().collect();
         for name in new_names {
             let text = [Cell::Text(name.as_str())];
             executor.ask(statement!("add_name"), &text).await?;
@@ -154,8 +154,8 @@ impl EnqueueSnapshot {
             let of = self.names.get(&definition.name).copied().unwrap_or_default();
             executor.ask(statement!("save_definition"), &[Cell::Integer(of), Cell::Text(&encoded)]).await?;
         }
-        let contents = self.book.into_contents();
-        // Map the book's temporary lane numbers to the database's.
+        let contents = self.memory.into_contents();
+        // Map the in-memory queue's temporary lane numbers to the database's.
         let mut numbers = BTreeMap::new();
         for (of_book, changed) in &contents.lanes {
             let mut kept = *of_book;

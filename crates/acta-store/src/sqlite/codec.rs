@@ -2,7 +2,7 @@
 
 use acta_core::job::{KeyHold, Settled, Tally};
 use acta_core::rows::KeyRecord;
-use acta_core::{Identity, JobId, Json, Label, Name, Span, Standing, State, Timestamp, Traceparent};
+use acta_core::{Identity, JobId, JobState, Json, Label, Name, Span, State, Timestamp, Traceparent};
 use rusqlite::types::{ToSqlOutput, Type, ValueRef};
 use rusqlite::{Error, Result, Row, ToSql, params_from_iter};
 
@@ -63,7 +63,7 @@ mod flag {
     pub(super) const KEY_WHILE_LIVE: i64 = 128;
 }
 
-fn flags_of(standing: &Standing) -> i64 {
+fn flags_of(standing: &JobState) -> i64 {
     let bit = |is: bool, bit: i64| if is { bit } else { 0 };
     bit(standing.paused, flag::PAUSED)
         | bit(standing.lane_paused, flag::LANE_PAUSED)
@@ -76,7 +76,7 @@ fn flags_of(standing: &Standing) -> i64 {
 }
 
 /// Decodes a job's mutable state, starting at column `from`. Every statement uses the same column order.
-pub(super) fn standing(row: &Row<'_>, from: usize) -> Result<Standing> {
+pub(super) fn standing(row: &Row<'_>, from: usize) -> Result<JobState> {
     let at = |offset: usize| from + offset;
     let flags: i64 = row.get(at(4))?;
     let is = |bit: i64| flags & bit != 0;
@@ -92,7 +92,7 @@ pub(super) fn standing(row: &Row<'_>, from: usize) -> Result<Standing> {
         }),
         None => None,
     };
-    Ok(Standing {
+    Ok(JobState {
         state: state(row, at(0))?,
         place: number(row, at(1))?,
         priority: row.get(at(2))?,
@@ -142,12 +142,12 @@ pub(super) fn key_cells<'k>(ns: i64, key: &'k Label, record: &'k KeyRecord) -> [
 }
 
 /// Decodes a claim candidate: row number, state and immutable fields.
-pub(super) fn candidate(row: &Row<'_>) -> Result<(u64, Standing, Identity)> {
+pub(super) fn candidate(row: &Row<'_>) -> Result<(u64, JobState, Identity)> {
     Ok((number(row, 0)?, standing(row, 1)?, identity(row, 1 + STANDING_WIDTH)?))
 }
 
 /// Decodes a row number and job state.
-pub(super) fn row_and_standing(row: &Row<'_>) -> Result<(u64, Standing)> {
+pub(super) fn row_and_standing(row: &Row<'_>) -> Result<(u64, JobState)> {
     Ok((number(row, 0)?, standing(row, 1)?))
 }
 
@@ -229,7 +229,7 @@ pub(super) const COLUMNS: [&str; CELLS] = [
 pub(super) const NEW: [usize; 14] = [0, 1, 2, 3, 5, 8, 9, 15, 19, 20, 21, 22, 23, 24];
 
 /// The values of [`COLUMNS`] for a job's state.
-pub(super) fn standing_cells(standing: &Standing) -> [Cell<'_>; CELLS] {
+pub(super) fn standing_cells(standing: &JobState) -> [Cell<'_>; CELLS] {
     let whole = |number: u64| Cell::Integer(number.cast_signed());
     let at = |instant: Option<Timestamp>| instant.map_or(Cell::Null, |at| Cell::Integer(at.as_millis()));
     let only = |is: bool, cell| if is { cell } else { Cell::Null };

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::path::Path;
 
-use acta_core::{Error, JobId, Result, Standing};
+use acta_core::{Error, JobId, JobState, Result};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, OptionalExtension, Params, Row};
 
@@ -228,7 +228,7 @@ impl Db {
     }
 
     /// Finds several jobs by their rows.
-    pub(super) fn find_many(&self, ns: i64, jobs: &[i64]) -> Result<Vec<(u64, JobId, Standing)>> {
+    pub(super) fn find_many(&self, ns: i64, jobs: &[i64]) -> Result<Vec<(u64, JobId, JobState)>> {
         let mut finds = self.finds.borrow_mut();
         let read = |row: &Row<'_>| {
             let (job, standing) = codec::row_and_standing(row)?;

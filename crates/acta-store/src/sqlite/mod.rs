@@ -27,10 +27,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use acta_core::QueuePolicy;
-use acta_core::book::Common;
 use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::limit::LimitUsage;
+use acta_core::memory::Common;
 use acta_core::random::Random;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
@@ -75,7 +75,7 @@ impl Default for Options {
 #[derive(Debug)]
 pub struct SqliteStore {
     path: PathBuf,
-    world: Arc<Environment>,
+    environment: Arc<Environment>,
     // Dropped in this order, so that the writer closes last and removes the write-ahead log.
     reader: ConnectionThread,
     writer: ConnectionThread,
@@ -94,7 +94,7 @@ impl SqliteStore {
             Some(random) => random,
             None => Box::new(crate::random::system_random()?),
         };
-        let world = Arc::new(Environment { clock: options.clock, random: Mutex::new(random) });
+        let environment = Arc::new(Environment { clock: options.clock, random: Mutex::new(random) });
         let turn = Turnstile::of(path)?;
         // Switching to WAL mode does not wait for its lock, so only one process may try at a time.
         let db = turn.take(|| {
@@ -103,11 +103,12 @@ impl SqliteStore {
             Ok(db)
         })?;
         // Reads use no random numbers. A separate generator avoids the writer's mutex.
-        let beside = Environment { clock: Arc::clone(&world.clock), random: Mutex::new(Box::new(Seeded::new(0))) };
+        let beside =
+            Environment { clock: Arc::clone(&environment.clock), random: Mutex::new(Box::new(Seeded::new(0))) };
         let changes = Arc::new(Changes::default());
-        let writer = ConnectionThread::writer(path, db, turn, Arc::clone(&world), Arc::clone(&changes))?;
+        let writer = ConnectionThread::writer(path, db, turn, Arc::clone(&environment), Arc::clone(&changes))?;
         let reader = ConnectionThread::reader(path, Arc::new(beside), Arc::clone(&changes))?;
-        Ok(Self { path: path.to_owned(), world, reader, writer, changes })
+        Ok(Self { path: path.to_owned(), environment, reader, writer, changes })
     }
 
     /// The pending migrations of the ledger at `path`: all of them if the file does not exist.
@@ -346,7 +347,7 @@ impl Store for SqliteStore {
     }
 
     async fn mark(&self, mark: Mark) -> Result<()> {
-        let clock = Arc::clone(&self.world.clock);
+        let clock = Arc::clone(&self.environment.clock);
         self.writer.run(move |session| transfer::mark(session, &mark, clock.now())).await?;
         self.changes.note_all();
         Ok(())
@@ -409,12 +410,12 @@ impl Store for SqliteStore {
     }
 
     async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
-        let now = self.world.clock.now();
+        let now = self.environment.clock.now();
         self.reader.run(move |session| records::list(session.db, &kind, key.as_deref(), now)).await
     }
 
     async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
-        let now = self.world.clock.now();
+        let now = self.environment.clock.now();
         self.write(move |session| records::swap(session.db, expected.as_ref(), &record, now)).await
     }
 
@@ -426,7 +427,7 @@ impl Store for SqliteStore {
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         receipt::check_same_queue(&wave, &claim)?;
         self.write(move |session| {
-            let now = session.world.clock.now();
+            let now = session.environment.clock.now();
             let is_repeat = !records::list(session.db, receipt::KIND, Some(&key), now)?.is_empty();
             let done = session.rules(&wave.namespace, |rules| {
                 Ok((rules.settle(&wave.settlements)?, if is_repeat { receipt::REPEATED } else { rules.claim(&claim)? }))

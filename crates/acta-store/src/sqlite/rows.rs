@@ -8,7 +8,7 @@ use acta_core::limit::Throttle;
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use acta_core::stats::{Flow, Minute, Registered};
 use acta_core::{
-    Definition, Detail, Identity, Job, JobId, Json, Label, Name, QueuePolicy, Result, Standing, Timestamp,
+    Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, QueuePolicy, Result, Timestamp,
 };
 use rusqlite::Row;
 
@@ -63,14 +63,14 @@ impl<'s, 'a> SqlRows<'s, 'a> {
         Ok(())
     }
 
-    fn one_standing(&mut self, statement: Statement, params: impl rusqlite::Params) -> Result<Option<(u64, Standing)>> {
+    fn one_standing(&mut self, statement: Statement, params: impl rusqlite::Params) -> Result<Option<(u64, JobState)>> {
         self.flush()?;
         let found = self.session.db.first(statement, params, codec::row_and_standing)?;
         self.remember(found.iter());
         Ok(found)
     }
 
-    fn standings(&mut self, statement: Statement, params: impl rusqlite::Params) -> Result<Vec<(u64, Standing)>> {
+    fn standings(&mut self, statement: Statement, params: impl rusqlite::Params) -> Result<Vec<(u64, JobState)>> {
         self.flush()?;
         let found = self.session.db.all(statement, params, codec::row_and_standing)?;
         self.remember(found.iter());
@@ -81,7 +81,7 @@ impl<'s, 'a> SqlRows<'s, 'a> {
         &mut self,
         statement: Statement,
         params: impl rusqlite::Params,
-    ) -> Result<Vec<(u64, Standing, Identity)>> {
+    ) -> Result<Vec<(u64, JobState, Identity)>> {
         let found = self.session.db.all(statement, params, codec::candidate)?;
         for (row, standing, identity) in &found {
             self.session.memory.standings.remember(*row, Some(&identity.id), standing);
@@ -89,7 +89,7 @@ impl<'s, 'a> SqlRows<'s, 'a> {
         Ok(found)
     }
 
-    fn remember<'r>(&mut self, found: impl Iterator<Item = &'r (u64, Standing)>) {
+    fn remember<'r>(&mut self, found: impl Iterator<Item = &'r (u64, JobState)>) {
         for (row, standing) in found {
             self.session.memory.standings.remember(*row, None, standing);
         }
@@ -169,7 +169,7 @@ impl Rows for SqlRows<'_, '_> {
         now: Timestamp,
         names: Option<&[Name]>,
         room: &dyn Fn(&str) -> usize,
-    ) -> Result<Vec<(u64, Standing, Identity)>> {
+    ) -> Result<Vec<(u64, JobState, Identity)>> {
         self.flush()?;
         let numbers = names.map(|names| self.names_to_scan(Some(names))).transpose()?;
         let (db, mut candidates, (mut name, mut key)) = (self.session.db, Vec::new(), (-1, String::new()));
@@ -221,7 +221,7 @@ impl Rows for SqlRows<'_, '_> {
         self.session.wake(&self.queue.namespace);
     }
 
-    fn find(&mut self, id: &JobId) -> Result<Option<(u64, Standing)>> {
+    fn find(&mut self, id: &JobId) -> Result<Option<(u64, JobState)>> {
         if let Some(row) = id.row() {
             if self.session.memory.standings.get_by_id(row, id).is_none() {
                 self.prefetch(&mut std::iter::once(id))?;
@@ -253,7 +253,7 @@ impl Rows for SqlRows<'_, '_> {
         found.ok_or_else(|| self.missing(row))
     }
 
-    fn standing(&mut self, row: u64) -> Result<Standing> {
+    fn standing(&mut self, row: u64) -> Result<JobState> {
         if let Some(standing) = self.session.memory.standings.get(row) {
             return Ok(standing.clone());
         }
@@ -283,7 +283,7 @@ impl Rows for SqlRows<'_, '_> {
         })
     }
 
-    fn save(&mut self, row: u64, standing: &Standing) -> Result<()> {
+    fn save(&mut self, row: u64, standing: &JobState) -> Result<()> {
         if self.session.memory.standings.change(row, standing) { Ok(()) } else { Err(self.missing(row)) }
     }
 
@@ -383,7 +383,7 @@ impl Rows for SqlRows<'_, '_> {
         stats::remove_workers(self.session.db, self.ns, before, count_of(limit))
     }
 
-    fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, Standing)>> {
+    fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, JobState)>> {
         let (now, most) = (now.as_millis(), count_of(limit));
         let mut due = self.standings(statement!("due"), (self.ns, now, most))?;
         let moved = due.len();
@@ -403,7 +403,7 @@ impl Rows for SqlRows<'_, '_> {
         now: Timestamp,
         names: Option<&[Name]>,
         limit: usize,
-    ) -> Result<Vec<(u64, Standing, Identity)>> {
+    ) -> Result<Vec<(u64, JobState, Identity)>> {
         let now = now.as_millis();
         self.flush()?;
         let numbers = self.names_to_scan(names)?;
@@ -446,11 +446,11 @@ impl Rows for SqlRows<'_, '_> {
         self.earliest(statement!("first_due"), statement!("first_due_named"), names)
     }
 
-    fn heads(&mut self, limit: usize) -> Result<Vec<(u64, Standing)>> {
+    fn heads(&mut self, limit: usize) -> Result<Vec<(u64, JobState)>> {
         self.standings(statement!("heads"), (self.ns, count_of(limit)))
     }
 
-    fn prunable(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, Standing)>> {
+    fn prunable(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, JobState)>> {
         self.standings(statement!("prunable"), (self.ns, now.as_millis(), count_of(limit)))
     }
 
@@ -505,11 +505,11 @@ impl Rows for SqlRows<'_, '_> {
         Ok(())
     }
 
-    fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, Standing)>> {
+    fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
         self.one_standing(statement!("lane_head"), [number.0.cast_signed()])
     }
 
-    fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, Standing)>> {
+    fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
         self.one_standing(statement!("lane_next"), [number.0.cast_signed()])
     }
 

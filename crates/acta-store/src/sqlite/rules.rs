@@ -13,11 +13,11 @@ impl<'a> Session<'a> {
         verb: impl FnOnce(&mut Rules<'_, SqlRows<'_, 'a>>) -> Result<T>,
     ) -> Result<Option<T>> {
         let Some((ns, queue)) = self.namespace(namespace)? else { return Ok(None) };
-        let world = self.world;
+        let environment = self.environment;
         // Ignore poisoning: a random number generator is valid in any state.
-        let mut random = world.random.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut random = environment.random.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         let mut rows = SqlRows::new(self, ns, queue);
-        let answer = verb(&mut Rules::new(&mut rows, world.clock.now(), random.as_mut()))?;
+        let answer = verb(&mut Rules::new(&mut rows, environment.clock.now(), random.as_mut()))?;
         rows.flush()?;
         Ok(Some(answer))
     }

@@ -44,7 +44,7 @@ pub(super) struct Session<'a> {
     pub(super) woken: Vec<Namespace>,
     is_fresh: bool,
     begin: &'static str,
-    pub(super) world: &'a Environment,
+    pub(super) environment: &'a Environment,
 }
 
 /// The injected clock and random number generator.
@@ -55,7 +55,7 @@ pub(super) struct Environment {
 
 impl std::fmt::Debug for Environment {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("World").field("clock", &self.clock).finish_non_exhaustive()
+        f.debug_struct("Environment").field("clock", &self.clock).finish_non_exhaustive()
     }
 }
 
@@ -64,7 +64,7 @@ impl<'a> Session<'a> {
     pub(super) fn begin(
         db: &'a Db,
         memory: &'a mut Memory,
-        world: &'a Environment,
+        environment: &'a Environment,
         begin: &'static str,
     ) -> Result<Self> {
         db.command(begin)?;
@@ -72,7 +72,7 @@ impl<'a> Session<'a> {
         if memory.data_version != version {
             *memory = Memory { data_version: version, ..Memory::default() };
         }
-        Ok(Self { db, memory, pending: Pending::default(), woken: Vec::new(), is_fresh: true, begin, world })
+        Ok(Self { db, memory, pending: Pending::default(), woken: Vec::new(), is_fresh: true, begin, environment })
     }
 
     /// Runs one operation. If it fails, only its own changes are rolled back.

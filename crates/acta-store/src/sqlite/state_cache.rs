@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use acta_core::{Identity, Job, JobId, Label, Result, Standing};
+use acta_core::{Identity, Job, JobId, JobState, Label, Result};
 
 use super::codec::{self, CELLS, Cell, NamespaceNumber};
 use super::connection::{Db, chunk_of, statement};
@@ -15,8 +15,8 @@ use super::connection::{Db, chunk_of, statement};
 #[derive(Debug)]
 struct Cached {
     id: Option<JobId>,
-    read: Standing,
-    changed: Option<Standing>,
+    read: JobState,
+    changed: Option<JobState>,
 }
 
 /// The maximum number of jobs cached between operations.
@@ -40,7 +40,7 @@ pub(super) struct Added {
     name: i64,
     identity: Identity,
     backoff: Option<String>,
-    standing: Standing,
+    standing: JobState,
 }
 
 impl Added {
@@ -96,18 +96,18 @@ impl StateCache {
     }
 
     /// The cached state of the job in `row`.
-    pub(super) fn get(&self, row: u64) -> Option<&Standing> {
+    pub(super) fn get(&self, row: u64) -> Option<&JobState> {
         self.cached.get(&row).map(|cached| cached.changed.as_ref().unwrap_or(&cached.read))
     }
 
     /// The cached state of the job in `row`, if its cached id matches.
-    pub(super) fn get_by_id(&self, row: u64, id: &JobId) -> Option<&Standing> {
+    pub(super) fn get_by_id(&self, row: u64, id: &JobId) -> Option<&JobState> {
         self.cached.get(&row).filter(|cached| cached.id.as_ref() == Some(id))?;
         self.get(row)
     }
 
     /// Caches a state that was read, without replacing an existing entry.
-    pub(super) fn remember(&mut self, row: u64, id: Option<&JobId>, standing: &Standing) {
+    pub(super) fn remember(&mut self, row: u64, id: Option<&JobId>, standing: &JobState) {
         let cached =
             self.cached.entry(row).or_insert_with(|| Cached { id: None, read: standing.clone(), changed: None });
         if cached.id.is_none() {
@@ -121,7 +121,7 @@ impl StateCache {
     }
 
     /// Buffers a change. Returns false if the job is not cached.
-    pub(super) fn change(&mut self, row: u64, standing: &Standing) -> bool {
+    pub(super) fn change(&mut self, row: u64, standing: &JobState) -> bool {
         let Some(cached) = self.cached.get_mut(&row) else { return false };
         if cached.changed.is_none() {
             self.dirty.push(row);
@@ -205,7 +205,7 @@ fn text(label: Option<&Label>) -> Cell<'_> {
 }
 
 /// The changed columns and their new values. Writing only these leaves other indexes untouched.
-fn change_between<'s>(before: &Standing, after: &'s Standing) -> Change<'s> {
+fn change_between<'s>(before: &JobState, after: &'s JobState) -> Change<'s> {
     let (old, new) = (codec::standing_cells(before), codec::standing_cells(after));
     let mut mask = 0;
     let mut cells = Vec::with_capacity(CELLS);

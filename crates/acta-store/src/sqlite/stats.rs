@@ -1,6 +1,6 @@
 //! The worker registry and per-minute throughput.
 
-use acta_core::stats::{Card, Flow, Minute, Registered};
+use acta_core::stats::{Flow, Minute, Registered, WorkerInfo};
 use acta_core::{Label, Result, Timestamp};
 use rusqlite::Row;
 
@@ -30,7 +30,7 @@ fn decode_minute(row: &Row<'_>) -> rusqlite::Result<Minute> {
 
 fn decode_worker(row: &Row<'_>) -> rusqlite::Result<Registered> {
     let label = |column| Ok::<_, rusqlite::Error>(Label::trusted(row.get::<_, String>(column)?));
-    let card = Card {
+    let card = WorkerInfo {
         id: label(0)?,
         robot: label(1)?,
         host: label(2)?,

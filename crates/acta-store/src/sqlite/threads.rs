@@ -104,17 +104,17 @@ impl ConnectionThread {
         path: &Path,
         db: Db,
         turn: Turnstile,
-        world: Arc<Environment>,
+        environment: Arc<Environment>,
         changes: Arc<Changes>,
     ) -> Result<Self> {
-        let writer = Writer { db, turn, memory: Memory::default(), world, changes };
+        let writer = Writer { db, turn, memory: Memory::default(), environment, changes };
         Self::spawn(path, "acta-writer", move |receiver| writer.work(&receiver))
     }
 
     /// The thread that reads; it sees what was committed before each operation.
-    pub(super) fn reader(path: &Path, world: Arc<Environment>, changes: Arc<Changes>) -> Result<Self> {
+    pub(super) fn reader(path: &Path, environment: Arc<Environment>, changes: Arc<Changes>) -> Result<Self> {
         let db = Db::open(path, Synchronous::Full, false)?;
-        let reader = Reader { version: db.data_version()?, db, world, changes, looked: Instant::now() };
+        let reader = Reader { version: db.data_version()?, db, environment, changes, looked: Instant::now() };
         Self::spawn(path, "acta-reader", move |receiver| reader.work(&receiver))
     }
 
@@ -182,7 +182,7 @@ struct Writer {
     db: Db,
     turn: Turnstile,
     memory: Memory,
-    world: Arc<Environment>,
+    environment: Arc<Environment>,
     changes: Arc<Changes>,
 }
 
@@ -209,9 +209,9 @@ impl Writer {
 
     /// Runs the first operation and those queued behind it in one transaction, up to the group limits.
     fn commit(&mut self, group: &mut Vec<Box<dyn Work>>, receiver: &Receiver<Box<dyn Work>>) -> Result<()> {
-        let Self { db, turn, memory, world, changes } = self;
+        let Self { db, turn, memory, environment, changes } = self;
         // Operations that were queued during a failed wait share its error, so that their waits do not add up.
-        let begun = turn.take(|| Session::begin(db, memory, world, "BEGIN IMMEDIATE"));
+        let begun = turn.take(|| Session::begin(db, memory, environment, "BEGIN IMMEDIATE"));
         let mut session = begun.inspect_err(|_| group.extend(receiver.try_iter()))?;
         failpoint("begin");
         let start = Instant::now();
@@ -244,7 +244,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 struct Reader {
     db: Db,
-    world: Arc<Environment>,
+    environment: Arc<Environment>,
     changes: Arc<Changes>,
     /// The last `data_version` seen.
     version: i64,
@@ -273,7 +273,7 @@ impl Reader {
     }
 
     fn read(&self, memory: &mut Memory, mut work: Box<dyn Work>) {
-        let begun = Session::begin(&self.db, memory, &self.world, "BEGIN");
+        let begun = Session::begin(&self.db, memory, &self.environment, "BEGIN");
         let outcome = begun.and_then(|mut session| work.run(&mut session));
         // Nothing was written; this only releases the snapshot.
         let _ = self.db.command("ROLLBACK");

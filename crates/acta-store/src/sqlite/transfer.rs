@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
-use acta_core::book::{Common, Contents};
 use acta_core::job::LaneNumber;
+use acta_core::memory::{Common, Contents};
 use acta_core::rows::{KeyRecord, Rows};
 use acta_core::store::{CopyPreconditions, ExportChunk, Finding, Mark, PartSender, PartWriter};
 use acta_core::{Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueuePolicy, Result, Timestamp};

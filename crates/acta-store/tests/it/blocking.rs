@@ -6,7 +6,7 @@ use std::time::Duration;
 use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueue, Enqueued, Heartbeats, NewJob};
 use acta_core::{QueuePolicy, Result, Store};
 use acta_store::{FileStore, PostgresStore, SqliteStore, file, postgres, sqlite};
-use acta_testkit::desk::{label, namespace, new_job, with_key};
+use acta_testkit::fixture::{label, namespace, new_job, with_key};
 use acta_testkit::postgres::Database;
 use tokio::task::JoinHandle;
 

@@ -13,7 +13,7 @@ use acta_core::{Error, Item, JobId, Json, ManualClock, Namespace, Seeded, State,
 use acta_store::FileStore;
 use acta_store::file::Options;
 use acta_testkit::block_on;
-use acta_testkit::desk::START;
+use acta_testkit::fixture::START;
 use acta_testkit::invariants::violations;
 
 /// A file ledger with a manual clock, and access to the test queue's file.

@@ -11,7 +11,7 @@ use acta_core::store::{
 };
 use acta_core::{Error, JobId, Label, Namespace, QueueSettings, Span, Store};
 use acta_store::{PostgresStore, postgres};
-use acta_testkit::desk::{json, label};
+use acta_testkit::fixture::{json, label};
 use acta_testkit::invariants::violations;
 use acta_testkit::postgres::{Database, Server, sql};
 use tokio::task::JoinSet;

@@ -6,7 +6,7 @@ use crate::common::session::{Session, ledger};
 use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueue, Hold, NewJob, Outcome, Settlement, Wave};
 use acta_core::{Error, Name, Store};
 use acta_store::{PostgresStore, postgres};
-use acta_testkit::desk::{in_lane, json, label, namespace, new_job};
+use acta_testkit::fixture::{in_lane, json, label, namespace, new_job};
 use acta_testkit::postgres::{Database, Server};
 
 fn open(database: &Database) -> Arc<PostgresStore> {

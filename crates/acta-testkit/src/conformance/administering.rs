@@ -4,99 +4,103 @@ use acta_core::job::FailureKind;
 use acta_core::store::{Deliver, Deliveries, Failure, JobFilter, JobQuery, NewJob, Outcome, Record};
 use acta_core::{Backoff, Name, QueuePolicy, State, Timestamp};
 
-use crate::desk::{Desk, in_lane, json, label, namespace, new_job, with_key};
+use crate::fixture::{Fixture, in_lane, json, label, namespace, new_job, with_key};
 
 /// A policy fills in what jobs leave open, for enqueues and deliveries.
-pub async fn a_policy_applies_to_every_new_job(desk: Desk) {
+pub async fn a_policy_applies_to_every_new_job(fixture: Fixture) {
     let policy = r#"{"maxAttempts": 7, "backoff": "none", "uniqueKeys": true, "jobName": "book", "maxLostLeases": 0}"#;
     let policy: QueuePolicy = serde_json::from_str(policy).unwrap();
     for is_first in [true, false] {
-        assert_eq!(desk.store.swap_policy(namespace("q"), QueuePolicy::default(), policy.clone()).await, Ok(is_first));
+        assert_eq!(
+            fixture.store.swap_policy(namespace("q"), QueuePolicy::default(), policy.clone()).await,
+            Ok(is_first)
+        );
     }
-    assert_eq!(desk.store.policy(namespace("q")).await, Ok(policy));
+    assert_eq!(fixture.store.policy(namespace("q")).await, Ok(policy));
     let keyed = NewJob { key: Some(label("k")), max_attempts: Some(2), ..new_job() };
-    let plain = desk.add_one("q", new_job()).await;
-    let ids = desk.add("q", vec![keyed.clone(), keyed.clone()]).await;
+    let plain = fixture.add_one("q", new_job()).await;
+    let ids = fixture.add("q", vec![keyed.clone(), keyed.clone()]).await;
     let deliveries = Deliveries::Arrive(vec![(label("delivery"), keyed)]);
-    desk.store.deliver(Deliver { namespace: namespace("q"), deliveries }).await.unwrap();
-    assert_eq!((&ids[0], desk.all("q").await.len(), desk.item(&ids[0]).await.max_attempts), (&ids[1], 2, 2));
-    let job = desk.claim_for("q", "r", 1).await;
+    fixture.store.deliver(Deliver { namespace: namespace("q"), deliveries }).await.unwrap();
+    assert_eq!((&ids[0], fixture.all("q").await.len(), fixture.item(&ids[0]).await.max_attempts), (&ids[1], 2, 2));
+    let job = fixture.claim_for("q", "r", 1).await;
     assert_eq!(
         (job.identity.name, job.identity.backoff, job.standing.max_attempts),
         (Some(Name::trusted("book")), Some(Backoff::None), 7)
     );
-    desk.pass(2);
-    desk.store.recover(namespace("q")).await.unwrap();
-    assert_eq!(desk.state(&plain).await, State::Failed, "a lost job is not run again");
+    fixture.pass(2);
+    fixture.store.recover(namespace("q")).await.unwrap();
+    assert_eq!(fixture.state(&plain).await, State::Failed, "a lost job is not run again");
 }
 
 /// Deletion needs force while jobs are unfinished, and leaves nothing behind.
-pub async fn a_deleted_queue_starts_empty_and_others_stay(desk: Desk) {
-    let other = desk.add_one("other", with_key("k")).await;
-    let ids = desk.add("q", vec![with_key("k"), in_lane("a"), in_lane("a")]).await;
-    assert!(desk.store.delete_queue(namespace("q"), false).await.unwrap_err().is_refused());
-    desk.store.delete_queue(namespace("q"), true).await.unwrap();
-    assert!(desk.store.job(ids[0].clone()).await.unwrap_err().is_not_found());
-    assert!(desk.store.delete_queue(namespace("q"), true).await.unwrap_err().is_not_found());
-    desk.add("q", vec![with_key("k"), in_lane("a")]).await;
-    assert_eq!(desk.claim("q", "r", 9).await.len(), 2);
-    assert_eq!(desk.state(&other).await, State::Ready);
+pub async fn a_deleted_queue_starts_empty_and_others_stay(fixture: Fixture) {
+    let other = fixture.add_one("other", with_key("k")).await;
+    let ids = fixture.add("q", vec![with_key("k"), in_lane("a"), in_lane("a")]).await;
+    assert!(fixture.store.delete_queue(namespace("q"), false).await.unwrap_err().is_refused());
+    fixture.store.delete_queue(namespace("q"), true).await.unwrap();
+    assert!(fixture.store.job(ids[0].clone()).await.unwrap_err().is_not_found());
+    assert!(fixture.store.delete_queue(namespace("q"), true).await.unwrap_err().is_not_found());
+    fixture.add("q", vec![with_key("k"), in_lane("a")]).await;
+    assert_eq!(fixture.claim("q", "r", 9).await.len(), 2);
+    assert_eq!(fixture.state(&other).await, State::Ready);
 }
 
 /// A log is read from any offset, is cut with a mark, and is pruned with its job.
-pub async fn a_log_is_bounded_and_pruned_with_its_job(desk: Desk) {
-    let id = desk.add_one("q", new_job()).await;
+pub async fn a_log_is_bounded_and_pruned_with_its_job(fixture: Fixture) {
+    let id = fixture.add_one("q", new_job()).await;
     for text in ["één", "", "\0two"] {
-        desk.store.append_log(id.clone(), text.into()).await.unwrap();
+        fixture.store.append_log(id.clone(), text.into()).await.unwrap();
     }
     for (offset, text) in [(0, "één\u{fffd}two"), (1, "én\u{fffd}two"), (9, "wo"), (u64::MAX, "")] {
-        assert_eq!(desk.store.read_log(id.clone(), offset).await.unwrap(), text);
+        assert_eq!(fixture.store.read_log(id.clone(), offset).await.unwrap(), text);
     }
-    desk.store.append_log(id.clone(), "x".repeat(16 << 20)).await.unwrap();
-    desk.store.append_log(id.clone(), "more".into()).await.unwrap();
-    assert!(desk.store.read_log(id.clone(), 16 << 20).await.unwrap().ends_with("is not kept]\n"));
-    assert_eq!(desk.store.logged_jobs(namespace("q")).await, Ok(vec![id.clone()]));
-    desk.done("q", &desk.claim_one("q", "r").await).await;
-    desk.pass(31 * 86_400);
-    desk.store.prune(namespace("q"), 9).await.unwrap();
-    assert!(desk.store.append_log(id, "late".into()).await.unwrap_err().is_not_found());
+    fixture.store.append_log(id.clone(), "x".repeat(16 << 20)).await.unwrap();
+    fixture.store.append_log(id.clone(), "more".into()).await.unwrap();
+    assert!(fixture.store.read_log(id.clone(), 16 << 20).await.unwrap().ends_with("is not kept]\n"));
+    assert_eq!(fixture.store.logged_jobs(namespace("q")).await, Ok(vec![id.clone()]));
+    fixture.done("q", &fixture.claim_one("q", "r").await).await;
+    fixture.pass(31 * 86_400);
+    fixture.store.prune(namespace("q"), 9).await.unwrap();
+    assert!(fixture.store.append_log(id, "late".into()).await.unwrap_err().is_not_found());
 }
 
 /// A record changes only from the expected value, and an expired one is absent.
-pub async fn records_are_compared_and_swapped(desk: Desk) {
+pub async fn records_are_compared_and_swapped(fixture: Fixture) {
     let record = |value: u8| Record::new("kind", "key", &value).unwrap();
-    assert_eq!(desk.store.swap_record(None, record(1)).await, Ok(true));
-    assert_eq!(desk.store.swap_record(None, record(2)).await, Ok(false));
-    assert_eq!(desk.store.swap_record(Some(json("2")), record(3)).await, Ok(false));
-    assert_eq!(desk.store.records("kind".into(), None).await, Ok(vec![record(1)]));
-    assert_eq!(desk.store.swap_record(Some(json("1")), record(2).expiring(Desk::at(5))).await, Ok(true));
-    desk.pass(5);
-    assert_eq!(desk.store.swap_record(None, record(3).expiring(Timestamp::MIN)).await, Ok(true));
-    assert_eq!(desk.store.records("kind".into(), Some("key".into())).await, Ok(Vec::new()));
+    assert_eq!(fixture.store.swap_record(None, record(1)).await, Ok(true));
+    assert_eq!(fixture.store.swap_record(None, record(2)).await, Ok(false));
+    assert_eq!(fixture.store.swap_record(Some(json("2")), record(3)).await, Ok(false));
+    assert_eq!(fixture.store.records("kind".into(), None).await, Ok(vec![record(1)]));
+    assert_eq!(fixture.store.swap_record(Some(json("1")), record(2).expiring(Fixture::at(5))).await, Ok(true));
+    fixture.pass(5);
+    assert_eq!(fixture.store.swap_record(None, record(3).expiring(Timestamp::MIN)).await, Ok(true));
+    assert_eq!(fixture.store.records("kind".into(), Some("key".into())).await, Ok(Vec::new()));
 }
 
 /// Whichever index a search uses, its pages hold exactly the matching jobs.
-pub async fn every_combination_of_filters_pages_through_its_matches(desk: Desk) {
+pub async fn every_combination_of_filters_pages_through_its_matches(fixture: Fixture) {
     for number in 0..24 {
         let path = ["q", "transactions/t"][number % 2];
         let name = (number % 3 > 0).then(|| Name::trusted(format!("n{}", number % 3)));
-        desk.add_one(
-            path,
-            NewJob {
-                name,
-                key: (number % 5 < 3).then(|| label("k")),
-                lane: (number % 7 < 4).then(|| label("a")),
-                ..new_job()
-            },
-        )
-        .await;
+        fixture
+            .add_one(
+                path,
+                NewJob {
+                    name,
+                    key: (number % 5 < 3).then(|| label("k")),
+                    lane: (number % 7 < 4).then(|| label("a")),
+                    ..new_job()
+                },
+            )
+            .await;
         if number % 4 == 1 {
             let failure = Outcome::Failed(Failure::new(FailureKind::Business, "no"));
-            desk.settle(path, &desk.claim_one(path, "r").await, failure).await.unwrap();
+            fixture.settle(path, &fixture.claim_one(path, "r").await, failure).await.unwrap();
         }
-        desk.pass(1);
+        fixture.pass(1);
     }
-    let all = desk.store.jobs(JobFilter { limit: 99, ..JobFilter::default() }).await.unwrap().jobs;
+    let all = fixture.store.jobs(JobFilter { limit: 99, ..JobFilter::default() }).await.unwrap().jobs;
     assert_eq!(all.len(), 24);
     for bits in 0..192_usize {
         let has = |bit: usize| bits >> bit & 1 == 1;
@@ -105,12 +109,12 @@ pub async fn every_combination_of_filters_pages_through_its_matches(desk: Desk) 
             status: [None, Some("pending"), Some("business-exception")][bits >> 6].map(Into::into),
             lane: has(1).then(|| label("a")),
             key: has(2).then(|| label("k")),
-            since: has(3).then(|| Desk::at(3)),
+            since: has(3).then(|| Fixture::at(3)),
             after_row: None,
             limit: 4,
         });
         (query.name, query.until, query.oldest_first) =
-            (has(4).then(|| Name::trusted("n1")), has(3).then(|| Desk::at(19)), has(5));
+            (has(4).then(|| Name::trusted("n1")), has(3).then(|| Fixture::at(19)), has(5));
         let mut expected: Vec<_> =
             all.iter().filter(|found| query.matches(&found.namespace, &found.job)).cloned().collect();
         if query.oldest_first {
@@ -118,7 +122,7 @@ pub async fn every_combination_of_filters_pages_through_its_matches(desk: Desk) 
         }
         let mut listed = Vec::new();
         loop {
-            let page = desk.store.search(query.clone()).await.unwrap();
+            let page = fixture.store.search(query.clone()).await.unwrap();
             listed.extend(page.jobs);
             query.filter.after_row = page.next;
             if page.next.is_none() {

@@ -9,7 +9,7 @@ use acta_core::{Name, Namespace, Store};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::desk::{Desk, in_lane, json, namespace, new_job};
+use crate::fixture::{Fixture, in_lane, json, namespace, new_job};
 
 const Q: &str = "transactions/q";
 /// A notification that takes longer than this counts as lost.
@@ -43,59 +43,59 @@ impl Waiter {
 }
 
 /// Enqueueing a ready or scheduled job notifies watchers.
-pub async fn enqueue_wakes_watchers(desk: Desk) {
-    let waiter = Waiter::begin(&desk.store, namespace(Q)).await;
-    desk.add_one(Q, new_job()).await;
+pub async fn enqueue_wakes_watchers(fixture: Fixture) {
+    let waiter = Waiter::begin(&fixture.store, namespace(Q)).await;
+    fixture.add_one(Q, new_job()).await;
     waiter.assert_woken("the first job of a namespace").await;
-    let waiter = Waiter::begin(&desk.store, namespace(Q)).await;
-    desk.add_one(Q, NewJob { run_at: Some(Desk::at(60)), ..new_job() }).await;
+    let waiter = Waiter::begin(&fixture.store, namespace(Q)).await;
+    fixture.add_one(Q, NewJob { run_at: Some(Fixture::at(60)), ..new_job() }).await;
     waiter.assert_woken("a job that is for later").await;
 }
 
 /// Finishing a lane's head notifies watchers about the next job.
-pub async fn lane_promotion_wakes_watchers(desk: Desk) {
-    desk.add(Q, vec![in_lane("L"), in_lane("L")]).await;
-    let head = desk.claim_one(Q, "r").await;
-    let waiter = Waiter::begin(&desk.store, namespace(Q)).await;
-    desk.done(Q, &head).await;
+pub async fn lane_promotion_wakes_watchers(fixture: Fixture) {
+    fixture.add(Q, vec![in_lane("L"), in_lane("L")]).await;
+    let head = fixture.claim_one(Q, "r").await;
+    let waiter = Waiter::begin(&fixture.store, namespace(Q)).await;
+    fixture.done(Q, &head).await;
     waiter.assert_woken("a promotion").await;
 }
 
 /// A change between reading the counter and waiting is not missed.
-pub async fn stale_change_counter_returns_immediately(desk: Desk) {
-    let old = desk.store.changed(namespace(Q), None).await.unwrap();
-    desk.add_one(Q, new_job()).await;
-    Waiter::begin_after(&desk.store, namespace(Q), old).assert_woken("what happened before the wait").await;
+pub async fn stale_change_counter_returns_immediately(fixture: Fixture) {
+    let old = fixture.store.changed(namespace(Q), None).await.unwrap();
+    fixture.add_one(Q, new_job()).await;
+    Waiter::begin_after(&fixture.store, namespace(Q), old).assert_woken("what happened before the wait").await;
 }
 
 /// Every operation that makes a job claimable notifies watchers.
-pub async fn retry_resume_and_signal_wake_watchers(desk: Desk) {
-    let id = desk.add_one(Q, new_job()).await;
-    let job = desk.claim_one(Q, "r").await;
-    let waiter = Waiter::begin(&desk.store, namespace(Q)).await;
-    desk.settle(Q, &job, Outcome::Failed(Failure::new(FailureKind::System, "no"))).await.unwrap();
+pub async fn retry_resume_and_signal_wake_watchers(fixture: Fixture) {
+    let id = fixture.add_one(Q, new_job()).await;
+    let job = fixture.claim_one(Q, "r").await;
+    let waiter = Waiter::begin(&fixture.store, namespace(Q)).await;
+    fixture.settle(Q, &job, Outcome::Failed(Failure::new(FailureKind::System, "no"))).await.unwrap();
     waiter.assert_woken("a retry").await;
-    desk.pass(60);
-    let job = desk.claim_one(Q, "r").await;
+    fixture.pass(60);
+    let job = fixture.claim_one(Q, "r").await;
     let go = Name::new("signal", "go").unwrap();
-    desk.settle(Q, &job, Outcome::Wait { until: None, signal: Some(go.clone()) }).await.unwrap();
-    let waiter = Waiter::begin(&desk.store, namespace(Q)).await;
-    desk.act(Q, &id, Action::Signal { name: go, payload: json("1") }).await.unwrap();
+    fixture.settle(Q, &job, Outcome::Wait { until: None, signal: Some(go.clone()) }).await.unwrap();
+    let waiter = Waiter::begin(&fixture.store, namespace(Q)).await;
+    fixture.act(Q, &id, Action::Signal { name: go, payload: json("1") }).await.unwrap();
     waiter.assert_woken("a signal").await;
     let hold = |paused| Hold { namespace: namespace(Q), lane: None, paused, actor: None, reason: None };
-    desk.store.hold(hold(true)).await.unwrap();
-    let waiter = Waiter::begin(&desk.store, namespace(Q)).await;
-    desk.store.hold(hold(false)).await.unwrap();
+    fixture.store.hold(hold(true)).await.unwrap();
+    let waiter = Waiter::begin(&fixture.store, namespace(Q)).await;
+    fixture.store.hold(hold(false)).await.unwrap();
     waiter.assert_woken("a resume").await;
 }
 
 /// Claims and changes to other queues send no notification, so idle workers do not wake each other.
-pub async fn claims_and_other_queues_do_not_wake_watchers(desk: Desk) {
-    desk.add_one("transactions/other", new_job()).await;
-    desk.add_one(Q, new_job()).await;
-    let before = desk.store.changed(namespace(Q), None).await.unwrap();
-    desk.claim_one(Q, "r").await;
-    assert!(desk.claim(Q, "s", 1).await.is_empty());
-    desk.add_one("transactions/other", new_job()).await;
-    assert_eq!(desk.store.changed(namespace(Q), None).await, Ok(before));
+pub async fn claims_and_other_queues_do_not_wake_watchers(fixture: Fixture) {
+    fixture.add_one("transactions/other", new_job()).await;
+    fixture.add_one(Q, new_job()).await;
+    let before = fixture.store.changed(namespace(Q), None).await.unwrap();
+    fixture.claim_one(Q, "r").await;
+    assert!(fixture.claim(Q, "s", 1).await.is_empty());
+    fixture.add_one("transactions/other", new_job()).await;
+    assert_eq!(fixture.store.changed(namespace(Q), None).await, Ok(before));
 }

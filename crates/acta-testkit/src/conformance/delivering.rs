@@ -4,22 +4,22 @@ use acta_core::State;
 use acta_core::store::{Action, Deliver, Delivered, Deliveries, NewJob};
 use acta_core::{Error, Label, Name};
 
-use crate::desk::{Desk, json, label, namespace, new_job, with_key};
+use crate::fixture::{Fixture, json, label, namespace, new_job, with_key};
 
 const Q: &str = "transactions/q";
 const DAY: i64 = 86_400;
 
-async fn try_deliver(desk: &Desk, deliveries: Deliveries) -> Result<Vec<Delivered>, Error> {
-    desk.store.deliver(Deliver { namespace: namespace(Q), deliveries }).await
+async fn try_deliver(fixture: &Fixture, deliveries: Deliveries) -> Result<Vec<Delivered>, Error> {
+    fixture.store.deliver(Deliver { namespace: namespace(Q), deliveries }).await
 }
 
-async fn deliver_jobs(desk: &Desk, arrivals: Vec<(&str, NewJob)>) -> Vec<Delivered> {
+async fn deliver_jobs(fixture: &Fixture, arrivals: Vec<(&str, NewJob)>) -> Vec<Delivered> {
     let arrivals = arrivals.into_iter().map(|(key, job)| (label(key), job)).collect();
-    try_deliver(desk, Deliveries::Arrive(arrivals)).await.unwrap()
+    try_deliver(fixture, Deliveries::Arrive(arrivals)).await.unwrap()
 }
 
-async fn deliver_one(desk: &Desk, key: &str) -> Delivered {
-    deliver_jobs(desk, vec![(key, new_job())]).await.remove(0)
+async fn deliver_one(fixture: &Fixture, key: &str) -> Delivered {
+    deliver_jobs(fixture, vec![(key, new_job())]).await.remove(0)
 }
 
 fn keys(keys: &[&str]) -> Vec<Label> {
@@ -27,27 +27,27 @@ fn keys(keys: &[&str]) -> Vec<Label> {
 }
 
 /// Repeating a delivery, in the same or a later call, has no effect, even after the job has been pruned.
-pub async fn c109_delivery_is_idempotent(desk: Desk) {
-    let Delivered::Now { id, created: true, state: State::Ready } = deliver_one(&desk, "d").await else { panic!() };
-    assert_eq!(deliver_one(&desk, "d").await, Delivered::Before(id.clone()));
-    let claimed = desk.claim_one(Q, "r").await;
-    desk.done(Q, &claimed).await;
-    assert_eq!(deliver_one(&desk, "d").await, Delivered::Before(id.clone()));
-    desk.pass(40 * DAY);
-    desk.store.prune(namespace(Q), 10).await.unwrap();
-    assert!(desk.store.job(id.clone()).await.is_err(), "the job should be pruned");
-    assert_eq!(deliver_one(&desk, "d").await, Delivered::Before(id), "the delivery key should outlive the job");
-    let twice = deliver_jobs(&desk, vec![("e", new_job()), ("e", new_job()), ("f", new_job())]).await;
+pub async fn c109_delivery_is_idempotent(fixture: Fixture) {
+    let Delivered::Now { id, created: true, state: State::Ready } = deliver_one(&fixture, "d").await else { panic!() };
+    assert_eq!(deliver_one(&fixture, "d").await, Delivered::Before(id.clone()));
+    let claimed = fixture.claim_one(Q, "r").await;
+    fixture.done(Q, &claimed).await;
+    assert_eq!(deliver_one(&fixture, "d").await, Delivered::Before(id.clone()));
+    fixture.pass(40 * DAY);
+    fixture.store.prune(namespace(Q), 10).await.unwrap();
+    assert!(fixture.store.job(id.clone()).await.is_err(), "the job should be pruned");
+    assert_eq!(deliver_one(&fixture, "d").await, Delivered::Before(id), "the delivery key should outlive the job");
+    let twice = deliver_jobs(&fixture, vec![("e", new_job()), ("e", new_job()), ("f", new_job())]).await;
     let Delivered::Now { id, .. } = &twice[0] else { panic!("{twice:?}") };
     assert_eq!(twice[1], Delivered::Before(id.clone()));
-    assert_eq!(desk.all(Q).await.len(), 2);
+    assert_eq!(fixture.all(Q).await.len(), 2);
 }
 
 /// Duplicates are detected regardless of their number and position in a batch.
-pub async fn deliveries_in_a_batch_are_deduplicated_individually(desk: Desk) {
+pub async fn deliveries_in_a_batch_are_deduplicated_individually(fixture: Fixture) {
     let call = |step: usize| (0..40).step_by(step).map(|number| format!("d{number:02}")).collect::<Vec<_>>();
     let deliver_jobs = async |keys: &[String]| {
-        let results = deliver_jobs(&desk, keys.iter().map(|key| (key.as_str(), new_job())).collect()).await;
+        let results = deliver_jobs(&fixture, keys.iter().map(|key| (key.as_str(), new_job())).collect()).await;
         results.into_iter().map(|result| matches!(result, Delivered::Now { .. })).collect::<Vec<_>>()
     };
     assert!(deliver_jobs(&call(5)).await.into_iter().all(|is_new| is_new));
@@ -56,86 +56,86 @@ pub async fn deliveries_in_a_batch_are_deduplicated_individually(desk: Desk) {
     let mut backwards = call(1);
     backwards.reverse();
     assert!(!deliver_jobs(&backwards).await.into_iter().any(|is_new| is_new));
-    assert_eq!(desk.all(Q).await.len(), 40);
+    assert_eq!(fixture.all(Q).await.len(), 40);
 }
 
 /// A delivery key is remembered until 90 days after its job finishes.
-pub async fn delivery_key_expires_with_the_tombstone(desk: Desk) {
-    deliver_one(&desk, "d").await;
-    desk.pass(100 * DAY);
-    let claimed = desk.claim_one(Q, "r").await;
+pub async fn delivery_key_expires_with_the_tombstone(fixture: Fixture) {
+    deliver_one(&fixture, "d").await;
+    fixture.pass(100 * DAY);
+    let claimed = fixture.claim_one(Q, "r").await;
     assert_eq!(claimed.identity.dedup_key, Some(label("d")));
-    desk.done(Q, &claimed).await;
-    desk.pass(90 * DAY - 1);
-    desk.store.prune(namespace(Q), 10).await.unwrap();
-    assert!(matches!(deliver_one(&desk, "d").await, Delivered::Before(_)));
-    desk.pass(1);
-    assert!(matches!(deliver_one(&desk, "d").await, Delivered::Now { created: true, .. }));
+    fixture.done(Q, &claimed).await;
+    fixture.pass(90 * DAY - 1);
+    fixture.store.prune(namespace(Q), 10).await.unwrap();
+    assert!(matches!(deliver_one(&fixture, "d").await, Delivered::Before(_)));
+    fixture.pass(1);
+    assert!(matches!(deliver_one(&fixture, "d").await, Delivered::Now { created: true, .. }));
 }
 
 /// A delivery whose job was cancelled and pruned is reported as delivered, not closed.
-pub async fn cancelled_job_still_counts_as_delivered(desk: Desk) {
-    let Delivered::Now { id, .. } = deliver_one(&desk, "d").await else { panic!() };
-    desk.act(Q, &id, Action::Cancel { force: false }).await.unwrap();
-    desk.pass(40 * DAY);
-    assert_eq!(desk.store.prune(namespace(Q), 10).await.unwrap(), (1, 0));
-    assert_eq!(deliver_one(&desk, "d").await, Delivered::Before(id));
+pub async fn cancelled_job_still_counts_as_delivered(fixture: Fixture) {
+    let Delivered::Now { id, .. } = deliver_one(&fixture, "d").await else { panic!() };
+    fixture.act(Q, &id, Action::Cancel { force: false }).await.unwrap();
+    fixture.pass(40 * DAY);
+    assert_eq!(fixture.store.prune(namespace(Q), 10).await.unwrap(), (1, 0));
+    assert_eq!(deliver_one(&fixture, "d").await, Delivered::Before(id));
 }
 
 /// The application's deduplication key is independent of the delivery key.
-pub async fn delivered_job_keeps_its_dedup_key(desk: Desk) {
-    let held = desk.add_one(Q, with_key("k")).await;
-    let results = deliver_jobs(&desk, vec![("d", with_key("k")), ("e", with_key("other"))]).await;
+pub async fn delivered_job_keeps_its_dedup_key(fixture: Fixture) {
+    let held = fixture.add_one(Q, with_key("k")).await;
+    let results = deliver_jobs(&fixture, vec![("d", with_key("k")), ("e", with_key("other"))]).await;
     assert_eq!(results[0], Delivered::Now { id: held.clone(), created: false, state: State::Ready });
     assert!(matches!(results[1], Delivered::Now { created: true, .. }));
-    assert_eq!(deliver_one(&desk, "d").await, Delivered::Before(held));
-    assert_eq!(desk.all(Q).await.len(), 2);
+    assert_eq!(deliver_one(&fixture, "d").await, Delivered::Before(held));
+    assert_eq!(fixture.all(Q).await.len(), 2);
 }
 
 /// A closed delivery is refused until its tombstone expires. A completed delivery cannot be closed.
-pub async fn closed_delivery_creates_no_job(desk: Desk) {
-    let Delivered::Now { id, .. } = deliver_one(&desk, "there").await else { panic!() };
-    let closed = try_deliver(&desk, Deliveries::Close(keys(&["there", "d", "d"]))).await.unwrap();
+pub async fn closed_delivery_creates_no_job(fixture: Fixture) {
+    let Delivered::Now { id, .. } = deliver_one(&fixture, "there").await else { panic!() };
+    let closed = try_deliver(&fixture, Deliveries::Close(keys(&["there", "d", "d"]))).await.unwrap();
     assert_eq!(closed, [Delivered::Before(id.clone()), Delivered::Closed, Delivered::Closed]);
-    assert_eq!(deliver_one(&desk, "d").await, Delivered::Closed);
-    let mixed = deliver_jobs(&desk, vec![("d", new_job()), ("e", new_job())]).await;
+    assert_eq!(deliver_one(&fixture, "d").await, Delivered::Closed);
+    let mixed = deliver_jobs(&fixture, vec![("d", new_job()), ("e", new_job())]).await;
     assert_eq!(mixed[0], Delivered::Closed);
     assert!(matches!(mixed[1], Delivered::Now { created: true, .. }));
-    assert_eq!(desk.all(Q).await.len(), 2);
-    desk.pass(90 * DAY - 1);
-    desk.store.prune(namespace(Q), 10).await.unwrap();
-    let again = try_deliver(&desk, Deliveries::Close(keys(&["there", "d"]))).await.unwrap();
+    assert_eq!(fixture.all(Q).await.len(), 2);
+    fixture.pass(90 * DAY - 1);
+    fixture.store.prune(namespace(Q), 10).await.unwrap();
+    let again = try_deliver(&fixture, Deliveries::Close(keys(&["there", "d"]))).await.unwrap();
     assert_eq!(again, [Delivered::Before(id), Delivered::Closed]);
-    assert_eq!(deliver_one(&desk, "d").await, Delivered::Closed);
-    desk.pass(1);
-    assert!(matches!(deliver_one(&desk, "d").await, Delivered::Now { created: true, .. }));
+    assert_eq!(deliver_one(&fixture, "d").await, Delivered::Closed);
+    fixture.pass(1);
+    assert!(matches!(deliver_one(&fixture, "d").await, Delivered::Now { created: true, .. }));
 }
 
 /// An invalid delivery fails the whole batch, and the error contains its index.
-pub async fn invalid_delivery_fails_the_batch(desk: Desk) {
-    deliver_one(&desk, "before").await;
+pub async fn invalid_delivery_fails_the_batch(fixture: Fixture) {
+    deliver_one(&fixture, "before").await;
     let bad = NewJob { priority: Some(3), ..new_job() };
     let arrivals = vec![("before", new_job()), ("a", new_job()), ("b", bad), ("c", new_job())];
     let arrivals = arrivals.into_iter().map(|(key, job)| (label(key), job)).collect();
-    let error = try_deliver(&desk, Deliveries::Arrive(arrivals)).await.unwrap_err();
+    let error = try_deliver(&fixture, Deliveries::Arrive(arrivals)).await.unwrap_err();
     assert!(matches!(error, Error::At { index: 2, .. }), "{error:?}");
-    assert_eq!(desk.all(Q).await.len(), 1);
-    assert!(matches!(deliver_one(&desk, "a").await, Delivered::Now { created: true, .. }));
+    assert_eq!(fixture.all(Q).await.len(), 1);
+    assert!(matches!(deliver_one(&fixture, "a").await, Delivered::Now { created: true, .. }));
     let differs = NewJob { name: Some(Name::new("name", "Mail").unwrap()), ..new_job() };
-    desk.add_one(Q, differs).await;
+    fixture.add_one(Q, differs).await;
     let differs = NewJob { name: Some(Name::new("name", "mail").unwrap()), ..new_job() };
-    let error = try_deliver(&desk, Deliveries::Arrive(vec![(label("x"), new_job()), (label("y"), differs)])).await;
+    let error = try_deliver(&fixture, Deliveries::Arrive(vec![(label("x"), new_job()), (label("y"), differs)])).await;
     assert!(matches!(error.unwrap_err(), Error::At { index: 1, .. }));
 }
 
 /// Jobs join their lane in delivery order.
-pub async fn c104_deliveries_preserve_order(desk: Desk) {
+pub async fn c104_deliveries_preserve_order(fixture: Fixture) {
     let in_lane = |number: u32| NewJob { payload: json(&number.to_string()), lane: Some(label("A")), ..new_job() };
-    deliver_jobs(&desk, vec![("1", in_lane(1)), ("2", in_lane(2))]).await;
-    deliver_jobs(&desk, vec![("2", in_lane(2)), ("3", in_lane(3)), ("4", in_lane(4))]).await;
+    deliver_jobs(&fixture, vec![("1", in_lane(1)), ("2", in_lane(2))]).await;
+    deliver_jobs(&fixture, vec![("2", in_lane(2)), ("3", in_lane(3)), ("4", in_lane(4))]).await;
     for number in 1..=4 {
-        let claimed = desk.claim_one(Q, "r").await;
+        let claimed = fixture.claim_one(Q, "r").await;
         assert_eq!(claimed.identity.payload, json(&number.to_string()));
-        desk.done(Q, &claimed).await;
+        fixture.done(Q, &claimed).await;
     }
 }

@@ -3,12 +3,12 @@
 use acta_core::store::{Define, JobFilter, NewJob, QueueFilter};
 use acta_core::{Backoff, Definition, Item, Json, Label, Name, Namespace, Span, State};
 
-use crate::desk::{Desk, json, label, namespace, new_job, with_key};
+use crate::fixture::{Fixture, json, label, namespace, new_job, with_key};
 
 const Q: &str = "queues/q";
 
 /// Large numbers, duplicate keys, escapes and whitespace are preserved.
-pub async fn c062_c065_payloads_are_preserved_byte_for_byte(desk: Desk) {
+pub async fn c062_c065_payloads_are_preserved_byte_for_byte(fixture: Fixture) {
     let deep = format!("{}{}", "[".repeat(Json::MAX_DEPTH), "]".repeat(Json::MAX_DEPTH));
     let large = format!("\"{}\"", "x".repeat(Json::MAX_BYTES - 2));
     for text in [
@@ -24,20 +24,20 @@ pub async fn c062_c065_payloads_are_preserved_byte_for_byte(desk: Desk) {
         &deep,
         &large,
     ] {
-        let id = desk.add_one(Q, NewJob::new(json(text))).await;
-        let job = desk.claim_one(Q, "r").await;
+        let id = fixture.add_one(Q, NewJob::new(json(text))).await;
+        let job = fixture.claim_one(Q, "r").await;
         assert_eq!(job.identity.payload.as_str(), text);
-        assert_eq!(desk.found(&id).await.job.identity.payload.as_str(), text);
-        let item = serde_json::to_string(&desk.item(&id).await).unwrap();
+        assert_eq!(fixture.found(&id).await.job.identity.payload.as_str(), text);
+        let item = serde_json::to_string(&fixture.item(&id).await).unwrap();
         assert!(item.contains(&format!("\"payload\":{text},")));
         let outcome = acta_core::store::Outcome::Succeeded(Some(json(text)));
-        desk.settle(Q, &job, outcome).await.unwrap();
-        assert_eq!(desk.item(&id).await.output.unwrap().as_str(), text);
+        fixture.settle(Q, &job, outcome).await.unwrap();
+        assert_eq!(fixture.item(&id).await.output.unwrap().as_str(), text);
     }
 }
 
 /// Quotes, SQL comments, wildcards and paths have no special meaning in a label.
-pub async fn c067_c083_labels_are_literal(desk: Desk) {
+pub async fn c067_c083_labels_are_literal(fixture: Fixture) {
     let hostile = [
         "o'brien",
         "x'); DROP TABLE acta_jobs;--",
@@ -61,58 +61,60 @@ pub async fn c067_c083_labels_are_literal(desk: Desk) {
     ];
     for text in hostile {
         let job = NewJob { lane: Some(label(text)), key: Some(label(text)), ..with_key(text) };
-        let id = desk.add_one(Q, job).await;
-        let item = desk.item(&id).await;
+        let id = fixture.add_one(Q, job).await;
+        let item = fixture.item(&id).await;
         let expected = Some(label(text));
         assert_eq!((&item.lane, &item.key, &item.dedup_key), (&expected, &expected, &expected));
         for filter in [
             JobFilter { lane: expected.clone(), ..JobFilter::default() },
             JobFilter { key: expected.clone(), ..JobFilter::default() },
         ] {
-            let page = desk.store.jobs(JobFilter { limit: 100, ..filter }).await.unwrap();
+            let page = fixture.store.jobs(JobFilter { limit: 100, ..filter }).await.unwrap();
             assert_eq!(page.jobs.iter().map(|found| &found.job.identity.id).collect::<Vec<_>>(), [&id], "{text}");
         }
-        assert_eq!(desk.store.key_holder(namespace(Q), label(text)).await, Ok(Some(id.clone())));
-        let job = desk.claim_one(Q, text).await;
+        assert_eq!(fixture.store.key_holder(namespace(Q), label(text)).await, Ok(Some(id.clone())));
+        let job = fixture.claim_one(Q, text).await;
         assert_eq!((job.identity.id.clone(), job.standing.claimed_by.clone()), (id, expected));
-        desk.done(Q, &job).await;
+        fixture.done(Q, &job).await;
     }
-    assert_eq!(desk.all(Q).await.len(), hostile.len());
+    assert_eq!(fixture.all(Q).await.len(), hostile.len());
 }
 
 /// A claim returns the trace context given at enqueue.
-pub async fn traceparent_is_stored_with_the_job(desk: Desk) {
+pub async fn traceparent_is_stored_with_the_job(fixture: Fixture) {
     let parent = acta_core::Traceparent::new("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01").unwrap();
     let traced = NewJob { traceparent: Some(parent.clone()), ..new_job() };
-    let ids =
-        [desk.add_one(Q, traced.clone()).await, desk.add_one(Q, NewJob { lane: Some(label("A")), ..traced }).await];
-    let plain = desk.add_one(Q, new_job()).await;
+    let ids = [
+        fixture.add_one(Q, traced.clone()).await,
+        fixture.add_one(Q, NewJob { lane: Some(label("A")), ..traced }).await,
+    ];
+    let plain = fixture.add_one(Q, new_job()).await;
     for id in ids {
-        assert_eq!(desk.item(&id).await.traceparent.as_ref(), Some(&parent));
-        assert_eq!(desk.claim_one(Q, "r").await.identity.traceparent.as_ref(), Some(&parent));
+        assert_eq!(fixture.item(&id).await.traceparent.as_ref(), Some(&parent));
+        assert_eq!(fixture.claim_one(Q, "r").await.identity.traceparent.as_ref(), Some(&parent));
     }
-    assert_eq!(desk.claim_one(Q, "r").await.identity.traceparent, None);
-    assert_eq!(desk.item(&plain).await.traceparent, None);
+    assert_eq!(fixture.claim_one(Q, "r").await.identity.traceparent, None);
+    assert_eq!(fixture.item(&plain).await.traceparent, None);
 }
 
 /// A name that differs from an existing one only by case is rejected, with the existing spelling as a hint.
-pub async fn c070_names_that_differ_by_case_are_refused(desk: Desk) {
-    desk.add_one("queues/Mail", new_job()).await;
+pub async fn c070_names_that_differ_by_case_are_refused(fixture: Fixture) {
+    fixture.add_one("queues/Mail", new_job()).await;
     for path in ["queues/mail", "queues/MAIL"] {
-        let refusal = desk.try_add(path, vec![new_job()]).await.unwrap_err();
+        let refusal = fixture.try_add(path, vec![new_job()]).await.unwrap_err();
         assert!(refusal.is_invalid(), "{refusal}");
         assert_eq!(refusal.hint().as_deref(), Some("write \"queues/Mail\""));
         let claim = acta_core::store::Claim::one(namespace(path), label("r"));
-        assert!(desk.store.claim(claim).await.unwrap_err().is_invalid());
+        assert!(fixture.store.claim(claim).await.unwrap_err().is_invalid());
         let filter = JobFilter { namespace: Some(namespace(path)), ..JobFilter::default() };
-        assert!(desk.store.jobs(filter).await.unwrap_err().is_invalid());
+        assert!(fixture.store.jobs(filter).await.unwrap_err().is_invalid());
     }
-    assert!(desk.try_add("transactions/mail", vec![new_job()]).await.is_ok(), "queue kinds have separate names");
+    assert!(fixture.try_add("transactions/mail", vec![new_job()]).await.is_ok(), "queue kinds have separate names");
     let named = |name: &str| NewJob { name: Some(Name::new("name", name).unwrap()), ..new_job() };
-    desk.add_one("plain", named("Report")).await;
-    assert!(desk.try_add("plain", vec![named("report")]).await.unwrap_err().is_invalid());
+    fixture.add_one("plain", named("Report")).await;
+    assert!(fixture.try_add("plain", vec![named("report")]).await.unwrap_err().is_invalid());
     let definition = Definition::new(Name::new("name", "REPORT").unwrap());
-    assert!(desk.store.define(Define::Job(definition)).await.unwrap_err().is_invalid());
+    assert!(fixture.store.define(Define::Job(definition)).await.unwrap_err().is_invalid());
     for bad in ["../x", "queues/a/b", "a b", "", "queues/", "é", "a\0"] {
         assert!(bad.parse::<Namespace>().is_err(), "{bad}");
     }
@@ -120,62 +122,62 @@ pub async fn c070_names_that_differ_by_case_are_refused(desk: Desk) {
 }
 
 /// Timestamps round-trip exactly, and a job becomes due at the exact millisecond.
-pub async fn c099_timestamps_have_millisecond_precision(desk: Desk) {
+pub async fn c099_timestamps_have_millisecond_precision(fixture: Fixture) {
     for delay in [1, 250, 500, 999, 1_500] {
-        let run_at = acta_core::Clock::now(desk.clock.as_ref()).plus_ms(delay);
-        let id = desk.add_one(Q, NewJob { run_at: Some(run_at), ..new_job() }).await;
-        assert_eq!(desk.item(&id).await.run_at, Some(run_at));
-        desk.clock.advance_ms(delay - 1);
-        assert!(desk.claim(Q, "r", 1).await.is_empty(), "{delay}");
-        desk.clock.advance_ms(1);
-        assert_eq!(desk.claim_one(Q, "r").await.identity.id, id);
+        let run_at = acta_core::Clock::now(fixture.clock.as_ref()).plus_ms(delay);
+        let id = fixture.add_one(Q, NewJob { run_at: Some(run_at), ..new_job() }).await;
+        assert_eq!(fixture.item(&id).await.run_at, Some(run_at));
+        fixture.clock.advance_ms(delay - 1);
+        assert!(fixture.claim(Q, "r", 1).await.is_empty(), "{delay}");
+        fixture.clock.advance_ms(1);
+        assert_eq!(fixture.claim_one(Q, "r").await.identity.id, id);
     }
     let far = acta_core::Timestamp::MAX;
-    let id = desk.add_one(Q, NewJob { run_at: Some(far), ..new_job() }).await;
-    assert_eq!(desk.item(&id).await.run_at, Some(far));
-    assert_eq!(desk.state(&id).await, State::Scheduled);
+    let id = fixture.add_one(Q, NewJob { run_at: Some(far), ..new_job() }).await;
+    assert_eq!(fixture.item(&id).await.run_at, Some(far));
+    assert_eq!(fixture.state(&id).await, State::Scheduled);
 }
 
 /// A batch is atomic, and the error contains the index of the invalid job.
-pub async fn c129_invalid_job_fails_the_batch(desk: Desk) {
+pub async fn c129_invalid_job_fails_the_batch(fixture: Fixture) {
     let bad = [
         NewJob { priority: Some(1), ..new_job() },
         NewJob { max_attempts: Some(0), ..new_job() },
         NewJob { lease: Some(Span::from_millis(0)), ..new_job() },
     ];
     for job in bad {
-        let refusal = desk.try_add(Q, vec![new_job(), with_key("k"), job]).await.unwrap_err();
+        let refusal = fixture.try_add(Q, vec![new_job(), with_key("k"), job]).await.unwrap_err();
         assert!(refusal.is_invalid() && refusal.to_string().contains("element 2"), "{refusal}");
     }
     let named = |name: &str| NewJob { name: Some(Name::new("name", name).unwrap()), ..new_job() };
-    let refusal = desk.try_add(Q, vec![named("Foo"), named("foo")]).await.unwrap_err();
+    let refusal = fixture.try_add(Q, vec![named("Foo"), named("foo")]).await.unwrap_err();
     assert!(refusal.is_invalid() && refusal.to_string().contains("element 1"), "{refusal}");
-    assert!(desk.store.queues(QueueFilter::default()).await.unwrap().queues.is_empty(), "no queue should exist");
-    assert!(desk.try_add(Q, vec![with_key("k")]).await.unwrap()[0].created);
+    assert!(fixture.store.queues(QueueFilter::default()).await.unwrap().queues.is_empty(), "no queue should exist");
+    assert!(fixture.try_add(Q, vec![with_key("k")]).await.unwrap()[0].created);
 }
 
 /// Job queues and transaction queues reject a priority from either the job or its definition.
-pub async fn fifo_queues_reject_priorities(desk: Desk) {
+pub async fn fifo_queues_reject_priorities(fixture: Fixture) {
     let name = Name::new("name", "urgent").unwrap();
     let definition = Definition { priority: Some(90), ..Definition::new(name.clone()) };
-    desk.store.define(Define::Job(definition)).await.unwrap();
+    fixture.store.define(Define::Job(definition)).await.unwrap();
     for path in [Q, "transactions/q"] {
         let direct = NewJob { priority: Some(50), ..new_job() };
-        assert!(desk.try_add(path, vec![direct]).await.unwrap_err().is_invalid());
+        assert!(fixture.try_add(path, vec![direct]).await.unwrap_err().is_invalid());
         let by_definition = NewJob { name: Some(name.clone()), ..new_job() };
-        assert!(desk.try_add(path, vec![by_definition]).await.unwrap_err().is_invalid());
+        assert!(fixture.try_add(path, vec![by_definition]).await.unwrap_err().is_invalid());
     }
-    let plain = desk.add_one("plain", NewJob { name: Some(name), ..new_job() }).await;
-    assert_eq!(desk.item(&plain).await.priority, Some(90));
+    let plain = fixture.add_one("plain", NewJob { name: Some(name), ..new_job() }).await;
+    assert_eq!(fixture.item(&plain).await.priority, Some(90));
     let beyond = NewJob { priority: Some(101), ..new_job() };
-    assert!(desk.try_add("plain", vec![beyond]).await.unwrap_err().is_invalid());
+    assert!(fixture.try_add("plain", vec![beyond]).await.unwrap_err().is_invalid());
 }
 
 /// The queue contract's fields come first, in the specified order and format.
-pub async fn item_lists_contract_fields_first(desk: Desk) {
+pub async fn item_lists_contract_fields_first(fixture: Fixture) {
     let payload = r#"{ "jobId": "job-process-invoices-m2x9-3a11" }"#;
-    let id = desk.add_one("queues/process-invoices", NewJob::new(json(payload))).await;
-    let job = desk.claim_one("queues/process-invoices", "robot-01").await;
+    let id = fixture.add_one("queues/process-invoices", NewJob::new(json(payload))).await;
+    let job = fixture.claim_one("queues/process-invoices", "robot-01").await;
     let item = Item::new(&namespace("queues/process-invoices"), &job);
     let expected = format!(
         concat!(
@@ -186,13 +188,13 @@ pub async fn item_lists_contract_fields_first(desk: Desk) {
         id, payload
     );
     assert_eq!(serde_json::to_string(&item).unwrap(), expected);
-    let plain = desk.add_one("plain", new_job()).await;
-    let text = serde_json::to_string(&desk.item(&plain).await).unwrap();
+    let plain = fixture.add_one("plain", new_job()).await;
+    let text = serde_json::to_string(&fixture.item(&plain).await).unwrap();
     assert!(text.contains(r#""namespace":"plain","status":"ready""#) && !text.contains("\"state\""), "{text}");
 }
 
 /// A definition supplies defaults, which a job can override.
-pub async fn definition_supplies_defaults(desk: Desk) {
+pub async fn definition_supplies_defaults(fixture: Fixture) {
     let name = Name::new("name", "report").unwrap();
     let definition = Definition {
         lane: Some(label("L")),
@@ -202,7 +204,7 @@ pub async fn definition_supplies_defaults(desk: Desk) {
         backoff: Some(Backoff::None),
         ..Definition::new(name.clone())
     };
-    desk.store.define(Define::Job(definition)).await.unwrap();
+    fixture.store.define(Define::Job(definition)).await.unwrap();
     let named = NewJob { name: Some(name), ..new_job() };
     let own = NewJob {
         lane: Some(label("M")),
@@ -211,9 +213,9 @@ pub async fn definition_supplies_defaults(desk: Desk) {
         retryable: Some(true),
         ..named.clone()
     };
-    let jobs = desk.add("plain", vec![named, own]).await;
-    let item = desk.item(&jobs[0]).await;
+    let jobs = fixture.add("plain", vec![named, own]).await;
+    let item = fixture.item(&jobs[0]).await;
     assert_eq!((item.lane, item.priority, item.max_attempts, item.retryable), (Some(label("L")), Some(70), 7, false));
-    let item = desk.item(&jobs[1]).await;
+    let item = fixture.item(&jobs[1]).await;
     assert_eq!((item.lane, item.priority, item.max_attempts, item.retryable), (Some(label("M")), Some(10), 1, true));
 }

@@ -4,126 +4,126 @@ use acta_core::job::FailureKind;
 use acta_core::store::{Action, Dedup, Failure, NewJob, Outcome};
 use acta_core::{Name, State};
 
-use crate::desk::{Desk, json, label, namespace, new_job, with_key};
+use crate::fixture::{Fixture, json, label, namespace, new_job, with_key};
 
 const Q: &str = "transactions/q";
 const DAY: i64 = 86_400;
 
 /// Enqueueing a duplicate returns the existing job's id and state, and whether the payloads differ.
-pub async fn c053_c130_duplicate_returns_the_existing_job(desk: Desk) {
-    let first = desk.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
+pub async fn c053_c130_duplicate_returns_the_existing_job(fixture: Fixture) {
+    let first = fixture.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
     assert!(first.created);
-    let same = desk.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
+    let same = fixture.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
     assert_eq!((same.id.clone(), same.created, same.payload_differs), (first.id.clone(), false, false));
     let other = NewJob { payload: json("{ }"), ..with_key("k") };
-    let other = desk.try_add(Q, vec![other]).await.unwrap().remove(0);
+    let other = fixture.try_add(Q, vec![other]).await.unwrap().remove(0);
     assert_eq!((other.id, other.created, other.payload_differs), (first.id.clone(), false, true));
-    desk.claim_one(Q, "r").await;
-    let held = desk.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
+    fixture.claim_one(Q, "r").await;
+    let held = fixture.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
     assert_eq!((held.id, held.state), (first.id.clone(), State::Claimed));
-    assert_eq!(desk.all(Q).await.len(), 1);
-    assert_eq!(desk.store.key_holder(namespace(Q), label("k")).await, Ok(Some(first.id)));
-    assert_eq!(desk.store.key_holder(namespace(Q), label("other")).await, Ok(None));
+    assert_eq!(fixture.all(Q).await.len(), 1);
+    assert_eq!(fixture.store.key_holder(namespace(Q), label("k")).await, Ok(Some(first.id)));
+    assert_eq!(fixture.store.key_holder(namespace(Q), label("other")).await, Ok(None));
 }
 
 /// Jobs are deduplicated in order, both within the batch and against existing jobs.
-pub async fn c054_batch_deduplicates_like_single_enqueues(desk: Desk) {
-    let before = desk.add_one(Q, with_key("b")).await;
+pub async fn c054_batch_deduplicates_like_single_enqueues(fixture: Fixture) {
+    let before = fixture.add_one(Q, with_key("b")).await;
     let keys = ["a", "b", "a", "c"];
     let mut jobs: Vec<NewJob> = keys.iter().map(|key| with_key(key)).collect();
     jobs.push(new_job());
-    let added = desk.try_add(Q, jobs).await.unwrap();
+    let added = fixture.try_add(Q, jobs).await.unwrap();
     let created: Vec<bool> = added.iter().map(|added| added.created).collect();
     assert_eq!(created, [true, false, false, true, true]);
     assert_eq!((&added[1].id, &added[2].id), (&before, &added[0].id));
-    assert_eq!(desk.all(Q).await.len(), 4);
+    assert_eq!(fixture.all(Q).await.len(), 4);
 }
 
 /// A skipped duplicate does not reserve the spelling of its job name.
-pub async fn duplicate_does_not_register_its_name(desk: Desk) {
+pub async fn duplicate_does_not_register_its_name(fixture: Fixture) {
     let named = |name: &str| Some(Name::new("name", name).unwrap());
-    desk.add_one(Q, with_key("k")).await;
+    fixture.add_one(Q, with_key("k")).await;
     let jobs =
         vec![NewJob { name: named("report"), ..with_key("k") }, NewJob { name: named("other"), ..with_key("k") }];
-    assert!(desk.try_add(Q, jobs).await.unwrap().iter().all(|added| !added.created));
-    desk.add_one(Q, NewJob { name: named("Report"), ..new_job() }).await;
-    let refused = desk.try_add(Q, vec![NewJob { name: named("report"), ..with_key("k") }]).await.unwrap_err();
+    assert!(fixture.try_add(Q, jobs).await.unwrap().iter().all(|added| !added.created));
+    fixture.add_one(Q, NewJob { name: named("Report"), ..new_job() }).await;
+    let refused = fixture.try_add(Q, vec![NewJob { name: named("report"), ..with_key("k") }]).await.unwrap_err();
     assert_eq!(refused.hint().as_deref(), Some("write \"Report\""));
 }
 
 /// A key stays reserved for 90 days after its job finishes, in any final state.
-pub async fn c055_key_expires_with_the_tombstone(desk: Desk) {
+pub async fn c055_key_expires_with_the_tombstone(fixture: Fixture) {
     let ends = ["done", "failed", "cancelled", "expired"];
     for key in ends {
         let job =
-            if key == "expired" { NewJob { expires_at: Some(Desk::at(1)), ..with_key(key) } } else { with_key(key) };
+            if key == "expired" { NewJob { expires_at: Some(Fixture::at(1)), ..with_key(key) } } else { with_key(key) };
         let path = format!("transactions/{key}");
-        let id = desk.add_one(&path, job).await;
+        let id = fixture.add_one(&path, job).await;
         match key {
             "done" => {
-                let job = desk.claim_one(&path, "r").await;
-                desk.done(&path, &job).await;
+                let job = fixture.claim_one(&path, "r").await;
+                fixture.done(&path, &job).await;
             }
             "failed" => {
-                let job = desk.claim_one(&path, "r").await;
+                let job = fixture.claim_one(&path, "r").await;
                 let failure = Failure::new(FailureKind::Business, "no");
-                desk.settle(&path, &job, Outcome::Failed(failure)).await.unwrap();
+                fixture.settle(&path, &job, Outcome::Failed(failure)).await.unwrap();
             }
             "cancelled" => {
-                desk.act(&path, &id, Action::Cancel { force: false }).await.unwrap();
+                fixture.act(&path, &id, Action::Cancel { force: false }).await.unwrap();
             }
             _ => {}
         }
     }
-    desk.pass(1);
-    desk.store.recover(namespace("transactions/expired")).await.unwrap();
+    fixture.pass(1);
+    fixture.store.recover(namespace("transactions/expired")).await.unwrap();
     let add = async |key: &str| {
         let path = format!("transactions/{key}");
-        desk.try_add(&path, vec![with_key(key)]).await.unwrap().remove(0)
+        fixture.try_add(&path, vec![with_key(key)]).await.unwrap().remove(0)
     };
     let states = [State::Succeeded, State::Failed, State::Cancelled, State::Failed];
     for (key, state) in ends.into_iter().zip(states) {
         let enqueued = add(key).await;
         assert_eq!((enqueued.created, enqueued.state), (false, state), "finished: {key}");
     }
-    desk.pass(31 * DAY);
+    fixture.pass(31 * DAY);
     for (key, state) in ends.into_iter().zip(states) {
         let path = namespace(&format!("transactions/{key}"));
-        assert_eq!(desk.store.prune(path, 10).await, Ok((1, 0)));
+        assert_eq!(fixture.store.prune(path, 10).await, Ok((1, 0)));
         let enqueued = add(key).await;
         assert_eq!((enqueued.created, enqueued.state), (false, state), "pruned: {key}");
     }
-    desk.pass(60 * DAY);
+    fixture.pass(60 * DAY);
     for key in ends {
         assert!(add(key).await.created, "the tombstone should have expired: {key}");
     }
     let path = namespace("transactions/other");
-    let id = desk.add_one("transactions/other", with_key("k")).await;
-    desk.act("transactions/other", &id, Action::Cancel { force: false }).await.unwrap();
-    desk.pass(31 * DAY);
-    assert_eq!(desk.store.prune(path.clone(), 10).await, Ok((1, 0)));
-    desk.pass(60 * DAY);
-    assert_eq!(desk.store.prune(path, 10).await, Ok((0, 1)), "expired tombstones are pruned");
+    let id = fixture.add_one("transactions/other", with_key("k")).await;
+    fixture.act("transactions/other", &id, Action::Cancel { force: false }).await.unwrap();
+    fixture.pass(31 * DAY);
+    assert_eq!(fixture.store.prune(path.clone(), 10).await, Ok((1, 0)));
+    fixture.pass(60 * DAY);
+    assert_eq!(fixture.store.prune(path, 10).await, Ok((0, 1)), "expired tombstones are pruned");
 }
 
 /// With `while_live`, the key is released when the job finishes.
-pub async fn while_live_key_is_released_on_finish(desk: Desk) {
+pub async fn while_live_key_is_released_on_finish(fixture: Fixture) {
     let while_live = || NewJob { dedup: Some(Dedup { key: label("k"), while_live: true }), ..new_job() };
-    let first = desk.try_add(Q, vec![while_live()]).await.unwrap().remove(0);
-    assert!(!desk.try_add(Q, vec![while_live()]).await.unwrap()[0].created);
-    let job = desk.claim_one(Q, "r").await;
-    assert!(!desk.try_add(Q, vec![while_live()]).await.unwrap()[0].created);
-    desk.done(Q, &job).await;
-    let second = desk.try_add(Q, vec![while_live()]).await.unwrap().remove(0);
+    let first = fixture.try_add(Q, vec![while_live()]).await.unwrap().remove(0);
+    assert!(!fixture.try_add(Q, vec![while_live()]).await.unwrap()[0].created);
+    let job = fixture.claim_one(Q, "r").await;
+    assert!(!fixture.try_add(Q, vec![while_live()]).await.unwrap()[0].created);
+    fixture.done(Q, &job).await;
+    let second = fixture.try_add(Q, vec![while_live()]).await.unwrap().remove(0);
     assert!(second.created && second.id != first.id);
-    desk.act(Q, &second.id, Action::Cancel { force: false }).await.unwrap();
-    let third = desk.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
+    fixture.act(Q, &second.id, Action::Cancel { force: false }).await.unwrap();
+    let third = fixture.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
     assert!(third.created);
 }
 
 /// The same key can be used in different namespaces.
-pub async fn keys_are_scoped_to_a_namespace(desk: Desk) {
+pub async fn keys_are_scoped_to_a_namespace(fixture: Fixture) {
     for path in [Q, "queues/q", "plain"] {
-        assert!(desk.try_add(path, vec![with_key("k")]).await.unwrap()[0].created, "{path}");
+        assert!(fixture.try_add(path, vec![with_key("k")]).await.unwrap()[0].created, "{path}");
     }
 }

@@ -1,14 +1,14 @@
 //! Leases, heartbeats, lost leases and job expiry.
 
 use acta_core::explain::Reason;
-use acta_core::history::Happening;
+use acta_core::history::EventKind;
 use acta_core::job::FailureKind;
 use acta_core::store::{
     Action, Claim, Claimant, Define, EmptyReason, Failure, JobUpdate, NewJob, Outcome, QueueFilter,
 };
 use acta_core::{Definition, Name, QueueSettings, Span, State};
 
-use crate::desk::{Desk, ids, in_lane, json, label, namespace, new_job};
+use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job};
 use crate::invariants::violations;
 
 const Q: &str = "transactions/q";
@@ -19,272 +19,274 @@ fn seconds(seconds: i64) -> Option<Span> {
 }
 
 /// No other job in a lane starts while the head's lease is being renewed.
-pub async fn c009_renewed_lease_keeps_the_lane_blocked(desk: Desk) {
-    let jobs = desk.add(Q, vec![in_lane("L"), in_lane("L")]).await;
-    let head = desk.claim_for(Q, "r", 2).await;
+pub async fn c009_renewed_lease_keeps_the_lane_blocked(fixture: Fixture) {
+    let jobs = fixture.add(Q, vec![in_lane("L"), in_lane("L")]).await;
+    let head = fixture.claim_for(Q, "r", 2).await;
     for _ in 0..10 {
-        desk.pass(1);
-        assert_eq!(desk.heartbeat(Q, &head, 2).await, Ok(false));
-        assert!(desk.claim(Q, "s", 5).await.is_empty());
+        fixture.pass(1);
+        assert_eq!(fixture.heartbeat(Q, &head, 2).await, Ok(false));
+        assert!(fixture.claim(Q, "s", 5).await.is_empty());
     }
-    desk.done(Q, &head).await;
-    assert_eq!(ids(&desk.claim(Q, "s", 5).await), jobs[1..]);
+    fixture.done(Q, &head).await;
+    assert_eq!(ids(&fixture.claim(Q, "s", 5).await), jobs[1..]);
 }
 
 /// Every call with a stale fencing token fails with a lost lease and changes nothing.
-pub async fn c013_stale_fence_changes_nothing(desk: Desk) {
-    let id = desk.add_one(Q, new_job()).await;
-    let zombie = desk.claim_for(Q, "zombie", 2).await;
-    desk.pass(5);
-    let second = desk.claim_one(Q, "second").await;
+pub async fn c013_stale_fence_changes_nothing(fixture: Fixture) {
+    let id = fixture.add_one(Q, new_job()).await;
+    let zombie = fixture.claim_for(Q, "zombie", 2).await;
+    fixture.pass(5);
+    let second = fixture.claim_one(Q, "second").await;
     assert_eq!((second.identity.id.clone(), second.standing.fence), (id.clone(), 2));
     for when in ["while the second holds it", "after the second is done"] {
-        let before = (desk.found(&id).await, desk.store.steps(id.clone()).await.unwrap());
+        let before = (fixture.found(&id).await, fixture.store.steps(id.clone()).await.unwrap());
         let outcomes = [
             Outcome::Succeeded(None),
             Outcome::Succeeded(Some(json("1"))),
             Outcome::Failed(Failure::new(FailureKind::System, "late")),
-            Outcome::Snooze(Desk::at(100)),
-            Outcome::Wait { until: Some(Desk::at(100)), signal: None },
+            Outcome::Snooze(Fixture::at(100)),
+            Outcome::Wait { until: Some(Fixture::at(100)), signal: None },
             Outcome::Release,
             Outcome::Cancelled,
         ];
         for outcome in outcomes {
-            let answer = desk.settle(Q, &zombie, outcome.clone()).await;
+            let answer = fixture.settle(Q, &zombie, outcome.clone()).await;
             assert!(answer.unwrap_err().is_lease_lost(), "{outcome:?} {when}");
         }
-        assert!(desk.heartbeat(Q, &zombie, 60).await.unwrap_err().is_lease_lost(), "heartbeat {when}");
+        assert!(fixture.heartbeat(Q, &zombie, 60).await.unwrap_err().is_lease_lost(), "heartbeat {when}");
         let step = JobUpdate::Step { name: "s".into(), value: json("1") };
         for news in [JobUpdate::Started, JobUpdate::Progress("late".into()), step] {
-            assert!(desk.report(Q, &zombie, news.clone()).await.unwrap_err().is_lease_lost(), "{news:?} {when}");
+            assert!(fixture.report(Q, &zombie, news.clone()).await.unwrap_err().is_lease_lost(), "{news:?} {when}");
         }
-        let by_name = desk.settle_as(Q, &id, Claimant::robot(label("zombie")), Outcome::Release).await;
+        let by_name = fixture.settle_as(Q, &id, Claimant::robot(label("zombie")), Outcome::Release).await;
         assert!(by_name.unwrap_err().is_lease_lost(), "by name {when}");
-        assert_eq!((desk.found(&id).await, desk.store.steps(id.clone()).await.unwrap()), before, "{when}");
+        assert_eq!((fixture.found(&id).await, fixture.store.steps(id.clone()).await.unwrap()), before, "{when}");
         if when.starts_with("while") {
-            desk.settle(Q, &second, Outcome::Succeeded(Some(json("2")))).await.unwrap();
+            fixture.settle(Q, &second, Outcome::Succeeded(Some(json("2")))).await.unwrap();
         }
     }
-    assert_eq!(desk.item(&id).await.output, Some(json("2")));
+    assert_eq!(fixture.item(&id).await.output, Some(json("2")));
 }
 
 /// An expired lease stays usable, with the same fencing token, until the next claim or recover.
-pub async fn c014_expired_lease_is_valid_until_reclaimed(desk: Desk) {
-    let id = desk.add_one(Q, new_job()).await;
-    let job = desk.claim_for(Q, "r", 1).await;
-    desk.pass(60);
-    assert_eq!(desk.state(&id).await, State::Claimed);
-    assert_eq!(desk.heartbeat(Q, &job, 1).await, Ok(false));
-    assert!(desk.claim(Q, "s", 1).await.is_empty(), "a late renewal should prevent the reclaim");
-    desk.pass(60);
-    let taken = desk.claim_one(Q, "s").await;
+pub async fn c014_expired_lease_is_valid_until_reclaimed(fixture: Fixture) {
+    let id = fixture.add_one(Q, new_job()).await;
+    let job = fixture.claim_for(Q, "r", 1).await;
+    fixture.pass(60);
+    assert_eq!(fixture.state(&id).await, State::Claimed);
+    assert_eq!(fixture.heartbeat(Q, &job, 1).await, Ok(false));
+    assert!(fixture.claim(Q, "s", 1).await.is_empty(), "a late renewal should prevent the reclaim");
+    fixture.pass(60);
+    let taken = fixture.claim_one(Q, "s").await;
     assert_eq!(taken.standing.fence, 2);
-    assert!(desk.heartbeat(Q, &job, 1).await.unwrap_err().is_lease_lost());
-    desk.pass(600);
-    desk.done(Q, &taken).await;
+    assert!(fixture.heartbeat(Q, &job, 1).await.unwrap_err().is_lease_lost());
+    fixture.pass(600);
+    fixture.done(Q, &taken).await;
 }
 
 /// A delayed or snoozed job has no lease and is claimed once, when it is due.
-pub async fn c022_delayed_job_holds_no_lease(desk: Desk) {
-    let delayed = NewJob { run_at: Some(Desk::at(15)), lease: seconds(2), ..new_job() };
-    let id = desk.add_one(Q, delayed).await;
+pub async fn c022_delayed_job_holds_no_lease(fixture: Fixture) {
+    let delayed = NewJob { run_at: Some(Fixture::at(15)), lease: seconds(2), ..new_job() };
+    let id = fixture.add_one(Q, delayed).await;
     for _ in 0..14 {
-        desk.pass(1);
-        assert!(desk.claim(Q, "r", 3).await.is_empty());
+        fixture.pass(1);
+        assert!(fixture.claim(Q, "r", 3).await.is_empty());
     }
-    desk.pass(1);
-    let job = desk.claim_one(Q, "r").await;
-    desk.settle(Q, &job, Outcome::Snooze(Desk::at(30))).await.unwrap();
-    assert_eq!(desk.item(&id).await.lease_expires_at, None);
+    fixture.pass(1);
+    let job = fixture.claim_one(Q, "r").await;
+    fixture.settle(Q, &job, Outcome::Snooze(Fixture::at(30))).await.unwrap();
+    assert_eq!(fixture.item(&id).await.lease_expires_at, None);
     for _ in 0..14 {
-        desk.pass(1);
-        assert!(desk.claim(Q, "r", 3).await.is_empty());
+        fixture.pass(1);
+        assert!(fixture.claim(Q, "r", 3).await.is_empty());
     }
-    desk.pass(1);
-    assert_eq!(desk.claim_one(Q, "r").await.standing.fence, 2);
+    fixture.pass(1);
+    assert_eq!(fixture.claim_one(Q, "r").await.standing.fence, 2);
 }
 
 /// A job that crashes its workers eventually fails, and other jobs run in the meantime.
-pub async fn c024_c026_poison_job_fails_after_six_lost_leases(desk: Desk) {
-    let killers = desk.add(Q, (0..3).map(|_| NewJob { max_attempts: Some(1), ..new_job() }).collect()).await;
-    let good = desk.add(Q, (0..10).map(|_| new_job()).collect()).await;
+pub async fn c024_c026_poison_job_fails_after_six_lost_leases(fixture: Fixture) {
+    let killers = fixture.add(Q, (0..3).map(|_| NewJob { max_attempts: Some(1), ..new_job() }).collect()).await;
+    let good = fixture.add(Q, (0..10).map(|_| new_job()).collect()).await;
     let mut done = Vec::new();
     for _ in 0..20 {
-        for job in desk.claim_with(Claim { count: 4, lease: seconds(1), ..Claim::one(namespace(Q), label("r")) }).await
+        for job in
+            fixture.claim_with(Claim { count: 4, lease: seconds(1), ..Claim::one(namespace(Q), label("r")) }).await
         {
             if !killers.contains(&job.identity.id) {
-                desk.done(Q, &job).await;
+                fixture.done(Q, &job).await;
                 done.push(job.identity.id);
             }
         }
-        desk.pass(2);
+        fixture.pass(2);
     }
     assert_eq!(done, good);
     for id in &killers {
-        let item = desk.item(id).await;
+        let item = fixture.item(id).await;
         assert_eq!((item.status, item.fence, item.lost_leases), ("system-exception", Some(6), Some(6)));
         assert_eq!(item.exception.unwrap().code.as_deref(), Some("lease-lost"));
     }
 }
 
 /// A claim alone reclaims an expired lease. An empty claim reports when the lease will expire.
-pub async fn c028_next_claim_reclaims_an_expired_lease(desk: Desk) {
-    let id = desk.add_one(Q, new_job()).await;
-    desk.claim_for(Q, "gone", 10).await;
-    let nothing = desk.why(Q).await;
-    assert_eq!((nothing.why, nothing.next_at), (EmptyReason::Leased, Some(Desk::at(10))));
-    desk.pass(9);
-    assert!(desk.claim(Q, "r", 1).await.is_empty());
-    desk.pass(1);
-    let again = desk.claim_for(Q, "r", 10).await;
+pub async fn c028_next_claim_reclaims_an_expired_lease(fixture: Fixture) {
+    let id = fixture.add_one(Q, new_job()).await;
+    fixture.claim_for(Q, "gone", 10).await;
+    let nothing = fixture.why(Q).await;
+    assert_eq!((nothing.why, nothing.next_at), (EmptyReason::Leased, Some(Fixture::at(10))));
+    fixture.pass(9);
+    assert!(fixture.claim(Q, "r", 1).await.is_empty());
+    fixture.pass(1);
+    let again = fixture.claim_for(Q, "r", 10).await;
     assert_eq!(again.identity.id, id);
     // A running job is reclaimed in the same way.
-    desk.report(Q, &again, JobUpdate::Started).await.unwrap();
-    desk.pass(10);
-    assert_eq!(desk.claim_one(Q, "s").await.identity.id, id);
+    fixture.report(Q, &again, JobUpdate::Started).await.unwrap();
+    fixture.pass(10);
+    assert_eq!(fixture.claim_one(Q, "s").await.identity.id, id);
 }
 
 /// Jobs claimed together expire according to their own lease durations.
-pub async fn c035_lease_duration_is_per_job(desk: Desk) {
+pub async fn c035_lease_duration_is_per_job(fixture: Fixture) {
     let with = |lease| NewJob { lease: seconds(lease), ..new_job() };
-    let jobs = desk.add(Q, vec![with(2), with(60)]).await;
-    assert_eq!(desk.claim(Q, "r", 2).await.len(), 2);
-    desk.pass(3);
-    assert_eq!(ids(&desk.claim(Q, "s", 2).await), jobs[..1]);
-    desk.pass(30);
-    assert_eq!(ids(&desk.claim(Q, "s", 2).await), jobs[..1]);
+    let jobs = fixture.add(Q, vec![with(2), with(60)]).await;
+    assert_eq!(fixture.claim(Q, "r", 2).await.len(), 2);
+    fixture.pass(3);
+    assert_eq!(ids(&fixture.claim(Q, "s", 2).await), jobs[..1]);
+    fixture.pass(30);
+    assert_eq!(ids(&fixture.claim(Q, "s", 2).await), jobs[..1]);
 }
 
 /// A job with a lost lease is always counted in exactly one state.
-pub async fn c045_lost_leases_keep_counts_consistent(desk: Desk) {
-    desk.add(Q, (0..5).map(|_| new_job()).collect()).await;
+pub async fn c045_lost_leases_keep_counts_consistent(fixture: Fixture) {
+    fixture.add(Q, (0..5).map(|_| new_job()).collect()).await;
     let count = async || {
-        let queues = desk.store.queues(QueueFilter::default()).await.unwrap().queues;
+        let queues = fixture.store.queues(QueueFilter::default()).await.unwrap().queues;
         queues[0].1.values().sum::<u64>()
     };
     for _ in 0..8 {
-        desk.claim_for(Q, "gone", 1).await;
+        fixture.claim_for(Q, "gone", 1).await;
         assert_eq!(count().await, 5);
-        desk.pass(2);
+        fixture.pass(2);
         assert_eq!(count().await, 5);
-        assert_eq!(violations(desk.store.as_ref()).await.unwrap(), Vec::<String>::new());
+        assert_eq!(violations(fixture.store.as_ref()).await.unwrap(), Vec::<String>::new());
     }
 }
 
 /// The lease duration comes from the claim, job, definition, queue or queue kind, in that order.
-pub async fn lease_duration_follows_precedence(desk: Desk) {
+pub async fn lease_duration_follows_precedence(fixture: Fixture) {
     let name = Name::new("name", "report").unwrap();
-    let lease_of = async |desk: &Desk, job: NewJob, asked: Option<Span>| {
-        let id = desk.add_one("plain", job).await;
+    let lease_of = async |fixture: &Fixture, job: NewJob, asked: Option<Span>| {
+        let id = fixture.add_one("plain", job).await;
         let claim = Claim { lease: asked, ..Claim::one(namespace("plain"), label("r")) };
-        let job = desk.claim_with(claim).await.remove(0);
+        let job = fixture.claim_with(claim).await.remove(0);
         assert_eq!(job.identity.id, id);
-        desk.done("plain", &job).await;
-        job.standing.lease_expires_at.unwrap().since_ms(Desk::at(0)) / 1_000
+        fixture.done("plain", &job).await;
+        job.standing.lease_expires_at.unwrap().since_ms(Fixture::at(0)) / 1_000
     };
     let named = NewJob { name: Some(name.clone()), ..new_job() };
-    assert_eq!(lease_of(&desk, named.clone(), None).await, 180, "default for the queue kind");
+    assert_eq!(lease_of(&fixture, named.clone(), None).await, 180, "default for the queue kind");
     let settings = QueueSettings { lease: seconds(40), ..QueueSettings::default() };
-    desk.store.define(Define::Queue(namespace("plain"), settings)).await.unwrap();
-    assert_eq!(lease_of(&desk, named.clone(), None).await, 40, "queue setting");
+    fixture.store.define(Define::Queue(namespace("plain"), settings)).await.unwrap();
+    assert_eq!(lease_of(&fixture, named.clone(), None).await, 40, "queue setting");
     let definition = Definition { lease: seconds(30), ..Definition::new(name) };
-    desk.store.define(Define::Job(definition)).await.unwrap();
-    assert_eq!(lease_of(&desk, named.clone(), None).await, 30, "definition setting");
+    fixture.store.define(Define::Job(definition)).await.unwrap();
+    assert_eq!(lease_of(&fixture, named.clone(), None).await, 30, "definition setting");
     let own = NewJob { lease: seconds(20), ..named };
-    assert_eq!(lease_of(&desk, own.clone(), None).await, 20, "job setting");
-    assert_eq!(lease_of(&desk, own, seconds(10)).await, 10, "claim setting");
+    assert_eq!(lease_of(&fixture, own.clone(), None).await, 20, "job setting");
+    assert_eq!(lease_of(&fixture, own, seconds(10)).await, 10, "claim setting");
     for (path, expected) in [("queues/q", 600), ("transactions/q", 300)] {
-        desk.add_one(path, new_job()).await;
-        let job = desk.claim_one(path, "r").await;
-        assert_eq!(job.standing.lease_expires_at, Some(Desk::at(expected)), "{path}");
+        fixture.add_one(path, new_job()).await;
+        let job = fixture.claim_one(path, "r").await;
+        assert_eq!(job.standing.lease_expires_at, Some(Fixture::at(expected)), "{path}");
     }
 }
 
 /// A heartbeat only extends the lease, and reports a pending cancellation request.
-pub async fn heartbeat_extends_lease_and_reports_cancellation(desk: Desk) {
-    let id = desk.add_one(Q, new_job()).await;
-    let job = desk.claim_for(Q, "r", 100).await;
-    assert_eq!(desk.heartbeat(Q, &job, 5).await, Ok(false));
-    assert_eq!(desk.item(&id).await.lease_expires_at, Some(Desk::at(100)));
-    desk.act(Q, &id, Action::Cancel { force: false }).await.unwrap();
-    assert_eq!(desk.heartbeat(Q, &job, 200).await, Ok(true));
-    assert_eq!(desk.item(&id).await.lease_expires_at, Some(Desk::at(200)));
+pub async fn heartbeat_extends_lease_and_reports_cancellation(fixture: Fixture) {
+    let id = fixture.add_one(Q, new_job()).await;
+    let job = fixture.claim_for(Q, "r", 100).await;
+    assert_eq!(fixture.heartbeat(Q, &job, 5).await, Ok(false));
+    assert_eq!(fixture.item(&id).await.lease_expires_at, Some(Fixture::at(100)));
+    fixture.act(Q, &id, Action::Cancel { force: false }).await.unwrap();
+    assert_eq!(fixture.heartbeat(Q, &job, 200).await, Ok(true));
+    assert_eq!(fixture.item(&id).await.lease_expires_at, Some(Fixture::at(200)));
 }
 
 /// Recover requeues jobs with expired leases. The next claim does not count the loss again.
-pub async fn recover_requeues_without_claiming(desk: Desk) {
-    let lapsed = desk.add_one(Q, new_job()).await;
-    let job = desk.claim_for(Q, "r", 1).await;
-    let due = desk.add_one(Q, NewJob { run_at: Some(Desk::at(2)), ..new_job() }).await;
-    desk.pass(2);
-    assert_eq!(desk.store.recover(namespace(Q)).await, Ok(2));
-    assert_eq!(desk.store.recover(namespace(Q)).await, Ok(0));
-    assert_eq!((desk.state(&lapsed).await, desk.state(&due).await), (State::Ready, State::Ready));
-    let item = desk.item(&lapsed).await;
+pub async fn recover_requeues_without_claiming(fixture: Fixture) {
+    let lapsed = fixture.add_one(Q, new_job()).await;
+    let job = fixture.claim_for(Q, "r", 1).await;
+    let due = fixture.add_one(Q, NewJob { run_at: Some(Fixture::at(2)), ..new_job() }).await;
+    fixture.pass(2);
+    assert_eq!(fixture.store.recover(namespace(Q)).await, Ok(2));
+    assert_eq!(fixture.store.recover(namespace(Q)).await, Ok(0));
+    assert_eq!((fixture.state(&lapsed).await, fixture.state(&due).await), (State::Ready, State::Ready));
+    let item = fixture.item(&lapsed).await;
     assert_eq!((item.lost_leases, item.attempts, item.fence), (Some(1), 1, Some(1)));
-    assert!(desk.heartbeat(Q, &job, 1).await.unwrap_err().is_lease_lost(), "recover should end the lease");
-    let again = desk.claim(Q, "s", 5).await;
+    assert!(fixture.heartbeat(Q, &job, 1).await.unwrap_err().is_lease_lost(), "recover should end the lease");
+    let again = fixture.claim(Q, "s", 5).await;
     assert_eq!(ids(&again), vec![lapsed, due]);
     assert_eq!((again[0].standing.lost_leases, again[0].standing.attempts), (1, 2));
 }
 
 /// Only consecutive lost leases count.
-pub async fn settle_resets_lost_leases(desk: Desk) {
-    let id = desk.add_one(Q, new_job()).await;
+pub async fn settle_resets_lost_leases(fixture: Fixture) {
+    let id = fixture.add_one(Q, new_job()).await;
     for _ in 0..3 {
-        desk.claim_for(Q, "gone", 1).await;
-        desk.pass(2);
+        fixture.claim_for(Q, "gone", 1).await;
+        fixture.pass(2);
     }
-    let job = desk.claim_one(Q, "r").await;
+    let job = fixture.claim_one(Q, "r").await;
     assert_eq!(job.standing.lost_leases, 3);
-    desk.settle(Q, &job, Outcome::Release).await.unwrap();
-    assert_eq!(desk.item(&id).await.lost_leases, None);
+    fixture.settle(Q, &job, Outcome::Release).await.unwrap();
+    assert_eq!(fixture.item(&id).await.lost_leases, None);
 }
 
 /// An expired job that was never claimed fails from any unfinished state and unblocks its lane.
-pub async fn expiry_fails_unclaimed_jobs(desk: Desk) {
-    let expiring = |lane: Option<&str>| NewJob { expires_at: Some(Desk::at(10)), lane: lane.map(label), ..new_job() };
-    let late = NewJob { run_at: Some(Desk::at(60)), ..expiring(None) };
+pub async fn expiry_fails_unclaimed_jobs(fixture: Fixture) {
+    let expiring =
+        |lane: Option<&str>| NewJob { expires_at: Some(Fixture::at(10)), lane: lane.map(label), ..new_job() };
+    let late = NewJob { run_at: Some(Fixture::at(60)), ..expiring(None) };
     let jobs = vec![expiring(None), expiring(None), expiring(Some("L")), expiring(Some("L")), in_lane("L"), late];
-    let jobs = desk.add(Q, jobs).await;
-    let claimed = desk.claim_for(Q, "r", 100).await;
+    let jobs = fixture.add(Q, jobs).await;
+    let claimed = fixture.claim_for(Q, "r", 100).await;
     assert_eq!(claimed.identity.id, jobs[0]);
-    desk.act(Q, &jobs[1], Action::Pause).await.unwrap();
-    desk.pass(10);
-    let rest = desk.claim(Q, "r", 10).await;
+    fixture.act(Q, &jobs[1], Action::Pause).await.unwrap();
+    fixture.pass(10);
+    let rest = fixture.claim(Q, "r", 10).await;
     assert_eq!(ids(&rest), vec![jobs[4].clone()], "expired jobs should not block the lane");
     for index in [1, 2, 3, 5] {
-        let item = desk.item(&jobs[index]).await;
+        let item = fixture.item(&jobs[index]).await;
         assert_eq!(item.exception.unwrap().code.as_deref(), Some("expired"), "{index}");
         assert_eq!(item.status, "system-exception", "{index}");
     }
-    desk.done(Q, &claimed).await;
-    let history = desk.store.history(jobs[2].clone()).await.unwrap();
-    assert_eq!(history[0].event, Happening::Expired);
+    fixture.done(Q, &claimed).await;
+    let history = fixture.store.history(jobs[2].clone()).await.unwrap();
+    assert_eq!(history[0].event, EventKind::Expired);
 }
 
 /// An expired job is not claimed, even if the per-call limit prevents the claim from failing it.
-pub async fn expired_job_is_never_claimed(desk: Desk) {
-    let expiring = NewJob { expires_at: Some(Desk::at(1)), ..new_job() };
+pub async fn expired_job_is_never_claimed(fixture: Fixture) {
+    let expiring = NewJob { expires_at: Some(Fixture::at(1)), ..new_job() };
     let mut jobs = vec![expiring; 1_005];
     jobs.push(new_job());
-    let jobs = desk.add(Q, jobs).await;
-    desk.pass(10);
-    assert_eq!(desk.store.explain(jobs[0].clone()).await.unwrap().reason, Reason::Expired);
-    assert_eq!(ids(&desk.claim(Q, "r", 10).await), jobs[1_005..]);
-    assert_eq!(desk.store.recover(namespace(Q)).await, Ok(5));
+    let jobs = fixture.add(Q, jobs).await;
+    fixture.pass(10);
+    assert_eq!(fixture.store.explain(jobs[0].clone()).await.unwrap().reason, Reason::Expired);
+    assert_eq!(ids(&fixture.claim(Q, "r", 10).await), jobs[1_005..]);
+    assert_eq!(fixture.store.recover(namespace(Q)).await, Ok(5));
 }
 
 /// One call promotes at most 1,000 due jobs, ordered by due time and then position.
-pub async fn promotion_is_limited_to_a_thousand_due_jobs(desk: Desk) {
-    let due = |seconds| NewJob { run_at: Some(Desk::at(seconds)), ..new_job() };
+pub async fn promotion_is_limited_to_a_thousand_due_jobs(fixture: Fixture) {
+    let due = |seconds| NewJob { run_at: Some(Fixture::at(seconds)), ..new_job() };
     let mut jobs: Vec<NewJob> = (0..1_005).map(|_| due(20)).collect();
     jobs.push(due(10));
-    let jobs = desk.add(Q, jobs).await;
-    desk.pass(30);
-    assert_eq!(desk.store.recover(namespace(Q)).await, Ok(1_000));
-    assert_eq!(desk.state(&jobs[1_005]).await, State::Ready, "the earliest due time comes first");
-    assert_eq!(desk.state(&jobs[998]).await, State::Ready, "position breaks ties");
-    assert_eq!(desk.state(&jobs[999]).await, State::Scheduled);
-    assert_eq!(desk.store.recover(namespace(Q)).await, Ok(6));
+    let jobs = fixture.add(Q, jobs).await;
+    fixture.pass(30);
+    assert_eq!(fixture.store.recover(namespace(Q)).await, Ok(1_000));
+    assert_eq!(fixture.state(&jobs[1_005]).await, State::Ready, "the earliest due time comes first");
+    assert_eq!(fixture.state(&jobs[998]).await, State::Ready, "position breaks ties");
+    assert_eq!(fixture.state(&jobs[999]).await, State::Scheduled);
+    assert_eq!(fixture.store.recover(namespace(Q)).await, Ok(6));
 }

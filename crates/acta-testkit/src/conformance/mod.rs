@@ -176,8 +176,8 @@ macro_rules! each_rule {
         $(mod $theme {
             $(#[test]
             fn $rule() {
-                let desk = $crate::Desk::open($provider);
-                $crate::block_on($crate::conformance::$theme::$rule(desk));
+                let fixture = $crate::Fixture::open($provider);
+                $crate::block_on($crate::conformance::$theme::$rule(fixture));
             })*
         })*
     };

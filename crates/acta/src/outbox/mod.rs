@@ -4,10 +4,10 @@
 //! commit, a [`Relay`] delivers each row to the ledger once, in order within a lane, and deletes it.
 
 mod closing;
-mod line;
 mod quarantine;
 mod relay;
 mod round;
+mod source_relay;
 #[cfg(any(
     feature = "mysql-async",
     feature = "rusqlite",
@@ -35,9 +35,4 @@ pub use relay::{Relay, Waker};
 ))]
 pub use stage::Outbox;
 
-// Former names.
-#[allow(deprecated)]
-pub use {
-    acta_core::relay::Held, acta_core::relay::Look, acta_core::relay::Standing, acta_core::relay::Which,
-    acta_core::relay::Why,
-};
+pub use crate::compat::outbox::*;

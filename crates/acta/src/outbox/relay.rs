@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::line::SourceRelay;
+use super::source_relay::SourceRelay;
 use crate::ledger::Ledger;
 
 /// How long rows may stay undelivered, or a call unanswered, before that is logged.
@@ -66,12 +66,6 @@ impl Relay {
         self
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `poll_interval`")]
-    pub fn look_every(self, pause: Duration) -> Self {
-        self.poll_interval(pause)
-    }
-
     /// Returns a handle that wakes the relay, for a process that stages rows itself.
     pub fn waker(&self) -> Waker {
         self.woken.clone()
@@ -87,9 +81,9 @@ impl Relay {
         let ending = Arc::new(watch::Sender::new(false));
         for (index, source) in self.sources.iter().enumerate() {
             let health = Health::new(format!("relay of outbox {}", index + 1));
-            let line = SourceRelay::new(Arc::clone(source), &self.ledger, self.hold, system_random()?);
+            let relay = SourceRelay::new(Arc::clone(source), &self.ledger, self.hold, system_random()?);
             let pace = Pace::of(self.poll_interval);
-            set.spawn(run_source(line, health, pace, self.until_idle, self.woken.0.subscribe(), ending.subscribe()));
+            set.spawn(run_source(relay, health, pace, self.until_idle, self.woken.0.subscribe(), ending.subscribe()));
         }
         let mut shutdown = std::pin::pin!(shutdown);
         let mut result = Ok(());
@@ -127,7 +121,7 @@ impl Waker {
 
 /// Relays one source until shutdown.
 async fn run_source(
-    mut line: SourceRelay,
+    mut relay: SourceRelay,
     mut health: Health,
     mut pace: Pace,
     until_idle: bool,
@@ -137,8 +131,8 @@ async fn run_source(
     let (mut result, mut progressed) = (Ok(()), Instant::now());
     while !*ending.borrow_and_update() {
         woken.mark_unchanged();
-        let round = watched_round(&mut line, &mut health, &ending).await;
-        let queue_error = line.batches().borrow().clone();
+        let round = watched_round(&mut relay, &mut health, &ending).await;
+        let queue_error = relay.batches().borrow().clone();
         match round.as_ref().err().or(queue_error.as_ref()) {
             // Other queues are served until only the failing ones have rows left.
             Some(error) if until_idle && error.is_permanent() && round != Ok(PollOutcome::Something) => {
@@ -169,18 +163,18 @@ async fn run_source(
             _ = ending.changed() => {}
         }
     }
-    line.end().await;
+    relay.end().await;
     result
 }
 
 /// Runs one round, which lasts as long as rows keep coming, and logs when it hangs.
 async fn watched_round(
-    line: &mut SourceRelay,
+    relay: &mut SourceRelay,
     health: &mut Health,
     ending: &watch::Receiver<bool>,
 ) -> Result<PollOutcome> {
-    let mut batches = line.batches();
-    let mut round = std::pin::pin!(line.round(ending));
+    let mut batches = relay.batches();
+    let mut round = std::pin::pin!(relay.round(ending));
     loop {
         if let Ok(found) = timeout(STALL, &mut round).await {
             return found;

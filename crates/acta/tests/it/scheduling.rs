@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use acta::{Definition, Json, Ledger, Missed, Name, Overlap, Schedule, Scheduler, State};
-use acta_testkit::desk::{Desk, book};
+use acta_testkit::fixture::{Fixture, memory};
 
 fn every(expression: &str) -> acta::Result<Schedule> {
     Schedule::raw(Definition::new(Name::new("name", "report")?), "q".parse()?, expression, Json::null())
@@ -11,16 +11,16 @@ fn every(expression: &str) -> acta::Result<Schedule> {
 
 /// Two peers tick after each pause, in seconds. Returns the states of the jobs and the number of skipped ticks.
 async fn run(schedule: Schedule, pauses: &[i64]) -> (Vec<State>, u64) {
-    let desk = Desk::open(book);
-    let ledger = Ledger::by_clock(Arc::clone(&desk.store), desk.clock.clone());
+    let fixture = Fixture::open(memory);
+    let ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
     let peers = [(); 2].map(|()| Scheduler::new(&ledger).schedule(schedule.clone()));
     peers[0].tick().await.unwrap();
-    desk.clock.advance_ms(ledger.schedules().await.unwrap()[0].next_at.unwrap().since_ms(ledger.clock().now()));
+    fixture.clock.advance_ms(ledger.schedules().await.unwrap()[0].next_at.unwrap().since_ms(ledger.clock().now()));
     for pause in pauses {
-        desk.pass(*pause);
+        fixture.pass(*pause);
         tokio::try_join!(peers[0].tick(), peers[1].tick()).unwrap();
     }
-    let mut states: Vec<_> = desk.all("q").await.iter().map(|found| found.job.standing.state).collect();
+    let mut states: Vec<_> = fixture.all("q").await.iter().map(|found| found.job.standing.state).collect();
     states.sort();
     (states, ledger.schedules().await.unwrap()[0].skipped)
 }
@@ -40,18 +40,18 @@ async fn missed_and_overlapping_ticks_follow_their_policies() {
 
 #[tokio::test]
 async fn a_pause_survives_a_restart_and_nothing_is_caught_up() {
-    let desk = Desk::open(book);
-    let ledger = Ledger::by_clock(Arc::clone(&desk.store), desk.clock.clone());
+    let fixture = Fixture::open(memory);
+    let ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
     let restarted = async || Scheduler::new(&ledger).schedule(every("@every 1s").unwrap()).tick().await.unwrap();
     restarted().await;
     ledger.set_schedule_paused("report", true).await.unwrap();
-    desk.pass(5);
+    fixture.pass(5);
     restarted().await;
     ledger.trigger_schedule("report").await.unwrap();
     ledger.set_schedule_paused("report", false).await.unwrap();
-    desk.pass(1);
+    fixture.pass(1);
     restarted().await;
-    assert_eq!(desk.all("q").await.len(), 2);
+    assert_eq!(fixture.all("q").await.len(), 2);
 }
 
 #[test]
@@ -63,10 +63,10 @@ fn a_schedule_that_cannot_fire_is_refused() {
 }
 
 /// A ledger whose clock stands at 09:12:00.
-fn ledger() -> (Desk, Ledger) {
-    let desk = Desk::open(book);
-    let ledger = Ledger::by_clock(Arc::clone(&desk.store), desk.clock.clone());
-    (desk, ledger)
+fn ledger() -> (Fixture, Ledger) {
+    let fixture = Fixture::open(memory);
+    let ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
+    (fixture, ledger)
 }
 
 async fn started(ledger: &Ledger, expression: &str) -> Scheduler {
@@ -84,30 +84,30 @@ async fn counts(ledger: &Ledger) -> (usize, u64) {
 #[tokio::test]
 async fn a_schedule_follows_a_clock_that_is_set_back() {
     const DAY: i64 = 86_400;
-    let (desk, ledger) = ledger();
+    let (fixture, ledger) = ledger();
     let scheduler = started(&ledger, "* * * * *").await;
     // The tick that fired a day early fires again when it is really due. After a small correction it does not.
     for (seconds, jobs) in [(DAY, 1), (-DAY, 1), (60, 2), (DAY - 90, 2), (30, 3), (-30, 3), (30, 3), (60, 4)] {
-        desk.pass(seconds);
+        fixture.pass(seconds);
         scheduler.tick().await.unwrap();
-        assert_eq!(counts(&ledger).await.0, jobs, "at {}", desk.clock_at());
+        assert_eq!(counts(&ledger).await.0, jobs, "at {}", fixture.clock_at());
     }
 }
 
 #[tokio::test]
 async fn the_newest_running_declaration_is_in_force() {
-    let (desk, ledger) = ledger();
+    let (fixture, ledger) = ledger();
     let old = started(&ledger, "@every 10s").await;
-    desk.pass(1);
+    fixture.pass(1);
     let new = started(&ledger, "@yearly").await;
     for _ in 0..60 {
-        desk.pass(1);
+        fixture.pass(1);
         tokio::try_join!(old.tick(), new.tick()).unwrap();
     }
     assert_eq!(counts(&ledger).await, (0, 0));
     // The deployment is rolled back. The ticks since its last sign of life are not lost.
     for _ in 0..30 {
-        desk.pass(1);
+        fixture.pass(1);
         old.tick().await.unwrap();
     }
     assert_eq!(counts(&ledger).await, (3, 0));
@@ -118,12 +118,12 @@ async fn the_newest_running_declaration_is_in_force() {
 
 #[tokio::test]
 async fn due_ticks_survive_a_new_timetable_and_are_counted_at_a_pause() {
-    let (desk, ledger) = ledger();
+    let (fixture, ledger) = ledger();
     drop(started(&ledger, "* * * * *").await);
-    desk.pass(190);
+    fixture.pass(190);
     drop(started(&ledger, "@every 1s").await);
     assert_eq!(counts(&ledger).await, (1, 2));
-    desk.pass(50_000);
+    fixture.pass(50_000);
     ledger.set_schedule_paused("report", true).await.unwrap();
     assert_eq!(counts(&ledger).await, (1, 50_002));
 }
@@ -131,7 +131,7 @@ async fn due_ticks_survive_a_new_timetable_and_are_counted_at_a_pause() {
 #[tokio::test]
 async fn a_step_of_one_is_a_star_and_two_day_fields_are_alternatives() {
     let upcoming = async |expression, count| {
-        let (_desk, ledger) = ledger();
+        let (_fixture, ledger) = ledger();
         let schedule = every(expression).unwrap().timezone("Europe/Berlin").unwrap();
         Scheduler::new(&ledger).schedule(schedule).tick().await.unwrap();
         ledger.schedules().await.unwrap()[0].upcoming(count).unwrap()
@@ -148,13 +148,13 @@ async fn a_step_of_one_is_a_star_and_two_day_fields_are_alternatives() {
 
 #[tokio::test]
 async fn a_late_job_knows_its_tick_and_a_removed_schedule_returns_only_with_a_new_scheduler() {
-    let (desk, ledger) = ledger();
+    let (fixture, ledger) = ledger();
     let scheduler = started(&ledger, "* * * * *").await;
-    desk.pass(90);
+    fixture.pass(90);
     scheduler.tick().await.unwrap();
-    assert_eq!(desk.all("q").await[0].job.identity.scheduled_at(), Some(Desk::at(60)));
+    assert_eq!(fixture.all("q").await[0].job.identity.scheduled_at(), Some(Fixture::at(60)));
     ledger.remove_schedule("report").await.unwrap();
-    desk.pass(60);
+    fixture.pass(60);
     scheduler.tick().await.unwrap();
     assert!(ledger.remove_schedule("report").await.unwrap_err().is_not_found());
     drop(started(&ledger, "* * * * *").await);
@@ -175,10 +175,10 @@ async fn on_postgres_a_machine_with_a_wrong_clock_does_not_move_the_schedule() {
 
 #[tokio::test]
 async fn a_clock_that_is_briefly_behind_repeats_no_tick() {
-    let (desk, ledger) = ledger();
+    let (fixture, ledger) = ledger();
     let scheduler = Scheduler::new(&ledger).schedule(every("13 9 * * *").unwrap().missed(Missed::Once));
     for seconds in [0, 60, -20_000, 40_000] {
-        desk.pass(seconds);
+        fixture.pass(seconds);
         scheduler.tick().await.unwrap();
     }
     assert_eq!(counts(&ledger).await, (1, 0));
@@ -186,13 +186,13 @@ async fn a_clock_that_is_briefly_behind_repeats_no_tick() {
 
 #[tokio::test]
 async fn a_rollback_to_an_earlier_release_keeps_its_timetable() {
-    let (desk, ledger) = ledger();
+    let (fixture, ledger) = ledger();
     let scheduler = started(&ledger, "@yearly").await;
-    let stored = desk.store.records("schedule".into(), None).await.unwrap().remove(0);
+    let stored = fixture.store.records("schedule".into(), None).await.unwrap().remove(0);
     let released = serde_json::json!({ "schedule": every("@daily").unwrap(), "paused": false, "skipped": 0 });
     let record = acta::store::Record::new("schedule", "report", &released).unwrap();
-    assert!(desk.store.swap_record(Some(stored.value), record).await.unwrap());
-    desk.pass(60);
+    assert!(fixture.store.swap_record(Some(stored.value), record).await.unwrap());
+    fixture.pass(60);
     scheduler.tick().await.unwrap();
     assert_eq!(ledger.schedules().await.unwrap()[0].schedule.expression, "@daily");
 }

@@ -2,24 +2,24 @@
 
 use std::fmt::Write;
 
-use crate::common::{Desk, Ended};
+use crate::common::{Ended, Fixture};
 use acta_testkit::block_on;
 
 const PROVIDERS: [&str; 2] = ["sqlite", "file"];
 
-fn run(desk: &Desk, code: i32, arguments: &[&str]) -> Ended {
-    let ended = desk.run(arguments);
+fn run(fixture: &Fixture, code: i32, arguments: &[&str]) -> Ended {
+    let ended = fixture.run(arguments);
     assert_eq!(ended.code, Some(code), "{arguments:?}: {ended:?}");
     ended
 }
 
-fn add(desk: &Desk, more: &[&str]) -> String {
+fn add(fixture: &Fixture, more: &[&str]) -> String {
     let arguments = [&["buildout", "add", "--transactions", "t"], more].concat();
-    run(desk, 0, &arguments).out.trim_end().to_owned()
+    run(fixture, 0, &arguments).out.trim_end().to_owned()
 }
 
-fn claim(desk: &Desk, code: i32) -> String {
-    let out = run(desk, code, &["buildout", "claim", "--transactions", "t", "--robot", "r"]).out;
+fn claim(fixture: &Fixture, code: i32) -> String {
+    let out = run(fixture, code, &["buildout", "claim", "--transactions", "t", "--robot", "r"]).out;
     out.split('"').nth(3).unwrap_or_default().to_owned()
 }
 
@@ -27,17 +27,17 @@ fn claim(desk: &Desk, code: i32) -> String {
 #[test]
 fn c074_distant_times_are_accepted_and_invalid_ones_rejected() {
     for provider in PROVIDERS {
-        let desk = Desk::on(provider);
+        let fixture = Fixture::on(provider);
         for later in ["2147483647ms", "2147483648ms", "30d", "3650d", "9999-12-30T00:00:00Z"] {
-            let id = add(&desk, &["--run-at", later]);
-            assert!(run(&desk, 0, &["jobs", "show", &id]).out.contains("(scheduled)"), "{later}");
+            let id = add(&fixture, &["--run-at", later]);
+            assert!(run(&fixture, 0, &["jobs", "show", &id]).out.contains("(scheduled)"), "{later}");
         }
-        claim(&desk, 4);
+        claim(&fixture, 4);
         for wrong in ["10000-01-01T00:00:00Z", "9223372036854775807d", "-1s", "NaN", "1e30", "1e30s", ""] {
-            run(&desk, 2, &["buildout", "add", "--transactions", "t", &format!("--run-at={wrong}")]);
+            run(&fixture, 2, &["buildout", "add", "--transactions", "t", &format!("--run-at={wrong}")]);
         }
-        let past = add(&desk, &["--run-at", "1970-01-01T00:00:00Z"]);
-        assert_eq!(claim(&desk, 0), past);
+        let past = add(&fixture, &["--run-at", "1970-01-01T00:00:00Z"]);
+        assert_eq!(claim(&fixture, 0), past);
     }
 }
 
@@ -45,7 +45,7 @@ fn c074_distant_times_are_accepted_and_invalid_ones_rejected() {
 #[test]
 fn c131_reloading_a_batch_adds_no_duplicates() {
     for provider in PROVIDERS {
-        let desk = Desk::on(provider);
+        let fixture = Fixture::on(provider);
         let rows = |count: usize| {
             let mut rows = String::from("key,amount\n");
             for row in 0..count {
@@ -53,14 +53,14 @@ fn c131_reloading_a_batch_adds_no_duplicates() {
             }
             rows
         };
-        desk.write("wave.csv", &rows(300));
+        fixture.write("wave.csv", &rows(300));
         let load = ["buildout", "add", "--transactions", "t", "--from", "wave.csv", "--unique"];
-        assert_eq!(run(&desk, 0, &load).out.lines().count(), 300);
-        desk.write("wave.csv", &rows(800));
-        let again = run(&desk, 0, &load);
+        assert_eq!(run(&fixture, 0, &load).out.lines().count(), 300);
+        fixture.write("wave.csv", &rows(800));
+        let again = run(&fixture, 0, &load);
         assert_eq!(again.out.lines().count(), 800);
         assert_eq!(again.err, "fields: key from \"key\"\nskipped as duplicate keys: 300 of 800\n");
-        assert_eq!(desk.jobs().len(), 800);
+        assert_eq!(fixture.jobs().len(), 800);
     }
 }
 
@@ -68,34 +68,34 @@ fn c131_reloading_a_batch_adds_no_duplicates() {
 #[test]
 fn c132_unique_key_does_not_block_retries() {
     for provider in PROVIDERS {
-        let desk = Desk::on(provider);
-        let id = add(&desk, &["--key", "INV-1", "--unique"]);
-        assert_eq!(claim(&desk, 0), id);
+        let fixture = Fixture::on(provider);
+        let id = add(&fixture, &["--key", "INV-1", "--unique"]);
+        assert_eq!(claim(&fixture, 0), id);
         let fail = ["buildout", "fail", &id, "--robot", "r", "--reason", "down", "--retry-after", "0s"];
-        run(&desk, 0, &fail);
-        assert_eq!(claim(&desk, 0), id, "automatic retry");
-        run(&desk, 0, &["buildout", "fail", &id, "--robot", "r", "--reason", "rejected", "--business"]);
-        claim(&desk, 4);
-        run(&desk, 0, &["jobs", "restart", &id]);
-        assert_eq!(claim(&desk, 0), id, "manual restart");
-        assert_eq!(add(&desk, &["--key", "INV-1", "--unique"]), id, "a duplicate returns the existing id");
+        run(&fixture, 0, &fail);
+        assert_eq!(claim(&fixture, 0), id, "automatic retry");
+        run(&fixture, 0, &["buildout", "fail", &id, "--robot", "r", "--reason", "rejected", "--business"]);
+        claim(&fixture, 4);
+        run(&fixture, 0, &["jobs", "restart", &id]);
+        assert_eq!(claim(&fixture, 0), id, "manual restart");
+        assert_eq!(add(&fixture, &["--key", "INV-1", "--unique"]), id, "a duplicate returns the existing id");
     }
 }
 
 #[test]
 fn c133_finished_item_keeps_its_outcome() {
     for provider in PROVIDERS {
-        let desk = Desk::on(provider);
-        let id = add(&desk, &[]);
-        claim(&desk, 0);
-        run(&desk, 0, &["buildout", "complete", &id, "--robot", "r", "--output", "1"]);
-        let shown = run(&desk, 0, &["jobs", "show", &id, "--json"]).out;
-        run(&desk, 5, &["buildout", "complete", &id, "--robot", "r", "--output", "2"]);
-        run(&desk, 5, &["buildout", "fail", &id, "--robot", "r", "--reason", "x", "--business"]);
-        run(&desk, 5, &["buildout", "release", &id, "--robot", "r"]);
-        run(&desk, 3, &["buildout", "heartbeat", &id, "--robot", "r"]);
-        run(&desk, 3, &["buildout", "complete", &id, "--robot", "other"]);
-        assert_eq!(run(&desk, 0, &["jobs", "show", &id, "--json"]).out, shown);
+        let fixture = Fixture::on(provider);
+        let id = add(&fixture, &[]);
+        claim(&fixture, 0);
+        run(&fixture, 0, &["buildout", "complete", &id, "--robot", "r", "--output", "1"]);
+        let shown = run(&fixture, 0, &["jobs", "show", &id, "--json"]).out;
+        run(&fixture, 5, &["buildout", "complete", &id, "--robot", "r", "--output", "2"]);
+        run(&fixture, 5, &["buildout", "fail", &id, "--robot", "r", "--reason", "x", "--business"]);
+        run(&fixture, 5, &["buildout", "release", &id, "--robot", "r"]);
+        run(&fixture, 3, &["buildout", "heartbeat", &id, "--robot", "r"]);
+        run(&fixture, 3, &["buildout", "complete", &id, "--robot", "other"]);
+        assert_eq!(run(&fixture, 0, &["jobs", "show", &id, "--json"]).out, shown);
     }
 }
 
@@ -103,41 +103,41 @@ fn c133_finished_item_keeps_its_outcome() {
 #[test]
 fn c140_pause_applies_to_all_processes_and_names_the_actor() {
     for provider in PROVIDERS {
-        let desk = Desk::on(provider);
-        let id = add(&desk, &["--lane", "north"]);
-        add(&desk, &["--run-at", "1970-01-01T00:00:00Z"]);
-        let other = desk.store();
-        run(&desk, 0, &["queues", "pause", "--transactions", "t", "--actor", "ann", "--reason", "audit"]);
-        run(&desk, 0, &["lanes", "pause", "north", "--transactions", "t", "--actor", "bob"]);
-        claim(&desk, 4);
+        let fixture = Fixture::on(provider);
+        let id = add(&fixture, &["--lane", "north"]);
+        add(&fixture, &["--run-at", "1970-01-01T00:00:00Z"]);
+        let other = fixture.store();
+        run(&fixture, 0, &["queues", "pause", "--transactions", "t", "--actor", "ann", "--reason", "audit"]);
+        run(&fixture, 0, &["lanes", "pause", "north", "--transactions", "t", "--actor", "bob"]);
+        claim(&fixture, 4);
         let namespace = acta_core::Namespace::transaction_queue("t").unwrap();
         let robot = acta_core::Label::new("robot", "r").unwrap();
         let answer = block_on(other.claim(acta_core::store::Claim::one(namespace, robot))).unwrap();
         assert!(matches!(answer.outcome, acta_core::store::ClaimOutcome::Nothing(_)));
         let output = |arguments: &[&str]| {
-            let Ended { out, err, .. } = run(&desk, 0, arguments);
+            let Ended { out, err, .. } = run(&fixture, 0, arguments);
             format!("{out}{err}")
         };
         assert!(output(&["queues", "show", "--transactions", "t"]).contains("by ann (audit)"));
         assert!(output(&["lanes", "show", "north", "--transactions", "t"]).contains("by bob"));
         assert!(output(&["jobs", "explain", &id]).contains("by bob; `lanes resume north --transactions t`"));
-        run(&desk, 0, &["lanes", "resume", "north", "--transactions", "t"]);
+        run(&fixture, 0, &["lanes", "resume", "north", "--transactions", "t"]);
         assert!(output(&["jobs", "explain", &id]).contains("by ann (audit); `queues resume --transactions t`"));
-        run(&desk, 0, &["queues", "resume", "--transactions", "t"]);
+        run(&fixture, 0, &["queues", "resume", "--transactions", "t"]);
         assert!(!output(&["queues", "show", "--transactions", "t"]).contains("ann"));
-        claim(&desk, 0);
+        claim(&fixture, 0);
     }
 }
 
 #[test]
 fn c142_missing_timestamps_are_not_shown_as_the_epoch() {
     for provider in PROVIDERS {
-        let desk = Desk::on(provider);
-        let id = add(&desk, &[]);
+        let fixture = Fixture::on(provider);
+        let id = add(&fixture, &[]);
         for arguments in [&["jobs", "show", &id][..], &["jobs", "list"], &["jobs", "show", &id, "--json"]] {
-            let out = run(&desk, 0, arguments).out;
+            let out = run(&fixture, 0, arguments).out;
             assert!(!out.contains("1970-") && !out.contains("null,\"claimedAt\""), "{out}");
         }
-        assert!(!run(&desk, 0, &["jobs", "show", &id]).out.contains("claimed"));
+        assert!(!run(&fixture, 0, &["jobs", "show", &id]).out.contains("claimed"));
     }
 }

@@ -1,13 +1,13 @@
 //! The command line: exit code, stdout and stderr together.
 
-use crate::common::{Desk, Ended, steady};
+use crate::common::{Ended, Fixture, steady};
 
-fn transcript(desk: &Desk, arguments: &[&str]) -> String {
-    let Ended { code, out, err } = desk.run(arguments);
+fn transcript(fixture: &Fixture, arguments: &[&str]) -> String {
+    let Ended { code, out, err } = fixture.run(arguments);
     let shown: String = arguments.join(" ").escape_debug().collect();
     assert!(!out.contains('\u{1b}') && !err.contains('\u{1b}'), "nothing moves the cursor");
     let text = format!("$ orchestrator {shown}\ncode {code:?}\n-- stdout\n{out}-- stderr\n{err}");
-    steady(&text, desk)
+    steady(&text, fixture)
 }
 
 /// The subcommands listed on a help page.
@@ -20,13 +20,13 @@ fn commands_of(help: &str) -> Vec<String> {
 
 #[test]
 fn help_pages_match_the_snapshot() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     let mut text = String::new();
     let mut waiting: std::collections::VecDeque<Vec<String>> = [Vec::new()].into();
     let mut pages = 0;
     while let Some(path) = waiting.pop_front() {
         let arguments: Vec<&str> = path.iter().map(String::as_str).chain(["--help"]).collect();
-        let page = transcript(&desk, &arguments).replace(&format!("{}/root", "[folder]"), "[root]");
+        let page = transcript(&fixture, &arguments).replace(&format!("{}/root", "[folder]"), "[root]");
         waiting.extend(commands_of(&page).into_iter().map(|command| [path.clone(), vec![command]].concat()));
         text.push_str(&page);
         text.push('\n');
@@ -38,10 +38,10 @@ fn help_pages_match_the_snapshot() {
 
 #[test]
 fn usage_errors_exit_2_with_a_hint() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     let mut text = String::new();
     let long = "x".repeat(10_000);
-    desk.shell("true", "");
+    fixture.shell("true", "");
     for arguments in [
         &["jobs", "lst"][..],
         &["jobs", "list", "--stauts", "failed"],
@@ -62,21 +62,21 @@ fn usage_errors_exit_2_with_a_hint() {
         &["jobs", "signal", "a", "--name", "go", "--payload", "{"],
         &["run", "job.json", "--robot", "a\nb"],
     ] {
-        let transcript = transcript(&desk, arguments);
+        let transcript = transcript(&fixture, arguments);
         assert!(transcript.contains("code Some(2)"), "{transcript}");
         text.push_str(&transcript);
         text.push('\n');
     }
-    let ended = desk.run(&["jobs", "list", "--queue", &long]);
+    let ended = fixture.run(&["jobs", "list", "--queue", &long]);
     assert!(ended.code == Some(2) && ended.err.len() < 1_000, "{ended:?}");
     insta::assert_snapshot!("usage", text);
-    let files: Vec<_> = std::fs::read_dir(desk.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    let files: Vec<_> = std::fs::read_dir(fixture.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(files, ["job.json"], "nothing was made");
 }
 
 #[test]
 fn not_found_exits_6_and_an_unreadable_ledger_7() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     let mut text = String::new();
     for arguments in [
         &["jobs", "show", "nobody"][..],
@@ -86,24 +86,27 @@ fn not_found_exits_6_and_an_unreadable_ledger_7() {
         &["jobs", "list", "--queue", "nobody"],
         &["jobs", "list"],
     ] {
-        text.push_str(&transcript(&desk, arguments));
+        text.push_str(&transcript(&fixture, arguments));
         text.push('\n');
     }
-    desk.put("Mail", "1");
-    text.push_str(&transcript(&desk, &["jobs", "list", "--queue", "mail"]));
-    std::fs::write(desk.path().join("root/acta.db"), "no ledger at all, but long enough to have a header".repeat(50))
-        .unwrap();
+    fixture.put("Mail", "1");
+    text.push_str(&transcript(&fixture, &["jobs", "list", "--queue", "mail"]));
+    std::fs::write(
+        fixture.path().join("root/acta.db"),
+        "no ledger at all, but long enough to have a header".repeat(50),
+    )
+    .unwrap();
     for name in ["acta.db-wal", "acta.db-shm"] {
-        let _ = std::fs::remove_file(desk.path().join("root").join(name));
+        let _ = std::fs::remove_file(fixture.path().join("root").join(name));
     }
-    text.push_str(&transcript(&desk, &["jobs", "list"]));
+    text.push_str(&transcript(&fixture, &["jobs", "list"]));
     insta::assert_snapshot!("absent", text);
 }
 
 #[test]
 fn operator_actions_are_printed_and_recorded() {
-    let desk = Desk::new();
-    let id = desk.put("work", r#"{"hostile": "\u001b[2J"}"#);
+    let fixture = Fixture::new();
+    let id = fixture.put("work", r#"{"hostile": "\u001b[2J"}"#);
     let id = id.as_str();
     let mut text = String::new();
     for arguments in [
@@ -118,10 +121,10 @@ fn operator_actions_are_printed_and_recorded() {
         &["jobs", "restart", id, "--actor", "night shift"],
         &["jobs", "explain", id, "--json"],
     ] {
-        text.push_str(&transcript(&desk, arguments));
+        text.push_str(&transcript(&fixture, arguments));
         text.push('\n');
     }
-    let shown = desk.run(&["jobs", "show", id]).out;
+    let shown = fixture.run(&["jobs", "show", id]).out;
     assert!(!shown.contains('\u{1b}'));
     for part in
         ["paused, by operator, because wait for \\u{1b}[2J the auditor", "restarted, by night shift", "signalled"]

@@ -2,43 +2,43 @@
 
 use std::fmt::Write;
 
-use crate::common::{Desk, Ended, steady};
+use crate::common::{Ended, Fixture, steady};
 
 /// The same command line on SQLite, on files and on PostgreSQL.
 struct All {
-    desks: [Desk; 3],
+    fixtures: [Fixture; 3],
     ids: [Vec<String>; 3],
     text: String,
 }
 
 impl All {
     fn new() -> Self {
-        let desks = ["sqlite", "file", "postgres"].map(Desk::on);
-        Self { desks, ids: Default::default(), text: String::new() }
+        let fixtures = ["sqlite", "file", "postgres"].map(Fixture::on);
+        Self { fixtures, ids: Default::default(), text: String::new() }
     }
 
     fn write(&self, name: &str, text: &str) {
-        for desk in &self.desks {
-            desk.write(name, text);
+        for fixture in &self.fixtures {
+            fixture.write(name, text);
         }
     }
 
     /// Runs a command, where `{0}` stands for the first id added. Outputs may differ only in ids and timestamps.
     fn run(&mut self, code: i32, arguments: &[&str]) {
         let mut told = Vec::new();
-        for (desk, ids) in self.desks.iter().zip(&mut self.ids) {
+        for (fixture, ids) in self.fixtures.iter().zip(&mut self.ids) {
             let fill = |argument: &&str| {
                 let filled = |text: String, (index, id): (usize, &String)| text.replace(&format!("{{{index}}}"), id);
                 ids.iter().enumerate().fold((*argument).to_owned(), filled)
             };
             let filled: Vec<String> = arguments.iter().map(fill).collect();
-            let Ended { code: exit, out, err } = desk.run(&filled.iter().map(String::as_str).collect::<Vec<_>>());
+            let Ended { code: exit, out, err } = fixture.run(&filled.iter().map(String::as_str).collect::<Vec<_>>());
             assert!(!out.contains('\u{1b}') && !err.contains('\u{1b}'), "{arguments:?} moves the cursor: {out}{err}");
             assert_eq!(exit, Some(code), "{arguments:?}: {out}{err}");
             if arguments.starts_with(&["buildout", "add"]) && !arguments.contains(&"--json") {
                 ids.extend(out.lines().map(ToOwned::to_owned));
             }
-            told.push(steady(&format!("code {code}\n-- stdout\n{out}-- stderr\n{err}"), desk));
+            told.push(steady(&format!("code {code}\n-- stdout\n{out}-- stderr\n{err}"), fixture));
         }
         assert_eq!(told[0], told[1], "{arguments:?}");
         assert_eq!(told[0], told[2], "{arguments:?}");
@@ -48,12 +48,12 @@ impl All {
 
     /// Asserts that all providers have the same items in the same order.
     fn items_are_the_same(&self) {
-        let items = |desk: &Desk| {
+        let items = |fixture: &Fixture| {
             let item = |found| serde_json::to_string_pretty(&acta_item(found)).unwrap();
-            steady(&desk.jobs().iter().map(item).collect::<Vec<_>>().join("\n"), desk)
+            steady(&fixture.jobs().iter().map(item).collect::<Vec<_>>().join("\n"), fixture)
         };
-        assert_eq!(items(&self.desks[0]), items(&self.desks[1]));
-        assert_eq!(items(&self.desks[0]), items(&self.desks[2]));
+        assert_eq!(items(&self.fixtures[0]), items(&self.fixtures[1]));
+        assert_eq!(items(&self.fixtures[0]), items(&self.fixtures[2]));
     }
 }
 
@@ -221,30 +221,30 @@ fn bad_items_are_named_by_line_and_column_and_add_nothing() {
     all.run(2, &["copy", "--from", "file:x", "--to", "file:./x"]);
     all.run(6, &["copy", "--from", "file:x", "--to", "sqlite:y"]);
     all.run(2, &["completions", "cmd"]);
-    for desk in &all.desks {
-        assert!(!desk.path().join("root").exists() || desk.jobs().is_empty(), "nothing was added");
+    for fixture in &all.fixtures {
+        assert!(!fixture.path().join("root").exists() || fixture.jobs().is_empty(), "nothing was added");
     }
     insta::assert_snapshot!("bad_items", all.text);
 }
 
 #[test]
 fn settings_come_from_flags_then_environment_then_file() {
-    let desk = Desk::on("sqlite");
+    let fixture = Fixture::on("sqlite");
     let told = |arguments: &[&str], environment: &[(&str, &str)]| {
-        let mut command = desk.command(arguments);
+        let mut command = fixture.command(arguments);
         command.env_remove("ORCHESTRATOR_ROOT").env_remove("TS_QUEUE_PROVIDER").envs(environment.iter().copied());
         let output = command.output().unwrap();
         let (out, err) = (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
-        steady(&format!("$ {environment:?} {arguments:?}\n{:?}\n{out}{err}\n", output.status.code()), &desk)
+        steady(&format!("$ {environment:?} {arguments:?}\n{:?}\n{out}{err}\n", output.status.code()), &fixture)
     };
     let show = ["config", "show"];
     let mut text = told(&show, &[]);
-    desk.write("orchestrator.toml", "root = \"ledger\"\nprovider = \"file\"\n");
+    fixture.write("orchestrator.toml", "root = \"ledger\"\nprovider = \"file\"\n");
     text += &told(&show, &[]);
     text += &told(&show, &[("TS_QUEUE_PROVIDER", "sqlite")]);
     text += &told(&["config", "show", "--root", "elsewhere", "--json"], &[("ORCHESTRATOR_ROOT", "x")]);
     for wrong in ["root = 1\n", "root = \"a\"\nprovder = \"file\"\n", "root = \"a\n", "provider = \"oracle\"\n"] {
-        desk.write("orchestrator.toml", wrong);
+        fixture.write("orchestrator.toml", wrong);
         text += &told(&show, &[]);
     }
     insta::assert_snapshot!("settings", text);
@@ -252,14 +252,14 @@ fn settings_come_from_flags_then_environment_then_file() {
 
 #[test]
 fn a_ledger_is_copied_backed_up_and_checked() {
-    let desk = Desk::on("file");
-    desk.put("inv", "1");
+    let fixture = Fixture::on("file");
+    fixture.put("inv", "1");
     let mut text = String::new();
     let mut run = |code: i32, arguments: &[&str]| {
-        let Ended { code: exit, out, err } = desk.run(arguments);
+        let Ended { code: exit, out, err } = fixture.run(arguments);
         assert_eq!(exit, Some(code), "{arguments:?}: {out}{err}");
         let told = format!("$ orchestrator {}\ncode {code}\n-- stdout\n{out}-- stderr\n{err}\n", arguments.join(" "));
-        text.push_str(&steady(&told, &desk));
+        text.push_str(&steady(&told, &fixture));
         out
     };
     run(0, &["backup", "before"]);
@@ -277,14 +277,14 @@ fn a_ledger_is_copied_backed_up_and_checked() {
     run(5, &["copy", "--from", "file:root", "--to", "sqlite:new/acta.db", "--give-up"]);
     run(0, &["jobs", "list", "--root", "typo"]);
     run(0, &["queues", "list", "--root", "new"]);
-    assert!(!desk.path().join("typo").exists(), "looking makes nothing");
+    assert!(!fixture.path().join("typo").exists(), "looking makes nothing");
     run(5, &["copy", "--from", "file:before", "--to", "sqlite:new/acta.db"]);
     run(1, &["doctor", "--root", "nowhere"]);
-    std::fs::write(desk.path().join("before/queues/hand.json"), "{\"items\": [{\"id\": \"x\", \"payload\": 1}]}")
+    std::fs::write(fixture.path().join("before/queues/hand.json"), "{\"items\": [{\"id\": \"x\", \"payload\": 1}]}")
         .unwrap();
     run(1, &["doctor", "--root", "before"]);
-    std::fs::remove_file(desk.path().join("before/queues/hand.json")).unwrap();
-    let broken = desk.path().join("before/queues/inv.json");
+    std::fs::remove_file(fixture.path().join("before/queues/hand.json")).unwrap();
+    let broken = fixture.path().join("before/queues/inv.json");
     std::fs::write(&broken, "{\"items\": [\n  {\"id\": 7}]}").unwrap();
     run(1, &["doctor", "--root", "before"]);
     run(7, &["jobs", "list", "--root", "before"]);
@@ -293,10 +293,10 @@ fn a_ledger_is_copied_backed_up_and_checked() {
     run(7, &["queues", "list", "--root", "before"]);
     run(7, &["queues", "show", "--root", "before", "--queue", "inv"]);
     run(7, &["buildout", "claim", "--root", "before", "--queue", "inv", "--robot", "r"]);
-    std::fs::write(desk.path().join("new/acta.db"), "no ledger at all, but long enough to have a header".repeat(50))
+    std::fs::write(fixture.path().join("new/acta.db"), "no ledger at all, but long enough to have a header".repeat(50))
         .unwrap();
     for name in ["acta.db-wal", "acta.db-shm"] {
-        let _ = std::fs::remove_file(desk.path().join("new").join(name));
+        let _ = std::fs::remove_file(fixture.path().join("new").join(name));
     }
     run(1, &["doctor", "--root", "new", "--provider", "sqlite", "--json"]);
     insta::assert_snapshot!("whole", text);
@@ -304,27 +304,27 @@ fn a_ledger_is_copied_backed_up_and_checked() {
 
 #[test]
 fn completions_and_manual_pages_cover_every_command() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
-        let script = desk.run(&["completions", shell]).out;
+        let script = fixture.run(&["completions", shell]).out;
         for word in ["buildout", "heartbeat", "completions", "dry-run"] {
             assert!(script.contains(word), "{shell}: {word}");
         }
     }
-    assert_eq!(desk.run(&["man", "pages"]).code, Some(0));
+    assert_eq!(fixture.run(&["man", "pages"]).code, Some(0));
     for page in ["orchestrator.1", "orchestrator-buildout-add.1", "orchestrator-lanes-skip.1"] {
-        let text = std::fs::read_to_string(desk.path().join("pages").join(page)).unwrap();
+        let text = std::fs::read_to_string(fixture.path().join("pages").join(page)).unwrap();
         assert!(text.contains(".SH SYNOPSIS"), "{page}");
     }
 }
 
 #[test]
 fn output_without_a_terminal_is_plain_text() {
-    let desk = Desk::new();
-    desk.put("inv", r#"{"hostile": "\u001b[2J"}"#);
+    let fixture = Fixture::new();
+    fixture.put("inv", r#"{"hostile": "\u001b[2J"}"#);
     for (name, value) in [("NO_COLOR", "1"), ("COLUMNS", "20"), ("TERM", "dumb")] {
         for arguments in [&["jobs", "list"][..], &["queues", "list"], &["jobs", "lst"], &["--help"]] {
-            let output = desk.command(arguments).env(name, value).output().unwrap();
+            let output = fixture.command(arguments).env(name, value).output().unwrap();
             let is_plain = |bytes: &[u8]| !bytes.contains(&0x1b);
             assert!(is_plain(&output.stdout) && is_plain(&output.stderr), "{name} {arguments:?}");
         }
@@ -334,12 +334,12 @@ fn output_without_a_terminal_is_plain_text() {
 /// A table wider than the terminal is neither truncated nor wrapped.
 #[test]
 fn a_narrow_terminal_gets_one_block_per_row() {
-    let desk = Desk::new();
-    let id = desk.put("inv", r#"{"hostile": "\u001b[2J"}"#);
+    let fixture = Fixture::new();
+    let id = fixture.put("inv", r#"{"hostile": "\u001b[2J"}"#);
     let binary = env!("CARGO_BIN_EXE_orchestrator");
-    let line = format!("stty rows 24 cols 40; {binary} --root root --provider {} jobs list", desk.provider());
+    let line = format!("stty rows 24 cols 40; {binary} --root root --provider {} jobs list", fixture.provider());
     let mut script = std::process::Command::new("script");
-    let output = script.args(["-qec", &line, "/dev/null"]).current_dir(desk.path()).output();
+    let output = script.args(["-qec", &line, "/dev/null"]).current_dir(fixture.path()).output();
     let text = String::from_utf8_lossy(&output.unwrap().stdout).replace('\r', "");
     assert!(text.contains(&format!("ID          {id}\nSTATUS      queued\n")), "{text}");
     // On a terminal, colour follows the user's setting.
@@ -362,22 +362,22 @@ fn a_killed_import_adds_all_items_or_none() {
     let mut outcomes = std::collections::BTreeSet::new();
     for provider in ["sqlite", "file"] {
         let whole = {
-            let desk = Desk::on(provider);
-            desk.write("rows.jsonl", &rows);
+            let fixture = Fixture::on(provider);
+            fixture.write("rows.jsonl", &rows);
             let start = std::time::Instant::now();
-            let ended = desk.run(&["buildout", "add", "--queue", "big", "--from", "rows.jsonl"]);
+            let ended = fixture.run(&["buildout", "add", "--queue", "big", "--from", "rows.jsonl"]);
             assert_eq!((ended.code, ended.out.lines().count()), (Some(0), total));
             start.elapsed()
         };
         for part in 1..=6 {
-            let desk = Desk::on(provider);
-            desk.write("rows.jsonl", &rows);
-            let mut child = desk.start(&["buildout", "add", "--queue", "big", "--from", "rows.jsonl"]);
+            let fixture = Fixture::on(provider);
+            fixture.write("rows.jsonl", &rows);
+            let mut child = fixture.start(&["buildout", "add", "--queue", "big", "--from", "rows.jsonl"]);
             std::thread::park_timeout(whole * part / 6);
             child.kill().unwrap();
             child.wait().unwrap();
             let overview =
-                acta_testkit::block_on(desk.store().queues(acta_core::store::QueueFilter::default())).unwrap();
+                acta_testkit::block_on(fixture.store().queues(acta_core::store::QueueFilter::default())).unwrap();
             let count: u64 = overview.queues.iter().flat_map(|(_, tallies)| tallies.values()).sum();
             assert!(count == 0 || count == total as u64, "{provider}, after {part} of 6 parts: {count}");
             outcomes.insert((provider, count));

@@ -2,15 +2,15 @@
 
 use acta_testkit::mariadb;
 
-use crate::common::{Desk, ended};
+use crate::common::{Fixture, ended};
 
 #[test]
 fn a_request_for_tls_is_never_ignored() {
-    let desk = Desk::on("postgres");
-    let url = desk.database_url().unwrap();
+    let fixture = Fixture::on("postgres");
+    let url = fixture.database_url().unwrap();
     let (port, database) = url.rsplit_once(':').unwrap().1.split_once('/').unwrap();
     let keywords = format!("host=127.0.0.1 port={port} user=postgres dbname={database}");
-    assert_eq!(desk.run(&["migrate", "--database-url", &keywords]).code, Some(0));
+    assert_eq!(fixture.run(&["migrate", "--database-url", &keywords]).code, Some(0));
     for (url, variable) in [
         (format!("{keywords} sslmode=require"), None),
         (format!("{}?sslmode=require", url.replace('@', ":a?b@")), None),
@@ -21,19 +21,20 @@ fn a_request_for_tls_is_never_ignored() {
         (url.clone(), Some(("PGREQUIRESSL", "1"))),
         (url.clone(), Some(("PGSSLROOTCERT", "system"))),
     ] {
-        let ended = ended(desk.command(&["queues", "list", "--database-url", &url]).envs(variable).output().unwrap());
+        let ended =
+            ended(fixture.command(&["queues", "list", "--database-url", &url]).envs(variable).output().unwrap());
         assert!(ended.code == Some(7) && ended.err.contains("TLS"), "{url} {variable:?}: {ended:?}");
         assert!(!ended.err.contains("try again"), "{ended:?}");
     }
     let source = format!("{}?verify_ca=true", mariadb::Server::shared_url());
-    let ended = desk.run(&["outbox", "status", "--source", &source]);
+    let ended = fixture.run(&["outbox", "status", "--source", &source]);
     assert!(ended.err.contains("SSL") || ended.err.contains("certificate"), "{ended:?}");
 }
 
 #[test]
 fn no_output_contains_part_of_a_password() {
-    let desk = Desk::on("postgres");
-    let url = desk.database_url().unwrap();
+    let fixture = Fixture::on("postgres");
+    let url = fixture.database_url().unwrap();
     let server = url.split_once('@').unwrap().1;
     let mysql = mariadb::Server::shared_url().split_once('@').unwrap().1;
     for url in [
@@ -55,8 +56,8 @@ fn no_output_contains_part_of_a_password() {
             "outbox status --source",
             "migrate",
         ] {
-            let ended = desk.run(&command.split(' ').chain([url.as_str()]).collect::<Vec<_>>());
-            let printed = format!("{}{}", ended.out, ended.err).replace(desk.path().to_str().unwrap(), "");
+            let ended = fixture.run(&command.split(' ').chain([url.as_str()]).collect::<Vec<_>>());
+            let printed = format!("{}{}", ended.out, ended.err).replace(fixture.path().to_str().unwrap(), "");
             assert!(!printed.is_empty() && !printed.contains("zq"), "{command} {url}: {printed}");
         }
     }
@@ -64,11 +65,11 @@ fn no_output_contains_part_of_a_password() {
 
 #[test]
 fn an_ignored_database_url_gets_a_warning() {
-    let desk = Desk::on("postgres");
-    let run = |arguments: &[&str]| ended(desk.command(arguments).env_remove("TS_QUEUE_PROVIDER").output().unwrap());
-    for ended in [run(&["migrate", "--database-url", &desk.database_url().unwrap()]), run(&["migrate"])] {
+    let fixture = Fixture::on("postgres");
+    let run = |arguments: &[&str]| ended(fixture.command(arguments).env_remove("TS_QUEUE_PROVIDER").output().unwrap());
+    for ended in [run(&["migrate", "--database-url", &fixture.database_url().unwrap()]), run(&["migrate"])] {
         assert!(ended.code == Some(0) && ended.err.contains("add --provider postgres"), "{ended:?}");
     }
-    assert!(desk.path().join("root/acta.db").exists());
+    assert!(fixture.path().join("root/acta.db").exists());
     assert_eq!(run(&["migrate", "--provider", "sqlite"]).err, "");
 }

@@ -1,18 +1,18 @@
 //! `copy` and `doctor` on queues that are larger than one part of their stream.
 
-use crate::common::Desk;
+use crate::common::Fixture;
 
 #[test]
 fn a_queue_of_several_parts_is_copied_through_every_provider() {
     let (sqlite, postgres, second, file) =
-        (Desk::on("sqlite"), Desk::on("postgres"), Desk::on("sqlite"), Desk::on("file"));
+        (Fixture::on("sqlite"), Fixture::on("postgres"), Fixture::on("sqlite"), Fixture::on("file"));
     let rows: Vec<_> = (0..150).map(|n| format!("{n},{},{}", n % 7, "x".repeat(40_000))).collect();
     sqlite.write("rows.csv", &format!("key,lane,text\n{}", rows.join("\n")));
     sqlite.ok("buildout add --transactions t --unique --from rows.csv");
-    let address = |desk: &Desk| match desk.provider() {
-        "sqlite" => format!("sqlite:{}/root/acta.db", desk.path().display()),
-        "file" => format!("file:{}/root", desk.path().display()),
-        _ => desk.database_url().unwrap(),
+    let address = |fixture: &Fixture| match fixture.provider() {
+        "sqlite" => format!("sqlite:{}/root/acta.db", fixture.path().display()),
+        "file" => format!("file:{}/root", fixture.path().display()),
+        _ => fixture.database_url().unwrap(),
     };
     let expected = sqlite.ok("jobs export --format jsonl");
     for (from, to) in [(&sqlite, &postgres), (&postgres, &second), (&second, &file)] {
@@ -24,15 +24,15 @@ fn a_queue_of_several_parts_is_copied_through_every_provider() {
 
 #[test]
 fn doctor_prints_the_statement_that_restores_a_dropped_sqlite_index() {
-    let desk = Desk::on("sqlite");
-    desk.put("q", "1");
-    let database = rusqlite::Connection::open(desk.path().join("root/acta.db")).unwrap();
+    let fixture = Fixture::on("sqlite");
+    fixture.put("q", "1");
+    let database = rusqlite::Connection::open(fixture.path().join("root/acta.db")).unwrap();
     let index: String = database
         .query_row("SELECT name FROM sqlite_schema WHERE sql LIKE 'CREATE INDEX%acta_events%'", [], |row| row.get(0))
         .unwrap();
     database.execute_batch(&format!("DROP INDEX {index}")).unwrap();
     let finding: serde_json::Value =
-        serde_json::from_str(desk.run(&["doctor", "--json"]).out.lines().next().unwrap()).unwrap();
+        serde_json::from_str(fixture.run(&["doctor", "--json"]).out.lines().next().unwrap()).unwrap();
     database.execute_batch(finding["fix"].as_str().unwrap().split_once(": ").unwrap().1).unwrap();
-    desk.ok("doctor");
+    fixture.ok("doctor");
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::common::{Desk, PROVIDERS, Running, ended, repository};
+use crate::common::{Fixture, PROVIDERS, Running, ended, repository};
 
 fn read(page: &str) -> String {
     std::fs::read_to_string(repository(page)).unwrap()
@@ -40,10 +40,10 @@ fn the_readme_command_runs_a_job() {
     let script = blocks("README.md", "sh");
     let arguments: Vec<&str> =
         script.strip_prefix("cargo run --release -p orchestrator -- ").unwrap().split_whitespace().collect();
-    for desk in PROVIDERS.map(Desk::on) {
-        let result = ended(desk.command(&arguments).current_dir(repository(".")).output().unwrap());
+    for fixture in PROVIDERS.map(Fixture::on) {
+        let result = ended(fixture.command(&arguments).current_dir(repository(".")).output().unwrap());
         assert!(result.code == Some(0) && result.out.starts_with("completed invoices-item-"), "{result:?}");
-        assert!(desk.ok("jobs list --status completed").contains("invoices-item-"));
+        assert!(fixture.ok("jobs list --status completed").contains("invoices-item-"));
     }
     assert!(blocks("README.md", "bash").contains("./test"));
 }
@@ -64,28 +64,28 @@ fn the_guides_run_in_an_empty_folder() {
 
 #[test]
 fn the_invoice_example_prints_what_its_readme_shows() {
-    for desk in PROVIDERS.map(Desk::on) {
-        let (examples, url) = (desk.path().join("examples"), desk.database_url().unwrap_or_default());
+    for fixture in PROVIDERS.map(Fixture::on) {
+        let (examples, url) = (fixture.path().join("examples"), fixture.database_url().unwrap_or_default());
         std::fs::create_dir(&examples).unwrap();
         assert!(
             Command::new("cp").arg("-R").arg(repository("examples/invoices")).arg(examples).status().unwrap().success()
         );
         check_page(
             "examples/invoices/README.md",
-            desk.path(),
-            &[("TS_QUEUE_PROVIDER", desk.provider()), ("DATABASE_URL", &url)],
+            fixture.path(),
+            &[("TS_QUEUE_PROVIDER", fixture.provider()), ("DATABASE_URL", &url)],
         );
     }
 }
 
 #[test]
 fn the_server_guide_runs_and_every_route_is_documented() {
-    let desk = Desk::on("sqlite");
-    let mut server = Running(desk.start(&["serve", "--listen", "127.0.0.1:0", "--json"]));
+    let fixture = Fixture::on("sqlite");
+    let mut server = Running(fixture.start(&["serve", "--listen", "127.0.0.1:0", "--json"]));
     let first_line = BufReader::new(server.0.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap();
     let listening: Value = serde_json::from_str(&first_line).unwrap();
     let url = listening["url"].as_str().unwrap();
-    check_page("docs/SERVER.md", desk.path(), &[("ACTA_URL", url), ("ORCHESTRATOR_ROOT", "root")]);
+    check_page("docs/SERVER.md", fixture.path(), &[("ACTA_URL", url), ("ORCHESTRATOR_ROOT", "root")]);
 
     let response = Command::new("curl").arg(format!("{url}/openapi.json")).output().unwrap();
     let api: Value = serde_json::from_slice(&response.stdout).unwrap();
@@ -101,12 +101,12 @@ fn the_server_guide_runs_and_every_route_is_documented() {
 #[test]
 fn the_documented_jobdef_fields_are_accepted() {
     let page = read("docs/ROBOTS.md");
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     let definition = r#"{"name": "work", "command": ["true"], "queue": "q", "cwd": ".", "env": {"A": "b"}, "input": 1,
         "maxAttempts": 2, "retryable": false, "backoff": "none", "lease": "1m", "timeout": "1m", "schedule": "0 0 * * *",
         "timezone": "Europe/Berlin", "missed": "once", "overlap": "skip"}"#;
-    desk.write("job.json", definition);
-    let ended = desk.run(&["run", "job.json"]);
+    fixture.write("job.json", definition);
+    let ended = fixture.run(&["run", "job.json"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
     let fields: serde_json::Value = serde_json::from_str(definition).unwrap();
     for field in fields.as_object().unwrap().keys() {

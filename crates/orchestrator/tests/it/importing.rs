@@ -2,16 +2,16 @@
 
 use std::process::Command;
 
-use crate::common::{Desk, Ended, ended, repository};
+use crate::common::{Ended, Fixture, ended, repository};
 
-fn copy(desk: &Desk, input: &str, name: &str) {
-    std::fs::copy(repository("tests/inputs").join(input), desk.path().join(name)).unwrap();
+fn copy(fixture: &Fixture, input: &str, name: &str) {
+    std::fs::copy(repository("tests/inputs").join(input), fixture.path().join(name)).unwrap();
 }
 
-fn add(desk: &Desk, arguments: &str) -> Ended {
+fn add(fixture: &Fixture, arguments: &str) -> Ended {
     let file = arguments.split(' ').next().unwrap();
-    copy(desk, file, file);
-    desk.run(&format!("buildout add --transactions t --from {arguments}").split(' ').collect::<Vec<_>>())
+    copy(fixture, file, file);
+    fixture.run(&format!("buildout add --transactions t --from {arguments}").split(' ').collect::<Vec<_>>())
 }
 
 #[test]
@@ -40,9 +40,9 @@ fn ordinary_files_give_their_items() {
         ("rows.xlsx", 2, r#""key":"INV-2""#),
         ("rows.xlsx --dry-run", 0, ""),
     ] {
-        let desk = Desk::new();
-        let ended = add(&desk, arguments);
-        let items = desk.ok("jobs list --json");
+        let fixture = Fixture::new();
+        let ended = add(&fixture, arguments);
+        let items = fixture.ok("jobs list --json");
         assert!(
             ended.code == Some(0) && items.lines().count() == count && items.contains(expected),
             "{arguments}: {ended:?} {items}"
@@ -53,7 +53,7 @@ fn ordinary_files_give_their_items() {
 
 #[test]
 fn ambiguous_and_damaged_files_name_the_line_and_the_fix() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     for (arguments, line, fix) in [
         ("unclosed-quote.csv", 2, "never closed"),
         ("name-column.csv --name greet", 1, "--keep name"),
@@ -62,18 +62,18 @@ fn ambiguous_and_damaged_files_name_the_line_and_the_fix() {
         ("payload-column.csv", 2, "--keep payload"),
         ("local-time.csv", 2, "--timezone"),
     ] {
-        let ended = add(&desk, arguments);
+        let ended = add(&fixture, arguments);
         assert!(
             ended.code == Some(2) && ended.err.contains(&format!("line {line}:")) && ended.err.contains(fix),
             "{ended:?}"
         );
     }
-    assert!(desk.jobs().is_empty());
+    assert!(fixture.jobs().is_empty());
 }
 
 #[test]
 fn input_past_the_limits_is_refused_in_bounded_memory() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     let line = r"head -c 2000000000 /dev/zero | tr '\0' x";
     for (source, format, message) in [
         (line, "csv", "4 MiB"),
@@ -87,7 +87,7 @@ fn input_past_the_limits_is_refused_in_bounded_memory() {
         let ended = ended(
             Command::new("sh")
                 .args(["-c", &script, env!("CARGO_BIN_EXE_orchestrator")])
-                .current_dir(desk.path())
+                .current_dir(fixture.path())
                 .output()
                 .unwrap(),
         );
@@ -97,49 +97,55 @@ fn input_past_the_limits_is_refused_in_bounded_memory() {
 
 #[test]
 fn settings_jobdefs_and_long_lines_are_read_as_saved() {
-    let desk = Desk::new();
-    copy(&desk, "tilde.toml", "orchestrator.toml");
-    desk.command(&["migrate"]).env_remove("ORCHESTRATOR_ROOT").env("HOME", desk.path().join("home")).output().unwrap();
-    assert!(desk.path().join("home/ledger/acta.db").exists());
+    let fixture = Fixture::new();
+    copy(&fixture, "tilde.toml", "orchestrator.toml");
+    fixture
+        .command(&["migrate"])
+        .env_remove("ORCHESTRATOR_ROOT")
+        .env("HOME", fixture.path().join("home"))
+        .output()
+        .unwrap();
+    assert!(fixture.path().join("home/ledger/acta.db").exists());
     let jobdef = std::fs::read_to_string(repository("tests/inputs/long-line.json")).unwrap();
     std::fs::write(
-        desk.path().join("job.json"),
+        fixture.path().join("job.json"),
         format!("\u{feff}{jobdef}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>(),
     )
     .unwrap();
-    let id = desk.json("run job.json")[0]["id"].take();
-    assert!(desk.ok(&format!("jobs logs {}", id.as_str().unwrap())).len() >= 168_894);
+    let id = fixture.json("run job.json")[0]["id"].take();
+    assert!(fixture.ok(&format!("jobs logs {}", id.as_str().unwrap())).len() >= 168_894);
 }
 
 #[test]
 fn the_invoice_example_reads_ordinary_csv() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     for file in std::fs::read_dir(repository("examples/invoices"))
         .unwrap()
         .map(Result::unwrap)
         .filter(|file| file.path().is_file())
     {
-        std::fs::copy(file.path(), desk.path().join(file.file_name())).unwrap();
+        std::fs::copy(file.path(), fixture.path().join(file.file_name())).unwrap();
     }
     for (input, code, expected) in [("invoices-crlf.csv", 0, "119.00"), ("invoices-total-row.csv", 1, "row 3")] {
-        copy(&desk, input, "invoices.csv");
-        let ended = desk.run(&["run", "job.json"]);
+        copy(&fixture, input, "invoices.csv");
+        let ended = fixture.run(&["run", "job.json"]);
         assert!(ended.code == Some(code) && ended.out.contains(expected), "{ended:?}");
     }
 }
 
 #[test]
 fn a_report_keeps_formulas_leading_zeros_and_long_numbers_as_text() {
-    let desk = Desk::new();
-    let id = desk.ok(r#"buildout add --queue q --payload {"f":"=1+1","zip":"007","n":-5,"big":9223372036854775808}"#);
-    desk.ok("buildout claim --queue q --robot r");
-    desk.ok(&format!(r#"buildout complete {} --fence 1 --output {{"ok":true}}"#, id.trim()));
+    let fixture = Fixture::new();
+    let id =
+        fixture.ok(r#"buildout add --queue q --payload {"f":"=1+1","zip":"007","n":-5,"big":9223372036854775808}"#);
+    fixture.ok("buildout claim --queue q --robot r");
+    fixture.ok(&format!(r#"buildout complete {} --fence 1 --output {{"ok":true}}"#, id.trim()));
     for (file, formula) in [("report.csv", "'=1+1"), ("report.xlsx", "=1+1")] {
-        desk.ok(&format!("jobs export --status completed --output {file}"));
-        let row = desk.json(&format!("buildout add --queue q --dry-run --from {file}"))[0]["payload"].take();
+        fixture.ok(&format!("jobs export --status completed --output {file}"));
+        let row = fixture.json(&format!("buildout add --queue q --dry-run --from {file}"))[0]["payload"].take();
         let cells =
             ["status", "payload.f", "payload.zip", "payload.n", "payload.big", "output.ok"].map(|column| &row[column]);
         assert_eq!(cells, ["completed", formula, "007", "-5", "9223372036854775808", "true"]);
     }
-    assert_eq!(desk.ok("jobs export --format jsonl"), desk.ok("jobs list --json"));
+    assert_eq!(fixture.ok("jobs export --format jsonl"), fixture.ok("jobs list --json"));
 }

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use crate::common::{Desk, wait};
+use crate::common::{Fixture, wait};
 use acta_core::State;
 
 /// Compiles the simulated disk from the store's tests.
@@ -23,14 +23,14 @@ fn disk(folder: &Path) -> PathBuf {
 }
 
 /// Runs a job that waits for the file `go`, on a disk with `space` free bytes.
-fn start(desk: &Desk, library: &Path, space: u64) -> Child {
-    desk.shell("echo started; until test -e go; do sleep 0.02; done; echo done", "");
-    let mut command = desk.command(&["run", "job.json"]);
+fn start(fixture: &Fixture, library: &Path, space: u64) -> Child {
+    fixture.shell("echo started; until test -e go; do sleep 0.02; done; echo done", "");
+    let mut command = fixture.command(&["run", "job.json"]);
     command
         .env("LD_PRELOAD", library)
-        .env("DISK_FOLDER", desk.path().join("root"))
+        .env("DISK_FOLDER", fixture.path().join("root"))
         .env("DISK_SPACE", space.to_string())
-        .env("DISK_FREED", desk.path().join("freed"));
+        .env("DISK_FREED", fixture.path().join("freed"));
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
@@ -40,12 +40,12 @@ fn prints(child: &mut Child, text: &str) -> bool {
 }
 
 /// Starts a job on a disk that has too little space left for the settle.
-fn start_on_nearly_full_disk(library: &Path) -> (Desk, Child) {
+fn start_on_nearly_full_disk(library: &Path) -> (Fixture, Child) {
     for space in (100_000..2_000_000).step_by(6_000) {
-        let desk = Desk::new();
-        let mut child = start(&desk, library, space);
+        let fixture = Fixture::new();
+        let mut child = start(&fixture, library, space);
         if prints(&mut child, "started") {
-            return (desk, child);
+            return (fixture, child);
         }
         assert_eq!(wait(child).code, Some(7), "a full disk should exit with 7");
     }
@@ -56,12 +56,12 @@ fn start_on_nearly_full_disk(library: &Path) -> (Desk, Child) {
 #[test]
 fn c058_settle_is_retried_until_the_ledger_is_writable() {
     let folder = tempfile::tempdir().unwrap();
-    let (desk, mut child) = start_on_nearly_full_disk(&disk(folder.path()));
-    desk.write("go", "");
+    let (fixture, mut child) = start_on_nearly_full_disk(&disk(folder.path()));
+    fixture.write("go", "");
     assert!(prints(&mut child, "result not saved yet"));
-    desk.write("freed", "");
+    fixture.write("freed", "");
     let ended = wait(child);
     assert!(ended.code == Some(0) && ended.out.starts_with("completed work-item-"), "{ended:?}");
-    let job = &desk.jobs()[0].job;
+    let job = &fixture.jobs()[0].job;
     assert_eq!((job.standing.state, job.standing.fence), (State::Succeeded, 1));
 }

@@ -13,7 +13,7 @@ use crate::common::until;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
-use crate::common::Desk;
+use crate::common::Fixture;
 use acta_core::store::JobFilter;
 use acta_testkit::block_on;
 use acta_testkit::postgres::{Database, Server, sql};
@@ -28,23 +28,23 @@ use shop::{KINDS, Shop};
 fn c109_crash_between_commit_and_delete_creates_no_duplicates() {
     let crashes: usize = acta_testkit::scaled(36, 200);
     for kind in KINDS {
-        let desk = Desk::on("sqlite");
-        let shop = Shop::new(&desk, kind);
+        let fixture = Fixture::on("sqlite");
+        let shop = Shop::new(&fixture, kind);
         let mut pruned = Vec::new();
         for number in 0..crashes.div_ceil(KINDS.len()) {
             shop.order(number, &format!("lane {number}"), true);
-            let mut relay = Relay::start_with(&desk, &shop, "100ms", &[("ACTA_FAILPOINT", "outbox-delivered")]);
+            let mut relay = Relay::start_with(&fixture, &shop, "100ms", &[("ACTA_FAILPOINT", "outbox-delivered")]);
             assert!(!relay.child.wait().unwrap().success(), "the relay should crash");
             if number == crashes / 4 {
                 // Prune all jobs so far, leaving only their delivery keys.
-                pruned = cancel_and_prune(&desk);
+                pruned = cancel_and_prune(&fixture);
             }
         }
         assert!(shop.left() > 0, "the last relay should crash before deleting");
-        let _relay = Relay::start_with(&desk, &shop, "1s", &[]);
+        let _relay = Relay::start_with(&fixture, &shop, "1s", &[]);
         until("the outbox is empty", || shop.left() == 0);
         let mut all = pruned.clone();
-        all.extend(arrived(&desk));
+        all.extend(arrived(&fixture));
         assert!(pruned.len() > crashes / 8, "too few jobs were pruned");
         assert_eq!(faults(&shop.orders(), &all), Vec::<String>::new());
     }
@@ -52,10 +52,10 @@ fn c109_crash_between_commit_and_delete_creates_no_duplicates() {
 
 /// Cancels and prunes all jobs, and returns their orders.
 #[cfg(feature = "failpoints")]
-fn cancel_and_prune(desk: &Desk) -> Vec<(usize, String)> {
+fn cancel_and_prune(fixture: &Fixture) -> Vec<(usize, String)> {
     use acta_core::store::{Action, Operation};
-    let done = arrived(desk);
-    let store = desk.store();
+    let done = arrived(fixture);
+    let store = fixture.store();
     let page = block_on(store.jobs(JobFilter { limit: 1_000, ..JobFilter::default() })).unwrap();
     let ids = page.jobs.iter().map(|found| found.job.identity.id.clone()).collect();
     let namespace: acta_core::Namespace = "transactions/orders".parse().unwrap();
@@ -70,15 +70,15 @@ fn cancel_and_prune(desk: &Desk) -> Vec<(usize, String)> {
     };
     block_on(store.operate(cancel)).unwrap();
     block_on(store.prune(namespace, 1_000)).unwrap();
-    assert_eq!(arrived(desk), [], "pruned");
+    assert_eq!(arrived(fixture), [], "pruned");
     done
 }
 
 /// A row that commits late is still delivered and delays no other row. The application never waits for a relay.
 fn late_commit_is_delivered(kind: &str, sleep: &str, has_begun: &str, set_lock_timeout: &str) {
-    let desk = Desk::on("sqlite");
-    let shop = Shop::new(&desk, kind);
-    let _relay = Relay::start(&desk, &shop);
+    let fixture = Fixture::on("sqlite");
+    let shop = Shop::new(&fixture, kind);
+    let _relay = Relay::start(&fixture, &shop);
     std::thread::scope(|scope| {
         let late = scope.spawn(|| {
             shop.run(&format!(
@@ -93,13 +93,13 @@ fn late_commit_is_delivered(kind: &str, sleep: &str, has_begun: &str, set_lock_t
         for number in 2..10 {
             shop.order(number, if number % 2 == 0 { "a" } else { "b" }, true);
         }
-        until("the other rows are delivered", || arrived(&desk).len() == 8);
+        until("the other rows are delivered", || arrived(&fixture).len() == 8);
         assert!(!late.is_finished(), "the late transaction should still be open");
         late.join().unwrap();
     });
-    until("the late row is delivered", || arrived(&desk).len() == 9 && shop.left() == 0);
+    until("the late row is delivered", || arrived(&fixture).len() == 9 && shop.left() == 0);
     // A stopped relay holds no locks on its rows in flight.
-    let stopped = Relay::start(&desk, &shop);
+    let stopped = Relay::start(&fixture, &shop);
     for number in 20..40 {
         shop.order(number, "c", true);
         if number == 30 {
@@ -112,7 +112,7 @@ fn late_commit_is_delivered(kind: &str, sleep: &str, has_begun: &str, set_lock_t
     // Resume the relay, because it may have been stopped while holding the ledger's write lock.
     stopped.signal("-CONT");
     until("all is delivered", || shop.left() == 0);
-    assert_eq!(arrived(&desk).len(), 29);
+    assert_eq!(arrived(&fixture).len(), 29);
 }
 
 #[test]
@@ -131,8 +131,8 @@ fn c100_c110_late_commit_is_delivered_on_mysql() {
 /// A row that the application has locked is deleted once the lock is released.
 #[test]
 fn c110_locked_row_does_not_block_others() {
-    let desk = Desk::on("sqlite");
-    let shop = Shop::new(&desk, "mysql");
+    let fixture = Fixture::on("sqlite");
+    let shop = Shop::new(&fixture, "mysql");
     for (number, lane) in [(1, "a"), (2, "a"), (3, "b")] {
         shop.order(number, lane, true);
     }
@@ -143,8 +143,8 @@ fn c110_locked_row_does_not_block_others() {
         let sleeping =
             "SELECT count(*) FROM information_schema.processlist WHERE db = database() AND state = 'User sleep'";
         until("the row is locked", || shop.run(sleeping)[0] == "1");
-        let relay = Relay::start(&desk, &shop);
-        until("the unlocked rows are deleted", || arrived(&desk).len() == 3 && shop.left() == 1);
+        let relay = Relay::start(&fixture, &shop);
+        until("the unlocked rows are deleted", || arrived(&fixture).len() == 3 && shop.left() == 1);
         let (before, begun) = (cpu_ms(&relay.child), Instant::now());
         std::thread::park_timeout(Duration::from_secs(1));
         let used = Duration::from_millis(cpu_ms(&relay.child) - before);
@@ -153,17 +153,17 @@ fn c110_locked_row_does_not_block_others() {
         locked.join().unwrap();
         until("the outbox is empty", || shop.left() == 0);
     });
-    assert_eq!(arrived(&desk).iter().map(|(number, _)| *number).collect::<Vec<_>>(), [1, 2, 3]);
+    assert_eq!(arrived(&fixture).iter().map(|(number, _)| *number).collect::<Vec<_>>(), [1, 2, 3]);
 }
 
 /// A transactional enqueue locks its key until the transaction ends. An outbox row with that key blocks its own queue,
 /// but no other queue, however large the backlog.
 #[test]
 fn c110_locked_ledger_key_blocks_only_its_queue() {
-    let desk = Desk::on("postgres");
-    let (shop, ledger) = (Shop::new(&desk, "sqlite"), desk.database_url().unwrap());
+    let fixture = Fixture::on("postgres");
+    let (shop, ledger) = (Shop::new(&fixture, "sqlite"), fixture.database_url().unwrap());
     let in_ledger = |script: &str| sql(&ledger, script).unwrap();
-    assert_eq!(desk.run(&["migrate"]).code, Some(0));
+    assert_eq!(fixture.run(&["migrate"]).code, Some(0));
     shop.stage(", dedup_key, lane", "'{\"order\": 1}', 'k', 'a'");
     shop.run(
         "INSERT INTO acta_outbox (namespace, payload, lane)
@@ -181,14 +181,14 @@ fn c110_locked_ledger_key_blocks_only_its_queue() {
         let sleeping =
             "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'";
         until("the key is locked", || in_ledger(sleeping)[0] == "1");
-        let _relay = Relay::start(&desk, &shop);
+        let _relay = Relay::start(&fixture, &shop);
         until("the other queue is served", || shop.run(mails)[0] == "0");
         assert!(!held.is_finished() && shop.left() == 1_400, "while the key is held");
         held.join().unwrap();
         until("the outbox is empty", || shop.left() == 0);
     });
     let arrived: Vec<usize> =
-        arrived(&desk).iter().map(|(number, _)| *number).filter(|number| *number <= 1_400).collect();
+        arrived(&fixture).iter().map(|(number, _)| *number).filter(|number| *number <= 1_400).collect();
     assert_eq!(arrived, std::iter::once(0).chain(2..=1_400).collect::<Vec<_>>(), "order 1 should be deduplicated");
 }
 
@@ -196,17 +196,17 @@ fn c110_locked_ledger_key_blocks_only_its_queue() {
 #[test]
 fn c105_malformed_row_is_quarantined_then_requeued_or_discarded() {
     for kind in KINDS {
-        let desk = Desk::on("sqlite");
-        let shop = Shop::new(&desk, kind);
+        let fixture = Fixture::on("sqlite");
+        let shop = Shop::new(&fixture, kind);
         shop.stage(", lane, options", "'{\"order\": 1}', 'a', '{\"colour\": 1}'");
         shop.stage(", lane", "'no JSON', 'a'");
         shop.stage(", lane", "'{\"order\": 3}', 'a'");
         shop.stage(", lane", "'{\"order\": 4}', 'b'");
-        let _relay = Relay::start(&desk, &shop);
-        until("the valid rows are delivered", || arrived(&desk).len() == 2 && shop.left() == 2);
+        let _relay = Relay::start(&fixture, &shop);
+        until("the valid rows are delivered", || arrived(&fixture).len() == 2 && shop.left() == 2);
         let url = shop.url();
         let source = ["--source", url.as_str()];
-        let command = |words: &[&str]| desk.run(&[&["outbox"], words, &source[..]].concat());
+        let command = |words: &[&str]| fixture.run(&[&["outbox"], words, &source[..]].concat());
         let status = command(&["status", "--json"]);
         assert!(status.out.contains("\"quarantined\":2"), "{status:?}");
         let listed = command(&["quarantine", "list"]);
@@ -218,7 +218,7 @@ fn c105_malformed_row_is_quarantined_then_requeued_or_discarded() {
         shop.run("UPDATE acta_outbox SET options = NULL WHERE id = 1");
         let requeued = command(&["quarantine", "requeue", "--id", "1", "--yes"]);
         assert_eq!(requeued.code, Some(0), "{requeued:?}");
-        until("the corrected row is delivered", || arrived(&desk).len() == 3 && shop.left() == 1);
+        until("the corrected row is delivered", || arrived(&fixture).len() == 3 && shop.left() == 1);
         let discarded = command(&["quarantine", "discard", "--lane", "a", "--yes", "--reason", "a test order"]);
         assert_eq!((discarded.code, shop.left()), (Some(0), 0), "{discarded:?}");
         let kept = command(&["quarantine", "list", "--discarded", "--json"]);
@@ -229,7 +229,7 @@ fn c105_malformed_row_is_quarantined_then_requeued_or_discarded() {
         assert_eq!(command(&["quarantine", "discard", "--yes"]).code, Some(6));
         // Order is only guaranteed within a lane.
         let in_lane: Vec<_> =
-            arrived(&desk).iter().filter(|(_, lane)| lane == "a").map(|(number, _)| *number).collect();
+            arrived(&fixture).iter().filter(|(_, lane)| lane == "a").map(|(number, _)| *number).collect();
         assert_eq!(in_lane, [3, 1]);
     }
 }
@@ -238,11 +238,11 @@ fn c105_malformed_row_is_quarantined_then_requeued_or_discarded() {
 #[test]
 fn rejected_row_blocks_only_its_lane() {
     for kind in KINDS {
-        let desk = Desk::on("sqlite");
-        let shop = Shop::new(&desk, kind);
+        let fixture = Fixture::on("sqlite");
+        let shop = Shop::new(&fixture, kind);
         shop.stage(", name, lane", "'{\"order\": 0}', 'Ship', 'z'");
-        let _relay = Relay::start(&desk, &shop);
-        until("the name is known", || arrived(&desk).len() == 1);
+        let _relay = Relay::start(&fixture, &shop);
+        until("the name is known", || arrived(&fixture).len() == 1);
         shop.stage(", name, lane", "'{\"order\": 1}', 'ship', 'a'");
         for number in 2..6 {
             shop.stage(
@@ -250,23 +250,23 @@ fn rejected_row_blocks_only_its_lane() {
                 &format!("'{{\"order\": {number}}}', 'Ship', '{}'", if number == 4 { "b" } else { "a" }),
             );
         }
-        until("the other lane flows", || arrived(&desk).len() == 2);
+        until("the other lane flows", || arrived(&fixture).len() == 2);
         until("the row is deferred and its lane is parked", || {
             shop.count("status = 1") == 1 && shop.count("status = 2") == 3
         });
         assert_eq!(shop.run("SELECT fault FROM acta_outbox WHERE status = 1").len(), 1);
         shop.run("UPDATE acta_outbox SET name = 'Ship' WHERE status = 1");
         until("all rows are delivered", || shop.left() == 0);
-        assert_eq!(arrived(&desk).iter().map(|(number, _)| *number).collect::<Vec<_>>(), [0, 4, 1, 2, 3, 5]);
+        assert_eq!(arrived(&fixture).iter().map(|(number, _)| *number).collect::<Vec<_>>(), [0, 4, 1, 2, 3, 5]);
     }
 }
 
 /// The relay polls for the next batch while it delivers the current one.
 #[test]
 fn prefetched_row_does_not_overtake_a_rejected_row() {
-    let desk = Desk::on("sqlite");
-    let shop = Shop::new(&desk, "sqlite");
-    let mut relay = Relay::start(&desk, &shop);
+    let fixture = Fixture::on("sqlite");
+    let shop = Shop::new(&fixture, "sqlite");
+    let mut relay = Relay::start(&fixture, &shop);
     shop.stage(", name, lane", "'{\"order\": 0}', 'Ship', 'z'");
     until("the name is known", || shop.left() == 0);
     relay.kill();
@@ -279,13 +279,13 @@ fn prefetched_row_does_not_overtake_a_rejected_row() {
         acta_core::relay::MAX_TAKEN
     ));
     shop.stage(", name, lane", "'{\"order\": 2}', 'Ship', 'a'");
-    let _relay = Relay::start(&desk, &shop);
+    let _relay = Relay::start(&fixture, &shop);
     until("the row is deferred and its lane is parked", || {
         shop.count("status = 1") == 1 && shop.count("status = 2") == 1 && shop.left() == 2
     });
     shop.run("UPDATE acta_outbox SET name = 'Ship' WHERE status = 1");
     until("all rows are delivered", || shop.left() == 0);
-    let mut numbers: Vec<usize> = arrived(&desk).iter().map(|(number, _)| *number).collect();
+    let mut numbers: Vec<usize> = arrived(&fixture).iter().map(|(number, _)| *number).collect();
     numbers.retain(|number| *number != 9);
     assert_eq!(numbers, [0, 1, 2]);
 }
@@ -293,17 +293,17 @@ fn prefetched_row_does_not_overtake_a_rejected_row() {
 #[test]
 fn manually_deleted_head_does_not_strand_its_lane() {
     for kind in KINDS {
-        let desk = Desk::on("sqlite");
-        let shop = Shop::new(&desk, kind);
+        let fixture = Fixture::on("sqlite");
+        let shop = Shop::new(&fixture, kind);
         shop.stage(", name, lane", "'{\"order\": 0}', 'Ship', 'z'");
-        let _relay = Relay::start(&desk, &shop);
-        until("the name is known", || arrived(&desk).len() == 1);
+        let _relay = Relay::start(&fixture, &shop);
+        until("the name is known", || arrived(&fixture).len() == 1);
         shop.stage(", name, lane", "'{\"order\": 1}', 'ship', 'a'");
         until("the row is deferred", || shop.count("status = 1") == 1);
         shop.stage(", name, lane", "'{\"order\": 2}', 'Ship', 'a'");
         until("the next row is parked", || shop.count("status = 1") == 1 && shop.count("status = 2") == 1);
         shop.run("DELETE FROM acta_outbox WHERE status = 1");
-        until("the parked row is delivered", || arrived(&desk).len() == 2 && shop.left() == 0);
+        until("the parked row is delivered", || arrived(&fixture).len() == 2 && shop.left() == 0);
     }
 }
 
@@ -314,10 +314,10 @@ fn relay_waits_out_a_ledger_outage() {
     let server = Server::start(&[]);
     let database = Database::new(&server.url("postgres"), None);
     let url = database.url();
-    let desk = Desk::on("sqlite");
-    let shop = Shop::new(&desk, "sqlite");
+    let fixture = Fixture::on("sqlite");
+    let shop = Shop::new(&fixture, "sqlite");
     let environment = [("TS_QUEUE_PROVIDER", "postgres"), ("DATABASE_URL", url.as_str())];
-    let relay = Relay::start_with(&desk, &shop, "2s", &environment);
+    let relay = Relay::start_with(&fixture, &shop, "2s", &environment);
     shop.order(1, "a", true);
     until("the first row is delivered", || shop.left() == 0);
     server.stop(Stop::Immediate);
@@ -350,11 +350,11 @@ fn cpu_ms(child: &Child) -> u64 {
 #[test]
 fn c070_miscased_queue_name_does_not_block_other_queues() {
     let start = |kind| {
-        let desk = Desk::on("sqlite");
-        let shop = Shop::new(&desk, kind);
+        let fixture = Fixture::on("sqlite");
+        let shop = Shop::new(&fixture, kind);
         shop.order(0, "a", true);
-        let relay = Relay::start(&desk, &shop);
-        until("the queue is known", || arrived(&desk).len() == 1);
+        let relay = Relay::start(&fixture, &shop);
+        until("the queue is known", || arrived(&fixture).len() == 1);
         for number in 1..3 {
             // Malformed rows for that queue are quarantined immediately.
             for payload in [number.to_string(), "oops".into()] {
@@ -364,16 +364,16 @@ fn c070_miscased_queue_name_does_not_block_other_queues() {
             }
             shop.order(number, "a", true);
         }
-        (desk, shop, relay)
+        (fixture, shop, relay)
     };
     let all = KINDS.map(start);
-    for (desk, shop, _relay) in &all {
-        until("the other rows are delivered", || arrived(desk).len() == 3);
+    for (fixture, shop, _relay) in &all {
+        until("the other rows are delivered", || arrived(fixture).len() == 3);
         until("malformed rows are quarantined", || shop.count("status = 3 AND fault LIKE 'malformed%'") == 2);
     }
-    for (desk, shop, _relay) in &all {
+    for (fixture, shop, _relay) in &all {
         let refused = "status = 3 AND fault LIKE 'refused 5 times%only by case%'";
         until("rejected rows are quarantined", || shop.count(refused) == 2);
-        assert_eq!(arrived(desk).len(), 3);
+        assert_eq!(arrived(fixture).len(), 3);
     }
 }

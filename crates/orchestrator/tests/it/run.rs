@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command};
 
-use crate::common::{Desk, wait};
+use crate::common::{Fixture, wait};
 use acta_core::State;
 use acta_core::store::Claim;
 use acta_testkit::block_on;
@@ -29,33 +29,33 @@ fn until_says(child: &mut Child, text: &str) -> Vec<String> {
 
 #[test]
 fn a_run_reports_outcome_output_log_and_timing() {
-    let desk = Desk::new();
-    desk.shell(
+    let fixture = Fixture::new();
+    fixture.shell(
         r#"read input; echo "got $input"; echo "attempt $ACTA_ATTEMPT of $ACTA_QUEUE by $ACTA_ROBOT" >&2
            echo '{ "total": 1.10 }' > "$ACTA_RESULT_FILE""#,
         r#", "input": {"a": [1, 2]}"#,
     );
-    let ended = desk.run(&["run", "job.json", "--robot", "r2"]);
+    let ended = fixture.run(&["run", "job.json", "--robot", "r2"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert!(ended.out.starts_with("completed work-item-"), "{ended:?}");
     assert!(ended.out.contains("output { \"total\": 1.10 }\n"), "{ended:?}");
     assert!(ended.err.contains("got {\"a\": [1, 2]}\n"), "the log is live: {ended:?}");
-    let job = &desk.jobs()[0].job;
+    let job = &fixture.jobs()[0].job;
     let id = job.identity.id.as_str();
-    let listed = desk.run(&["jobs", "list", "--queue", "work", "--status", "completed"]);
+    let listed = fixture.run(&["jobs", "list", "--queue", "work", "--status", "completed"]);
     assert!(listed.out.contains(id) && listed.out.contains("1/1") && listed.out.contains("r2"), "{listed:?}");
     let run_id = job.identity.dedup_key.as_ref().unwrap().as_str();
     for name in [id, run_id] {
-        let shown = desk.run(&["jobs", "show", name]);
+        let shown = fixture.run(&["jobs", "show", name]);
         for part in
             ["status       completed", "attempts     1 of 1", "output       { \"total\": 1.10 }", "started", "took"]
         {
             assert!(shown.out.contains(part), "{part}: {shown:?}");
         }
-        let logs = desk.run(&["jobs", "logs", name]);
+        let logs = fixture.run(&["jobs", "logs", name]);
         assert_eq!(logs.out, "got {\"a\": [1, 2]}\nattempt 1 of work by r2\n");
     }
-    let json = desk.run(&["jobs", "show", id, "--json"]);
+    let json = fixture.run(&["jobs", "show", id, "--json"]);
     let item: serde_json::Value = serde_json::from_str(&json.out).unwrap();
     assert_eq!(item["payload"]["jobId"], run_id);
     assert!(json.out.contains(r#""output":{ "total": 1.10 }"#), "{json:?}");
@@ -63,9 +63,9 @@ fn a_run_reports_outcome_output_log_and_timing() {
 
 #[test]
 fn the_environment_is_clean_except_for_defined_variables() {
-    let desk = Desk::new();
-    desk.shell("env", r#", "env": {"COLOUR": "blue"}"#);
-    let mut command = desk.command(&["run", "job.json"]);
+    let fixture = Fixture::new();
+    fixture.shell("env", r#", "env": {"COLOUR": "blue"}"#);
+    let mut command = fixture.command(&["run", "job.json"]);
     let ended = command.env("SHOP_TOKEN", "secret").env("LANG", "C").output().unwrap();
     let err = String::from_utf8(ended.stderr).unwrap();
     assert!(err.contains("COLOUR=blue") && err.contains("LANG=C") && err.contains("PATH="), "{err}");
@@ -79,25 +79,25 @@ fn the_environment_is_clean_except_for_defined_variables() {
 
 #[test]
 fn an_invalid_definition_enqueues_nothing() {
-    let desk = Desk::new();
-    desk.write("bad.json", "{\n  \"name\": \"work\",\n  \"comand\": [\"true\"]\n}\n");
-    let ended = desk.run(&["run", "bad.json"]);
+    let fixture = Fixture::new();
+    fixture.write("bad.json", "{\n  \"name\": \"work\",\n  \"comand\": [\"true\"]\n}\n");
+    let ended = fixture.run(&["run", "bad.json"]);
     assert_eq!((ended.code, ended.out.as_str()), (Some(2), ""));
     assert!(ended.err.contains("error: bad.json: line 3, column 10: unknown field `comand`"), "{ended:?}");
     assert!(ended.err.contains("hint: nothing was enqueued"), "{ended:?}");
-    assert!(!desk.path().join("root").exists());
-    let missing = desk.run(&["run", "none.json"]);
+    assert!(!fixture.path().join("root").exists());
+    let missing = fixture.run(&["run", "none.json"]);
     assert!(missing.code == Some(2) && missing.err.contains("none.json"), "{missing:?}");
 }
 
 #[test]
 fn an_earlier_item_causes_a_claim_failure_and_both_stay_queued() {
-    let desk = Desk::new();
-    desk.shell("echo ran", "");
-    let first = desk.put("work", "1");
-    let ended = desk.run(&["run", "job.json"]);
+    let fixture = Fixture::new();
+    fixture.shell("echo ran", "");
+    let first = fixture.put("work", "1");
+    let ended = fixture.run(&["run", "job.json"]);
     assert_eq!((ended.code, ended.out.as_str()), (Some(3), ""), "{ended:?}");
-    let jobs = desk.jobs();
+    let jobs = fixture.jobs();
     let ours = &jobs[1].job.identity.id;
     assert!(ended.err.contains(first.as_str()) && ended.err.contains(ours.as_str()), "{ended:?}");
     assert!(ended.err.contains("jobs cancel --queue work --status queued --yes"), "the way out: {ended:?}");
@@ -105,11 +105,11 @@ fn an_earlier_item_causes_a_claim_failure_and_both_stay_queued() {
         assert_eq!((found.job.standing.state, found.job.standing.attempts), (State::Ready, 0));
     }
     assert!(!ended.err.contains("ran"));
-    let told = desk.run(&["jobs", "explain", ours.as_str()]);
+    let told = fixture.run(&["jobs", "explain", ours.as_str()]);
     assert!(told.out.contains("other ready jobs are ahead of it") && told.out.contains(first.as_str()), "{told:?}");
-    let cancelled = desk.run(&["jobs", "cancel", first.as_str(), "--reason", "in the way"]);
+    let cancelled = fixture.run(&["jobs", "cancel", first.as_str(), "--reason", "in the way"]);
     assert_eq!(cancelled.code, Some(0));
-    let told = desk.run(&["jobs", "explain", ours.as_str()]);
+    let told = fixture.run(&["jobs", "explain", ours.as_str()]);
     assert!(told.out.contains("it is first in its queue"), "{told:?}");
 }
 
@@ -123,47 +123,47 @@ fn failures_have_their_kind_and_exit_code_1() {
         ("echo '{' > $ACTA_RESULT_FILE", "", "system exception: invalid result file"),
     ];
     for (script, more, expected) in cases {
-        let desk = Desk::new();
-        desk.shell(script, more);
-        let ended = desk.run(&["run", "job.json"]);
+        let fixture = Fixture::new();
+        fixture.shell(script, more);
+        let ended = fixture.run(&["run", "job.json"]);
         assert_eq!(ended.code, Some(1), "{script}: {ended:?}");
         assert!(ended.out.starts_with("failed work-item-") && ended.out.contains(expected), "{script}: {ended:?}");
     }
-    let desk = Desk::new();
-    desk.write("job.json", r#"{"name": "work", "command": ["no-such-program"]}"#);
-    let ended = desk.run(&["run", "job.json"]);
+    let fixture = Fixture::new();
+    fixture.write("job.json", r#"{"name": "work", "command": ["no-such-program"]}"#);
+    let ended = fixture.run(&["run", "job.json"]);
     assert!(ended.code == Some(1) && ended.out.contains("\"no-such-program\" cannot be started"), "{ended:?}");
 }
 
 #[test]
 fn a_failed_attempt_is_retried_after_its_backoff() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     let more = r#", "maxAttempts": 3, "backoff": {"initial": "50ms", "max": "1s"}"#;
-    desk.shell("echo attempt $ACTA_ATTEMPT; test $ACTA_ATTEMPT = 3 || exit 1", more);
-    let ended = desk.run(&["run", "job.json"]);
+    fixture.shell("echo attempt $ACTA_ATTEMPT; test $ACTA_ATTEMPT = 3 || exit 1", more);
+    let ended = fixture.run(&["run", "job.json"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert_eq!(ended.err.matches("failed: exit code 1; next attempt at").count(), 2, "{ended:?}");
-    let job = &desk.jobs()[0].job;
+    let job = &fixture.jobs()[0].job;
     assert_eq!((job.standing.attempts, job.standing.fence), (3, 3));
-    let shown = desk.run(&["jobs", "show", job.identity.id.as_str()]);
+    let shown = fixture.run(&["jobs", "show", job.identity.id.as_str()]);
     assert_eq!(shown.out.matches("retried, claim").count(), 2, "{shown:?}");
-    let logs = desk.run(&["jobs", "logs", job.identity.id.as_str()]);
+    let logs = fixture.run(&["jobs", "logs", job.identity.id.as_str()]);
     assert_eq!(logs.out, "attempt 1\nattempt 2\nattempt 3\n");
 }
 
 #[test]
 fn c046_ctrl_c_and_term_end_the_whole_process_group_and_cancel_the_job() {
     for name in ["-INT", "-TERM"] {
-        let desk = Desk::new();
-        desk.shell("trap '' INT; sleep 300 & echo child $!; wait", "");
-        let mut child = desk.start(&["run", "job.json"]);
+        let fixture = Fixture::new();
+        fixture.shell("trap '' INT; sleep 300 & echo child $!; wait", "");
+        let mut child = fixture.start(&["run", "job.json"]);
         let said = until_says(&mut child, "child ");
         let sleeper = said.last().unwrap().split(' ').nth(1).unwrap().to_owned();
         signal(&child, name);
         let ended = wait(child);
         assert_eq!(ended.code, Some(130), "{ended:?}");
         assert!(ended.out.starts_with("failed work-item-"), "{ended:?}");
-        assert_eq!(desk.jobs()[0].job.standing.state, State::Cancelled);
+        assert_eq!(fixture.jobs()[0].job.standing.state, State::Cancelled);
         let alive = Command::new("kill").args(["-0", &sleeper]).output().unwrap();
         assert!(!alive.status.success(), "its child is gone, too");
     }
@@ -171,39 +171,39 @@ fn c046_ctrl_c_and_term_end_the_whole_process_group_and_cancel_the_job() {
 
 #[test]
 fn ctrl_c_between_attempts_cancels_the_job() {
-    let desk = Desk::new();
-    desk.shell("exit 1", r#", "maxAttempts": 2, "backoff": {"initial": "1h", "max": "1h"}"#);
-    let mut child = desk.start(&["run", "job.json"]);
+    let fixture = Fixture::new();
+    fixture.shell("exit 1", r#", "maxAttempts": 2, "backoff": {"initial": "1h", "max": "1h"}"#);
+    let mut child = fixture.start(&["run", "job.json"]);
     until_says(&mut child, "next attempt at");
     signal(&child, "-INT");
     let ended = wait(child);
     assert_eq!(ended.code, Some(130), "{ended:?}");
-    assert_eq!(desk.jobs()[0].job.standing.state, State::Cancelled);
+    assert_eq!(fixture.jobs()[0].job.standing.state, State::Cancelled);
 }
 
 #[test]
 fn c032_a_cancel_from_elsewhere_reaches_the_robot() {
-    let desk = Desk::new();
-    desk.shell("echo started; sleep 300", r#", "lease": "300ms""#);
-    let mut child = desk.start(&["run", "job.json"]);
+    let fixture = Fixture::new();
+    fixture.shell("echo started; sleep 300", r#", "lease": "300ms""#);
+    let mut child = fixture.start(&["run", "job.json"]);
     until_says(&mut child, "started");
-    let id = desk.jobs()[0].job.identity.id.clone();
-    let asked = desk.run(&["jobs", "cancel", id.as_str()]);
+    let id = fixture.jobs()[0].job.identity.id.clone();
+    let asked = fixture.run(&["jobs", "cancel", id.as_str()]);
     assert!(asked.code == Some(0) && asked.out.contains("cancellation requested"), "{asked:?}");
     let ended = wait(child);
     assert_eq!(ended.code, Some(1), "{ended:?}");
-    assert_eq!(desk.jobs()[0].job.standing.state, State::Cancelled);
-    let again = desk.run(&["jobs", "cancel", id.as_str()]);
+    assert_eq!(fixture.jobs()[0].job.standing.state, State::Cancelled);
+    let again = fixture.run(&["jobs", "cancel", id.as_str()]);
     assert!(again.code == Some(0) && again.out.contains("nothing to do"), "{again:?}");
 }
 
 #[test]
 fn c018_c023_a_job_longer_than_its_lease_runs_once() {
-    let desk = Desk::new();
-    desk.shell("echo run >> runs; sleep 1", r#", "lease": "300ms""#);
-    let mut child = desk.start(&["run", "job.json"]);
+    let fixture = Fixture::new();
+    fixture.shell("echo run >> runs; sleep 1", r#", "lease": "300ms""#);
+    let mut child = fixture.start(&["run", "job.json"]);
     until_says(&mut child, "attempt 1");
-    let store = desk.store();
+    let store = fixture.store();
     let namespace = acta_core::Namespace::job_queue("work").unwrap();
     let thief = acta_core::Label::new("robot", "thief").unwrap();
     // Another robot keeps trying to claim the job.
@@ -213,11 +213,11 @@ fn c018_c023_a_job_longer_than_its_lease_runs_once() {
     }
     let ended = wait(child);
     assert_eq!(ended.code, Some(0), "{ended:?}");
-    assert_eq!(std::fs::read_to_string(desk.path().join("runs")).unwrap(), "run\n");
+    assert_eq!(std::fs::read_to_string(fixture.path().join("runs")).unwrap(), "run\n");
 }
 
 /// Suspends a process between writes, so that it does not keep SQLite's write lock.
-fn stop_between_writes(desk: &Desk, child: &Child) {
+fn stop_between_writes(fixture: &Fixture, child: &Child) {
     let stop = || {
         signal(child, "-STOP");
         let is_stopped = || std::fs::read_to_string(format!("/proc/{}/stat", child.id())).unwrap().contains(") T ");
@@ -226,16 +226,16 @@ fn stop_between_writes(desk: &Desk, child: &Child) {
         }
     };
     // A write to PostgreSQL is one statement, so a stopped client holds no lock.
-    if desk.provider() == "postgres" {
+    if fixture.provider() == "postgres" {
         return stop();
     }
-    if desk.provider() == "file" {
-        let lock = std::fs::File::open(desk.path().join("root/.lock")).unwrap();
+    if fixture.provider() == "file" {
+        let lock = std::fs::File::open(fixture.path().join("root/.lock")).unwrap();
         lock.lock().unwrap();
         stop();
         return;
     }
-    let lock = rusqlite::Connection::open(desk.path().join("root/acta.db")).unwrap();
+    let lock = rusqlite::Connection::open(fixture.path().join("root/acta.db")).unwrap();
     lock.busy_timeout(std::time::Duration::from_secs(10)).unwrap();
     lock.execute_batch("BEGIN IMMEDIATE").unwrap();
     stop();
@@ -244,15 +244,15 @@ fn stop_between_writes(desk: &Desk, child: &Child) {
 
 #[test]
 fn c018_a_stopping_job_keeps_its_lease() {
-    let desk = Desk::new();
-    desk.shell(
+    let fixture = Fixture::new();
+    fixture.shell(
         "trap 'echo cleaning up; sleep 1; echo clean; exit 0' TERM; echo started; sleep 300 & wait",
         r#", "lease": "300ms""#,
     );
-    let mut child = desk.start(&["run", "job.json"]);
+    let mut child = fixture.start(&["run", "job.json"]);
     until_says(&mut child, "started");
     signal(&child, "-TERM");
-    let store = desk.store();
+    let store = fixture.store();
     let namespace = acta_core::Namespace::job_queue("work").unwrap();
     let thief = acta_core::Label::new("robot", "thief").unwrap();
     while child.try_wait().unwrap().is_none() {
@@ -260,88 +260,88 @@ fn c018_a_stopping_job_keeps_its_lease() {
     }
     let ended = wait(child);
     assert_eq!(ended.code, Some(130), "{ended:?}");
-    let job = &desk.jobs()[0].job;
+    let job = &fixture.jobs()[0].job;
     assert_eq!((job.standing.state, job.standing.fence), (State::Cancelled, 1));
-    let logs = desk.run(&["jobs", "logs", job.identity.id.as_str()]);
+    let logs = fixture.run(&["jobs", "logs", job.identity.id.as_str()]);
     assert_eq!(logs.out, "started\ncleaning up\nclean\n", "what it wrote while it was stopped is kept");
 }
 
 #[test]
 fn an_interrupt_during_a_timeout_ends_the_run() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     let more = r#", "timeout": "100ms", "maxAttempts": 3, "backoff": {"initial": "1h", "max": "1h"}"#;
-    desk.shell("trap 'echo ending' TERM; while :; do sleep 0.05; done", more);
-    let mut child = desk.start(&["run", "job.json"]);
+    fixture.shell("trap 'echo ending' TERM; while :; do sleep 0.05; done", more);
+    let mut child = fixture.start(&["run", "job.json"]);
     until_says(&mut child, "ending");
     signal(&child, "-INT");
     let ended = wait(child);
     assert_eq!(ended.code, Some(130), "{ended:?}");
-    assert_eq!(desk.jobs()[0].job.standing.state, State::Cancelled);
+    assert_eq!(fixture.jobs()[0].job.standing.state, State::Cancelled);
 }
 
 #[test]
 fn output_after_the_group_leader_exits_is_logged() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     let script =
         "(trap 'sleep 0.3; echo worker is done; exit' TERM; while :; do sleep 0.05; done) & echo started; wait";
-    desk.shell(script, "");
-    let mut child = desk.start(&["run", "job.json"]);
+    fixture.shell(script, "");
+    let mut child = fixture.start(&["run", "job.json"]);
     until_says(&mut child, "started");
     signal(&child, "-TERM");
     assert_eq!(wait(child).code, Some(130));
-    let id = desk.jobs()[0].job.identity.id.clone();
-    assert!(desk.run(&["jobs", "logs", id.as_str()]).out.contains("worker is done"));
+    let id = fixture.jobs()[0].job.identity.id.clone();
+    assert!(fixture.run(&["jobs", "logs", id.as_str()]).out.contains("worker is done"));
 }
 
 #[test]
 fn a_robot_without_a_temporary_folder_enqueues_nothing() {
-    let desk = Desk::new();
-    desk.shell("true", "");
-    let ended = crate::common::ended(desk.command(&["run", "job.json"]).env("TMPDIR", "missing").output().unwrap());
+    let fixture = Fixture::new();
+    fixture.shell("true", "");
+    let ended = crate::common::ended(fixture.command(&["run", "job.json"]).env("TMPDIR", "missing").output().unwrap());
     assert!(ended.code == Some(7) && ended.err.contains("result file"), "{ended:?}");
-    assert!(desk.jobs().is_empty());
+    assert!(fixture.jobs().is_empty());
 }
 
 #[test]
 fn a_cancel_between_attempts_is_not_a_claim_failure() {
-    let desk = Desk::new();
-    desk.shell("exit 1", r#", "maxAttempts": 2, "backoff": {"initial": "1s", "max": "1s"}"#);
-    let mut child = desk.start(&["run", "job.json"]);
+    let fixture = Fixture::new();
+    fixture.shell("exit 1", r#", "maxAttempts": 2, "backoff": {"initial": "1s", "max": "1s"}"#);
+    let mut child = fixture.start(&["run", "job.json"]);
     until_says(&mut child, "next attempt at");
-    let id = desk.jobs()[0].job.identity.id.clone();
-    desk.put("work", "2");
-    assert_eq!(desk.run(&["jobs", "cancel", id.as_str()]).code, Some(0));
+    let id = fixture.jobs()[0].job.identity.id.clone();
+    fixture.put("work", "2");
+    assert_eq!(fixture.run(&["jobs", "cancel", id.as_str()]).code, Some(0));
     let ended = wait(child);
     assert!(ended.code == Some(1) && ended.out.contains("cancelled"), "{ended:?}");
 }
 
 #[test]
 fn a_broken_pipe_does_not_hide_a_failed_job() {
-    let desk = Desk::new();
-    desk.shell("exit 3", "");
-    let mut child = desk.start(&["run", "job.json"]);
+    let fixture = Fixture::new();
+    fixture.shell("exit 3", "");
+    let mut child = fixture.start(&["run", "job.json"]);
     drop(child.stdout.take());
     assert_eq!(child.wait().unwrap().code(), Some(1));
 }
 
 #[test]
 fn one_item_is_one_line_of_json() {
-    let desk = Desk::new();
-    desk.shell("true", ", \"input\": {\n  \"a\":\n    [1,\r\n 2]\n}");
-    assert_eq!(desk.run(&["run", "job.json", "--json"]).out.lines().count(), 1);
-    let listed = desk.run(&["jobs", "list", "--json"]).out;
+    let fixture = Fixture::new();
+    fixture.shell("true", ", \"input\": {\n  \"a\":\n    [1,\r\n 2]\n}");
+    assert_eq!(fixture.run(&["run", "job.json", "--json"]).out.lines().count(), 1);
+    let listed = fixture.run(&["jobs", "list", "--json"]).out;
     let item: serde_json::Value = serde_json::from_str(&listed).unwrap();
     assert!(listed.lines().count() == 1 && item["payload"]["input"]["a"][1] == 2, "{listed}");
 }
 
 #[test]
 fn c013_a_suspended_robot_is_fenced_off() {
-    let desk = Desk::new();
-    desk.shell("echo started; sleep 300", r#", "lease": "200ms""#);
-    let mut child = desk.start(&["run", "job.json"]);
+    let fixture = Fixture::new();
+    fixture.shell("echo started; sleep 300", r#", "lease": "200ms""#);
+    let mut child = fixture.start(&["run", "job.json"]);
     until_says(&mut child, "started");
-    stop_between_writes(&desk, &child);
-    let store = desk.store();
+    stop_between_writes(&fixture, &child);
+    let store = fixture.store();
     let namespace = acta_core::Namespace::job_queue("work").unwrap();
     let second = acta_core::Label::new("robot", "second").unwrap();
     let taken = loop {
@@ -355,29 +355,29 @@ fn c013_a_suspended_robot_is_fenced_off() {
     let ended = wait(child);
     assert_eq!(ended.code, Some(3), "{ended:?}");
     assert!(ended.err.contains("lease lost"), "{ended:?}");
-    let job = &desk.jobs()[0].job;
+    let job = &fixture.jobs()[0].job;
     assert_eq!((job.standing.state, job.standing.claimed_by.as_ref()), (State::Claimed, Some(&second)));
 }
 
 #[test]
 fn job_output_is_logged_verbatim_and_escaped_on_a_terminal() {
-    let desk = Desk::new();
-    desk.shell(r"printf 'a\033[2Jb\nlast'; printf '\377\n' >&2; exit 65", "");
-    let ended = desk.run(&["run", "job.json"]);
+    let fixture = Fixture::new();
+    fixture.shell(r"printf 'a\033[2Jb\nlast'; printf '\377\n' >&2; exit 65", "");
+    let ended = fixture.run(&["run", "job.json"]);
     assert_eq!(ended.code, Some(1));
-    let id = desk.jobs()[0].job.identity.id.clone();
-    let shown = desk.run(&["jobs", "show", id.as_str()]);
+    let id = fixture.jobs()[0].job.identity.id.clone();
+    let shown = fixture.run(&["jobs", "show", id.as_str()]);
     assert!(!shown.out.contains('\u{1b}'), "{shown:?}");
-    let logs = desk.run(&["jobs", "logs", id.as_str()]);
+    let logs = fixture.run(&["jobs", "logs", id.as_str()]);
     assert!(
         logs.out.contains("a\u{1b}[2Jb\n") && logs.out.contains("last\n"),
         "a file gets what was written: {logs:?}"
     );
     let mut script = Command::new("script");
     let binary = env!("CARGO_BIN_EXE_orchestrator");
-    let line = format!("{binary} --root root --provider {} jobs logs {id}", desk.provider());
-    script.envs(desk.database_url().map(|url| ("DATABASE_URL", url)));
-    let Ok(output) = script.args(["-qec", &line, "/dev/null"]).current_dir(desk.path()).output() else { return };
+    let line = format!("{binary} --root root --provider {} jobs logs {id}", fixture.provider());
+    script.envs(fixture.database_url().map(|url| ("DATABASE_URL", url)));
+    let Ok(output) = script.args(["-qec", &line, "/dev/null"]).current_dir(fixture.path()).output() else { return };
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(text.contains("a\\u{1b}[2Jb") && !text.contains("\u{1b}[2J"), "{text:?}");
 }

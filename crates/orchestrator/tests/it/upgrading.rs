@@ -5,44 +5,48 @@ use std::process::Command;
 use acta_testkit::postgres::{program, sql};
 use serde_json::Value;
 
-use crate::common::{Desk, PROVIDERS, repository};
+use crate::common::{Fixture, PROVIDERS, repository};
 
 const RELEASES: [&str; 2] = ["tests/releases/2d09d3a", "tests/releases/9c48f7e"];
 
 /// A copy of the first release's ledger.
-pub(crate) fn released(provider: &'static str) -> Desk {
+pub(crate) fn released(provider: &'static str) -> Fixture {
     ledger_of(RELEASES[0], provider)
 }
 
-fn ledger_of(release: &str, provider: &'static str) -> Desk {
-    let desk = Desk::on(provider);
+fn ledger_of(release: &str, provider: &'static str) -> Fixture {
+    let fixture = Fixture::on(provider);
     let script = match provider {
         // Older versions of psql do not know \restrict.
         "postgres" => r#"gzip -dc "$0.sql.gz" | grep -Ev '^\\(un)?restrict' | "$1" -qX -v ON_ERROR_STOP=1 "$2""#,
         _ => r#"mkdir root && tar -xzf "$0.tar.gz" -C root --strip-components 1"#,
     };
     let mut shell = Command::new("sh");
-    shell.args(["-c", script]).arg(repository(release).join(provider)).arg(program("psql")).args(desk.database_url());
-    let output = shell.current_dir(desk.path()).output().unwrap();
+    shell
+        .args(["-c", script])
+        .arg(repository(release).join(provider))
+        .arg(program("psql"))
+        .args(fixture.database_url());
+    let output = shell.current_dir(fixture.path()).output().unwrap();
     assert!(output.status.success(), "{output:?}");
-    desk
+    fixture
 }
 
 #[test]
 fn released_ledgers_open_unchanged_and_their_jobs_finish() {
     for (release, provider) in RELEASES.into_iter().flat_map(|release| PROVIDERS.map(|provider| (release, provider))) {
-        let desk = ledger_of(release, provider);
-        desk.ok("migrate");
+        let fixture = ledger_of(release, provider);
+        fixture.ok("migrate");
         let expected = std::fs::read_to_string(repository(&format!("{release}/{provider}.expected.jsonl"))).unwrap();
-        assert_eq!(desk.ok("jobs list --json"), expected, "{provider}");
+        assert_eq!(fixture.ok("jobs list --json"), expected, "{provider}");
         for number in 1..=6 {
-            desk.ok(&format!("buildout add --transactions invoices --key INV-{number} --unique --payload 1"));
+            fixture.ok(&format!("buildout add --transactions invoices --key INV-{number} --unique --payload 1"));
         }
-        assert_eq!(desk.jobs().len(), expected.lines().count(), "the keys are still known");
+        assert_eq!(fixture.jobs().len(), expected.lines().count(), "the keys are still known");
         let finish = |queue: &str, field: &str| -> Vec<Value> {
-            let items = desk.json(&format!("buildout claim {queue} --robot r --count 9"));
+            let items = fixture.json(&format!("buildout claim {queue} --robot r --count 9"));
             for item in &items {
-                desk.ok(&format!("buildout complete {} --fence {}", item["id"].as_str().unwrap(), item["fence"]));
+                fixture.ok(&format!("buildout complete {} --fence {}", item["id"].as_str().unwrap(), item["fence"]));
             }
             items.iter().map(|item| item[field].clone()).collect()
         };
@@ -50,26 +54,26 @@ fn released_ledgers_open_unchanged_and_their_jobs_finish() {
         assert_eq!(finish("--transactions invoices", "key"), ["INV-5", "INV-6"]);
         // Only the first sample has these queues.
         if release == RELEASES[0] {
-            desk.ok("lanes resume held --namespace mail");
+            fixture.ok("lanes resume held --namespace mail");
             assert_eq!(finish("--namespace mail", "payload"), [2, 3, 1]);
-            desk.ok("jobs resume --queue later --status ready --yes");
+            fixture.ok("jobs resume --queue later --status ready --yes");
             assert_eq!(finish("--queue later", "payload"), [2]);
         }
-        desk.ok("doctor");
+        fixture.ok("doctor");
     }
 }
 
 #[test]
 fn released_tokens_schedules_logs_and_limits_are_kept() {
     for provider in PROVIDERS {
-        let desk = ledger_of(RELEASES[1], provider);
-        desk.ok("migrate");
-        assert_eq!(desk.json("tokens list")[0]["name"], "sample");
-        let schedule = desk.json("schedules list").remove(0);
+        let fixture = ledger_of(RELEASES[1], provider);
+        fixture.ok("migrate");
+        assert_eq!(fixture.json("tokens list")[0]["name"], "sample");
+        let schedule = fixture.json("schedules list").remove(0);
         assert!(schedule["name"] == "report" && schedule["paused"] == true, "{schedule}");
-        let id = desk.json("jobs list --queue report")[0]["id"].take();
-        assert_ne!(desk.ok(&format!("jobs logs {}", id.as_str().unwrap())), "");
-        assert_eq!(desk.json("buildout claim --queue sync --robot r --count 9").len(), 1);
+        let id = fixture.json("jobs list --queue report")[0]["id"].take();
+        assert_ne!(fixture.ok(&format!("jobs logs {}", id.as_str().unwrap())), "");
+        assert_eq!(fixture.json("buildout claim --queue sync --robot r --count 9").len(), 1);
     }
 }
 
@@ -80,8 +84,8 @@ fn migrating_gives_no_role_more_than_it_had() {
     }
 }
 
-fn roles_keep_their_privileges(desk: &Desk) {
-    let url = desk.database_url().unwrap();
+fn roles_keep_their_privileges(fixture: &Fixture) {
+    let url = fixture.database_url().unwrap();
     let roles = ["reader", "writer", "visitor"].map(|role| format!("upgrade_{role}_{}", std::process::id()));
     let [reader, writer, visitor] = &roles;
     sql(
@@ -93,7 +97,7 @@ fn roles_keep_their_privileges(desk: &Desk) {
         ),
     )
     .unwrap();
-    assert!(desk.ok("migrate").contains("applied"));
+    assert!(fixture.ok("migrate").contains("applied"));
     let privileges = |role: &str| {
         sql(
             &url,
@@ -110,9 +114,9 @@ fn roles_keep_their_privileges(desk: &Desk) {
 
     sql(&url, &format!("SELECT acta.grant_read_to('{visitor}')")).unwrap();
     let run = |role: &str, line: &str| {
-        desk.run(&format!("{line} --database-url {url}?user={role}").split(' ').collect::<Vec<_>>())
+        fixture.run(&format!("{line} --database-url {url}?user={role}").split(' ').collect::<Vec<_>>())
     };
-    let id = desk.jobs()[4].job.identity.id.clone();
+    let id = fixture.jobs()[4].job.identity.id.clone();
     for line in [
         "jobs list",
         "queues list",
@@ -137,8 +141,8 @@ fn a_sql_worker_keeps_running_through_a_migration() {
     }
 }
 
-fn work_through_the_migration(desk: &Desk) {
-    let url = desk.database_url().unwrap();
+fn work_through_the_migration(fixture: &Fixture) {
+    let url = fixture.database_url().unwrap();
     // A call that overlaps the migration may fail, and is safe to repeat.
     let call = |script: &str| sql(&url, script).or_else(|_| sql(&url, script)).unwrap().concat();
     let claim = || {
@@ -148,14 +152,15 @@ fn work_through_the_migration(desk: &Desk) {
     let complete =
         |id: &str| assert_eq!(call(&format!("SELECT state FROM acta.complete('fleet', '{id}', 1)")), "succeeded");
     let held = claim();
-    let mut migration = desk.start(&["migrate"]);
+    let mut migration = fixture.start(&["migrate"]);
     while migration.try_wait().unwrap().is_none() {
         complete(&claim());
     }
     assert!(migration.wait().unwrap().success());
     complete(&held);
     assert!(
-        desk.json("jobs list --namespace fleet")
+        fixture
+            .json("jobs list --namespace fleet")
             .iter()
             .all(|job| job["attempts"] == 1 && job["finishedAt"].is_string())
     );

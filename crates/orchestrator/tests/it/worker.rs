@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Lines};
 use std::path::PathBuf;
 use std::process::{Child, ChildStderr, Command, ExitStatus};
 
-use crate::common::Desk;
+use crate::common::Fixture;
 use acta_core::history::Entry;
 use acta_core::store::{Dedup, Enqueue, NewJob};
 use acta_core::{Job, JobId, Json, Label, Name, Namespace, State};
@@ -61,21 +61,21 @@ impl Drop for Running {
 
 /// A fixture with a folder of job definitions.
 struct Shop {
-    desk: Desk,
+    fixture: Fixture,
 }
 
 impl Shop {
     fn new() -> Self {
-        let desk = Desk::new();
-        std::fs::create_dir_all(desk.path().join("root/jobdefs")).unwrap();
-        Self { desk }
+        let fixture = Fixture::new();
+        std::fs::create_dir_all(fixture.path().join("root/jobdefs")).unwrap();
+        Self { fixture }
     }
 
     /// Defines a shell command; its queue is `work`.
     fn define(&self, name: &str, script: &str, more: &str) -> PathBuf {
         let script = serde_json::to_string(script).unwrap();
         let text = format!(r#"{{"name": "{name}", "queue": "work", "command": ["sh", "-c", {script}]{more}}}"#);
-        self.desk.write(&format!("root/jobdefs/{name}.json"), &text)
+        self.fixture.write(&format!("root/jobdefs/{name}.json"), &text)
     }
 
     fn namespace() -> Namespace {
@@ -98,19 +98,19 @@ impl Shop {
 
     fn enqueue(&self, job: NewJob) -> JobId {
         let enqueue = Enqueue { namespace: Self::namespace(), jobs: vec![job] };
-        block_on(self.desk.store().enqueue(enqueue)).unwrap().remove(0).id
+        block_on(self.fixture.store().enqueue(enqueue)).unwrap().remove(0).id
     }
 
     /// Starts a worker on `work`.
     fn start(&self, arguments: &[&str]) -> Running {
         let arguments = [&["worker", "--queue", "work"], arguments].concat();
-        let mut child = self.desk.start(&arguments);
+        let mut child = self.fixture.start(&arguments);
         let lines = BufReader::new(child.stderr.take().unwrap()).lines();
         Running { child, lines, said: Vec::new() }
     }
 
     fn job(&self, id: &JobId) -> Job {
-        block_on(self.desk.store().job(id.clone())).unwrap().job
+        block_on(self.fixture.store().job(id.clone())).unwrap().job
     }
 
     fn state(&self, id: &JobId) -> State {
@@ -119,13 +119,13 @@ impl Shop {
 
     /// The job's history events, as text.
     fn history(&self, id: &JobId) -> Vec<String> {
-        let entries: Vec<Entry> = block_on(self.desk.store().history(id.clone())).unwrap();
+        let entries: Vec<Entry> = block_on(self.fixture.store().history(id.clone())).unwrap();
         entries.iter().map(|entry| format!("{:?} {:?}", entry.event, entry.fence)).collect()
     }
 
     /// Creates a named pipe for synchronising with a job.
     fn pipe(&self, name: &str) -> PathBuf {
-        let path = self.desk.path().join(name);
+        let path = self.fixture.path().join(name);
         assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
         path
     }
@@ -136,7 +136,7 @@ impl Shop {
     }
 
     fn read(&self, name: &str) -> String {
-        std::fs::read_to_string(self.desk.path().join(name)).unwrap()
+        std::fs::read_to_string(self.fixture.path().join(name)).unwrap()
     }
 
     /// Registers the definitions first, because a job's attempts and back-off are fixed at enqueue.
@@ -145,7 +145,7 @@ impl Shop {
     }
 
     fn once(&self, robots: &str) -> common::Ended {
-        self.desk.run(&["worker", "--queue", "work", "--robots", robots, "--once"])
+        self.fixture.run(&["worker", "--queue", "work", "--robots", robots, "--once"])
     }
 }
 
@@ -157,7 +157,7 @@ fn is_alive(pid: &str) -> bool {
 
 /// The workers that `queues show` lists for `work`.
 fn workers(shop: &Shop) -> Vec<serde_json::Value> {
-    let shown = shop.desk.run(&["queues", "show", "--queue", "work", "--json"]);
+    let shown = shop.fixture.run(&["queues", "show", "--queue", "work", "--json"]);
     assert_eq!(shown.code, Some(0), "{}", shown.err);
     let told: serde_json::Value = serde_json::from_str(&shown.out).unwrap();
     told["workers"].as_array().unwrap().clone()
@@ -187,7 +187,7 @@ fn a_queue_lists_its_workers_until_they_exit() {
     let pid = u64::from(worker.child.id());
     assert_eq!((one["robot"].as_str(), one["pid"].as_u64()), (Some("r"), Some(pid)));
     assert_eq!((one["concurrency"].as_u64(), one["lost"].as_bool()), (Some(3), Some(false)));
-    let shown = shop.desk.run(&["queues", "show", "--queue", "work"]).out;
+    let shown = shop.fixture.run(&["queues", "show", "--queue", "work"]).out;
     assert!(shown.contains("last hour") && shown.contains(" active "), "{shown}");
     worker.stop();
     assert!(workers(&shop).is_empty(), "it said that it ended");
@@ -220,7 +220,7 @@ fn each_outcome_is_printed_on_its_own_line() {
         assert!(ended.err.contains(&format!("Z {word} {id} exits in ")), "{ended:?}");
     }
     assert_eq!(ended.err.lines().count(), 6, "{ended:?}");
-    let logs = shop.desk.run(&["jobs", "logs", business.identity.id.as_str()]);
+    let logs = shop.fixture.run(&["jobs", "logs", business.identity.id.as_str()]);
     assert_eq!(logs.out, "code 65\n");
 }
 
@@ -231,8 +231,8 @@ fn json_output_has_one_event_per_line_and_escapes_text() {
     let id = shop.put("bad", "null");
     let told = shop.once("1");
     assert!(told.err.contains(r"a\u{1b}[2J\u{a}b") && !told.err.contains('\u{1b}'), "{told:?}");
-    shop.desk.run(&["jobs", "restart", id.as_str()]);
-    let ended = shop.desk.run(&["worker", "--queue", "work", "--robots", "1", "--once", "--json"]);
+    shop.fixture.run(&["jobs", "restart", id.as_str()]);
+    let ended = shop.fixture.run(&["worker", "--queue", "work", "--robots", "1", "--once", "--json"]);
     assert_eq!((ended.code, ended.err.as_str()), (Some(0), ""), "{ended:?}");
     let lines: Vec<serde_json::Value> = ended.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(lines.len(), 2);
@@ -257,10 +257,10 @@ fn a_process_gets_the_same_input_as_under_run() {
     let name = Some(Name::new("name", "show").unwrap());
     let run = shop.enqueue(NewJob { name, dedup: Some(dedup), ..NewJob::new(payload) });
     let other = shop.put("show", r#"{"jobId": "x", "input": 1}"#);
-    let mut worker = shop.desk.command(&["worker", "--queue", "work", "--robots", "1", "--once", "--robot", "r7"]);
+    let mut worker = shop.fixture.command(&["worker", "--queue", "work", "--robots", "1", "--once", "--robot", "r7"]);
     let ended = worker.env("SECRET", "s").output().unwrap();
     assert!(ended.status.success(), "{ended:?}");
-    let log = |id: &JobId| shop.desk.run(&["jobs", "logs", id.as_str()]).out;
+    let log = |id: &JobId| shop.fixture.run(&["jobs", "logs", id.as_str()]).out;
     assert_eq!(log(&run), format!("{run_id}|{run}|work|r7|1|1|{{ \"a\": 1.0 }}|blue|\n"));
     assert_eq!(log(&other), format!("{other}|{other}|work|r7|1|1|{{\"jobId\": \"x\", \"input\": 1}}|blue|\n"));
 }
@@ -303,7 +303,7 @@ fn a_lane_keeps_its_order_through_retries() {
     assert_eq!(ended.err.matches(" retried ").count(), 2, "{ended:?}");
     let order = shop.read("order");
     assert_eq!(order.lines().count(), 8, "{order}");
-    let jobs = shop.desk.jobs();
+    let jobs = shop.fixture.jobs();
     for lane in ["a", "b"] {
         let members = jobs.iter().filter(|found| found.job.identity.lane.as_ref().unwrap().as_str() == lane);
         let ends: Vec<_> = members.map(|found| (found.job.standing.state, found.job.standing.finished_at)).collect();
@@ -320,7 +320,7 @@ fn a_job_fails_after_its_last_attempt() {
     let ended = shop.once("1");
     assert_eq!((ended.code, ended.err.matches(" retried ").count()), (Some(0), 2), "{ended:?}");
     assert_eq!(shop.state(&id), State::Failed);
-    assert_eq!(shop.desk.run(&["jobs", "logs", id.as_str()]).out, "1 1\n2 2\n3 3\n");
+    assert_eq!(shop.fixture.run(&["jobs", "logs", id.as_str()]).out, "1 1\n2 2\n3 3\n");
 }
 
 #[test]
@@ -344,7 +344,7 @@ fn a_cancel_from_another_process_ends_the_group_and_nothing_else() {
     let (id, other) = (shop.put("waits", "null"), shop.put("other", "null"));
     let mut worker = shop.start(&["--robots", "2"]);
     let sleeper = Shop::hear(&there);
-    let asked = shop.desk.run(&["jobs", "cancel", id.as_str()]);
+    let asked = shop.fixture.run(&["jobs", "cancel", id.as_str()]);
     assert!(asked.code == Some(0) && asked.out.contains("cancellation requested"), "{asked:?}");
     worker.until_says(&["cancelled", id.as_str()]);
     assert_eq!(shop.state(&id), State::Cancelled);
@@ -364,14 +364,14 @@ fn stop_between_writes(shop: &Shop, worker: &Running) {
             std::thread::yield_now();
         }
     };
-    match shop.desk.provider() {
+    match shop.fixture.provider() {
         "file" => {
-            let lock = std::fs::File::open(shop.desk.path().join("root/.lock")).unwrap();
+            let lock = std::fs::File::open(shop.fixture.path().join("root/.lock")).unwrap();
             lock.lock().unwrap();
             halt();
         }
         "sqlite" => {
-            let lock = rusqlite::Connection::open(shop.desk.path().join("root/acta.db")).unwrap();
+            let lock = rusqlite::Connection::open(shop.fixture.path().join("root/acta.db")).unwrap();
             lock.busy_timeout(std::time::Duration::from_secs(10)).unwrap();
             lock.execute_batch("BEGIN IMMEDIATE").unwrap();
             halt();
@@ -523,31 +523,31 @@ fn two_workers_share_a_queue_by_names() {
 fn invalid_definitions_are_rejected_before_any_claim() {
     let shop = Shop::new();
     let worker = |arguments: &[&str]| {
-        let ended = shop.desk.run(&[&["worker", "--queue", "work", "--robots", "1", "--once"], arguments].concat());
+        let ended = shop.fixture.run(&[&["worker", "--queue", "work", "--robots", "1", "--once"], arguments].concat());
         assert_eq!(ended.code, Some(2), "{ended:?}");
         ended.err
     };
     assert!(worker(&[]).contains("no job definition uses queue work"));
     let good = shop.define("good", "true", "");
     let id = shop.put("good", "null");
-    shop.desk.write("root/jobdefs/bad.json", "{\n  \"name\": \"bad\",\n  \"comand\": [\"true\"]\n}\n");
+    shop.fixture.write("root/jobdefs/bad.json", "{\n  \"name\": \"bad\",\n  \"comand\": [\"true\"]\n}\n");
     let told = worker(&[]);
     assert!(told.contains("bad.json: line 3, column 10: unknown field `comand`"), "{told}");
     assert!(told.contains("hint: nothing was claimed"), "{told}");
-    std::fs::remove_file(shop.desk.path().join("root/jobdefs/bad.json")).unwrap();
-    std::fs::copy(&good, shop.desk.path().join("root/jobdefs/again.json")).unwrap();
+    std::fs::remove_file(shop.fixture.path().join("root/jobdefs/bad.json")).unwrap();
+    std::fs::copy(&good, shop.fixture.path().join("root/jobdefs/again.json")).unwrap();
     let told = worker(&[]);
     assert!(told.contains("again.json") && told.contains("good.json") && told.contains("both define good"), "{told}");
-    std::fs::remove_file(shop.desk.path().join("root/jobdefs/again.json")).unwrap();
+    std::fs::remove_file(shop.fixture.path().join("root/jobdefs/again.json")).unwrap();
     assert!(worker(&["--jobdefs", "nowhere"]).contains("nowhere"));
     assert!(worker(&["--grace", "soon"]).contains("--grace"));
     assert_eq!((shop.state(&id), shop.job(&id).standing.fence), (State::Ready, 0));
-    let other = shop.desk.write("other.json", r#"{"name": "other", "command": ["true"]}"#);
+    let other = shop.fixture.write("other.json", r#"{"name": "other", "command": ["true"]}"#);
     let told = worker(&["--jobdefs", other.to_str().unwrap()]);
     assert!(told.contains("skipping") && told.contains("its queue is other"), "{told}");
     let both = [good.to_str().unwrap(), other.to_str().unwrap(), good.to_str().unwrap()];
     let arguments = [&["worker", "--queue", "work", "--robots", "1", "--once", "--jobdefs"], &both[..]].concat();
-    let ended = shop.desk.run(&arguments);
+    let ended = shop.fixture.run(&arguments);
     assert!(ended.code == Some(0) && ended.err.contains("other.json: its queue is other"), "{ended:?}");
     assert_eq!(shop.state(&id), State::Succeeded);
 }
@@ -557,13 +557,13 @@ fn a_transaction_is_processing_while_its_process_runs() {
     let shop = Shop::new();
     let (there, go) = (shop.pipe("there"), shop.pipe("go"));
     shop.define("work", "echo here > ../../there; read line < ../../go; exit 65", "");
-    let added = shop.desk.run(&["buildout", "add", "--transactions", "work", "--payload", "1", "--name", "work"]);
+    let added = shop.fixture.run(&["buildout", "add", "--transactions", "work", "--payload", "1", "--name", "work"]);
     let id = JobId::new(added.out.trim()).unwrap();
-    let worker = shop.desk.start(&["worker", "--transactions", "work", "--robots", "1", "--once"]);
+    let worker = shop.fixture.start(&["worker", "--transactions", "work", "--robots", "1", "--once"]);
     Shop::hear(&there);
     assert_eq!(shop.state(&id), State::Running);
     std::fs::write(&go, "go\n").unwrap();
     assert_eq!(common::wait(worker).code, Some(0));
-    let shown = shop.desk.run(&["jobs", "show", id.as_str()]);
+    let shown = shop.fixture.run(&["jobs", "show", id.as_str()]);
     assert!(shown.out.contains("business-exception"), "{shown:?}");
 }

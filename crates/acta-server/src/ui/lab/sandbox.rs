@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
-use acta_core::shelf::MemoryStore;
+use acta_core::snapshot::MemoryStore;
 use acta_core::store::{Action, Define, Enqueue, JobFilter, NewJob, Operation};
 use acta_core::{
     Backoff, Clock, Definition, Error, Job, JobId, Json, Label, ManualClock, Name, Namespace, QueueSettings, Result,

@@ -30,7 +30,7 @@ impl SqliteStore {
         let command = |sql| transaction.execute_batch(sql).map_err(|error| translate(&place, &error));
         command("SAVEPOINT acta_enqueue")?;
         let mut executor = Connection { transaction, place: &place };
-        let added = at_once(caller::enqueue(&mut executor, (self.path(), &self.world), enqueue, definition));
+        let added = at_once(caller::enqueue(&mut executor, (self.path(), &self.environment), enqueue, definition));
         if added.is_err() && !transaction.is_autocommit() {
             command("ROLLBACK TO acta_enqueue")?;
         }

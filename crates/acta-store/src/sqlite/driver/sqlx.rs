@@ -42,7 +42,7 @@ async fn enqueue_on(
     // A savepoint in the caller's transaction, also rolled back if the future is dropped.
     let mut inner = connection.begin().await.map_err(to_error)?;
     let mut executor = Connection { raw: &mut inner, place: &place };
-    match caller::enqueue(&mut executor, (store.path(), &store.world), enqueue, definition).await {
+    match caller::enqueue(&mut executor, (store.path(), &store.environment), enqueue, definition).await {
         Ok(added) => inner.commit().await.map(|()| added).map_err(to_error),
         Err(error) => {
             // If the rollback fails too, there is nothing left to undo.

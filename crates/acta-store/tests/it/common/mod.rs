@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use acta_core::Store;
 use acta_store::sqlite::{Options, Synchronous};
 use acta_store::{FileStore, PostgresStore, SqliteStore, file, postgres};
-use acta_testkit::desk::Given;
+use acta_testkit::fixture::Given;
 use acta_testkit::postgres::{Database, Server, sql};
 
 /// An empty SQLite ledger in a temporary folder.

@@ -237,7 +237,7 @@ impl Stage {
         record_plans("claim, with a receipt");
         self.read_and_operate(&claimed[0], &heads[0]).await;
         record_plans("reports, reads and operator actions");
-        self.store.apply_retention(queue(), acta_testkit::desk::ids(&plain_ones)).await.unwrap();
+        self.store.apply_retention(queue(), acta_testkit::fixture::ids(&plain_ones)).await.unwrap();
         record_plans("apply the retention");
         let limits = r#"{"limits": [{"name": "tenants", "by": "/tenant", "rate": "5/1s", "concurrency": 5000}]}"#;
         self.store.swap_policy(queue(), QueuePolicy::default(), serde_json::from_str(limits).unwrap()).await.unwrap();

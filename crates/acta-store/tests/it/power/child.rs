@@ -16,7 +16,7 @@ use acta_core::{Error, Job, JobId, Label, ManualClock, Result, Seeded, State, St
 use acta_store::sqlite::Synchronous;
 use acta_store::{FileStore, SqliteStore, file, sqlite};
 use acta_testkit::block_on;
-use acta_testkit::desk::{Desk, START, json, label, namespace, with_key};
+use acta_testkit::fixture::{Fixture, START, json, label, namespace, with_key};
 use tokio::task::JoinSet;
 
 /// Printed once every caller has hit the full disk, before the child waits for space.
@@ -139,7 +139,7 @@ impl Caller {
                 // Scheduled for later, so that no other caller claims it. A paused job gets no lane, which it would
                 // block.
                 let is_paused = round % 2 == 0;
-                let (run_at, lane) = (Some(Desk::at(86_400)), lane.filter(|_| !is_paused));
+                let (run_at, lane) = (Some(Fixture::at(86_400)), lane.filter(|_| !is_paused));
                 let id = self.enqueue(NewJob { run_at, lane, ..job(&later) }).await?;
                 let action = if is_paused { Action::Pause } else { Action::Cancel { force: false } };
                 self.operate(id, action).await?;

@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use acta_core::Result;
 use acta_core::store::{Enqueue, Found};
-use acta_testkit::desk::{in_lane, namespace};
+use acta_testkit::fixture::{in_lane, namespace};
 use acta_testkit::{block_on, invariants};
 use tempfile::TempDir;
 

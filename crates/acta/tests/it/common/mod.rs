@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::{Clock, Job, JobId, Ledger, Observed, State, Store, Timestamp, Worker};
-use acta_core::shelf::MemoryStore;
+use acta_core::snapshot::MemoryStore;
 use acta_core::{Item, ManualClock, Seeded};
 use acta_store::SqliteStore;
 use acta_store::sqlite::{Options, Synchronous};

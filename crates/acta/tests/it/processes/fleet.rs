@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use acta::{Context, Job, JobError, Ledger, Worker};
-use acta_core::history::Happening;
+use acta_core::history::EventKind;
 use acta_core::store::{JobFilter, QueueFilter};
 use acta_core::{Namespace, State};
 use serde::{Deserialize, Serialize};
@@ -218,7 +218,7 @@ impl Fleet {
                     1 => Vec::new(),
                     _ => ledger.store().history(found.job.identity.id.clone()).await.unwrap(),
                 };
-                let losses = history.iter().filter(|entry| entry.event == Happening::LeaseLost).count() as u64;
+                let losses = history.iter().filter(|entry| entry.event == EventKind::LeaseLost).count() as u64;
                 final_states.push(FinalState {
                     job: payload.job,
                     succeeded: standing.state == State::Succeeded,

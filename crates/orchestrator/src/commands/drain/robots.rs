@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use acta::Ledger;
 use acta_core::job::FailureKind;
-use acta_core::stats::{Card, Presence};
+use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{Claim, ClaimOutcome, Claimant, Failure, Outcome, Report, Settlement, Wave};
 use acta_core::store::{EmptyClaim, EmptyReason, Heartbeats, JobUpdate};
 use acta_core::{Job, JobId, Label, State};
@@ -215,7 +215,7 @@ impl Robots<'_> {
     }
 
     fn presence(&self, robot: &Label, running: usize) -> Result<Presence> {
-        Ok(Presence::Here(Card {
+        Ok(Presence::Here(WorkerInfo {
             id: robot.clone(),
             robot: robot.clone(),
             host: Label::new("host", &acta_store::host_name())?,

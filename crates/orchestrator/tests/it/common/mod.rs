@@ -12,7 +12,7 @@ use acta_testkit::block_on;
 use acta_testkit::postgres::{Database, Server};
 
 /// A folder with a ledger and job definitions.
-pub(crate) struct Desk {
+pub(crate) struct Fixture {
     folder: tempfile::TempDir,
     provider: &'static str,
     database: Option<Database>,
@@ -26,7 +26,7 @@ pub(crate) struct Ended {
     pub(crate) err: String,
 }
 
-impl Desk {
+impl Fixture {
     /// Uses the provider in `ACTA_TEST_PROVIDER`, or SQLite.
     pub(crate) fn new() -> Self {
         Self::on(match std::env::var("ACTA_TEST_PROVIDER").as_deref() {
@@ -156,10 +156,10 @@ pub(crate) fn ended(output: Output) -> Ended {
 }
 
 /// Masks values that vary between runs: ids, timestamps, durations, the host name and paths.
-pub(crate) fn steady(text: &str, desk: &Desk) -> String {
-    let text = text.replace(desk.path().to_str().unwrap(), "[folder]");
+pub(crate) fn steady(text: &str, fixture: &Fixture) -> String {
+    let text = text.replace(fixture.path().to_str().unwrap(), "[folder]");
     let text = text.replace("sqlite:[folder]/root/acta.db", "[ledger]").replace("file:[folder]/root", "[ledger]");
-    let text = match &desk.database {
+    let text = match &fixture.database {
         Some(database) => text.replace(&database.url().replace("postgres@", ""), "[ledger]"),
         None => text,
     };

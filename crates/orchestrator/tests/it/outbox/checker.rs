@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use acta_core::store::JobFilter;
 use acta_testkit::block_on;
 
-use crate::common::Desk;
+use crate::common::Fixture;
 
 /// The delivered order numbers and their lanes, in queue order.
-pub(crate) fn arrived(desk: &Desk) -> Vec<(usize, String)> {
-    let store = desk.store();
+pub(crate) fn arrived(fixture: &Fixture) -> Vec<(usize, String)> {
+    let store = fixture.store();
     let mut filter = JobFilter { limit: 1_000, ..JobFilter::default() };
     let mut jobs = Vec::new();
     loop {

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use acta_testkit::postgres::{Database, Server, sql};
 
 use super::checker::arrived;
-use crate::common::Desk;
+use crate::common::Fixture;
 
 /// The page's first code block in the language `fence`.
 fn block(fence: &str) -> String {
@@ -26,16 +26,16 @@ fn prepared(variable: &str, what: &str) -> OsString {
 
 /// Runs a program against an outbox and checks that its order is delivered.
 fn check(command: &mut Command, order: usize) {
-    let desk = Desk::on("sqlite");
+    let fixture = Fixture::on("sqlite");
     let shop = Database::new(Server::shared_url(), None);
-    let ddl = desk.run(&["outbox", "ddl", "--for", "postgres"]).out;
+    let ddl = fixture.run(&["outbox", "ddl", "--for", "postgres"]).out;
     sql(&shop.url(), &format!("CREATE TABLE orders (id bigint PRIMARY KEY, customer text); {ddl}")).unwrap();
     let output = command.env("DATABASE_URL", shop.url()).stdin(Stdio::null()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert_eq!(sql(&shop.url(), "SELECT id FROM orders").unwrap(), [order.to_string()]);
-    let relay = desk.run(&["outbox", "relay", "--source", &shop.url(), "--until-idle"]);
+    let relay = fixture.run(&["outbox", "relay", "--source", &shop.url(), "--until-idle"]);
     assert_eq!(relay.code, Some(0), "{relay:?}");
-    assert_eq!(arrived(&desk), [(order, "north".to_owned())]);
+    assert_eq!(arrived(&fixture), [(order, "north".to_owned())]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use acta_testkit::{mariadb, postgres};
 use super::checker::{arrived, faults};
 use super::relay::Relay;
 use super::shop::Shop;
-use crate::common::Desk;
+use crate::common::Fixture;
 
 const PRODUCERS: usize = 8;
 
@@ -44,34 +44,34 @@ impl Server {
 }
 
 /// Creates a ledger and an application database, each on a dedicated server if it needs one.
-fn set_up(kind: &str, ledger: &'static str) -> (Desk, Shop, Vec<Server>) {
+fn set_up(kind: &str, ledger: &'static str) -> (Fixture, Shop, Vec<Server>) {
     // The data need not survive a power failure.
     let postgres = || postgres::Server::start(&["fsync=off"]);
     let mut servers = Vec::new();
-    let desk = if ledger == "postgres" {
+    let fixture = if ledger == "postgres" {
         let server = postgres();
-        let desk = Desk::on_server(&server.url("postgres"));
+        let fixture = Fixture::on_server(&server.url("postgres"));
         servers.push(Server::Postgres(server));
-        desk
+        fixture
     } else {
-        Desk::on(ledger)
+        Fixture::on(ledger)
     };
     let shop = match kind {
         "postgres" => {
             let server = postgres();
             let database = postgres::Database::new(&server.url("postgres"), None);
             servers.push(Server::Postgres(server));
-            Shop::Postgres(database).open(&desk)
+            Shop::Postgres(database).open(&fixture)
         }
         "mysql" => {
             let server = mariadb::Server::start(&[]);
             let database = mariadb::Database::new(&server.url("mysql"));
             servers.push(Server::Mariadb(server));
-            Shop::Mysql(database).open(&desk)
+            Shop::Mysql(database).open(&fixture)
         }
-        kind => Shop::new(&desk, kind),
+        kind => Shop::new(&fixture, kind),
     };
-    (desk, shop, servers)
+    (fixture, shop, servers)
 }
 
 /// Runs eight producers and two relays, kills a relay every half second and crashes each server twice. Every committed
@@ -79,16 +79,16 @@ fn set_up(kind: &str, ledger: &'static str) -> (Desk, Shop, Vec<Server>) {
 fn orders_arrive(kind: &str, ledger: &'static str) {
     let long = std::env::var_os("ACTA_LONG").is_some();
     let (total, lanes) = if long { (10_000, 200) } else { (500, 40) };
-    let (desk, shop, servers) = set_up(kind, ledger);
+    let (fixture, shop, servers) = set_up(kind, ledger);
     let began = Instant::now();
-    let mut relays = [Relay::start(&desk, &shop), Relay::start(&desk, &shop)];
+    let mut relays = [Relay::start(&fixture, &shop), Relay::start(&fixture, &shop)];
     let (done, staged) = (AtomicBool::new(false), AtomicUsize::new(0));
     // The crashes divide the orders into equal parts. Producers stop halfway through a part until the crash that began it
     // is over, so a slow restart cannot leave the next crash without load.
     let part = total / (2 * servers.len() + 1);
     let allowed = AtomicUsize::new(part + part / 2);
     std::thread::scope(|scope| {
-        let (desk, shop, done, staged, allowed) = (&desk, &shop, &done, &staged, &allowed);
+        let (fixture, shop, done, staged, allowed) = (&fixture, &shop, &done, &staged, &allowed);
         let wait_until = move |is_met: &dyn Fn() -> bool| {
             while !is_met() && !done.load(Ordering::SeqCst) {
                 std::thread::park_timeout(Duration::from_millis(5));
@@ -114,7 +114,7 @@ fn orders_arrive(kind: &str, ledger: &'static str) {
             while !done.load(Ordering::SeqCst) {
                 std::thread::park_timeout(Duration::from_millis(500));
                 relays[next % 2].kill();
-                relays[next % 2] = Relay::start(desk, shop);
+                relays[next % 2] = Relay::start(fixture, shop);
                 next += 1;
             }
             (relays, next)
@@ -140,11 +140,11 @@ fn orders_arrive(kind: &str, ledger: &'static str) {
         assert!(kills > 0, "no relay was killed");
         println!("{kind} to {ledger}: {total} orders in {:?}, {kills} relay kills", began.elapsed());
     });
-    let (committed, arrived) = (shop.orders(), arrived(&desk));
+    let (committed, arrived) = (shop.orders(), arrived(&fixture));
     assert_eq!(committed.len(), (0..total).filter(|number| !number.is_multiple_of(11)).count());
     assert_eq!(faults(&committed, &arrived), Vec::<String>::new());
     // Drop the databases before their servers.
-    drop((desk, shop));
+    drop((fixture, shop));
     drop(servers);
 }
 

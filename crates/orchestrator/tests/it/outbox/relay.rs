@@ -3,7 +3,7 @@
 use std::process::{Child, Command, Stdio};
 
 use super::shop::Shop;
-use crate::common::Desk;
+use crate::common::Fixture;
 
 /// A relay process, killed on drop.
 pub(crate) struct Relay {
@@ -11,12 +11,12 @@ pub(crate) struct Relay {
 }
 
 impl Relay {
-    pub(crate) fn start(desk: &Desk, shop: &Shop) -> Self {
-        Self::start_with(desk, shop, "1s", &[])
+    pub(crate) fn start(fixture: &Fixture, shop: &Shop) -> Self {
+        Self::start_with(fixture, shop, "1s", &[])
     }
 
-    pub(crate) fn start_with(desk: &Desk, shop: &Shop, hold: &str, environment: &[(&str, &str)]) -> Self {
-        let child = desk
+    pub(crate) fn start_with(fixture: &Fixture, shop: &Shop, hold: &str, environment: &[(&str, &str)]) -> Self {
+        let child = fixture
             .command(&["outbox", "relay", "--source", &shop.url(), "--hold", hold])
             .envs(environment.iter().copied())
             .stdout(Stdio::null())

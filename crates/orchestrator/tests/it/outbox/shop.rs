@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use acta_testkit::{mariadb, postgres};
 
-use crate::common::Desk;
+use crate::common::Fixture;
 
 /// The supported outbox databases.
 pub(crate) const KINDS: [&str; 3] = ["sqlite", "postgres", "mysql"];
@@ -20,18 +20,18 @@ const ORDERS: &str = "CREATE TABLE orders (number bigint PRIMARY KEY, lane varch
 
 impl Shop {
     /// Creates the database, using the shared test server if it needs one.
-    pub(crate) fn new(desk: &Desk, kind: &str) -> Self {
+    pub(crate) fn new(fixture: &Fixture, kind: &str) -> Self {
         let shop = match kind {
-            "sqlite" => Self::Sqlite(desk.path().join("shop.db")),
+            "sqlite" => Self::Sqlite(fixture.path().join("shop.db")),
             "postgres" => Self::Postgres(postgres::Database::new(postgres::Server::shared_url(), None)),
             _ => Self::Mysql(mariadb::Database::new(mariadb::Server::shared_url())),
         };
-        shop.open(desk)
+        shop.open(fixture)
     }
 
     /// Creates the tables.
-    pub(crate) fn open(self, desk: &Desk) -> Self {
-        let ddl = desk.run(&["outbox", "ddl", "--for", self.kind()]);
+    pub(crate) fn open(self, fixture: &Fixture) -> Self {
+        let ddl = fixture.run(&["outbox", "ddl", "--for", self.kind()]);
         assert_eq!(ddl.code, Some(0), "{ddl:?}");
         let journal = if matches!(self, Self::Sqlite(_)) { "PRAGMA journal_mode = wal;" } else { "" };
         self.run(&format!("{journal} {ORDERS};\n{}", ddl.out));

@@ -7,17 +7,17 @@ use super::checker::arrived;
 use super::relay::Relay;
 use super::shop::Shop;
 use super::until;
-use crate::common::Desk;
+use crate::common::Fixture;
 
 /// The relay stalls just before delivering four rows. By the time it resumes, one is quarantined, one discarded, one
 /// corrected and requeued, and one delivered by another relay.
 fn stalled_relay_delivers_no_stale_rows(kind: &str) {
-    let desk = Desk::on("sqlite");
-    let shop = Shop::new(&desk, kind);
-    let stalled = Relay::start(&desk, &shop);
+    let fixture = Fixture::on("sqlite");
+    let shop = Shop::new(&fixture, kind);
+    let stalled = Relay::start(&fixture, &shop);
     shop.order(0, "a", true);
     until("the ledger is there", || shop.left() == 0);
-    let ledger = rusqlite::Connection::open(desk.path().join("root/acta.db")).unwrap();
+    let ledger = rusqlite::Connection::open(fixture.path().join("root/acta.db")).unwrap();
     ledger.busy_timeout(Duration::from_secs(10)).unwrap();
     ledger.execute_batch("BEGIN IMMEDIATE").unwrap();
     let row = |number: usize| format!("('transactions/orders', '{{\"order\": {number}}}', 'lane {number}')");
@@ -28,12 +28,12 @@ fn stalled_relay_delivers_no_stale_rows(kind: &str) {
     stalled.signal("-STOP");
     ledger.execute_batch("ROLLBACK").unwrap();
     shop.run("UPDATE acta_outbox SET payload = 'no JSON' WHERE lane IN ('lane 1', 'lane 2', 'lane 3')");
-    let mut other = Relay::start(&desk, &shop);
-    let numbers = || arrived(&desk).into_iter().map(|(number, _)| number).collect::<Vec<_>>();
+    let mut other = Relay::start(&fixture, &shop);
+    let numbers = || arrived(&fixture).into_iter().map(|(number, _)| number).collect::<Vec<_>>();
     until("the other relay takes over", || shop.count("status = 3") == 3 && numbers() == [0, 4]);
     let url = shop.url();
     let release = |verb: &str, lane: &str| {
-        let ended = desk.run(&["outbox", "quarantine", verb, "--source", &url, "--lane", lane, "--yes"]);
+        let ended = fixture.run(&["outbox", "quarantine", verb, "--source", &url, "--lane", lane, "--yes"]);
         assert_eq!(ended.code, Some(0), "{ended:?}");
     };
     other.kill();

@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::json;
 
 use super::Served;
-use crate::common::{Desk, PROVIDERS, until};
+use crate::common::{Fixture, PROVIDERS, until};
 
 /// The method and path template of every route, and a request line for the queue `t` and the job `id`.
 pub(super) fn routes(server: &Served, id: &str) -> Vec<(String, String)> {
@@ -28,19 +28,19 @@ pub(super) fn routes(server: &Served, id: &str) -> Vec<(String, String)> {
     routes
 }
 
-pub(super) fn token(desk: &Desk, arguments: &str) -> String {
-    format!("Bearer {}", desk.ok(&format!("tokens create {arguments}")).trim())
+pub(super) fn token(fixture: &Fixture, arguments: &str) -> String {
+    format!("Bearer {}", fixture.ok(&format!("tokens create {arguments}")).trim())
 }
 
 #[test]
 fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
-    let desk = Desk::new();
-    desk.write("job.json", r#"{"name": "t", "command": ["true"], "schedule": "@yearly"}"#);
-    let id = desk.ok("buildout add --transactions t --payload 1");
-    let roles = ["reader", "producer", "robot"].map(|role| (role, token(&desk, &format!("{role} --role {role}"))));
-    let stranger = token(&desk, "stranger --role operator --transactions other");
-    let server = Served::start(&desk, &["--jobdefs", "job.json"]);
-    until("the schedule is registered", || !desk.json("schedules list").is_empty());
+    let fixture = Fixture::new();
+    fixture.write("job.json", r#"{"name": "t", "command": ["true"], "schedule": "@yearly"}"#);
+    let id = fixture.ok("buildout add --transactions t --payload 1");
+    let roles = ["reader", "producer", "robot"].map(|role| (role, token(&fixture, &format!("{role} --role {role}"))));
+    let stranger = token(&fixture, "stranger --role operator --transactions other");
+    let server = Served::start(&fixture, &["--jobdefs", "job.json"]);
+    until("the schedule is registered", || !fixture.json("schedules list").is_empty());
     let mut checked = 0;
     for (template, line) in routes(&server, id.trim()) {
         let (method, path) = line.split_once(' ').unwrap();
@@ -69,11 +69,11 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
 
 #[test]
 fn a_token_is_hashed_acts_only_for_itself_and_can_be_revoked() {
-    let desk = Desk::on("file");
-    let id = desk.ok("buildout add --transactions t --payload 1");
-    let (one, two) = (token(&desk, "one --role robot"), token(&desk, "two --role robot"));
-    assert!(!std::fs::read_to_string(desk.path().join("root/.ledger.json")).unwrap().contains(&one[12..]));
-    let server = Served::start(&desk, &[]);
+    let fixture = Fixture::on("file");
+    let id = fixture.ok("buildout add --transactions t --payload 1");
+    let (one, two) = (token(&fixture, "one --role robot"), token(&fixture, "two --role robot"));
+    assert!(!std::fs::read_to_string(fixture.path().join("root/.ledger.json")).unwrap().contains(&one[12..]));
+    let server = Served::start(&fixture, &[]);
     let claimed = server.send("POST Q/claim", &[("authorization", &one)], r#"{"robot": "r"}"#);
     assert_eq!(claimed.json["items"][0]["claimedBy"], "one/r");
     let body = json!({ "robot": "one/r", "settlements": [{ "id": id.trim(), "fence": 1, "outcome": "succeeded" }] })
@@ -83,17 +83,17 @@ fn a_token_is_hashed_acts_only_for_itself_and_can_be_revoked() {
         "lease-lost"
     );
     assert_eq!(server.send("POST Q/settle", &[("cookie", &one.replace("Bearer ", "acta_token="))], &body).status, 403);
-    desk.ok("tokens revoke two");
-    desk.ok("tokens revoke one");
+    fixture.ok("tokens revoke two");
+    fixture.ok("tokens revoke one");
     until("the token is refused", || server.send("GET Q", &[("authorization", &one)], "").status == 401);
     assert_eq!(server.send("GET Q", &[], "").status, 401);
 }
 
 #[test]
 fn without_tokens_only_local_requests_are_served() {
-    let desk = Desk::new();
-    assert_eq!(desk.run(&["serve", "--listen", "0.0.0.0:0"]).code, Some(2));
-    let server = Served::start(&desk, &[]);
+    let fixture = Fixture::new();
+    assert_eq!(fixture.run(&["serve", "--listen", "0.0.0.0:0"]).code, Some(2));
+    let server = Served::start(&fixture, &[]);
     for (header, status) in [
         (("host", "other.example"), 403),
         (("origin", "http://localhost:1"), 403),
@@ -106,11 +106,11 @@ fn without_tokens_only_local_requests_are_served() {
 
 #[test]
 fn https_is_served_from_a_certificate_and_a_key() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     let identity = rcgen::generate_simple_self_signed(["127.0.0.1".into()]).unwrap();
-    let certificate = desk.write("cert.pem", &identity.cert.pem());
-    desk.write("key.pem", &identity.signing_key.serialize_pem());
-    let server = Served::start(&desk, &["--tls-cert", "cert.pem", "--tls-key", "key.pem"]);
+    let certificate = fixture.write("cert.pem", &identity.cert.pem());
+    fixture.write("key.pem", &identity.signing_key.serialize_pem());
+    let server = Served::start(&fixture, &["--tls-cert", "cert.pem", "--tls-key", "key.pem"]);
     let output =
         Command::new("curl").arg("--cacert").arg(certificate).arg(format!("{}/queues", server.url)).output().unwrap();
     assert!(server.url.starts_with("https:") && output.stdout == br#"{"items":[]}"#, "{output:?}");
@@ -118,57 +118,58 @@ fn https_is_served_from_a_certificate_and_a_key() {
 
 #[test]
 fn a_copy_takes_tokens_settings_and_logs_along() {
-    let (desk, postgres) = (Desk::on("sqlite"), Desk::on("postgres"));
-    token(&desk, "kept --role reader");
-    desk.ok("queues set --queue work --max-lost-leases 0");
-    desk.shell("echo hello", "");
-    let id = desk.json("run job.json")[0]["id"].take();
+    let (fixture, postgres) = (Fixture::on("sqlite"), Fixture::on("postgres"));
+    token(&fixture, "kept --role reader");
+    fixture.ok("queues set --queue work --max-lost-leases 0");
+    fixture.shell("echo hello", "");
+    let id = fixture.json("run job.json")[0]["id"].take();
     for pair in
         ["sqlite:root/acta.db", &postgres.database_url().unwrap(), "file:files", "sqlite:new/acta.db"].windows(2)
     {
-        desk.ok(&format!("copy --from {} --to {}", pair[0], pair[1]));
+        fixture.ok(&format!("copy --from {} --to {}", pair[0], pair[1]));
     }
     for line in ["tokens list", "queues list --json", &format!("jobs logs {}", id.as_str().unwrap())] {
-        assert_eq!(desk.ok(&format!("{line} --root new")), desk.ok(line));
+        assert_eq!(fixture.ok(&format!("{line} --root new")), fixture.ok(line));
     }
 }
 
 #[test]
 fn a_ledger_that_has_had_tokens_stays_closed() {
     for provider in PROVIDERS {
-        let desk = Desk::on(provider);
-        let running = Served::start(&desk, &[]);
+        let fixture = Fixture::on(provider);
+        let running = Served::start(&fixture, &[]);
         running.ok("GET /queues", "");
-        let revoked = token(&desk, "last --role reader");
-        desk.ok("tokens revoke last");
+        let revoked = token(&fixture, "last --role reader");
+        fixture.ok("tokens revoke last");
         let statuses = |server: &Served| {
             [&[][..], &[("authorization", &*revoked)]].map(|headers| server.send("GET /queues", headers, "").status)
         };
-        assert_eq!(statuses(&Served::logged(&desk, &[])), [401, 401]);
-        assert!(desk.read("log").contains("--allow-anonymous"));
+        assert_eq!(statuses(&Served::logged(&fixture, &[])), [401, 401]);
+        assert!(fixture.read("log").contains("--allow-anonymous"));
         until("the server that never saw the token closes", || statuses(&running) == [401, 401]);
-        assert_eq!(statuses(&Served::start(&desk, &["--allow-anonymous"])), [200, 401]);
-        token(&desk, "new --role reader");
-        assert_eq!(desk.run(&["serve", "--allow-anonymous"]).code, Some(2));
+        assert_eq!(statuses(&Served::start(&fixture, &["--allow-anonymous"])), [200, 401]);
+        token(&fixture, "new --role reader");
+        assert_eq!(fixture.run(&["serve", "--allow-anonymous"]).code, Some(2));
     }
 }
 
 #[test]
 fn a_revocation_by_an_earlier_release_closes_the_ledger_too() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     let entry = json!({ "at": "2026-10-03T09:12:00Z", "action": "revoke token last" });
     let record = acta_core::store::Record::new("audit", "1", &entry).unwrap();
-    acta_testkit::block_on(desk.store().swap_record(None, record)).unwrap();
-    assert_eq!(Served::start(&desk, &[]).send("GET /queues", &[], "").status, 401);
+    acta_testkit::block_on(fixture.store().swap_record(None, record)).unwrap();
+    assert_eq!(Served::start(&fixture, &[]).send("GET /queues", &[], "").status, 401);
 }
 
 #[test]
 fn an_open_server_says_so_and_warns_about_a_proxy() {
-    let desk = Desk::new();
-    let server = Served::logged(&desk, &[]);
-    assert!(desk.read("log").contains("this server is open"));
-    let warnings =
-        || [desk.read("log"), server.send("GET /ui", &[], "").text].map(|text| text.matches("through a proxy").count());
+    let fixture = Fixture::new();
+    let server = Served::logged(&fixture, &[]);
+    assert!(fixture.read("log").contains("this server is open"));
+    let warnings = || {
+        [fixture.read("log"), server.send("GET /ui", &[], "").text].map(|text| text.matches("through a proxy").count())
+    };
     assert_eq!(warnings(), [0, 0]);
     for header in ["x-forwarded-for", "via"] {
         server.send("GET /queues", &[(header, "192.0.2.1")], "");
@@ -178,12 +179,12 @@ fn an_open_server_says_so_and_warns_about_a_proxy() {
 
 #[test]
 fn a_bound_token_uses_and_lists_only_the_processors_of_its_queues() {
-    let desk = Desk::new();
-    desk.write("ours.json", r#"{"name": "book", "queue": "t", "command": ["true"]}"#);
-    desk.write("theirs.json", r#"{"name": "payroll", "command": ["true"]}"#);
-    desk.ok("buildout add --transactions t --payload 1");
-    let bound = token(&desk, "bound --role operator --transactions t");
-    let server = Served::start(&desk, &["--jobdefs", "ours.json", "theirs.json"]);
+    let fixture = Fixture::new();
+    fixture.write("ours.json", r#"{"name": "book", "queue": "t", "command": ["true"]}"#);
+    fixture.write("theirs.json", r#"{"name": "payroll", "command": ["true"]}"#);
+    fixture.ok("buildout add --transactions t --payload 1");
+    let bound = token(&fixture, "bound --role operator --transactions t");
+    let server = Served::start(&fixture, &["--jobdefs", "ours.json", "theirs.json"]);
     let drain =
         |name| server.send("POST Q/drains", &[("authorization", &bound)], &json!({ "processor": name }).to_string());
     let refused = drain("payroll");
@@ -196,18 +197,18 @@ fn a_bound_token_uses_and_lists_only_the_processors_of_its_queues() {
 
 #[test]
 fn a_revocation_ends_a_long_poll() {
-    let desk = Desk::new();
-    let (robot, reader) = (token(&desk, "robot --role robot"), token(&desk, "reader --role reader"));
-    let server = Served::start(&desk, &[]);
+    let fixture = Fixture::new();
+    let (robot, reader) = (token(&fixture, "robot --role robot"), token(&fixture, "reader --role reader"));
+    let server = Served::start(&fixture, &[]);
     std::thread::scope(|scope| {
         let poll = scope
             .spawn(|| server.send("POST Q/claim", &[("authorization", &robot)], r#"{"robot": "r", "wait": "60s"}"#));
         until("it waits", || {
             server.send("GET /metrics", &[("authorization", &reader)], "").text.contains(r#"verb="claim""#)
         });
-        desk.ok("tokens revoke robot");
+        fixture.ok("tokens revoke robot");
         until("the token is refused", || server.send("GET Q", &[("authorization", &robot)], "").status == 401);
-        desk.ok("buildout add --transactions t --payload 1");
+        fixture.ok("buildout add --transactions t --payload 1");
         assert_eq!(poll.join().unwrap().status, 401);
     });
 }

@@ -3,13 +3,13 @@
 use serde_json::json;
 
 use super::Served;
-use crate::common::{Desk, PROVIDERS};
+use crate::common::{Fixture, PROVIDERS};
 
 #[test]
 fn an_item_is_added_worked_cancelled_and_restarted() {
     for provider in PROVIDERS {
-        let desk = Desk::on(provider);
-        let server = Served::start(&desk, &[]);
+        let fixture = Fixture::on(provider);
+        let server = Served::start(&fixture, &[]);
         server.ok("PUT Q?reason=setup", r#"{"maxAttempts": 2, "uniqueKeys": true}"#);
         let items = r#"{"items": [{"payload": {"n": 9223372036854775808123}, "key": "k", "lane": "a/b"}, {"lane": "a/b"}, {"key": "k"}]}"#;
         let post = |body| server.send("POST Q/items", &[("idempotency-key", "1")], body);
@@ -44,8 +44,8 @@ fn an_item_is_added_worked_cancelled_and_restarted() {
             };
             assert_eq!((post(1).status, &post(2).json["code"]), (204, &json!("lease-lost")), "{route} on {provider}");
         }
-        assert_eq!(desk.ok(&format!("jobs logs {id}")), "hi\n");
-        assert_eq!(server.ok(&format!("GET /jobs/{id}"), ""), desk.json("jobs list --key k")[0]);
+        assert_eq!(fixture.ok(&format!("jobs logs {id}")), "hi\n");
+        assert_eq!(server.ok(&format!("GET /jobs/{id}"), ""), fixture.json("jobs list --key k")[0]);
 
         server.ok("POST Q/lanes/a%2Fb/skip", r#"{"reason": "stuck"}"#);
         let leases = json!({ "robot": "r", "items": [{ "id": id, "fence": 1 }, { "id": id, "fence": 7 }] });
@@ -79,8 +79,8 @@ fn an_item_is_added_worked_cancelled_and_restarted() {
 
 #[test]
 fn a_bad_request_names_its_field_and_changes_nothing() {
-    let desk = Desk::new();
-    let server = Served::start(&desk, &[]);
+    let fixture = Fixture::new();
+    let server = Served::start(&fixture, &[]);
     for (line, body, field) in [
         ("POST Q/items", r#"{"items": [{}, {"lane": ""}]}"#, "items[1].lane"),
         ("POST Q/items", r#"{"items": [{"priority": 1}]}"#, "items[0].priority"),
@@ -110,16 +110,16 @@ fn a_bad_request_names_its_field_and_changes_nothing() {
 #[ignore = "runs in ./test long"]
 fn schemathesis_finds_no_server_error() {
     for provider in PROVIDERS {
-        let desk = Desk::on(provider);
-        let server = Served::start(&desk, &[]);
+        let fixture = Fixture::on(provider);
+        let server = Served::start(&fixture, &[]);
         let id = server.add();
-        desk.write(
+        fixture.write(
             "schemathesis.toml",
             &format!(
                 "[parameters]\n\"path.id\" = \"{id}\"\n\"path.family\" = \"transactions\"\n\"path.name\" = \"t\"\n"
             ),
         );
-        desk.write("random.toml", "");
+        fixture.write("random.toml", "");
         for flags in [["schemathesis.toml", "DELETE"], ["random.toml", "TRACE"]] {
             let mut fuzzer = std::process::Command::new(std::env::var("ACTA_TEST_SCHEMATHESIS").unwrap());
             fuzzer.args([
@@ -133,7 +133,7 @@ fn schemathesis_finds_no_server_error() {
                 flags[1],
             ]);
             fuzzer.args("--checks not_a_server_error,response_schema_conformance --phases coverage,fuzzing -n 15 --exclude-path /events --request-timeout 70 --suppress-health-check all".split(' '));
-            assert!(fuzzer.current_dir(desk.path()).status().unwrap().success(), "{provider}");
+            assert!(fuzzer.current_dir(fixture.path()).status().unwrap().success(), "{provider}");
         }
     }
 }

@@ -7,12 +7,12 @@ use acta_testkit::postgres::{program, sql};
 use serde_json::json;
 
 use super::Served;
-use crate::common::{Desk, Running, until};
+use crate::common::{Fixture, Running, until};
 
 /// Runs a query in a transaction that stays open until it is dropped, or for 90 s.
-fn keep_open(desk: &Desk, query: &str) -> Running {
+fn keep_open(fixture: &Fixture, query: &str) -> Running {
     let mut psql = Command::new(program("psql"));
-    psql.args(["-qAtX", "-v", "ON_ERROR_STOP=1"]).args(desk.database_url());
+    psql.args(["-qAtX", "-v", "ON_ERROR_STOP=1"]).args(fixture.database_url());
     let mut psql = Running(psql.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
     writeln!(psql.0.stdin.as_mut().unwrap(), "SET idle_in_transaction_session_timeout = '90s'; BEGIN; {query};")
         .unwrap();
@@ -20,21 +20,21 @@ fn keep_open(desk: &Desk, query: &str) -> Running {
     psql
 }
 
-fn until_blocked(desk: &Desk) {
+fn until_blocked(fixture: &Fixture) {
     let query = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
-    until("a call waits", || sql(&desk.database_url().unwrap(), query).unwrap() != ["0"]);
+    until("a call waits", || sql(&fixture.database_url().unwrap(), query).unwrap() != ["0"]);
 }
 
 #[test]
 fn blocked_requests_get_503_while_others_are_served() {
-    let desk = Desk::on("postgres");
-    let server = Served::start(&desk, &[]);
+    let fixture = Fixture::on("postgres");
+    let server = Served::start(&fixture, &[]);
     server.add();
-    let _open = keep_open(&desk, "SELECT acta.enqueue('a', '1', dedup_key => 'k')");
+    let _open = keep_open(&fixture, "SELECT acta.enqueue('a', '1', dedup_key => 'k')");
     std::thread::scope(|scope| {
         let post = || server.send("POST /queues/plain/a/items", &[], r#"{"items": [{"dedupKey": "k"}]}"#);
         let blocked = [(); 6].map(|()| scope.spawn(post));
-        until_blocked(&desk);
+        until_blocked(&fixture);
         assert_eq!(server.ok("POST Q/claim", r#"{"robot": "r"}"#)["items"][0]["fence"], 1);
         server.ok("GET /readyz", "");
         for answer in blocked.map(|request| request.join().unwrap()) {
@@ -45,20 +45,20 @@ fn blocked_requests_get_503_while_others_are_served() {
 
 #[test]
 fn jobs_keep_their_leases_and_are_settled_behind_an_open_claim() {
-    let desk = Desk::on("postgres");
-    desk.shell("echo >>runs; until [ -e go ]; do sleep 0.05; done; sleep 6", r#", "queue": "t", "lease": "5s""#);
-    desk.ok("limits set all --transactions t --concurrency 9");
-    let server = Served::start(&desk, &[]);
+    let fixture = Fixture::on("postgres");
+    fixture.shell("echo >>runs; until [ -e go ]; do sleep 0.05; done; sleep 6", r#", "queue": "t", "lease": "5s""#);
+    fixture.ok("limits set all --transactions t --concurrency 9");
+    let server = Served::start(&fixture, &[]);
     let id = server.add();
     server.ok("POST Q/claim", r#"{"robot": "r"}"#);
     server.ok("POST Q/items", r#"{"items": [{"name": "work"}]}"#);
-    let _worker = Running(desk.start(&["worker", "--transactions", "t", "--robots", "3", "--jobdefs", "job.json"]));
-    until("the job runs", || desk.read("runs") == "\n");
-    let _open = keep_open(&desk, "SELECT count(*) FROM acta.claim('transactions/t', 'sql')");
-    until_blocked(&desk);
-    desk.write("go", "");
+    let _worker = Running(fixture.start(&["worker", "--transactions", "t", "--robots", "3", "--jobdefs", "job.json"]));
+    until("the job runs", || fixture.read("runs") == "\n");
+    let _open = keep_open(&fixture, "SELECT count(*) FROM acta.claim('transactions/t', 'sql')");
+    until_blocked(&fixture);
+    fixture.write("go", "");
     until("the worker's job is settled", || server.ok("GET Q", "")["statuses"]["successful"] == 1);
-    assert_eq!(desk.jobs()[1].job.standing.fence, 1);
+    assert_eq!(fixture.jobs()[1].job.standing.fence, 1);
     assert_eq!(server.send("POST Q/claim", &[], r#"{"robot": "r"}"#).status, 503);
     let settle =
         json!({ "robot": "r", "settlements": [{ "id": id, "fence": 1, "outcome": "succeeded" }], "claim": {} });

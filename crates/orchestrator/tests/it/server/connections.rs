@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::access::token;
 use super::{Q, Served};
-use crate::common::{Desk, until};
+use crate::common::{Fixture, until};
 
 fn request(server: &Served, line: &str, headers: &str) -> TcpStream {
     let mut stream = TcpStream::connect(server.url.strip_prefix("http://").unwrap()).unwrap();
@@ -24,9 +24,9 @@ fn status(mut stream: TcpStream) -> String {
 
 #[test]
 fn a_client_that_sends_a_whole_refused_upload_gets_the_refusal() {
-    let desk = Desk::new();
-    let reader = token(&desk, "reader --role reader");
-    let server = Served::start(&desk, &[]);
+    let fixture = Fixture::new();
+    let reader = token(&fixture, "reader --role reader");
+    let server = Served::start(&fixture, &[]);
     for (path, token, mebibytes, expected) in
         [(Q, "none", 20, "401"), (Q, &reader, 20, "403"), ("/no", &reader, 20, "404"), (Q, &reader, 40, "413")]
     {
@@ -43,8 +43,8 @@ fn a_client_that_sends_a_whole_refused_upload_gets_the_refusal() {
 
 #[test]
 fn a_client_that_stops_reading_is_dropped() {
-    let desk = Desk::on("sqlite");
-    let server = Served::start(&desk, &[]);
+    let fixture = Fixture::on("sqlite");
+    let server = Served::start(&fixture, &[]);
     let sockets = || {
         let files = std::fs::read_dir(format!("/proc/{}/fd", server.process.0.id())).unwrap().flatten();
         files.flat_map(|file| file.path().read_link()).filter(|to| to.to_string_lossy().starts_with("socket")).count()
@@ -59,19 +59,21 @@ fn a_client_that_stops_reading_is_dropped() {
 
 #[test]
 fn a_rotated_certificate_is_served_once_its_key_matches() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     let [old, new] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".into()]).unwrap());
-    desk.write("cert.pem", &old.cert.pem());
-    desk.write("key.pem", &old.signing_key.serialize_pem());
-    let server = Served::logged(&desk, &["--tls-cert", "cert.pem", "--tls-key", "key.pem"]);
+    fixture.write("cert.pem", &old.cert.pem());
+    fixture.write("key.pem", &old.signing_key.serialize_pem());
+    let server = Served::logged(&fixture, &["--tls-cert", "cert.pem", "--tls-key", "key.pem"]);
     let presents = |certificate: &rcgen::Certificate| {
         let mut curl = Command::new("curl");
-        curl.arg("--cacert").arg(desk.write("trusted.pem", &certificate.pem())).arg(format!("{}/healthz", server.url));
+        curl.arg("--cacert")
+            .arg(fixture.write("trusted.pem", &certificate.pem()))
+            .arg(format!("{}/healthz", server.url));
         curl.output().unwrap().status.success()
     };
-    desk.write("cert.pem", &new.cert.pem());
-    until("the mismatch is logged", || desk.read("log").contains("reloading the certificate"));
+    fixture.write("cert.pem", &new.cert.pem());
+    until("the mismatch is logged", || fixture.read("log").contains("reloading the certificate"));
     assert!(presents(&old.cert) && !presents(&new.cert));
-    desk.write("key.pem", &new.signing_key.serialize_pem());
+    fixture.write("key.pem", &new.signing_key.serialize_pem());
     until("the new pair is served", || presents(&new.cert));
 }

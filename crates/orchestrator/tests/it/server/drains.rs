@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::{Q, Served};
-use crate::common::{Desk, PROVIDERS, repository, until};
+use crate::common::{Fixture, PROVIDERS, repository, until};
 
 pub(super) fn finished(server: &Served, drain: &Value) -> Value {
     let line = format!("GET Q/drains/{}", drain["id"].as_str().unwrap());
@@ -19,8 +19,8 @@ fn a_thousand_transactions_are_worked_and_the_counts_agree() {
         (0..1_000).map(|n| format!("INV-{n},{},{}", n % 10 - 1, if n % 20 == 1 { "yes" } else { "no" })).collect();
     let examples = repository("examples/robots");
     for (provider, by_curl) in PROVIDERS.into_iter().flat_map(|provider| [(provider, true), (provider, false)]) {
-        let desk = Desk::on(provider);
-        let server = Served::start(&desk, &["--jobdefs", examples.to_str().unwrap()]);
+        let fixture = Fixture::on(provider);
+        let server = Served::start(&fixture, &["--jobdefs", examples.to_str().unwrap()]);
         server.send("POST Q/items", &[("content-type", "text/csv")], &format!("key,amount,flaky\n{}", rows.join("\n")));
         if by_curl {
             let output = Command::new("sh")
@@ -52,15 +52,15 @@ fn a_thousand_transactions_are_worked_and_the_counts_agree() {
 
 #[test]
 fn a_drain_survives_a_kill_and_can_be_cancelled() {
-    let desk = Desk::new();
-    desk.shell("touch started; until [ -e go ]; do sleep 0.05; done", r#", "lease": "3s""#);
-    let start = || Served::start(&desk, &["--jobdefs", "job.json"]);
+    let fixture = Fixture::new();
+    fixture.shell("touch started; until [ -e go ]; do sleep 0.05; done", r#", "lease": "3s""#);
+    let start = || Served::start(&fixture, &["--jobdefs", "job.json"]);
     let server = start();
     server.add();
     let drain = server.ok("POST Q/drains", r#"{"processor": "work"}"#);
-    until("it runs", || desk.path().join("started").exists());
+    until("it runs", || fixture.path().join("started").exists());
     drop(server);
-    desk.write("go", "");
+    fixture.write("go", "");
     let server = start();
     assert_eq!(finished(&server, &drain)["successful"], 1);
 
@@ -73,25 +73,25 @@ fn a_drain_survives_a_kill_and_can_be_cancelled() {
 
 #[test]
 fn an_unanswered_item_fails_and_a_missing_program_costs_no_attempt() {
-    let desk = Desk::new();
-    desk.ok("queues set --transactions t --backoff none");
-    desk.ok("buildout add --transactions t --payload 1");
-    desk.ok("buildout add --transactions t --payload 2 --run-at 1h30m");
-    let drain = || desk.run(&["drain", "--transactions", "t", "--processor", "job.json", "--wave-size", "5"]);
-    desk.write("job.json", r#"{"name": "work", "command": ["no-such-program"]}"#);
-    assert_eq!((drain().code, desk.jobs()[0].job.standing.attempts), (Some(2), 0));
-    desk.shell("echo '{}'", "");
+    let fixture = Fixture::new();
+    fixture.ok("queues set --transactions t --backoff none");
+    fixture.ok("buildout add --transactions t --payload 1");
+    fixture.ok("buildout add --transactions t --payload 2 --run-at 1h30m");
+    let drain = || fixture.run(&["drain", "--transactions", "t", "--processor", "job.json", "--wave-size", "5"]);
+    fixture.write("job.json", r#"{"name": "work", "command": ["no-such-program"]}"#);
+    assert_eq!((drain().code, fixture.jobs()[0].job.standing.attempts), (Some(2), 0));
+    fixture.shell("echo '{}'", "");
     let ended = drain();
     assert!(ended.code == Some(1) && ended.out.contains("system exceptions 1, retries 2, left 1"), "{ended:?}");
-    assert_eq!(desk.json("jobs list --status failed")[0]["exception"]["code"], "unanswered");
+    assert_eq!(fixture.json("jobs list --status failed")[0]["exception"]["code"], "unanswered");
 }
 
 #[test]
 fn answers_are_settled_while_the_wave_runs_and_a_forced_cancel_spares_the_rest() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     let script = r#"echo >>starts; jq -c '{id, status, outcome: "succeeded"}' >all; head -1 all; until [ -e go ]; do sleep 0.05; done; sleep 1.5; tail -2 all"#;
-    desk.shell(script, r#", "lease": "3s""#);
-    let server = Served::start(&desk, &["--jobdefs", "job.json"]);
+    fixture.shell(script, r#", "lease": "3s""#);
+    let server = Served::start(&fixture, &["--jobdefs", "job.json"]);
     let [_, _, last] = [(); 3].map(|()| server.add());
     let start = || server.send("POST Q/drains", &[], r#"{"processor": "work", "waveSize": 3}"#);
     let answers = std::thread::scope(|scope| [(); 4].map(|()| scope.spawn(start)).map(|thread| thread.join().unwrap()));
@@ -99,10 +99,10 @@ fn answers_are_settled_while_the_wave_runs_and_a_forced_cancel_spares_the_rest()
     assert_eq!(started.len(), 1);
     until("the first answer is settled", || server.ok("GET Q", "")["statuses"]["successful"] == 1);
     until("the robot is listed", || server.ok("GET /workers", "").to_string().contains("drain-1"));
-    desk.ok(&format!("jobs cancel {last} --force"));
-    desk.write("go", "");
+    fixture.ok(&format!("jobs cancel {last} --force"));
+    fixture.write("go", "");
     assert_eq!(finished(&server, &started[0].json)["successful"], 2);
-    assert_eq!(std::fs::read_to_string(desk.path().join("starts")).unwrap(), "\n");
+    assert_eq!(std::fs::read_to_string(fixture.path().join("starts")).unwrap(), "\n");
 }
 
 #[test]
@@ -110,26 +110,26 @@ fn a_drain_refuses_items_that_do_not_fit_its_processor() {
     for (setting, item, error) in
         [("", r#", "name": "refund""#, "refund"), (r#", "retryable": false"#, "", "--max-attempts 1")]
     {
-        let desk = Desk::new();
-        desk.shell("true", setting);
-        let server = Served::start(&desk, &["--jobdefs", "job.json"]);
+        let fixture = Fixture::new();
+        fixture.shell("true", setting);
+        let server = Served::start(&fixture, &["--jobdefs", "job.json"]);
         server.ok("POST Q/items", &format!(r#"{{"items": [{{"payload": 1{item}}}]}}"#));
         let drain = finished(&server, &server.ok("POST Q/drains", r#"{"processor": "work"}"#));
         assert!(drain["error"].to_string().contains(error), "{drain}");
-        assert_eq!(desk.jobs()[0].job.standing.attempts, 0);
+        assert_eq!(fixture.jobs()[0].job.standing.attempts, 0);
     }
 }
 
 #[test]
 fn an_item_that_crashes_the_processor_fails_alone() {
-    let desk = Desk::new();
-    desk.shell(r#"jq -nc 'inputs | if .payload == 1 then error("crash") else {id, outcome: "succeeded"} end'"#, "");
-    desk.ok("queues set --transactions t --backoff none");
+    let fixture = Fixture::new();
+    fixture.shell(r#"jq -nc 'inputs | if .payload == 1 then error("crash") else {id, outcome: "succeeded"} end'"#, "");
+    fixture.ok("queues set --transactions t --backoff none");
     for payload in 0..4 {
-        desk.ok(&format!("buildout add --transactions t --payload {payload}"));
+        fixture.ok(&format!("buildout add --transactions t --payload {payload}"));
     }
-    desk.run(&["drain", "--transactions", "t", "--processor", "job.json", "--wave-size", "4"]);
+    fixture.run(&["drain", "--transactions", "t", "--processor", "job.json", "--wave-size", "4"]);
     let succeeded: Vec<_> =
-        desk.jobs().iter().map(|found| found.job.standing.state == acta_core::State::Succeeded).collect();
+        fixture.jobs().iter().map(|found| found.job.standing.state == acta_core::State::Succeeded).collect();
     assert_eq!(succeeded, [true, false, true, true]);
 }

@@ -6,7 +6,7 @@ use acta_testkit::postgres::{Server, Stop, sql};
 use serde_json::json;
 
 use super::Served;
-use crate::common::{Desk, Running, until};
+use crate::common::{Fixture, Running, until};
 
 const JOBS: usize = 600;
 const LANES: usize = 12;
@@ -24,14 +24,14 @@ fn a_promotion_loses_nothing_and_needs_no_restart() {
         primary.port(),
         standby.port()
     );
-    let desk = Desk::on("postgres");
-    admin(&desk.ok("outbox ddl --for postgres"));
-    desk.ok(&format!("migrate --database-url {url}"));
-    desk.shell(r#"echo "$(cat)" >>done"#, r#", "queue": "t", "lease": "5s""#);
-    let servers = [(); 2].map(|()| Served::start(&desk, &["--database-url", &url]));
+    let fixture = Fixture::on("postgres");
+    admin(&fixture.ok("outbox ddl --for postgres"));
+    fixture.ok(&format!("migrate --database-url {url}"));
+    fixture.shell(r#"echo "$(cat)" >>done"#, r#", "queue": "t", "lease": "5s""#);
+    let servers = [(); 2].map(|()| Served::start(&fixture, &["--database-url", &url]));
     let worker = "worker --transactions t --robots 3 --jobdefs job.json";
     let mut processes = [worker, worker, &format!("outbox relay --source {url}")]
-        .map(|line| Running(desk.command(&["--database-url", &url]).args(line.split(' ')).spawn().unwrap()));
+        .map(|line| Running(fixture.command(&["--database-url", &url]).args(line.split(' ')).spawn().unwrap()));
     let produce = |number: usize| {
         let lane = (number % LANES).to_string();
         let Some(server) = servers.get(number % 3) else {
@@ -41,7 +41,7 @@ fn a_promotion_loses_nothing_and_needs_no_restart() {
             json!({ "name": "work", "payload": number, "lane": lane, "key": number.to_string(), "unique": true });
         server.send("POST Q/items", &[], &json!({ "items": [item] }).to_string()).status < 300
     };
-    let done = || std::fs::read_to_string(desk.path().join("done")).unwrap_or_default();
+    let done = || std::fs::read_to_string(fixture.path().join("done")).unwrap_or_default();
     std::thread::scope(|scope| {
         let producer =
             scope.spawn(|| (0..JOBS).for_each(|number| until("the job is acknowledged", || produce(number))));

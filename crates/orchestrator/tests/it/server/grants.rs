@@ -2,13 +2,13 @@
 
 use super::Served;
 use super::access::{routes, token};
-use crate::common::{Desk, until};
+use crate::common::{Fixture, until};
 
 #[test]
 fn each_right_opens_only_its_routes_and_shows_no_payload() {
-    let desk = Desk::new();
-    let id = desk.ok(r#"buildout add --transactions t --payload "confidential""#);
-    let server = Served::start(&desk, &[]);
+    let fixture = Fixture::new();
+    let id = fixture.ok(r#"buildout add --transactions t --payload "confidential""#);
+    let server = Served::start(&fixture, &[]);
     let mut lines: Vec<_> = routes(&server, id.trim()).into_iter().map(|(_, line)| line).collect();
     lines.extend([format!("POST /jobs/{}/signal", id.trim()), format!("GET /ui/jobs/{}", id.trim())]);
     lines.extend(["POST /jobs/bulk/signal", "GET /ui", "GET /ui/jobs", "POST /session"].map(String::from));
@@ -24,7 +24,7 @@ fn each_right_opens_only_its_routes_and_shows_no_payload() {
         ("add=jobs/t --grant consume=plain/t --grant signal=transactions/other", ""),
     ];
     for (index, (grant, expected)) in grants.into_iter().enumerate() {
-        let (token, mut opened) = (token(&desk, &format!("t{index} --grant {grant}")), Vec::new());
+        let (token, mut opened) = (token(&fixture, &format!("t{index} --grant {grant}")), Vec::new());
         for line in &lines {
             let (answer, last) =
                 (server.send(line, &[("authorization", &token)], ""), line.rsplit('/').next().unwrap());
@@ -40,12 +40,12 @@ fn each_right_opens_only_its_routes_and_shows_no_payload() {
 
 #[test]
 fn rights_differ_by_queue() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     let [own, other, watched, _] = ["t", "t", "watched", "managed"]
-        .map(|queue| desk.ok(&format!("buildout add --transactions {queue} --payload 1")).trim().to_owned());
+        .map(|queue| fixture.ok(&format!("buildout add --transactions {queue} --payload 1")).trim().to_owned());
     let grants = "consume=transactions/t --grant add=jobs/out --grant read=transactions/watched --grant operate=transactions/managed";
-    let token = token(&desk, &format!("mixed --grant {grants}"));
-    let server = Served::start(&desk, &[]);
+    let token = token(&fixture, &format!("mixed --grant {grants}"));
+    let server = Served::start(&fixture, &[]);
     let send = |line: &str, body| server.send(line, &[("authorization", &token)], body);
     let (claim, items) = (r#"{"robot": "r"}"#, r#"{"items": [{"payload": 1}]}"#);
     for (line, body, status) in [
@@ -69,19 +69,19 @@ fn rights_differ_by_queue() {
 
 #[test]
 fn a_token_expires_and_leaves_the_server_closed() {
-    let desk = Desk::new();
-    let server = Served::start(&desk, &[]);
+    let fixture = Fixture::new();
+    let server = Served::start(&fixture, &[]);
     let get = |token: &str| server.send("GET /queues", &[("authorization", token)], "");
-    let brief = token(&desk, "brief --role reader --expires 1s");
+    let brief = token(&fixture, "brief --role reader --expires 1s");
     until("it expires", || get(&brief).text.contains("has expired"));
     assert_eq!(server.send("GET /queues", &[], "").status, 401);
-    assert!(desk.ok("tokens list").contains("expired"));
-    assert_eq!(get(&token(&desk, "long --role reader --expires 90d")).status, 200);
+    assert!(fixture.ok("tokens list").contains("expired"));
+    assert_eq!(get(&token(&fixture, "long --role reader --expires 90d")).status, 200);
 }
 
 #[test]
 fn a_grant_that_could_be_misread_is_refused() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     for (flags, fix) in [
         ("--grant add=t", "transactions/NAME"),
         ("--grant write", "consume"),
@@ -89,7 +89,7 @@ fn a_grant_that_could_be_misread_is_refused() {
         ("--grant add --transactions t", "cannot be used with"),
         ("--grant add --expires 2020-01-01T00:00:00Z", "not in the future"),
     ] {
-        let ended = desk.run(&format!("tokens create x {flags}").split(' ').collect::<Vec<_>>());
+        let ended = fixture.run(&format!("tokens create x {flags}").split(' ').collect::<Vec<_>>());
         assert!(ended.code == Some(2) && ended.err.contains(fix), "{flags}: {ended:?}");
     }
 }

@@ -5,18 +5,18 @@ use std::process::Command;
 use acta_testkit::postgres::sql;
 
 use super::{SERVE, Served};
-use crate::common::{Desk, ended, limit_resource, repository, until};
+use crate::common::{Fixture, ended, limit_resource, repository, until};
 
 const ITEM: &str = r#"{"items": [{"payload": 1}]}"#;
 
 /// A command whose writes fail beyond a file size, as they do on a full disk.
-fn with_file_size_limit(desk: &Desk, bytes: &str, arguments: &[&str]) -> Command {
-    let (inner, mut outer) = (desk.command(arguments), Command::new("sh"));
+fn with_file_size_limit(fixture: &Fixture, bytes: &str, arguments: &[&str]) -> Command {
+    let (inner, mut outer) = (fixture.command(arguments), Command::new("sh"));
     outer.args(["-c", r#"trap '' XFSZ; exec prlimit "--fsize=$0:" "$@""#, bytes]).arg(inner.get_program());
     outer
         .args(arguments)
         .envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))))
-        .current_dir(desk.path());
+        .current_dir(fixture.path());
     outer.stderr(std::process::Stdio::null());
     outer
 }
@@ -30,33 +30,33 @@ fn until_ready(server: &Served, is_ready: bool) {
 #[test]
 fn a_ledger_without_room_is_not_ready() {
     for provider in ["sqlite", "file"] {
-        let desk = Desk::on(provider);
-        let server = Served::spawn(&mut with_file_size_limit(&desk, "unlimited", &SERVE));
+        let fixture = Fixture::on(provider);
+        let server = Served::spawn(&mut with_file_size_limit(&fixture, "unlimited", &SERVE));
         server.add();
-        let doctor = ended(with_file_size_limit(&desk, "100", &["doctor"]).output().unwrap());
+        let doctor = ended(with_file_size_limit(&fixture, "100", &["doctor"]).output().unwrap());
         assert!(doctor.code == Some(1) && doctor.out.contains("writes fail"), "{provider}: {doctor:?}");
         limit_resource(&server.process, "fsize=100");
         assert_eq!(server.send("POST Q/items", &[], ITEM).status, 503);
         until_ready(&server, false);
         limit_resource(&server.process, "fsize=unlimited");
         until_ready(&server, true);
-        desk.ok("doctor");
+        fixture.ok("doctor");
     }
 }
 
 #[test]
 fn a_ledger_that_was_copied_away_is_not_ready() {
-    let desk = Desk::on("sqlite");
-    let server = Served::start(&desk, &[]);
-    desk.ok("copy --from sqlite:root/acta.db --to file:elsewhere");
+    let fixture = Fixture::on("sqlite");
+    let server = Served::start(&fixture, &[]);
+    fixture.ok("copy --from sqlite:root/acta.db --to file:elsewhere");
     until_ready(&server, false);
 }
 
 #[test]
 fn a_full_postgres_is_not_ready_and_is_not_logged_for_every_request() {
-    let desk = Desk::on("postgres");
-    let server = Served::logged(&desk, &[]);
-    let admin = |script| sql(&desk.database_url().unwrap(), script).unwrap();
+    let fixture = Fixture::on("postgres");
+    let server = Served::logged(&fixture, &[]);
+    let admin = |script| sql(&fixture.database_url().unwrap(), script).unwrap();
     // Only this table has to grow.
     admin(
         "CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
@@ -65,7 +65,7 @@ fn a_full_postgres_is_not_ready_and_is_not_logged_for_every_request() {
     for _ in 0..50 {
         assert_eq!(server.send("POST Q/items", &[], ITEM).status, 503);
     }
-    assert!((1..5).contains(&desk.read("log").matches("failed a request").count()), "{}", desk.read("log"));
+    assert!((1..5).contains(&fixture.read("log").matches("failed a request").count()), "{}", fixture.read("log"));
     until_ready(&server, false);
     assert!(server.send("GET /metrics", &[], "").text.contains(r#"acta_call_failures_total{verb="enqueue"} 50"#));
     admin("DROP TRIGGER no_room ON acta.jobs");
@@ -74,9 +74,9 @@ fn a_full_postgres_is_not_ready_and_is_not_logged_for_every_request() {
 
 #[test]
 fn an_idle_server_counts_no_errors() {
-    let desk = Desk::new();
-    desk.shell("true", "");
-    let server = Served::start(&desk, &["--jobdefs", "job.json"]);
+    let fixture = Fixture::new();
+    fixture.shell("true", "");
+    let server = Served::start(&fixture, &["--jobdefs", "job.json"]);
     let metrics = || server.send("GET /metrics", &[], "").text;
     until("its worker has looked for the queue", || metrics().contains(r#"verb="recover""#));
     assert!(!metrics().contains("acta_call_errors_total"), "{}", metrics());
@@ -86,18 +86,18 @@ fn an_idle_server_counts_no_errors() {
 
 #[test]
 fn promtool_accepts_the_metrics_and_the_alert_rules() {
-    let desk = Desk::new();
-    desk.shell("true", "");
-    let application = rusqlite::Connection::open(desk.path().join("app.db")).unwrap();
-    application.execute_batch(&desk.ok("outbox ddl --for sqlite")).unwrap();
+    let fixture = Fixture::new();
+    fixture.shell("true", "");
+    let application = rusqlite::Connection::open(fixture.path().join("app.db")).unwrap();
+    application.execute_batch(&fixture.ok("outbox ddl --for sqlite")).unwrap();
     let rows = "INSERT INTO acta_outbox (namespace, name, payload) VALUES ('queues/work', 'work', '1'), ('no such', 'work', '1')";
     application.execute_batch(rows).unwrap();
-    let server = Served::start(&desk, &["--jobdefs", "job.json", "--outbox", "sqlite:app.db"]);
+    let server = Served::start(&fixture, &["--jobdefs", "job.json", "--outbox", "sqlite:app.db"]);
     server.send("GET /jobs/unknown", &[], "");
     let metrics = || server.send("GET /metrics", &[], "").text;
     until("the job is settled", || metrics().contains("acta_jobs_settled_total"));
     for arguments in [&["metrics"][..], &["rules", repository("examples/deploy/alerts.yml").to_str().unwrap()]] {
-        let input = std::fs::File::open(desk.write("metrics", &metrics())).unwrap();
+        let input = std::fs::File::open(fixture.write("metrics", &metrics())).unwrap();
         let checked = ended(Command::new("promtool").arg("check").args(arguments).stdin(input).output().unwrap());
         assert_eq!(checked.code, Some(0), "{checked:?}");
     }

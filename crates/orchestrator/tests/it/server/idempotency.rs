@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Served;
-use crate::common::{Desk, PROVIDERS, until};
+use crate::common::{Fixture, PROVIDERS, until};
 
 fn claims(answer: &Value) -> Vec<(u64, u64)> {
     let items = answer["items"].as_array().into_iter().flatten();
@@ -13,8 +13,8 @@ fn claims(answer: &Value) -> Vec<(u64, u64)> {
 #[test]
 fn a_repeated_claim_gets_the_same_items_from_any_server() {
     for provider in PROVIDERS {
-        let desk = Desk::on(provider);
-        let (first, second) = (Served::start(&desk, &[]), Served::start(&desk, &[]));
+        let fixture = Fixture::on(provider);
+        let (first, second) = (Served::start(&fixture, &[]), Served::start(&fixture, &[]));
         let items: Vec<_> = (0..9).map(|number| json!({ "payload": number })).collect();
         let added = first.ok("POST Q/items", &json!({ "items": items }).to_string());
         let claim = |server: &Served, robot| {
@@ -41,8 +41,8 @@ fn a_repeated_claim_gets_the_same_items_from_any_server() {
 
 #[test]
 fn a_repeated_claim_renews_its_lease_and_does_not_wait_behind_other_polls() {
-    let desk = Desk::new();
-    let server = Served::start(&desk, &[]);
+    let fixture = Fixture::new();
+    let server = Served::start(&fixture, &[]);
     server.add();
     let claim = |key| server.send("POST Q/claim", &[("idempotency-key", key)], r#"{"robot": "r", "wait": "30s"}"#).json;
     let first = claim("one");
@@ -61,8 +61,8 @@ fn a_repeated_claim_renews_its_lease_and_does_not_wait_behind_other_polls() {
 #[test]
 fn an_idempotent_add_reports_a_different_payload() {
     for provider in PROVIDERS {
-        let desk = Desk::on(provider);
-        let server = Served::start(&desk, &[]);
+        let fixture = Fixture::on(provider);
+        let server = Served::start(&fixture, &[]);
         server.ok("PUT Q", r#"{"uniqueKeys": true}"#);
         server.ok("POST Q/items", r#"{"items": [{"key": "a", "payload": 1}, {"key": "b", "payload": 1}]}"#);
         let items =
@@ -79,8 +79,8 @@ fn an_idempotent_add_reports_a_different_payload() {
 #[test]
 fn a_refused_add_leaves_its_key_free() {
     for provider in PROVIDERS {
-        let desk = Desk::on(provider);
-        let server = Served::start(&desk, &[]);
+        let fixture = Fixture::on(provider);
+        let server = Served::start(&fixture, &[]);
         server.ok("POST Q/items", r#"{"items": [{"name": "book"}]}"#);
         let add = |name| {
             server.send(
@@ -89,14 +89,14 @@ fn a_refused_add_leaves_its_key_free() {
                 &json!({ "items": [{ "name": name }] }).to_string(),
             )
         };
-        assert_eq!(["Book", "book", "other"].map(|name| add(name).status), [400, 200, 409], "{provider}");
+        assert_eq!(["MemoryQueue", "book", "other"].map(|name| add(name).status), [400, 200, 409], "{provider}");
     }
 }
 
 #[test]
 fn fields_that_do_not_apply_are_reported() {
-    let desk = Desk::new();
-    let server = Served::start(&desk, &[]);
+    let fixture = Fixture::new();
+    let server = Served::start(&fixture, &[]);
     let id = server.add();
     server.ok("POST Q/claim", r#"{"robot": "r"}"#);
     let failed = json!({ "id": id, "fence": 1, "outcome": "failed", "kind": "business", "output": 1 });
@@ -113,8 +113,8 @@ fn fields_that_do_not_apply_are_reported() {
 
 #[test]
 fn a_repeat_that_waits_in_line_gets_what_its_first_request_takes() {
-    let desk = Desk::new();
-    let server = Served::start(&desk, &[]);
+    let fixture = Fixture::new();
+    let server = Served::start(&fixture, &[]);
     let claim = |key| server.send("POST Q/claim", &[("idempotency-key", key)], r#"{"robot": "r", "wait": "30s"}"#).json;
     let calls = || {
         let metrics = server.send("GET /metrics", &[], "").text;

@@ -6,13 +6,13 @@ use acta_core::{Random as _, Seeded, State};
 use acta_testkit::scaled;
 
 use super::Served;
-use crate::common::{Desk, PROVIDERS, Running, until};
+use crate::common::{Fixture, PROVIDERS, Running, until};
 
 #[test]
 fn every_claimer_obeys_a_limit_and_learns_its_name() {
-    for desk in PROVIDERS.map(Desk::on) {
-        desk.ok("limits set tenants --transactions t --by /a~1b/0 --concurrency 1");
-        let server = Served::start(&desk, &[]);
+    for fixture in PROVIDERS.map(Fixture::on) {
+        fixture.ok("limits set tenants --transactions t --by /a~1b/0 --concurrency 1");
+        let server = Served::start(&fixture, &[]);
         // Pairs that fall into one partition.
         let payloads = [
             r#"{"a/b": ["é"]}"#,
@@ -28,22 +28,22 @@ fn every_claimer_obeys_a_limit_and_learns_its_name() {
         let claim = || server.send("POST Q/claim", &[], r#"{"robot": "r", "count": 9}"#);
         let claimed =
             || claim().json["items"].as_array().unwrap().iter().map(|item| item["id"].clone()).collect::<Vec<_>>();
-        assert_eq!(claimed(), [0, 2, 4].map(id), "{}", desk.provider());
+        assert_eq!(claimed(), [0, 2, 4].map(id), "{}", fixture.provider());
         assert!(claim().headers["acta-limit"].to_str().unwrap().contains("tenants"));
-        let refused = desk.run(&["buildout", "claim", "--transactions", "t", "--robot", "r"]);
+        let refused = fixture.run(&["buildout", "claim", "--transactions", "t", "--robot", "r"]);
         assert!(refused.code == Some(4) && refused.err.contains("tenants"), "{refused:?}");
-        if let Some(url) = desk.database_url() {
+        if let Some(url) = fixture.database_url() {
             assert_eq!(
                 acta_testkit::postgres::sql(&url, "SELECT count(*) FROM acta.claim('transactions/t', 'r')").unwrap(),
                 ["0"]
             );
         }
-        let explanation = desk.ok(&format!("jobs explain {}", id(1)));
+        let explanation = fixture.ok(&format!("jobs explain {}", id(1)));
         assert!(explanation.contains("tenants") && explanation.contains(id(0)), "{explanation}");
-        desk.ok("limits set tenants --transactions t --partition 7 --concurrency 2");
+        fixture.ok("limits set tenants --transactions t --partition 7 --concurrency 2");
         assert_eq!(claimed(), [id(3)]);
         server.ok("DELETE Q/limits/tenants", "");
-        desk.ok("limits set slow --transactions t --rate 1/1h");
+        fixture.ok("limits set slow --transactions t --rate 1/1h");
         assert_eq!(claimed(), [id(1)]);
         assert_eq!(claim().status, 204);
     }
@@ -51,7 +51,7 @@ fn every_claimer_obeys_a_limit_and_learns_its_name() {
 
 #[test]
 fn a_bad_limit_is_refused_with_the_expected_form() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     for (flags, form) in [
         ("--by tenant --concurrency 1", "JSON pointer"),
         ("--rate fast", "/1m"),
@@ -59,31 +59,32 @@ fn a_bad_limit_is_refused_with_the_expected_form() {
         ("--concurrency 0", "between 1 and"),
         ("--burst 2", "rate"),
     ] {
-        let ended = desk.run(&format!("limits set l --queue q {flags}").split(' ').collect::<Vec<_>>());
+        let ended = fixture.run(&format!("limits set l --queue q {flags}").split(' ').collect::<Vec<_>>());
         assert!(ended.code == Some(2) && ended.err.to_lowercase().contains(&form.to_lowercase()), "{flags}: {ended:?}");
     }
 }
 
 #[test]
 fn killed_workers_neither_exceed_a_limit_nor_leak_a_slot() {
-    for desk in PROVIDERS.map(Desk::on) {
-        desk.shell("sleep 0.05", r#", "queue": "q", "lease": "1s""#);
+    for fixture in PROVIDERS.map(Fixture::on) {
+        fixture.shell("sleep 0.05", r#", "queue": "q", "lease": "1s""#);
         let rows: Vec<_> = (0..scaled(45, 600)).map(|n| format!("t{}", n % 3)).collect();
-        desk.write("rows.csv", &format!("tenant\n{}", rows.join("\n")));
-        desk.ok("buildout add --queue q --name work --from rows.csv");
-        desk.ok("queues set --queue q --max-lost-leases 100");
-        desk.ok("limits set all --queue q --concurrency 5");
-        desk.ok("limits set each --queue q --by /tenant --concurrency 2");
+        fixture.write("rows.csv", &format!("tenant\n{}", rows.join("\n")));
+        fixture.ok("buildout add --queue q --name work --from rows.csv");
+        fixture.ok("queues set --queue q --max-lost-leases 100");
+        fixture.ok("limits set all --queue q --concurrency 5");
+        fixture.ok("limits set each --queue q --by /tenant --concurrency 2");
         let start = || {
             Running(
-                desk.command(&["worker", "--queue", "q", "--robots", "2", "--jobdefs", "job.json"])
+                fixture
+                    .command(&["worker", "--queue", "q", "--robots", "2", "--jobdefs", "job.json"])
                     .stdout(Stdio::null())
                     .stderr(Stdio::null())
                     .spawn()
                     .unwrap(),
             )
         };
-        let (mut workers, mut random, store) = ([(); 8].map(|()| start()), Seeded::new(1), desk.store());
+        let (mut workers, mut random, store) = ([(); 8].map(|()| start()), Seeded::new(1), fixture.store());
         let mut killed_at = 0;
         until("every job succeeds", || {
             let jobs = acta_testkit::block_on(store.export("queues/q".parse().ok())).unwrap().contents.unwrap().jobs;
@@ -102,7 +103,7 @@ fn killed_workers_neither_exceed_a_limit_nor_leak_a_slot() {
             done == rows.len()
         });
         drop(workers);
-        desk.ok("buildout add --queue q --name work --from rows.csv");
-        assert_eq!(desk.json("buildout claim --queue q --robot r --count 9").len(), 5);
+        fixture.ok("buildout add --queue q --name work --from rows.csv");
+        assert_eq!(fixture.json("buildout claim --queue q --robot r --count 9").len(), 5);
     }
 }

@@ -21,7 +21,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::common::{Desk, Running};
+use crate::common::{Fixture, Running};
 
 pub(crate) const Q: &str = "/queues/transactions/t";
 
@@ -41,13 +41,15 @@ pub(crate) struct Answer {
 }
 
 impl Served {
-    pub(crate) fn start(desk: &Desk, flags: &[&str]) -> Self {
-        Self::spawn(desk.command(&SERVE).args(flags))
+    pub(crate) fn start(fixture: &Fixture, flags: &[&str]) -> Self {
+        Self::spawn(fixture.command(&SERVE).args(flags))
     }
 
     /// Writes the server's log to the file `log`.
-    fn logged(desk: &Desk, flags: &[&str]) -> Self {
-        Self::spawn(desk.command(&SERVE).args(flags).stderr(std::fs::File::create(desk.path().join("log")).unwrap()))
+    fn logged(fixture: &Fixture, flags: &[&str]) -> Self {
+        Self::spawn(
+            fixture.command(&SERVE).args(flags).stderr(std::fs::File::create(fixture.path().join("log")).unwrap()),
+        )
     }
 
     fn spawn(command: &mut Command) -> Self {

@@ -1,23 +1,23 @@
 //! Shortening the retention of finished jobs.
 
 use super::Served;
-use crate::common::{Desk, PROVIDERS, until};
+use crate::common::{Fixture, PROVIDERS, until};
 
 #[test]
 fn a_shorter_retention_reaches_finished_jobs_on_request() {
     for (provider, by_http) in PROVIDERS.into_iter().zip([false, true, true]) {
-        let desk = Desk::on(provider);
-        let server = Served::start(&desk, &[]);
-        desk.ok(&format!("jobs cancel {}", server.add()));
-        desk.ok("queues set --transactions t --retention 365d");
-        let before = desk.jobs()[0].job.standing.finished_at.map(|at| at.plus_ms(365 * 86_400_000));
-        let set = desk.run(&["queues", "set", "--transactions", "t", "--retention", "1s"]);
-        assert!(set.err.contains("--apply-retention") && desk.jobs()[0].job.standing.prune_at == before, "{set:?}");
+        let fixture = Fixture::on(provider);
+        let server = Served::start(&fixture, &[]);
+        fixture.ok(&format!("jobs cancel {}", server.add()));
+        fixture.ok("queues set --transactions t --retention 365d");
+        let before = fixture.jobs()[0].job.standing.finished_at.map(|at| at.plus_ms(365 * 86_400_000));
+        let set = fixture.run(&["queues", "set", "--transactions", "t", "--retention", "1s"]);
+        assert!(set.err.contains("--apply-retention") && fixture.jobs()[0].job.standing.prune_at == before, "{set:?}");
         if by_http {
             server.ok("PUT Q?applyRetention=true", r#"{"retention": "1s"}"#);
         } else {
-            desk.ok("queues set --transactions t --apply-retention");
+            fixture.ok("queues set --transactions t --apply-retention");
         }
-        until("the job is pruned", || desk.jobs().is_empty());
+        until("the job is pruned", || fixture.jobs().is_empty());
     }
 }

@@ -4,7 +4,7 @@ use acta_core::State;
 
 use super::Served;
 use super::drains::finished;
-use crate::common::{Desk, limit_resource, until};
+use crate::common::{Fixture, limit_resource, until};
 
 /// Leaves the server enough descriptors for a result file, but not for a process.
 fn starve(server: &Served) {
@@ -13,52 +13,52 @@ fn starve(server: &Served) {
 }
 
 /// Ends the shortage once the server has met it, and checks that every job succeeds at its first attempt.
-fn recover(desk: &Desk, server: &Served) {
-    let jobs = || desk.jobs().into_iter().map(|found| found.job.standing);
+fn recover(fixture: &Fixture, server: &Served) {
+    let jobs = || fixture.jobs().into_iter().map(|found| found.job.standing);
     until("the server meets the shortage", || {
-        desk.read("log").contains("Too many open") || jobs().any(|job| job.state.is_final())
+        fixture.read("log").contains("Too many open") || jobs().any(|job| job.state.is_final())
     });
     limit_resource(&server.process, "nofile=1000");
     until("the jobs end", || jobs().all(|job| job.state.is_final()));
-    assert!(jobs().all(|job| (job.state, job.attempts) == (State::Succeeded, 1)), "{:?}", desk.jobs());
-    assert!(desk.read("log").contains("Too many open"));
+    assert!(jobs().all(|job| (job.state, job.attempts) == (State::Succeeded, 1)), "{:?}", fixture.jobs());
+    assert!(fixture.read("log").contains("Too many open"));
 }
 
 #[test]
 fn a_worker_defers_jobs_that_it_cannot_start() {
-    let desk = Desk::on("sqlite");
-    desk.shell("true", "");
-    let server = Served::logged(&desk, &["--jobdefs", "job.json"]);
+    let fixture = Fixture::on("sqlite");
+    fixture.shell("true", "");
+    let server = Served::logged(&fixture, &["--jobdefs", "job.json"]);
     starve(&server);
-    desk.ok("buildout add --queue work --name work --payload 1");
-    recover(&desk, &server);
+    fixture.ok("buildout add --queue work --name work --payload 1");
+    recover(&fixture, &server);
 }
 
 #[test]
 fn a_result_is_read_after_the_shortage() {
-    let desk = Desk::on("sqlite");
-    desk.shell(r#"echo >started; until [ -e go ]; do sleep 0.05; done; echo 7 >"$ACTA_RESULT_FILE""#, "");
-    let server = Served::logged(&desk, &["--jobdefs", "job.json"]);
-    desk.ok("buildout add --queue work --name work --payload 1");
-    until("it runs", || desk.read("started") == "\n");
+    let fixture = Fixture::on("sqlite");
+    fixture.shell(r#"echo >started; until [ -e go ]; do sleep 0.05; done; echo 7 >"$ACTA_RESULT_FILE""#, "");
+    let server = Served::logged(&fixture, &["--jobdefs", "job.json"]);
+    fixture.ok("buildout add --queue work --name work --payload 1");
+    until("it runs", || fixture.read("started") == "\n");
     limit_resource(&server.process, "nofile=3");
-    desk.write("go", "");
-    recover(&desk, &server);
-    assert_eq!(desk.json("jobs list")[0]["output"], 7);
+    fixture.write("go", "");
+    recover(&fixture, &server);
+    assert_eq!(fixture.json("jobs list")[0]["output"], 7);
 }
 
 #[test]
 fn a_stored_drain_waits_for_the_shortage_to_end() {
     for request in [r#"{"processor": "work"}"#, r#"{"processor": "work", "waveSize": 5}"#] {
-        let desk = Desk::on("sqlite");
-        desk.shell(r#"jq -c 'objects | {id, outcome: "succeeded"}'"#, "");
-        let server = Served::logged(&desk, &["--jobdefs", "job.json"]);
+        let fixture = Fixture::on("sqlite");
+        fixture.shell(r#"jq -c 'objects | {id, outcome: "succeeded"}'"#, "");
+        let server = Served::logged(&fixture, &["--jobdefs", "job.json"]);
         server.add();
         server.ok("POST Q/pause", "");
         let drain = server.ok("POST Q/drains", request);
         starve(&server);
-        desk.ok("queues resume --transactions t");
-        recover(&desk, &server);
+        fixture.ok("queues resume --transactions t");
+        recover(&fixture, &server);
         assert_eq!(finished(&server, &drain)["state"], "finished");
     }
 }

@@ -6,19 +6,19 @@ use std::time::Duration;
 use acta_core::{State, Timestamp};
 
 use super::{Q, Served};
-use crate::common::{Desk, PROVIDERS, until};
+use crate::common::{Fixture, PROVIDERS, until};
 
 #[test]
 fn two_servers_fire_each_tick_once_while_one_is_killed_repeatedly() {
-    let desk = Desk::on("postgres");
-    desk.shell("true", r#", "schedule": "* * * * * *""#);
-    let start = || Served::start(&desk, &["--jobdefs", "job.json"]);
+    let fixture = Fixture::on("postgres");
+    fixture.shell("true", r#", "schedule": "* * * * * *""#);
+    let start = || Served::start(&fixture, &["--jobdefs", "job.json"]);
     let _steady = start();
     for round in 0..acta_testkit::scaled(10, 100) {
         let _killed = start();
         std::thread::park_timeout(Duration::from_millis(300 + round * 137 % 900));
     }
-    let keys = desk.jobs().into_iter().map(|found| found.job.identity.dedup_key.unwrap());
+    let keys = fixture.jobs().into_iter().map(|found| found.job.identity.dedup_key.unwrap());
     let ticks: Vec<Timestamp> =
         keys.map(|key| key.as_str().strip_prefix("schedule:work:").unwrap().parse().unwrap()).collect();
     assert!(ticks.len() >= 4 && ticks.windows(2).all(|pair| pair[1].since_ms(pair[0]) == 1_000), "{ticks:?}");
@@ -27,8 +27,8 @@ fn two_servers_fire_each_tick_once_while_one_is_killed_repeatedly() {
 #[test]
 fn a_kill_under_load_loses_no_acknowledged_write() {
     for provider in PROVIDERS {
-        let desk = Desk::on(provider);
-        let server = Served::start(&desk, &[]);
+        let fixture = Fixture::on(provider);
+        let server = Served::start(&fixture, &[]);
         let (sender, acknowledged) = std::sync::mpsc::channel();
         let mut ids = Vec::new();
         std::thread::scope(|scope| {
@@ -42,7 +42,7 @@ fn a_kill_under_load_loses_no_acknowledged_write() {
             ids.extend(acknowledged.iter().take(60));
             server.signal("-KILL");
         });
-        let stored = desk.json("jobs list --limit 1000");
+        let stored = fixture.json("jobs list --limit 1000");
         assert!(
             ids.into_iter().chain(acknowledged.try_iter()).all(|id| stored.iter().any(|item| item["id"] == id)),
             "{provider}"
@@ -52,27 +52,27 @@ fn a_kill_under_load_loses_no_acknowledged_write() {
 
 #[test]
 fn sigterm_ends_long_polls_and_lets_running_work_finish() {
-    let desk = Desk::new();
-    desk.shell("touch started; until [ -e go ]; do sleep 0.05; done", "");
-    let mut server = Served::start(&desk, &["--jobdefs", "job.json"]);
+    let fixture = Fixture::new();
+    fixture.shell("touch started; until [ -e go ]; do sleep 0.05; done", "");
+    let mut server = Served::start(&fixture, &["--jobdefs", "job.json"]);
     // The address is printed before the first connection is accepted.
     server.ok("GET /healthz", "");
     std::thread::scope(|scope| {
         let poll = scope.spawn(|| server.send("POST Q/claim", &[], r#"{"robot": "r", "wait": "60s"}"#));
-        desk.ok("buildout add --queue work --name work");
-        until("it runs", || desk.path().join("started").exists());
+        fixture.ok("buildout add --queue work --name work");
+        until("it runs", || fixture.path().join("started").exists());
         server.signal("-TERM");
         assert_eq!(poll.join().unwrap().status, 204);
     });
-    desk.write("go", "");
+    fixture.write("go", "");
     assert!(server.process.0.wait().unwrap().success());
-    assert_eq!(desk.jobs()[0].job.standing.state, State::Succeeded);
+    assert_eq!(fixture.jobs()[0].job.standing.state, State::Succeeded);
 }
 
 #[test]
 fn a_long_poll_whose_client_has_gone_claims_nothing() {
-    let desk = Desk::new();
-    let server = Served::start(&desk, &[]);
+    let fixture = Fixture::new();
+    let server = Served::start(&fixture, &[]);
     let arguments = ["-sm1", "-HContent-Type: application/json", "-d", r#"{"robot": "gone", "wait": "60s"}"#];
     assert_eq!(
         Command::new("curl").args(arguments).arg(format!("{}{Q}/claim", server.url)).status().unwrap().code(),
@@ -80,7 +80,7 @@ fn a_long_poll_whose_client_has_gone_claims_nothing() {
     );
     std::thread::scope(|scope| {
         let poll = scope.spawn(|| server.ok("POST Q/claim", r#"{"robot": "here", "wait": "30s"}"#));
-        desk.ok("buildout add --transactions t");
+        fixture.ok("buildout add --transactions t");
         assert_eq!(poll.join().unwrap()["items"][0]["fence"], 1);
     });
 }

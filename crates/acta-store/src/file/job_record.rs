@@ -3,7 +3,7 @@
 use acta_core::job::{Exception, FailureKind, KeyHold, Settled};
 use acta_core::policy::{DEFAULT_PRIORITY, MAX_PRIORITY};
 use acta_core::rows::Queue;
-use acta_core::{Detail, Family, Identity, Job, JobId, Json, Name, Span, Standing, State, Timestamp};
+use acta_core::{Detail, Family, Identity, Job, JobId, JobState, Json, Name, Span, State, Timestamp};
 use serde::Deserialize;
 
 use super::metadata::JobMetadata;
@@ -74,7 +74,7 @@ pub(super) fn read(
     let failed_for_business =
         detail.exception.as_ref().is_some_and(|exception| exception.kind == FailureKind::Business);
     let attempts = fields.read(text, "attempts")?.unwrap_or_default();
-    let standing = Standing {
+    let standing = JobState {
         state,
         place: 0,
         priority: priority(family, text, fields)?,
@@ -221,7 +221,7 @@ fn reconcile(queue: &Queue, job: &mut Job, now: Timestamp) {
 }
 
 /// The default prune time of a finished job.
-fn prune_at(queue: &Queue, standing: &Standing) -> Option<Timestamp> {
+fn prune_at(queue: &Queue, standing: &JobState) -> Option<Timestamp> {
     standing.finished_at.map(|at| standing.pruned_from(&queue.settings, at))
 }
 

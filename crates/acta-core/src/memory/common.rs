@@ -6,10 +6,10 @@ use std::sync::Arc;
 use crate::store::{Openness, Record};
 use crate::{Definition, Error, Name, Namespace, QueuePolicy, Result, Timestamp};
 
-/// What the books of one ledger have in common: a keeper of several swaps it from one to the other.
+/// The data that all queues of a ledger share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Common {
-    /// The last number that was given to a row or a place.
+    /// The last number that was used as a row number or a position.
     pub last_number: u64,
     /// Every definition's name that was used, by its lower-case form.
     names: BTreeMap<String, Name>,
@@ -39,7 +39,7 @@ impl Common {
         Arc::make_mut(&mut self.records).retain(|_, record| record.expires_at > now);
     }
 
-    /// Lets the ledger know a job definition.
+    /// Registers a job definition.
     pub fn define(&mut self, definition: Definition) -> Result<()> {
         self.check_name(&definition.name)?;
         self.add_name(&definition.name);
@@ -57,7 +57,7 @@ impl Common {
         self.definitions.values()
     }
 
-    /// Takes note of a name that is used.
+    /// Records that a name is in use.
     pub fn add_name(&mut self, name: &Name) {
         self.names.insert(name.as_str().to_ascii_lowercase(), name.clone());
     }

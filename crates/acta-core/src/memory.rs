@@ -11,7 +11,7 @@ use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::history::Entry;
 use crate::id::JobId;
-use crate::job::{Detail, Identity, Job, Standing};
+use crate::job::{Detail, Identity, Job, JobState};
 use crate::job::{LaneNumber, Tally};
 use crate::json::Json;
 use crate::limit::Throttle;
@@ -25,7 +25,7 @@ use crate::stats::{Flow, Minute, Registered, Vitals};
 ///
 /// Queries scan every job, which defines what an indexed store must return. Run operations through [`crate::Rules`].
 #[derive(Clone, Debug)]
-pub struct Book {
+pub struct MemoryQueue {
     contents: Contents,
     common: Common,
     ids: HashMap<JobId, u64>,
@@ -35,7 +35,7 @@ pub struct Book {
     stats: LoadedStats,
 }
 
-/// The worker registry and throughput buckets loaded into or added by this book.
+/// The worker registry and throughput buckets loaded into or added by this queue.
 #[derive(Clone, Debug, Default)]
 struct LoadedStats {
     vitals: Vitals,
@@ -98,14 +98,14 @@ impl Contents {
     }
 }
 
-impl Book {
-    /// An empty book of `namespace`.
+impl MemoryQueue {
+    /// An empty queue of `namespace`.
     pub fn new(namespace: Namespace) -> Self {
         let queue = Queue { namespace, settings: QueueSettings::default(), paused: false };
         Self::open(Contents::new(queue), Common::default())
     }
 
-    /// Builds a book from stored data.
+    /// Builds a queue from stored data.
     pub fn open(contents: Contents, common: Common) -> Self {
         let ids = contents.jobs.values().map(|job| (job.identity.id.clone(), job.row)).collect();
         let lane_numbers = contents.lanes.values().map(|lane| (lane.name.clone(), lane.number)).collect();
@@ -117,7 +117,7 @@ impl Book {
         &self.contents
     }
 
-    /// Consumes the book and returns the data to store.
+    /// Consumes the queue and returns the data to store.
     pub fn into_contents(self) -> Contents {
         self.contents
     }
@@ -149,7 +149,7 @@ impl Book {
         &self.common
     }
 
-    /// Whether a job may have become claimable since the book was opened.
+    /// Whether a job may have become claimable since the queue was opened.
     pub fn is_woken(&self) -> bool {
         self.is_woken
     }
@@ -169,7 +169,7 @@ impl Book {
         self.contents.history.iter().filter(move |entry| entry.row == Some(row))
     }
 
-    /// Marks the book as changed and returns its contents.
+    /// Marks the queue as changed and returns its contents.
     fn changed(&mut self) -> &mut Contents {
         self.is_changed = true;
         &mut self.contents
@@ -209,11 +209,11 @@ fn is_named(job: &Job, names: Option<&[Name]>) -> bool {
     names.is_none_or(|names| job.identity.name.as_ref().is_some_and(|name| names.contains(name)))
 }
 
-fn row_and_standing(job: &Job) -> (u64, Standing) {
+fn row_and_standing(job: &Job) -> (u64, JobState) {
     (job.row, job.standing.clone())
 }
 
-impl Rows for Book {
+impl Rows for MemoryQueue {
     fn holders(&mut self) -> Result<Vec<Identity>> {
         Ok(self.live().filter(|job| job.standing.state.is_held()).map(|job| job.identity.clone()).collect())
     }
@@ -266,7 +266,7 @@ impl Rows for Book {
         Ok(())
     }
 
-    fn find(&mut self, id: &JobId) -> Result<Option<(u64, Standing)>> {
+    fn find(&mut self, id: &JobId) -> Result<Option<(u64, JobState)>> {
         Ok(self.job(id).map(row_and_standing))
     }
 
@@ -274,7 +274,7 @@ impl Rows for Book {
         Ok(self.at(row)?.identity.clone())
     }
 
-    fn standing(&mut self, row: u64) -> Result<Standing> {
+    fn standing(&mut self, row: u64) -> Result<JobState> {
         Ok(self.at(row)?.standing.clone())
     }
 
@@ -282,7 +282,7 @@ impl Rows for Book {
         Ok(self.at(row)?.detail.clone())
     }
 
-    fn save(&mut self, row: u64, standing: &Standing) -> Result<()> {
+    fn save(&mut self, row: u64, standing: &JobState) -> Result<()> {
         self.at_mut(row)?.standing = standing.clone();
         Ok(())
     }
@@ -371,7 +371,7 @@ impl Rows for Book {
         Ok(())
     }
 
-    fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, Standing)>> {
+    fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, JobState)>> {
         let is_due = |job: &&Job| {
             let standing = &job.standing;
             let is_open = !standing.state.is_held() || standing.cancel_requested || (lapses && !standing.lane_paused);
@@ -387,7 +387,7 @@ impl Rows for Book {
         now: Timestamp,
         names: Option<&[Name]>,
         limit: usize,
-    ) -> Result<Vec<(u64, Standing, Identity)>> {
+    ) -> Result<Vec<(u64, JobState, Identity)>> {
         let is_one = |job: &&Job| job.standing.is_candidate() && !job.standing.is_expired(now);
         let mut candidates: Vec<&Job> = self.live().filter(is_one).filter(|job| is_named(job, names)).collect();
         candidates.sort_by_key(|job| (std::cmp::Reverse(job.standing.priority), job.standing.place));
@@ -400,7 +400,7 @@ impl Rows for Book {
     }
 
     fn first_lapse(&mut self, names: Option<&[Name]>) -> Result<Option<Timestamp>> {
-        let counts = |standing: &Standing| {
+        let counts = |standing: &JobState| {
             standing.state.is_held() && (standing.cancel_requested || !(standing.paused || standing.lane_paused))
         };
         let held = self.live().filter(|job| counts(&job.standing) && is_named(job, names));
@@ -416,13 +416,13 @@ impl Rows for Book {
         Ok(deferred.filter_map(|job| job.standing.moves_at()).min())
     }
 
-    fn heads(&mut self, limit: usize) -> Result<Vec<(u64, Standing)>> {
+    fn heads(&mut self, limit: usize) -> Result<Vec<(u64, JobState)>> {
         let mut heads: Vec<&Job> = self.live().filter(|job| job.standing.state.is_head()).collect();
         heads.sort_by_key(|job| job.standing.place);
         Ok(heads.into_iter().take(limit).map(row_and_standing).collect())
     }
 
-    fn prunable(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, Standing)>> {
+    fn prunable(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, JobState)>> {
         let is_over = |job: &&Job| job.standing.prune_at.is_some_and(|at| at <= now);
         let mut over: Vec<&Job> = self.contents.jobs.values().filter(is_over).collect();
         over.sort_by_key(|job| (job.standing.prune_at, job.row));
@@ -468,12 +468,12 @@ impl Rows for Book {
         Ok(())
     }
 
-    fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, Standing)>> {
+    fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
         let members = self.members(number);
         Ok(members.into_iter().find(|job| job.standing.state.is_head()).map(row_and_standing))
     }
 
-    fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, Standing)>> {
+    fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
         let members = self.members(number);
         Ok(members.into_iter().find(|job| job.standing.state == State::Blocked).map(row_and_standing))
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use async_trait::async_trait;
 
-use super::{Keeper, Shelf};
+use super::{SnapshotBackend, SnapshotStore};
 use crate::QueuePolicy;
 use crate::error::Result;
 use crate::explain::{Explanation, LaneView};
@@ -33,13 +33,13 @@ pub enum Access {
 /// Serialises concurrent callers' access to a backend. Every implementor is a [`Store`].
 pub trait Shared: Send + Sync {
     /// The storage backend.
-    type Keeper: Keeper + 'static;
+    type Keeper: SnapshotBackend + 'static;
 
     /// Runs one operation.
     fn run<T: Send + 'static>(
         &self,
         access: Access,
-        operation: impl FnOnce(&mut Shelf<Self::Keeper>) -> Result<T> + Send + 'static,
+        operation: impl FnOnce(&mut SnapshotStore<Self::Keeper>) -> Result<T> + Send + 'static,
     ) -> impl Future<Output = Result<T>> + Send;
 
     /// [`Store::changed`].
@@ -49,146 +49,146 @@ pub trait Shared: Send + Sync {
 #[async_trait]
 impl<S: Shared> Store for S {
     async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>> {
-        self.run(Access::Change, move |shelf| shelf.enqueue(&enqueue)).await
+        self.run(Access::Change, move |store| store.enqueue(&enqueue)).await
     }
 
     async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>> {
-        self.run(Access::Change, move |shelf| shelf.deliver(&deliver)).await
+        self.run(Access::Change, move |store| store.deliver(&deliver)).await
     }
 
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
-        self.run(Access::Change, move |shelf| shelf.claim(&claim)).await
+        self.run(Access::Change, move |store| store.claim(&claim)).await
     }
 
     async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
-        self.run(Access::Change, move |shelf| shelf.settle(&wave)).await
+        self.run(Access::Change, move |store| store.settle(&wave)).await
     }
 
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        self.run(Access::Change, move |shelf| shelf.exchange(&wave, &claim)).await
+        self.run(Access::Change, move |store| store.exchange(&wave, &claim)).await
     }
 
     async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
-        self.run(Access::Change, move |shelf| shelf.heartbeat(&beats)).await
+        self.run(Access::Change, move |store| store.heartbeat(&beats)).await
     }
 
     async fn report(&self, report: Report) -> Result<()> {
-        self.run(Access::Change, move |shelf| shelf.report(&report)).await
+        self.run(Access::Change, move |store| store.report(&report)).await
     }
 
     async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
-        self.run(Access::Change, move |shelf| shelf.operate(&operation)).await
+        self.run(Access::Change, move |store| store.operate(&operation)).await
     }
 
     async fn hold(&self, hold: Hold) -> Result<()> {
-        self.run(Access::Change, move |shelf| shelf.hold(&hold)).await
+        self.run(Access::Change, move |store| store.hold(&hold)).await
     }
 
     async fn recover(&self, namespace: Namespace) -> Result<usize> {
-        self.run(Access::Change, move |shelf| shelf.recover(&namespace)).await
+        self.run(Access::Change, move |store| store.recover(&namespace)).await
     }
 
     async fn prune(&self, namespace: Namespace, limit: usize) -> Result<(usize, usize)> {
-        self.run(Access::Change, move |shelf| shelf.prune(&namespace, limit)).await
+        self.run(Access::Change, move |store| store.prune(&namespace, limit)).await
     }
 
     async fn define(&self, define: Define) -> Result<()> {
-        self.run(Access::Change, move |shelf| shelf.define(define)).await
+        self.run(Access::Change, move |store| store.define(define)).await
     }
     async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64> {
         Shared::changed(self, namespace, seen).await
     }
 
     async fn job(&self, id: JobId) -> Result<Found> {
-        self.run(Access::Look, move |shelf| shelf.job(&id)).await
+        self.run(Access::Look, move |store| store.job(&id)).await
     }
 
     async fn key_holder(&self, namespace: Namespace, key: Label) -> Result<Option<JobId>> {
-        self.run(Access::Look, move |shelf| shelf.key_holder(&namespace, &key)).await
+        self.run(Access::Look, move |store| store.key_holder(&namespace, &key)).await
     }
 
     async fn jobs(&self, filter: JobFilter) -> Result<Page> {
-        self.run(Access::Look, move |shelf| shelf.jobs(&filter)).await
+        self.run(Access::Look, move |store| store.jobs(&filter)).await
     }
 
     async fn history(&self, id: JobId) -> Result<Vec<Entry>> {
-        self.run(Access::Look, move |shelf| shelf.history(&id)).await
+        self.run(Access::Look, move |store| store.history(&id)).await
     }
 
     async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>> {
-        self.run(Access::Look, move |shelf| shelf.steps(&id)).await
+        self.run(Access::Look, move |store| store.steps(&id)).await
     }
 
     async fn explain(&self, id: JobId) -> Result<Explanation> {
-        self.run(Access::Look, move |shelf| shelf.explain(&id)).await
+        self.run(Access::Look, move |store| store.explain(&id)).await
     }
 
     async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>> {
-        self.run(Access::Look, move |shelf| shelf.lanes(&filter)).await
+        self.run(Access::Look, move |store| store.lanes(&filter)).await
     }
 
     async fn queues(&self, filter: QueueFilter) -> Result<Overview> {
-        self.run(Access::Look, move |shelf| shelf.queues(&filter)).await
+        self.run(Access::Look, move |store| store.queues(&filter)).await
     }
 
     async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk> {
-        self.run(Access::Look, move |shelf| shelf.export(namespace.as_ref())).await
+        self.run(Access::Look, move |store| store.export(namespace.as_ref())).await
     }
 
     async fn import(&self, parcel: ExportChunk) -> Result<()> {
-        self.run(Access::Change, move |shelf| shelf.import(parcel)).await
+        self.run(Access::Change, move |store| store.import(parcel)).await
     }
 
     async fn mark(&self, mark: Mark) -> Result<()> {
-        self.run(Access::Change, move |shelf| shelf.mark(&mark)).await
+        self.run(Access::Change, move |store| store.mark(&mark)).await
     }
 
     async fn backup(&self, path: PathBuf) -> Result<()> {
-        self.run(Access::Change, move |shelf| shelf.backup(&path)).await
+        self.run(Access::Change, move |store| store.backup(&path)).await
     }
 
     async fn examine(&self) -> Result<Vec<Finding>> {
-        self.run(Access::Look, Shelf::examine).await
+        self.run(Access::Look, SnapshotStore::examine).await
     }
 
     async fn search(&self, query: JobQuery) -> Result<Page> {
-        self.run(Access::Look, move |shelf| shelf.search(&query)).await
+        self.run(Access::Look, move |store| store.search(&query)).await
     }
 
     async fn policy(&self, namespace: Namespace) -> Result<QueuePolicy> {
-        self.run(Access::Look, move |shelf| shelf.policy(&namespace)).await
+        self.run(Access::Look, move |store| store.policy(&namespace)).await
     }
 
     async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
-        self.run(Access::Change, move |shelf| shelf.swap_policy(&namespace, &expected, policy)).await
+        self.run(Access::Change, move |store| store.swap_policy(&namespace, &expected, policy)).await
     }
 
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
-        self.run(Access::Look, move |shelf| shelf.limit_usage(&namespace)).await
+        self.run(Access::Look, move |store| store.limit_usage(&namespace)).await
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
-        self.run(Access::Change, move |shelf| shelf.delete_queue(&namespace, force)).await
+        self.run(Access::Change, move |store| store.delete_queue(&namespace, force)).await
     }
 
     async fn append_log(&self, id: JobId, text: String) -> Result<()> {
-        self.run(Access::Change, move |shelf| shelf.append_log(&id, &text)).await
+        self.run(Access::Change, move |store| store.append_log(&id, &text)).await
     }
 
     async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
-        self.run(Access::Look, move |shelf| shelf.read_log(&id, offset)).await
+        self.run(Access::Look, move |store| store.read_log(&id, offset)).await
     }
 
     async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
-        self.run(Access::Look, move |shelf| shelf.logged_jobs(&namespace)).await
+        self.run(Access::Look, move |store| store.logged_jobs(&namespace)).await
     }
 
     async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
-        self.run(Access::Look, move |shelf| shelf.records(&kind, key.as_deref())).await
+        self.run(Access::Look, move |store| store.records(&kind, key.as_deref())).await
     }
 
     async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
-        self.run(Access::Change, move |shelf| shelf.swap_record(expected.as_ref(), record)).await
+        self.run(Access::Change, move |store| store.swap_record(expected.as_ref(), record)).await
     }
 
     async fn exchange_once(
@@ -197,25 +197,25 @@ impl<S: Shared> Store for S {
         claim: Claim,
         key: String,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        self.run(Access::Change, move |shelf| shelf.exchange_once(&wave, &claim, &key)).await
+        self.run(Access::Change, move |store| store.exchange_once(&wave, &claim, &key)).await
     }
 
     async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
-        self.run(Access::Look, move |shelf| {
-            let queue = shelf.book(&namespace)?;
-            shelf.look(queue, |rules| rules.key_records(&keys))
+        self.run(Access::Look, move |store| {
+            let queue = store.load(&namespace)?;
+            store.look(queue, |rules| rules.key_records(&keys))
         })
         .await
     }
 
     async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
-        self.run(Access::Change, move |shelf| shelf.on(&namespace, |rules| rules.apply_retention(&ids))).await
+        self.run(Access::Change, move |store| store.on(&namespace, |rules| rules.apply_retention(&ids))).await
     }
 
     async fn check_writable(&self) -> Result<()> {
-        self.run(Access::Change, |shelf| {
-            shelf.keeper.common()?.openness.check(shelf.keeper.place())?;
-            shelf.keeper.check_writable()
+        self.run(Access::Change, |store| {
+            store.keeper.common()?.openness.check(store.keeper.place())?;
+            store.keeper.check_writable()
         })
         .await
     }

@@ -1,10 +1,10 @@
 //! Queue policies, deletion, logs and records for stores that load whole queues.
 
-use super::{Keeper, Shelf};
+use super::{SnapshotBackend, SnapshotStore};
 use crate::store::{Record, log};
 use crate::{JobId, Json, Namespace, QueuePolicy, Result};
 
-impl<K: Keeper> Shelf<K> {
+impl<K: SnapshotBackend> SnapshotStore<K> {
     pub(super) fn policy(&mut self, namespace: &Namespace) -> Result<QueuePolicy> {
         Ok(self.keeper.common()?.policies.remove(namespace).unwrap_or_default())
     }
@@ -16,8 +16,8 @@ impl<K: Keeper> Shelf<K> {
         policy: QueuePolicy,
     ) -> Result<bool> {
         policy.check()?;
-        let (book, is_new) = self.find_or_new(namespace)?;
-        self.run(book, is_new, |_| Ok(()))?;
+        let (loaded, is_new) = self.find_or_new(namespace)?;
+        self.run(loaded, is_new, |_| Ok(()))?;
         let mut common = self.keeper.common()?;
         if common.policies.remove(namespace).unwrap_or_default() != *expected {
             return Ok(false);
@@ -30,15 +30,15 @@ impl<K: Keeper> Shelf<K> {
     }
 
     pub(super) fn limit_usage(&mut self, namespace: &Namespace) -> Result<Vec<crate::limit::LimitUsage>> {
-        let Some(mut book) = self.find(namespace)? else { return Ok(Vec::new()) };
-        let usage = crate::Rules::new(&mut book, self.clock.now(), self.random.as_mut()).limit_usage();
-        self.keeper.put_back(book.into_contents());
+        let Some(mut loaded) = self.find(namespace)? else { return Ok(Vec::new()) };
+        let usage = crate::Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()).limit_usage();
+        self.keeper.put_back(loaded.into_contents());
         usage
     }
 
     pub(super) fn delete_queue(&mut self, namespace: &Namespace, force: bool) -> Result<()> {
         self.on(namespace, |rules| rules.check_deletion(force))?;
-        for job in self.book(namespace)?.contents().jobs.values() {
+        for job in self.load(namespace)?.contents().jobs.values() {
             self.keeper.remove_log(&job.identity.id)?;
         }
         self.keeper.remove(namespace)?;
@@ -60,7 +60,7 @@ impl<K: Keeper> Shelf<K> {
 
     pub(super) fn logged_jobs(&mut self, namespace: &Namespace) -> Result<Vec<JobId>> {
         let mut ids = Vec::new();
-        for job in self.find(namespace)?.into_iter().flat_map(|book| book.into_contents().jobs.into_values()) {
+        for job in self.find(namespace)?.into_iter().flat_map(|loaded| loaded.into_contents().jobs.into_values()) {
             if !self.keeper.log(&job.identity.id)?.is_empty() {
                 ids.push(job.identity.id);
             }

@@ -9,7 +9,6 @@ mod transfer;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::book::{Book, Common, Contents};
 use crate::changes::Changes;
 use crate::clock::Clock;
 use crate::error::{Error, Result};
@@ -17,6 +16,7 @@ use crate::explain::{Explanation, LaneView};
 use crate::history::Entry;
 use crate::id::JobId;
 use crate::json::Json;
+use crate::memory::{Common, Contents, MemoryQueue};
 use crate::name::{Label, Namespace};
 use crate::policy::QueueSettings;
 use crate::random::Random;
@@ -32,7 +32,7 @@ pub use memory::{Memory, MemoryStore};
 pub use shared::{Access, Shared};
 
 /// A backend that loads and saves whole namespaces.
-pub trait Keeper {
+pub trait SnapshotBackend {
     /// Lists the namespaces.
     fn namespaces(&mut self) -> Result<Vec<Namespace>>;
     /// Loads a namespace; `None` if none has exactly this name.
@@ -82,10 +82,10 @@ pub trait Keeper {
     }
 }
 
-/// The operations of a ledger over a [`Keeper`].
+/// The operations of a ledger over a [`SnapshotBackend`].
 ///
 /// The caller must ensure that a writer has exclusive access to the data.
-pub struct Shelf<K> {
+pub struct SnapshotStore<K> {
     /// The storage backend.
     pub keeper: K,
     clock: Arc<dyn Clock>,
@@ -93,13 +93,13 @@ pub struct Shelf<K> {
     changes: Arc<Changes>,
 }
 
-impl<K: std::fmt::Debug> std::fmt::Debug for Shelf<K> {
+impl<K: std::fmt::Debug> std::fmt::Debug for SnapshotStore<K> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Shelf").field("keeper", &self.keeper).finish_non_exhaustive()
+        f.debug_struct("SnapshotStore").field("keeper", &self.keeper).finish_non_exhaustive()
     }
 }
 
-impl<K: Keeper> Shelf<K> {
+impl<K: SnapshotBackend> SnapshotStore<K> {
     /// Creates a ledger on a backend.
     pub fn new(keeper: K, clock: Arc<dyn Clock>, random: Box<dyn Random>) -> Self {
         Self { keeper, clock, random, changes: Arc::default() }
@@ -111,9 +111,9 @@ impl<K: Keeper> Shelf<K> {
     }
 
     /// Loads a namespace, if it exists. Rejects a name that differs from an existing one only by case.
-    fn find(&mut self, namespace: &Namespace) -> Result<Option<Book>> {
+    fn find(&mut self, namespace: &Namespace) -> Result<Option<MemoryQueue>> {
         if let Some(contents) = self.keeper.load(namespace)? {
-            return Ok(Some(Book::open(contents, self.keeper.common()?)));
+            return Ok(Some(MemoryQueue::open(contents, self.keeper.common()?)));
         }
         let path = namespace.to_string();
         for other in self.keeper.namespaces()? {
@@ -125,20 +125,20 @@ impl<K: Keeper> Shelf<K> {
         Ok(None)
     }
 
-    fn book(&mut self, namespace: &Namespace) -> Result<Book> {
+    fn load(&mut self, namespace: &Namespace) -> Result<MemoryQueue> {
         self.find(namespace)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))
     }
 
-    fn find_or_new(&mut self, namespace: &Namespace) -> Result<(Book, bool)> {
-        if let Some(book) = self.find(namespace)? {
-            return Ok((book, false));
+    fn find_or_new(&mut self, namespace: &Namespace) -> Result<(MemoryQueue, bool)> {
+        if let Some(loaded) = self.find(namespace)? {
+            return Ok((loaded, false));
         }
         let queue = Queue { namespace: namespace.clone(), settings: QueueSettings::default(), paused: false };
-        Ok((Book::open(Contents::new(queue), self.keeper.common()?), true))
+        Ok((MemoryQueue::open(Contents::new(queue), self.keeper.common()?), true))
     }
 
     /// Loads the namespace that contains the job.
-    fn locate(&mut self, id: &JobId) -> Result<Book> {
+    fn locate(&mut self, id: &JobId) -> Result<MemoryQueue> {
         let mut namespaces = self.keeper.namespaces()?;
         // An id begins with the name of the queue that it was made for.
         let matches_id = |namespace: &Namespace| {
@@ -148,8 +148,8 @@ impl<K: Keeper> Shelf<K> {
         let mut unreadable = None;
         for namespace in namespaces {
             match self.find(&namespace) {
-                Ok(Some(book)) if book.job(id).is_some() => return Ok(book),
-                Ok(book) => book.into_iter().for_each(|book| self.keeper.put_back(book.into_contents())),
+                Ok(Some(loaded)) if loaded.job(id).is_some() => return Ok(loaded),
+                Ok(loaded) => loaded.into_iter().for_each(|loaded| self.keeper.put_back(loaded.into_contents())),
                 // The job may be in the unreadable namespace, but keep searching the others.
                 Err(error) => unreadable = unreadable.or(Some(error)),
             }
@@ -160,35 +160,35 @@ impl<K: Keeper> Shelf<K> {
     /// Runs an operation and saves its changes only if it succeeds.
     fn run<T>(
         &mut self,
-        mut book: Book,
+        mut loaded: MemoryQueue,
         is_new: bool,
-        verb: impl FnOnce(&mut Rules<'_, Book>) -> Result<T>,
+        verb: impl FnOnce(&mut Rules<'_, MemoryQueue>) -> Result<T>,
     ) -> Result<T> {
-        let before = book.common().clone();
+        let before = loaded.common().clone();
         before.openness.check(self.keeper.place())?;
-        let answer = verb(&mut Rules::new(&mut book, self.clock.now(), self.random.as_mut()))?;
-        self.save(book, &before, is_new)?;
+        let answer = verb(&mut Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()))?;
+        self.save(loaded, &before, is_new)?;
         Ok(answer)
     }
 
     /// Saves what an operation has changed. `before` is the ledger-wide data as it was loaded.
-    fn save(&mut self, mut book: Book, before: &Common, is_new: bool) -> Result<()> {
-        if book.common() != before {
+    fn save(&mut self, mut loaded: MemoryQueue, before: &Common, is_new: bool) -> Result<()> {
+        if loaded.common() != before {
             // Save the counter first: skipping a number is harmless, but reusing one is not.
-            self.keeper.save_common(book.common())?;
+            self.keeper.save_common(loaded.common())?;
         }
-        let namespace = book.contents().queue.namespace.clone();
-        let vitals = book.changed_vitals();
-        if book.is_changed() || is_new || self.keeper.wants_saving(&namespace) {
-            let is_woken = book.is_woken();
-            self.keeper.save(book.into_contents())?;
+        let namespace = loaded.contents().queue.namespace.clone();
+        let vitals = loaded.changed_vitals();
+        if loaded.is_changed() || is_new || self.keeper.wants_saving(&namespace) {
+            let is_woken = loaded.is_woken();
+            self.keeper.save(loaded.into_contents())?;
             if is_woken {
                 self.changes.note(&namespace);
             }
             // The jobs are already saved, so a failure to save statistics must not fail the call.
             let _ = self.keep_vitals(&namespace, vitals);
         } else {
-            self.keeper.put_back(book.into_contents());
+            self.keeper.put_back(loaded.into_contents());
             self.keep_vitals(&namespace, vitals)?;
         }
         Ok(())
@@ -207,34 +207,38 @@ impl<K: Keeper> Shelf<K> {
     }
 
     /// Loads a namespace with its workers and throughput buckets.
-    fn book_with_stats(&mut self, namespace: &Namespace) -> Result<Book> {
-        let mut book = self.book(namespace)?;
-        book.lend_vitals(self.keeper.vitals(namespace)?);
-        Ok(book)
+    fn load_with_stats(&mut self, namespace: &Namespace) -> Result<MemoryQueue> {
+        let mut loaded = self.load(namespace)?;
+        loaded.lend_vitals(self.keeper.vitals(namespace)?);
+        Ok(loaded)
     }
 
-    fn on<T>(&mut self, namespace: &Namespace, operation: impl FnOnce(&mut Rules<'_, Book>) -> Result<T>) -> Result<T> {
-        let book = self.book(namespace)?;
-        self.run(book, false, operation)
+    fn on<T>(
+        &mut self,
+        namespace: &Namespace,
+        operation: impl FnOnce(&mut Rules<'_, MemoryQueue>) -> Result<T>,
+    ) -> Result<T> {
+        let loaded = self.load(namespace)?;
+        self.run(loaded, false, operation)
     }
 
     /// [`crate::Store::enqueue`].
     pub fn enqueue(&mut self, enqueue: &Enqueue) -> Result<Vec<Enqueued>> {
-        let (book, is_new) = self.find_or_new(&enqueue.namespace)?;
-        self.run(book, is_new, |rules| rules.enqueue(&enqueue.jobs))
+        let (loaded, is_new) = self.find_or_new(&enqueue.namespace)?;
+        self.run(loaded, is_new, |rules| rules.enqueue(&enqueue.jobs))
     }
 
     /// [`crate::Store::deliver`].
     pub fn deliver(&mut self, deliver: &Deliver) -> Result<Vec<Delivered>> {
-        let (book, is_new) = self.find_or_new(&deliver.namespace)?;
-        self.run(book, is_new, |rules| rules.deliver(&deliver.deliveries))
+        let (loaded, is_new) = self.find_or_new(&deliver.namespace)?;
+        self.run(loaded, is_new, |rules| rules.deliver(&deliver.deliveries))
     }
 
     /// [`crate::Store::claim`].
     pub fn claim(&mut self, claim: &Claim) -> Result<ClaimAnswer> {
         match self.find(&claim.namespace)? {
             None => Ok(ClaimAnswer::no_such_queue(claim)),
-            Some(book) => self.run(book, false, |rules| rules.claim(claim)),
+            Some(loaded) => self.run(loaded, false, |rules| rules.claim(claim)),
         }
     }
 
@@ -248,7 +252,7 @@ impl<K: Keeper> Shelf<K> {
         crate::store::receipt::check_same_queue(wave, claim)?;
         match self.find(&wave.namespace)? {
             None => Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim))),
-            Some(book) => self.run(book, false, |rules| rules.exchange(&wave.settlements, claim)),
+            Some(loaded) => self.run(loaded, false, |rules| rules.exchange(&wave.settlements, claim)),
         }
     }
 
@@ -257,8 +261,8 @@ impl<K: Keeper> Shelf<K> {
         if beats.worker.is_none() {
             return self.on(&beats.namespace, |rules| rules.heartbeat(beats));
         }
-        let book = self.book_with_stats(&beats.namespace)?;
-        self.run(book, false, |rules| rules.heartbeat(beats))
+        let loaded = self.load_with_stats(&beats.namespace)?;
+        self.run(loaded, false, |rules| rules.heartbeat(beats))
     }
 
     /// [`crate::Store::report`].
@@ -283,15 +287,15 @@ impl<K: Keeper> Shelf<K> {
 
     /// [`crate::Store::prune`].
     pub fn prune(&mut self, namespace: &Namespace, limit: usize) -> Result<(usize, usize)> {
-        let mut book = self.book_with_stats(namespace)?;
-        book.common().openness.check(self.keeper.place())?;
+        let mut loaded = self.load_with_stats(namespace)?;
+        loaded.common().openness.check(self.keeper.place())?;
         // Logs go first, so that a crash leaves none without a job.
         let now = self.clock.now();
-        let ended = Rules::new(&mut book, now, self.random.as_mut()).past_retention(limit)?;
+        let ended = Rules::new(&mut loaded, now, self.random.as_mut()).past_retention(limit)?;
         for (_, _, job) in &ended {
             self.keeper.remove_log(&job.id)?;
         }
-        self.run(book, false, |rules| rules.at(now).delete(&ended, limit))
+        self.run(loaded, false, |rules| rules.at(now).delete(&ended, limit))
     }
 
     /// [`crate::Store::define`].
@@ -305,26 +309,30 @@ impl<K: Keeper> Shelf<K> {
                 self.keeper.save_common(&common)
             }
             Define::Queue(namespace, settings) => {
-                let (mut book, _) = self.find_or_new(&namespace)?;
-                book.common().openness.check(self.keeper.place())?;
-                book.set_settings(settings);
-                self.keeper.save(book.into_contents())
+                let (mut loaded, _) = self.find_or_new(&namespace)?;
+                loaded.common().openness.check(self.keeper.place())?;
+                loaded.set_settings(settings);
+                self.keeper.save(loaded.into_contents())
             }
         }
     }
 
     /// [`crate::Store::job`].
     pub fn job(&mut self, id: &JobId) -> Result<Found> {
-        let book = self.locate(id)?;
-        let namespace = book.queue().namespace.clone();
-        let job = self.look(book, |rules| rules.job(id))?;
+        let loaded = self.locate(id)?;
+        let namespace = loaded.queue().namespace.clone();
+        let job = self.look(loaded, |rules| rules.job(id))?;
         Ok(Found { namespace, job })
     }
 
     /// Runs an operation that changes nothing.
-    fn look<T>(&mut self, mut book: Book, verb: impl FnOnce(&mut Rules<'_, Book>) -> Result<T>) -> Result<T> {
-        let answer = verb(&mut Rules::new(&mut book, self.clock.now(), self.random.as_mut()))?;
-        self.keeper.put_back(book.into_contents());
+    fn look<T>(
+        &mut self,
+        mut loaded: MemoryQueue,
+        verb: impl FnOnce(&mut Rules<'_, MemoryQueue>) -> Result<T>,
+    ) -> Result<T> {
+        let answer = verb(&mut Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()))?;
+        self.keeper.put_back(loaded.into_contents());
         Ok(answer)
     }
 
@@ -332,7 +340,7 @@ impl<K: Keeper> Shelf<K> {
     pub fn key_holder(&mut self, namespace: &Namespace, key: &Label) -> Result<Option<JobId>> {
         match self.find(namespace)? {
             None => Ok(None),
-            Some(book) => self.look(book, |rules| rules.key_holder(key)),
+            Some(loaded) => self.look(loaded, |rules| rules.key_holder(key)),
         }
     }
 
@@ -345,24 +353,24 @@ impl<K: Keeper> Shelf<K> {
         let filter = &query.filter;
         filter.check()?;
         let mut page = Page { jobs: Vec::new(), next: None, unreadable: Vec::new() };
-        let mut books = Vec::new();
+        let mut queues = Vec::new();
         match &filter.namespace {
-            Some(namespace) => books.push(self.book(namespace)?),
+            Some(namespace) => queues.push(self.load(namespace)?),
             None => {
                 for namespace in self.keeper.namespaces()? {
                     match self.find(&namespace) {
-                        Ok(book) => books.extend(book),
+                        Ok(loaded) => queues.extend(loaded),
                         Err(error) if page.unreadable.contains(&error) => {}
                         Err(error) => page.unreadable.push(error),
                     }
                 }
             }
         }
-        for book in books {
-            let Contents { queue, jobs, .. } = book.contents();
+        for loaded in queues {
+            let Contents { queue, jobs, .. } = loaded.contents();
             let found = jobs.values().filter(|job| query.matches(&queue.namespace, job));
             page.jobs.extend(found.map(|job| Found { namespace: queue.namespace.clone(), job: job.clone() }));
-            self.keeper.put_back(book.into_contents());
+            self.keeper.put_back(loaded.into_contents());
         }
         let rank = |row: u64| if query.oldest_first { row } else { u64::MAX - row };
         page.jobs.sort_by_key(|found| rank(found.job.row));
@@ -376,29 +384,29 @@ impl<K: Keeper> Shelf<K> {
 
     /// [`crate::Store::history`].
     pub fn history(&mut self, id: &JobId) -> Result<Vec<Entry>> {
-        let book = self.locate(id)?;
-        let row = book.job(id).map_or(0, |job| job.row);
-        let history = book.history(row).cloned().collect();
-        self.keeper.put_back(book.into_contents());
+        let loaded = self.locate(id)?;
+        let row = loaded.job(id).map_or(0, |job| job.row);
+        let history = loaded.history(row).cloned().collect();
+        self.keeper.put_back(loaded.into_contents());
         Ok(history)
     }
 
     /// [`crate::Store::steps`].
     pub fn steps(&mut self, id: &JobId) -> Result<Vec<(String, Json)>> {
-        let book = self.locate(id)?;
-        self.look(book, |rules| rules.steps(id))
+        let loaded = self.locate(id)?;
+        self.look(loaded, |rules| rules.steps(id))
     }
 
     /// [`crate::Store::explain`].
     pub fn explain(&mut self, id: &JobId) -> Result<Explanation> {
-        let book = self.locate(id)?;
-        self.look(book, |rules| rules.explain(id))
+        let loaded = self.locate(id)?;
+        self.look(loaded, |rules| rules.explain(id))
     }
 
     /// [`crate::Store::lanes`].
     pub fn lanes(&mut self, filter: &LaneFilter) -> Result<Vec<LaneView>> {
-        let book = self.book(&filter.namespace)?;
-        self.look(book, |rules| rules.lanes(filter))
+        let loaded = self.load(&filter.namespace)?;
+        self.look(loaded, |rules| rules.lanes(filter))
     }
 
     /// [`crate::Store::queues`].
@@ -407,11 +415,11 @@ impl<K: Keeper> Shelf<K> {
         for namespace in self.keeper.namespaces()?.into_iter().filter(|namespace| filter.takes(namespace)) {
             match self.find(&namespace) {
                 Ok(None) => {}
-                Ok(Some(mut book)) => {
+                Ok(Some(mut loaded)) => {
                     if filter.activity.is_some() {
-                        book.lend_vitals(self.keeper.vitals(&namespace)?);
+                        loaded.lend_vitals(self.keeper.vitals(&namespace)?);
                     }
-                    self.look(book, |rules| rules.overview(filter, &mut overview))?;
+                    self.look(loaded, |rules| rules.overview(filter, &mut overview))?;
                 }
                 Err(error) if overview.unreadable.contains(&error) => {}
                 Err(error) => overview.unreadable.push(error),

@@ -94,7 +94,7 @@ impl WorkerLoop {
         Ok(Self {
             registration,
             ledger: ledger.clone(),
-            queue: ledger.desk(namespace),
+            queue: ledger.queue_handle(namespace),
             robot,
             names: handlers.names(),
             handlers,

@@ -15,7 +15,7 @@ use acta_core::{Item, Job, JobId, Json, Label, ManualClock, Namespace, Result, S
 pub const START: i64 = 1_791_018_720_000;
 
 /// A store under test.
-pub struct Desk {
+pub struct Fixture {
     /// The ledger.
     pub store: Arc<dyn Store>,
     /// The ledger's clock.
@@ -42,8 +42,8 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// The provider for the in-memory reference store.
-pub fn book(given: Given) -> (Arc<dyn Store>, Box<dyn Any + Send + Sync>) {
-    (Arc::new(acta_core::shelf::MemoryStore::new(given.clock, given.random)), Box::new(()))
+pub fn reference(given: Given) -> (Arc<dyn Store>, Box<dyn Any + Send + Sync>) {
+    (Arc::new(acta_core::snapshot::MemoryStore::new(given.clock, given.random)), Box::new(()))
 }
 
 /// Parses JSON, panicking if it is invalid.
@@ -76,7 +76,7 @@ pub fn with_key(key: &str) -> NewJob {
     NewJob { dedup: Some(Dedup { key: label(key), while_live: false }), ..new_job() }
 }
 
-impl Desk {
+impl Fixture {
     /// Opens an empty ledger with `provider`.
     pub fn open(provider: Provider) -> Self {
         let clock = Arc::new(ManualClock::new(Timestamp::from_millis(START)));

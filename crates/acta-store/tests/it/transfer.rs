@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::common::child::{add, claim, label, numbered, open_at, queue, settle};
 use acta_core::job::FailureKind;
-use acta_core::stats::{Activity, Card, Presence};
+use acta_core::stats::{Activity, Presence, WorkerInfo};
 use acta_core::store::{
     Action, Claimant, Dedup, Define, Enqueue, Failure, Heartbeats, Hold, JobUpdate, Mark, NewJob, Operation, Outcome,
     QueueFilter, Report, Settlement, Wave, copy,
@@ -17,16 +17,16 @@ use acta_core::{
     Backoff, Clock, Definition, Error, JobId, Json, ManualClock, Name, Namespace, QueueSettings, Span, Store, Timestamp,
 };
 use acta_testkit::block_on;
-use acta_testkit::desk::START;
+use acta_testkit::fixture::START;
 use acta_testkit::invariants::{all_jobs, violations};
 
 /// A directory of ledgers that share one manual clock.
-struct Desk {
+struct Fixture {
     folder: tempfile::TempDir,
     clock: Arc<ManualClock>,
 }
 
-impl Desk {
+impl Fixture {
     fn new() -> Self {
         let clock = Arc::new(ManualClock::new(Timestamp::from_millis(START)));
         Self { folder: tempfile::tempdir().unwrap(), clock }
@@ -149,33 +149,33 @@ async fn populate(store: &dyn Store, clock: &ManualClock) -> Vec<JobId> {
 
 #[test]
 fn file_to_sqlite_round_trip_is_byte_identical() {
-    let desk = Desk::new();
-    block_on(populate(&*desk.open("first"), &desk.clock));
-    let path = desk.path("first/transactions/q.json");
+    let fixture = Fixture::new();
+    block_on(populate(&*fixture.open("first"), &fixture.clock));
+    let path = fixture.path("first/transactions/q.json");
     let text = std::fs::read_to_string(&path).unwrap();
     let text = text.replacen("\"attempts\"", "\"note\": [1,  2],\n      \"attempts\"", 1);
     std::fs::write(&path, text.replacen("  \"items\"", "  \"$comment\": \"mine\",\n  \"items\"", 1)).unwrap();
     // A write moves manually added fields after the known ones, so normalise the file first.
     let resume = Hold { namespace: queue(), lane: Some(label("north")), paused: false, actor: None, reason: None };
-    block_on(desk.open("first").hold(resume)).unwrap();
-    let before = desk.files("first");
+    block_on(fixture.open("first").hold(resume)).unwrap();
+    let before = fixture.files("first");
     assert!(before.values().any(|text| text.contains("\"note\": [1,  2]") && text.contains("\"$comment\": \"mine\"")));
 
-    assert_eq!(desk.copy("first", "second.db"), Ok((3, 10)));
-    assert_eq!(block_on(violations(&*desk.open("second.db"))).unwrap(), Vec::<String>::new());
-    assert_eq!(desk.copy("second.db", "third"), Ok((3, 10)));
-    assert_eq!(desk.copy("third", "fourth"), Ok((3, 10)));
+    assert_eq!(fixture.copy("first", "second.db"), Ok((3, 10)));
+    assert_eq!(block_on(violations(&*fixture.open("second.db"))).unwrap(), Vec::<String>::new());
+    assert_eq!(fixture.copy("second.db", "third"), Ok((3, 10)));
+    assert_eq!(fixture.copy("third", "fourth"), Ok((3, 10)));
     for name in ["third", "fourth"] {
-        let after = desk.files(name);
+        let after = fixture.files(name);
         assert_eq!(after.keys().collect::<Vec<_>>(), before.keys().collect::<Vec<_>>());
         for (path, text) in &after {
             assert_eq!(*text, before[path], "{}", path.display());
         }
-        assert_eq!(block_on(violations(&*desk.open(name))).unwrap(), Vec::<String>::new());
+        assert_eq!(block_on(violations(&*fixture.open(name))).unwrap(), Vec::<String>::new());
     }
     // The row counter and the definitions are copied too.
     let (old, new) =
-        (block_on(desk.open("first").export(None)).unwrap(), block_on(desk.open("fourth").export(None)).unwrap());
+        (block_on(fixture.open("first").export(None)).unwrap(), block_on(fixture.open("fourth").export(None)).unwrap());
     assert_eq!(old.common.last_number, new.common.last_number);
     assert_eq!(old.common.definitions().collect::<Vec<_>>(), new.common.definitions().collect::<Vec<_>>());
     assert_eq!(old.common.names().collect::<Vec<_>>(), new.common.names().collect::<Vec<_>>());
@@ -185,10 +185,11 @@ fn file_to_sqlite_round_trip_is_byte_identical() {
 fn workers_and_throughput_are_not_copied() {
     let providers = [common::files, common::sqlite, common::postgres];
     for (from, to) in [(0, 1), (1, 2), (2, 0)] {
-        let (source, target) = (acta_testkit::Desk::open(providers[from]), acta_testkit::Desk::open(providers[to]));
+        let (source, target) =
+            (acta_testkit::Fixture::open(providers[from]), acta_testkit::Fixture::open(providers[to]));
         block_on(async {
             add(&*source.store, vec![numbered(1), numbered(2)]).await.unwrap();
-            let worker = Card {
+            let worker = WorkerInfo {
                 id: label("w"),
                 robot: label("r"),
                 host: label("h"),
@@ -200,11 +201,11 @@ fn workers_and_throughput_are_not_copied() {
             let worker = Some(Presence::Here(worker));
             let beats = Heartbeats { namespace: queue(), beats: Vec::new(), lease: None, worker };
             source.store.heartbeat(beats).await.unwrap();
-            copy(&*source.store, &*target.store, ("one", "other"), Desk::new().clock.now()).await.unwrap();
+            copy(&*source.store, &*target.store, ("one", "other"), Fixture::new().clock.now()).await.unwrap();
             // Trigger counter aggregation in stores that defer it.
             target.store.recover(queue()).await.unwrap();
-            for (desk, count) in [(&source, 1), (&target, 0)] {
-                let Activity { workers, minutes, .. } = desk.activity(&queue().to_string(), 1_440).await;
+            for (fixture, count) in [(&source, 1), (&target, 0)] {
+                let Activity { workers, minutes, .. } = fixture.activity(&queue().to_string(), 1_440).await;
                 assert_eq!((workers.len(), minutes.len()), (count, count), "from {from} to {to}");
             }
             let overview = target.store.queues(QueueFilter::default()).await.unwrap();
@@ -216,16 +217,16 @@ fn workers_and_throughput_are_not_copied() {
 #[test]
 fn copy_preserves_order_fences_and_keys() {
     for (from, to) in [("a", "b.db"), ("c.db", "d"), ("e.db", "f.db")] {
-        let desk = Desk::new();
-        let ids = block_on(populate(&*desk.open(from), &desk.clock));
-        desk.copy(from, to).unwrap();
-        let store = desk.open(to);
+        let fixture = Fixture::new();
+        let ids = block_on(populate(&*fixture.open(from), &fixture.clock));
+        fixture.copy(from, to).unwrap();
+        let store = fixture.open(to);
         block_on(async {
             for lane in [Some(label("north")), None] {
                 let resume = Hold { namespace: queue(), lane, paused: false, actor: None, reason: None };
                 store.hold(resume).await.unwrap();
             }
-            desk.clock.advance_ms(50_000);
+            fixture.clock.advance_ms(50_000);
             let added = add(&*store, vec![numbered(8)]).await.unwrap();
             let claimed = claim(&*store, "r", 10).await.unwrap();
             let order: Vec<&JobId> = claimed.iter().map(|job| &job.identity.id).collect();
@@ -243,29 +244,29 @@ fn copy_preserves_order_fences_and_keys() {
 #[test]
 fn copy_is_refused_with_active_leases_or_a_nonempty_target() {
     for (from, to) in [("a", "b.db"), ("c.db", "d")] {
-        let desk = Desk::new();
-        block_on(add(&*desk.open(from), vec![numbered(1)])).unwrap();
-        let job = block_on(claim(&*desk.open(from), "r", 1)).unwrap().remove(0);
-        let error = desk.copy(from, to).unwrap_err();
+        let fixture = Fixture::new();
+        block_on(add(&*fixture.open(from), vec![numbered(1)])).unwrap();
+        let job = block_on(claim(&*fixture.open(from), "r", 1)).unwrap().remove(0);
+        let error = fixture.copy(from, to).unwrap_err();
         assert!(error.is_closed(), "{error}");
         for part in ["while a job is claimed", job.identity.id.as_str(), "settle or cancel it, or wait"] {
             assert!(error.to_string().contains(part), "{error}");
         }
-        assert!(block_on(add(&*desk.open(to), vec![numbered(1)])).is_ok(), "the target should stay writable");
-        block_on(settle(&*desk.open(from), &job, Outcome::Release)).unwrap();
-        let error = desk.copy(from, to).unwrap_err();
+        assert!(block_on(add(&*fixture.open(to), vec![numbered(1)])).is_ok(), "the target should stay writable");
+        block_on(settle(&*fixture.open(from), &job, Outcome::Release)).unwrap();
+        let error = fixture.copy(from, to).unwrap_err();
         assert!(error.is_closed() && error.to_string().contains("is not empty"), "{error}");
-        assert!(block_on(add(&*desk.open(from), vec![numbered(2)])).is_ok(), "the source should stay writable");
+        assert!(block_on(add(&*fixture.open(from), vec![numbered(2)])).is_ok(), "the source should stay writable");
     }
 }
 
 #[test]
 fn copied_source_rejects_writes_and_names_the_target() {
     for (from, to) in [("a", "b.db"), ("c.db", "d")] {
-        let desk = Desk::new();
-        let store = desk.open(from);
+        let fixture = Fixture::new();
+        let store = fixture.open(from);
         let id = block_on(add(&*store, vec![numbered(1)])).unwrap().remove(0);
-        desk.copy(from, to).unwrap();
+        fixture.copy(from, to).unwrap();
         block_on(async {
             let claimant = Claimant::fence(1);
             let settlement = Settlement { id: id.clone(), claimant: claimant.clone(), outcome: Outcome::Release };
@@ -302,8 +303,8 @@ fn copied_source_rejects_writes_and_names_the_target() {
             assert_eq!(all_jobs(&*store).await.unwrap().len(), 1, "the source should stay readable");
         });
         // A newly opened store rejects writes too.
-        assert!(block_on(add(&*desk.open(from), vec![numbered(1)])).unwrap_err().is_closed());
-        assert!(desk.copy(from, "elsewhere").unwrap_err().is_closed());
+        assert!(block_on(add(&*fixture.open(from), vec![numbered(1)])).unwrap_err().is_closed());
+        assert!(fixture.copy(from, "elsewhere").unwrap_err().is_closed());
     }
 }
 
@@ -312,9 +313,9 @@ fn copied_source_rejects_writes_and_names_the_target() {
 fn interrupted_copy_can_be_resumed() {
     for (from, to) in [("a", "b.db"), ("c.db", "d")] {
         for steps in 0..5_usize {
-            let desk = Desk::new();
-            block_on(populate(&*desk.open(from), &desk.clock));
-            let (source, target) = (desk.open(from), desk.open(to));
+            let fixture = Fixture::new();
+            block_on(populate(&*fixture.open(from), &fixture.clock));
+            let (source, target) = (fixture.open(from), fixture.open(to));
             block_on(async {
                 let overview = source.queues(QueueFilter::default()).await.unwrap();
                 target.mark(Mark::Arriving { from: from.into() }).await.unwrap();
@@ -330,12 +331,12 @@ fn interrupted_copy_can_be_resumed() {
                 let error = add(&*target, vec![numbered(1)]).await.unwrap_err();
                 assert!(error.is_closed() && error.to_string().contains("run the same `copy` command"), "{error}");
             });
-            let other = desk.copy("nobody", to).unwrap_err();
+            let other = fixture.copy("nobody", to).unwrap_err();
             assert!(other.is_closed(), "a copy from another source should be refused: {other}");
-            assert_eq!(desk.copy(from, to), Ok((3, 10)), "after {steps} steps");
-            let whole = block_on(all_jobs(&*desk.open(to))).unwrap();
+            assert_eq!(fixture.copy(from, to), Ok((3, 10)), "after {steps} steps");
+            let whole = block_on(all_jobs(&*fixture.open(to))).unwrap();
             assert_eq!(whole.len(), 10);
-            assert!(block_on(add(&*desk.open(to), vec![numbered(1)])).is_ok());
+            assert!(block_on(add(&*fixture.open(to), vec![numbered(1)])).is_ok());
         }
     }
 }
@@ -343,10 +344,10 @@ fn interrupted_copy_can_be_resumed() {
 #[test]
 fn backup_is_consistent_under_concurrent_writes() {
     for (name, backup) in [("a", "backup"), ("b.db", "backup.db")] {
-        let desk = Desk::new();
-        let store = desk.open(name);
+        let fixture = Fixture::new();
+        let store = fixture.open(name);
         block_on(add(&*store, (0..500).map(numbered).collect())).unwrap();
-        let worker = desk.open(name);
+        let worker = fixture.open(name);
         let stop = Arc::new(std::sync::atomic::AtomicBool::new(false));
         let is_stopped = Arc::clone(&stop);
         let working = std::thread::spawn(move || {
@@ -360,17 +361,17 @@ fn backup_is_consistent_under_concurrent_writes() {
             }
             done
         });
-        block_on(store.backup(desk.path(backup))).unwrap();
+        block_on(store.backup(fixture.path(backup))).unwrap();
         stop.store(true, std::sync::atomic::Ordering::Relaxed);
         working.join().unwrap();
-        let copy = desk.open(backup);
+        let copy = fixture.open(backup);
         assert_eq!(block_on(violations(&*copy)).unwrap(), Vec::<String>::new());
         assert_eq!(block_on(all_jobs(&*copy)).unwrap().len(), 500);
         assert!(block_on(add(&*copy, vec![numbered(1)])).is_ok(), "the backup should be writable");
-        let error = block_on(store.backup(desk.path(backup))).unwrap_err();
+        let error = block_on(store.backup(fixture.path(backup))).unwrap_err();
         assert!(error.is_invalid() && error.to_string().contains("already exists"), "{error}");
-        let nowhere =
-            block_on(store.backup(desk.path("no/such/folder/x"))).map(|()| desk.path("no/such/folder/x").exists());
+        let nowhere = block_on(store.backup(fixture.path("no/such/folder/x")))
+            .map(|()| fixture.path("no/such/folder/x").exists());
         assert_eq!(nowhere, Ok(true), "parent directories should be created");
     }
 }
@@ -386,16 +387,16 @@ fn inconsistent_ledger_is_not_copied() {
             "queues/l.json", "has 2 heads"),
     ];
     for (text, path, expected) in cases {
-        let desk = Desk::new();
-        let source = desk.open("a");
+        let fixture = Fixture::new();
+        let source = fixture.open("a");
         let first = Namespace::job_queue("q").unwrap();
         block_on(source.enqueue(Enqueue { namespace: first, jobs: vec![numbered(1)] })).unwrap();
         let text = if path == "queues/r.json" { text.replace("q-item", "r-item") } else { text.to_owned() };
-        std::fs::write(desk.path("a").join(path), text).unwrap();
-        let error = desk.copy("a", "b.db").unwrap_err();
+        std::fs::write(fixture.path("a").join(path), text).unwrap();
+        let error = fixture.copy("a", "b.db").unwrap_err();
         assert!(error.is_closed() && error.to_string().contains(expected), "{error}");
         assert!(block_on(add(&*source, vec![numbered(2)])).is_ok(), "the source should stay writable");
-        assert!(block_on(add(&*desk.open("b.db"), vec![numbered(2)])).is_ok(), "the target should stay writable");
+        assert!(block_on(add(&*fixture.open("b.db"), vec![numbered(2)])).is_ok(), "the target should stay writable");
     }
 }
 
@@ -404,8 +405,8 @@ fn inconsistent_ledger_is_not_copied() {
 fn unfinished_copy_can_be_abandoned() {
     use acta_core::store::abandon_copy;
     for (from, to) in [("a", "b.db"), ("c.db", "d")] {
-        let desk = Desk::new();
-        let (source, target) = (desk.open(from), desk.open(to));
+        let fixture = Fixture::new();
+        let (source, target) = (fixture.open(from), fixture.open(to));
         block_on(add(&*source, vec![numbered(1)])).unwrap();
         block_on(async {
             target.mark(Mark::Arriving { from: from.into() }).await.unwrap();
@@ -421,12 +422,12 @@ fn unfinished_copy_can_be_abandoned() {
         });
         let error = block_on(abandon_copy(&*source, None, (from, to))).unwrap_err();
         assert!(error.is_closed() && error.to_string().contains("no copy to abort"), "{error}");
-        desk.copy(from, "whole").unwrap();
+        fixture.copy(from, "whole").unwrap();
         // A finished copy cannot be abandoned, even after its target has been copied elsewhere.
         for _ in 0..2 {
-            let error = block_on(abandon_copy(&*source, Some(&*desk.open("whole")), (from, "whole"))).unwrap_err();
+            let error = block_on(abandon_copy(&*source, Some(&*fixture.open("whole")), (from, "whole"))).unwrap_err();
             assert!(error.is_closed() && error.to_string().contains("is not an unfinished copy"), "{error}");
-            desk.copy("whole", "further.db").unwrap();
+            fixture.copy("whole", "further.db").unwrap();
         }
         assert!(block_on(add(&*source, vec![numbered(3)])).unwrap_err().is_closed());
     }
@@ -435,21 +436,21 @@ fn unfinished_copy_can_be_abandoned() {
 /// Field combinations that only manual edits can produce must survive a copy.
 #[test]
 fn manually_written_items_survive_a_copy() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     let items = r#"{"items": [
         {"id": "a", "payload": 1, "status": "pending", "claimedBy": "r", "claimedAt": "2026-01-01T00:00:00Z", "lostLeases": 2},
         {"id": "b", "payload": 1, "status": "pending", "state": "waiting",
             "wait": {"signal": "go", "until": "2027-01-01T00:00:00Z"}},
         {"id": "c", "payload": 1, "status": "successful", "paused": true, "note": "mine"}]}"#;
-    std::fs::create_dir_all(desk.path("a/transactions")).unwrap();
-    std::fs::write(desk.path("a/transactions/q.json"), items).unwrap();
+    std::fs::create_dir_all(fixture.path("a/transactions")).unwrap();
+    std::fs::write(fixture.path("a/transactions/q.json"), items).unwrap();
     let seen = |name: &str| {
         let item = |found: acta_core::store::Found| acta_core::Item::new(&found.namespace, &found.job);
-        let jobs = block_on(all_jobs(&*desk.open(name))).unwrap();
+        let jobs = block_on(all_jobs(&*fixture.open(name))).unwrap();
         jobs.into_iter().map(item).map(|item| serde_json::to_string(&item).unwrap()).collect::<Vec<_>>()
     };
     let before = seen("a");
-    desk.copy("a", "b.db").unwrap();
+    fixture.copy("a", "b.db").unwrap();
     assert_eq!(seen("b.db"), before);
 }
 
@@ -457,16 +458,16 @@ fn manually_written_items_survive_a_copy() {
 #[test]
 fn concurrent_backups_to_one_path_leave_a_complete_backup() {
     for (name, backup) in [("a", "backup"), ("b.db", "backup.db")] {
-        let desk = Desk::new();
-        block_on(add(&*desk.open(name), (0..2_000).map(numbered).collect())).unwrap();
-        let path = desk.path(backup);
+        let fixture = Fixture::new();
+        block_on(add(&*fixture.open(name), (0..2_000).map(numbered).collect())).unwrap();
+        let path = fixture.path(backup);
         let back_up = |store: Arc<dyn Store>| {
             let path = path.clone();
             std::thread::spawn(move || block_on(store.backup(path)))
         };
-        let done = [desk.open(name), desk.open(name)].map(back_up).map(|thread| thread.join().unwrap());
+        let done = [fixture.open(name), fixture.open(name)].map(back_up).map(|thread| thread.join().unwrap());
         assert!(done.iter().any(Result::is_ok), "{done:?}");
         assert!(done.iter().all(|done| done.as_ref().err().is_none_or(Error::is_invalid)), "{done:?}");
-        assert_eq!(block_on(all_jobs(&*desk.open(backup))).unwrap().len(), 2_000);
+        assert_eq!(block_on(all_jobs(&*fixture.open(backup))).unwrap().len(), 2_000);
     }
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::{Access, Keeper, Shared, Shelf};
+use super::{Access, Shared, SnapshotBackend, SnapshotStore};
 use crate::JobId;
-use crate::book::{Common, Contents};
 use crate::changes::Changes;
 use crate::clock::Clock;
 use crate::error::{Error, Result};
+use crate::memory::{Common, Contents};
 use crate::name::Namespace;
 use crate::random::Random;
 use crate::stats::Vitals;
@@ -18,14 +18,14 @@ use crate::store::{Finding, log};
 /// An in-memory store built on the reference model. Its data is lost when the process exits.
 #[derive(Debug)]
 pub struct MemoryStore {
-    shelf: Mutex<Shelf<Memory>>,
+    store: Mutex<SnapshotStore<Memory>>,
     changes: Arc<Changes>,
 }
 
 /// The data of an in-memory store.
 #[derive(Debug, Default)]
 pub struct Memory {
-    books: BTreeMap<Namespace, Contents>,
+    queues: BTreeMap<Namespace, Contents>,
     common: Common,
     logs: BTreeMap<JobId, String>,
     vitals: BTreeMap<Namespace, Vitals>,
@@ -34,8 +34,8 @@ pub struct Memory {
 impl MemoryStore {
     /// An empty ledger.
     pub fn new(clock: Arc<dyn Clock>, random: Box<dyn Random>) -> Self {
-        let shelf = Shelf::new(Memory::default(), clock, random);
-        Self { changes: Arc::clone(shelf.changes()), shelf: Mutex::new(shelf) }
+        let store = SnapshotStore::new(Memory::default(), clock, random);
+        Self { changes: Arc::clone(store.changes()), store: Mutex::new(store) }
     }
 }
 
@@ -45,9 +45,9 @@ impl Shared for MemoryStore {
     async fn run<T: Send>(
         &self,
         _access: Access,
-        verb: impl FnOnce(&mut Shelf<Memory>) -> Result<T> + Send,
+        verb: impl FnOnce(&mut SnapshotStore<Memory>) -> Result<T> + Send,
     ) -> Result<T> {
-        verb(&mut self.shelf.lock().unwrap_or_else(PoisonError::into_inner))
+        verb(&mut self.store.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64> {
@@ -55,17 +55,17 @@ impl Shared for MemoryStore {
     }
 }
 
-impl Keeper for Memory {
+impl SnapshotBackend for Memory {
     fn namespaces(&mut self) -> Result<Vec<Namespace>> {
-        Ok(self.books.keys().cloned().collect())
+        Ok(self.queues.keys().cloned().collect())
     }
 
     fn load(&mut self, namespace: &Namespace) -> Result<Option<Contents>> {
-        Ok(self.books.get(namespace).cloned())
+        Ok(self.queues.get(namespace).cloned())
     }
 
     fn save(&mut self, contents: Contents) -> Result<()> {
-        self.books.insert(contents.queue.namespace.clone(), contents);
+        self.queues.insert(contents.queue.namespace.clone(), contents);
         Ok(())
     }
 
@@ -81,7 +81,7 @@ impl Keeper for Memory {
     }
 
     fn remove(&mut self, namespace: &Namespace) -> Result<()> {
-        self.books.remove(namespace);
+        self.queues.remove(namespace);
         self.vitals.remove(namespace);
         Ok(())
     }

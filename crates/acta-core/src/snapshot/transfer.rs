@@ -2,21 +2,21 @@
 
 use std::path::Path;
 
-use super::{Keeper, Shelf};
-use crate::book::Common;
+use super::{SnapshotBackend, SnapshotStore};
 use crate::error::Result;
+use crate::memory::Common;
 use crate::name::Namespace;
 use crate::store::{CopyPreconditions, ExportChunk, Finding, Mark};
 
-impl<K: Keeper> Shelf<K> {
+impl<K: SnapshotBackend> SnapshotStore<K> {
     /// [`crate::Store::export`].
     pub fn export(&mut self, namespace: Option<&Namespace>) -> Result<ExportChunk> {
         let Some(namespace) = namespace else {
             return Ok(ExportChunk { common: self.keeper.common()?, contents: None });
         };
-        let book = self.book(namespace)?;
-        let common = book.common().clone();
-        Ok(ExportChunk { common, contents: Some(book.into_contents()) })
+        let loaded = self.load(namespace)?;
+        let common = loaded.common().clone();
+        Ok(ExportChunk { common, contents: Some(loaded.into_contents()) })
     }
 
     /// [`crate::Store::import`].
@@ -44,8 +44,8 @@ impl<K: Keeper> Shelf<K> {
         let mut evidence = CopyPreconditions { is_used: common.names().next().is_some(), held: None };
         for namespace in self.keeper.namespaces()? {
             evidence.is_used = true;
-            let book = self.book(&namespace)?;
-            evidence.held = evidence.held.or_else(|| book.contents().held(self.clock.now()));
+            let loaded = self.load(&namespace)?;
+            evidence.held = evidence.held.or_else(|| loaded.contents().held(self.clock.now()));
         }
         let after = common.openness.after(mark, &evidence, self.keeper.place())?;
         if after == common.openness {

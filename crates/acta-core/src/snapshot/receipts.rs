@@ -1,11 +1,11 @@
 //! Claims with an idempotency key, for stores that load whole queues.
 
-use super::{Keeper, Shelf};
+use super::{SnapshotBackend, SnapshotStore};
 use crate::store::receipt::{self, Receipt};
 use crate::store::{Claim, ClaimAnswer, Record, SettleAnswer, Wave};
-use crate::{Book, Result, Rules, Timestamp};
+use crate::{MemoryQueue, Result, Rules, Timestamp};
 
-impl<K: Keeper> Shelf<K> {
+impl<K: SnapshotBackend> SnapshotStore<K> {
     /// The receipt is saved before the jobs. After a crash between the two, it lists claims that do not exist, which
     /// its reader must expect anyway.
     pub(super) fn exchange_once(
@@ -16,31 +16,31 @@ impl<K: Keeper> Shelf<K> {
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         receipt::check_same_queue(wave, claim)?;
         let is_repeat = !self.records(receipt::KIND, Some(key))?.is_empty();
-        let Some(mut book) = self.find(&wave.namespace)? else {
+        let Some(mut loaded) = self.find(&wave.namespace)? else {
             return Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim)));
         };
-        let (before, now) = (book.common().clone(), self.clock.now());
+        let (before, now) = (loaded.common().clone(), self.clock.now());
         before.openness.check(self.keeper.place())?;
-        let mut rules = Rules::new(&mut book, now, self.random.as_mut());
+        let mut rules = Rules::new(&mut loaded, now, self.random.as_mut());
         let settled = rules.settle(&wave.settlements)?;
         let answer = if is_repeat { receipt::REPEATED } else { rules.claim(claim)? };
         if let Some(record) = receipt::of(key, &answer)? {
             // Every call reads all records, so they must not pile up for a whole lease.
             for record in before.records() {
-                if is_spent(record, &book) {
-                    book.common_mut().put_record(record.clone().expiring(Timestamp::MIN));
+                if is_spent(record, &loaded) {
+                    loaded.common_mut().put_record(record.clone().expiring(Timestamp::MIN));
                 }
             }
-            book.common_mut().put_record(record);
-            book.common_mut().remove_expired_records(now);
+            loaded.common_mut().put_record(record);
+            loaded.common_mut().remove_expired_records(now);
         }
-        self.save(book, &before, false)?;
+        self.save(loaded, &before, false)?;
         Ok((settled, answer))
     }
 }
 
 /// Whether a record is a receipt of this queue whose claims have all ended.
-fn is_spent(record: &Record, queue: &Book) -> bool {
+fn is_spent(record: &Record, queue: &MemoryQueue) -> bool {
     record.kind == receipt::KIND
         && record.decode::<Receipt>().is_ok_and(|claims| {
             claims.iter().all(|(id, fence)| {

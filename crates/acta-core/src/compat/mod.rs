@@ -1,0 +1,3 @@
+//! What earlier releases offered and the engine no longer uses.
+
+pub(crate) mod names;

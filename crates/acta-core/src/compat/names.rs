@@ -1,0 +1,258 @@
+//! Former names, by the module that re-exports them.
+//!
+//! An enum or a trait is a plain re-export, because a type alias could not be used in every place where it was.
+#![allow(deprecated, clippy::wildcard_imports)]
+
+pub(crate) mod audit {
+    use crate::audit::UniquenessCheck;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `UniquenessCheck`")]
+    pub type Whole = UniquenessCheck;
+}
+
+pub(crate) mod history {
+
+    pub use crate::history::EventKind as Happening;
+}
+
+pub(crate) mod job {
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `JobState`")]
+    pub type Standing = crate::JobState;
+}
+
+pub(crate) mod name {
+    use crate::name::shell_quote;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `shell_quote`")]
+    pub fn shell_word(text: &str) -> String {
+        shell_quote(text)
+    }
+}
+
+pub(crate) mod policy {
+    use crate::policy::*;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_LOST_LEASES`")]
+    pub const MOST_LOST_LEASES: u32 = MAX_LOST_LEASES;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_DUE`")]
+    pub const MOST_DUE: usize = MAX_DUE;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_PER_CALL`")]
+    pub const MOST_PER_CALL: usize = MAX_PER_CALL;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_ENQUEUED`")]
+    pub const MOST_ENQUEUED: usize = MAX_ENQUEUED;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_PRIORITY`")]
+    pub const MOST_PRIORITY: u8 = MAX_PRIORITY;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_WORKERS`")]
+    pub const MOST_WORKERS: usize = MAX_WORKERS;
+}
+
+pub(crate) mod relay {
+    use crate::relay::*;
+    use crate::{Label, Result, Span};
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `QueueBackoff`")]
+    pub type Failing = QueueBackoff;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_LEASE`")]
+    pub const MOST_HOLD: Span = MAX_LEASE;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_TAKEN`")]
+    pub const MOST_TAKEN: usize = MAX_TAKEN;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_REFUSALS`")]
+    pub const MOST_REFUSALS: u32 = MAX_REFUSALS;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `DEDUP_WINDOW`")]
+    pub const KNOWN_FOR: Span = DEDUP_WINDOW;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `check_relay_lease`")]
+    pub fn check_hold(hold: Span) -> Result<()> {
+        check_relay_lease(hold)
+    }
+
+    pub use crate::relay::PollOutcome as Found;
+    pub use crate::relay::RejectionAction as Next;
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `ValidatedRow`")]
+    pub type Arrival = ValidatedRow;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `is_delivery_key`")]
+    pub fn is_of_delivery(key: &Label) -> bool {
+        is_delivery_key(key)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `PollResult`")]
+    pub type Look = PollResult;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `RelayLease`")]
+    pub type Held = RelayLease;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `OutboxStats`")]
+    pub type Standing = OutboxStats;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `DiscardAudit`")]
+    pub type Why = DiscardAudit;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `QuarantineFilter`")]
+    pub type Which = QuarantineFilter;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `ValidatedRows`")]
+    pub type Judged = ValidatedRows;
+}
+
+pub(crate) mod root {
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `stats`")]
+    pub mod vitals {
+        pub use crate::stats::*;
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `memory`")]
+    pub mod book {
+        pub use super::Book;
+        pub use crate::memory::*;
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `snapshot`")]
+    pub mod shelf {
+        pub use crate::snapshot::{SnapshotBackend as Keeper, SnapshotStore as Shelf, *};
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MemoryQueue`")]
+    pub type Book = crate::MemoryQueue;
+
+    pub use super::job::Standing;
+}
+
+pub(crate) mod stats {
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `WorkerInfo`")]
+    pub type Card = crate::stats::WorkerInfo;
+}
+
+pub(crate) mod store {
+    use crate::store::*;
+    use crate::{Result, Timestamp};
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `EmptyClaim`")]
+    pub type Nothing = EmptyClaim;
+
+    pub use crate::store::EmptyReason as Why;
+    pub use crate::store::JobUpdate as News;
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `ExportChunk`")]
+    pub type Parcel = ExportChunk;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `CopyPreconditions`")]
+    pub type Evidence = CopyPreconditions;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `check_copy_source`")]
+    pub async fn may_leave(from: &dyn Store, now: Timestamp) -> Result<()> {
+        check_copy_source(from, now).await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `abandon_copy`")]
+    pub async fn give_up_copy(from: &dyn Store, to: Option<&dyn Store>, names: (&str, &str)) -> Result<()> {
+        abandon_copy(from, to, names).await
+    }
+}
+
+pub(crate) mod worker {
+
+    pub use crate::worker::StopReason as Word;
+}
+
+impl crate::Error {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `is_job_specific`")]
+    pub fn is_of_one_job(&self) -> bool {
+        self.is_job_specific()
+    }
+}
+
+impl crate::Family {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `status_is_ambiguous`")]
+    pub fn word_is_shared(self, state: crate::State, business: bool) -> bool {
+        self.status_is_ambiguous(state, business)
+    }
+}
+
+impl crate::store::JobFilter {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `status_names`")]
+    pub fn status_words() -> Vec<&'static str> {
+        Self::status_names()
+    }
+}
+
+impl crate::Json {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_BYTES`")]
+    pub const MOST_BYTES: usize = Self::MAX_BYTES;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `MAX_DEPTH`")]
+    pub const MOST_DEPTH: usize = Self::MAX_DEPTH;
+}
+
+impl crate::relay::Pace {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `record_success`")]
+    pub fn went_well(&mut self, found: crate::relay::PollOutcome) -> u64 {
+        self.record_success(found)
+    }
+}
+
+impl crate::relay::QueueBackoff {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `record_success`")]
+    pub fn went_well(&mut self, queue: &str) {
+        self.record_success(queue);
+    }
+}
+
+impl crate::State {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `from_name`")]
+    pub fn from_word(word: &str) -> Option<Self> {
+        Self::from_name(word)
+    }
+}
