@@ -8,17 +8,20 @@ use crate::id::JobId;
 use crate::name::Label;
 use crate::state::State;
 
+pub use crate::compat::explain::{Explanation, Reason};
+
 /// The reason for a job's current state, with its time range and advice for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Explanation {
+#[non_exhaustive]
+pub struct Diagnosis {
     /// The job's id.
     pub id: JobId,
     /// The job's state.
     pub state: State,
     /// The main reason for the state.
-    pub reason: Reason,
+    pub reason: CauseCode,
     /// When the condition began, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
@@ -30,13 +33,16 @@ pub struct Explanation {
     pub blocker: Option<Blocker>,
     /// Human-readable advice.
     pub advice: String,
+    /// Everything that keeps the job from starting.
+    pub causes: Vec<Cause>,
 }
 
-/// The reason for a job's current state.
+/// Why a job is in its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub enum Reason {
+#[non_exhaustive]
+pub enum CauseCode {
     /// The next claim will take the job.
     Next,
     /// Another claimable job comes first.
@@ -61,6 +67,39 @@ pub enum Reason {
     LeaseLapsed,
     /// The job has finished.
     Ended,
+    /// A concurrency or rate limit holds the job back.
+    Limited,
+    /// No live worker is registered on the queue.
+    NoWorker,
+    /// The job has no name, so workers skip it.
+    NoName,
+    /// No live worker runs jobs of this name.
+    UnknownName,
+}
+
+/// One thing that keeps a job from starting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct Cause {
+    /// Its kind.
+    pub code: CauseCode,
+    /// A description for people.
+    pub message: String,
+    /// The jobs that are in the way.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub blockers: Vec<JobId>,
+    /// When it ends, if it ends at a set time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<Timestamp>,
+}
+
+impl Cause {
+    /// A cause without blockers or an end.
+    pub fn new(code: CauseCode, message: impl Into<String>) -> Self {
+        Self { code, message: message.into(), blockers: Vec::new(), until: None }
+    }
 }
 
 /// A job that blocks another job.

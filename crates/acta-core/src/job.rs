@@ -26,8 +26,8 @@ pub struct Job {
     pub detail: Detail,
 }
 
-/// The immutable fields of a job, written once at enqueue.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The immutable fields of a job, written once at enqueue. Further ones are in [`Identity::attributes`].
+#[derive(Clone, Debug, Eq)]
 pub struct Identity {
     /// The public id.
     pub id: JobId,
@@ -339,13 +339,5 @@ impl JobState {
                 self.business = false;
             }
         }
-    }
-}
-
-impl Identity {
-    /// The tick for which a schedule enqueued the job. It stays the same over late starts, retries and restarts.
-    pub fn scheduled_at(&self) -> Option<Timestamp> {
-        let (_, tick) = self.dedup_key.as_ref()?.as_str().strip_prefix("schedule:")?.split_once(':')?;
-        tick.split('#').next()?.parse().ok()
     }
 }

@@ -1,9 +1,10 @@
 //! The rules of the Acta ledger.
 //!
 //! This crate defines the job lifecycle. It does no I/O, and callers supply the time and randomness. [`Rules`]
-//! implements each operation on top of [`Rows`], a small set of indexed reads and writes. [`MemoryQueue`] implements those in
-//! memory, and the SQLite store implements them in SQL. Applications use the [`Store`] trait.
+//! implements each operation on top of [`Rows`], a small set of indexed reads and writes. [`MemoryQueue`] implements
+//! those in memory, and the SQLite store implements them in SQL. Applications use the [`Store`] trait.
 
+mod attributes;
 pub mod audit;
 pub mod changes;
 pub mod clock;
@@ -12,6 +13,8 @@ pub mod error;
 pub mod explain;
 pub mod history;
 pub mod id;
+#[doc(hidden)]
+pub mod internal;
 pub mod item;
 pub mod job;
 pub mod json;
@@ -22,7 +25,7 @@ pub mod name;
 mod openapi;
 mod pointer;
 pub mod policy;
-mod queue_policy;
+mod queue_config;
 pub mod random;
 pub mod relay;
 pub mod rows;
@@ -34,9 +37,8 @@ pub mod store;
 pub mod traceparent;
 pub mod transition;
 pub mod worker;
-#[doc(hidden)]
-pub mod worker_names;
 
+pub use attributes::Attributes;
 pub use changes::Changes;
 pub use clock::{Clock, ManualClock, SystemClock, Timestamp};
 pub use error::{Error, Result};
@@ -47,7 +49,7 @@ pub use json::Json;
 pub use memory::MemoryQueue;
 pub use name::{Family, Label, Name, Namespace};
 pub use policy::{Backoff, Definition, QueueSettings, Span};
-pub use queue_policy::QueuePolicy;
+pub use queue_config::QueueConfig;
 pub use random::{Random, Seeded};
 pub use rows::Rows;
 pub use rules::Rules;

@@ -6,12 +6,14 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Error, Identity, JobId, Label, Name, QueuePolicy, Result, Span, Timestamp, pointer};
+use crate::{Error, Identity, JobId, Label, Name, QueueConfig, Result, Span, Timestamp, pointer};
 
 const MAX_NUMBER: u32 = 1_000_000;
 const MAX_PERIOD_MS: i64 = 31 * 86_400_000;
 const MAX_LIMITS: usize = 100;
 const MAX_OVERRIDES: usize = 1_000;
+/// How many holders of a partition a message names.
+pub(crate) const MAX_NAMED: usize = 5;
 
 /// Starts per period, written like `100/1m`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -202,7 +204,7 @@ impl Limit {
 }
 
 /// A partition is identified by its limit key, `<limit>:<value>`.
-impl QueuePolicy {
+impl QueueConfig {
     pub(crate) fn check_limits(&self) -> Result<()> {
         for (index, limit) in self.limits.iter().enumerate() {
             limit.check()?;
@@ -275,6 +277,19 @@ impl LimitUsage {
     /// Whether it keeps further jobs from starting now.
     pub fn is_blocking(&self) -> bool {
         self.full || self.next_start_at.is_some()
+    }
+}
+
+/// Why the partition is at its limit, in one line.
+impl fmt::Display for LimitUsage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let holders: Vec<_> = self.holders.iter().take(MAX_NAMED).map(JobId::as_str).collect();
+        let full = self.full.then(|| format!("is full, with {} running ({})", self.holders.len(), holders.join(", ")));
+        let rate = self.next_start_at.map(|at| format!("allows the next start at {at}"));
+        let reasons: Vec<_> = full.into_iter().chain(rate).collect();
+        let partition = if self.partition.is_empty() { String::new() } else { format!(" for {:?}", self.partition) };
+        let reasons = if reasons.is_empty() { "has room".into() } else { reasons.join(" and ") };
+        write!(f, "limit {}{partition} {reasons}", self.limit)
     }
 }
 

@@ -6,7 +6,7 @@ pub use common::Common;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
-use crate::QueuePolicy;
+use crate::QueueConfig;
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::history::Entry;
@@ -230,7 +230,7 @@ impl Rows for MemoryQueue {
         Ok(())
     }
 
-    fn policy(&mut self) -> Result<QueuePolicy> {
+    fn policy(&mut self) -> Result<QueueConfig> {
         Ok(self.common.policies.get(&self.contents.queue.namespace).cloned().unwrap_or_default())
     }
 

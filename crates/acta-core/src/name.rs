@@ -183,7 +183,10 @@ pub fn shell_quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', "'\\''"))
 }
 
-/// The scope of claims, lanes and keys: `queues/<queue>`, `transactions/<queue>` or `<name>`.
+/// A queue: the scope of claims, lanes and keys.
+///
+/// It is parsed from `jobs/NAME` or `queues/NAME`, `transactions/NAME`, and `plain/NAME` or a bare name. It is stored and
+/// displayed as `queues/NAME`, `transactions/NAME` or `NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Namespace {
     family: Family,
@@ -209,6 +212,38 @@ impl Namespace {
     /// `<name>`.
     pub fn plain(name: &str) -> Result<Self, Error> {
         Ok(Self::new(Family::Plain, Name::new("namespace", name)?))
+    }
+
+    /// Parses a qualified name in any spelling, or a bare name as a queue of the kind `bare`.
+    pub fn parse_as(text: &str, bare: Family) -> Result<Self, Error> {
+        let (family, name) = match text.split_once('/') {
+            None => (bare, text),
+            Some(("jobs" | "queues", name)) => (Family::JobQueue, name),
+            Some(("transactions", name)) => (Family::TransactionQueue, name),
+            Some(("plain", name)) => (Family::Plain, name),
+            Some(_) => {
+                let why = "must be jobs/NAME, transactions/NAME, plain/NAME or a name without a slash";
+                return Err(Error::invalid("queue", text, why));
+            }
+        };
+        Ok(Self::new(family, Name::new(if family == Family::Plain { "namespace" } else { "queue" }, name)?))
+    }
+
+    /// The qualified name, which means the same in every interface: `jobs/NAME`, `transactions/NAME` or `plain/NAME`.
+    pub fn path(&self) -> String {
+        let kind = match self.family {
+            Family::JobQueue => "jobs",
+            Family::TransactionQueue => "transactions",
+            Family::Plain => "plain",
+        };
+        format!("{kind}/{}", self.name)
+    }
+
+    /// Every text that parses to this queue.
+    pub fn spellings(&self) -> Vec<String> {
+        let mut spellings = vec![self.to_string(), self.path()];
+        spellings.dedup();
+        spellings
     }
 
     /// The kind of queue.
@@ -241,13 +276,9 @@ impl fmt::Display for Namespace {
 impl FromStr for Namespace {
     type Err = Error;
 
+    /// A bare name is a plain queue.
     fn from_str(path: &str) -> Result<Self, Error> {
-        for family in [Family::JobQueue, Family::TransactionQueue] {
-            if let Some(name) = path.strip_prefix(family.prefix()) {
-                return Ok(Self::new(family, Name::new("queue", name)?));
-            }
-        }
-        Self::plain(path)
+        Self::parse_as(path, Family::Plain)
     }
 }
 
@@ -332,6 +363,23 @@ mod tests {
         }
         for bad in ["other/a", "queues/", "queues/a/b", "transactions/../a", "/a", ""] {
             assert!(bad.parse::<Namespace>().is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_qualified_name_decides_the_kind_and_a_bare_one_does_not() {
+        for bare in [Family::JobQueue, Family::TransactionQueue, Family::Plain] {
+            let parsed = |text| Namespace::parse_as(text, bare).unwrap();
+            for (text, path) in [
+                ("jobs/a", "jobs/a"),
+                ("queues/a", "jobs/a"),
+                ("plain/a", "plain/a"),
+                ("transactions/a", "transactions/a"),
+            ] {
+                assert_eq!(parsed(text).path(), path);
+                assert!(parsed(text).spellings().contains(&text.to_owned()));
+            }
+            assert_eq!(parsed("jobs"), Namespace::new(bare, Name::trusted("jobs")));
         }
     }
 

@@ -26,7 +26,7 @@ schemas! {
     JobId => text("An opaque job id.").pattern(Some("^[A-Za-z0-9_-][A-Za-z0-9._-]{0,199}$")),
     Name => text("A name.").pattern(Some("^[A-Za-z0-9][A-Za-z0-9._-]{0,99}$")),
     Label => text("1 to 512 bytes without control characters.").min_length(Some(1)).max_length(Some(512)),
-    Namespace => text("A queue: `transactions/NAME`, `queues/NAME` or `NAME`."),
+    Namespace => text("A queue: `transactions/NAME`, `queues/NAME` (the same as `jobs/NAME`) or `NAME` (`plain/NAME`)."),
     Span => text("A duration such as `90s` or `1h30m`.").pattern(Some("^([0-9]+(ms|s|m|h|d))+$")),
     Timestamp => text("RFC 3339.").format(Some(SchemaFormat::KnownFormat(KnownFormat::DateTime))),
     crate::limit::Rate => text("Starts per period, such as `100/1m`."),

@@ -10,6 +10,7 @@ use crate::name::{Family, Label, Name};
 use crate::random::Random;
 
 pub use crate::compat::names::policy::*;
+pub use crate::compat::settings::QueueSettings;
 
 /// The number of consecutive lost leases that a job survives. The next one fails it, so that an input that crashes its
 /// robot is not retried forever.
@@ -278,18 +279,6 @@ impl Definition {
             retention: None,
         }
     }
-}
-
-/// A queue's job defaults. The job's own options and its definition take precedence.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct QueueSettings {
-    /// The lease of a claim.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lease: Option<Span>,
-    /// How long finished jobs are kept.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub retention: Option<Span>,
 }
 
 #[cfg(test)]

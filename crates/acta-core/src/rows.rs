@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::QueuePolicy;
+use crate::QueueConfig;
 use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::history::Entry;
@@ -63,8 +63,8 @@ pub trait Rows {
     /// The namespace.
     fn queue(&self) -> &Queue;
     /// The policy of the queue.
-    fn policy(&mut self) -> Result<QueuePolicy> {
-        Ok(QueuePolicy::default())
+    fn policy(&mut self) -> Result<QueueConfig> {
+        Ok(QueueConfig::default())
     }
     /// Pauses or resumes the namespace.
     fn set_queue_paused(&mut self, paused: bool) -> Result<()>;

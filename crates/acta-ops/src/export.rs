@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Seek, Write};
 
 use acta_core::store::{Found, JobQuery};
-use acta_core::{Error, Item, Json, Result, Store};
+use acta_core::{Error, Item, Json, Result};
 use indexmap::{IndexMap, IndexSet};
 use rust_xlsxwriter::{Workbook, XlsxError};
 use serde::{Deserialize, Serialize};
@@ -57,28 +57,30 @@ fn io(error: impl std::fmt::Display) -> Error {
 }
 
 /// Writes the matching jobs, oldest first, to a temporary file and returns it rewound.
-pub async fn export(store: &dyn Store, query: JobQuery, format: Format) -> Result<File> {
+pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> Result<File> {
     // The columns are known only after the last job, so the rows are spooled first.
     let mut spool = BufWriter::new(tempfile::tempfile().map_err(io)?);
     let mut columns: IndexSet<String> = FIXED.into_iter().map(Into::into).collect();
-    let mut unreadable = crate::jobs::for_each(store, query, |found| {
-        let line = if format == Format::Jsonl {
-            serde_json::to_string(&crate::jobs::ItemView::new(&found.namespace, &found.job))
-        } else {
-            let row = row(&found);
-            columns.extend(row.keys().skip(FIXED.len()).cloned());
-            serde_json::to_string(&row)
-        };
-        if columns.len() > MAX_COLUMNS {
-            return Err(Error::invalid(
-                "format",
-                format.name(),
-                format!("is limited to {MAX_COLUMNS} columns; use jsonl"),
-            ));
-        }
-        writeln!(spool, "{}", line.map_err(io)?.replace(['\n', '\r'], " ")).map_err(io)
-    })
-    .await?;
+    let mut unreadable = ledger
+        .jobs()
+        .for_each(query, |found| {
+            let line = if format == Format::Jsonl {
+                serde_json::to_string(&found)
+            } else {
+                let row = row(&found);
+                columns.extend(row.keys().skip(FIXED.len()).cloned());
+                serde_json::to_string(&row)
+            };
+            if columns.len() > MAX_COLUMNS {
+                return Err(Error::invalid(
+                    "format",
+                    format.name(),
+                    format!("is limited to {MAX_COLUMNS} columns; use jsonl"),
+                ));
+            }
+            writeln!(spool, "{}", line.map_err(io)?.replace(['\n', '\r'], " ")).map_err(io)
+        })
+        .await?;
     unreadable.pop().map_or(Ok(()), Err)?;
     let mut spool = spool.into_inner().map_err(io)?;
     spool.rewind().map_err(io)?;

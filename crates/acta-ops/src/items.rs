@@ -1,8 +1,7 @@
-//! Adding items.
+//! Items to add, as people and programs write them.
 
-use acta::Ledger;
-use acta_core::store::{Dedup, Enqueued, NewJob};
-use acta_core::{Backoff, Error, JobId, Json, Label, Name, Namespace, Result, Span, State, Timestamp, Traceparent};
+use acta_core::store::{Dedup, JobSpec};
+use acta_core::{Attributes, Backoff, Error, Json, Label, Name, Result, Span, Timestamp, Traceparent};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -35,6 +34,8 @@ pub struct NewItem {
     pub retryable: Option<bool>,
     pub backoff: Option<Backoff>,
     pub traceparent: Option<String>,
+    /// The time that the job stands for, such as a missed tick. It does not delay the job.
+    pub scheduled_at: Option<String>,
 }
 
 /// Parses RFC 3339, or a duration after `now` (`direction` 1) or before it (-1).
@@ -70,10 +71,11 @@ impl NewItem {
             retryable: self.retryable.or(defaults.retryable),
             backoff: self.backoff.or(defaults.backoff),
             traceparent: self.traceparent.or(defaults.traceparent),
+            scheduled_at: self.scheduled_at.or(defaults.scheduled_at),
         }
     }
 
-    pub fn into_job(self, now: Timestamp) -> Result<NewJob> {
+    pub fn into_job(self, now: Timestamp) -> Result<JobSpec> {
         let key = label("key", self.key.as_deref())?;
         let dedup_key = match (label("dedupKey", self.dedup_key.as_deref())?, self.unique) {
             (None, Some(true)) => Some(key.clone().ok_or_else(|| Error::invalid("unique", "true", "needs a key"))?),
@@ -83,21 +85,18 @@ impl NewItem {
         let lease = |text: String| {
             text.parse().map_err(|_| Error::invalid("lease", &text, "is not a duration like 90s or 1h30m"))
         };
-        Ok(NewJob {
-            name: self.name.map(|name| Name::new("name", &name)).transpose()?,
-            lane: label("lane", self.lane.as_deref())?,
-            priority: self.priority,
-            run_at: time("runAt", self.run_at)?,
-            expires_at: time("expiresAt", self.expires_at)?,
-            lease: self.lease.map(lease).transpose()?,
-            key,
-            dedup: dedup_key.map(|key| Dedup { key, while_live: self.while_live == Some(true) }),
-            max_attempts: self.max_attempts,
-            retryable: self.retryable,
-            backoff: self.backoff,
-            traceparent: self.traceparent.as_deref().map(Traceparent::new).transpose()?,
-            payload: self.payload.unwrap_or_else(Json::null),
-        })
+        let mut job = JobSpec::new(self.payload.unwrap_or_else(Json::null));
+        job.name = self.name.map(|name| Name::new("name", &name)).transpose()?;
+        job.lane = label("lane", self.lane.as_deref())?;
+        job.run_at = time("runAt", self.run_at)?;
+        job.expires_at = time("expiresAt", self.expires_at)?;
+        job.lease = self.lease.map(lease).transpose()?;
+        job.dedup = dedup_key.map(|key| Dedup { key, while_live: self.while_live == Some(true) });
+        job.traceparent = self.traceparent.as_deref().map(Traceparent::new).transpose()?;
+        (job.key, job.priority, job.backoff) = (key, self.priority, self.backoff);
+        (job.max_attempts, job.retryable) = (self.max_attempts, self.retryable);
+        job.attributes.scheduled_at = time("scheduledAt", self.scheduled_at)?;
+        Ok(job)
     }
 }
 
@@ -125,12 +124,14 @@ pub struct Preview {
     pub priority: Option<u8>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease: Option<Span>,
+    #[serde(flatten)]
+    pub attributes: Attributes,
     pub payload: Json,
 }
 
-impl From<NewJob> for Preview {
-    fn from(job: NewJob) -> Self {
-        let NewJob {
+impl From<JobSpec> for Preview {
+    fn from(job: JobSpec) -> Self {
+        let JobSpec {
             key,
             lane,
             name,
@@ -141,6 +142,7 @@ impl From<NewJob> for Preview {
             retryable,
             priority,
             lease,
+            attributes,
             payload,
             ..
         } = job;
@@ -155,88 +157,8 @@ impl From<NewJob> for Preview {
             retryable,
             priority,
             lease,
+            attributes,
             payload,
         }
     }
-}
-
-#[derive(Clone, Debug, Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Added {
-    pub id: JobId,
-    /// False if the item existed, by its deduplication key or the request's idempotency key.
-    pub created: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub state: Option<State>,
-    /// The existing item has another payload.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub payload_differs: bool,
-}
-
-impl From<Enqueued> for Added {
-    fn from(Enqueued { id, created, state, payload_differs }: Enqueued) -> Self {
-        Self { id, created, state: Some(state), payload_differs }
-    }
-}
-
-/// The key under which each job is deduplicated, and a warning if a queue with unique keys gets jobs without one.
-pub async fn unique_keys(
-    ledger: &Ledger,
-    namespace: &Namespace,
-    jobs: &[NewJob],
-) -> Result<(Vec<Option<Label>>, Option<String>)> {
-    let is_unique = ledger.store().policy(namespace.clone()).await?.unique_keys;
-    let keys: Vec<_> = jobs
-        .iter()
-        .map(|job| job.dedup.as_ref().map(|dedup| &dedup.key).or(job.key.as_ref().filter(|_| is_unique)).cloned())
-        .collect();
-    let keyless = keys.iter().filter(|key| is_unique && key.is_none()).count();
-    Ok((
-        keys,
-        (keyless > 0)
-            .then(|| format!("the queue has unique keys, but items without a key are never deduplicated: {keyless}")),
-    ))
-}
-
-/// Warnings about unique keys that did not behave as a reader of the job list would expect.
-pub async fn key_warnings(
-    ledger: &Ledger,
-    namespace: &Namespace,
-    items: impl Iterator<Item = (Label, Added)>,
-) -> Result<Vec<String>> {
-    /// Each check is a query.
-    const MAX_CHECKED: usize = 1_000;
-    const MAX_WARNINGS: usize = 10;
-    let mut warnings = Vec::new();
-    for (key, added) in items.take(MAX_CHECKED) {
-        let (store, name) = (ledger.store(), key.as_str());
-        if added.created {
-            let filter = acta_core::store::JobFilter {
-                namespace: Some(namespace.clone()),
-                key: Some(key.clone()),
-                after_row: added.id.row(),
-                limit: 1,
-                ..Default::default()
-            };
-            if let Some(earlier) =
-                store.jobs(filter).await?.jobs.pop().filter(|found| found.job.identity.dedup_key.as_ref() != Some(&key))
-            {
-                warnings.push(format!(
-                    "key {name:?} was added again: {} has it too, but was added without --unique",
-                    earlier.job.identity.id
-                ));
-            }
-        } else if added.state.is_some_and(State::is_final)
-            && store.key_holder(namespace.clone(), key.clone()).await?.is_none()
-        {
-            warnings.push(format!(
-                "key {name:?} belongs to {}, which was pruned; a key stays taken for 90 days after its job ends",
-                added.id
-            ));
-        }
-        if warnings.len() == MAX_WARNINGS {
-            break;
-        }
-    }
-    Ok(warnings)
 }

@@ -1,11 +1,9 @@
-//! Schedules as operators see and change them.
+//! Schedules as commands and routes show them, and the names of their actions.
 
 use acta::{Ledger, Missed, Overlap, ScheduleStatus};
 use acta_core::{JobId, Name, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-use crate::audit::Author;
 
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
@@ -47,13 +45,12 @@ pub enum ScheduleAction {
     Remove,
 }
 
-pub async fn apply(ledger: &Ledger, name: &Name, action: ScheduleAction, author: &Author) -> Result<ScheduleView> {
-    let (verb, status) = match action {
-        ScheduleAction::Trigger => ("trigger", ledger.trigger_schedule(name.as_str()).await?),
-        ScheduleAction::Pause => ("pause", ledger.set_schedule_paused(name.as_str(), true).await?),
-        ScheduleAction::Resume => ("resume", ledger.set_schedule_paused(name.as_str(), false).await?),
-        ScheduleAction::Remove => ("remove", ledger.remove_schedule(name.as_str()).await?),
-    };
-    author.record(ledger, format!("{verb} schedule {name}")).await;
-    view(status)
+pub async fn apply(ledger: &Ledger, name: &Name, action: ScheduleAction) -> Result<ScheduleView> {
+    let schedule = ledger.schedule(name.as_str());
+    view(match action {
+        ScheduleAction::Trigger => schedule.trigger().await?,
+        ScheduleAction::Pause => schedule.pause().await?,
+        ScheduleAction::Resume => schedule.resume().await?,
+        ScheduleAction::Remove => schedule.remove().await?,
+    })
 }

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
+use acta::ops::{QueueList, SummaryOptions};
 use acta::outbox::{OutboxStats, Source};
-use acta_core::store::QueueFilter;
-use acta_core::{Error, Name, Result, Store, Timestamp};
+use acta_core::{Family, Name, Result, Timestamp};
 use acta_ops::outbox::OutboxStatus;
-use acta_ops::queues::{self, QueueSummary};
 use axum::extract::State;
 use axum::http::StatusCode;
 use futures_util::future::join_all;
@@ -31,8 +30,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 pub(crate) type AppState = State<Arc<App>>;
-/// The queues, and the errors of those that cannot be read.
-type Queues = (Vec<QueueSummary>, Vec<Error>);
 
 #[derive(Default)]
 pub(crate) struct Config {
@@ -40,8 +37,8 @@ pub(crate) struct Config {
     pub(crate) ignores_revocations: bool,
     pub(crate) hosts: Vec<String>,
     pub(crate) outboxes: BTreeMap<Name, Arc<dyn Source>>,
-    /// Each jobdef with the name of the queue that it is declared for, if that is known.
-    pub(crate) processors: BTreeMap<Name, Option<Name>>,
+    /// Each jobdef with the name of the queue that it is declared for and its kind, as far as those are known.
+    pub(crate) processors: BTreeMap<Name, Option<(Name, Option<Family>)>>,
     pub(crate) metrics: Option<Box<dyn Fn() -> String + Send + Sync>>,
     pub(crate) shutdown: CancellationToken,
 }
@@ -58,7 +55,7 @@ pub(crate) struct App {
     pub(crate) has_seen_tokens: std::sync::OnceLock<()>,
     pub(crate) polls: Polls,
     pub(crate) file_tasks: Arc<Semaphore>,
-    queues: Cached<Queues>,
+    queues: Cached<QueueList>,
     outboxes: Cached<Vec<OutboxStatus>>,
     waiting: Arc<Semaphore>,
 }
@@ -81,27 +78,21 @@ impl App {
         }
     }
 
-    pub(crate) fn store(&self) -> &dyn Store {
-        &**self.ledger.store()
-    }
-
     pub(crate) fn now(&self) -> Timestamp {
         self.ledger.clock().now()
     }
 
     /// Checks that the ledger takes a write, at most once a second.
     pub(crate) async fn check_writable(&self) -> Result<(), String> {
-        match timeout(PROBE_TIMEOUT, self.write_probe.get(SECOND, self.store().check_writable())).await {
+        match timeout(PROBE_TIMEOUT, self.write_probe.get(SECOND, self.ledger.storage().check_writable())).await {
             Ok(result) => result.map(drop).map_err(|error| error.to_string()),
             Err(_) => Err(format!("a trial write took more than {} s", PROBE_TIMEOUT.as_secs())),
         }
     }
 
     /// All queues with their last hour.
-    pub(crate) async fn queues(&self, max_age: Duration) -> Result<Arc<Queues>> {
-        self.queues
-            .get(max_age, queues::summaries(self.store(), QueueFilter { namespace: None, activity: Some(60) }))
-            .await
+    pub(crate) async fn queues(&self, max_age: Duration) -> Result<Arc<QueueList>> {
+        self.queues.get(max_age, self.ledger.queues(SummaryOptions::default())).await
     }
 
     pub(crate) async fn outboxes(&self, max_age: Duration) -> Result<Arc<Vec<OutboxStatus>>> {

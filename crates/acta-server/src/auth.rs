@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use acta::Ledger;
+use acta::internal::grants::{Right, Scope};
+use acta::internal::tokens::{self, StoredToken, Token};
 use acta_core::store::{Claimant, Found, JobQuery};
-use acta_core::{Label, Name, Namespace};
-use acta_ops::audit::Author;
-use acta_ops::grants::{Right, Scope};
-use acta_ops::jobs::Filter;
-use acta_ops::tokens::{self, StoredToken, Token};
+use acta_core::{Family, Label, Name, Namespace};
+use acta_ops::filter::Filter;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -105,7 +105,7 @@ impl Caller {
     }
 
     pub(crate) async fn of_secret(app: &App, secret: Option<&str>, access: Access) -> Result<Self, Problem> {
-        let digest = secret.map(acta_ops::sha256);
+        let digest = secret.map(acta::internal::sha256);
         let find = |tokens: &Tokens| {
             let digest = digest.as_ref()?;
             tokens.stored.iter().find(|stored| stored.has_digest(digest)).map(|stored| stored.token.clone())
@@ -179,8 +179,12 @@ impl Caller {
     /// The server's jobdefs that are declared for queues on which the caller has a right.
     pub(crate) fn processors(&self, app: &App, right: Right) -> Vec<Name> {
         let queues = self.token.as_ref().and_then(|token| token.queues_with(right));
-        let is_allowed = |declared: Option<&Name>| {
-            queues.as_ref().is_none_or(|queues| queues.iter().any(|queue| Some(queue.name()) == declared))
+        let is_allowed = |declared: Option<&(Name, Option<Family>)>| {
+            let is_declared = |queue: &Namespace| {
+                declared
+                    .is_some_and(|(name, kind)| name == queue.name() && kind.is_none_or(|kind| kind == queue.family()))
+            };
+            queues.as_ref().is_none_or(|queues| queues.iter().any(is_declared))
         };
         let allowed = app.config.processors.iter().filter(|(_, queue)| is_allowed(queue.as_ref()));
         allowed.map(|(name, _)| name.clone()).collect()
@@ -200,8 +204,9 @@ impl Caller {
         self.token.as_ref().map_or("anonymous", |token| token.name.as_str())
     }
 
-    pub(crate) fn author(&self, reason: Option<String>) -> Result<Author, Problem> {
-        Ok(Author::new(Some(self.name()), reason)?)
+    /// The ledger, with the caller as the author of its actions.
+    pub(crate) fn acting(&self, app: &App, reason: Option<&str>) -> Result<Ledger, Problem> {
+        Ok(app.ledger.acting_as(self.name(), reason)?)
     }
 
     /// The name that jobs are claimed under. It starts with the token's, so that no token can act for another.

@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use acta_core::store::Found;
+use acta::ops::JobView;
 use acta_core::{Label, Namespace};
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Request};
@@ -176,13 +176,13 @@ impl<S: Send + Sync> FromRequestParts<S> for Queue {
             name: String,
         }
         let Path(Named { family, name }) = Path::from_request_parts(request, state).await?;
-        if !matches!(family.as_str(), "transactions" | "jobs" | "plain") {
+        if !matches!(family.as_str(), "transactions" | "jobs" | "queues" | "plain") {
             return Err(Problem::new(
                 StatusCode::NOT_FOUND,
                 "a queue is under /queues/transactions, /queues/jobs or /queues/plain",
             ));
         }
-        let queue = acta_ops::queues::parse(&format!("{family}/{name}"))?;
+        let queue = format!("{family}/{name}").parse()?;
         Caller::from_request_parts(request, state).await?.require_queue(&queue)?;
         Ok(Self(queue))
     }
@@ -194,14 +194,14 @@ pub(crate) struct Id {
 }
 
 /// The job of `{id}`.
-pub(crate) struct Job(pub(crate) Found);
+pub(crate) struct Job(pub(crate) JobView);
 
 impl FromRequestParts<Arc<App>> for Job {
     type Rejection = Problem;
 
     async fn from_request_parts(request: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
         let Path(Id { id }) = Path::from_request_parts(request, app).await?;
-        let found = acta_ops::jobs::find(app.store(), &id).await?;
+        let found = app.ledger.jobs().find(&id).await?;
         Caller::from_request_parts(request, app).await?.require_job(&found)?;
         Ok(Self(found))
     }

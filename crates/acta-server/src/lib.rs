@@ -20,7 +20,7 @@ mod unread;
 use std::sync::Arc;
 
 use acta::outbox::Source;
-use acta::{Ledger, Name};
+use acta::{Ledger, Name, Namespace};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::{HeaderValue, StatusCode, header};
@@ -84,7 +84,13 @@ impl Server {
     /// A jobdef that a drain may name, and the name of the queue that it is declared for. An `orchestrator serve` on the
     /// same ledger must have it. A token that is bound to queues may use only the jobdefs declared for them.
     pub fn processor(mut self, name: Name, queue: Name) -> Self {
-        self.config.processors.insert(name, Some(queue));
+        self.config.processors.insert(name, Some((queue, None)));
+        self
+    }
+
+    /// Like [`Server::processor`], for a jobdef that is declared for one kind of queue only.
+    pub fn processor_on(mut self, name: Name, queue: &Namespace) -> Self {
+        self.config.processors.insert(name, Some((queue.name().clone(), Some(queue.family()))));
         self
     }
 

@@ -7,10 +7,10 @@ use std::hash::Hash;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use acta_core::store::{Claim, ClaimOutcome, Claimant, EmptyClaim, Outcome, SettleAnswer, Settlement, Wave};
-use acta_core::{Job, Label, Name, Namespace, Result, Store};
-use acta_ops::idempotency;
-use acta_store::health::Recurring;
+use acta::ops::{ClaimRequest, Claims};
+use acta_core::store::{ClaimOutcome, Claimant, EmptyClaim, Outcome, SettleAnswer, Settlement};
+use acta_core::{Job, Label, Name, Namespace, Result};
+use acta_store::internal::health::Recurring;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -50,25 +50,23 @@ fn shared<K: Eq + Hash, V: Default>(values: &Mutex<HashMap<K, Weak<V>>>, key: K)
 pub(crate) async fn claim(
     app: &App,
     caller: &Caller,
-    claim: Claim,
-    key: Option<Label>,
+    queue: &Namespace,
+    claim: ClaimRequest,
     wait: Duration,
 ) -> Result<ClaimOutcome, Problem> {
+    let claims = app.ledger.queue_at(queue).claims();
     let attempt = async || {
         caller.check_current(app).await?;
-        Ok::<_, Problem>(settle_and_claim(app, Vec::new(), claim.clone(), key.clone()).await?.1)
+        Ok::<_, Problem>(settle_and_claim(claims.clone(), Vec::new(), claim.clone()).await?.1)
     };
     if wait.is_zero() {
         return attempt().await;
     }
     let (_permit, deadline) = (app.admit_waiting()?, Instant::now() + wait);
-    let waiters = shared(&app.polls.0, (claim.namespace.clone(), claim.names.clone()));
-    let repeats = key.clone().map(|key| shared(&waiters.repeats, key)).unwrap_or_default();
+    let waiters = shared(&app.polls.0, (queue.clone(), claim.names.clone()));
+    let repeats = claim.idempotency_key.clone().map(|key| shared(&waiters.repeats, key)).unwrap_or_default();
     // A repeat must not wait in line for the jobs that it already holds.
-    let is_repeat = async || match &key {
-        Some(key) => idempotency::find_receipt(app.store(), &claim, key).await.map(|receipt| receipt.is_some()),
-        None => Ok(false),
-    };
+    let is_repeat = || claims.is_repeat(&claim);
     let mut over = std::pin::pin!(app.config.shutdown.run_until_cancelled(sleep_until(deadline)));
     let (mut turn, mut pause) = (std::pin::pin!(waiters.front.lock()), Duration::ZERO);
     let _front = loop {
@@ -90,7 +88,7 @@ pub(crate) async fn claim(
     };
     loop {
         // Read the version first, so that a job added during the claim wakes the poll.
-        let seen = app.store().changed(claim.namespace.clone(), None).await?;
+        let seen = claims.changed(None).await?;
         let outcome = attempt().await?;
         let ClaimOutcome::Nothing(empty) = outcome else {
             waiters.empty.send_replace(None);
@@ -102,7 +100,7 @@ pub(crate) async fn claim(
         tokio::select! {
             biased;
             _ = &mut over => return Ok(outcome),
-            changed = app.store().changed(claim.namespace.clone(), Some(seen)) => { changed?; }
+            changed = claims.changed(Some(seen)) => { changed?; }
             () = sleep(due.map_or(SECOND, Duration::from_millis).min(SECOND)) => {}
         }
     }
@@ -113,32 +111,21 @@ type Exchanged = (Vec<Result<SettleAnswer>>, ClaimOutcome);
 /// Settles and claims in one write. If the client disconnects meanwhile, the claimed jobs are released, unless it has a
 /// key: its repeat may be getting them at that moment.
 pub(crate) async fn settle_and_claim(
-    app: &App,
+    claims: Claims,
     settlements: Vec<Settlement>,
-    claim: Claim,
-    key: Option<Label>,
+    claim: ClaimRequest,
 ) -> Result<Exchanged, Problem> {
-    let (store, (sender, receiver)) = (Arc::clone(app.ledger.store()), oneshot::channel());
+    let (sender, receiver) = oneshot::channel();
     tokio::spawn(async move {
-        let wave = Wave { namespace: claim.namespace.clone(), settlements };
-        let result = exchange(&*store, wave, &claim, key.as_ref()).await;
-        if let (Err(Ok((_, ClaimOutcome::Claimed(jobs)))), None) = (sender.send(result), key) {
-            release(&*store, claim.namespace, jobs).await;
+        let result = claims.settle_and_claim(settlements, &claim).await;
+        if let (Err(Ok((_, ClaimOutcome::Claimed(jobs)))), None) = (sender.send(result), claim.idempotency_key) {
+            release(&claims, jobs).await;
         }
     });
     Ok(receiver.await.map_err(Problem::internal)??)
 }
 
-async fn exchange(store: &dyn Store, wave: Wave, claim: &Claim, key: Option<&Label>) -> Result<Exchanged> {
-    let (settled, answer) = match key {
-        Some(key) => return idempotency::exchange_once(store, wave, claim, key).await,
-        None if wave.settlements.is_empty() => (Vec::new(), store.claim(claim.clone()).await?),
-        None => store.exchange(wave, claim.clone()).await?,
-    };
-    Ok((settled, answer.outcome))
-}
-
-async fn release(store: &dyn Store, namespace: Namespace, jobs: Vec<Job>) {
+async fn release(claims: &Claims, jobs: Vec<Job>) {
     static FAILURES: Recurring =
         Recurring::new("could not release the jobs of a disconnected client; their leases will expire");
     let release = |job: Job| Settlement {
@@ -146,7 +133,7 @@ async fn release(store: &dyn Store, namespace: Namespace, jobs: Vec<Job>) {
         claimant: Claimant::fence(job.standing.fence),
         outcome: Outcome::Release,
     };
-    if let Err(error) = store.settle(Wave { namespace, settlements: jobs.into_iter().map(release).collect() }).await {
+    if let Err(error) = claims.settle(jobs.into_iter().map(release).collect()).await {
         FAILURES.warn(&error);
     }
 }

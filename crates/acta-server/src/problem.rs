@@ -1,7 +1,7 @@
 //! Errors as `application/problem+json` (RFC 9457).
 
 use acta_core::Error;
-use acta_store::health::Recurring;
+use acta_store::internal::health::Recurring;
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};

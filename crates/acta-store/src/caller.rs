@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use acta_core::store::{Enqueue, Enqueued};
+use acta_core::store::{Enqueued, JobBatch};
 use acta_core::{Definition, Result};
 
 use crate::Opened;
@@ -23,7 +23,7 @@ pub trait Caller: Sealed + Send {
     fn enqueue(
         &mut self,
         ledger: &Opened,
-        enqueue: &Enqueue,
+        enqueue: &JobBatch,
         definition: Option<&Definition>,
     ) -> impl Future<Output = Result<Vec<Enqueued>>> + Send;
 }

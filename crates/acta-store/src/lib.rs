@@ -11,16 +11,16 @@ macro_rules! query {
 
 #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
 mod address;
-#[doc(hidden)]
-pub mod batcher;
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
+#[cfg(feature = "rusqlite")]
+mod compat;
 pub mod failpoint;
 #[cfg(feature = "file")]
 pub mod file;
 pub mod filesystem;
 #[doc(hidden)]
-pub mod health;
+pub mod internal;
 mod migration;
 #[cfg(any(feature = "sqlite", feature = "postgres", feature = "mysql"))]
 pub mod outbox;
@@ -43,8 +43,6 @@ pub use caller::Caller;
 #[cfg(feature = "file")]
 pub use file::FileStore;
 pub use migration::{Migration, Pending};
-#[doc(hidden)]
-pub use platform::host_name;
 #[cfg(feature = "postgres")]
 pub use postgres::PostgresStore;
 pub use redact::redacted;

@@ -52,7 +52,7 @@ pub(crate) trait Searchable {
 }
 
 pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
-    query.filter.check()?;
+    query.check()?;
     if let Some(namespace) = &query.filter.namespace
         && !db.exists(namespace)?
     {

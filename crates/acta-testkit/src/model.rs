@@ -213,7 +213,7 @@ async fn operate(fixture: &Fixture, path: usize, picks: &[Pick], action: u8, num
 }
 
 async fn claim_twice(store: &dyn Store, claim: Claim, key: &str) -> String {
-    use acta_core::store::receipt::{KIND, Receipt};
+    use acta_core::internal::receipt::{KIND, Receipt};
     let wave = Wave { namespace: claim.namespace.clone(), settlements: Vec::new() };
     let first = store.exchange_once(wave.clone(), claim.clone(), key.into()).await;
     if first.is_err() {

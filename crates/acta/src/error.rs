@@ -19,7 +19,7 @@ pub struct JobError(Box<Outcome>);
 
 impl JobError {
     /// An expected rejection by a business rule, with a machine-readable code. It is not retried, except in a job queue
-    /// (`queues/…`).
+    /// (`jobs/…`).
     pub fn business(code: impl Into<String>, message: impl Into<String>) -> Self {
         let failure = Failure { code: Some(code.into()), ..Failure::new(FailureKind::Business, message) };
         Self::failed(failure)

@@ -15,7 +15,7 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// The name by which workers find the handler: `[A-Za-z0-9][A-Za-z0-9._-]{0,99}`. Do not change it while unfinished
     /// jobs of this type exist.
     const NAME: &'static str;
-    /// The path of the target namespace: `<name>`, `queues/<name>` or `transactions/<name>`.
+    /// The queue: `jobs/NAME`, `transactions/NAME` or `plain/NAME`. A bare name is a plain queue.
     const QUEUE: &'static str;
     /// The default lane. [`Job::lane`] overrides it.
     const LANE: Option<&'static str> = None;

@@ -3,16 +3,15 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use acta_core::store::{Action, Define, Enqueue, Enqueued, Found, NewJob, Operated, Operation};
-use acta_core::{
-    Clock, Definition, Error, JobId, Json, Label, Name, Namespace, Result, Store, SystemClock, Traceparent,
-};
-use acta_store::batcher::Batcher;
+use acta_core::store::{Action, Define, Enqueued, Found, JobBatch, JobSpec, Operated};
+use acta_core::{Clock, Definition, Error, JobId, Json, Name, Namespace, Result, Store, SystemClock, Traceparent};
+use acta_store::internal::batcher::Batcher;
 use serde::Serialize;
 use tokio::sync::OnceCell;
 
 use crate::context::QueueHandle;
 use crate::job::{Job, definition_of, namespace_of};
+use crate::ops::Author;
 use crate::prepare::{Prepared, new_jobs};
 use crate::trace_context::Traces;
 
@@ -20,12 +19,13 @@ use crate::trace_context::Traces;
 #[derive(Clone)]
 pub struct Ledger {
     inner: Arc<Inner>,
+    author: Arc<Author>,
 }
 
 struct Inner {
     store: Arc<dyn Store>,
     clock: Arc<dyn Clock>,
-    enqueues: Arc<Batcher<NewJob, Enqueued>>,
+    enqueues: Arc<Batcher<JobSpec, Enqueued>>,
     traces: Traces,
     /// Definitions that this process has registered, or is about to.
     defined: Mutex<HashMap<&'static str, Arc<OnceCell<()>>>>,
@@ -65,7 +65,7 @@ impl Ledger {
         let opened = address.opened(Arc::new(SystemClock)).await?;
         let store: Arc<dyn Store> = Arc::new(crate::Observed::over(opened.store()));
         let inner = Inner { opened: Some(opened), ..Inner::new(store, Arc::new(SystemClock)) };
-        Ok(Self { inner: Arc::new(inner) })
+        Ok(Self { inner: Arc::new(inner), author: Arc::default() })
     }
 
     /// Wraps any store, using the system clock.
@@ -75,7 +75,7 @@ impl Ledger {
 
     /// Wraps any store that uses this clock.
     pub fn by_clock(store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
-        Self { inner: Arc::new(Inner::new(store, clock)) }
+        Self { inner: Arc::new(Inner::new(store, clock)), author: Arc::default() }
     }
 
     /// Sets a function that returns the current `traceparent` header value, as written by OpenTelemetry's propagator.
@@ -93,7 +93,15 @@ impl Ledger {
         self.inner.traces.current()
     }
 
-    /// The underlying store, for lower-level operations.
+    pub(crate) fn author(&self) -> &Author {
+        &self.author
+    }
+
+    pub(crate) fn with_author(&self, author: Author) -> Self {
+        Self { inner: Arc::clone(&self.inner), author: Arc::new(author) }
+    }
+
+    /// The underlying store. [`crate::ops`] has the operations that add validation and auditing to it.
     pub fn store(&self) -> &Arc<dyn Store> {
         &self.inner.store
     }
@@ -117,7 +125,7 @@ impl Ledger {
             return Ok(Vec::new());
         }
         self.define::<J>().await?;
-        self.inner.store.enqueue(Enqueue { namespace: namespace_of::<J>()?, jobs }).await
+        self.inner.store.add(JobBatch::new(namespace_of::<J>()?, jobs)).await
     }
 
     /// Returns a builder for setting a job's options before enqueuing it.
@@ -152,11 +160,12 @@ impl Ledger {
         })
     }
 
-    pub(crate) async fn register(&self, definition: Definition) -> Result<()> {
+    /// Registers the defaults for jobs of one name that have no Rust type.
+    pub async fn register(&self, definition: Definition) -> Result<()> {
         self.inner.store.define(Define::Job(definition)).await
     }
 
-    pub(crate) async fn send(&self, namespace: Namespace, job: NewJob) -> Result<Enqueued> {
+    pub(crate) async fn send(&self, namespace: Namespace, job: JobSpec) -> Result<Enqueued> {
         let (store, bytes) = (Arc::clone(self.store()), job.payload.as_str().len());
         self.inner
             .enqueues
@@ -180,7 +189,7 @@ impl Ledger {
     /// It polls, at most a second apart, and rides out outages. Wrap it in `tokio::time::timeout` for a deadline.
     pub async fn wait_for(&self, id: &JobId) -> Result<acta_core::Item> {
         let mut pause = std::time::Duration::from_millis(5);
-        let mut health = acta_store::health::Health::new(format!("waiting for {id}"));
+        let mut health = acta_store::internal::health::Health::new(format!("waiting for {id}"));
         loop {
             match self.job(id).await {
                 Ok(Found { namespace, job }) if job.standing.state.is_final() => {
@@ -201,20 +210,12 @@ impl Ledger {
     pub async fn signal(&self, id: &JobId, name: &str, payload: &impl Serialize) -> Result<Operated> {
         let name = Name::new("signal", name)?;
         let text = serde_json::to_string(payload).map_err(|error| unwritable("payload", &error))?;
-        self.operate(id, Action::Signal { name, payload: Json::new(text)? }).await
+        self.jobs().apply(id, &Action::Signal { name, payload: Json::new(text)? }).await
     }
 
     /// Cancels an unclaimed job immediately, or asks a running handler to stop ([`crate::Context::cancelled`]).
     pub async fn cancel(&self, id: &JobId) -> Result<Operated> {
-        self.operate(id, Action::Cancel { force: false }).await
-    }
-
-    async fn operate(&self, id: &JobId, action: Action) -> Result<Operated> {
-        let namespace = self.job(id).await?.namespace;
-        let actor = Some(Label::new("actor", "application")?);
-        let operation = Operation { namespace, ids: vec![id.clone()], action, actor, reason: None };
-        let mut answers = self.inner.store.operate(operation).await?;
-        answers.pop().unwrap_or_else(|| Err(Error::not_found("job", id.as_str())))
+        self.jobs().cancel(id).await
     }
 }
 
@@ -224,8 +225,8 @@ pub(crate) fn unwritable(what: &'static str, error: &serde_json::Error) -> Error
 }
 
 /// Enqueues the jobs of different callers in one call. If one of them is refused or locked, each is sent alone.
-async fn enqueue_each(store: Arc<dyn Store>, namespace: Namespace, jobs: Vec<NewJob>) -> Vec<Result<Enqueued>> {
-    let enqueue = |jobs| store.enqueue(Enqueue { namespace: namespace.clone(), jobs });
+async fn enqueue_each(store: Arc<dyn Store>, namespace: Namespace, jobs: Vec<JobSpec>) -> Vec<Result<Enqueued>> {
+    let enqueue = |jobs| store.add(JobBatch::new(namespace.clone(), jobs));
     let alone = async |job| enqueue(vec![job]).await.map(|mut added| added.remove(0)).map_err(Error::alone);
     match enqueue(jobs.clone()).await {
         Ok(added) => added.into_iter().map(Ok).collect(),

@@ -12,11 +12,13 @@ mod compat;
 mod context;
 mod error;
 mod handler;
+#[doc(hidden)]
+pub mod internal;
 mod job;
 mod ledger;
-mod limits;
 mod maintenance;
 mod observed;
+pub mod ops;
 #[cfg(any(feature = "sqlite", feature = "postgres"))]
 pub mod outbox;
 mod prefetch;
@@ -36,11 +38,11 @@ pub use acta_core::job::FailureKind;
 pub use acta_core::limit::{Limit, LimitUsage, Quota, Rate};
 pub use acta_core::store::{Enqueued, Failure, Found, Operated, Outcome};
 pub use acta_core::worker::{Note, StopReason, Ticket};
+pub use acta_core::{Attributes, Item, Job as StoredJob, ManualClock, QueueConfig, QueuePolicy, QueueSettings, store};
 pub use acta_core::{
     Backoff, Clock, Definition, Error, JobId, Json, Label, Name, Namespace, Result, Span, State, Store, SystemClock,
     Timestamp, Traceparent,
 };
-pub use acta_core::{Item, Job as StoredJob, ManualClock, QueuePolicy, QueueSettings, store};
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 pub use acta_store::Caller;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]

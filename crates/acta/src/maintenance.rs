@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use acta_core::{Definition, Namespace, Random, Result, Seeded, Store};
-use acta_store::health::Health;
+use acta_store::internal::health::Health;
 use tokio::time::sleep;
 
 use crate::context::QueueHandle;

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
-use acta_core::QueuePolicy;
-use acta_core::explain::{Explanation, LaneView};
+use acta_core::QueueConfig;
+use acta_core::explain::{Diagnosis, Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::job::FailureKind;
 use acta_core::limit::LimitUsage;
@@ -15,8 +15,8 @@ use acta_core::memory::Common;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, ClaimOutcome, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found,
-    Heartbeats, Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Outcome, Overview, Page,
-    PartReceiver, PartSender, QueueFilter, Record, Report, SettleAnswer, Wave,
+    Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Outcome, Overview,
+    Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
 };
 use acta_core::{Error, JobId, Json, Label, Namespace, Result, Store, Timestamp};
 use async_trait::async_trait;
@@ -102,6 +102,24 @@ fn count_enqueued(namespace: &Namespace, created: usize) {
     metrics::counter!("acta_jobs_enqueued_total", "namespace" => namespace.to_string()).increment(created as u64);
 }
 
+async fn added(queue: &Namespace, add: impl Future<Output = Result<Vec<Enqueued>>> + Send) -> Result<Vec<Enqueued>> {
+    let results = call("enqueue", Some(queue), add).await?;
+    count_enqueued(queue, results.iter().filter(|result| result.created).count());
+    Ok(results)
+}
+
+async fn delivered(
+    queue: &Namespace,
+    deliver: impl Future<Output = Result<Vec<Delivered>>> + Send,
+) -> Result<Vec<Delivered>> {
+    let results = call("deliver", Some(queue), deliver).await?;
+    count_enqueued(
+        queue,
+        results.iter().filter(|result| matches!(result, Delivered::Now { created: true, .. })).count(),
+    );
+    Ok(results)
+}
+
 /// The `outcome` label of a settlement.
 fn outcome_label(outcome: &Outcome) -> &'static str {
     match outcome {
@@ -115,18 +133,18 @@ fn outcome_label(outcome: &Outcome) -> &'static str {
     }
 }
 
-fn words_of(wave: &Wave) -> Vec<&'static str> {
+fn outcome_labels(wave: &Wave) -> Vec<&'static str> {
     wave.settlements.iter().map(|settlement| outcome_label(&settlement.outcome)).collect()
 }
 
-fn count_settled(namespace: &Namespace, words: &[&'static str], answers: &[Result<SettleAnswer>]) {
+fn count_settled(namespace: &Namespace, labels: &[&'static str], answers: &[Result<SettleAnswer>]) {
     let mut counts: BTreeMap<&'static str, u64> = BTreeMap::new();
-    for (word, _) in words.iter().zip(answers).filter(|(_, answer)| answer.is_ok()) {
-        *counts.entry(word).or_default() += 1;
+    for (label, _) in labels.iter().zip(answers).filter(|(_, answer)| answer.is_ok()) {
+        *counts.entry(label).or_default() += 1;
     }
-    for (word, count) in counts {
-        let labels = [("namespace", namespace.to_string()), ("outcome", word.to_owned())];
-        metrics::counter!("acta_jobs_settled_total", &labels).increment(count);
+    for (label, count) in counts {
+        let tags = [("namespace", namespace.to_string()), ("outcome", label.to_owned())];
+        metrics::counter!("acta_jobs_settled_total", &tags).increment(count);
     }
 }
 
@@ -141,18 +159,12 @@ fn count_claimed(namespace: &Namespace, answer: &ClaimAnswer) {
 impl Store for Observed {
     async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>> {
         let namespace = enqueue.namespace.clone();
-        let answers = call("enqueue", Some(&namespace), self.store.enqueue(enqueue)).await?;
-        let created = answers.iter().filter(|answer| answer.created).count();
-        count_enqueued(&namespace, created);
-        Ok(answers)
+        added(&namespace, self.store.enqueue(enqueue)).await
     }
 
     async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>> {
         let namespace = deliver.namespace.clone();
-        let answers = call("deliver", Some(&namespace), self.store.deliver(deliver)).await?;
-        let created = answers.iter().filter(|answer| matches!(answer, Delivered::Now { created: true, .. })).count();
-        count_enqueued(&namespace, created);
-        Ok(answers)
+        delivered(&namespace, self.store.deliver(deliver)).await
     }
 
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
@@ -163,17 +175,17 @@ impl Store for Observed {
     }
 
     async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
-        let (namespace, words) = (wave.namespace.clone(), words_of(&wave));
+        let (namespace, labels) = (wave.namespace.clone(), outcome_labels(&wave));
         let answers = call("settle", Some(&namespace), self.store.settle(wave)).await?;
-        count_settled(&namespace, &words, &answers);
+        count_settled(&namespace, &labels, &answers);
         Ok(answers)
     }
 
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        let (namespace, words) = (wave.namespace.clone(), words_of(&wave));
-        let verb = if words.is_empty() { "claim" } else { "exchange" };
+        let (namespace, labels) = (wave.namespace.clone(), outcome_labels(&wave));
+        let verb = if labels.is_empty() { "claim" } else { "exchange" };
         let (answers, answer) = call(verb, Some(&namespace), self.store.exchange(wave, claim)).await?;
-        count_settled(&namespace, &words, &answers);
+        count_settled(&namespace, &labels, &answers);
         count_claimed(&namespace, &answer);
         Ok((answers, answer))
     }
@@ -279,11 +291,31 @@ impl Store for Observed {
         call("search", None, self.store.search(query)).await
     }
 
-    async fn policy(&self, namespace: Namespace) -> Result<QueuePolicy> {
+    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
+        added(&batch.namespace.clone(), self.store.add(batch)).await
+    }
+
+    async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
+        delivered(&namespace.clone(), self.store.add_once(namespace, jobs)).await
+    }
+
+    async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
+        call("explain", None, self.store.diagnose(id)).await
+    }
+
+    async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {
+        call("policy", None, self.store.config(namespace)).await
+    }
+
+    async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
+        call("swap_policy", None, self.store.swap_config(namespace, expected, config)).await
+    }
+
+    async fn policy(&self, namespace: Namespace) -> Result<QueueConfig> {
         call("policy", None, self.store.policy(namespace)).await
     }
 
-    async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
+    async fn swap_policy(&self, namespace: Namespace, expected: QueueConfig, policy: QueueConfig) -> Result<bool> {
         call("swap_policy", None, self.store.swap_policy(namespace, expected, policy)).await
     }
 
@@ -311,6 +343,10 @@ impl Store for Observed {
         call("records", None, self.store.records(kind, key)).await
     }
 
+    async fn record_page(&self, query: RecordQuery) -> Result<Vec<Record>> {
+        call("records", None, self.store.record_page(query)).await
+    }
+
     async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
         call("swap_record", None, self.store.swap_record(expected, record)).await
     }
@@ -321,10 +357,10 @@ impl Store for Observed {
         claim: Claim,
         key: String,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        let (namespace, words) = (wave.namespace.clone(), words_of(&wave));
-        let verb = if words.is_empty() { "claim" } else { "exchange" };
+        let (namespace, labels) = (wave.namespace.clone(), outcome_labels(&wave));
+        let verb = if labels.is_empty() { "claim" } else { "exchange" };
         let (answers, answer) = call(verb, Some(&namespace), self.store.exchange_once(wave, claim, key)).await?;
-        count_settled(&namespace, &words, &answers);
+        count_settled(&namespace, &labels, &answers);
         count_claimed(&namespace, &answer);
         Ok((answers, answer))
     }

@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use acta_core::store::{Dedup, Enqueued, NewJob};
+use acta_core::store::{Dedup, Enqueued, JobSpec};
 use acta_core::{Backoff, Json, Label, Result, Span, Timestamp, Traceparent};
 
 use crate::job::{Job, name_of, namespace_of};
@@ -15,46 +15,47 @@ use crate::ledger::{Ledger, unwritable};
 pub struct Prepared<'l, J> {
     ledger: &'l Ledger,
     /// Validation errors are deferred until the enqueue.
-    job: Result<NewJob>,
+    job: Result<JobSpec>,
+    /// What the delay and the expiry both count from.
+    now: Option<Timestamp>,
     of: PhantomData<fn(&J)>,
 }
 
 /// Serialises a typed job.
-fn new_job<J: Job>(traceparent: Option<Traceparent>, job: &J) -> Result<NewJob> {
+fn new_job<J: Job>(traceparent: Option<Traceparent>, job: &J) -> Result<JobSpec> {
     let text = serde_json::to_string(job).map_err(|error| unwritable("payload", &error))?;
     let label = |what, text: Option<String>| text.map(|text| Label::new(what, &text)).transpose();
     let dedup = label("dedup key", job.dedup_key())?;
-    Ok(NewJob {
-        name: Some(name_of::<J>()?),
-        lane: label("lane", job.lane())?,
-        key: label("key", job.key())?,
-        dedup: dedup.map(|key| Dedup { key, while_live: J::DEDUP_WHILE_LIVE }),
-        traceparent,
-        ..NewJob::new(Json::new(text)?)
-    })
+    let mut spec = JobSpec::new(Json::new(text)?);
+    spec.name = Some(name_of::<J>()?);
+    spec.lane = label("lane", job.lane())?;
+    spec.key = label("key", job.key())?;
+    spec.dedup = dedup.map(|key| Dedup { key, while_live: J::DEDUP_WHILE_LIVE });
+    spec.traceparent = traceparent;
+    Ok(spec)
 }
 
 /// Serialises typed jobs, in order.
 pub(crate) fn new_jobs<'j, J: Job>(
     traceparent: Option<&Traceparent>,
     jobs: impl IntoIterator<Item = &'j J>,
-) -> Result<Vec<NewJob>> {
+) -> Result<Vec<JobSpec>> {
     let new = |(index, job)| new_job(traceparent.cloned(), job).map_err(|error| error.at(index));
     jobs.into_iter().enumerate().map(new).collect()
 }
 
 impl<'l, J: Job> Prepared<'l, J> {
     pub(crate) fn new(ledger: &'l Ledger, job: &J) -> Self {
-        Self { ledger, job: new_job(ledger.traceparent(), job), of: PhantomData }
+        Self { ledger, job: new_job(ledger.traceparent(), job), now: None, of: PhantomData }
     }
 
-    fn with(mut self, change: impl FnOnce(&mut NewJob) -> Result<()>) -> Self {
+    fn with(mut self, change: impl FnOnce(&mut JobSpec) -> Result<()>) -> Self {
         self.job = self.job.and_then(|mut job| change(&mut job).map(|()| job));
         self
     }
 
-    fn after(&self, duration: Duration) -> Timestamp {
-        self.ledger.clock().now().plus_ms(Span::of(duration).as_millis())
+    fn after(&mut self, duration: Duration) -> Timestamp {
+        self.now.get_or_insert_with(|| self.ledger.clock().now()).plus_ms(Span::of(duration).as_millis())
     }
 
     /// Sets the lane.
@@ -90,7 +91,7 @@ impl<'l, J: Job> Prepared<'l, J> {
     }
 
     /// Delays the job by `duration`.
-    pub fn delay(self, duration: Duration) -> Self {
+    pub fn delay(mut self, duration: Duration) -> Self {
         let instant = self.after(duration);
         self.run_at(instant)
     }
@@ -104,7 +105,7 @@ impl<'l, J: Job> Prepared<'l, J> {
     }
 
     /// Fails the job if it has not been claimed within `duration`.
-    pub fn expires_in(self, duration: Duration) -> Self {
+    pub fn expires_in(mut self, duration: Duration) -> Self {
         let instant = self.after(duration);
         self.expires_at(instant)
     }
@@ -133,13 +134,22 @@ impl<'l, J: Job> Prepared<'l, J> {
         })
     }
 
+    /// Sets the time that the job stands for ([`Context::scheduled_at`](crate::Context::scheduled_at)), for example to
+    /// make up for a missed tick. It does not delay the job.
+    pub fn scheduled_at(self, instant: Timestamp) -> Self {
+        self.with(|job| {
+            job.attributes.scheduled_at = Some(instant);
+            Ok(())
+        })
+    }
+
     /// Sets the W3C `traceparent` value. Defaults to the one from [`Ledger::traced_by`].
     pub fn traceparent(self, header: &str) -> Self {
         self.with(|job| Traceparent::new(header).map(|parent| job.traceparent = Some(parent)))
     }
 
     #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
-    pub(crate) fn into_parts(self) -> (&'l Ledger, Result<NewJob>) {
+    pub(crate) fn into_parts(self) -> (&'l Ledger, Result<JobSpec>) {
         (self.ledger, self.job)
     }
 

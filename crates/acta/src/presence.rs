@@ -1,29 +1,34 @@
 //! Worker registration: refreshed by job heartbeats, or periodically while idle, and removed on exit.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use acta_core::policy::WORKER_PAUSE;
 use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{Beat, Heartbeats};
-use acta_core::{Label, Name, Random, Result, worker_names};
-use acta_store::health::Health;
-pub(crate) use acta_store::host_name as host;
+use acta_core::{Label, Name, Random, Result};
+use acta_store::internal::health::Health;
+pub(crate) use acta_store::internal::host_name as host;
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::context::QueueHandle;
+use crate::ops::Queue;
 
 /// The initial delay before a failed registration is retried.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How often the record of the job names is checked.
+const NAMES_INTERVAL: Duration = Duration::from_hours(1);
 /// The timeout for deregistering on exit.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A worker's registration. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Registration {
-    card: WorkerInfo,
+    /// The operations on the worker's queue.
+    queue: Queue,
+    info: WorkerInfo,
     names: Arc<[Name]>,
     running: Arc<AtomicU32>,
     /// The time of the last successful registration, in milliseconds since `start`; 0 if there was none.
@@ -31,18 +36,21 @@ pub(crate) struct Registration {
     /// Heartbeats in flight hold a read lock, so that deregistration can wait for them.
     in_flight: Arc<RwLock<()>>,
     start: Instant,
+    /// Whether it has said that its queue is missing and another kind has that name.
+    is_warned: Arc<AtomicBool>,
 }
 
 impl Registration {
     pub(crate) fn new(
+        queue: Queue,
         robot: Label,
         version: Label,
         names: &[Name],
         concurrency: usize,
         random: &mut dyn Random,
     ) -> Result<Self> {
-        let card = WorkerInfo {
-            id: Label::new("worker", &format!("{:016x}{}", random.next_u64(), worker_names::digest(names)))?,
+        let info = WorkerInfo {
+            id: Label::new("worker", &format!("{:016x}", random.next_u64()))?,
             robot,
             host: Label::new("host", &host())?,
             pid: std::process::id(),
@@ -51,7 +59,9 @@ impl Registration {
             running: 0,
         };
         Ok(Self {
-            card,
+            queue,
+            info,
+            is_warned: Arc::default(),
             names: names.into(),
             running: Arc::default(),
             registered_ms: Arc::default(),
@@ -66,7 +76,7 @@ impl Registration {
 
     /// The worker details to send with a heartbeat.
     pub(crate) fn presence(&self) -> Presence {
-        Presence::Here(WorkerInfo { running: self.running.load(Ordering::Relaxed), ..self.card.clone() })
+        Presence::Here(WorkerInfo { running: self.running.load(Ordering::Relaxed), ..self.info.clone() })
     }
 
     /// Sends a heartbeat that refreshes the registration.
@@ -90,12 +100,14 @@ impl Registration {
     pub(crate) async fn keep(self, queue: QueueHandle) {
         let mut pause = FIRST_RETRY_DELAY;
         let mut health = Health::new(format!("worker heartbeat in {}", queue.namespace));
-        let mut needs_names = true;
+        let mut names_due = Instant::now();
         loop {
-            if needs_names {
+            if names_due <= Instant::now() {
                 // An outage is reported below. A custom store may have no records.
-                needs_names =
-                    worker_names::register(&*queue.store, &self.names).await.is_err_and(|error| !error.is_permanent());
+                let kept = self.queue.keep_worker_names(&self.info.id, &self.names).await;
+                if kept.err().is_none_or(|error| error.is_permanent()) {
+                    names_due = Instant::now() + NAMES_INTERVAL;
+                }
             }
             if let Some(due) = self.due()
                 && due > Instant::now()
@@ -110,7 +122,7 @@ impl Registration {
                     continue;
                 }
                 // The first enqueue creates the queue.
-                Err(error) if error.is_not_found() => {}
+                Err(error) if error.is_not_found() => self.warn_of_namesakes().await,
                 Err(error) => health.failed(&error),
             }
             sleep_until(Instant::now() + pause).await;
@@ -118,14 +130,28 @@ impl Registration {
         }
     }
 
+    /// Says once that the missing queue may be a mistake for one of another kind.
+    async fn warn_of_namesakes(&self) {
+        if !self.is_warned.load(Ordering::Relaxed)
+            && let Ok(Some(suggestion)) = self.queue.suggestion().await
+            && !self.is_warned.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!("{} does not exist; {suggestion}", self.queue.namespace().path());
+        }
+    }
+
     /// Deregisters the worker. If this fails, the worker is eventually listed as lost.
     pub(crate) async fn end(&self, queue: &QueueHandle) {
-        let last_word = async {
+        let deregister = async {
             // A heartbeat in flight must not register the worker again afterwards.
             let _guard = self.in_flight.write().await;
-            queue.store.heartbeat(presence_only(queue, Presence::Gone(self.card.id.clone()))).await
+            let gone = queue.store.heartbeat(presence_only(queue, Presence::Gone(self.info.id.clone()))).await;
+            if gone.is_err_and(|error| error.is_not_found()) {
+                self.warn_of_namesakes().await;
+            }
+            self.queue.forget_worker_names(&self.info.id, &self.names).await
         };
-        let _ = timeout(DEREGISTER_TIMEOUT, last_word).await;
+        let _ = timeout(DEREGISTER_TIMEOUT, deregister).await;
     }
 }
 

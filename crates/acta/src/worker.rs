@@ -48,7 +48,7 @@ impl std::fmt::Debug for Worker {
 }
 
 impl Worker {
-    /// A worker of the queue with this path: `<name>`, `queues/<name>` or `transactions/<name>`.
+    /// A worker of the queue `jobs/NAME`, `transactions/NAME` or `plain/NAME`.
     pub fn new(ledger: &Ledger, queue: &str) -> Self {
         Self {
             ledger: ledger.clone(),
@@ -73,7 +73,9 @@ impl Worker {
         T: Serialize,
         F: Future<Output = Result<T, JobError>> + Send + 'static,
     {
-        let added = if J::QUEUE == self.queue {
+        let added = if J::QUEUE == self.queue
+            || J::QUEUE.parse::<Namespace>().is_ok_and(|queue| Ok(queue) == self.queue.parse())
+        {
             self.handlers.add(handler)
         } else {
             let why = format!("differs from this worker's queue, {}, so the handler would never run", self.queue);

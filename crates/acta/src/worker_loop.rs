@@ -85,8 +85,14 @@ impl WorkerLoop {
         listener: Option<Listener>,
     ) -> Result<Self> {
         let mut random: Box<dyn Random> = Box::new(acta_store::random::system_random()?);
-        let registration =
-            Registration::new(robot.clone(), version, &handlers.names(), settings.slots, random.as_mut())?;
+        let registration = Registration::new(
+            ledger.queue_at(&namespace),
+            robot.clone(),
+            version,
+            &handlers.names(),
+            settings.slots,
+            random.as_mut(),
+        )?;
         let mut with_prefetch = settings.with_slots(settings.slots.saturating_add(prefetch));
         if ledger.store().is_parallel() && with_prefetch.slots >= PARALLEL_FROM_SLOTS {
             with_prefetch.flights = 2;

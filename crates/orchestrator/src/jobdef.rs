@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use acta_core::{Backoff, Definition, Json, Name, Span};
+use acta_core::{Backoff, Definition, Family, Json, Name, Namespace, Span};
 use anyhow::Result;
 use serde::{Deserialize, Deserializer, de};
 
@@ -16,7 +16,7 @@ pub(crate) struct Jobdef {
     pub(crate) name: Name,
     pub(crate) command: Argv,
     #[serde(default)]
-    queue: Option<Name>,
+    queue: Option<DeclaredQueue>,
     #[serde(default)]
     cwd: Option<PathBuf>,
     #[serde(default)]
@@ -59,8 +59,7 @@ impl Jobdef {
     /// The schedule, if it has one. Only `serve` checks it.
     pub(crate) fn schedule(&self) -> acta::Result<Option<acta::Schedule>> {
         let Some(Text(expression)) = &self.schedule else { return Ok(None) };
-        let queue = acta::Namespace::job_queue(self.queue().as_str())?;
-        let schedule = acta::Schedule::raw(self.definition(), queue, expression, self.input.clone())?;
+        let schedule = acta::Schedule::raw(self.definition(), self.home(), expression, self.input.clone())?;
         let timezone = self.timezone.as_ref().map_or("UTC", |zone| &zone.0);
         Ok(Some(schedule.timezone(timezone)?.missed(self.missed).overlap(self.overlap)))
     }
@@ -85,9 +84,20 @@ impl Jobdef {
         Ok(jobdef)
     }
 
-    /// The queue, which defaults to the job name.
-    pub(crate) fn queue(&self) -> &Name {
-        self.queue.as_ref().unwrap_or(&self.name)
+    /// The queue that its runs and schedule add to. It defaults to the job queue of the jobdef's name.
+    pub(crate) fn home(&self) -> Namespace {
+        self.queue
+            .as_ref()
+            .map_or_else(|| Namespace::new(Family::JobQueue, self.name.clone()), |queue| queue.home.clone())
+    }
+
+    /// Whether it names the kind of its queue. If not, it serves every queue of that name.
+    pub(crate) fn is_qualified(&self) -> bool {
+        self.queue.as_ref().is_some_and(|queue| queue.is_qualified)
+    }
+
+    pub(crate) fn serves(&self, queue: &Namespace) -> bool {
+        if self.is_qualified() { self.home() == *queue } else { self.home().name() == queue.name() }
     }
 
     /// The command's working directory.
@@ -111,6 +121,20 @@ impl Jobdef {
             lease: self.lease.map(|lease| lease.0),
             ..Definition::new(self.name.clone())
         }
+    }
+}
+
+#[derive(Clone, Debug)]
+struct DeclaredQueue {
+    home: Namespace,
+    is_qualified: bool,
+}
+
+impl<'de> Deserialize<'de> for DeclaredQueue {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        let home = Namespace::parse_as(&text, Family::JobQueue).map_err(de::Error::custom)?;
+        Ok(Self { home, is_qualified: text.contains('/') })
     }
 }
 
@@ -203,7 +227,7 @@ mod tests {
     #[test]
     fn omitted_fields_have_defaults() {
         let jobdef = read(r#"{"name": "invoices", "command": ["true"]}"#).unwrap();
-        assert_eq!(jobdef.queue().as_str(), "invoices");
+        assert_eq!(jobdef.home().path(), "jobs/invoices");
         assert_eq!(jobdef.lease().to_string(), "10m");
         assert_eq!(jobdef.input, Json::null());
         assert!(jobdef.cwd().is_absolute());

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use acta::{Ledger, Observed};
 use acta_core::snapshot::MemoryStore;
-use acta_core::{Clock, Namespace, Seeded, Store, SystemClock, Timestamp};
+use acta_core::{Clock, Family, Namespace, Seeded, Store, SystemClock, Timestamp};
 use acta_store::Address;
 use anyhow::Result;
 use clap::ArgMatches;
@@ -141,8 +142,8 @@ impl Settings {
         Self { root, address, outboxes: Vec::new(), clock: Arc::new(SystemClock), origins: Vec::new() }
     }
 
-    pub(crate) fn ledger(&self, store: Arc<dyn Store>) -> acta::Ledger {
-        acta::Ledger::by_clock(store, Arc::clone(&self.clock))
+    fn ledger(&self, store: Arc<dyn Store>) -> Ledger {
+        Ledger::by_clock(store, Arc::clone(&self.clock))
     }
 
     /// Each setting's name, value and source.
@@ -163,12 +164,12 @@ impl Settings {
     }
 
     /// Opens the ledger, creating it if needed.
-    pub(crate) async fn open_or_make(&self) -> Result<Arc<dyn Store>> {
+    pub(crate) async fn open_or_make(&self) -> Result<Ledger> {
         Ok(self.open_at(&self.address).await?)
     }
 
     /// Opens the ledger. A missing ledger reads as empty and is not created.
-    pub(crate) async fn open(&self, printer: &Printer) -> Result<Arc<dyn Store>> {
+    pub(crate) async fn open(&self, printer: &Printer) -> Result<Ledger> {
         if self.address.exists().await? {
             return self.open_or_make().await;
         }
@@ -180,12 +181,17 @@ impl Settings {
             ""
         };
         printer.complain(&format!("there is no ledger at {}{hint}", self.address));
-        Ok(Arc::new(MemoryStore::new(Arc::clone(&self.clock), Box::new(Seeded::new(0)))))
+        Ok(self.ledger(Arc::new(MemoryStore::new(Arc::clone(&self.clock), Box::new(Seeded::new(0))))))
     }
 
     /// Opens another ledger.
-    pub(crate) async fn open_at(&self, address: &Address) -> acta_core::Result<Arc<dyn Store>> {
-        address.open(Arc::clone(&self.clock)).await
+    pub(crate) async fn open_at(&self, address: &Address) -> acta_core::Result<Ledger> {
+        Ok(self.ledger(address.open(Arc::clone(&self.clock)).await?))
+    }
+
+    /// Like [`Settings::open_or_make`], with metrics for every call.
+    pub(crate) async fn open_observed(&self) -> Result<Ledger> {
+        Ok(self.ledger(Arc::new(Observed::over(self.address.open(Arc::clone(&self.clock)).await?))))
     }
 
     /// The folder of the logs.
@@ -225,18 +231,17 @@ fn read_file(path: &Path) -> Result<SettingsFile> {
 impl QueueArgs {
     /// The selected queue, if any.
     pub(crate) fn namespace(&self) -> Result<Option<Namespace>> {
-        let named = |flag: &Option<String>, make: fn(&str) -> acta_core::Result<Namespace>| {
-            flag.as_deref().map(make).transpose()
-        };
-        Ok(named(&self.queue, Namespace::job_queue)?
-            .or(named(&self.transactions, Namespace::transaction_queue)?)
-            .or(named(&self.namespace, Namespace::plain)?))
+        let named =
+            |flag: &Option<String>, bare| flag.as_deref().map(|text| Namespace::parse_as(text, bare)).transpose();
+        Ok(named(&self.queue, Family::JobQueue)?
+            .or(named(&self.transactions, Family::TransactionQueue)?)
+            .or(named(&self.namespace, Family::Plain)?))
     }
 
     /// The selected queue. Fails if no flag selects one.
     pub(crate) fn the_namespace(&self) -> Result<Namespace> {
         let missing = || {
-            let hint = "pass --queue QUEUE, --transactions QUEUE or --namespace NAME";
+            let hint = "pass --queue jobs/NAME, --queue transactions/NAME or --queue plain/NAME";
             CliError::new(Exit::Usage, "no queue specified").hint(hint)
         };
         Ok(self.namespace()?.ok_or_else(missing)?)
@@ -244,10 +249,8 @@ impl QueueArgs {
 }
 
 impl crate::args::WhyArgs {
-    pub(crate) fn author(&self) -> Result<acta_ops::audit::Author> {
-        Ok(acta_ops::audit::Author {
-            reason: self.reason.clone(),
-            ..acta_ops::audit::Author::new(self.actor.as_deref(), None)?
-        })
+    /// The ledger, with this user and reason as the author of its actions.
+    pub(crate) fn on(&self, ledger: &Ledger) -> Result<Ledger> {
+        Ok(ledger.acting_as(self.actor.as_deref().unwrap_or_default(), self.reason.as_deref())?)
     }
 }

@@ -17,7 +17,7 @@ struct Invoice {
 
 impl Job for Invoice {
     const NAME: &'static str = "invoice";
-    const QUEUE: &'static str = "shop";
+    const QUEUE: &'static str = "plain/shop";
     const MAX_ATTEMPTS: Option<u32> = Some(5);
 
     fn lane(&self) -> Option<String> {
@@ -58,7 +58,11 @@ async fn main() -> Result<()> {
     let ledger = Ledger::open(&format!("sqlite:{FILE}")).await?;
     if std::env::args().nth(1).as_deref() == Some("work") {
         // Runs until Ctrl-C or SIGTERM. Any number of workers can run at once.
-        return Ok(Worker::new(&ledger, "shop").concurrency(4).handle(invoice).run(acta::shutdown_signal()).await?);
+        return Ok(Worker::new(&ledger, "plain/shop")
+            .concurrency(4)
+            .handle(invoice)
+            .run(acta::shutdown_signal())
+            .await?);
     }
     let mut shop = Connection::open(FILE)?;
     shop.execute_batch("CREATE TABLE IF NOT EXISTS orders (number INTEGER PRIMARY KEY, customer TEXT NOT NULL)")?;

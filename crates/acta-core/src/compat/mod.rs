@@ -1,3 +1,7 @@
-//! What earlier releases offered and the engine no longer uses.
+//! What earlier releases offered, as aliases of and conversions to the forms that the engine uses.
 
+pub(crate) mod explain;
+pub(crate) mod jobs;
 pub(crate) mod names;
+pub(crate) mod query;
+pub(crate) mod settings;

@@ -12,7 +12,6 @@ pub(crate) mod audit {
 }
 
 pub(crate) mod history {
-
     pub use crate::history::EventKind as Happening;
 }
 
@@ -154,6 +153,7 @@ pub(crate) mod root {
     pub type Book = crate::MemoryQueue;
 
     pub use super::job::Standing;
+    pub use crate::QueueConfig as QueuePolicy;
 }
 
 pub(crate) mod stats {
@@ -195,7 +195,6 @@ pub(crate) mod store {
 }
 
 pub(crate) mod worker {
-
     pub use crate::worker::StopReason as Word;
 }
 

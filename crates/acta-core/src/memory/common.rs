@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::store::{Openness, Record};
-use crate::{Definition, Error, Name, Namespace, QueuePolicy, Result, Timestamp};
+use crate::{Definition, Error, Name, Namespace, QueueConfig, Result, Timestamp};
 
 /// The data that all queues of a ledger share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct Common {
     /// Whether the ledger takes writes.
     pub openness: Openness,
     /// The policies of the queues that have one.
-    pub policies: BTreeMap<Namespace, QueuePolicy>,
+    pub policies: BTreeMap<Namespace, QueueConfig>,
     /// The state of rate limits, by queue and limit key.
     pub throttles: BTreeMap<Namespace, BTreeMap<String, crate::limit::Throttle>>,
     /// By kind and key. Shared, because every operation clones this struct.

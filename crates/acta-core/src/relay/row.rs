@@ -2,12 +2,13 @@
 
 use super::staged::Options;
 use super::{DEDUP_WINDOW, Reason, RelayLease};
+use crate::Attributes;
 use crate::clock::Timestamp;
 use crate::error::Error;
 use crate::json::Json;
 use crate::name::{Label, Name, Namespace};
 use crate::random::Random;
-use crate::store::{Dedup, NewJob};
+use crate::store::{Dedup, JobSpec, NewJob};
 
 /// An outbox row staged by the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,19 +104,29 @@ impl Row {
         self.arrival(source).map_err(|error| Reason::Malformed(error.to_string()))
     }
 
-    fn arrival(&self, source: &str) -> Result<ValidatedRow, Error> {
-        let options: Options = match &self.options {
-            None => Options::default(),
+    /// The job of a row that was judged `valid`, with the attributes that a [`ValidatedRow`] cannot hold.
+    pub fn job(&self, valid: &ValidatedRow) -> JobSpec {
+        let attributes = self.parse_options().map(|(_, attributes)| attributes).unwrap_or_default();
+        JobSpec { attributes, ..valid.job.clone().into() }
+    }
+
+    fn parse_options(&self) -> Result<(Options, Attributes), Error> {
+        match &self.options {
+            None => Ok((Options::default(), Attributes::default())),
             // Serde would accept an array as positional fields.
             Some(text) if !text.trim_start().starts_with('{') => {
-                return Err(Error::invalid("options", text, "is not a JSON object"));
+                Err(Error::invalid("options", text, "is not a JSON object"))
             }
             Some(text) => {
                 let error_of =
                     |error: serde_json::Error| Error::invalid("options", text, format!("cannot be parsed: {error}"));
-                serde_json::from_str(text).map_err(error_of)?
+                Options::parse(text).map_err(error_of)
             }
-        };
+        }
+    }
+
+    fn arrival(&self, source: &str) -> Result<ValidatedRow, Error> {
+        let (options, _) = self.parse_options()?;
         let text = |what, text: &Option<String>| text.as_deref().map(|text| Label::new(what, text)).transpose();
         let while_live = options.while_live.unwrap_or(false);
         let job = NewJob {
@@ -202,6 +213,20 @@ mod tests {
         }
         let job = NewJob { priority: Some(7), ..NewJob::new(Json::null()) };
         assert!(Staged::of(&"queues/mail".parse().unwrap(), &job).is_err(), "staging should reject the job");
+    }
+
+    #[test]
+    fn attributes_travel_in_the_options() {
+        let mut job = JobSpec { max_attempts: Some(2), ..JobSpec::new(Json::null()) };
+        job.attributes.scheduled_at = Some(Timestamp::from_millis(1_000));
+        let row = Row { options: Staged::new(&"mail".parse().unwrap(), &job).unwrap().options, ..row() };
+        let delivered = row.job(&row.judge("shop", held(0, 0)).unwrap());
+        assert_eq!((delivered.attributes, delivered.max_attempts), (job.attributes, Some(2)));
+        let unset = Row { options: Some(r#"{"scheduledAt": null, "maxAttempts": 2}"#.into()), ..row.clone() };
+        assert_eq!(unset.judge("shop", held(0, 0)).unwrap().job.max_attempts, Some(2));
+        for options in [r#"{"scheduledAt": "soon"}"#, r#"{"scheduledAt": "2030-01-01T00:00:00Z", "color": 1}"#] {
+            assert!(error_of(&Row { options: Some(options.into()), ..row.clone() }).starts_with("malformed: options"));
+        }
     }
 
     #[test]

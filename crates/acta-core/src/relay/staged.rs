@@ -1,12 +1,14 @@
 //! Converts a job to the column values of an outbox row.
 
 use serde::{Deserialize, Serialize};
+use serde_json::Map;
 
+use crate::Attributes;
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::name::{Label, Namespace};
 use crate::policy::{Backoff, Span};
-use crate::store::NewJob;
+use crate::store::JobSpec;
 use crate::traceparent::Traceparent;
 
 /// The `options` column. Uses the same keys as the ledger's `enqueue_many`.
@@ -35,6 +37,30 @@ pub(super) struct Options {
     pub(super) traceparent: Option<Traceparent>,
 }
 
+#[derive(Serialize)]
+struct AllOptions<'j> {
+    #[serde(flatten)]
+    options: Options,
+    #[serde(flatten)]
+    attributes: &'j Attributes,
+}
+
+impl Options {
+    /// Parses the column, whose object also holds the job's attributes.
+    pub(super) fn parse(text: &str) -> serde_json::Result<(Self, Attributes)> {
+        serde_json::from_str(text).map(|options| (options, Attributes::default())).or_else(|_| {
+            let (attributes, mut rest): (Attributes, Map<_, _>) =
+                (serde_json::from_str(text)?, serde_json::from_str(text)?);
+            let count = rest.len();
+            rest.retain(|name, _| !Attributes::NAMES.contains(&name.as_str()));
+            // The text gives a better error: it has positions, and keeps duplicates.
+            let options =
+                if rest.len() == count { serde_json::from_str(text) } else { serde_json::from_value(rest.into()) };
+            Ok((options?, attributes))
+        })
+    }
+}
+
 /// The values that an application inserts into the outbox.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Staged {
@@ -54,7 +80,7 @@ pub struct Staged {
 
 impl Staged {
     /// Converts a job to a row. Rejects an invalid job now, while the application can still handle the error.
-    pub fn of(namespace: &Namespace, job: &NewJob) -> Result<Self> {
+    pub fn new(namespace: &Namespace, job: &JobSpec) -> Result<Self> {
         job.check(namespace.family(), None)?;
         let options = Options {
             priority: job.priority,
@@ -69,7 +95,7 @@ impl Staged {
             traceparent: job.traceparent.clone(),
         };
         let wrong = |error: serde_json::Error| Error::invalid("options", "", format!("cannot be serialised: {error}"));
-        let options = serde_json::to_string(&options).map_err(wrong)?;
+        let options = serde_json::to_string(&AllOptions { options, attributes: &job.attributes }).map_err(wrong)?;
         Ok(Self {
             namespace: namespace.to_string(),
             name: job.name.as_ref().map(ToString::to_string),

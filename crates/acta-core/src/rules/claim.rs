@@ -87,7 +87,7 @@ impl<R: Rows> Rules<'_, R> {
             return Ok(false);
         }
         match self.rows.candidates(self.now, claim.names.as_deref(), 1)?.pop() {
-            Some((_, _, job)) => self.has_room_for(&job),
+            Some((_, _, job)) => Ok(self.admission()?(&job)),
             None => Ok(false),
         }
     }

@@ -3,16 +3,17 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
+use super::Rules;
 use super::enqueue::Lanes;
-use super::{Rules, check_size};
 use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::id::JobId;
+use crate::internal::check_deliveries;
 use crate::name::Label;
-use crate::policy::{MAX_ENQUEUED, TOMBSTONE};
+use crate::policy::TOMBSTONE;
 use crate::rows::{KeyRecord, Rows};
 use crate::state::State;
-use crate::store::{Dedup, Delivered, Deliveries, Enqueued, NewJob};
+use crate::store::{Dedup, Delivered, Deliveries, Enqueued, JobSpec};
 
 /// The placeholder job id of a closed delivery, recorded with the cancelled state.
 const CLOSED: &str = "closed";
@@ -24,7 +25,7 @@ impl Deliveries {
             Self::Arrive(arrivals) => arrivals.len(),
             Self::Close(keys) => keys.len(),
         };
-        check_size("number of deliveries", size, MAX_ENQUEUED)
+        check_deliveries(size)
     }
 }
 
@@ -71,12 +72,16 @@ impl<R: Rows> Rules<'_, R> {
     pub fn deliver(&mut self, deliveries: &Deliveries) -> Result<Vec<Delivered>> {
         deliveries.check()?;
         match deliveries {
-            Deliveries::Arrive(arrivals) => self.arrive(arrivals),
+            Deliveries::Arrive(jobs) => {
+                self.add_once(&jobs.iter().map(|(key, job)| (key.clone(), job.clone().into())).collect::<Vec<_>>())
+            }
             Deliveries::Close(keys) => keys.iter().map(|key| self.close(key)).collect(),
         }
     }
 
-    fn arrive(&mut self, arrivals: &[(Label, NewJob)]) -> Result<Vec<Delivered>> {
+    /// Adds each job, unless the delivery with its key was already accepted or closed.
+    pub fn add_once(&mut self, arrivals: &[(Label, JobSpec)]) -> Result<Vec<Delivered>> {
+        check_deliveries(arrivals.len())?;
         // For a key repeated within one call, the first occurrence wins, as it does across calls.
         let mut known: HashMap<&Label, Option<Delivered>> = HashMap::with_capacity(arrivals.len());
         let mut new = Vec::with_capacity(arrivals.len());
@@ -107,15 +112,15 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Adds a job under its delivery key. A job with its own deduplication key may already exist or may release that
     /// key, so its delivery gets a separate record.
-    fn take(&mut self, key: &Label, job: &NewJob, lanes: &mut Lanes) -> Result<Delivered> {
-        let job = &*self.policy()?.apply(job);
+    fn take(&mut self, key: &Label, job: &JobSpec, lanes: &mut Lanes) -> Result<Delivered> {
+        let job = &*self.policy()?.complete(job);
         if job.dedup.is_some() {
             let answer = Delivered::now(self.enqueue_one(job, lanes)?);
             self.keep(key, &answer)?;
             return Ok(answer);
         }
         let dedup = Dedup { key: key.clone(), while_live: false };
-        Ok(Delivered::now(self.add(job, Some(&dedup), lanes)?))
+        Ok(Delivered::now(self.insert(job, Some(&dedup), lanes)?))
     }
 
     fn close(&mut self, key: &Label) -> Result<Delivered> {

@@ -16,36 +16,36 @@ use crate::name::{Family, Label, Name};
 use crate::policy::{DEFAULT_PRIORITY, Definition, MAX_ENQUEUED, check_budget, check_lease, check_priority};
 use crate::rows::{KeyRecord, Lane, Rows};
 use crate::state::State;
-use crate::store::{Dedup, Enqueue, Enqueued, NewJob};
+use crate::store::{Dedup, Enqueued, JobBatch, JobSpec};
 
 impl<R: Rows> Rules<'_, R> {
     /// Adds jobs, atomically.
-    pub fn enqueue(&mut self, jobs: &[NewJob]) -> Result<Vec<Enqueued>> {
-        check_size(jobs)?;
+    pub fn add(&mut self, jobs: &[JobSpec]) -> Result<Vec<Enqueued>> {
+        check_batch_size(jobs.len())?;
         self.check_all(jobs.iter().enumerate())?;
         let mut lanes = Lanes::default();
         let policy = self.policy()?;
-        let added = jobs.iter().map(|job| self.enqueue_one(&policy.apply(job), &mut lanes)).collect();
+        let added = jobs.iter().map(|job| self.enqueue_one(&policy.complete(job), &mut lanes)).collect();
         self.save_lanes(&lanes)?;
         added
     }
 
     /// Validates every job before any is written, so that a rejected batch changes nothing.
-    pub(super) fn check_all<'j>(&mut self, jobs: impl Iterator<Item = (usize, &'j NewJob)>) -> Result<()> {
+    pub(super) fn check_all<'j>(&mut self, jobs: impl Iterator<Item = (usize, &'j JobSpec)>) -> Result<()> {
         let mut names = BTreeMap::new();
         for (index, job) in jobs {
-            let job = &*self.policy()?.apply(job);
+            let job = &*self.policy()?.complete(job);
             self.check(job).and_then(|()| check_case(job, &mut names)).map_err(|error| error.at(index))?;
         }
         Ok(())
     }
 
-    fn check(&mut self, job: &NewJob) -> Result<()> {
+    fn check(&mut self, job: &JobSpec) -> Result<()> {
         let definition = self.definition_of(job)?;
         job.check(self.rows.queue().namespace.family(), definition.as_ref())
     }
 
-    fn definition_of(&mut self, job: &NewJob) -> Result<Option<Definition>> {
+    fn definition_of(&mut self, job: &JobSpec) -> Result<Option<Definition>> {
         match &job.name {
             Some(name) => self.rows.definition(name),
             None => Ok(None),
@@ -53,17 +53,17 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Adds a job. Its lane is updated in `lanes`, which the caller saves at the end of the batch.
-    pub(super) fn enqueue_one(&mut self, new: &NewJob, lanes: &mut Lanes) -> Result<Enqueued> {
+    pub(super) fn enqueue_one(&mut self, new: &JobSpec, lanes: &mut Lanes) -> Result<Enqueued> {
         if let Some(dedup) = &new.dedup
             && let Some(duplicate) = self.duplicate(dedup, &new.payload)?
         {
             return Ok(duplicate);
         }
-        self.add(new, new.dedup.as_ref(), lanes)
+        self.insert(new, new.dedup.as_ref(), lanes)
     }
 
     /// Adds a job whose deduplication key, if any, is free.
-    pub(super) fn add(&mut self, new: &NewJob, dedup: Option<&Dedup>, lanes: &mut Lanes) -> Result<Enqueued> {
+    pub(super) fn insert(&mut self, new: &JobSpec, dedup: Option<&Dedup>, lanes: &mut Lanes) -> Result<Enqueued> {
         let definition = self.definition_of(new)?;
         let definition = definition.as_ref();
         let policy = self.policy()?;
@@ -134,7 +134,8 @@ impl<R: Rows> Rules<'_, R> {
             backoff: new.backoff.or(definition.and_then(|of| of.backoff)).or(policy.backoff),
             lease: new.lease,
             traceparent: new.traceparent.clone(),
-        };
+        }
+        .with_attributes(new.attributes.clone());
         if standing.may_be_claimed() {
             self.rows.wake();
         }
@@ -192,18 +193,18 @@ fn join(lane: &mut Lane, standing: &mut JobState) {
     lane.live += 1;
 }
 
-fn check_size(jobs: &[NewJob]) -> Result<()> {
-    super::check_size("number of jobs", jobs.len(), MAX_ENQUEUED)
+pub(crate) fn check_batch_size(jobs: usize) -> Result<()> {
+    super::check_size("number of jobs", jobs, MAX_ENQUEUED)
 }
 
-impl Enqueue {
+impl JobBatch {
     /// Rejects a batch that exceeds the size limit.
     pub fn check(&self) -> Result<()> {
-        check_size(&self.jobs)
+        check_batch_size(self.jobs.len())
     }
 }
 
-impl NewJob {
+impl JobSpec {
     /// Validates the job for this kind of queue. `definition` is the one registered under the job's name.
     pub fn check(&self, family: Family, definition: Option<&Definition>) -> Result<()> {
         if let Some(priority) = self.priority.or(definition.and_then(|definition| definition.priority)) {
@@ -215,7 +216,7 @@ impl NewJob {
 }
 
 /// Two names of one batch may not differ by case alone, either.
-fn check_case(job: &NewJob, names: &mut BTreeMap<String, Name>) -> Result<()> {
+fn check_case(job: &JobSpec, names: &mut BTreeMap<String, Name>) -> Result<()> {
     let Some(name) = &job.name else { return Ok(()) };
     match names.insert(name.as_str().to_ascii_lowercase(), name.clone()) {
         Some(other) if other != *name => {

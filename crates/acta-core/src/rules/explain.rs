@@ -1,32 +1,30 @@
 //! Explains a job's state from the same data that a claim uses.
 
-use std::cmp::Reverse;
-
 use super::Rules;
 use super::due::judge;
 use crate::clock::Timestamp;
 use crate::error::Result;
-use crate::explain::{Blocker, Explanation, Reason};
+use crate::explain::{Blocker, CauseCode, Diagnosis};
 use crate::id::JobId;
 use crate::job::JobState;
 use crate::name::{Label, shell_quote};
-use crate::policy::MAX_DUE;
 use crate::rows::Rows;
 use crate::state::State;
 use crate::transition::Event;
 
 impl<R: Rows> Rules<'_, R> {
     /// Explains what the job is waiting for, since and until when, and how to unblock it.
-    pub fn explain(&mut self, id: &JobId) -> Result<Explanation> {
+    pub fn diagnose(&mut self, id: &JobId) -> Result<Diagnosis> {
         let (row, standing) = self.find(id)?;
-        let mut explanation = Explanation {
+        let mut explanation = Diagnosis {
             id: id.clone(),
             state: standing.state,
-            reason: Reason::Ended,
+            reason: CauseCode::Ended,
             since: None,
             until: None,
             blocker: None,
             advice: String::new(),
+            causes: Vec::new(),
         };
         match standing.state {
             State::Blocked => self.explain_blocked(&standing, &mut explanation)?,
@@ -46,11 +44,14 @@ impl<R: Rows> Rules<'_, R> {
                 explanation.advice = format!("`jobs show {id}` shows the outcome; `jobs restart {id}` runs it again");
             }
         }
+        if !standing.state.is_final() && !standing.state.is_held() {
+            self.add_causes(row, &standing, &mut explanation)?;
+        }
         Ok(explanation)
     }
 
-    fn explain_blocked(&mut self, standing: &JobState, explanation: &mut Explanation) -> Result<()> {
-        explanation.reason = Reason::BehindHead;
+    fn explain_blocked(&mut self, standing: &JobState, explanation: &mut Diagnosis) -> Result<()> {
+        explanation.reason = CauseCode::BehindHead;
         explanation.advice = "it runs after the earlier jobs in its lane have finished".into();
         let Some(number) = standing.lane else { return Ok(()) };
         let lane = self.rows.lane_numbered(number)?;
@@ -71,25 +72,25 @@ impl<R: Rows> Rules<'_, R> {
         Ok(())
     }
 
-    fn explain_unclaimed(&mut self, row: u64, standing: &JobState, explanation: &mut Explanation) -> Result<()> {
+    fn explain_unclaimed(&mut self, row: u64, standing: &JobState, explanation: &mut Diagnosis) -> Result<()> {
         let id = explanation.id.clone();
         if standing.is_expired(self.now) {
-            explanation.reason = Reason::Expired;
+            explanation.reason = CauseCode::Expired;
             explanation.since = standing.expires_at;
             explanation.advice = "it was not claimed in time; the next claim marks it as failed".into();
         } else if standing.paused {
-            explanation.reason = Reason::Paused;
+            explanation.reason = CauseCode::Paused;
             explanation.advice = format!("it is paused; `jobs resume {id}` resumes it");
         } else if standing.lane_paused {
-            explanation.reason = Reason::LanePaused;
+            explanation.reason = CauseCode::LanePaused;
             let lane = self.rows.identity(row)?.lane.unwrap_or_else(|| Label::trusted("?"));
             (explanation.since, explanation.advice) = self.resume_lane(&lane)?;
         } else if self.rows.queue().paused {
-            explanation.reason = Reason::QueuePaused;
+            explanation.reason = CauseCode::QueuePaused;
             (explanation.since, explanation.advice) = self.resume_queue()?;
         } else if standing.state == State::Waiting && standing.wait_until.is_none_or(|at| at > self.now) {
             let signal = self.rows.detail(row)?.wait;
-            explanation.reason = Reason::WaitingForSignal;
+            explanation.reason = CauseCode::WaitingForSignal;
             explanation.until = standing.wait_until;
             explanation.advice = match signal {
                 Some(signal) => {
@@ -98,13 +99,13 @@ impl<R: Rows> Rules<'_, R> {
                 None => format!("it is waiting for a signal; `jobs cancel {id}` cancels it"),
             };
         } else if standing.state == State::Scheduled && standing.run_at.is_some_and(|at| at > self.now) {
-            explanation.reason = Reason::Deferred;
+            explanation.reason = CauseCode::Deferred;
             explanation.until = standing.run_at;
             explanation.advice = "it can be claimed from its scheduled time".into();
         } else {
             self.explain_candidate(row, explanation)?;
         }
-        if let Some(at) = standing.run_at.filter(|&at| at > self.now && explanation.reason != Reason::Deferred) {
+        if let Some(at) = standing.run_at.filter(|&at| at > self.now && explanation.reason != CauseCode::Deferred) {
             explanation.advice = format!("{}; it is scheduled for {at}", explanation.advice);
         }
         Ok(())
@@ -128,47 +129,28 @@ impl<R: Rows> Rules<'_, R> {
         Ok((pause.map(|pause| pause.since), advice))
     }
 
-    /// The job that the next claim would take, including jobs that have become due.
-    fn next_taken(&mut self) -> Result<Option<(u64, JobState)>> {
-        let max_lost = self.policy()?.lost_lease_limit();
-        let ready = self
-            .rows
-            .candidates(self.now, None, 1)?
-            .into_iter()
-            .chain(self.rows.parked(self.now, None, &|_| 1)?)
-            .map(|(row, standing, _)| (row, standing));
-        let due = self.rows.due(self.now, true, MAX_DUE)?.into_iter().filter(|(_, standing)| {
-            let comes = matches!(judge(standing, self.now, false, max_lost), Some(Event::Due | Event::Lapse));
-            comes && !standing.paused && !standing.lane_paused
-        });
-        Ok(ready.chain(due).min_by_key(|(_, standing)| (Reverse(standing.priority), standing.place)))
-    }
-
-    fn explain_candidate(&mut self, row: u64, explanation: &mut Explanation) -> Result<()> {
-        match self.next_taken()? {
-            Some((first, standing)) if first != row => {
-                explanation.reason = Reason::BehindOthers;
-                let blocker = self.blocker(first, &standing)?;
-                let id = &blocker.id;
-                explanation.advice = format!(
-                    "other jobs are ahead of it, starting with {id}; run a worker, or cancel that job with `jobs cancel {id}`"
-                );
-                explanation.blocker = Some(blocker);
-            }
-            _ => {
-                explanation.reason = Reason::Next;
-                explanation.advice = "it is next to be claimed; check that a worker is running".into();
-            }
+    fn explain_candidate(&mut self, row: u64, explanation: &mut Diagnosis) -> Result<()> {
+        if let Some((first, state)) = self.first_ahead(row)? {
+            explanation.reason = CauseCode::BehindOthers;
+            let blocker = self.blocker(first, &state)?;
+            let id = &blocker.id;
+            explanation.advice = format!(
+                "other jobs are ahead of it, starting with {id}; run a worker, or cancel that job with `jobs cancel {id}`"
+            );
+            explanation.blocker = Some(blocker);
+        } else {
+            explanation.reason = CauseCode::Next;
+            explanation.advice = "it is next to be claimed; check that a worker is running".into();
         }
         Ok(())
     }
 
-    fn explain_held(&mut self, standing: &JobState, max_lost: u32, explanation: &mut Explanation) {
+    fn explain_held(&mut self, standing: &JobState, max_lost: u32, explanation: &mut Diagnosis) {
         explanation.since = standing.claimed_at;
         explanation.until = standing.lease_expires_at;
         let robot = standing.claimed_by.as_ref().map_or("a robot", |robot| robot.as_str());
         if standing.is_lapsed(self.now) {
-            explanation.reason = Reason::LeaseLapsed;
+            explanation.reason = CauseCode::LeaseLapsed;
             let queue_paused = self.rows.queue().paused;
             let then = match judge(standing, self.now, queue_paused, max_lost) {
                 Some(Event::LapseCancelled) => "the next claim marks the job as cancelled",
@@ -181,12 +163,12 @@ impl<R: Rows> Rules<'_, R> {
             };
             explanation.advice = format!("the lease of {robot:?} has expired; {then}");
         } else if standing.cancel_requested {
-            explanation.reason = Reason::Held;
+            explanation.reason = CauseCode::Held;
             explanation.advice = format!(
                 "{robot:?} was asked to stop; this takes effect at its next heartbeat or when its lease expires"
             );
         } else {
-            explanation.reason = Reason::Held;
+            explanation.reason = CauseCode::Held;
             explanation.advice =
                 format!("{robot:?} is working on it; `jobs cancel {}` asks it to stop", explanation.id);
         }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::Rules;
 use crate::limit::{LimitUsage, Throttle};
 use crate::store::Claim;
-use crate::{Identity, JobId, JobState, Name, QueuePolicy, Result, Rows, Timestamp};
+use crate::{Identity, JobId, JobState, Name, QueueConfig, Result, Rows, Timestamp};
 
 /// How many candidates are parked in one step.
 const MAX_PARKED: usize = 10_000;
@@ -20,7 +20,7 @@ type Candidate = (u64, JobState, Identity);
 
 /// What is in use, by limit key.
 struct Load {
-    policy: Arc<QueuePolicy>,
+    policy: Arc<QueueConfig>,
     holders: BTreeMap<String, Vec<JobId>>,
     throttles: BTreeMap<String, Throttle>,
     now_us: i64,
@@ -75,13 +75,14 @@ impl<R: Rows> Rules<'_, R> {
         Ok(Load { policy, holders, throttles: self.rows.throttles(now_us)?, now_us })
     }
 
-    /// Whether the limits let this job start now.
-    pub(super) fn has_room_for(&mut self, job: &Identity) -> Result<bool> {
-        if self.policy()?.limits.is_empty() {
-            return Ok(true);
-        }
-        let load = self.load()?;
-        Ok(load.policy.overall_key().into_iter().chain(load.policy.limit_key(job)).all(|key| load.room(&key) > 0))
+    /// A test of whether the limits let a job start now.
+    pub(super) fn admission(&mut self) -> Result<impl Fn(&Identity) -> bool + use<R>> {
+        let load = if self.policy()?.limits.is_empty() { None } else { Some(self.load()?) };
+        Ok(move |job: &Identity| {
+            load.iter().all(|load| {
+                load.policy.overall_key().into_iter().chain(load.policy.limit_key(job)).all(|key| load.room(&key) > 0)
+            })
+        })
     }
 
     /// Whether a claim would find a job if there were no limits.

@@ -5,6 +5,7 @@
 
 mod claim;
 mod deliver;
+mod diagnose;
 mod due;
 mod enqueue;
 mod explain;
@@ -18,12 +19,13 @@ mod prune;
 mod report;
 mod settle;
 
+pub(crate) use enqueue::check_batch_size;
 pub use enqueue::digest;
 pub use fencing::Refusal;
 
 use std::sync::Arc;
 
-use crate::QueuePolicy;
+use crate::QueueConfig;
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::history::{Entry, EventKind};
@@ -38,7 +40,7 @@ use crate::stats::{Flow, minute_of};
 use crate::transition::{Effect, Event, transition};
 
 /// Rejects a size above its limit.
-fn check_size(what: &'static str, size: usize, most: usize) -> Result<()> {
+pub(crate) fn check_size(what: &'static str, size: usize, most: usize) -> Result<()> {
     if size <= most {
         return Ok(());
     }
@@ -51,7 +53,7 @@ pub struct Rules<'a, R: Rows> {
     now: Timestamp,
     random: &'a mut dyn Random,
     /// Read on first use.
-    policy: Option<Arc<QueuePolicy>>,
+    policy: Option<Arc<QueueConfig>>,
 }
 
 impl<'a, R: Rows> Rules<'a, R> {
@@ -66,8 +68,8 @@ impl<'a, R: Rows> Rules<'a, R> {
         self
     }
 
-    /// The policy of the queue.
-    pub fn policy(&mut self) -> Result<Arc<QueuePolicy>> {
+    /// The settings of the queue, except the lease and the retention, which are in [`Rows::queue`].
+    pub fn policy(&mut self) -> Result<Arc<QueueConfig>> {
         match &self.policy {
             Some(policy) => Ok(Arc::clone(policy)),
             None => Ok(Arc::clone(self.policy.insert(Arc::new(self.rows.policy()?)))),

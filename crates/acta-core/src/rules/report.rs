@@ -27,7 +27,7 @@ impl<R: Rows> Rules<'_, R> {
     pub fn heartbeat(&mut self, beats: &Heartbeats) -> Result<Vec<Result<Beat>>> {
         beats.check()?;
         match &beats.worker {
-            Some(Presence::Here(card)) => self.see(card)?,
+            Some(Presence::Here(worker)) => self.see(worker)?,
             Some(Presence::Gone(id)) => self.rows.remove_worker(id)?,
             None => {}
         }
@@ -54,9 +54,9 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Records that a worker is alive.
-    fn see(&mut self, card: &WorkerInfo) -> Result<()> {
-        let started_at = self.rows.worker(&card.id)?.map_or(self.now, |known| known.started_at);
-        self.rows.save_worker(&Registered { card: card.clone(), started_at, seen_at: self.now })
+    fn see(&mut self, worker: &WorkerInfo) -> Result<()> {
+        let started_at = self.rows.worker(&worker.id)?.map_or(self.now, |known| known.started_at);
+        self.rows.save_worker(&Registered { card: worker.clone(), started_at, seen_at: self.now })
     }
 
     /// Records the start, progress or a step result of a claimed job.

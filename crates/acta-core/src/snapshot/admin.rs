@@ -1,32 +1,45 @@
-//! Queue policies, deletion, logs and records for stores that load whole queues.
+//! Queue settings, deletion, logs and records for stores that load whole queues.
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::store::{Record, log};
-use crate::{JobId, Json, Namespace, QueuePolicy, Result};
+use crate::internal::{join_config, log, split_config};
+use crate::store::Record;
+use crate::{JobId, Json, MemoryQueue, Namespace, QueueConfig, Result};
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
-    pub(super) fn policy(&mut self, namespace: &Namespace) -> Result<QueuePolicy> {
-        Ok(self.keeper.common()?.policies.remove(namespace).unwrap_or_default())
+    pub(super) fn config(&mut self, namespace: &Namespace) -> Result<QueueConfig> {
+        // A crash, or a file deleted by hand, can leave settings without their queue.
+        let (loaded, is_new) = self.find_or_new(namespace)?;
+        let config = config_of(&loaded);
+        if !is_new {
+            self.keeper.put_back(loaded.into_contents());
+        }
+        Ok(config)
     }
 
-    pub(super) fn swap_policy(
+    pub(super) fn swap_config(
         &mut self,
         namespace: &Namespace,
-        expected: &QueuePolicy,
-        policy: QueuePolicy,
+        expected: &QueueConfig,
+        config: QueueConfig,
     ) -> Result<bool> {
-        policy.check()?;
-        let (loaded, is_new) = self.find_or_new(namespace)?;
-        self.run(loaded, is_new, |_| Ok(()))?;
-        let mut common = self.keeper.common()?;
-        if common.policies.remove(namespace).unwrap_or_default() != *expected {
+        config.check()?;
+        let (mut loaded, is_new) = self.find_or_new(namespace)?;
+        let before = loaded.common().clone();
+        before.openness.check(self.keeper.place())?;
+        if config_of(&loaded) != *expected {
             return Ok(false);
         }
-        if policy != QueuePolicy::default() {
-            common.policies.insert(namespace.clone(), policy);
+        let (settings, rest) = split_config(config);
+        if settings != loaded.contents().queue.settings {
+            loaded.set_settings(settings);
         }
-        self.keeper.save_common(&common)?;
-        Ok(true)
+        let policies = &mut loaded.common_mut().policies;
+        if rest == QueueConfig::default() {
+            policies.remove(namespace)
+        } else {
+            policies.insert(namespace.clone(), rest)
+        };
+        self.save(loaded, &before, is_new).map(|()| true)
     }
 
     pub(super) fn limit_usage(&mut self, namespace: &Namespace) -> Result<Vec<crate::limit::LimitUsage>> {
@@ -76,6 +89,10 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         Ok(self.keeper.common()?.records().filter(is_wanted).cloned().collect())
     }
 
+    pub(super) fn record(&mut self, kind: &str, key: &str) -> Result<Option<Record>> {
+        Ok(self.records(kind, Some(key))?.pop())
+    }
+
     pub(super) fn swap_record(&mut self, expected: Option<&Json>, record: Record) -> Result<bool> {
         let mut common = self.keeper.common()?;
         common.openness.check(self.keeper.place())?;
@@ -87,4 +104,9 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         self.keeper.save_common(&common)?;
         Ok(true)
     }
+}
+
+fn config_of(queue: &MemoryQueue) -> QueueConfig {
+    let stored = &queue.contents().queue;
+    join_config(&stored.settings, queue.common().policies.get(&stored.namespace).cloned().unwrap_or_default())
 }

@@ -9,11 +9,12 @@ use crate::JobId;
 use crate::changes::Changes;
 use crate::clock::Clock;
 use crate::error::{Error, Result};
+use crate::internal::log;
 use crate::memory::{Common, Contents};
 use crate::name::Namespace;
 use crate::random::Random;
 use crate::stats::Vitals;
-use crate::store::{Finding, log};
+use crate::store::Finding;
 
 /// An in-memory store built on the reference model. Its data is lost when the process exits.
 #[derive(Debug)]

@@ -222,16 +222,24 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         self.run(loaded, false, operation)
     }
 
+    /// Like `on`, and creates the namespace if needed.
+    fn on_new<T>(
+        &mut self,
+        namespace: &Namespace,
+        operation: impl FnOnce(&mut Rules<'_, MemoryQueue>) -> Result<T>,
+    ) -> Result<T> {
+        let (loaded, is_new) = self.find_or_new(namespace)?;
+        self.run(loaded, is_new, operation)
+    }
+
     /// [`crate::Store::enqueue`].
     pub fn enqueue(&mut self, enqueue: &Enqueue) -> Result<Vec<Enqueued>> {
-        let (loaded, is_new) = self.find_or_new(&enqueue.namespace)?;
-        self.run(loaded, is_new, |rules| rules.enqueue(&enqueue.jobs))
+        self.on_new(&enqueue.namespace, |rules| rules.enqueue(&enqueue.jobs))
     }
 
     /// [`crate::Store::deliver`].
     pub fn deliver(&mut self, deliver: &Deliver) -> Result<Vec<Delivered>> {
-        let (loaded, is_new) = self.find_or_new(&deliver.namespace)?;
-        self.run(loaded, is_new, |rules| rules.deliver(&deliver.deliveries))
+        self.on_new(&deliver.namespace, |rules| rules.deliver(&deliver.deliveries))
     }
 
     /// [`crate::Store::claim`].
@@ -249,7 +257,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// [`crate::Store::exchange`].
     pub fn exchange(&mut self, wave: &Wave, claim: &Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        crate::store::receipt::check_same_queue(wave, claim)?;
+        crate::internal::receipt::check_same_queue(wave, claim)?;
         match self.find(&wave.namespace)? {
             None => Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim))),
             Some(loaded) => self.run(loaded, false, |rules| rules.exchange(&wave.settlements, claim)),
@@ -351,7 +359,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     fn search(&mut self, query: &JobQuery) -> Result<Page> {
         let filter = &query.filter;
-        filter.check()?;
+        query.check()?;
         let mut page = Page { jobs: Vec::new(), next: None, unreadable: Vec::new() };
         let mut queues = Vec::new();
         match &filter.namespace {

@@ -1,7 +1,7 @@
 //! Claims with an idempotency key, for stores that load whole queues.
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::store::receipt::{self, Receipt};
+use crate::internal::receipt::{self, Receipt};
 use crate::store::{Claim, ClaimAnswer, Record, SettleAnswer, Wave};
 use crate::{MemoryQueue, Result, Rules, Timestamp};
 
@@ -15,7 +15,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         key: &str,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         receipt::check_same_queue(wave, claim)?;
-        let is_repeat = !self.records(receipt::KIND, Some(key))?.is_empty();
+        let is_repeat = self.record(receipt::KIND, key)?.is_some();
         let Some(mut loaded) = self.find(&wave.namespace)? else {
             return Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim)));
         };

@@ -6,9 +6,8 @@ use std::path::PathBuf;
 use async_trait::async_trait;
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::QueuePolicy;
 use crate::error::Result;
-use crate::explain::{Explanation, LaneView};
+use crate::explain::{Diagnosis, Explanation, LaneView};
 use crate::history::Entry;
 use crate::id::JobId;
 use crate::json::Json;
@@ -17,9 +16,10 @@ use crate::name::{Label, Namespace};
 use crate::rows::KeyRecord;
 use crate::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found, Heartbeats,
-    Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, QueueFilter, Record, Report,
-    SettleAnswer, Store, Wave,
+    Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page, QueueFilter,
+    Record, Report, SettleAnswer, Store, Wave,
 };
+use crate::{QueueConfig, internal};
 
 /// The access that an operation needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub trait Shared: Send + Sync {
 #[async_trait]
 impl<S: Shared> Store for S {
     async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>> {
-        self.run(Access::Change, move |store| store.enqueue(&enqueue)).await
+        self.add(enqueue.into()).await
     }
 
     async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>> {
@@ -155,12 +155,37 @@ impl<S: Shared> Store for S {
         self.run(Access::Look, move |store| store.search(&query)).await
     }
 
-    async fn policy(&self, namespace: Namespace) -> Result<QueuePolicy> {
-        self.run(Access::Look, move |store| store.policy(&namespace)).await
+    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
+        self.run(Access::Change, move |store| store.on_new(&batch.namespace, |rules| rules.add(&batch.jobs))).await
     }
 
-    async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
-        self.run(Access::Change, move |store| store.swap_policy(&namespace, &expected, policy)).await
+    async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
+        self.run(Access::Change, move |store| store.on_new(&namespace, |rules| rules.add_once(&jobs))).await
+    }
+
+    async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
+        self.run(Access::Look, move |store| {
+            let queue = store.locate(&id)?;
+            store.look(queue, |rules| rules.diagnose(&id))
+        })
+        .await
+    }
+
+    async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {
+        self.run(Access::Look, move |store| store.config(&namespace)).await
+    }
+
+    async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
+        self.run(Access::Change, move |store| store.swap_config(&namespace, &expected, config)).await
+    }
+
+    async fn policy(&self, namespace: Namespace) -> Result<QueueConfig> {
+        self.run(Access::Look, move |store| Ok(store.keeper.common()?.policies.remove(&namespace).unwrap_or_default()))
+            .await
+    }
+
+    async fn swap_policy(&self, namespace: Namespace, expected: QueueConfig, policy: QueueConfig) -> Result<bool> {
+        internal::swap_policy(self, namespace, expected, policy).await
     }
 
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {

@@ -1,5 +1,6 @@
 //! Adding jobs.
 
+use crate::Attributes;
 use crate::clock::Timestamp;
 use crate::id::JobId;
 use crate::json::Json;
@@ -8,18 +9,29 @@ use crate::policy::{Backoff, Span};
 use crate::state::State;
 use crate::traceparent::Traceparent;
 
-/// Jobs to add.
+/// Jobs to add to one queue, all or none.
 #[derive(Clone, Debug)]
-pub struct Enqueue {
-    /// The namespace.
+#[non_exhaustive]
+pub struct JobBatch {
+    /// The queue.
     pub namespace: Namespace,
-    /// The jobs, at most 250,000 per call.
-    pub jobs: Vec<NewJob>,
+    /// The jobs, at most 250,000.
+    pub jobs: Vec<JobSpec>,
+}
+
+impl JobBatch {
+    /// A batch of these jobs.
+    pub fn new(namespace: Namespace, jobs: Vec<JobSpec>) -> Self {
+        Self { namespace, jobs }
+    }
 }
 
 /// A job to add. Unset options default from its definition, then its queue, then the kind of queue.
+///
+/// Create it with [`JobSpec::new`], then set its fields.
 #[derive(Clone, Debug)]
-pub struct NewJob {
+#[non_exhaustive]
+pub struct JobSpec {
     /// The job definition.
     pub name: Option<Name>,
     /// The job's input.
@@ -46,9 +58,11 @@ pub struct NewJob {
     pub backoff: Option<Backoff>,
     /// The trace that it belongs to.
     pub traceparent: Option<Traceparent>,
+    /// Further values that are stored with it.
+    pub attributes: Attributes,
 }
 
-impl NewJob {
+impl JobSpec {
     /// A job with this payload and no options set.
     pub fn new(payload: Json) -> Self {
         Self {
@@ -65,6 +79,7 @@ impl NewJob {
             retryable: None,
             backoff: None,
             traceparent: None,
+            attributes: Attributes::default(),
         }
     }
 }

@@ -4,13 +4,9 @@ mod claim;
 mod deliver;
 mod enqueue;
 mod list;
-#[doc(hidden)]
-pub mod log;
 mod operate;
 pub(crate) mod parts;
 mod query;
-#[doc(hidden)]
-pub mod receipt;
 mod record;
 mod report;
 mod settle;
@@ -20,36 +16,42 @@ use std::path::PathBuf;
 
 use async_trait::async_trait;
 
+use crate::compat::settings;
 use crate::error::{Error, Result};
-use crate::explain::{Explanation, LaneView};
+use crate::explain::{Diagnosis, Explanation, LaneView};
 use crate::history::Entry;
 use crate::id::JobId;
+use crate::internal::receipt;
 use crate::json::Json;
 use crate::limit::LimitUsage;
 use crate::name::{Label, Namespace};
 use crate::rows::KeyRecord;
-use crate::{QueuePolicy, Timestamp};
+use crate::{QueueConfig, Timestamp};
 
 pub use claim::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
 pub use deliver::{Deliver, Delivered, Deliveries};
-pub use enqueue::{Dedup, Enqueue, Enqueued, NewJob};
-pub use list::{Found, JobFilter, LaneFilter, Overview, Page, QueueFilter};
+pub use enqueue::{Dedup, Enqueued, JobBatch, JobSpec};
+pub use list::{Found, LaneFilter, Overview, Page, QueueFilter};
 pub use operate::{Action, Define, Hold, Operated, Operation};
 pub use parts::{PartReceiver, PartSender, PartWriter};
 pub use query::JobQuery;
-pub use record::Record;
+pub use record::{Record, RecordKind, RecordQuery};
 pub use report::{Beat, Heartbeats, JobUpdate, Report};
 pub use settle::{Claimant, Failure, Outcome, SettleAnswer, Settlement, Wave};
 pub use transfer::{
     CopyPreconditions, ExportChunk, Finding, Mark, Openness, abandon_copy, check_copy_source, copy, copy_with_progress,
 };
 
+pub use crate::compat::jobs::{Enqueue, NewJob};
 pub use crate::compat::names::store::*;
+pub use crate::compat::query::JobFilter;
 
 /// A durable ledger. Each operation is atomic, and durable once it returns successfully.
+///
+/// A wrapper should forward every method. A default either does the work through other methods or fails as unsupported.
 #[async_trait]
 pub trait Store: Send + Sync {
-    /// Adds jobs atomically, creating the namespace if needed. Returns one result per job, in order.
+    /// [`Store::add`] for jobs without attributes.
     async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>>;
     /// Accepts outbox deliveries, each at most once, or closes them. Returns one result each, in order.
     async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>>;
@@ -85,13 +87,13 @@ pub trait Store: Send + Sync {
     async fn job(&self, id: JobId) -> Result<Found>;
     /// The job that owns a deduplication key, unless it has been pruned.
     async fn key_holder(&self, namespace: Namespace, key: Label) -> Result<Option<JobId>>;
-    /// Jobs, newest first, a page at a time.
+    /// [`Store::search`] with fewer conditions.
     async fn jobs(&self, filter: JobFilter) -> Result<Page>;
     /// A job's history, oldest first.
     async fn history(&self, id: JobId) -> Result<Vec<Entry>>;
     /// The saved results of a job's steps and waits.
     async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>>;
-    /// Explains a job's state and what will change it.
+    /// [`Store::diagnose`] without the causes.
     async fn explain(&self, id: JobId) -> Result<Explanation>;
     /// The lanes of a namespace that have live members or are paused, by name.
     async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>>;
@@ -123,20 +125,46 @@ pub trait Store: Send + Sync {
     /// Whether concurrent calls run in parallel rather than one at a time.
     fn is_parallel(&self) -> bool;
 
-    /// Like [`Store::jobs`], with more conditions.
+    /// Adds jobs atomically, creating the queue if needed. Returns one result per job, in order. The default refuses
+    /// attributes.
+    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
+        self.enqueue(Enqueue::of(batch)?).await
+    }
+
+    /// Like [`Store::add`], and skips each job whose delivery key was already accepted or closed. See [`Deliver`].
+    async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
+        self.deliver(Deliver::of(namespace, jobs)?).await
+    }
+
+    /// A page of the matching jobs. The default refuses conditions that a [`JobFilter`] lacks.
     async fn search(&self, query: JobQuery) -> Result<Page> {
-        let _ = query;
-        Err(Error::unsupported("search"))
+        self.jobs(JobFilter::of(query)?).await
     }
 
-    /// The policy of a queue; the default if the queue does not exist.
-    async fn policy(&self, namespace: Namespace) -> Result<QueuePolicy> {
+    /// Explains a job's state and what will change it. The default gives only the main cause.
+    async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
+        self.explain(id).await.map(Into::into)
+    }
+
+    /// The settings of a queue; the defaults if the queue does not exist.
+    async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {
+        settings::config(self, namespace).await
+    }
+
+    /// Replaces the settings of a queue if they still equal `expected`, and returns whether it did. Creates the queue.
+    /// The default writes the lease and the retention separately, and may overwrite a concurrent change of those.
+    async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
+        settings::swap_config(self, namespace, expected, config).await
+    }
+
+    /// [`Store::config`] without the lease and the retention.
+    async fn policy(&self, namespace: Namespace) -> Result<QueueConfig> {
         let _ = namespace;
-        Ok(QueuePolicy::default())
+        Err(Error::unsupported("policy"))
     }
 
-    /// Replaces the policy of a queue if it still equals `expected`, and returns whether it did. Creates the queue.
-    async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
+    /// [`Store::swap_config`] without the lease and the retention.
+    async fn swap_policy(&self, namespace: Namespace, expected: QueueConfig, policy: QueueConfig) -> Result<bool> {
         let _ = (namespace, expected, policy);
         Err(Error::unsupported("swap_policy"))
     }
@@ -144,7 +172,7 @@ pub trait Store: Send + Sync {
     /// The partitions of a queue's limits that have running jobs or recent starts.
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
         let _ = namespace;
-        Ok(Vec::new())
+        Err(Error::unsupported("limit_usage"))
     }
 
     /// Deletes a queue with its jobs, keys and logs. Unfinished jobs prevent that unless `force` is set.
@@ -162,19 +190,24 @@ pub trait Store: Send + Sync {
     /// A job's log from a byte offset on.
     async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
         let _ = (id, offset);
-        Ok(String::new())
+        Err(Error::unsupported("read_log"))
     }
 
     /// The jobs of a queue that have a log.
     async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
         let _ = namespace;
-        Ok(Vec::new())
+        Err(Error::unsupported("logged_jobs"))
     }
 
     /// The records of a kind in key order, or only the one with `key`.
     async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
         let _ = (kind, key);
         Err(Error::unsupported("records"))
+    }
+
+    /// A page of records. The default reads all of the kind.
+    async fn record_page(&self, query: RecordQuery) -> Result<Vec<Record>> {
+        Ok(query.select(self.records(query.kind.name().into(), None).await?))
     }
 
     /// Writes a record if its current value is `expected` (`None`: absent), and returns whether it did.

@@ -1,9 +1,9 @@
 //! Searching for jobs.
 
 use super::JobFilter;
-use crate::{Job, Name, Namespace, Timestamp};
+use crate::{Job, Label, Name, Namespace, State, Timestamp};
 
-/// A [`JobFilter`] with further conditions. Create it with `JobQuery::from(filter)`.
+/// Which jobs to list or act on. All conditions must hold. Start from `JobQuery::new()`, which matches every job.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct JobQuery {
@@ -19,13 +19,83 @@ pub struct JobQuery {
     pub oldest_first: bool,
 }
 
-impl From<JobFilter> for JobQuery {
-    fn from(filter: JobFilter) -> Self {
-        Self { filter, ..Self::default() }
-    }
-}
-
 impl JobQuery {
+    /// All jobs, newest first, 50 a page.
+    pub fn new() -> Self {
+        Self::default().limit(50)
+    }
+
+    /// Only in this queue.
+    pub fn queue(mut self, queue: &Namespace) -> Self {
+        self.filter.namespace = Some(queue.clone());
+        self
+    }
+
+    /// Only in this state. In a job queue, `Failed` also matches cancelled jobs, which have that status there.
+    pub fn state(self, state: State) -> Self {
+        self.status(state.word())
+    }
+
+    /// Only with this status, such as `business-exception`.
+    pub fn status(mut self, status: &str) -> Self {
+        self.filter.status = Some(status.into());
+        self
+    }
+
+    /// Only in this lane.
+    pub fn lane(mut self, lane: &str) -> Self {
+        self.filter.lane = Some(Label::trusted(lane));
+        self
+    }
+
+    /// Only with this business key.
+    pub fn key(mut self, key: &str) -> Self {
+        self.filter.key = Some(Label::trusted(key));
+        self
+    }
+
+    /// Only with this job name.
+    pub fn name(self, name: &str) -> Self {
+        Self { name: Some(Name::trusted(name)), ..self }
+    }
+
+    /// Only those enqueued at or after this time.
+    pub fn since(mut self, time: Timestamp) -> Self {
+        self.filter.since = Some(time);
+        self
+    }
+
+    /// Only those enqueued before this time.
+    pub fn until(self, time: Timestamp) -> Self {
+        Self { until: Some(time), ..self }
+    }
+
+    /// In the order of enqueueing.
+    pub fn oldest_first(self) -> Self {
+        Self { oldest_first: true, ..self }
+    }
+
+    /// The page size, from 1 to 1,000.
+    pub fn limit(mut self, jobs: usize) -> Self {
+        self.filter.limit = jobs;
+        self
+    }
+
+    /// Continues from the `next` of a page, or starts over with `None`.
+    pub fn after(mut self, cursor: Option<u64>) -> Self {
+        self.filter.after_row = cursor;
+        self
+    }
+
+    /// Rejects an unknown status, and a lane, key or name that no job could have.
+    pub fn check(&self) -> crate::Result<()> {
+        for (what, label) in [("lane", &self.filter.lane), ("key", &self.filter.key)] {
+            label.iter().try_for_each(|label| Label::new(what, label.as_str()).map(drop))?;
+        }
+        self.name.iter().try_for_each(|name| Name::new("name", name.as_str()).map(drop))?;
+        self.filter.check()
+    }
+
     /// Whether the query covers this queue.
     pub fn covers(&self, namespace: &Namespace) -> bool {
         self.filter.namespace.as_ref().is_none_or(|wanted| wanted == namespace)

@@ -1,8 +1,98 @@
 //! Small shared documents that are kept in the ledger: schedules, tokens and drains.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{Error, Json, Result, Timestamp};
+
+/// The collections of records that Acta keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RecordKind {
+    /// Operator actions, by time.
+    Audit,
+    /// Drains, by id.
+    Drain,
+    /// Marks a queue whose drain is starting.
+    DrainStart,
+    /// What a claim with an idempotency key has taken.
+    Receipt,
+    /// The digests of requests with an idempotency key.
+    Request,
+    /// Schedules, by name.
+    Schedule,
+    /// Marks a schedule that running schedulers must not register again.
+    ScheduleRemoved,
+    /// Access tokens, by name.
+    Token,
+    /// Marks a ledger that has had tokens.
+    TokensRequired,
+    /// The job names that a worker runs, by queue and worker.
+    Worker,
+}
+
+impl RecordKind {
+    /// The value of [`Record::kind`].
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Audit => "audit",
+            Self::Drain => "drain",
+            Self::DrainStart => "drain-start",
+            Self::Receipt => "claim",
+            Self::Request => "request",
+            Self::Schedule => "schedule",
+            Self::ScheduleRemoved => "schedule-removed",
+            Self::Token => "token",
+            Self::TokensRequired => "tokens-required",
+            Self::Worker => "worker",
+        }
+    }
+}
+
+/// A page of the records of one kind, in the byte order of their keys.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RecordQuery {
+    /// The collection.
+    pub kind: RecordKind,
+    /// Only keys that start with this.
+    pub prefix: String,
+    /// The last key of the previous page.
+    pub after: Option<String>,
+    /// Start from the highest key.
+    pub descending: bool,
+    /// The maximum number of records.
+    pub limit: usize,
+}
+
+impl RecordQuery {
+    /// The first `limit` records of a kind.
+    pub fn new(kind: RecordKind, limit: usize) -> Self {
+        Self { kind, prefix: String::new(), after: None, descending: false, limit }
+    }
+
+    /// The keys that the page may have. Keys hold neither NUL nor the highest character.
+    pub fn keys(&self) -> Range<String> {
+        let (low, high) = (self.prefix.clone(), format!("{}{}", self.prefix, char::MAX));
+        match &self.after {
+            None => low..high,
+            Some(after) if self.descending => low..high.min(after.clone()),
+            Some(after) => low.max(format!("{after}\u{1}"))..high,
+        }
+    }
+
+    /// The page, from all records of the kind in key order.
+    pub(crate) fn select(&self, mut records: Vec<Record>) -> Vec<Record> {
+        let keys = self.keys();
+        records.retain(|record| keys.contains(&record.key));
+        if self.descending {
+            records.reverse();
+        }
+        records.truncate(self.limit);
+        records
+    }
+}
 
 /// A JSON document under a kind and a key. Peers change it with [`Store::swap_record`](crate::Store::swap_record).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,17 +2,20 @@
 
 use std::collections::HashSet;
 
-use acta_core::store::NewJob;
+use acta_core::store::JobSpec;
 use acta_core::{Error, Family, Json, Name, Span};
 use serde::Serializer as _;
 
 use super::Options;
+use super::syntax::{HEADER_ROW, JOB_NAME, KEEP, MAP, Syntax};
 use crate::items::NewItem;
 
 /// Fields that a heading sets in any case or spacing.
 const LOOSE: [&str; 7] = ["key", "lane", "unique", "maxAttempts", "retryable", "runAt", "expiresAt"];
 /// Fields whose names are common business headings too. Only the exact spelling sets them.
 const EXACT: [&str; 4] = ["payload", "name", "lease", "priority"];
+/// Fields that only a mapping sets, so that a column of the same name stays in the payload.
+const MAPPED: [&str; 1] = ["scheduledAt"];
 
 pub(super) fn normalized(heading: &str) -> String {
     let is_spacing = |character: &char| character.is_whitespace() || "_-:\u{feff}\u{200b}".contains(*character);
@@ -41,32 +44,35 @@ pub(super) struct Columns {
     /// Each field with the index of its column.
     fields: Vec<(&'static str, usize)>,
     family: Family,
+    syntax: Syntax,
 }
 
 impl Columns {
     pub(super) fn new(headings: &[String], options: &Options, family: Family) -> Result<Self, String> {
-        let mut seen = HashSet::new();
+        let (mut seen, syntax) = (HashSet::new(), options.syntax);
         if let Some(twice) = headings.iter().find(|heading| !heading.trim().is_empty() && !seen.insert(*heading)) {
             return Err(format!("the column {twice:?} appears twice; rename one"));
         }
-        let find = |flag: &str, wanted: &str| {
+        let find = |option, wanted: &str| {
             let loosely = || headings.iter().position(|heading| normalized(heading) == normalized(wanted));
             let found = headings.iter().position(|heading| heading == wanted).or_else(loosely);
-            found.ok_or_else(|| format!("{flag} names {wanted:?}, but the columns are {headings:?}"))
+            found.ok_or_else(|| format!("{} names {wanted:?}, but the columns are {headings:?}", syntax.name(option)))
         };
-        let kept = options.keep.iter().map(|column| find("--keep", column)).collect::<Result<Vec<_>, _>>()?;
+        let kept = options.keep.iter().map(|column| find(KEEP, column)).collect::<Result<Vec<_>, _>>()?;
         let mut fields = Vec::new();
         for entry in &options.map {
-            let parsed = entry.split_once('=').and_then(|(field, column)| Some((field_like(field)?, column)));
+            let mapped = |field| MAPPED.into_iter().find(|known| normalized(known) == normalized(field));
+            let parsed =
+                entry.split_once('=').and_then(|(field, column)| Some((field_like(field).or(mapped(field))?, column)));
             let (field, column) =
                 parsed.filter(|(field, _)| fields.iter().all(|(other, _)| other != field)).ok_or_else(|| {
                     format!(
-                        "--map {entry:?} must be FIELD=COLUMN, once per field: {}, {}",
-                        LOOSE.join(", "),
-                        EXACT.join(", ")
+                        "{} {entry:?} must be FIELD=COLUMN, once per field: {}",
+                        syntax.name(MAP),
+                        [&LOOSE[..], &EXACT, &MAPPED].concat().join(", ")
                     )
                 })?;
-            fields.push((field, find("--map", column)?));
+            fields.push((field, find(MAP, column)?));
         }
         let free: Vec<usize> = (0..headings.len())
             .filter(|index| !kept.contains(index) && fields.iter().all(|(_, mapped)| mapped != index))
@@ -80,8 +86,10 @@ impl Columns {
                 (Some(index), ..) | (None, Some(index), None) => fields.push((field, *index)),
                 (None, Some(one), Some(other)) => {
                     return Err(format!(
-                        "both {:?} and {:?} could be {field}; choose one with --map {field}=COLUMN",
-                        headings[*one], headings[*other]
+                        "both {:?} and {:?} could be {field}; choose one with {}",
+                        headings[*one],
+                        headings[*other],
+                        syntax.with(MAP, &format!("{field}=COLUMN"))
                     ));
                 }
                 (None, None, _) => {}
@@ -95,7 +103,7 @@ impl Columns {
                 in_payload: kept.contains(&index) || !(is_consumed || heading.trim().is_empty()),
             }
         };
-        Ok(Self { all: headings.iter().enumerate().map(column).collect(), fields, family })
+        Ok(Self { all: headings.iter().enumerate().map(column).collect(), fields, family, syntax })
     }
 
     /// Keeps the only column without a heading if it has values, as the index column of a data frame does.
@@ -115,7 +123,7 @@ impl Columns {
 
     pub(super) fn describe(&self) -> String {
         if self.fields.is_empty() {
-            return "every column is payload; --map key=COLUMN makes one a field".into();
+            return format!("every column is payload; {} makes one a field", self.syntax.with(MAP, "key=COLUMN"));
         }
         let fields: Vec<_> =
             self.fields.iter().map(|(field, index)| format!("{field} from {:?}", self.all[*index].heading)).collect();
@@ -128,8 +136,9 @@ impl Columns {
         };
         if let Some(index) = (0..cells.len()).find(|index| has_no_heading(*index) && !cells[*index].trim().is_empty()) {
             return Err(format!(
-                "cell {} has no heading; add one, quote cells that contain the delimiter, or set --header-row",
-                index + 1
+                "cell {} has no heading; add one, quote cells that contain the delimiter, or set {}",
+                index + 1,
+                self.syntax.name(HEADER_ROW)
             ));
         }
         let cell = |index: usize| cells.get(index).map_or("", String::as_str);
@@ -139,7 +148,10 @@ impl Columns {
             // Under the exact heading, a key or lane stays as typed, so that it matches earlier imports.
             let value = if heading == field { cell(*index) } else { cell(*index).trim() };
             self.set(&mut item, field, value).map_err(|why| {
-                format!("column {heading:?}: {why}; if the column is business data, add --keep {heading:?}")
+                format!(
+                    "column {heading:?}: {why}; if the column is business data, add {}",
+                    self.syntax.with(KEEP, heading)
+                )
             })?;
         }
         let mut members = self
@@ -154,7 +166,8 @@ impl Columns {
             item.payload = Some(Json::new(String::from_utf8_lossy(&text)).map_err(|error| error.to_string())?);
         } else if let Some((other, _)) = members.next() {
             return Err(format!(
-                "the payload column replaces the whole payload, so {other:?} would be lost; add --keep payload to keep both"
+                "the payload column replaces the whole payload, so {other:?} would be lost; add {} to keep both",
+                self.syntax.with(KEEP, "payload")
             ));
         }
         Ok(item)
@@ -179,6 +192,7 @@ impl Columns {
             "maxAttempts" => item.max_attempts = Some(whole.parse().map_err(|_| wrong("a whole number"))?),
             "runAt" => item.run_at = Some(text.into()),
             "expiresAt" => item.expires_at = Some(text.into()),
+            "scheduledAt" => item.scheduled_at = Some(text.into()),
             "name" => item.name = Some(Name::new("job name", text)?.to_string()),
             "lease" => item.lease = Some(text.parse::<Span>()?.to_string()),
             _ => {
@@ -191,13 +205,16 @@ impl Columns {
     }
 
     /// A `name` column that overrides the default job name in every row probably holds names of people or things.
-    pub(super) fn check_name_clash(&self, options: &Options, jobs: &[NewJob]) -> Result<(), String> {
+    pub(super) fn check_name_clash(&self, options: &Options, jobs: &[JobSpec]) -> Result<(), String> {
         let Some(default) = &options.defaults.name else { return Ok(()) };
         let is_confirmed = options.map.iter().any(|entry| entry.starts_with("name="));
         let is_unused = jobs.iter().all(|job| job.name.as_ref().is_some_and(|name| name.as_str() != default));
         if self.fields.iter().any(|(field, _)| *field == "name") && is_unused && !is_confirmed && !jobs.is_empty() {
             return Err(format!(
-                "the column \"name\" overrides --name {default} in every row; add --keep name if it is business data, or --map name=name"
+                "the column \"name\" overrides {} in every row; add {} if it is business data, or {}",
+                self.syntax.with(JOB_NAME, default),
+                self.syntax.with(KEEP, "name"),
+                self.syntax.with(MAP, "name=name")
             ));
         }
         Ok(())

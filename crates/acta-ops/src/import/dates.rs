@@ -5,15 +5,18 @@ use jiff::civil::DateTime;
 use jiff::fmt::strtime;
 use jiff::tz::TimeZone;
 
-use super::{ImportError, Options};
+use super::syntax::{DATE_FORMAT, TIMEZONE};
+use super::{ImportError, Options, Syntax};
 
 pub(super) struct Dates {
     formats: Vec<String>,
     zone: Option<TimeZone>,
+    syntax: Syntax,
 }
 
 impl Dates {
     pub(super) fn new(options: &Options) -> super::Result<Self> {
+        let syntax = options.syntax;
         let separated = |parts: [&str; 3]| ["/", ".", "-"].map(|separator| parts.join(separator)).to_vec();
         let dates = match options.date_format.as_deref() {
             None => Vec::new(),
@@ -21,21 +24,25 @@ impl Dates {
             Some("mdy") => separated(["%m", "%d", "%Y"]),
             Some(pattern) if pattern.contains('%') => vec![pattern.to_owned()],
             Some(other) => {
-                return Err(ImportError(format!("--date-format {other:?} is not dmy, mdy or a pattern like %d.%m.%Y")));
+                return Err(ImportError(format!(
+                    "{} {other:?} is not dmy, mdy or a pattern like %d.%m.%Y",
+                    syntax.name(DATE_FORMAT)
+                )));
             }
         };
         let times = ["", " %H:%M", " %H:%M:%S", " %I:%M %p", " %I:%M:%S %p"];
         let dates = dates.into_iter().chain(separated(["%Y", "%m", "%d"]));
         let formats = dates.flat_map(|date| times.map(|time| format!("{date}{time}"))).collect();
         let zone = |name: &str| {
-            TimeZone::get(name)
-                .map_err(|_| ImportError(format!("--timezone {name:?} is not a zone like Europe/Berlin or UTC")))
+            TimeZone::get(name).map_err(|_| {
+                ImportError(format!("{} {name:?} is not a zone like Europe/Berlin or UTC", syntax.name(TIMEZONE)))
+            })
         };
-        Ok(Self { formats, zone: options.timezone.as_deref().map(zone).transpose()? })
+        Ok(Self { formats, syntax, zone: options.timezone.as_deref().map(zone).transpose()? })
     }
 
     /// Rewrites a time as RFC 3339. A duration stays as it is.
-    pub(super) fn resolve(&self, text: &str) -> Result<String, &'static str> {
+    pub(super) fn resolve(&self, text: &str) -> Result<String, String> {
         let text = text.trim();
         if text.parse::<Span>().is_ok() || text.parse::<Timestamp>().is_ok() {
             return Ok(text.into());
@@ -44,23 +51,26 @@ impl Dates {
             return text
                 .parse::<jiff::ZonedDateTime>()
                 .map(|time| time.timestamp().to_string())
-                .map_err(|_| "is not a time like 2031-03-04T09:00[Asia/Tokyo]");
+                .map_err(|_| "is not a time like 2031-03-04T09:00[Asia/Tokyo]".into());
         }
         // `%Y` also accepts two digits, which would read 03/04/31 as the year 3.
         let mut parsed = self.formats.iter().filter_map(|format| strtime::parse(format, text).ok());
         let local = match parsed.find(|time| time.year().is_some_and(|year| year >= 1970)) {
             Some(time) if time.offset().is_some() => {
-                return time.to_timestamp().map(|time| time.to_string()).map_err(|_| "is not a valid time");
+                return time.to_timestamp().map(|time| time.to_string()).map_err(|_| "is not a valid time".into());
             }
             Some(time) => time.to_datetime().ok(),
             None => text.parse::<DateTime>().ok().filter(|_| text.contains('T')),
         };
-        let local = local.ok_or(
-            "is not a date like 2031-03-04 09:00; give its form with --date-format dmy, mdy or a pattern like %d.%m.%y",
-        )?;
-        let zone = self.zone.as_ref().ok_or("has no time zone; give one with --timezone, like Europe/Berlin or UTC")?;
+        let local = local.ok_or_else(|| {
+            let option = self.syntax.with(DATE_FORMAT, "dmy");
+            format!("is not a date like 2031-03-04 09:00; give its form with {option}, mdy or a pattern like %d.%m.%y")
+        })?;
+        let zone = self.zone.as_ref().ok_or_else(|| {
+            format!("has no time zone; give one with {}, like Europe/Berlin or UTC", self.syntax.name(TIMEZONE))
+        })?;
         let time = zone.to_ambiguous_timestamp(local).unambiguous();
         time.map(|time| time.to_string())
-            .map_err(|_| "is skipped or repeated by a clock change in that zone; add an offset, like +01:00")
+            .map_err(|_| "is skipped or repeated by a clock change in that zone; add an offset, like +01:00".into())
     }
 }

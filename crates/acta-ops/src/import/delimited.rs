@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, Read};
 use csv_core::ReadFieldResult;
 
 use super::encoding::CellDecoder;
+use super::syntax::{DELIMITER, ENCODING};
 use super::table::{self, Row};
 use super::{Collector, ImportError, MAX_COLUMNS, MAX_ROW_BYTES, Options, Result, at};
 
@@ -19,14 +20,22 @@ pub(super) fn read(start: &[u8], input: impl Read, collector: &mut Collector<'_>
     let delimiter = match (options.delimiter.as_deref().map(str::as_bytes), declared) {
         (Some(b"tab" | br"\t"), _) => b'\t',
         (Some(&[delimiter]), _) | (None, Some(delimiter)) if !b"\"\r\n".contains(&delimiter) => delimiter,
-        (Some(_), _) => return Err(ImportError("--delimiter must be one character, like ';', or tab".into())),
+        (Some(_), _) => {
+            return Err(ImportError(format!(
+                "{} must be one character, like ';', or tab",
+                options.syntax.name(DELIMITER)
+            )));
+        }
         (None, _) => detect(start, options)?,
     };
     let mut rows = Rows::new(BufReader::new(input), delimiter);
-    rows.decoder.is_utf8 = options.encoding.as_ref().map(|_| true);
+    rows.decoder = CellDecoder { is_utf8: options.encoding.as_ref().map(|_| true), syntax: options.syntax };
     table::read(&mut rows.by_ref().skip(usize::from(declared.is_some())), collector)?;
     if rows.decoder.is_utf8 == Some(false) {
-        collector.warn("the file is not UTF-8 and was read as Windows-1252; --encoding selects another encoding");
+        collector.warn(format!(
+            "the file is not UTF-8 and was read as Windows-1252; {} selects another encoding",
+            options.syntax.name(ENCODING)
+        ));
     }
     Ok(())
 }
@@ -47,9 +56,10 @@ fn detect(start: &[u8], options: &Options) -> Result<u8> {
             if (best.0, best.1) == (second.0, second.1) && (best.2 == second.2 || (other == b',' && one == b'|')) =>
         {
             Err(ImportError(format!(
-                "both {:?} and {:?} could separate the columns; choose one with --delimiter",
+                "both {:?} and {:?} could separate the columns; choose one with {}",
                 char::from(one),
-                char::from(other)
+                char::from(other),
+                options.syntax.name(DELIMITER)
             )))
         }
         [(_, best), ..] => Ok(best),
@@ -76,7 +86,7 @@ impl<R: BufRead> Rows<R> {
             input,
             parser,
             delimiter,
-            decoder: CellDecoder { is_utf8: None },
+            decoder: CellDecoder::default(),
             line: 1,
             previous: 0,
             raw: Vec::new(),

@@ -25,15 +25,30 @@ pub(super) fn read_lines(input: impl Read, collector: &mut Collector<'_>) -> Res
         if bytes.len() > MAX_ROW_BYTES {
             return Err(at(line, TOO_LONG));
         }
-        let text = std::str::from_utf8(&bytes)
-            .map_err(|_| at(line, "this is not UTF-8; save it as UTF-8 or set --encoding"))?;
+        let text = std::str::from_utf8(&bytes).map_err(|_| {
+            at(
+                line,
+                format!(
+                    "this is not UTF-8; save it as UTF-8 or set {}",
+                    collector.options.syntax.name(super::syntax::ENCODING)
+                ),
+            )
+        })?;
         match text.trim_start().chars().next() {
             None => {}
             Some('{') => {
                 let item = serde_json::from_str(text).map_err(|error| describe(&error, line, text))?;
                 collector.push(item).map_err(|why| at(line, why))?;
             }
-            Some(_) => return Err(at(line, "expected an object like {\"payload\": 1}; for a table, set --format csv")),
+            Some(_) => {
+                return Err(at(
+                    line,
+                    format!(
+                        "expected an object like {{\"payload\": 1}}; for a table, {}",
+                        collector.options.syntax.as_csv()
+                    ),
+                ));
+            }
         }
     }
     Ok(())

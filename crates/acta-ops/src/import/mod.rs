@@ -5,6 +5,7 @@ mod dates;
 mod delimited;
 mod encoding;
 mod json;
+mod syntax;
 mod table;
 mod workbook;
 
@@ -12,10 +13,13 @@ use std::fmt::Display;
 use std::io::{Cursor, Read};
 
 use acta_core::policy::MAX_ENQUEUED;
-use acta_core::store::NewJob;
+use acta_core::store::JobSpec;
 use acta_core::{Family, Timestamp};
 use serde::Deserialize;
 use utoipa::ToSchema;
+
+pub use syntax::Syntax;
+use syntax::{KEEP, MAP};
 
 use crate::items::NewItem;
 
@@ -70,17 +74,19 @@ pub struct Options {
     pub date_format: Option<String>,
     pub timezone: Option<String>,
     pub defaults: NewItem,
+    /// How messages name these options.
+    pub syntax: Syntax,
 }
 
 #[derive(Debug, Default)]
 pub struct Imported {
-    pub jobs: Vec<NewJob>,
+    pub jobs: Vec<JobSpec>,
     /// Which columns became fields.
     pub notes: Vec<String>,
     pub warnings: Vec<String>,
 }
 
-/// The place, the cause and the fix. Options are named as the command line's flags.
+/// The place, the cause and the fix.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct ImportError(String);
@@ -112,12 +118,15 @@ impl Collector<'_> {
         if self.imported.jobs.len() == MAX_ENQUEUED {
             return Err(format!("item {} is past the limit of {MAX_ENQUEUED} items; split the file", MAX_ENQUEUED + 1));
         }
-        for (field, text) in [("runAt", &mut item.run_at), ("expiresAt", &mut item.expires_at)] {
+        for (field, text) in
+            [("runAt", &mut item.run_at), ("expiresAt", &mut item.expires_at), ("scheduledAt", &mut item.scheduled_at)]
+        {
             if let Some(text) = text {
                 *text = self.dates.resolve(text).map_err(|why| {
                     format!(
-                        "{}; --keep COLUMN leaves a column as business data",
-                        acta_core::Error::invalid(field, text, why)
+                        "{}; {} leaves a column as business data",
+                        acta_core::Error::invalid(field, text, why),
+                        self.options.syntax.with(KEEP, "COLUMN")
                     )
                 })?;
             }
@@ -162,13 +171,14 @@ pub fn read(input: &mut dyn Read, options: &Options, family: Family, now: Timest
         workbook::read(input, &mut collector)?;
         return Ok(collector.imported);
     }
-    let (start, input) = sample(encoding::transcoded(&start, input, options.encoding.as_deref())?)?;
+    let (start, input) = sample(encoding::transcoded(&start, input, options)?)?;
     let first = start.trim_ascii_start().first();
     let is_json = options.format.map_or(matches!(first, Some(b'{' | b'[')), |format| format == Format::Jsonl);
     if !is_json {
         delimited::read(&start, input, &mut collector)?;
     } else if !options.map.is_empty() || !options.keep.is_empty() {
-        return Err(ImportError("--map and --keep apply to tables; JSON items name their own fields".into()));
+        let [map, keep] = [MAP, KEEP].map(|option| options.syntax.name(option));
+        return Err(ImportError(format!("{map} and {keep} apply to tables; JSON items name their own fields")));
     } else if first == Some(&b'[') {
         json::read_array(input, &mut collector)?;
     } else {

@@ -1,6 +1,7 @@
 //! The layout of a table, from CSV or a workbook: title, header, blank rows and totals.
 
 use super::columns::{self, Columns};
+use super::syntax::{DELIMITER, HEADER_ROW, KEEP};
 use super::{Collector, Options, Result, at};
 
 /// How many rows are examined to find the header.
@@ -67,7 +68,10 @@ pub(super) fn read(rows: &mut dyn Iterator<Item = Result<Row>>, collector: &mut 
     if titles > 0 {
         collector.warn(at(
             header.line,
-            "taken as the header, and the lines above as a title; --header-row chooses another line",
+            format!(
+                "taken as the header, and the lines above as a title; {} chooses another line",
+                collector.options.syntax.name(HEADER_ROW)
+            ),
         ));
     }
     check_header(&header, first.as_slice(), collector)?;
@@ -91,8 +95,9 @@ pub(super) fn read(rows: &mut dyn Iterator<Item = Result<Row>>, collector: &mut 
             return Err(at(
                 row.line,
                 format!(
-                    "has {} of the header's {width} cells; complete or remove the row, or check --delimiter",
-                    row.cells.len()
+                    "has {} of the header's {width} cells; complete or remove the row, or check {}",
+                    row.cells.len(),
+                    collector.options.syntax.name(DELIMITER)
                 ),
             ));
         }
@@ -110,7 +115,8 @@ pub(super) fn read(rows: &mut dyn Iterator<Item = Result<Row>>, collector: &mut 
             return Err(at(
                 row.line,
                 format!(
-                    "{heading:?} is in the past, so the item would expire at once; add --keep {heading:?} if it is business data"
+                    "{heading:?} is in the past, so the item would expire at once; add {} if it is business data",
+                    collector.options.syntax.with(KEEP, heading)
                 ),
             ));
         }
@@ -128,13 +134,19 @@ fn check_header(header: &Row, body: &[Row], collector: &mut Collector<'_>) -> Re
     if header.filled().count() == 1 && header.indent() == Some(0) && !body.is_empty() && body.iter().all(is_split) {
         return Err(at(
             header.line,
-            "could be a title or the heading of a single column; name the header's line with --header-row",
+            format!(
+                "could be a title or the heading of a single column; name the header's line with {}",
+                collector.options.syntax.name(HEADER_ROW)
+            ),
         ));
     }
     if header.indent() == Some(0) && body.first().is_some_and(|row| row.filled().count() > header.filled().count()) {
         collector.warn(at(
             header.line,
-            "has fewer headings than the next row has values; if it is a title, set --header-row",
+            format!(
+                "has fewer headings than the next row has values; if it is a title, set {}",
+                collector.options.syntax.name(HEADER_ROW)
+            ),
         ));
     }
     if header.filled().any(is_number) {

@@ -18,7 +18,7 @@ fn damaged(error: impl std::fmt::Display) -> ImportError {
 
 pub(super) fn read(input: impl Read, collector: &mut Collector<'_>) -> Result<()> {
     let mut workbook = open(input)?;
-    let Some(sheet) = choose_sheet(&mut workbook, collector.options.sheet.as_deref())? else { return Ok(()) };
+    let Some(sheet) = choose_sheet(&mut workbook, collector.options)? else { return Ok(()) };
     check_cells(&mut workbook, &sheet, collector)?;
     let mut reader = workbook.worksheet_cells_reader(&sheet).map_err(damaged)?;
     let mut next = reader.next_cell_with_style_id().map_err(damaged)?;
@@ -90,14 +90,15 @@ fn open(input: impl Read) -> Result<Workbook> {
 }
 
 /// The named sheet, or the only visible one that has data.
-fn choose_sheet(workbook: &mut Workbook, wanted: Option<&str>) -> Result<Option<String>> {
-    if let Some(wanted) = wanted {
+fn choose_sheet(workbook: &mut Workbook, options: &super::Options) -> Result<Option<String>> {
+    let option = options.syntax.name(super::syntax::SHEET);
+    if let Some(wanted) = &options.sheet {
         let names = workbook.sheet_names();
         let found = names.iter().find(|name| name.to_lowercase() == wanted.to_lowercase());
         return found
             .cloned()
             .map(Some)
-            .ok_or_else(|| ImportError(format!("--sheet {wanted:?} is not one of {names:?}")));
+            .ok_or_else(|| ImportError(format!("{option} {wanted:?} is not one of {names:?}")));
     }
     let mut sheets = workbook.sheets_metadata().to_vec();
     sheets.retain(|sheet| sheet.visible == SheetVisible::Visible && sheet.typ == SheetType::WorkSheet);
@@ -112,7 +113,7 @@ fn choose_sheet(workbook: &mut Workbook, wanted: Option<&str>) -> Result<Option<
         }
     }
     if filled.len() > 1 {
-        return Err(ImportError(format!("the sheets {filled:?} all have data; choose one with --sheet")));
+        return Err(ImportError(format!("the sheets {filled:?} all have data; choose one with {option}")));
     }
     Ok(filled.pop())
 }

@@ -1,10 +1,10 @@
 //! Operator actions on one job, or on all that match a filter.
 
-use acta_core::store::{Action, Found, Operated};
+use acta::internal::grants::{Right, Scope};
+use acta::ops::{BulkOutcome, JobView, Selection};
+use acta_core::store::{Action, Operated};
 use acta_core::{Error, JobId, Name, Timestamp};
-use acta_ops::grants::{Right, Scope};
-use acta_ops::jobs;
-use acta_ops::jobs::Filter;
+use acta_ops::filter::{Filter, failure_group};
 use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ use crate::auth::{Access, Caller};
 use crate::extract::{Body, Job, Path};
 use crate::problem::{Problem, Reply};
 
-/// How many ids and refusals a bulk response lists.
+/// How many ids a bulk response lists.
 const LISTED: usize = 100;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -121,7 +121,7 @@ async fn one(
         return Err(Problem::invalid("body", "dryRun, filter and failureGroup belong to /jobs/bulk"));
     }
     let (action, ignored) = (request.action(&named.action, app.now())?, request.ignored(&named.action));
-    let operated = jobs::apply_one(app.store(), found.into(), &action, &caller.author(request.reason)?).await?;
+    let operated = caller.acting(&app, request.reason.as_deref())?.jobs().apply(found.id(), &action).await?;
     Ok(Json(ActionResult { operated, ignored }))
 }
 
@@ -149,29 +149,17 @@ async fn bulk(
     Body(request): Body<ActionRequest>,
 ) -> Reply<BulkResult> {
     let (at, ignored) = (app.now(), request.ignored(&named.action));
-    let (action, author) = (request.action(&named.action, at)?, caller.author(request.reason)?);
+    let (action, jobs) = (request.action(&named.action, at)?, caller.acting(&app, request.reason.as_deref())?.jobs());
     let filter = request.filter.filter(|filter| *filter != Filter::default());
     let filter = filter.ok_or_else(|| Problem::invalid("filter", "give a filter with at least one condition"))?;
-    let is_in_group =
-        |found: &Found| request.failure_group.is_none() || request.failure_group == jobs::failure_group(found);
-    let (targets, mut unreadable) =
-        jobs::select(app.store(), caller.query(&app, &filter, 1)?, &action, is_in_group).await?;
+    let is_in_group = |job: &JobView| request.failure_group.is_none() || request.failure_group == failure_group(job);
+    let Selection { targets, mut unreadable, .. } =
+        jobs.select(caller.query(&app, &filter, 1)?, &action, is_in_group).await?;
     unreadable.pop().map_or(Ok(()), Err)?;
     let ids = targets.iter().take(LISTED).map(|target| target.id.clone()).collect();
-    let mut result =
-        BulkResult { matched: targets.len(), changed: 0, refused: 0, ids, refusals: Vec::new(), at, ignored };
-    if !request.dry_run {
-        jobs::apply(app.store(), targets, &action, &author, |id, outcome| {
-            match outcome {
-                Ok(operated) => result.changed += usize::from(operated.changed),
-                Err(error) => {
-                    result.refused += 1;
-                    result.refusals.extend((result.refused <= LISTED).then(|| ItemResult::of(id, Err(error))));
-                }
-            }
-            Ok::<_, Error>(())
-        })
-        .await?;
-    }
-    Ok(Json(result))
+    let matched = targets.len();
+    let BulkOutcome { changed, refused, refusals, .. } =
+        if request.dry_run { BulkOutcome::default() } else { jobs.apply_all(targets, &action).await? };
+    let refusals = refusals.into_iter().map(|(id, error)| ItemResult::of(&id, Err(error))).collect();
+    Ok(Json(BulkResult { matched, changed, refused, ids, refusals, at, ignored }))
 }

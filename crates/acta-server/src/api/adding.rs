@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use acta::internal::grants::Right;
+use acta::internal::sha256;
+use acta::ops::{AddOutcome, AddRequest};
 use acta_core::Family;
 use acta_core::policy::MAX_ENQUEUED;
-use acta_core::store::Enqueue;
-use acta_ops::grants::Right;
-use acta_ops::idempotency;
-use acta_ops::import::{self, Format, Imported, Options};
-use acta_ops::items::{self, Added, NewItem, Preview};
+use acta_ops::import::{self, Format, Imported, Options, Syntax};
+use acta_ops::items::{NewItem, Preview};
 use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
@@ -30,7 +30,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         upload(route("POST Q/items", Access::Queue(Right::Add), add, "Add items, all or none; creates the queue"))
             .header("Idempotency-Key", "A repeated request with the same key adds nothing and returns the same ids.")
-            .returns::<AddedItems>(),
+            .returns::<AddOutcome>(),
         upload(route("POST Q/items/preview", Access::Queue(Right::Add), preview, "Show what an upload would add"))
             .returns::<PreviewedItems>(),
     ]
@@ -68,14 +68,6 @@ struct ImportParams {
 
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct AddedItems {
-    items: Vec<Added>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
-}
-
-#[derive(Clone, Debug, Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
 struct PreviewedItems {
     count: usize,
     /// The first 20.
@@ -93,26 +85,16 @@ async fn add(
     IdempotencyKey(key): IdempotencyKey,
     params: Params,
     upload: Upload,
-) -> Reply<AddedItems> {
-    let Imported { jobs, mut warnings, .. } = read(&app, namespace.family(), params, &upload).await?;
-    let (keys, keyless) = items::unique_keys(&app.ledger, &namespace, &jobs).await?;
-    warnings.extend(keyless);
-    let enqueue = Enqueue { namespace: namespace.clone(), jobs };
-    let items = match key {
-        Some(key) => {
-            let digest = acta_ops::sha256(acta_ops::sha256(&upload.bytes) + uri.query().unwrap_or_default());
-            idempotency::add_once(&app.ledger, enqueue, &keys, &format!("{} {key}", caller.name()), &digest).await?
-        }
-        None => app.store().enqueue(enqueue).await?.into_iter().map(Added::from).collect(),
-    };
-    let unique: Vec<_> = keys.into_iter().zip(&items).filter_map(|(key, added)| Some((key?, added.clone()))).collect();
-    // The items are added, so a failed check must not fail the request.
-    warnings.extend(
-        items::key_warnings(&app.ledger, &namespace, unique.into_iter())
-            .await
-            .unwrap_or_else(|error| vec![error.to_string()]),
-    );
-    Ok(Json(AddedItems { items, warnings }))
+) -> Reply<AddOutcome> {
+    let Imported { jobs, warnings, .. } = read(&app, namespace.family(), params, &upload).await?;
+    let mut request = AddRequest::new(jobs);
+    if let Some(key) = key {
+        let digest = sha256(sha256(&upload.bytes) + uri.query().unwrap_or_default());
+        request = request.idempotent(&format!("{} {key}", caller.name()), &digest);
+    }
+    let mut outcome = app.ledger.queue_at(&namespace).add(request).await?;
+    outcome.warnings.splice(..0, warnings);
+    Ok(Json(outcome))
 }
 
 async fn preview(State(app): AppState, Queue(queue): Queue, params: Params, upload: Upload) -> Reply<PreviewedItems> {
@@ -154,31 +136,20 @@ async fn read(app: &App, family: Family, mut params: Params, upload: &Upload) ->
             return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail));
         }
     };
-    let options =
-        Options { format, sheet, delimiter, encoding, header_row, map, keep, date_format, timezone, defaults };
+    let options = Options {
+        format,
+        sheet,
+        delimiter,
+        encoding,
+        header_row,
+        map,
+        keep,
+        date_format,
+        timezone,
+        defaults,
+        syntax: Syntax::QueryParameters,
+    };
     let (bytes, permit) = (upload.bytes.clone(), Arc::clone(&app.file_tasks).acquire_owned().await);
     let task = tokio::task::spawn_blocking(move || (import::read(&mut &bytes[..], &options, family, now), permit).0);
-    let mut imported = task
-        .await
-        .map_err(Problem::internal)?
-        .map_err(|error| Problem::invalid("body", as_parameters(&error.to_string())))?;
-    for text in imported.notes.iter_mut().chain(&mut imported.warnings) {
-        *text = as_parameters(text);
-    }
-    Ok(imported)
-}
-
-/// The importer names its options as the command line's flags.
-fn as_parameters(message: &str) -> String {
-    let renamed = [
-        ("header-row", "headerRow"),
-        ("date-format", "dateFormat"),
-        ("name", "jobName"),
-        ("format csv", "Content-Type: text/csv"),
-    ];
-    let same = ["map", "keep", "sheet", "delimiter", "encoding", "timezone"].map(|name| (name, name));
-    renamed
-        .iter()
-        .chain(&same)
-        .fold(message.to_owned(), |text, (flag, name)| text.replace(&format!("--{flag}"), &format!("`{name}`")))
+    task.await.map_err(Problem::internal)?.map_err(|error| Problem::invalid("body", error.to_string()))
 }

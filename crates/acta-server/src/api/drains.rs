@@ -1,8 +1,8 @@
 //! Drains.
 
+use acta::internal::drains::{self, Drain, DrainRequest};
+use acta::internal::grants::{Right, Scope};
 use acta_core::Error;
-use acta_ops::drains::{self, Drain, DrainRequest};
-use acta_ops::grants::{Right, Scope};
 use axum::Json;
 use axum::extract::State;
 
@@ -48,7 +48,7 @@ async fn start(
         ));
     }
     let drain = Drain::new(&app.ledger, queue, request).await?;
-    drains::start(&app.ledger, &drain, &caller.author(params.parse::<WithReason>()?.reason)?).await?;
+    drains::start(&caller.acting(&app, params.parse::<WithReason>()?.reason.as_deref())?, &drain).await?;
     Ok(Json(drain))
 }
 
@@ -69,5 +69,5 @@ async fn cancel(
     Body(body): Body<WithReason>,
 ) -> Reply<Drain> {
     let drain = show(app.clone(), queue, id).await?;
-    Ok(Json(drains::cancel(&app.ledger, &drain.id, &caller.author(body.reason)?).await?))
+    Ok(Json(drains::cancel(&caller.acting(&app, body.reason.as_deref())?, &drain.id).await?))
 }

@@ -1,12 +1,11 @@
 //! Reading jobs.
 
+use acta::ops::{Diagnosis, JobView};
 use acta_core::Item;
 use acta_core::history::Entry;
-use acta_core::store::Found;
-use acta_ops::explain::{Diagnosis, diagnose};
+use acta_ops::filter::Filter;
 use acta_ops::import::Format;
-use acta_ops::jobs::{Filter, ItemView};
-use acta_store::health::Recurring;
+use acta_store::internal::health::Recurring;
 use axum::Json;
 use axum::extract::State;
 use axum::http::header;
@@ -43,7 +42,7 @@ pub(super) fn routes() -> Vec<Route> {
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Paging {
-    /// 1 to 1,000; 50 by default.
+    /// 1 to 1,000; 50 by default, and 1,000 in the audit log.
     limit: Option<usize>,
     /// The `next` of the previous page.
     pub(crate) cursor: Option<String>,
@@ -55,7 +54,11 @@ impl Paging {
     }
 
     pub(super) fn limit(&self) -> Result<usize, Problem> {
-        Some(self.limit.unwrap_or(50))
+        self.limit_or(50)
+    }
+
+    pub(super) fn limit_or(&self, default: usize) -> Result<usize, Problem> {
+        Some(self.limit.unwrap_or(default))
             .filter(|limit| (1..=1_000).contains(limit))
             .ok_or_else(|| Problem::invalid("limit", "limit must be between 1 and 1000"))
     }
@@ -66,15 +69,15 @@ impl Paging {
         app: &App,
         caller: &Caller,
         filter: &Filter,
-    ) -> Result<(Vec<Found>, Option<String>), Problem> {
+    ) -> Result<(Vec<JobView>, Option<String>), Problem> {
         let mut query = caller.query(app, filter, self.limit()?)?;
-        let digest = &acta_ops::sha256(serde_json::json!(filter).to_string())[..8];
+        let digest = &acta::internal::sha256(serde_json::json!(filter).to_string())[..8];
         if let Some(cursor) = &self.cursor {
             let row = cursor.strip_prefix(digest).and_then(|row| u64::from_str_radix(row, 16).ok());
             query.filter.after_row =
                 Some(row.ok_or_else(|| Problem::invalid("cursor", "use the `next` of a page with the same filters"))?);
         }
-        let page = app.store().search(query).await?;
+        let page = app.ledger.jobs().list(query).await?;
         for error in page.unreadable {
             static MISSING: Recurring = Recurring::new("a queue is missing from a job list");
             MISSING.warn(&error);
@@ -87,15 +90,15 @@ impl Paging {
 #[serde(rename_all = "camelCase")]
 struct ItemPage {
     #[schema(value_type = Vec<Item>)]
-    items: Vec<ItemView>,
+    items: Vec<JobView>,
     /// Null on the last page.
     next: Option<String>,
 }
 
 async fn page(app: &App, caller: &Caller, queue: Option<String>, mut params: Params) -> Reply<ItemPage> {
     let (paging, filter): (_, Filter) = (Paging::take(&mut params)?, params.parse()?);
-    let (jobs, next) = paging.fetch(app, caller, &Filter { queue: queue.or(filter.queue), ..filter }).await?;
-    Ok(Json(ItemPage { items: jobs.iter().map(|found| ItemView::new(&found.namespace, &found.job)).collect(), next }))
+    let (items, next) = paging.fetch(app, caller, &Filter { queue: queue.or(filter.queue), ..filter }).await?;
+    Ok(Json(ItemPage { items, next }))
 }
 
 async fn all(State(app): AppState, caller: Caller, params: Params) -> Reply<ItemPage> {
@@ -119,7 +122,7 @@ async fn export(State(app): AppState, caller: Caller, mut params: Params) -> Res
     let name = query.filter.namespace.as_ref().map_or("jobs", |queue| queue.name().as_str());
     let disposition = format!("attachment; filename=\"{name}.{}\"", format.name());
     let _permit = app.file_tasks.acquire().await;
-    let file = tokio::fs::File::from_std(acta_ops::export::export(app.store(), query, format).await?);
+    let file = tokio::fs::File::from_std(acta_ops::export::export(&app.ledger, query, format).await?);
     let media_type = match format {
         Format::Csv => "text/csv; charset=utf-8",
         Format::Xlsx => XLSX,
@@ -129,16 +132,16 @@ async fn export(State(app): AppState, caller: Caller, mut params: Params) -> Res
     Ok(([(header::CONTENT_TYPE, media_type), (header::CONTENT_DISPOSITION, &disposition)], body).into_response())
 }
 
-async fn show(Job(found): Job) -> Json<ItemView> {
-    Json(ItemView::new(&found.namespace, &found.job))
+async fn show(Job(found): Job) -> Json<JobView> {
+    Json(found)
 }
 
 async fn history(State(app): AppState, Job(found): Job) -> Reply<List<Entry>> {
-    Ok(list(app.store().history(found.job.identity.id).await?))
+    Ok(list(app.ledger.jobs().history(found.id()).await?))
 }
 
 async fn explain(State(app): AppState, Job(found): Job) -> Reply<Diagnosis> {
-    Ok(Json(diagnose(&app.ledger, &found).await?))
+    Ok(Json(app.ledger.jobs().explain(found.id()).await?))
 }
 
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -149,7 +152,7 @@ struct Step {
 }
 
 async fn steps(State(app): AppState, Job(found): Job) -> Reply<List<Step>> {
-    Ok(list(app.store().steps(found.job.identity.id).await?.into_iter().map(|(name, value)| Step { name, value })))
+    Ok(list(app.ledger.jobs().steps(found.id()).await?.into_iter().map(|(name, value)| Step { name, value })))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -168,6 +171,6 @@ struct Log {
 
 async fn logs(State(app): AppState, Job(found): Job, params: Params) -> Reply<Log> {
     let offset = params.parse::<LogParams>()?.offset.unwrap_or(0).into();
-    let text = app.store().read_log(found.job.identity.id, offset).await?;
+    let text = app.ledger.jobs().log(found.id(), offset).await?;
     Ok(Json(Log { next: offset + text.len() as u64, text }))
 }

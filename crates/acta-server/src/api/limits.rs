@@ -1,7 +1,7 @@
 //! Concurrency and rate limits.
 
+use acta::ops::{LimitRequest, LimitView};
 use acta_core::Name;
-use acta_ops::limits::{self, LimitRequest, LimitView};
 use axum::extract::State;
 use axum::http::StatusCode;
 use serde::Deserialize;
@@ -31,7 +31,7 @@ struct Named {
 }
 
 async fn all(State(app): AppState, Queue(queue): Queue) -> Reply<List<LimitView>> {
-    Ok(list(limits::list(app.store(), &queue).await?))
+    Ok(list(app.ledger.queue_at(&queue).limits().list().await?))
 }
 
 async fn set(
@@ -42,7 +42,8 @@ async fn set(
     params: Params,
     Body(request): Body<LimitRequest>,
 ) -> Reply<List<LimitView>> {
-    limits::set(&app.ledger, &queue.0, &limit, request, &caller.author(params.parse::<WithReason>()?.reason)?).await?;
+    let ledger = caller.acting(&app, params.parse::<WithReason>()?.reason.as_deref())?;
+    ledger.queue_at(&queue.0).limits().update(limit.as_str(), request).await?;
     all(app, queue).await
 }
 
@@ -64,6 +65,11 @@ async fn remove(
     // An empty value counts here: it names the shared partition.
     let Removal { partition, reason } = serde_urlencoded::from_str(uri.query().unwrap_or_default())
         .map_err(|error| Problem::invalid("query", error.to_string()))?;
-    limits::remove(&app.ledger, &queue, &limit, partition.as_deref(), &caller.author(reason)?).await?;
+    caller
+        .acting(&app, reason.as_deref())?
+        .queue_at(&queue)
+        .limits()
+        .remove(limit.as_str(), partition.as_deref())
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }

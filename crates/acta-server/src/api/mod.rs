@@ -14,11 +14,11 @@ mod schedules;
 
 use std::sync::{Arc, LazyLock};
 
-use acta_ops::grants::Right;
+use acta::internal::grants::Right;
 use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use utoipa::ToSchema;
+use utoipa::{PartialSchema, ToSchema};
 
 use crate::app::App;
 use crate::auth::Access;
@@ -61,10 +61,10 @@ pub(crate) static OPENAPI: LazyLock<Value> = LazyLock::new(|| {
             route.describe(tag, &mut document);
         }
     }
-    // The field that `ItemView` adds.
-    document["components"]["schemas"]["Item"]["properties"]["scheduledAt"] = json!({
-        "type": "string", "format": "date-time", "description": "The tick for which a schedule enqueued the job.",
-    });
+    // A job's attributes stand beside its other fields.
+    for (name, schema) in json!(acta::Attributes::schema())["properties"].as_object().into_iter().flatten() {
+        document["components"]["schemas"]["Item"]["properties"][name] = schema.clone();
+    }
     document
 });
 

@@ -4,12 +4,11 @@ use std::convert::Infallible;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use acta::internal::grants::Right;
+use acta::ops::QueueSummary;
+use acta::ops::{AuditPage, WorkerStatus};
 use acta_core::Namespace;
-use acta_core::stats::WorkerView;
-use acta_ops::audit::{self, AuditEntry};
-use acta_ops::grants::Right;
 use acta_ops::outbox::OutboxStatus;
-use acta_ops::queues::QueueSummary;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -20,18 +19,21 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::jobs::Paging;
 use super::route::{Route, route};
 use super::{List, list};
 use crate::app::{AppState, SECOND};
 use crate::auth::hidden;
 use crate::auth::{Access, Caller};
+use crate::extract::Params;
 use crate::problem::{Problem, Reply};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
         route("GET /workers", Access::READ, workers, "List workers").lists::<QueueWorker>(),
         route("GET /audit", Access::Global(Right::Read), audited, "List operator actions that are in no job's history")
-            .lists::<AuditEntry>(),
+            .query::<Paging>()
+            .returns::<AuditPage>(),
         route(
             "GET /events",
             Access::READ,
@@ -54,19 +56,20 @@ pub(super) fn routes() -> Vec<Route> {
 struct QueueWorker {
     queue: Namespace,
     #[serde(flatten)]
-    worker: WorkerView,
+    worker: WorkerStatus,
 }
 
 async fn workers(State(app): AppState, caller: Caller) -> Reply<List<QueueWorker>> {
     let queues = app.queues(Duration::ZERO).await?;
-    let visible = queues.0.iter().filter(|queue| caller.sees(&queue.namespace));
+    let visible = queues.queues.iter().filter(|queue| caller.sees(&queue.namespace));
     Ok(list(visible.flat_map(|queue| {
         queue.workers().map(|worker| QueueWorker { queue: queue.namespace.clone(), worker: worker.clone() })
     })))
 }
 
-async fn audited(State(app): AppState) -> Reply<List<AuditEntry>> {
-    Ok(list(audit::list(&app.ledger).await?))
+async fn audited(State(app): AppState, mut params: Params) -> Reply<AuditPage> {
+    let paging = Paging::take(&mut params)?;
+    Ok(Json(app.ledger.audit_log(paging.cursor.as_deref(), paging.limit_or(1_000)?).await?))
 }
 
 async fn ready(State(app): AppState) -> Result<&'static str, Problem> {
@@ -88,7 +91,7 @@ async fn events(State(app): AppState, caller: Caller) -> Result<Response, Proble
         caller.check_current(app).await.ok()?;
         let queues = app.queues(SECOND).await.map_err(hidden).ok()?;
         let counts = |queue: &QueueSummary| json!({ "namespace": queue.namespace, "paused": queue.paused, "statuses": queue.statuses, "states": queue.states });
-        let current = json!({ "items": queues.0.iter().filter(|queue| caller.sees(&queue.namespace)).map(counts).collect::<Value>() });
+        let current = json!({ "items": queues.queues.iter().filter(|queue| caller.sees(&queue.namespace)).map(counts).collect::<Value>() });
         let (name, data) = if current == previous { ("tick", "{}".into()) } else { ("queues", current.to_string()) };
         Some((Ok::<_, Infallible>(Event::default().event(name).data(data)), (shared, current)))
     });
@@ -106,13 +109,13 @@ async fn metrics(State(app): AppState) -> Result<Response, Problem> {
             let _ = writeln!(text, "acta_{name}{{{labels}}} {value}");
         }
     };
-    let by_state = queues.0.iter().flat_map(|queue| {
+    let by_state = queues.queues.iter().flat_map(|queue| {
         acta_core::State::ALL.map(|state| {
             (format!("namespace=\"{}\",state=\"{state}\"", queue.namespace), queue.count(|other| other == state))
         })
     });
     let by_queue = |value: fn(&QueueSummary) -> u64| {
-        queues.0.iter().map(|queue| (format!("namespace=\"{}\"", queue.namespace), value(queue))).collect()
+        queues.queues.iter().map(|queue| (format!("namespace=\"{}\"", queue.namespace), value(queue))).collect()
     };
     let by_outbox = |value: fn(&OutboxStatus) -> u64| {
         outboxes.iter().map(|outbox| (format!("outbox=\"{}\"", outbox.source), value(outbox))).collect()
@@ -125,7 +128,11 @@ async fn metrics(State(app): AppState) -> Result<Response, Problem> {
     gauge("oldest_eligible_age_seconds", "Age of the oldest job that could be claimed.", by_queue(age));
     gauge("queue_paused", "1 if the queue is paused.", by_queue(|queue| queue.paused.into()));
     gauge("workers", "Live workers.", by_queue(|queue| queue.workers().filter(|worker| !worker.lost).count() as u64));
-    gauge("unreadable_queues", "Queue files that cannot be parsed.", vec![(String::new(), queues.1.len() as u64)]);
+    gauge(
+        "unreadable_queues",
+        "Queue files that cannot be parsed.",
+        vec![(String::new(), queues.unreadable.len() as u64)],
+    );
     gauge("outbox_up", "1 if the outbox can be read.", by_outbox(|outbox| outbox.error.is_none().into()));
     gauge(
         "outbox_waiting_rows",

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use acta::outbox::{self, DiscardAudit, QuarantineFilter, Source};
+use acta::internal::grants::Right;
+use acta::outbox::{QuarantineFilter, Source};
 use acta_core::{Error, Name};
-use acta_ops::grants::Right;
 use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
 use axum::Json;
 use axum::extract::State;
@@ -98,22 +98,11 @@ async fn release<const DISCARD: bool>(
     Path(Named { name }): Path<Named>,
     Body(body): Body<RowIds>,
 ) -> Reply<Released> {
-    let (source, author) = (source(&app, &name)?, caller.author(body.reason)?);
-    let action = format!("{} rows {:?} of outbox {name}", if DISCARD { "discard" } else { "requeue" }, body.ids);
+    let (source, ledger) = (source(&app, &name)?, caller.acting(&app, body.reason.as_deref())?);
     let rows = source
         .quarantined(&QuarantineFilter { ids: Some(body.ids), limit: MAX_ROWS, ..QuarantineFilter::default() })
         .await?;
-    let released = if DISCARD {
-        outbox::discard(
-            &app.ledger,
-            source,
-            &rows,
-            &DiscardAudit { actor: Some(caller.name().into()), reason: author.reason.clone() },
-        )
-        .await?
-    } else {
-        outbox::requeue(&app.ledger, source, &rows).await?
-    };
-    author.record(&app.ledger, action).await;
+    let quarantine = ledger.quarantine(name.as_str(), source);
+    let released = if DISCARD { quarantine.discard(&rows).await? } else { quarantine.requeue(&rows).await? };
     Ok(Json(Released { done: released.done, arrived: released.arrived }))
 }

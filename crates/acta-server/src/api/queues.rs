@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use acta::QueueConfig;
+use acta::ops::{LanePage, QueueSummary, SummaryOptions};
 use acta_core::Label;
-use acta_core::explain::LaneView;
-use acta_core::store::{Action, Hold, LaneFilter, Operated, QueueFilter};
-use acta_ops::queues::{self, QueueConfig, QueueSummary};
-use acta_ops::{items, jobs};
+use acta_core::store::Operated;
+use acta_ops::items;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -23,14 +23,13 @@ use crate::problem::{Problem, Reply};
 
 pub(super) fn routes() -> Vec<Route> {
     let pausing = |route: Route| route.body::<WithReason>().returns::<Paused>();
+    let setting = |route: Route| route.query::<Configuring>().body::<QueueConfig>().returns::<QueueSummary>();
     vec![
         route("GET /queues", Access::READ, all, "List queues with their counts, rates and workers")
             .lists::<QueueSummary>(),
         route("GET Q", Access::ReadOwn, show, "Get a queue").returns::<QueueSummary>(),
-        route("PUT Q", OPERATOR, configure, "Create a queue or replace its settings")
-            .query::<Configuring>()
-            .body::<QueueConfig>()
-            .returns::<QueueSummary>(),
+        setting(route("PUT Q", OPERATOR, configure::<true>, "Create a queue or replace its settings")),
+        setting(route("PATCH Q", OPERATOR, configure::<false>, "Change the given settings; null resets one")),
         route("DELETE Q", OPERATOR, delete, "Delete a queue with its jobs").query::<Deletion>().no_content("Deleted."),
         pausing(route("POST Q/pause", OPERATOR, pause::<true>, "Pause a queue; running jobs finish")),
         pausing(route("POST Q/resume", OPERATOR, pause::<false>, "Resume a queue")),
@@ -46,11 +45,11 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn all(State(app): AppState, caller: Caller) -> Reply<List<QueueSummary>> {
-    Ok(list(app.queues(Duration::ZERO).await?.0.iter().filter(|queue| caller.sees(&queue.namespace)).cloned()))
+    Ok(list(app.queues(Duration::ZERO).await?.queues.iter().filter(|queue| caller.sees(&queue.namespace)).cloned()))
 }
 
 async fn show(State(app): AppState, Queue(queue): Queue) -> Reply<QueueSummary> {
-    Ok(Json(queues::summary(app.store(), QueueFilter::closely(queue)).await?))
+    Ok(Json(app.ledger.queue_at(&queue).summary(SummaryOptions::default()).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -62,18 +61,27 @@ struct Configuring {
     reason: Option<String>,
 }
 
-async fn configure(
+async fn configure<const REPLACE: bool>(
     app: AppState,
     caller: Caller,
     queue: Queue,
     params: Params,
-    Body(config): Body<QueueConfig>,
+    Body(patch): Body<serde_json::Map<String, serde_json::Value>>,
 ) -> Reply<QueueSummary> {
     let Configuring { apply_retention, reason } = params.parse()?;
-    let author = caller.author(reason)?;
-    queues::configure(&app.ledger, &queue.0, &config, &author).await?;
+    let handle = caller.acting(&app, reason.as_deref())?.queue_at(&queue.0);
+    let change = |config: &mut QueueConfig| {
+        if REPLACE {
+            config.reset();
+        }
+        config.patch(&patch)
+    };
+    handle.configure(change).await.map_err(|error| match &error {
+        acta_core::Error::Invalid { what: "setting", given, .. } => Problem::invalid(given, error.to_string()),
+        _ => error.into(),
+    })?;
     if apply_retention {
-        queues::apply_retention(&app.ledger, &queue.0, &author).await?;
+        handle.apply_retention().await?;
     }
     show(app, queue).await
 }
@@ -94,7 +102,7 @@ async fn delete(
     params: Params,
 ) -> Result<StatusCode, Problem> {
     let Deletion { force, reason } = params.parse()?;
-    queues::delete(&app.ledger, &queue, force, &caller.author(reason)?).await?;
+    caller.acting(&app, reason.as_deref())?.queue_at(&queue).delete(force).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -116,27 +124,20 @@ async fn pause<const PAUSED: bool>(
     Path(Lane { lane }): Path<Lane<Option<Label>>>,
     Body(body): Body<WithReason>,
 ) -> Reply<Paused> {
-    let author = caller.author(body.reason)?;
-    let target = lane.as_ref().map_or_else(|| namespace.to_string(), |lane| format!("lane {lane} of {namespace}"));
-    app.store()
-        .hold(Hold { namespace, lane, paused: PAUSED, actor: author.actor.clone(), reason: author.reason.clone() })
-        .await?;
-    author.record(&app.ledger, format!("{} {target}", if PAUSED { "pause" } else { "resume" })).await;
+    let queue = caller.acting(&app, body.reason.as_deref())?.queue_at(&namespace);
+    match lane {
+        Some(lane) if PAUSED => queue.lanes().pause(lane.as_str()).await?,
+        Some(lane) => queue.lanes().resume(lane.as_str()).await?,
+        None if PAUSED => queue.pause().await?,
+        None => queue.resume().await?,
+    }
     Ok(Json(Paused { paused: PAUSED }))
-}
-
-#[derive(Clone, Debug, Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-struct LanePage {
-    items: Vec<LaneView>,
-    next: Option<Label>,
 }
 
 async fn lanes(State(app): AppState, Queue(namespace): Queue, params: Params) -> Reply<LanePage> {
     let paging: Paging = params.parse()?;
     let (after, limit) = (items::label("cursor", paging.cursor.as_deref())?, paging.limit()?);
-    let items = app.store().lanes(LaneFilter { namespace, name: None, after, limit }).await?;
-    Ok(Json(LanePage { next: items.get(limit - 1).map(|lane| lane.name.clone()), items }))
+    Ok(Json(app.ledger.queue_at(&namespace).lanes().list(after, limit).await?))
 }
 
 async fn skip(
@@ -146,6 +147,5 @@ async fn skip(
     Path(Lane { lane }): Path<Lane<Label>>,
     Body(body): Body<WithReason>,
 ) -> Reply<Operated> {
-    let head = jobs::lane_head(app.store(), queue, &lane).await?;
-    Ok(Json(jobs::apply_one(app.store(), head, &Action::Skip, &caller.author(body.reason)?).await?))
+    Ok(Json(caller.acting(&app, body.reason.as_deref())?.queue_at(&queue).lanes().skip(lane.as_str()).await?.1))
 }

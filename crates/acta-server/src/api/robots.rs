@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use acta::internal::grants::{Right, Scope};
+use acta::ops::{self, Claims, JobView, Renewal};
 use acta_core::policy::MAX_PER_CALL;
 use acta_core::stats::{Presence, WorkerInfo};
-use acta_core::store::{Beat, Claim, ClaimOutcome, Found, Heartbeats, JobUpdate, Report, Settlement, Wave};
-use acta_core::worker_names;
+use acta_core::store::{Beat, ClaimOutcome, JobUpdate, Settlement};
 use acta_core::{Error, Item, JobId, Label, Name, Namespace, Span, Timestamp};
-use acta_ops::grants::Right;
-use acta_ops::jobs::ItemView;
 use acta_ops::settlement::SettlementInput;
 use axum::Json;
 use axum::extract::State;
@@ -36,7 +35,7 @@ pub(super) fn routes() -> Vec<Route> {
             .header("Idempotency-Key", KEY)
             .body::<ClaimRequest>()
             .lists::<Item>()
-            .no_content("Nothing to claim. `Acta-Reason` says why, `Acta-Next-At` until when, and `Acta-Limit` which limits are reached."),
+            .no_content("Nothing to claim. `Acta-Reason` says why, `Acta-Next-At` until when, `Acta-Limit` which limits are reached, and `Acta-Other-Queues` which queues have the name of a missing one."),
         route("POST Q/settle", ROBOT, settle, "Settle items in one write, and optionally claim the next")
             .header("Idempotency-Key", KEY)
             .body::<SettleRequest>()
@@ -75,18 +74,18 @@ struct ClaimRequest {
 struct Names(#[serde(deserialize_with = "crate::extract::at_most::<MAX_NAMES, _, _>")] Vec<Name>);
 
 impl ClaimRequest {
-    fn into_claim(self, queue: &Namespace, robot: Label) -> Result<Claim, Problem> {
-        let names = self.names.map(|names| names.0);
-        let claim =
-            Claim { count: self.count.unwrap_or(1), lease: self.lease, names, ..Claim::one(queue.clone(), robot) };
-        claim.check()?;
+    fn into_claim(self, claims: &Claims, robot: Label, key: Option<Label>) -> Result<ops::ClaimRequest, Problem> {
+        let mut claim = ops::ClaimRequest::new(robot);
+        (claim.count, claim.lease, claim.idempotency_key) = (self.count.unwrap_or(1), self.lease, key);
+        claim.names = self.names.map(|names| names.0);
+        claims.check(&claim)?;
         Ok(claim)
     }
 }
 
-fn items(queue: &Namespace, outcome: &ClaimOutcome) -> Vec<ItemView> {
+fn items(queue: &Namespace, outcome: ClaimOutcome) -> Vec<JobView> {
     let ClaimOutcome::Claimed(jobs) = outcome else { return Vec::new() };
-    jobs.iter().map(|job| ItemView::new(queue, job)).collect()
+    jobs.into_iter().map(|job| JobView::new(queue, job)).collect()
 }
 
 async fn claim(
@@ -102,17 +101,23 @@ async fn claim(
     if wait > MAX_WAIT {
         return Err(Problem::invalid("wait", format!("wait may be at most {}s", MAX_WAIT.as_secs())));
     }
-    let claim = Claim { why: true, ..request.into_claim(&queue, robot)? };
-    let outcome = polls::claim(&app, &caller, claim, key, wait).await?;
-    let ClaimOutcome::Nothing(empty) = outcome else { return Ok(super::list(items(&queue, &outcome)).into_response()) };
+    let claims = app.ledger.queue_at(&queue).claims();
+    let mut claim = request.into_claim(&claims, robot, key)?;
+    claim.explain = true;
+    let outcome = polls::claim(&app, &caller, &queue, claim, wait).await?;
+    let ClaimOutcome::Nothing(empty) = outcome else { return Ok(super::list(items(&queue, outcome)).into_response()) };
     // There is no reason when other robots were claiming the remaining jobs at that moment.
     let reason = serde_json::json!(empty.map(|empty| empty.why)).as_str().unwrap_or("leased").to_owned();
     let next_at = empty.and_then(|empty| empty.next_at).map(|at| [("acta-next-at", at.to_string())]);
-    let blocking = acta_ops::limits::blocking(app.store(), &queue, empty).await?;
-    let limits = blocking.iter().map(|usage| {
-        ("acta-limit", acta_ops::limits::describe(usage).replace(|character| !(' '..='~').contains(&character), "?"))
-    });
-    Ok((StatusCode::NO_CONTENT, [("acta-reason", reason)], next_at, axum::response::AppendHeaders(limits), ())
+    let details = claims.details(empty).await?;
+    let is_known = |other: &&Namespace| caller.sees(other) || caller.may(Right::Consume, Scope::Queue(other));
+    let others: Vec<_> = details.namesakes.iter().filter(is_known).map(Namespace::path).collect();
+    let others = (!others.is_empty()).then(|| [("acta-other-queues", others.join(", "))]);
+    let limits = details
+        .limits
+        .iter()
+        .map(|usage| ("acta-limit", usage.to_string().replace(|character| !(' '..='~').contains(&character), "?")));
+    Ok((StatusCode::NO_CONTENT, [("acta-reason", reason)], next_at, others, axum::response::AppendHeaders(limits), ())
         .into_response())
 }
 
@@ -163,7 +168,7 @@ struct Settled {
     /// The items of the next claim, if one was asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Vec<Item>>)]
-    items: Option<Vec<ItemView>>,
+    items: Option<Vec<JobView>>,
 }
 
 async fn settle(
@@ -189,6 +194,7 @@ async fn settle(
         .enumerate()
         .map(|(index, input)| settlement(input).map_err(|problem| problem.within("settlements", index)))
         .collect::<Result<_, _>>()?;
+    let claims = app.ledger.queue_at(&queue).claims();
     let (results, items) = match request.claim {
         Some(ClaimRequest { wait: Some(_), .. }) => {
             return Err(Problem::invalid("claim.wait", "a settle does not wait; long-poll with a separate claim"));
@@ -196,10 +202,10 @@ async fn settle(
         Some(mut next) => {
             let robot = next.robot.take().map_or(Ok(robot), |robot| caller.robot(robot))?;
             let (results, outcome) =
-                polls::settle_and_claim(&app, settlements, next.into_claim(&queue, robot)?, key).await?;
-            (results, Some(items(&queue, &outcome)))
+                polls::settle_and_claim(claims.clone(), settlements, next.into_claim(&claims, robot, key)?).await?;
+            (results, Some(items(&queue, outcome)))
         }
-        None => (app.store().settle(Wave { namespace: queue, settlements }).await?, None),
+        None => (claims.settle(settlements).await?, None),
     };
     let results = inputs.into_iter().zip(results).map(|((id, ignored), result)| {
         ItemResult::of(
@@ -254,19 +260,21 @@ struct Renewed {
     results: Vec<ItemResult>,
 }
 
-async fn presence(app: &App, robot: Label, worker: WorkerInput, running: usize) -> Result<Presence, Problem> {
-    let WorkerInput { host, pid, version, concurrency, names, stopped } = worker;
-    let mut id = acta_ops::sha256(format!("{robot} {host} {pid}"))[..16].to_owned();
-    if let Some(Names(names)) = names {
-        worker_names::register(app.store(), &names).await?;
-        id += &worker_names::digest(&names);
+impl WorkerInput {
+    fn into_presence(self, robot: Label, running: usize) -> (Option<Presence>, Option<Vec<Name>>) {
+        let Self { host, pid, version, concurrency, names, stopped } = self;
+        let names = names.map(|names| names.0);
+        // The client has no id, so workers that differ in any of these are different workers.
+        let id =
+            Label::trusted(&acta::internal::sha256(serde_json::json!([robot, host, pid, names]).to_string())[..16]);
+        let running = u32::try_from(running).unwrap_or(u32::MAX);
+        let presence = if stopped {
+            Presence::Gone(id)
+        } else {
+            Presence::Here(WorkerInfo { id, robot, host, pid, version, concurrency, running })
+        };
+        (Some(presence), names)
     }
-    let (id, running) = (Label::trusted(id), u32::try_from(running).unwrap_or(u32::MAX));
-    Ok(if stopped {
-        Presence::Gone(id)
-    } else {
-        Presence::Here(WorkerInfo { id, robot, host, pid, version, concurrency, running })
-    })
 }
 
 async fn heartbeat(
@@ -277,11 +285,10 @@ async fn heartbeat(
 ) -> Reply<Renewed> {
     let robot = caller.robot(request.robot)?;
     let beats = request.items.iter().map(|item| (item.id.clone(), claimant(&robot, item.fence))).collect();
-    let worker = match request.worker {
-        Some(worker) => Some(presence(&app, robot, worker, request.items.len()).await?),
-        None => None,
-    };
-    let results = app.store().heartbeat(Heartbeats { namespace, beats, lease: request.lease, worker }).await?;
+    let mut renewal = Renewal::new(beats, request.lease);
+    (renewal.worker, renewal.names) =
+        request.worker.map(|worker| worker.into_presence(robot, request.items.len())).unwrap_or_default();
+    let results = app.ledger.queue_at(&namespace).claims().heartbeat(renewal).await?;
     let renewed = |beat: Beat| ItemResult {
         lease_expires_at: Some(beat.lease_expires_at),
         cancel_requested: Some(beat.cancel_requested),
@@ -315,15 +322,14 @@ struct StepReport {
     value: acta_core::Json,
 }
 
-async fn report(app: &App, found: Found, robot: Label, fence: u64, news: JobUpdate) -> Result<StatusCode, Problem> {
-    app.store()
-        .report(Report {
-            namespace: found.namespace,
-            id: found.job.identity.id,
-            claimant: claimant(&robot, fence),
-            news,
-        })
-        .await?;
+async fn report(
+    app: &App,
+    found: &JobView,
+    robot: &Label,
+    fence: u64,
+    update: JobUpdate,
+) -> Result<StatusCode, Problem> {
+    app.ledger.queue_at(&found.namespace).claims().report(found.id(), claimant(robot, fence), update).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -333,7 +339,7 @@ async fn start(
     Job(found): Job,
     Body(body): Body<Start>,
 ) -> Result<StatusCode, Problem> {
-    report(&app, found, caller.robot(body.robot)?, body.fence, JobUpdate::Started).await
+    report(&app, &found, &caller.robot(body.robot)?, body.fence, JobUpdate::Started).await
 }
 
 async fn progress(
@@ -342,7 +348,7 @@ async fn progress(
     Job(found): Job,
     Body(body): Body<TextReport>,
 ) -> Result<StatusCode, Problem> {
-    report(&app, found, caller.robot(body.robot)?, body.fence, JobUpdate::Progress(body.text)).await
+    report(&app, &found, &caller.robot(body.robot)?, body.fence, JobUpdate::Progress(body.text)).await
 }
 
 async fn step(
@@ -353,8 +359,8 @@ async fn step(
 ) -> Result<StatusCode, Problem> {
     report(
         &app,
-        found,
-        caller.robot(body.robot)?,
+        &found,
+        &caller.robot(body.robot)?,
         body.fence,
         JobUpdate::Step { name: body.name.to_string(), value: body.value },
     )
@@ -368,13 +374,7 @@ async fn log(
     Job(found): Job,
     Body(body): Body<TextReport>,
 ) -> Result<StatusCode, Problem> {
-    let (id, state, claimant) =
-        (found.job.identity.id, found.job.standing, claimant(&caller.robot(body.robot)?, body.fence));
-    if (Some(state.fence), &state.claimed_by) != (claimant.fence, &claimant.robot) {
-        return Err(acta_core::rules::Refusal::LeaseLost
-            .error(&id, state.state, state.fence, state.claimed_by.as_ref(), &claimant)
-            .into());
-    }
-    app.store().append_log(id, body.text).await?;
+    let claimant = claimant(&caller.robot(body.robot)?, body.fence);
+    app.ledger.queue_at(&found.namespace).claims().append_log(found.id(), &claimant, body.text).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -38,7 +38,9 @@ pub(super) fn route<H: Handler<T, Arc<App>>, T: 'static>(
         "GET" => routing::MethodFilter::GET,
         "PUT" => routing::MethodFilter::PUT,
         "DELETE" => routing::MethodFilter::DELETE,
-        _ => routing::MethodFilter::POST,
+        "PATCH" => routing::MethodFilter::PATCH,
+        "POST" => routing::MethodFilter::POST,
+        _ => unreachable!("the route {line:?} has an unknown method"),
     };
     Route::new(method, path, access, routing::on(filter, handler), summary)
 }
@@ -60,7 +62,7 @@ impl Route {
             format!("{{{name}}}")
         };
         let path = path
-            .replace('Q', "/queues/{family:transactions|jobs|plain}/{name}")
+            .replace('Q', "/queues/{family:transactions|jobs|queues|plain}/{name}")
             .split('/')
             .map(segment)
             .collect::<Vec<_>>()

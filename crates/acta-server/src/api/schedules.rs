@@ -1,6 +1,6 @@
 //! Schedules.
 
-use acta_core::{Error, Name};
+use acta_core::Name;
 use acta_ops::schedules::{self, ScheduleAction, ScheduleView};
 use axum::Json;
 use axum::extract::State;
@@ -43,7 +43,6 @@ async fn act(
     Path(Named { name, action }): Path<Named>,
     Body(body): Body<WithReason>,
 ) -> Reply<ScheduleView> {
-    let found = app.ledger.schedules().await?.into_iter().find(|status| status.schedule.name == name);
-    caller.require_queue(&found.ok_or_else(|| Error::not_found("schedule", name.as_str()))?.schedule.queue)?;
-    Ok(Json(schedules::apply(&app.ledger, &name, action, &caller.author(body.reason)?).await?))
+    caller.require_queue(&app.ledger.schedule(name.as_str()).status().await?.schedule.queue)?;
+    Ok(Json(schedules::apply(&caller.acting(&app, body.reason.as_deref())?, &name, action).await?))
 }

@@ -50,7 +50,7 @@ pub(super) fn router(assets: Assets) -> Router<Arc<App>> {
             Some("svg") => "image/svg+xml",
             _ => "text/javascript; charset=utf-8",
         };
-        let etag = format!("\"{}\"", &acta_ops::sha256(content)[..16]);
+        let etag = format!("\"{}\"", &acta::internal::sha256(content)[..16]);
         let serve = move |request: HeaderMap| async move {
             let headers = [("content-type", media_type), ("cache-control", "no-cache"), ("etag", etag.as_str())];
             if header(&request, "if-none-match").is_some_and(|known| known.contains(&etag)) {

@@ -2,12 +2,12 @@
 
 use std::cmp::Reverse;
 
+use acta::internal::grants::{Right, Scope};
+use acta::ops::{JobQuery, QueueSummary};
 use acta_core::{Result, State};
-use acta_ops::grants::{Right, Scope};
 use acta_ops::outbox::OutboxStatus;
-use acta_ops::queues::QueueSummary;
 
-use super::format::{CountExt, MillisExt, QueueExt, encode};
+use super::format::{CountExt, MillisExt, encode};
 use super::lanes::{self, optional};
 use super::summary::SummaryExt;
 use crate::app::{App, SECOND};
@@ -78,7 +78,7 @@ pub(super) async fn needs_worker(app: &App, queue: &QueueSummary) -> Result<bool
 
 /// Under a slow rate limit, a long time without claims is expected.
 async fn is_throttled(app: &App, queue: &QueueSummary) -> Result<bool> {
-    Ok(app.store().limit_usage(queue.namespace.clone()).await?.iter().any(|usage| usage.next_start_at.is_some()))
+    Ok(app.ledger.queue_at(&queue.namespace).limits().usage().await?.iter().any(|usage| usage.next_start_at.is_some()))
 }
 
 /// An unregistered robot shows itself by a recent claim or, during a long job, by its lease.
@@ -88,7 +88,8 @@ pub(super) async fn has_worker(app: &App, queue: &QueueSummary) -> Result<bool> 
     }
     for state in [State::Claimed, State::Running] {
         if queue.states.contains_key(state.word()) {
-            let held = app.store().search(acta_ops::jobs::oldest(&queue.namespace, state, 5)).await?.jobs;
+            let oldest = JobQuery::new().queue(&queue.namespace).state(state).oldest_first().limit(5);
+            let held = app.ledger.jobs().list(oldest).await?.jobs;
             if held.iter().any(|found| !found.job.standing.is_lapsed(app.now())) {
                 return Ok(true);
             }

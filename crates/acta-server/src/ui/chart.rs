@@ -1,8 +1,8 @@
 //! Throughput, failures and backlog from the ledger's per-minute counters.
 
+use acta::ops::QueueSummary;
 use acta_core::policy::MINUTES_KEPT;
 use acta_core::stats::Flow;
-use acta_ops::queues::QueueSummary;
 use serde::Deserialize;
 
 use super::format::{CountExt, MillisExt};

@@ -3,17 +3,16 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use acta::ops::{JobView, QueueSummary};
 use acta_core::job::{Exception, FailureKind};
-use acta_core::store::Found;
 use acta_core::{JobId, Namespace, Timestamp};
-use acta_ops::jobs::{Filter, failure_group};
-use acta_ops::queues::QueueSummary;
+use acta_ops::filter::{Filter, failure_group};
 use askama::Template;
 use axum::extract::State;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::format::{CountExt, JobExt, QueueExt, TextExt, TimeExt};
+use super::format::{CountExt, JobExt, TextExt, TimeExt};
 use super::page::{Page, Rendered, render};
 use super::summary::visible;
 use crate::app::AppState;
@@ -51,7 +50,7 @@ struct Group {
 }
 
 impl FailuresPage {
-    fn add(&mut self, found: &Found) {
+    fn add(&mut self, found: &JobView) {
         let (Some(id), Some(exception)) = (failure_group(found), &found.job.detail.exception) else { return };
         let is_expanded = self.expanded.as_ref() == Some(&id);
         let group = self.groups.entry(id).or_insert_with(|| Group {
@@ -94,7 +93,7 @@ struct Query {
 
 pub(super) async fn show(State(app): AppState, page: Page, caller: Caller, params: Params) -> Rendered {
     let Query { queue, group, before } = params.parse()?;
-    let queue = queue.as_deref().map(acta_ops::queues::parse).transpose()?.map(|queue| queue.path());
+    let queue = queue.as_deref().map(str::parse::<Namespace>).transpose()?.map(|queue| queue.path());
     let filter = Filter { queue, status: Some("failed".into()), ..Filter::default() };
     let mut query = caller.query(&app, &filter, BATCH)?;
     let (queues, _) = visible(&app, &caller, None).await?;
@@ -111,7 +110,7 @@ pub(super) async fn show(State(app): AppState, page: Page, caller: Caller, param
     let mut bytes = 0;
     for _ in 0..MAX_BATCHES {
         query.filter.after_row = failures.next;
-        let batch = app.store().search(query.clone()).await?;
+        let batch = app.ledger.jobs().list(query.clone()).await?;
         for found in &batch.jobs {
             bytes += found.job.identity.payload.as_str().len();
             failures.add(found);

@@ -93,18 +93,12 @@ impl JsonExt for Json {
 }
 
 pub(super) trait QueueExt {
-    /// As URLs name it, such as `jobs/mail`.
-    fn path(&self) -> String;
     fn kind(&self) -> &'static str;
     /// A lane's API path. The lanes `.` and `..` have none: a browser would resolve it to another route.
     fn lane_path(&self, lane: &Label) -> Option<String>;
 }
 
 impl QueueExt for Namespace {
-    fn path(&self) -> String {
-        acta_ops::queues::path(self)
-    }
-
     fn kind(&self) -> &'static str {
         match self.family() {
             Family::TransactionQueue => "Transaction queue",

@@ -1,8 +1,8 @@
 //! The page of one job.
 
-use acta_core::store::{Action, Found, QueueFilter};
+use acta::ops::{Cause, CauseCode, JobView, SummaryOptions};
+use acta_core::store::{Action, Found};
 use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as LifecycleState, Timestamp};
-use acta_ops::explain::{Cause, CauseCode, diagnose};
 use askama::Template;
 use axum::extract::State;
 use serde::Deserialize;
@@ -69,25 +69,26 @@ impl JobPage {
             "priority": self.namespace.family().has_priority().then_some(standing.priority),
             "lease": identity.lease,
             "backoff": identity.backoff,
+            "scheduledAt": identity.scheduled_at(),
         })
     }
 }
 
 pub(super) async fn show(State(app): AppState, page: Page, extract::Job(found): extract::Job) -> Rendered {
     let causes = causes(&app, &found).await?;
-    let Found { namespace, job } = found;
+    let Found { namespace, job } = found.into_stored();
     let id = &job.identity.id;
-    let timeline = Timeline::new(&job, app.store().history(id.clone()).await?);
-    let steps = app.store().steps(id.clone()).await?;
+    let timeline = Timeline::new(&job, app.ledger.jobs().history(id).await?);
+    let steps = app.ledger.jobs().steps(id).await?;
     let path = format!("/jobs/{}", encode(id.as_str()));
     render(&JobPage { page: page.about(&namespace), now: app.now(), path, namespace, job, causes, timeline, steps })
 }
 
-async fn causes(app: &App, found: &Found) -> Result<Vec<(Cause, Vec<Job>)>> {
+async fn causes(app: &App, found: &JobView) -> Result<Vec<(Cause, Vec<Job>)>> {
     let mut causes = Vec::new();
-    for mut cause in diagnose(&app.ledger, found).await?.causes {
+    for mut cause in app.ledger.jobs().explain(found.id()).await?.causes {
         if matches!(cause.code, CauseCode::NoWorker | CauseCode::NoName) {
-            let queue = acta_ops::queues::summary(app.store(), QueueFilter::closely(found.namespace.clone())).await?;
+            let queue = app.ledger.queue_at(&found.namespace).summary(SummaryOptions::default()).await?;
             // An unregistered robot is at work, and may claim any name.
             if queue.workers().all(|worker| worker.lost) && has_worker(app, &queue).await? {
                 continue;
@@ -100,7 +101,7 @@ async fn causes(app: &App, found: &Found) -> Result<Vec<(Cause, Vec<Job>)>> {
         cause.blockers.dedup();
         let mut blockers = Vec::new();
         for id in cause.blockers.iter().take(MAX_BLOCKERS) {
-            blockers.extend(optional(app.store().job(id.clone()).await)?.map(|found| found.job));
+            blockers.extend(optional(app.ledger.job(id).await)?.map(|found| found.job));
         }
         causes.push((cause, blockers));
     }

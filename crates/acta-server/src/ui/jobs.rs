@@ -1,15 +1,15 @@
 //! The job list and the search box.
 
-use acta_core::store::{Action, Found, JobFilter};
-use acta_core::{Error, State as LifecycleState, Timestamp};
-use acta_ops::jobs::{self, Filter};
-use acta_ops::queues::QueueSummary;
+use acta::ops::{JobView, QueueSummary};
+use acta_core::store::{Action, JobFilter};
+use acta_core::{Error, Namespace, State as LifecycleState, Timestamp};
+use acta_ops::filter::Filter;
 use askama::Template;
 use axum::extract::State;
 use axum::response::Redirect;
 use serde_json::{Value, json};
 
-use super::format::{CountExt, JobExt, QueueExt, TextExt, TimeExt, encode};
+use super::format::{CountExt, JobExt, TextExt, TimeExt, encode};
 use super::page::{Page, Rendered, render};
 use super::summary::visible;
 use crate::api::jobs::Paging;
@@ -34,7 +34,7 @@ struct JobsPage {
 }
 
 struct Listing {
-    jobs: Vec<Found>,
+    jobs: Vec<JobView>,
     next: Option<String>,
     bulk_request: Value,
 }
@@ -98,7 +98,7 @@ impl JobsPage {
 
 pub(super) async fn list(State(app): AppState, page: Page, caller: Caller, mut params: Params) -> Rendered {
     let (paging, mut filter): (_, Filter) = (Paging::take(&mut params)?, params.parse()?);
-    filter.queue = filter.queue.map(|text| acta_ops::queues::parse(&text).map_or(text, |queue| queue.path()));
+    filter.queue = filter.queue.map(|text| text.parse::<Namespace>().map_or(text, |queue| queue.path()));
     let listing = match listing(&app, &caller, &paging, &filter).await {
         Err(problem) if problem.code == "invalid" => Err(problem.detail),
         other => Ok(other?),
@@ -119,10 +119,10 @@ async fn listing(app: &App, caller: &Caller, paging: &Paging, filter: &Filter) -
 pub(super) async fn search(State(app): AppState, caller: Caller, mut params: Params) -> Result<Redirect, Problem> {
     let text = params.take_all("q").concat().trim().to_owned();
     let filter = Filter { key: Some(text.clone()), ..Filter::default() };
-    let matches = match (jobs::find(app.store(), &text).await, caller.query(&app, &filter, 2)) {
+    let matches = match (app.ledger.jobs().find(&text).await, caller.query(&app, &filter, 2)) {
         (Ok(found), _) if caller.sees(&found.namespace) => vec![found],
         (Err(error), _) if !error.is_not_found() && !matches!(error, Error::Invalid { .. }) => return Err(error.into()),
-        (_, Ok(by_key)) => app.store().search(by_key).await?.jobs,
+        (_, Ok(by_key)) => app.ledger.jobs().list(by_key).await?.jobs,
         (_, Err(_)) => Vec::new(),
     };
     Ok(Redirect::to(&match matches.as_slice() {

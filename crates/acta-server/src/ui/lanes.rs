@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use acta::ops::{JobQuery, LaneSummary};
 use acta_core::explain::LaneView;
-use acta_core::store::LaneFilter;
 use acta_core::{Job, Namespace, Result, State, Timestamp};
 
 use super::format::{MillisExt, TimeExt};
@@ -17,15 +17,15 @@ const SAMPLED_JOBS: usize = 20;
 const MAX_DOTS: u64 = 12;
 
 pub(super) struct Lane {
-    pub(super) view: LaneView,
+    pub(super) view: LaneSummary,
     pub(super) head: Option<Job>,
     now: Timestamp,
 }
 
 impl Lane {
-    pub(super) async fn load(app: &App, view: LaneView) -> Result<Self> {
+    pub(super) async fn load(app: &App, view: LaneSummary) -> Result<Self> {
         let head = match &view.head {
-            Some(head) => optional(app.store().job(head.id.clone()).await)?.map(|found| found.job),
+            Some(head) => optional(app.ledger.job(&head.id).await)?.map(|found| found.job),
             None => None,
         };
         Ok(Self { view, head, now: app.now() })
@@ -54,15 +54,16 @@ pub(super) fn optional<T>(result: Result<T>) -> Result<Option<T>> {
 }
 
 /// The stuck lanes in a sample of a queue, each with the reason.
-pub(super) async fn stuck(app: &App, queue: &Namespace) -> Result<Vec<(LaneView, String)>> {
-    let filter = LaneFilter { limit: SAMPLED_LANES, ..LaneFilter::all(queue.clone()) };
-    let mut lanes = app.store().lanes(filter.clone()).await?;
+pub(super) async fn stuck(app: &App, queue: &Namespace) -> Result<Vec<(LaneSummary, String)>> {
+    let all = app.ledger.queue_at(queue).lanes();
+    let mut lanes = all.list(None, SAMPLED_LANES).await?.items;
     if lanes.len() == SAMPLED_LANES {
-        let oldest = app.store().search(acta_ops::jobs::oldest(queue, State::Blocked, SAMPLED_JOBS)).await?.jobs;
-        let mut names: BTreeSet<_> = oldest.into_iter().filter_map(|found| found.job.identity.lane).collect();
+        let query = JobQuery::new().queue(queue).state(State::Blocked).oldest_first().limit(SAMPLED_JOBS);
+        let oldest = app.ledger.jobs().list(query).await?.jobs;
+        let mut names: BTreeSet<_> = oldest.into_iter().filter_map(|found| found.job.identity.lane.clone()).collect();
         names.retain(|name| lanes.iter().all(|lane| lane.name != *name));
         for name in names {
-            lanes.extend(app.store().lanes(LaneFilter { name: Some(name), ..filter.clone() }).await?);
+            lanes.extend(all.get(name.as_str()).await?);
         }
     }
     Ok(lanes.into_iter().filter_map(|lane| obstacle(&lane, app.now()).map(|reason| (lane, reason))).collect())

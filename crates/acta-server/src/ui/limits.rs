@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use acta::ops::LimitView;
 use acta::{Limit, LimitUsage, Quota};
-use acta_ops::limits::LimitView;
 use serde_json::{Value, json};
 
 /// Partitions with their own numbers are listed in addition to these.

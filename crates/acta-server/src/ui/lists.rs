@@ -1,11 +1,11 @@
 //! The pages that are plain lists: queues, schedules, workers, drains and outboxes.
 
+use acta::internal::drains::{Drain, DrainState};
+use acta::internal::grants::{Right, Scope};
+use acta::ops::QueueSummary;
 use acta::outbox::QuarantineFilter;
 use acta_core::Timestamp;
-use acta_ops::drains::{Drain, DrainState};
-use acta_ops::grants::{Right, Scope};
 use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
-use acta_ops::queues::QueueSummary;
 use acta_ops::schedules::ScheduleView;
 use askama::Template;
 use axum::extract::State;
@@ -79,7 +79,7 @@ struct DrainsPage {
 }
 
 pub(super) async fn drains(State(app): AppState, page: Page, caller: Caller) -> Rendered {
-    let mut drains = acta_ops::drains::list(&app.ledger).await?;
+    let mut drains = acta::internal::drains::list(&app.ledger).await?;
     drains.retain(|drain| caller.sees(&drain.queue));
     drains.sort_by_key(|drain| !drain.is_running());
     drains.truncate(MAX_DRAINS);

@@ -1,6 +1,6 @@
 //! The first page: counts, alerts, charts and queues.
 
-use acta_ops::queues::QueueSummary;
+use acta::ops::QueueSummary;
 use askama::Template;
 use axum::extract::State;
 use serde::Deserialize;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use acta::internal::grants::{Right, Scope};
 use acta_core::Namespace;
-use acta_ops::grants::{Right, Scope};
 use askama::Template;
 use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;

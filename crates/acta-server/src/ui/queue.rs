@@ -1,12 +1,10 @@
 //! The page of one queue.
 
+use acta::internal::drains::{self, Drain, DrainState};
+use acta::internal::grants::Right;
+use acta::ops::{LanePage, LimitView, QueueSummary, SummaryOptions};
 use acta_core::policy::{MAX_LOST_LEASES, RETENTION};
-use acta_core::store::{LaneFilter, QueueFilter};
 use acta_core::{Backoff, Label, Name, Namespace, Span, Timestamp};
-use acta_ops::drains::{self, Drain, DrainState};
-use acta_ops::grants::Right;
-use acta_ops::limits::{self, LimitView};
-use acta_ops::queues::{self, QueueSummary};
 use askama::Template;
 use axum::extract::State;
 use futures_util::future::try_join_all;
@@ -93,13 +91,15 @@ pub(super) async fn show(
     params: Params,
 ) -> Rendered {
     let query: Query = params.parse()?;
-    let filter = QueueFilter { namespace: Some(namespace.clone()), activity: Some(query.range.minutes()) };
-    let queue = queues::summary(app.store(), filter).await?;
-    let (name, after) = (query.lane.clone(), query.after.clone());
-    let views =
-        app.store().lanes(LaneFilter { namespace: namespace.clone(), name, after, limit: LANES_PER_PAGE + 1 }).await?;
-    let next_lane = (views.len() > LANES_PER_PAGE).then(|| views[LANES_PER_PAGE - 1].name.clone());
-    let lanes = try_join_all(views.into_iter().take(LANES_PER_PAGE).map(|view| Lane::load(&app, view))).await?;
+    let handle = app.ledger.queue_at(&namespace);
+    let queue = handle.summary(SummaryOptions::activity(query.range.minutes())).await?;
+    let (views, next_lane) = if let Some(lane) = &query.lane {
+        (Vec::from_iter(handle.lanes().get(lane.as_str()).await?), None)
+    } else {
+        let LanePage { items, next, .. } = handle.lanes().list(query.after.clone(), LANES_PER_PAGE).await?;
+        (items, next)
+    };
+    let lanes = try_join_all(views.into_iter().map(|view| Lane::load(&app, view))).await?;
     let mut drains = drains::list(&app.ledger).await?;
     drains.retain(|drain| drain.queue == namespace);
     drains.truncate(RECENT_DRAINS);
@@ -108,7 +108,7 @@ pub(super) async fn show(
         needs_worker: needs_worker(&app, &queue).await?,
         charts: charts(std::slice::from_ref(&queue), query.range),
         processors: caller.processors(&app, if page.may_operate() { Right::Operate } else { Right::Add }),
-        limits: limits::list(app.store(), &namespace).await?,
+        limits: handle.limits().list().await?,
         now: app.now(),
         page,
         query,

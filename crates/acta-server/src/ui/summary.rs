@@ -1,9 +1,8 @@
 //! The queues that a caller sees, and their counts.
 
-use acta_core::store::QueueFilter;
+use acta::internal::grants::{Right, Scope};
+use acta::ops::{QueueSummary, SummaryOptions};
 use acta_core::{Result, State};
-use acta_ops::grants::{Right, Scope};
-use acta_ops::queues::{self, QueueSummary};
 
 use crate::app::{App, SECOND};
 use crate::auth::Caller;
@@ -18,12 +17,12 @@ pub(super) async fn visible(
 ) -> Result<(Vec<QueueSummary>, Vec<String>)> {
     let loaded = match minutes {
         Some(HOUR) => app.queues(SECOND / 2).await?,
-        activity => queues::summaries(app.store(), QueueFilter { namespace: None, activity }).await?.into(),
+        minutes => app.ledger.queues(minutes.map_or(SummaryOptions::counts(), SummaryOptions::activity)).await?.into(),
     };
     let sees_all = caller.may(Right::Read, Scope::AllQueues);
     Ok((
-        loaded.0.iter().filter(|queue| caller.sees(&queue.namespace)).cloned().collect(),
-        loaded.1.iter().filter(|_| sees_all).map(ToString::to_string).collect(),
+        loaded.queues.iter().filter(|queue| caller.sees(&queue.namespace)).cloned().collect(),
+        loaded.unreadable.iter().filter(|_| sees_all).map(ToString::to_string).collect(),
     ))
 }
 

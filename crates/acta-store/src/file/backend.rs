@@ -10,7 +10,7 @@ use acta_core::memory::{Common, Contents};
 use acta_core::snapshot::SnapshotBackend;
 use acta_core::stats::Vitals;
 use acta_core::store::{Finding, Openness, Record};
-use acta_core::{Clock, Definition, Error, Family, JobId, Name, Namespace, QueuePolicy, Result, Timestamp};
+use acta_core::{Clock, Definition, Error, Family, JobId, Name, Namespace, QueueConfig, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::backup;
@@ -85,7 +85,7 @@ struct CommonText {
     #[serde(skip_serializing_if = "is_open")]
     openness: Openness,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    policies: BTreeMap<Namespace, QueuePolicy>,
+    policies: BTreeMap<Namespace, QueueConfig>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     records: Vec<Record>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

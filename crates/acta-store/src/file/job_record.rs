@@ -60,7 +60,8 @@ pub(super) fn read(
         lease: lease(text, fields)?,
         traceparent: fields.read(text, "traceparent")?,
         backoff: aside.backoff,
-    };
+    }
+    .with_attributes(aside.attributes.clone());
     let (state, is_business) = state(family, text, fields)?;
     let wait: Option<Wait> = fields.read(text, "wait")?;
     let (signal, wait_until) = wait.map_or((aside.wait.clone(), None), |wait| (Some(wait.signal), wait.until));
@@ -242,6 +243,7 @@ pub(super) fn aside(queue: &Queue, job: &Job) -> JobMetadata {
         row: Some(*row).filter(|_| super::reconcile::row_of(&queue.namespace, &identity.id) != Some(*row)),
         place: Some(standing.place).filter(|place| place != row),
         backoff: identity.backoff,
+        attributes: identity.attributes().clone(),
         retention: standing.retention,
         prune_at: standing.prune_at.filter(|_| standing.prune_at != prune_at(queue, standing)),
         key_hold: Some(standing.key_hold).filter(|&hold| hold != key_hold(identity)).map(Into::into),

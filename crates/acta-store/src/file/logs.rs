@@ -4,7 +4,7 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use acta_core::store::log;
+use acta_core::internal::log;
 use acta_core::{JobId, Result};
 
 use super::disk::{self, unavailable};

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use acta_core::job::{KeyHold, Settled};
-use acta_core::{Backoff, Json, Name, Span, State, Timestamp};
+use acta_core::{Attributes, Backoff, Json, Name, Span, State, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// The largest counter value accepted from a file. Leaves room to increment without overflow.
@@ -19,6 +19,8 @@ pub(super) struct JobMetadata {
     pub(super) place: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) backoff: Option<Backoff>,
+    #[serde(skip_serializing_if = "Attributes::is_empty")]
+    pub(super) attributes: Attributes,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) retention: Option<Span>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -18,7 +18,7 @@ use std::sync::Arc;
 #[cfg(feature = "sqlite")]
 use acta_core::relay::MAX_LEASE;
 use acta_core::relay::{MAX_TAKEN, OutboxStats, RelayLease, Row, Source};
-use acta_core::{Error, Result, Timestamp};
+use acta_core::{Error, Namespace, Result, Timestamp};
 
 #[cfg(feature = "mysql")]
 pub use mysql::MysqlOutbox;
@@ -110,6 +110,11 @@ impl Polled {
     fn of(rows: impl IntoIterator<Item = (Row, Option<i64>)>) -> Self {
         let mut seen = Self::default();
         for (mut row, first_held) in rows {
+            // Lanes are compared by this text.
+            if let Some(queue) = row.namespace.contains('/').then(|| row.namespace.parse::<Namespace>().ok()).flatten()
+            {
+                row.namespace = queue.to_string();
+            }
             if first_held.is_some_and(|held| held < row.id) {
                 seen.behind.push(row);
             } else {

@@ -1,13 +1,15 @@
-//! Operator actions, definitions, queue policies and the deletion of queues.
+//! Operator actions, definitions, queue settings and the deletion of queues.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use acta_core::QueuePolicy;
+use acta_core::QueueConfig;
+use acta_core::internal::{join_config, split_config};
+use acta_core::rows::Queue;
 use acta_core::store::{Action, Define, Hold, Operated, Operation};
 use acta_core::{Error, JobId, Namespace, Result};
 
 use super::PostgresStore;
-use super::session::{Session, params, statement};
+use super::session::{NamespaceNumber, Session, params, statement};
 use super::transaction::{existing, with_rules};
 
 /// All writers queue behind a request for the whole ledger, heartbeats too. It therefore waits in several
@@ -78,38 +80,46 @@ impl PostgresStore {
     }
 }
 
-pub(super) fn swap_policy(
+pub(super) fn config(session: &Session, namespace: &Namespace) -> Result<QueueConfig> {
+    let settings = session.namespace(namespace)?.map(|(_, queue)| queue.settings).unwrap_or_default();
+    Ok(join_config(&settings, session.policy(namespace)?))
+}
+
+pub(super) fn swap_config(
     session: &Session,
     attempts: &Attempts,
     namespace: &Namespace,
-    expected: &QueuePolicy,
-    policy: &QueuePolicy,
+    expected: &QueueConfig,
+    new: &QueueConfig,
 ) -> Result<bool> {
-    let changes_only_quotas = !expected.limits.is_empty() && policy.is_partitioned_like(expected);
-    if policy.limits != expected.limits && !changes_only_quotas {
+    let changes_only_quotas = !expected.limits.is_empty() && new.is_partitioned_like(expected);
+    if new.limits != expected.limits && !changes_only_quotas {
         // A claim in progress has read the old limits.
         attempts.bound_next(session)?;
         session.all(statement!("lock_out_claims"), &[])?;
     }
     session.all(statement!("begin"), &[])?;
-    write_policy(session, namespace, expected, policy)
-}
-
-pub(super) fn write_policy(
-    session: &Session,
-    namespace: &Namespace,
-    expected: &QueuePolicy,
-    policy: &QueuePolicy,
-) -> Result<bool> {
     let (ns, _) = session.ensure_namespace(namespace)?;
-    let json = |policy| serde_json::to_string(policy).map_err(|error| session.unreadable("policy", error));
-    let is_swapped = session
-        .execute(statement!("swap_policy"), params![ns => INT4, json(expected)? => TEXT, json(policy)? => TEXT])?
-        > 0;
-    if is_swapped && !policy.is_partitioned_like(expected) {
+    session.all(statement!("lock_namespace"), params![ns => INT4])?;
+    if config(session, namespace)? != *expected {
+        return Ok(false);
+    }
+    write_config(session, namespace, new.clone())?;
+    if !new.is_partitioned_like(expected) {
         session.execute(statement!("reset_limit_keys"), params![ns => INT4])?;
     }
-    Ok(is_swapped)
+    Ok(true)
+}
+
+pub(super) fn write_config(
+    session: &Session,
+    namespace: &Namespace,
+    config: QueueConfig,
+) -> Result<(NamespaceNumber, Queue)> {
+    let (settings, policy) = split_config(config);
+    let (ns, queue) = session.configure(namespace, &settings)?;
+    session.execute(statement!("save_policy"), params![ns => INT4, serde_json::json!(policy).to_string() => TEXT])?;
+    Ok((ns, queue))
 }
 
 pub(super) fn delete_queue(session: &Session, attempts: &Attempts, namespace: &Namespace, force: bool) -> Result<()> {

@@ -1,7 +1,9 @@
 //! Enqueues in the caller's transaction by calling the public SQL function on the caller's connection.
 
-use acta_core::store::{Enqueue, Enqueued, NewJob};
-use acta_core::{Backoff, Error, Family, JobId, Json, Label, Name, Result, Span, State, Timestamp, Traceparent};
+use acta_core::store::{Enqueued, JobBatch, JobSpec};
+use acta_core::{
+    Attributes, Backoff, Error, Family, JobId, Json, Label, Name, Result, Span, State, Timestamp, Traceparent,
+};
 use serde::Serialize;
 
 use super::PostgresStore;
@@ -44,10 +46,12 @@ struct EnqueueParams<'j> {
     backoff: Option<Backoff>,
     #[serde(skip_serializing_if = "Option::is_none")]
     traceparent: Option<&'j Traceparent>,
+    #[serde(flatten)]
+    attributes: &'j Attributes,
 }
 
 impl<'j> EnqueueParams<'j> {
-    fn of(job: &'j NewJob) -> Self {
+    fn of(job: &'j JobSpec) -> Self {
         let dedup = job.dedup.as_ref();
         Self {
             payload: &job.payload,
@@ -64,12 +68,13 @@ impl<'j> EnqueueParams<'j> {
             retryable: job.retryable,
             backoff: job.backoff,
             traceparent: job.traceparent.as_ref(),
+            attributes: &job.attributes,
         }
     }
 }
 
 /// Encodes jobs as the statement's JSON parameter.
-pub(super) fn written(enqueue: &Enqueue) -> Result<String> {
+pub(super) fn written(enqueue: &JobBatch) -> Result<String> {
     let encoded: Vec<EnqueueParams<'_>> = enqueue.jobs.iter().map(EnqueueParams::of).collect();
     serde_json::to_string(&encoded)
         .map_err(|error| Error::invalid("jobs", "", format!("cannot be serialised: {error}")))
@@ -93,7 +98,7 @@ pub(super) struct CallerContext {
 }
 
 impl CallerContext {
-    pub(super) fn new(store: &PostgresStore, enqueue: &Enqueue) -> Self {
+    pub(super) fn new(store: &PostgresStore, enqueue: &JobBatch) -> Self {
         let place = format!("the database of this connection (the ledger is in {})", store.db.place());
         Self { place, family: Some(enqueue.namespace.family()) }
     }

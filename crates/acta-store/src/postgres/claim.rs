@@ -1,6 +1,7 @@
 //! Claiming.
 
-use acta_core::store::{Claim, ClaimAnswer, ClaimOutcome, SettleAnswer, Store as _, Wave, receipt};
+use acta_core::internal::receipt;
+use acta_core::store::{Claim, ClaimAnswer, ClaimOutcome, SettleAnswer, Store as _, Wave};
 use acta_core::{Clock, Error, Name, Result, Span, State};
 use tokio_postgres::Row;
 

@@ -14,7 +14,7 @@ use tokio_postgres::types::FromSql;
 /// The number of leading columns in `acta.whole` for the row number and the mutable state.
 const STANDING_WIDTH: usize = 21;
 /// The number of immutable columns that follow.
-const IDENTITY_WIDTH: usize = 10;
+const IDENTITY_WIDTH: usize = 11;
 /// The index of the namespace id in `acta.whole`.
 pub(super) const NAMESPACE: usize = STANDING_WIDTH + IDENTITY_WIDTH + 5;
 
@@ -167,7 +167,7 @@ fn lane_number(row: &Row, column: usize) -> Result<Option<LaneNumber>> {
 pub(super) fn identity(row: &Row, from: usize) -> Result<Identity> {
     let at = |offset: usize| from + offset;
     let backoff: Option<&str> = get(row, at(7))?;
-    Ok(Identity {
+    let identity = Identity {
         id: JobId::trusted(get::<&str>(row, at(0))?),
         name: get::<Option<&str>>(row, at(1))?.map(Name::trusted),
         lane: label(row, at(2))?,
@@ -179,7 +179,8 @@ pub(super) fn identity(row: &Row, from: usize) -> Result<Identity> {
         backoff: backoff.and_then(|text| serde_json::from_str(text).ok()),
         lease: span(row, at(8))?,
         traceparent: get::<Option<&str>>(row, at(9))?.map(Traceparent::trusted),
-    })
+    };
+    Ok(acta_core::internal::with_stored_attributes(identity, get(row, at(10))?))
 }
 
 /// Decodes the detail columns.
@@ -304,8 +305,8 @@ fn claimed_one(row: &Row, robot: &Label) -> Result<Job> {
         ..flagged(State::Claimed, get(row, 4)?)
     };
     let identity = identity(row, 14)?;
-    let detail = match get::<Option<&str>>(row, 24)? {
-        Some(encoded) => decode_detail(encoded).map_err(|error| unfit(24, error))?,
+    let detail = match get::<Option<&str>>(row, 14 + IDENTITY_WIDTH)? {
+        Some(encoded) => decode_detail(encoded).map_err(|error| unfit(14 + IDENTITY_WIDTH, error))?,
         None => Detail::default(),
     };
     Ok(Job { row: number(row, 0)?, identity, standing, detail })

@@ -17,7 +17,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use super::codec::get;
 use super::errors;
 use super::url::{CONNECT_TIMEOUT, Url};
-use crate::health::Health;
+use crate::internal::health::Health;
 use crate::random::system_random;
 
 type Transport = tokio_postgres::Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>;

@@ -1,13 +1,13 @@
 //! Delivers outbox rows: inserts the new jobs and then their delivery keys, in one transaction. If two calls deliver
 //! the same row concurrently, the second conflicts on the key and retries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use acta_core::rows::KeyRecord;
 use acta_core::rules::digest;
-use acta_core::store::{Dedup, Deliver, Delivered, Deliveries, Enqueue, Enqueued, NewJob};
-use acta_core::{Error, Label, Result, Timestamp};
+use acta_core::store::{Dedup, Delivered, Enqueued, JobBatch, JobSpec};
+use acta_core::{Error, Label, Namespace, Result, Timestamp};
 
 use super::capacity::Call;
 use super::cells::millis;
@@ -18,10 +18,17 @@ use super::{PostgresStore, codec, errors, transaction};
 /// Returns the status of each delivery.
 type Known = BTreeMap<Label, Delivered>;
 
+/// Deliveries to accept, or else to close.
+pub(super) struct Request {
+    pub(super) namespace: Namespace,
+    pub(super) jobs: Vec<(Label, JobSpec)>,
+    pub(super) closed: Vec<Label>,
+}
+
 impl PostgresStore {
-    pub(super) async fn deliver_all(&self, deliver: Deliver) -> Result<Vec<Delivered>> {
-        deliver.deliveries.check()?;
-        let most = if let Deliveries::Arrive(arrivals) = &deliver.deliveries { arrivals.len() } else { 0 };
+    pub(super) async fn deliver_all(&self, deliver: Request) -> Result<Vec<Delivered>> {
+        acta_core::internal::check_deliveries(deliver.jobs.len() + deliver.closed.len())?;
+        let most = deliver.jobs.len();
         let mut randoms = self.randoms().await;
         let stems = self.stems(&mut randoms, &deliver.namespace, most);
         let (clock, given, deliver) = (self.clock.clone(), self.given_now(), Arc::new(deliver));
@@ -65,24 +72,15 @@ struct DeliveryContext<'s> {
 }
 
 impl DeliveryContext<'_> {
-    fn deliver(&self, deliver: &Deliver, stems: Vec<String>, given: Option<i64>) -> Result<Vec<Delivered>> {
-        let keys: Vec<&Label> = match &deliver.deliveries {
-            Deliveries::Arrive(arrivals) => arrivals.iter().map(|(key, _)| key).collect(),
-            Deliveries::Close(keys) => keys.iter().collect(),
-        };
+    fn deliver(&self, deliver: &Request, stems: Vec<String>, given: Option<i64>) -> Result<Vec<Delivered>> {
+        let keys: Vec<&Label> = deliver.jobs.iter().map(|(key, _)| key).chain(&deliver.closed).collect();
         let known = self.known(&keys)?;
-        let (changed, kept) = match &deliver.deliveries {
-            Deliveries::Arrive(arrivals) => {
-                Arrivals::of(arrivals, &known).add(self.session, deliver, stems, (given, self.now))?
-            }
-            Deliveries::Close(keys) => {
-                let open = keys.iter().filter(|key| !known.contains_key(key));
-                let closed: Known = open.map(|key| (key.clone(), Delivered::Closed)).collect();
-                let kept = closed.iter().filter_map(|(key, closed)| Some((key.clone(), closed.record(self.now)?)));
-                let kept = kept.collect();
-                (closed, kept)
-            }
-        };
+        let (mut changed, mut kept) =
+            Arrivals::of(&deliver.jobs, &known).add(self.session, deliver, stems, (given, self.now))?;
+        for key in deliver.closed.iter().filter(|key| !known.contains_key(key)).collect::<BTreeSet<_>>() {
+            changed.insert(key.clone(), Delivered::Closed);
+            kept.extend(Delivered::Closed.record(self.now).map(|record| (key.clone(), record)));
+        }
         self.keep(&kept)?;
         answers(&keys, known, changed)
     }
@@ -150,13 +148,13 @@ struct Arrivals<'a> {
     /// Their indexes in the call.
     places: Vec<usize>,
     keys: Vec<&'a Label>,
-    jobs: Vec<NewJob>,
+    jobs: Vec<JobSpec>,
 }
 
 impl<'a> Arrivals<'a> {
-    fn of(arrivals: &'a [(Label, NewJob)], known: &Known) -> Self {
+    fn of(arrivals: &'a [(Label, JobSpec)], known: &Known) -> Self {
         let mut new = Self { places: Vec::new(), keys: Vec::new(), jobs: Vec::new() };
-        let mut seen = std::collections::BTreeSet::new();
+        let mut seen = BTreeSet::new();
         for (place, (key, job)) in arrivals.iter().enumerate() {
             if !known.contains_key(key) && seen.insert(key) {
                 new.places.push(place);
@@ -172,7 +170,7 @@ impl<'a> Arrivals<'a> {
     fn add(
         self,
         session: &Session,
-        deliver: &Deliver,
+        deliver: &Request,
         stems: Vec<String>,
         (given, now): (Option<i64>, Timestamp),
     ) -> Result<(Known, Vec<(Label, KeyRecord)>)> {
@@ -181,12 +179,12 @@ impl<'a> Arrivals<'a> {
         }
         let Self { places, keys, jobs } = self;
         let policy = session.policy(&deliver.namespace)?;
-        let mut jobs: Vec<NewJob> = jobs.iter().map(|job| policy.apply(job).into_owned()).collect();
+        let mut jobs: Vec<JobSpec> = jobs.iter().map(|job| policy.complete(job).into_owned()).collect();
         let has_own: Vec<bool> = jobs.iter().map(|job| job.dedup.is_some()).collect();
         for (job, key) in jobs.iter_mut().zip(&keys) {
             job.dedup.get_or_insert_with(|| Dedup { key: (*key).clone(), while_live: false });
         }
-        let enqueue = Enqueue { namespace: deliver.namespace.clone(), jobs };
+        let enqueue = JobBatch::new(deliver.namespace.clone(), jobs);
         let are_free = !has_own.contains(&true);
         let columns = Columns::of(&enqueue, stems, given).free(are_free);
         let family = Some(deliver.namespace.family());

@@ -1,6 +1,6 @@
 //! Enqueueing.
 
-use acta_core::store::{Enqueue, Enqueued};
+use acta_core::store::{Enqueued, JobBatch};
 use acta_core::{JobId, Label, Name, Result, Span, Traceparent};
 use tokio_postgres::Row;
 
@@ -27,13 +27,14 @@ pub(super) struct Columns<'j> {
     retryables: Option<Vec<Option<bool>>>,
     backoffs: Option<Vec<Option<String>>>,
     traceparents: Option<Vec<Option<&'j str>>>,
+    attributes: Option<Vec<Option<String>>>,
     stems: Vec<String>,
     now: Option<i64>,
     are_free: bool,
 }
 
 impl<'j> Columns<'j> {
-    pub(super) fn of(enqueue: &'j Enqueue, stems: Vec<String>, now: Option<i64>) -> Self {
+    pub(super) fn of(enqueue: &'j JobBatch, stems: Vec<String>, now: Option<i64>) -> Self {
         let jobs = &enqueue.jobs;
         Self {
             path: enqueue.namespace.to_string(),
@@ -51,6 +52,7 @@ impl<'j> Columns<'j> {
             retryables: column(jobs, |job| job.retryable),
             backoffs: column(jobs, |job| job.backoff.as_ref().and_then(|backoff| written(backoff).ok())),
             traceparents: column(jobs, |job| job.traceparent.as_ref().map(Traceparent::as_str)),
+            attributes: column(jobs, |job| acta_core::internal::encode_attributes(&job.attributes)),
             stems,
             now,
             are_free: false,
@@ -79,6 +81,7 @@ impl<'j> Columns<'j> {
             self.retryables => BOOL_ARRAY,
             self.backoffs => TEXT_ARRAY,
             self.traceparents => TEXT_ARRAY,
+            self.attributes => TEXT_ARRAY,
             self.now => INT8,
             self.stems => TEXT_ARRAY,
             self.are_free => BOOL,
@@ -101,7 +104,7 @@ pub(super) fn enqueued(rows: &[Row]) -> Result<Vec<Enqueued>> {
 }
 
 impl PostgresStore {
-    pub(super) async fn enqueue_jobs(&self, enqueue: &Enqueue) -> Result<Vec<Enqueued>> {
+    pub(super) async fn enqueue_jobs(&self, enqueue: &JobBatch) -> Result<Vec<Enqueued>> {
         let mut randoms = self.randoms().await;
         let columns =
             Columns::of(enqueue, self.stems(&mut randoms, &enqueue.namespace, enqueue.jobs.len()), self.given_now());

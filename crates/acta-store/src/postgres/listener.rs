@@ -13,7 +13,7 @@ use tokio_postgres::{AsyncMessage, Client};
 use super::connection::Connections;
 use super::notify::Notifier;
 use super::session::{params, statement};
-use crate::health::Health;
+use crate::internal::health::Health;
 use crate::random::system_random;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);

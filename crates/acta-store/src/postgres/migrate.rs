@@ -6,7 +6,7 @@ use super::codec::get;
 use super::connection::{Client, Connections};
 use crate::migration::{Migration, Pending, behind};
 
-static MIGRATIONS: [Migration; 12] = [
+static MIGRATIONS: [Migration; 13] = [
     Migration { version: 1, name: "ledger", sql: include_str!("sql/migrations/0001_ledger.sql") },
     Migration { version: 2, name: "lean_standing", sql: include_str!("sql/migrations/0002_lean_standing.sql") },
     Migration { version: 3, name: "traceparent", sql: include_str!("sql/migrations/0003_traceparent.sql") },
@@ -19,6 +19,7 @@ static MIGRATIONS: [Migration; 12] = [
     Migration { version: 10, name: "server", sql: include_str!("sql/migrations/0010_server.sql") },
     Migration { version: 11, name: "claims", sql: include_str!("sql/migrations/0011_claims.sql") },
     Migration { version: 12, name: "receipts", sql: include_str!("sql/migrations/0012_receipts.sql") },
+    Migration { version: 13, name: "attributes", sql: include_str!("sql/migrations/0013_attributes.sql") },
 ];
 
 /// Records the privileges in the schema, then drops the functions of the earlier release.
@@ -26,7 +27,7 @@ const BEFORE_UPGRADE: &str = concat!(include_str!("sql/save_grants.sql"), includ
 const AFTER_UPGRADE: &str = include_str!("sql/restore_grants.sql");
 
 /// The SQL functions, recreated after every migration. Changing one requires a migration, even an empty one.
-const FUNCTIONS: [&str; 16] = [
+const FUNCTIONS: [&str; 19] = [
     query!("postgres/functions/common"),
     query!("postgres/functions/records"),
     query!("postgres/functions/transition"),
@@ -41,7 +42,10 @@ const FUNCTIONS: [&str; 16] = [
     query!("postgres/functions/prune"),
     query!("postgres/functions/maintenance"),
     query!("postgres/functions/input"),
-    query!("postgres/functions/api"),
+    query!("postgres/functions/api_jobs"),
+    query!("postgres/functions/api_enqueue"),
+    query!("postgres/functions/api_claim"),
+    query!("postgres/functions/api_settle"),
     query!("postgres/functions/grants"),
 ];
 

@@ -52,23 +52,23 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, PoisonError};
 
-use acta_core::QueuePolicy;
-use acta_core::explain::{Explanation, LaneView};
+use acta_core::explain::{Diagnosis, Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::limit::LimitUsage;
 use acta_core::memory::Common;
 use acta_core::random::Random;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
-    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found, Heartbeats,
-    Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, PartReceiver, PartSender,
-    QueueFilter, Record, Report, SettleAnswer, Wave,
+    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Deliveries, Enqueue, Enqueued, ExportChunk, Finding, Found,
+    Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page,
+    PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
 };
 use acta_core::{Clock, Error, JobId, Json, Label, Namespace, Result, Seeded, Store, SystemClock, Timestamp};
+use acta_core::{QueueConfig, internal};
 use async_trait::async_trait;
 use tokio::sync::Mutex;
 
-use crate::batcher::Batcher;
+use crate::internal::batcher::Batcher;
 use crate::migration::Migration;
 use crate::random::system_random;
 use connection::Connections;
@@ -197,12 +197,18 @@ impl PostgresStore {
 #[async_trait]
 impl Store for PostgresStore {
     async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>> {
-        enqueue.check()?;
-        self.enqueue_jobs(&enqueue).await
+        self.add(enqueue.into()).await
     }
 
-    async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>> {
-        self.deliver_all(deliver).await
+    async fn deliver(&self, Deliver { namespace, deliveries }: Deliver) -> Result<Vec<Delivered>> {
+        match deliveries {
+            Deliveries::Arrive(jobs) => {
+                self.add_once(namespace, jobs.into_iter().map(|(key, job)| (key, job.into())).collect()).await
+            }
+            Deliveries::Close(closed) => {
+                self.deliver_all(deliver::Request { namespace, jobs: Vec::new(), closed }).await
+            }
+        }
     }
 
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
@@ -295,7 +301,7 @@ impl Store for PostgresStore {
     }
 
     async fn explain(&self, id: JobId) -> Result<Explanation> {
-        self.look_at(id, |rules, id| rules.explain(id)).await
+        self.diagnose(id).await.map(Into::into)
     }
 
     async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>> {
@@ -350,14 +356,35 @@ impl Store for PostgresStore {
         self.read(move |session| crate::search::page(&mut list::Indexes(session), &query)).await
     }
 
-    async fn policy(&self, namespace: Namespace) -> Result<QueuePolicy> {
+    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
+        batch.check()?;
+        self.enqueue_jobs(&batch).await
+    }
+
+    async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
+        self.deliver_all(deliver::Request { namespace, jobs, closed: Vec::new() }).await
+    }
+
+    async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
+        self.look_at(id, |rules, id| rules.diagnose(id)).await
+    }
+
+    async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {
+        self.read(move |session| admin::config(session, &namespace)).await
+    }
+
+    async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
+        config.check()?;
+        let attempts = admin::Attempts::default();
+        self.write(move |session| admin::swap_config(session, &attempts, &namespace, &expected, &config)).await
+    }
+
+    async fn policy(&self, namespace: Namespace) -> Result<QueueConfig> {
         self.read(move |session| session.policy(&namespace)).await
     }
 
-    async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
-        policy.check()?;
-        let attempts = admin::Attempts::default();
-        self.write(move |session| admin::swap_policy(session, &attempts, &namespace, &expected, &policy)).await
+    async fn swap_policy(&self, namespace: Namespace, expected: QueueConfig, policy: QueueConfig) -> Result<bool> {
+        internal::swap_policy(self, namespace, expected, policy).await
     }
 
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
@@ -383,6 +410,10 @@ impl Store for PostgresStore {
 
     async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
         records::list(&self.db, &kind, key.as_deref(), self.given_now()).await
+    }
+
+    async fn record_page(&self, query: RecordQuery) -> Result<Vec<Record>> {
+        records::page(&self.db, &query, self.given_now()).await
     }
 
     async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {

@@ -1,6 +1,6 @@
 //! Records.
 
-use acta_core::store::Record;
+use acta_core::store::{Record, RecordQuery};
 use acta_core::{Json, Result, Timestamp};
 use tokio_postgres::Row;
 
@@ -20,6 +20,13 @@ pub(super) async fn list(db: &Connections, kind: &str, key: Option<&str>, now: O
         .iter()
         .map(decode)
         .collect()
+}
+
+pub(super) async fn page(db: &Connections, query: &RecordQuery, now: Option<i64>) -> Result<Vec<Record>> {
+    let sql = if query.descending { statement!("last_records") } else { statement!("first_records") };
+    let (kind, keys, limit) = (query.kind.name(), query.keys(), super::rows::most(query.limit));
+    let params = params![kind => TEXT, now => INT8, keys.start => TEXT, keys.end => TEXT, limit => INT8];
+    db.all_as(Call::Urgent, None, sql, params).await?.iter().map(decode).collect()
 }
 
 pub(super) fn put(session: &Session, record: &Record) -> Result<()> {

@@ -8,7 +8,7 @@ use acta_core::limit::Throttle;
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use acta_core::stats::{Flow, Minute, Registered};
 use acta_core::{
-    Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, QueuePolicy, Result, Span, Timestamp,
+    Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, QueueConfig, Result, Span, Timestamp,
     Traceparent,
 };
 
@@ -69,6 +69,7 @@ impl<'s> PgRows<'s> {
                 backoff => TEXT,
                 identity.lease.map(Span::as_millis) => INT8,
                 identity.traceparent.as_ref().map(Traceparent::as_str) => TEXT,
+                acta_core::internal::encode_attributes(identity.attributes()) => TEXT,
             ],
         )?;
         let cells = Cells::of(standing);
@@ -135,7 +136,7 @@ impl Rows for PgRows<'_> {
         rows.iter().map(|row| Ok((get(row, 0)?, Throttle::new(get(row, 1)?, get(row, 2)?)))).collect()
     }
 
-    fn policy(&mut self) -> Result<QueuePolicy> {
+    fn policy(&mut self) -> Result<QueueConfig> {
         self.session.policy(&self.queue.namespace)
     }
 

@@ -5,7 +5,7 @@
 use acta_core::rows::Queue;
 use acta_core::store::Openness;
 use acta_core::{
-    Backoff, Definition, Error, Family, Label, Name, Namespace, QueuePolicy, QueueSettings, Result, Span, Timestamp,
+    Backoff, Definition, Error, Family, Label, Name, Namespace, QueueConfig, QueueSettings, Result, Span, Timestamp,
 };
 use futures_util::TryStreamExt as _;
 use tokio::runtime::Handle;
@@ -222,7 +222,7 @@ impl Session {
         Ok((ns, Queue { settings: settings.clone(), ..queue }))
     }
 
-    pub(super) fn policy(&self, namespace: &Namespace) -> Result<QueuePolicy> {
+    pub(super) fn policy(&self, namespace: &Namespace) -> Result<QueueConfig> {
         let row = self.first(statement!("policy"), params![namespace.to_string() => TEXT])?;
         serde_json::from_str(row.as_ref().map_or(Ok("{}"), |row| get(row, 0))?)
             .map_err(|error| self.unreadable("policy", error))

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use acta_core::internal::join_config;
 use acta_core::job::LaneNumber;
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::Rows;
 use acta_core::store::{CopyPreconditions, ExportChunk, Mark, Openness, PartSender, PartWriter};
-use acta_core::{Clock, Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueuePolicy, Result, Timestamp};
+use acta_core::{Clock, Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueueConfig, Result, Timestamp};
 
 use super::codec::{self, get};
 use super::rows::PgRows;
@@ -84,7 +85,7 @@ fn common(session: &Session) -> Result<Common> {
     }
     for (_, queue) in session.namespaces()? {
         let policy = session.policy(&queue.namespace)?;
-        if policy != QueuePolicy::default() {
+        if policy != QueueConfig::default() {
             common.policies.insert(queue.namespace, policy);
         }
     }
@@ -151,10 +152,8 @@ pub(super) fn import(
     if session.namespace(namespace)?.is_some() {
         return Ok(());
     }
-    let (ns, queue) = session.configure(namespace, &contents.queue.settings)?;
-    if let Some(policy) = common.policies.get(namespace) {
-        admin::write_policy(session, namespace, &QueuePolicy::default(), policy)?;
-    }
+    let config = join_config(&contents.queue.settings, common.policies.get(namespace).cloned().unwrap_or_default());
+    let (ns, queue) = admin::write_config(session, namespace, config)?;
     // No timestamp: imported jobs must not count as throughput.
     let mut rows = PgRows::new(session, ns, queue, Timestamp::MIN);
     if contents.queue.paused {

@@ -1,21 +1,28 @@
-//! Queue policies and the deletion of queues.
+//! Queue settings and the deletion of queues.
 
-use acta_core::{Error, Namespace, QueuePolicy, Result};
+use acta_core::internal::{join_config, split_config};
+use acta_core::{Error, Namespace, QueueConfig, Result};
 
 use super::connection::statement;
 use super::session::{Memory, Session};
 
-pub(super) fn swap_policy(
+pub(super) fn config(session: &mut Session<'_>, namespace: &Namespace) -> Result<QueueConfig> {
+    let settings = session.namespace(namespace)?.map(|(_, queue)| queue.settings).unwrap_or_default();
+    Ok(join_config(&settings, session.policy(namespace)?))
+}
+
+pub(super) fn swap_config(
     session: &mut Session<'_>,
     namespace: &Namespace,
-    expected: &QueuePolicy,
-    policy: &QueuePolicy,
+    expected: &QueueConfig,
+    new: QueueConfig,
 ) -> Result<bool> {
-    session.ensure_namespace(namespace)?;
-    if session.policy(namespace)? != *expected {
+    if config(session, namespace)? != *expected {
         return Ok(false);
     }
-    let text = serde_json::to_string(policy).map_err(|error| session.db.unreadable("policy", error))?;
+    let (settings, policy) = split_config(new);
+    session.configure(namespace, &settings)?;
+    let text = serde_json::to_string(&policy).map_err(|error| session.db.unreadable("policy", error))?;
     session.db.execute(statement!("save_policy"), (namespace.to_string(), text))?;
     if !policy.is_partitioned_like(expected) {
         session.db.execute(statement!("unpark_all"), [namespace.to_string()])?;

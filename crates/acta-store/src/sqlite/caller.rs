@@ -12,7 +12,7 @@ use std::sync::PoisonError;
 use acta_core::job::LaneNumber;
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows};
-use acta_core::store::{Enqueue, Enqueued, NewJob, Openness};
+use acta_core::store::{Enqueued, JobBatch, JobSpec, Openness};
 use acta_core::{Definition, Error, Job, JobId, Label, MemoryQueue, Name, Namespace, Result, Rules, State, Timestamp};
 
 use super::codec::{self, Cell};
@@ -46,14 +46,14 @@ pub(super) trait SqlExecutor {
 pub(super) async fn enqueue(
     executor: &mut impl SqlExecutor,
     (path, environment): (&Path, &Environment),
-    enqueue: &Enqueue,
+    enqueue: &JobBatch,
     definition: Option<&Definition>,
 ) -> Result<Vec<Enqueued>> {
     let mut snapshot = EnqueueSnapshot::read(executor, path, enqueue, definition).await?;
     let answers = {
         // Ignore poisoning: a random number generator is valid in any state.
         let mut random = environment.random.lock().unwrap_or_else(PoisonError::into_inner);
-        Rules::new(&mut snapshot.memory, environment.clock.now(), random.as_mut()).enqueue(&enqueue.jobs)?
+        Rules::new(&mut snapshot.memory, environment.clock.now(), random.as_mut()).add(&enqueue.jobs)?
     };
     snapshot.write(executor).await?;
     Ok(answers)
@@ -76,7 +76,7 @@ impl EnqueueSnapshot {
     async fn read(
         executor: &mut impl SqlExecutor,
         path: &Path,
-        enqueue: &Enqueue,
+        enqueue: &JobBatch,
         definition: Option<&Definition>,
     ) -> Result<Self> {
         // Take the write lock first: a transaction that has already read cannot wait for another writer.
@@ -88,9 +88,9 @@ impl EnqueueSnapshot {
         let last_number = common.last_number;
         let (ns, queue) = namespace(executor, &enqueue.namespace).await?;
         let row = one(executor, statement!("policy"), &[Cell::Text(&enqueue.namespace.to_string())]).await?;
-        let policy: acta_core::QueuePolicy =
+        let policy: acta_core::QueueConfig =
             serde_json::from_str(text(&row, 0)?).map_err(|error| unreadable("policy", error))?;
-        let jobs: Vec<NewJob> = enqueue.jobs.iter().map(|job| policy.apply(job).into_owned()).collect();
+        let jobs: Vec<JobSpec> = enqueue.jobs.iter().map(|job| policy.complete(job).into_owned()).collect();
         common.policies.insert(enqueue.namespace.clone(), policy);
         let mut contents = Contents::new(queue);
         let mut page_names = BTreeMap::new();
@@ -157,14 +157,14 @@ impl EnqueueSnapshot {
         let contents = self.memory.into_contents();
         // Map the in-memory queue's temporary lane numbers to the database's.
         let mut numbers = BTreeMap::new();
-        for (of_book, changed) in &contents.lanes {
-            let mut kept = *of_book;
-            if !self.lanes.contains(of_book) {
+        for (temporary, changed) in &contents.lanes {
+            let mut kept = *temporary;
+            if !self.lanes.contains(temporary) {
                 executor.ask(statement!("add_lane"), &[ns, Cell::Text(changed.name.as_str())]).await?;
                 let made = lane(executor, self.ns, &changed.name).await?;
                 kept = made.map(|lane| lane.number).ok_or_else(|| unreadable("a new lane", "does not exist"))?;
             }
-            numbers.insert(*of_book, kept);
+            numbers.insert(*temporary, kept);
             let values = [kept.0.cast_signed(), changed.live.cast_signed(), i64::from(changed.paused)];
             executor.ask(statement!("save_lane"), &values.map(Cell::Integer)).await?;
         }
@@ -190,7 +190,7 @@ async fn insert(executor: &mut impl SqlExecutor, job: Job, ns: i64, names: &BTre
     let name = job.identity.name.as_ref().and_then(|name| names.get(name)).copied().unwrap_or_default();
     let added = Added::new(job, ns, name);
     executor.ask(statement!("insert_job"), &added.identity_cells()).await?;
-    executor.ask(statement!("insert_standing"), &added.standing_cells()).await?;
+    executor.ask(statement!("insert_standing"), &added.state_cells()).await?;
     Ok(())
 }
 
@@ -266,7 +266,7 @@ async fn key_record(executor: &mut impl SqlExecutor, ns: i64, key: &Label) -> Re
     Ok(Some(KeyRecord { id, state, digest, expires_at: Some(expires_at) }))
 }
 
-fn distinct<'j, T: Ord>(jobs: &'j [NewJob], of: impl Fn(&'j NewJob) -> Option<&'j T>) -> BTreeSet<&'j T> {
+fn distinct<'j, T: Ord>(jobs: &'j [JobSpec], of: impl Fn(&'j JobSpec) -> Option<&'j T>) -> BTreeSet<&'j T> {
     jobs.iter().filter_map(of).collect()
 }
 

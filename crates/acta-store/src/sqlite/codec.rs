@@ -12,9 +12,9 @@ use acta_core::job::LaneNumber;
 pub(super) type NamespaceNumber = i64;
 
 /// The number of result columns for a job's mutable state.
-pub(super) const STANDING_WIDTH: usize = 20;
+pub(super) const STATE_WIDTH: usize = 20;
 /// The number of result columns for a job's immutable fields.
-pub(super) const IDENTITY_WIDTH: usize = 10;
+pub(super) const IDENTITY_WIDTH: usize = 11;
 
 fn unfit(column: usize, why: &str) -> Error {
     Error::FromSqlConversionFailure(column, Type::Text, why.into())
@@ -143,11 +143,11 @@ pub(super) fn key_cells<'k>(ns: i64, key: &'k Label, record: &'k KeyRecord) -> [
 
 /// Decodes a claim candidate: row number, state and immutable fields.
 pub(super) fn candidate(row: &Row<'_>) -> Result<(u64, JobState, Identity)> {
-    Ok((number(row, 0)?, standing(row, 1)?, identity(row, 1 + STANDING_WIDTH)?))
+    Ok((number(row, 0)?, standing(row, 1)?, identity(row, 1 + STATE_WIDTH)?))
 }
 
 /// Decodes a row number and job state.
-pub(super) fn row_and_standing(row: &Row<'_>) -> Result<(u64, JobState)> {
+pub(super) fn row_and_state(row: &Row<'_>) -> Result<(u64, JobState)> {
     Ok((number(row, 0)?, standing(row, 1)?))
 }
 
@@ -155,7 +155,8 @@ pub(super) fn row_and_standing(row: &Row<'_>) -> Result<(u64, JobState)> {
 pub(super) fn identity(row: &Row<'_>, from: usize) -> Result<Identity> {
     let at = |offset: usize| from + offset;
     let backoff: Option<String> = row.get(at(7))?;
-    Ok(Identity {
+    let attributes = row.get_ref(at(10))?.as_str_or_null().map_err(|_| unfit(at(10), "is not text"))?;
+    let identity = Identity {
         id: id(row, at(0))?,
         name: row.get_ref(at(1))?.as_str_or_null().map_err(|_| unfit(at(1), "is not text"))?.map(Name::trusted),
         lane: label(row, at(2))?,
@@ -171,7 +172,8 @@ pub(super) fn identity(row: &Row<'_>, from: usize) -> Result<Identity> {
             .as_str_or_null()
             .map_err(|_| unfit(at(9), "is not text"))?
             .map(Traceparent::trusted),
-    })
+    };
+    Ok(acta_core::internal::with_stored_attributes(identity, attributes))
 }
 
 /// A borrowed database value.
@@ -193,9 +195,9 @@ impl ToSql for Cell<'_> {
 }
 
 /// The number of state columns written: those that are read, without the lane, plus the derived index columns.
-pub(super) const CELLS: usize = STANDING_WIDTH - 1 + 7;
+pub(super) const CELLS: usize = STATE_WIDTH - 1 + 7;
 
-/// The updatable state columns, in the order of [`standing_cells`].
+/// The updatable state columns, in the order of [`state_cells`].
 pub(super) const COLUMNS: [&str; CELLS] = [
     "state",
     "place",
@@ -229,7 +231,7 @@ pub(super) const COLUMNS: [&str; CELLS] = [
 pub(super) const NEW: [usize; 14] = [0, 1, 2, 3, 5, 8, 9, 15, 19, 20, 21, 22, 23, 24];
 
 /// The values of [`COLUMNS`] for a job's state.
-pub(super) fn standing_cells(standing: &JobState) -> [Cell<'_>; CELLS] {
+pub(super) fn state_cells(standing: &JobState) -> [Cell<'_>; CELLS] {
     let whole = |number: u64| Cell::Integer(number.cast_signed());
     let at = |instant: Option<Timestamp>| instant.map_or(Cell::Null, |at| Cell::Integer(at.as_millis()));
     let only = |is: bool, cell| if is { cell } else { Cell::Null };

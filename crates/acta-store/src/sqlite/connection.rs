@@ -42,7 +42,7 @@ pub(super) use statement;
 pub(super) struct Db {
     pub(super) raw: Connection,
     place: String,
-    /// The statements of [`Db::update_standings`], by the columns that they write and the number of jobs.
+    /// The statements of [`Db::update_states`], by the columns that they write and the number of jobs.
     updates: RefCell<HashMap<(u64, usize), String>>,
     /// The statements of [`Db::find_many`], by the number of jobs.
     finds: RefCell<HashMap<usize, String>>,
@@ -203,7 +203,7 @@ impl Db {
     }
 
     /// Writes the same values into the columns of `mask` of several jobs.
-    pub(super) fn update_standings(&self, mask: u64, cells: &[Cell<'_>], jobs: &[i64]) -> Result<()> {
+    pub(super) fn update_states(&self, mask: u64, cells: &[Cell<'_>], jobs: &[i64]) -> Result<()> {
         let mut updates = self.updates.borrow_mut();
         for listed in jobs.chunks(MAX_LISTED).map(padded) {
             let sql = updates.entry((mask, listed.len())).or_insert_with_key(|(mask, jobs)| update_of(*mask, *jobs));
@@ -231,8 +231,8 @@ impl Db {
     pub(super) fn find_many(&self, ns: i64, jobs: &[i64]) -> Result<Vec<(u64, JobId, JobState)>> {
         let mut finds = self.finds.borrow_mut();
         let read = |row: &Row<'_>| {
-            let (job, standing) = codec::row_and_standing(row)?;
-            Ok((job, codec::id(row, 1 + codec::STANDING_WIDTH)?, standing))
+            let (job, standing) = codec::row_and_state(row)?;
+            Ok((job, codec::id(row, 1 + codec::STATE_WIDTH)?, standing))
         };
         let mut found = Vec::with_capacity(jobs.len());
         for listed in jobs.chunks(MAX_LISTED).map(padded) {

@@ -78,7 +78,7 @@ impl Searchable for Indexes<'_, '_> {
         let mut jobs = Vec::with_capacity(rows.len());
         for number in rows {
             let found = self.0.db.first(statement!("load"), [number], |row| {
-                Ok((codec::candidate(row)?, row.get(1 + codec::STANDING_WIDTH + codec::IDENTITY_WIDTH)?))
+                Ok((codec::candidate(row)?, row.get(1 + codec::STATE_WIDTH + codec::IDENTITY_WIDTH)?))
             })?;
             let Some(((row, standing, identity), ns)) = found else { continue };
             let detail = if standing.has_detail {

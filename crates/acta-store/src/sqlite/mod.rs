@@ -26,17 +26,18 @@ mod wal;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use acta_core::QueuePolicy;
-use acta_core::explain::{Explanation, LaneView};
+use acta_core::QueueConfig;
+use acta_core::explain::{Diagnosis, Explanation, LaneView};
 use acta_core::history::Entry;
+use acta_core::internal::{self, receipt};
 use acta_core::limit::LimitUsage;
 use acta_core::memory::Common;
 use acta_core::random::Random;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found, Heartbeats,
-    Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation, Overview, Page, PartReceiver, PartSender,
-    QueueFilter, Record, Report, SettleAnswer, Wave, receipt,
+    Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page, PartReceiver,
+    PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
 };
 use acta_core::{Changes, Clock, Error, JobId, Json, Label, Namespace, Result, Rules, Seeded, Store, SystemClock};
 use async_trait::async_trait;
@@ -162,6 +163,19 @@ impl SqliteStore {
     ) -> Result<T> {
         self.write(move |session| existing(session, &namespace, operation)).await
     }
+
+    /// Like `change`, and creates the namespace if needed.
+    async fn create_and_change<T: Send + 'static>(
+        &self,
+        namespace: Namespace,
+        operation: impl FnOnce(&mut Rules<'_, SqlRows<'_, '_>>) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        self.write(move |session| {
+            session.ensure_namespace(&namespace)?;
+            existing(session, &namespace, operation)
+        })
+        .await
+    }
 }
 
 /// An operation on the rows of a namespace that must exist.
@@ -180,21 +194,11 @@ fn located(session: &mut Session<'_>, id: &JobId) -> Result<Namespace> {
 #[async_trait]
 impl Store for SqliteStore {
     async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>> {
-        self.write(move |session| {
-            session.ensure_namespace(&enqueue.namespace)?;
-            let answer = session.rules(&enqueue.namespace, |rules| rules.enqueue(&enqueue.jobs))?;
-            answer.ok_or_else(|| Error::not_found("queue", &enqueue.namespace.to_string()))
-        })
-        .await
+        self.add(enqueue.into()).await
     }
 
     async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>> {
-        self.write(move |session| {
-            session.ensure_namespace(&deliver.namespace)?;
-            let answer = session.rules(&deliver.namespace, |rules| rules.deliver(&deliver.deliveries))?;
-            answer.ok_or_else(|| Error::not_found("queue", &deliver.namespace.to_string()))
-        })
-        .await
+        self.create_and_change(deliver.namespace, move |rules| rules.deliver(&deliver.deliveries)).await
     }
 
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
@@ -299,13 +303,7 @@ impl Store for SqliteStore {
     }
 
     async fn explain(&self, id: JobId) -> Result<Explanation> {
-        self.reader
-            .run(move |session| {
-                let namespace = located(session, &id)?;
-                let explanation = session.rules(&namespace, |rules| rules.explain(&id))?;
-                explanation.ok_or_else(|| Error::not_found("job", id.as_str()))
-            })
-            .await
+        self.diagnose(id).await.map(Into::into)
     }
 
     async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>> {
@@ -374,13 +372,39 @@ impl Store for SqliteStore {
         self.reader.run(move |session| crate::search::page(&mut list::Indexes(session), &query)).await
     }
 
-    async fn policy(&self, namespace: Namespace) -> Result<QueuePolicy> {
+    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
+        self.create_and_change(batch.namespace, move |rules| rules.add(&batch.jobs)).await
+    }
+
+    async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
+        self.create_and_change(namespace, move |rules| rules.add_once(&jobs)).await
+    }
+
+    async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
+        self.reader
+            .run(move |session| {
+                let namespace = located(session, &id)?;
+                let diagnosis = session.rules(&namespace, |rules| rules.diagnose(&id))?;
+                diagnosis.ok_or_else(|| Error::not_found("job", id.as_str()))
+            })
+            .await
+    }
+
+    async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {
+        self.reader.run(move |session| admin::config(session, &namespace)).await
+    }
+
+    async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
+        config.check()?;
+        self.write(move |session| admin::swap_config(session, &namespace, &expected, config)).await
+    }
+
+    async fn policy(&self, namespace: Namespace) -> Result<QueueConfig> {
         self.reader.run(move |session| session.policy(&namespace)).await
     }
 
-    async fn swap_policy(&self, namespace: Namespace, expected: QueuePolicy, policy: QueuePolicy) -> Result<bool> {
-        policy.check()?;
-        self.write(move |session| admin::swap_policy(session, &namespace, &expected, &policy)).await
+    async fn swap_policy(&self, namespace: Namespace, expected: QueueConfig, policy: QueueConfig) -> Result<bool> {
+        internal::swap_policy(self, namespace, expected, policy).await
     }
 
     #[expect(
@@ -412,6 +436,11 @@ impl Store for SqliteStore {
     async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
         let now = self.environment.clock.now();
         self.reader.run(move |session| records::list(session.db, &kind, key.as_deref(), now)).await
+    }
+
+    async fn record_page(&self, query: RecordQuery) -> Result<Vec<Record>> {
+        let now = self.environment.clock.now();
+        self.reader.run(move |session| records::page(session.db, &query, now)).await
     }
 
     async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {

@@ -1,6 +1,6 @@
 //! Records.
 
-use acta_core::store::Record;
+use acta_core::store::{Record, RecordQuery};
 use acta_core::{Json, Result, Timestamp};
 
 use super::connection::{Db, Statement, statement};
@@ -17,6 +17,12 @@ pub(super) fn list(db: &Db, kind: &str, key: Option<&str>, now: Timestamp) -> Re
         Some(key) => select(db, statement!("find_record"), (kind, now.as_millis(), key)),
         None => select(db, statement!("records"), (kind, now.as_millis())),
     }
+}
+
+pub(super) fn page(db: &Db, query: &RecordQuery, now: Timestamp) -> Result<Vec<Record>> {
+    let statement = if query.descending { statement!("last_records") } else { statement!("first_records") };
+    let (keys, limit) = (query.keys(), i64::try_from(query.limit).unwrap_or(i64::MAX));
+    select(db, statement, (query.kind.name(), now.as_millis(), keys.start, keys.end, limit))
 }
 
 pub(super) fn put(db: &Db, record: &Record) -> Result<()> {

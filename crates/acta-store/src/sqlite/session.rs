@@ -8,7 +8,7 @@ use acta_core::random::Random;
 use acta_core::rows::Queue;
 use acta_core::stats::Flow;
 use acta_core::store::Openness;
-use acta_core::{Clock, Definition, Error, JobId, Name, Namespace, QueuePolicy, QueueSettings, Result, Timestamp};
+use acta_core::{Clock, Definition, Error, JobId, Name, Namespace, QueueConfig, QueueSettings, Result, Timestamp};
 use rusqlite::Row;
 
 use super::codec::{self, NamespaceNumber};
@@ -24,7 +24,7 @@ pub(super) struct Memory {
     last_number: Option<u64>,
     data_version: i64,
     pub(super) openness: Option<Openness>,
-    pub(super) standings: StateCache,
+    pub(super) states: StateCache,
 }
 
 /// What a group of operations writes once, just before it commits.
@@ -258,7 +258,7 @@ impl<'a> Session<'a> {
         self.memory.last_number = Some(last);
     }
 
-    pub(super) fn policy(&self, namespace: &Namespace) -> Result<QueuePolicy> {
+    pub(super) fn policy(&self, namespace: &Namespace) -> Result<QueueConfig> {
         let text: Option<String> = self.db.first(statement!("policy"), [namespace.to_string()], |row| row.get(0))?;
         serde_json::from_str(text.as_deref().unwrap_or("{}")).map_err(|error| self.db.unreadable("policy", error))
     }

@@ -40,6 +40,7 @@ pub(super) struct Added {
     name: i64,
     identity: Identity,
     backoff: Option<String>,
+    attributes: Option<String>,
     standing: JobState,
 }
 
@@ -47,12 +48,13 @@ impl Added {
     pub(super) fn new(job: Job, ns: NamespaceNumber, name: i64) -> Self {
         let Job { row, identity, standing, .. } = job;
         let backoff = identity.backoff.as_ref().and_then(|backoff| serde_json::to_string(backoff).ok());
-        Self { row, ns, name, identity, backoff, standing }
+        let attributes = acta_core::internal::encode_attributes(identity.attributes());
+        Self { row, ns, name, identity, backoff, attributes, standing }
     }
 
     /// The parameters of `insert_job`.
-    pub(super) fn identity_cells(&self) -> [Cell<'_>; 13] {
-        let Added { row, ns, identity, backoff, .. } = self;
+    pub(super) fn identity_cells(&self) -> [Cell<'_>; 14] {
+        let Added { row, ns, identity, backoff, attributes, .. } = self;
         [
             Cell::Integer(row.cast_signed()),
             Cell::Text(identity.id.as_str()),
@@ -67,15 +69,16 @@ impl Added {
             Cell::Integer(i64::from(identity.id.row() != Some(*row))),
             Cell::Integer(*ns),
             Cell::Text(identity.payload.as_str()),
+            attributes.as_deref().map_or(Cell::Null, Cell::Text),
         ]
     }
 
     /// The parameters of `insert_standing`.
-    pub(super) fn standing_cells(&self) -> [Cell<'_>; 17] {
-        let all = codec::standing_cells(&self.standing);
+    pub(super) fn state_cells(&self) -> [Cell<'_>; 17] {
+        let all = codec::state_cells(&self.standing);
         let mut cells = [Cell::Null; 17];
-        let (of_standing, of_row) = cells.split_at_mut(codec::NEW.len());
-        of_standing.copy_from_slice(&codec::NEW.map(|index| all[index]));
+        let (of_state, of_row) = cells.split_at_mut(codec::NEW.len());
+        of_state.copy_from_slice(&codec::NEW.map(|index| all[index]));
         of_row.copy_from_slice(&[self.row.cast_signed(), self.ns, self.name].map(Cell::Integer));
         cells
     }
@@ -149,7 +152,7 @@ impl StateCache {
         }
         for ((mask, cells), rows) in &alike {
             if *mask != 0 {
-                db.update_standings(*mask, cells, rows)?;
+                db.update_states(*mask, cells, rows)?;
             }
         }
         drop(alike);
@@ -180,7 +183,7 @@ impl StateCache {
             db.insert_many(statement!("insert_job"), chunk.len(), &cells)?;
             cells.clear();
             for added in chunk {
-                cells.extend(added.standing_cells());
+                cells.extend(added.state_cells());
             }
             db.insert_many(statement!("insert_standing"), chunk.len(), &cells)?;
             rest = behind;
@@ -194,7 +197,7 @@ impl StateCache {
 pub(super) fn insert_whole(db: &Db, job: Job, ns: NamespaceNumber, name: i64) -> Result<()> {
     let added = Added::new(job, ns, name);
     db.insert_many(statement!("insert_job"), 1, &added.identity_cells())?;
-    let mut cells = codec::standing_cells(&added.standing).to_vec();
+    let mut cells = codec::state_cells(&added.standing).to_vec();
     cells.extend([added.row.cast_signed(), ns, name].map(Cell::Integer));
     db.execute(statement!("import_standing"), codec::bind(cells))?;
     Ok(())
@@ -206,7 +209,7 @@ fn text(label: Option<&Label>) -> Cell<'_> {
 
 /// The changed columns and their new values. Writing only these leaves other indexes untouched.
 fn change_between<'s>(before: &JobState, after: &'s JobState) -> Change<'s> {
-    let (old, new) = (codec::standing_cells(before), codec::standing_cells(after));
+    let (old, new) = (codec::state_cells(before), codec::state_cells(after));
     let mut mask = 0;
     let mut cells = Vec::with_capacity(CELLS);
     for index in 0..CELLS {

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
+use acta_core::internal::join_config;
 use acta_core::job::LaneNumber;
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::{KeyRecord, Rows};
 use acta_core::store::{CopyPreconditions, ExportChunk, Finding, Mark, PartSender, PartWriter};
-use acta_core::{Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueuePolicy, Result, Timestamp};
+use acta_core::{Detail, Error, Job, JobId, Json, Label, Name, Namespace, QueueConfig, Result, Timestamp};
 use rusqlite::Row;
 
 use super::codec::{self, NamespaceNumber};
@@ -94,7 +95,7 @@ fn common(session: &mut Session<'_>) -> Result<Common> {
     for columns in session.db.all(statement!("namespaces"), [], super::session::queue_columns)? {
         let (_, queue) = session.queue_of(columns)?;
         let policy = session.policy(&queue.namespace)?;
-        if policy != QueuePolicy::default() {
+        if policy != QueueConfig::default() {
             common.policies.insert(queue.namespace, policy);
         }
     }
@@ -143,10 +144,8 @@ pub(super) fn import(
     if session.namespace(namespace)?.is_some() {
         return Ok(());
     }
-    session.configure(namespace, &contents.queue.settings)?;
-    if let Some(policy) = common.policies.get(namespace) {
-        admin::swap_policy(session, namespace, &QueuePolicy::default(), policy)?;
-    }
+    let config = join_config(&contents.queue.settings, common.policies.get(namespace).cloned().unwrap_or_default());
+    admin::swap_config(session, namespace, &QueueConfig::default(), config)?;
     let Some((ns, queue)) = session.namespace(namespace)? else {
         return Err(Error::not_found("queue", &namespace.to_string()));
     };

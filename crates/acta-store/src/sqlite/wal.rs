@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use super::connection::Db;
-use crate::health::Health;
+use crate::internal::health::Health;
 use crate::turnstile;
 
 /// Twice the size at which SQLite checkpoints by itself. Only a long reader or a large transaction gets past it.

@@ -20,6 +20,7 @@ mod processes;
 mod schema_lock;
 mod sql;
 mod sql_docs;
+mod sql_names;
 mod sql_settle;
 mod sqlite;
 mod transfer;

@@ -182,6 +182,22 @@ fn file_to_sqlite_round_trip_is_byte_identical() {
 }
 
 #[test]
+fn attributes_are_copied() {
+    let providers = [common::files, common::sqlite, common::postgres];
+    for (from, to) in [(0, 1), (1, 2), (2, 0)] {
+        let (source, target) =
+            (acta_testkit::Fixture::open(providers[from]), acta_testkit::Fixture::open(providers[to]));
+        block_on(async {
+            let mut job = acta_core::store::JobSpec::new(json("1"));
+            job.attributes.scheduled_at = Some(Timestamp::from_millis(START - 1));
+            let added = source.store.add(acta_core::store::JobBatch::new(queue(), vec![job.clone()])).await.unwrap();
+            copy(&*source.store, &*target.store, ("from", "to"), source.clock.now()).await.unwrap();
+            assert_eq!(*target.found(&added[0].id).await.job.identity.attributes(), job.attributes, "{from} to {to}");
+        });
+    }
+}
+
+#[test]
 fn workers_and_throughput_are_not_copied() {
     let providers = [common::files, common::sqlite, common::postgres];
     for (from, to) in [(0, 1), (1, 2), (2, 0)] {

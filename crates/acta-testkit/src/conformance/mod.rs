@@ -4,6 +4,7 @@ pub mod administering;
 pub mod changes;
 pub mod claiming;
 pub mod delivering;
+pub mod extending;
 pub mod input;
 pub mod keys;
 pub mod leases;
@@ -25,6 +26,12 @@ macro_rules! conformance {
                 a_log_is_bounded_and_pruned_with_its_job,
                 records_are_compared_and_swapped,
                 every_combination_of_filters_pages_through_its_matches,
+            ],
+            extending: [
+                attributes_stay_with_a_job,
+                settings_are_compared_and_swapped_as_a_whole,
+                records_are_paged,
+                a_diagnosis_agrees_with_the_limits,
             ],
             retaining: [
                 a_longer_retention_applies_to_finished_jobs,
@@ -191,6 +198,7 @@ mod tests {
         let themes = [
             include_str!("changes.rs"),
             include_str!("claiming.rs"),
+            include_str!("extending.rs"),
             include_str!("input.rs"),
             include_str!("keys.rs"),
             include_str!("leases.rs"),

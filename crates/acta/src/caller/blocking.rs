@@ -1,6 +1,6 @@
 //! Transactional enqueue with rusqlite.
 
-use acta_core::store::{Enqueued, NewJob};
+use acta_core::store::{Enqueued, JobSpec};
 use acta_core::{Error, Result};
 use acta_store::Opened;
 use rusqlite::Transaction;
@@ -36,13 +36,13 @@ impl Ledger {
     fn blocking_add_in<J: Job>(
         &self,
         transaction: &Transaction<'_>,
-        jobs: Vec<NewJob>,
+        jobs: Vec<JobSpec>,
     ) -> Result<(Vec<Enqueued>, Wake)> {
         let call = Call::new::<J>(self, jobs)?;
         let definition = (!self.is_defined::<J>()).then_some(&call.definition);
         let added = match call.ledger {
             Opened::Sqlite(_) if call.enqueue.jobs.is_empty() => Vec::new(),
-            Opened::Sqlite(store) => store.enqueue_on(transaction, &call.enqueue, definition)?,
+            Opened::Sqlite(store) => store.add_on(transaction, &call.enqueue, definition)?,
             #[allow(unreachable_patterns, reason = "other features add variants")]
             _ => return Err(Opened::is_elsewhere("SQLite")),
         };

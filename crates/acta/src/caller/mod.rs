@@ -5,7 +5,7 @@ mod blocking;
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod waiting;
 
-use acta_core::store::{Enqueue, Enqueued, NewJob};
+use acta_core::store::{Enqueued, JobBatch, JobSpec};
 use acta_core::{Definition, Error, Namespace, Result};
 use acta_store::Opened;
 
@@ -41,12 +41,12 @@ impl Wake {
 /// A validated transactional enqueue.
 struct Call<'l> {
     ledger: &'l Opened,
-    enqueue: Enqueue,
+    enqueue: JobBatch,
     definition: Definition,
 }
 
 impl<'l> Call<'l> {
-    fn new<J: Job>(ledger: &'l Ledger, jobs: Vec<NewJob>) -> Result<Self> {
+    fn new<J: Job>(ledger: &'l Ledger, jobs: Vec<JobSpec>) -> Result<Self> {
         let ledger = ledger.opened()?;
         #[cfg(feature = "file")]
         if let Opened::File(_) = ledger {
@@ -54,7 +54,7 @@ impl<'l> Call<'l> {
                        store the ledger in the database";
             return Err(Error::invalid("ledger", "file:", why));
         }
-        let (enqueue, definition) = (Enqueue { namespace: namespace_of::<J>()?, jobs }, definition_of::<J>()?);
+        let (enqueue, definition) = (JobBatch::new(namespace_of::<J>()?, jobs), definition_of::<J>()?);
         // Validate here, because on PostgreSQL a database error would abort the caller's transaction.
         enqueue.check()?;
         for (index, job) in enqueue.jobs.iter().enumerate() {

@@ -1,6 +1,6 @@
 //! Transactional enqueue with async drivers.
 
-use acta_core::store::{Enqueued, NewJob};
+use acta_core::store::{Enqueued, JobSpec};
 use acta_core::{Error, Result};
 use acta_store::{Caller, Opened};
 
@@ -34,7 +34,7 @@ impl Ledger {
         self.add_in::<J, C>(caller, new_jobs(self.traceparent().as_ref(), jobs)?).await
     }
 
-    async fn add_in<J: Job, C: Caller>(&self, caller: &mut C, jobs: Vec<NewJob>) -> Result<(Vec<Enqueued>, Wake)> {
+    async fn add_in<J: Job, C: Caller>(&self, caller: &mut C, jobs: Vec<JobSpec>) -> Result<(Vec<Enqueued>, Wake)> {
         let call = Call::new::<J>(self, jobs)?;
         self.define_separately::<J>(call.ledger).await?;
         if call.enqueue.jobs.is_empty() {

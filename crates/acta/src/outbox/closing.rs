@@ -8,9 +8,7 @@ use acta_core::{Label, Namespace, Result, Store};
 
 /// The deliveries to close in one queue, with their rows.
 pub(super) struct Closing<T> {
-    /// The `namespace` text of the rows.
-    pub(super) queue: String,
-    namespace: Namespace,
+    pub(super) namespace: Namespace,
     of: Vec<(Label, T)>,
 }
 
@@ -25,7 +23,7 @@ pub(super) struct Closed<T> {
 impl<T> Closing<T> {
     /// Groups rows by queue. Also returns the rows with an invalid queue or key, which cannot have been delivered.
     pub(super) fn of(id: &str, rows: Vec<T>, row: impl Fn(&T) -> &Row) -> (Vec<Self>, Vec<T>) {
-        let mut by_queue: BTreeMap<String, Self> = BTreeMap::new();
+        let mut by_queue: BTreeMap<Namespace, Self> = BTreeMap::new();
         let mut invalid = Vec::new();
         for one in rows {
             let Row { namespace: text, message, .. } = row(&one);
@@ -33,8 +31,7 @@ impl<T> Closing<T> {
                 invalid.push(one);
                 continue;
             };
-            let by = by_queue.entry(text.clone());
-            by.or_insert_with_key(|queue| Self { queue: queue.clone(), namespace, of: Vec::new() }).of.push((key, one));
+            by_queue.entry(namespace.clone()).or_insert(Self { namespace, of: Vec::new() }).of.push((key, one));
         }
         (by_queue.into_values().collect(), invalid)
     }

@@ -23,7 +23,7 @@ pub use acta_core::relay::{
     Source,
 };
 pub use acta_store::outbox::{Dialect, TableName, open};
-pub use quarantine::{Released, discard, requeue};
+pub use quarantine::{Quarantine, Released};
 pub use relay::{Relay, Waker};
 #[cfg(any(
     feature = "mysql-async",

@@ -6,6 +6,7 @@ use acta_store::random::system_random;
 
 use super::closing::{Closed, Closing};
 use crate::ledger::Ledger;
+use crate::ops::Author;
 
 /// The result of requeueing or discarding quarantined rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,32 +17,58 @@ pub struct Released {
     pub arrived: u64,
 }
 
-/// Requeues quarantined rows ahead of later undelivered rows. Each row's old delivery is closed and the row gets a new
-/// message id, so that a relay cannot deliver a stale copy read before the row was corrected.
-pub async fn requeue(ledger: &Ledger, source: &dyn Source, rows: &[Quarantined]) -> Result<Released> {
-    let Closed { closed, arrived } = close(ledger, source, rows).await?;
-    let (mut random, now) = (system_random()?, ledger.clock().now());
-    let requeue = |row: &Quarantined| Requeue {
-        id: row.row.id,
-        message: row.row.message.clone(),
-        anew: new_message(now, &mut random),
-    };
-    let anew: Vec<Requeue> = closed.into_iter().map(requeue).collect();
-    Ok(Released { arrived: source.discard(&ids(&arrived)).await?, done: source.requeue(&anew).await? })
+/// The operations on an outbox's quarantine. See [`Ledger::quarantine`].
+pub struct Quarantine<'a> {
+    ledger: &'a Ledger,
+    name: &'a str,
+    source: &'a dyn Source,
 }
 
-/// Discards quarantined rows and archives them with `why`. Their deliveries are closed first, so that a relay cannot
-/// deliver a stale copy.
-pub async fn discard(
-    ledger: &Ledger,
-    source: &dyn Source,
-    rows: &[Quarantined],
-    why: &DiscardAudit,
-) -> Result<Released> {
-    let Closed { closed, arrived } = close(ledger, source, rows).await?;
-    let closed = ids(&closed);
-    source.keep(&closed, why).await?;
-    Ok(Released { arrived: source.discard(&ids(&arrived)).await?, done: source.discard(&closed).await? })
+/// # Outboxes
+impl Ledger {
+    /// Requeues and discards the quarantined rows of an outbox. `name` stands for it in the audit log.
+    pub fn quarantine<'a>(&'a self, name: &'a str, source: &'a dyn Source) -> Quarantine<'a> {
+        Quarantine { ledger: self, name, source }
+    }
+}
+
+impl Quarantine<'_> {
+    /// Requeues rows ahead of later undelivered rows. Each row's old delivery is closed and the row gets a new message
+    /// id, so that a relay cannot deliver a stale copy read before the row was corrected.
+    pub async fn requeue(&self, rows: &[Quarantined]) -> Result<Released> {
+        let Closed { closed, arrived } = close(self.ledger, self.source, rows).await?;
+        let (mut random, now) = (system_random()?, self.ledger.clock().now());
+        let requeue = |row: &Quarantined| Requeue {
+            id: row.row.id,
+            message: row.row.message.clone(),
+            anew: new_message(now, &mut random),
+        };
+        let requeued: Vec<Requeue> = closed.into_iter().map(requeue).collect();
+        let arrived = self.source.discard(&ids(&arrived)).await?;
+        let done = self.source.requeue(&requeued).await?;
+        self.audit("requeue", rows).await;
+        Ok(Released { done, arrived })
+    }
+
+    /// Discards rows, and archives them with the ledger's actor and reason. Their deliveries are closed first, so that a
+    /// relay cannot deliver a stale copy.
+    pub async fn discard(&self, rows: &[Quarantined]) -> Result<Released> {
+        let Author { actor, reason } = self.ledger.author().clone();
+        let Closed { closed, arrived } = close(self.ledger, self.source, rows).await?;
+        let closed = ids(&closed);
+        self.source.keep(&closed, &DiscardAudit { actor: actor.map(|actor| actor.to_string()), reason }).await?;
+        let arrived = self.source.discard(&ids(&arrived)).await?;
+        let done = self.source.discard(&closed).await?;
+        self.audit("discard", rows).await;
+        Ok(Released { done, arrived })
+    }
+
+    async fn audit(&self, action: &str, rows: &[Quarantined]) {
+        if !rows.is_empty() {
+            let ids: Vec<_> = rows.iter().map(|row| row.row.id).collect();
+            self.ledger.audit(format!("{action} rows {ids:?} of outbox {}", self.name)).await;
+        }
+    }
 }
 
 fn ids(rows: &[&Quarantined]) -> Vec<i64> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use acta_core::relay::{HOLD, IDLE, Pace, PollOutcome, Source, check_relay_lease};
 use acta_core::{Result, Span};
-use acta_store::health::Health;
+use acta_store::internal::health::Health;
 use acta_store::random::system_random;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -3,7 +3,7 @@
 use std::future::Future;
 
 use acta_core::relay::{Batch, Cut, Reason, RejectionAction, Row, Source, ValidatedRow, ValidatedRows, after_refusal};
-use acta_core::store::{Deliver, Delivered, Deliveries};
+use acta_core::store::Delivered;
 use acta_core::{Error, Random, Result, Seeded, Span, Store};
 use acta_store::failpoint::failpoint;
 use futures_util::future::join_all;
@@ -108,9 +108,8 @@ impl Round<'_> {
 
     async fn deliver_all(self, mut batch: Batch, mut random: Seeded, outcome: &mut RoundResult) -> Result<()> {
         while let Some((_, ValidatedRow { namespace, .. })) = batch.rows.first() {
-            let arrivals = batch.rows.iter().map(|(_, arrival)| (arrival.key.clone(), arrival.job.clone())).collect();
-            let deliver = Deliver { namespace: namespace.clone(), deliveries: Deliveries::Arrive(arrivals) };
-            match self.with_deadline(self.ledger.deliver(deliver)).await {
+            let arrivals = batch.rows.iter().map(|(row, valid)| (valid.key.clone(), row.job(valid))).collect();
+            match self.with_deadline(self.ledger.add_once(namespace.clone(), arrivals)).await {
                 Ok(results) => return self.settle(batch, results, outcome).await,
                 Err(Error::At { index, source }) if source.is_job_specific() => {
                     let Some(cut) = batch.cut(index) else { return Err(*source) };
@@ -172,7 +171,7 @@ impl Round<'_> {
         }
         let mut done = Ok(());
         for closing in closings {
-            let queue = closing.queue.clone();
+            let queue = closing.namespace.clone();
             match self.with_deadline(closing.close(self.ledger)).await {
                 Ok(Closed { closed, arrived }) => {
                     outcome.to_remove.extend(arrived.into_iter().map(|(row, _)| row));
@@ -182,7 +181,7 @@ impl Round<'_> {
                 }
                 // Continue, because other queues may still work.
                 Err(error) => {
-                    outcome.queues.failing.push(queue);
+                    outcome.queues.failing.extend(queue.spellings());
                     done = done.and(Err(error));
                 }
             }
@@ -198,15 +197,9 @@ impl Round<'_> {
     }
 }
 
-/// The distinct `namespace` values of `rows`.
+/// Every `namespace` text that names the queue of a batch. Leaving out only some would let later rows pass.
 fn queues(rows: &[(Row, ValidatedRow)]) -> Vec<String> {
-    let mut queues: Vec<String> = Vec::new();
-    for (row, _) in rows {
-        if !queues.contains(&row.namespace) {
-            queues.push(row.namespace.clone());
-        }
-    }
-    queues
+    rows.first().map(|(_, valid)| valid.namespace.spellings()).unwrap_or_default()
 }
 
 /// The first error of a round.

@@ -59,5 +59,5 @@ impl Outbox {
 fn staged<'j, J: Job>(jobs: impl IntoIterator<Item = &'j J>) -> Result<Vec<Staged>> {
     let namespace = namespace_of::<J>()?;
     let jobs = new_jobs(crate::trace_context::of_job().as_ref(), jobs)?;
-    jobs.iter().enumerate().map(|(index, job)| Staged::of(&namespace, job).map_err(|error| error.at(index))).collect()
+    jobs.iter().enumerate().map(|(index, job)| Staged::new(&namespace, job).map_err(|error| error.at(index))).collect()
 }

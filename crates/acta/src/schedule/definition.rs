@@ -1,6 +1,6 @@
 //! What an application or a jobdef declares about a schedule.
 
-use acta_core::store::{Dedup, Enqueue, NewJob};
+use acta_core::store::{Dedup, JobBatch, JobSpec};
 use acta_core::{Definition, Error, Json, Label, Name, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -100,16 +100,15 @@ impl Schedule {
         Timetable::parse(&self.expression, &self.timezone)
     }
 
-    /// The job for a tick, or for a manual trigger. [`acta_core::Identity::scheduled_at`] reads the tick from its key.
-    pub(super) fn job(&self, tick: Option<Timestamp>, is_repeat: bool) -> Enqueue {
+    /// The job for a tick, or for a manual trigger.
+    pub(super) fn job(&self, tick: Option<Timestamp>, is_repeat: bool) -> JobBatch {
         let suffix = if is_repeat { "#2" } else { "" };
         let key = Label::trusted(format!("schedule:{}", self.name));
-        let job = NewJob {
-            name: Some(self.definition.name.clone()),
-            dedup: tick.map(|tick| Dedup { key: Label::trusted(format!("{key}:{tick}{suffix}")), while_live: false }),
-            lane: (self.overlap == Overlap::Queue && self.definition.lane.is_none()).then_some(key),
-            ..NewJob::new(self.payload.clone())
-        };
-        Enqueue { namespace: self.queue.clone(), jobs: vec![job] }
+        let mut job = JobSpec::new(self.payload.clone());
+        job.name = Some(self.definition.name.clone());
+        job.dedup = tick.map(|tick| Dedup { key: Label::trusted(format!("{key}:{tick}{suffix}")), while_live: false });
+        job.lane = (self.overlap == Overlap::Queue && self.definition.lane.is_none()).then_some(key);
+        job.attributes.scheduled_at = tick;
+        JobBatch::new(self.queue.clone(), vec![job])
     }
 }

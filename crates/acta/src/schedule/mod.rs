@@ -2,13 +2,14 @@
 
 mod clock;
 mod definition;
+mod handle;
 mod status;
 mod timetable;
 
 use std::time::Duration;
 
 use acta_core::{Error, Result, Timestamp};
-use acta_store::health::Health;
+use acta_store::internal::health::Health;
 use futures_util::future::join_all;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -17,6 +18,8 @@ use crate::Ledger;
 use clock::LedgerClock;
 
 pub use definition::{Missed, Overlap, Schedule};
+pub use handle::ScheduleHandle;
+use status::REMOVED;
 pub use status::ScheduleStatus;
 
 /// How soon a scheduler notices a resume, a change of the clock or a peer's unfinished tick.
@@ -97,8 +100,8 @@ impl Scheduler {
         let (mut started, began) = (started.lock().await, Instant::now());
         if started.is_none() {
             ledger.register(own.definition.clone()).await?;
-            if let Some(mark) = ScheduleStatus::removal(ledger, name).await? {
-                ledger.store().swap_record(Some(mark.value.clone()), mark.expiring(Timestamp::MIN)).await?;
+            if let Some(mark) = REMOVED.get(ledger, name).await? {
+                REMOVED.remove(ledger, name, mark.version).await?;
             }
         }
         loop {
@@ -108,7 +111,7 @@ impl Scheduler {
             let (before, loaded) = match stored {
                 Ok((status, loaded)) => (status, Some(loaded)),
                 Err(error) if !error.is_not_found() => return Err(error),
-                Err(_) if ScheduleStatus::removal(ledger, name).await?.is_some() => return Ok(None),
+                Err(_) if REMOVED.get(ledger, name).await?.is_some() => return Ok(None),
                 Err(_) => (ScheduleStatus::new(own, now)?, None),
             };
             let mut status = before.clone();
@@ -137,7 +140,7 @@ impl Scheduler {
     async fn fire(&self, status: &mut ScheduleStatus, now: Timestamp, is_blocked: bool) -> Result<()> {
         let Some(tick) = status.pending.take() else { return status.advance(now, is_blocked) };
         let job = status.schedule.job(Some(tick), Some(tick) < status.repeats_until);
-        let added = self.ledger.store().enqueue(job).await?.pop();
+        let added = self.ledger.store().add(job).await?.pop();
         if let Some(job) = added.as_ref().filter(|job| !job.created && Some(tick) < status.rewound_from) {
             let schedule = status.schedule.name.as_str();
             tracing::warn!(schedule, %tick, job = %job.id, "the clock was set back, and this tick already has a job");

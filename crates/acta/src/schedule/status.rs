@@ -1,17 +1,16 @@
 //! The state of a schedule, which all peers share through the ledger.
 
-use acta_core::store::Record;
+use acta_core::store::RecordKind;
 use acta_core::{Error, JobId, Json, Result, Timestamp};
-use acta_store::health::Recurring;
+use acta_store::internal::health::Recurring;
 use serde::{Deserialize, Serialize};
 
-use super::clock::LedgerClock;
 use super::{Missed, Schedule};
 use crate::Ledger;
+use crate::internal::records::Records;
 
-const KIND: &str = "schedule";
-/// Marks a schedule that running schedulers must not register again.
-const REMOVED: &str = "schedule-removed";
+pub(super) const SCHEDULES: Records<ScheduleStatus> = Records::of(RecordKind::Schedule);
+pub(super) const REMOVED: Records<bool> = Records::of(RecordKind::ScheduleRemoved);
 /// A tick that is at most this late still fires, so that a restart loses none.
 const GRACE_MS: i64 = 60_000;
 /// How long a schedule that no scheduler runs stays listed.
@@ -95,7 +94,7 @@ impl ScheduleStatus {
     }
 
     /// Moves past all ticks up to `until`. At most one becomes pending, and the others count as skipped.
-    fn pass(&mut self, until: Timestamp, is_blocked: bool) -> Result<()> {
+    pub(super) fn pass(&mut self, until: Timestamp, is_blocked: bool) -> Result<()> {
         let Some(first) = self.due(until) else { return Ok(()) };
         let timetable = self.schedule.timetable()?;
         // After an outage, the latest tick still fires if it is within the grace period.
@@ -170,75 +169,15 @@ impl ScheduleStatus {
         Ok(())
     }
 
-    /// The mark that [`Ledger::remove_schedule`] leaves.
-    pub(super) async fn removal(ledger: &Ledger, name: &str) -> Result<Option<Record>> {
-        Ok(ledger.store().records(REMOVED.into(), Some(name.into())).await?.pop())
-    }
-
     /// The status, and the stored value to pass to [`ScheduleStatus::save`].
     pub(super) async fn load(ledger: &Ledger, name: &str) -> Result<(Self, Json)> {
-        let record = ledger.store().records(KIND.into(), Some(name.into())).await?.pop();
-        let record = record.ok_or_else(|| Error::not_found("schedule", name))?;
-        Ok((record.decode()?, record.value))
+        let record = SCHEDULES.get(ledger, name).await?.ok_or_else(|| Error::not_found("schedule", name))?;
+        Ok((record.value, record.version))
     }
 
     /// Returns false if a peer changed the status since it was loaded.
     pub(super) async fn save(&self, ledger: &Ledger, loaded: Option<Json>) -> Result<bool> {
         let expires_at = self.next_at.map_or(Timestamp::MAX, |tick| tick.plus_ms(KEPT_MS));
-        let record = Record::new(KIND, self.schedule.name.as_str(), self)?.expiring(expires_at);
-        ledger.store().swap_record(loaded, record).await
-    }
-}
-
-impl Ledger {
-    /// The schedules that schedulers have registered, by name.
-    pub async fn schedules(&self) -> Result<Vec<ScheduleStatus>> {
-        self.store().records(KIND.into(), None).await?.iter().map(Record::decode).collect()
-    }
-
-    /// Enqueues a schedule's job now, even if the schedule is paused or its previous job is unfinished.
-    pub async fn trigger_schedule(&self, name: &str) -> Result<ScheduleStatus> {
-        let (status, _) = ScheduleStatus::load(self, name).await?;
-        let id = self.store().enqueue(status.schedule.job(None, false)).await?.pop().map(|job| job.id);
-        loop {
-            let (mut status, loaded) = ScheduleStatus::load(self, name).await?;
-            status.last_job.clone_from(&id);
-            if status.save(self, Some(loaded)).await? {
-                return Ok(status);
-            }
-        }
-    }
-
-    /// Removes a schedule for all running schedulers, and returns its last status. Its jobs stay.
-    ///
-    /// A scheduler that starts later and still declares the schedule registers it again.
-    pub async fn remove_schedule(&self, name: &str) -> Result<ScheduleStatus> {
-        loop {
-            let (status, loaded) = ScheduleStatus::load(self, name).await?;
-            self.store().swap_record(None, Record::new(REMOVED, name, &true)?).await?;
-            if self
-                .store()
-                .swap_record(Some(loaded), Record::new(KIND, name, &status)?.expiring(Timestamp::MIN))
-                .await?
-            {
-                return Ok(ScheduleStatus { next_at: None, ..status });
-            }
-        }
-    }
-
-    /// Pauses or resumes a schedule for all schedulers. Ticks that are overdue at a pause count as skipped.
-    pub async fn set_schedule_paused(&self, name: &str, paused: bool) -> Result<ScheduleStatus> {
-        loop {
-            let (mut status, loaded) = ScheduleStatus::load(self, name).await?;
-            if status.paused != paused {
-                let now = LedgerClock::default().now(self).await?;
-                status.pass(now, true)?;
-                status.paused = paused;
-                status.next_at = status.schedule.timetable()?.after(now).filter(|_| !paused);
-            }
-            if status.save(self, Some(loaded)).await? {
-                return Ok(status);
-            }
-        }
+        SCHEDULES.put(ledger, self.schedule.name.as_str(), loaded, self, expires_at).await
     }
 }

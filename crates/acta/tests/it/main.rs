@@ -6,6 +6,7 @@ mod enqueuing;
 mod footprint;
 mod interruptions;
 mod observed;
+mod operating;
 mod partition;
 mod prefetching;
 mod processes;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use acta::{Definition, Json, Ledger, Missed, Name, Overlap, Schedule, Scheduler, State};
-use acta_testkit::fixture::{Fixture, memory};
+use acta_testkit::fixture::{Fixture, reference};
 
 fn every(expression: &str) -> acta::Result<Schedule> {
     Schedule::raw(Definition::new(Name::new("name", "report")?), "q".parse()?, expression, Json::null())
@@ -11,7 +11,7 @@ fn every(expression: &str) -> acta::Result<Schedule> {
 
 /// Two peers tick after each pause, in seconds. Returns the states of the jobs and the number of skipped ticks.
 async fn run(schedule: Schedule, pauses: &[i64]) -> (Vec<State>, u64) {
-    let fixture = Fixture::open(memory);
+    let fixture = Fixture::open(reference);
     let ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
     let peers = [(); 2].map(|()| Scheduler::new(&ledger).schedule(schedule.clone()));
     peers[0].tick().await.unwrap();
@@ -40,7 +40,7 @@ async fn missed_and_overlapping_ticks_follow_their_policies() {
 
 #[tokio::test]
 async fn a_pause_survives_a_restart_and_nothing_is_caught_up() {
-    let fixture = Fixture::open(memory);
+    let fixture = Fixture::open(reference);
     let ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
     let restarted = async || Scheduler::new(&ledger).schedule(every("@every 1s").unwrap()).tick().await.unwrap();
     restarted().await;
@@ -64,7 +64,7 @@ fn a_schedule_that_cannot_fire_is_refused() {
 
 /// A ledger whose clock stands at 09:12:00.
 fn ledger() -> (Fixture, Ledger) {
-    let fixture = Fixture::open(memory);
+    let fixture = Fixture::open(reference);
     let ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
     (fixture, ledger)
 }

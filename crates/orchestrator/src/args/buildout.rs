@@ -10,14 +10,14 @@ use super::{ListArgs, QueueArgs};
 pub(crate) enum BuildoutCommand {
     /// Add items to a queue and print their ids, one per line
     #[command(after_help = "Examples:
-  orchestrator buildout add --transactions invoices --payload '{\"amount\": 120}' --key INV-1 --unique
-  orchestrator buildout add --transactions invoices --from invoices.csv --map key=Reference --dry-run")]
+  orchestrator buildout add --queue transactions/invoices --payload '{\"amount\": 120}' --key INV-1 --unique
+  orchestrator buildout add --queue transactions/invoices --from invoices.csv --map key=Reference --dry-run")]
     Add(Box<AddArgs>),
     /// List the items of a queue, newest first
     List(ListArgs),
     /// Claim the next items and print them as JSON; exit with code 4 if there are none
     #[command(after_help = "Example:
-  orchestrator buildout claim --transactions invoices --robot robot-1 --lease 30m")]
+  orchestrator buildout claim --queue transactions/invoices --robot robot-1 --lease 30m")]
     Claim(ClaimArgs),
     /// Mark a claimed item as started
     #[command(after_help = "Example:
@@ -58,8 +58,8 @@ pub(crate) struct AddArgs {
     /// Add items atomically from a JSON Lines, CSV or Excel file; - reads stdin
     ///
     /// Each JSON line is an object with `payload` and any of lane, key, unique, maxAttempts, retryable, runAt,
-    /// expiresAt, lease, priority and name. Columns with these names set the same fields; the other columns form the
-    /// payload. Flags supply defaults for fields that a row omits.
+    /// expiresAt, lease, priority, name and scheduledAt. Columns with these names set the same fields, except that
+    /// scheduledAt needs --map; the other columns form the payload. Flags supply defaults for fields that a row omits.
     #[arg(long, value_name = "FILE")]
     pub(crate) from: Option<PathBuf>,
 
@@ -103,11 +103,15 @@ pub(crate) struct AddArgs {
     #[arg(long, value_name = "WHEN")]
     pub(crate) expires_at: Option<String>,
 
+    /// The time that the item's work is for, such as the tick of an external scheduler; does not delay the item
+    #[arg(long, value_name = "WHEN")]
+    pub(crate) scheduled_at: Option<String>,
+
     /// Default lease for claims of this item, such as 30m
     #[arg(long, value_name = "DURATION")]
     pub(crate) lease: Option<String>,
 
-    /// Priority from 0 to 100, highest first; only with --namespace
+    /// Priority from 0 to 100, highest first; only in a plain queue
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=100))]
     pub(crate) priority: Option<u8>,
 

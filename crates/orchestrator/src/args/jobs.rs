@@ -9,11 +9,11 @@ use super::operators::WhyArgs;
 pub(crate) enum JobsCommand {
     /// List jobs, newest first
     #[command(after_help = "Example:
-  orchestrator jobs list --transactions invoices --status failed --since 2h")]
+  orchestrator jobs list --queue transactions/invoices --status failed --since 2h")]
     List(ListArgs),
     /// Write a report of the matching jobs, with payload and output as columns
     #[command(after_help = "Example:
-  orchestrator jobs export --transactions invoices --output report.xlsx")]
+  orchestrator jobs export --queue transactions/invoices --output report.xlsx")]
     Export(super::ExportArgs),
     /// Show one job: outcome, output, timing, history
     Show(IdArgs),
@@ -24,7 +24,7 @@ pub(crate) enum JobsCommand {
     /// Cancel jobs; for a running job, ask its robot to stop
     #[command(after_help = "Examples:
   orchestrator jobs cancel \"$ID\" --reason 'duplicate order'
-  orchestrator jobs cancel --queue reports --status queued --dry-run")]
+  orchestrator jobs cancel --queue jobs/reports --status queued --dry-run")]
     Cancel(CancelArgs),
     /// Pause jobs; they keep their position in the queue but cannot be claimed
     Pause(ActArgs),
@@ -32,7 +32,7 @@ pub(crate) enum JobsCommand {
     Resume(ActArgs),
     /// Requeue failed or cancelled jobs at the end of their queue and lane
     #[command(after_help = "Example:
-  orchestrator jobs restart --transactions invoices --status failed --yes")]
+  orchestrator jobs restart --queue transactions/invoices --status failed --yes")]
     Restart(ActArgs),
     /// Send a signal to jobs; a job that is not waiting for it yet receives it later
     #[command(after_help = "Example:

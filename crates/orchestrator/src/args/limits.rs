@@ -9,8 +9,8 @@ use super::{QueueArgs, QueueWhyArgs};
 pub(crate) enum LimitsCommand {
     /// Add or replace a limit; it also applies to jobs already queued
     #[command(after_help = "Examples:
-  orchestrator limits set per-tenant --queue reports --by /tenant --concurrency 2
-  orchestrator limits set api --queue mail --rate 100/1m")]
+  orchestrator limits set per-tenant --queue jobs/reports --by /tenant --concurrency 2
+  orchestrator limits set api --queue jobs/mail --rate 100/1m")]
     Set {
         #[command(flatten)]
         limit: LimitArgs,

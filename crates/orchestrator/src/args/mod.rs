@@ -23,7 +23,7 @@ pub(crate) use operators::{
 };
 pub(crate) use outbox::{
     DdlArgs, DiscardArgs, Kind, OutboxCommand, QuarantineArgs, QuarantineCommand, QuarantineListArgs, RelayArgs,
-    ReleaseArgs, SourceArgs,
+    SourceArgs,
 };
 pub(crate) use server::{DemoArgs, DrainArgs, ScheduleArgs, SchedulesCommand, ServeArgs, TokensCommand};
 pub(crate) use worker::WorkerArgs;
@@ -91,7 +91,7 @@ pub(crate) enum Command {
     Run(RunArgs),
     /// Claim and run a queue's jobs on this machine until stopped
     #[command(after_help = "Example:
-  orchestrator worker --queue reports --robots 4 --jobdefs jobdefs")]
+  orchestrator worker --queue jobs/reports --robots 4 --jobdefs jobdefs")]
     Worker(WorkerArgs),
     /// Run the HTTP API, the dashboard, the scheduler, local robots and outbox relays
     #[command(after_help = "Example:
@@ -101,7 +101,7 @@ pub(crate) enum Command {
     Demo(DemoArgs),
     /// Process a queue's items, including retries, then exit
     #[command(after_help = "Example:
-  orchestrator drain --transactions invoices --processor jobdefs/invoices.json --robots 4")]
+  orchestrator drain --queue transactions/invoices --processor jobdefs/invoices.json --robots 4")]
     Drain(DrainArgs),
     /// List, trigger, pause and resume schedules
     #[command(subcommand)]
@@ -173,15 +173,15 @@ pub(crate) struct RunArgs {
 #[derive(Clone, Debug, clap::Args)]
 #[group(multiple = false)]
 pub(crate) struct QueueArgs {
-    /// Job queue, as used by `run` (queues/QUEUE)
+    /// Queue: jobs/NAME, transactions/NAME or plain/NAME. A bare name is a job queue
     #[arg(long, value_name = "QUEUE")]
     pub(crate) queue: Option<String>,
 
-    /// Transaction queue, for business items (transactions/QUEUE)
+    /// Like --queue, but a bare name is a transaction queue
     #[arg(long, value_name = "QUEUE")]
     pub(crate) transactions: Option<String>,
 
-    /// Plain queue, whose name has no prefix
+    /// Like --queue, but a bare name is a plain queue
     #[arg(long, value_name = "NAME")]
     pub(crate) namespace: Option<String>,
 }

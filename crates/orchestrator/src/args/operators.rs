@@ -19,7 +19,7 @@ pub(crate) enum LanesCommand {
     Resume(LaneWhyArgs),
     /// Cancel a lane's first item so that the next one can run
     #[command(after_help = "Example:
-  orchestrator lanes skip customer-42 --transactions invoices --dry-run")]
+  orchestrator lanes skip customer-42 --queue transactions/invoices --dry-run")]
     Skip(SkipArgs),
 }
 
@@ -84,13 +84,13 @@ pub(crate) enum QueuesCommand {
     Show(QueueArgs),
     /// Pause a queue. Running jobs finish; no new jobs are claimed
     #[command(after_help = "Example:
-  orchestrator queues pause --transactions invoices --reason maintenance")]
+  orchestrator queues pause --queue transactions/invoices --reason maintenance")]
     Pause(QueueWhyArgs),
     /// Resume a paused queue
     Resume(QueueWhyArgs),
     /// Create a queue or change its settings
     #[command(after_help = "Example:
-  orchestrator queues set --transactions invoices --max-attempts 5 --backoff 1s..5m")]
+  orchestrator queues set --queue transactions/invoices --max-attempts 5 --backoff 1s..5m")]
     Set(QueueSetArgs),
     /// Delete a queue with its finished jobs, keys and logs
     Delete {

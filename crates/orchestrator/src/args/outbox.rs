@@ -30,7 +30,7 @@ pub(crate) enum QuarantineCommand {
     /// Retry quarantined rows, ahead of other undelivered rows
     #[command(after_help = "Example:
   orchestrator outbox quarantine requeue --source sqlite:shop.db --id 17,18 --yes")]
-    Requeue(ReleaseArgs),
+    Requeue(DiscardArgs),
     /// Discard rows permanently; an audit table keeps their contents and the reason
     Discard(DiscardArgs),
 }

@@ -3,9 +3,9 @@
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
-use acta_core::{Namespace, Span};
-use acta_ops::grants::Grant;
-use acta_ops::tokens::Role;
+use acta::internal::grants::Grant;
+use acta::internal::tokens::Role;
+use acta_core::{Family, Namespace, Span};
 use clap::Subcommand;
 
 use super::{QueueArgs, WhyArgs};
@@ -127,16 +127,16 @@ pub(crate) enum TokensCommand {
         #[arg(long, required_unless_present = "grant", value_delimiter = ',')]
         role: Vec<Role>,
 
-        /// Restrict the roles to this job queue; may be repeated
-        #[arg(long, value_name = "QUEUE", conflicts_with = "grant", value_parser = Namespace::job_queue)]
+        /// Restrict the roles to this queue, such as transactions/invoices (a bare name is a job queue); may be repeated
+        #[arg(long, value_name = "QUEUE", conflicts_with = "grant", value_parser = |text: &str| Namespace::parse_as(text, Family::JobQueue))]
         queue: Vec<Namespace>,
 
         /// Restrict the roles to this transaction queue; may be repeated
-        #[arg(long, value_name = "QUEUE", conflicts_with = "grant", value_parser = Namespace::transaction_queue)]
+        #[arg(long, value_name = "QUEUE", conflicts_with = "grant", value_parser = |text: &str| Namespace::parse_as(text, Family::TransactionQueue))]
         transactions: Vec<Namespace>,
 
         /// Restrict the roles to this plain queue; may be repeated
-        #[arg(long, value_name = "NAME", conflicts_with = "grant", value_parser = Namespace::plain)]
+        #[arg(long, value_name = "NAME", conflicts_with = "grant", value_parser = |text: &str| Namespace::parse_as(text, Family::Plain))]
         namespace: Vec<Namespace>,
 
         #[command(flatten)]

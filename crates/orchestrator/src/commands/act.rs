@@ -1,11 +1,12 @@
 //! `jobs cancel`, `pause`, `resume`, `restart` and `signal`, by id or by filter.
 
 use std::io::{BufRead, IsTerminal, Write};
-use std::sync::Arc;
 
+use acta::Ledger;
+use acta::ops::Target;
 use acta_core::store::{Action, Operated};
-use acta_core::{Error, JobId, Label, Store};
-use acta_ops::jobs::{self, Filter, Target};
+use acta_core::{Error, JobId};
+use acta_ops::filter::Filter;
 use anyhow::Result;
 use serde::Serialize;
 
@@ -22,14 +23,14 @@ struct ActionOutput<'a> {
 }
 
 pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActArgs, action: Action) -> Result<Exit> {
-    let author = args.why.author()?;
     let by_filter = args.ids.is_empty();
     let mut unreadable = Vec::new();
-    let (store, targets) = if by_filter {
+    let (ledger, targets) = if by_filter {
         filtered(settings, printer, args, &action, &mut unreadable).await?
     } else {
         named(settings, printer, args).await?
     };
+    let jobs = args.why.on(&ledger)?.jobs();
     let mut exit = super::unreadable(printer, &unreadable);
     if args.dry_run {
         print_dry_run(printer, &action, &targets)?;
@@ -43,7 +44,7 @@ pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActAr
         printer.complain("nothing was changed");
         return Ok(Exit::Done);
     }
-    jobs::apply(&*store, targets, &action, &author, |id, result| match result {
+    jobs.apply_each(targets, &action, |id, result| match result {
         Ok(operated) => print_result(printer, &action, id, operated),
         Err(error) => {
             exit = complain(printer, &error);
@@ -54,27 +55,16 @@ pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActAr
     Ok(exit)
 }
 
-/// The actor to record in the history.
-pub(super) fn actor(given: Option<&str>) -> Result<Option<Label>> {
-    Ok(given.filter(|actor| !actor.is_empty()).map(|actor| Label::new("actor", actor)).transpose()?)
-}
-
-async fn named(settings: &Settings, printer: &Printer, args: &ActArgs) -> Result<(Arc<dyn Store>, Vec<Target>)> {
-    let mut store = None;
-    let mut targets: Vec<Target> = Vec::new();
+async fn named(settings: &Settings, printer: &Printer, args: &ActArgs) -> Result<(Ledger, Vec<Target>)> {
+    args.ids.iter().try_for_each(|text| JobId::new(text).map(drop))?;
+    let (ledger, mut targets) = (settings.open(printer).await?, Vec::<Target>::new());
     for text in &args.ids {
-        let (found_in, found) = super::find(settings, printer, text).await?;
-        store.get_or_insert(found_in);
-        let target = Target::from(found);
+        let target = Target::from(&ledger.jobs().find(text).await?);
         if !targets.iter().any(|other| other.id == target.id) {
             targets.push(target);
         }
     }
-    let store = match store {
-        Some(store) => store,
-        None => settings.open(printer).await?,
-    };
-    Ok((store, targets))
+    Ok((ledger, targets))
 }
 
 /// The jobs that match the filters and allow the action, oldest first.
@@ -84,16 +74,16 @@ async fn filtered(
     args: &ActArgs,
     action: &Action,
     unreadable: &mut Vec<Error>,
-) -> Result<(Arc<dyn Store>, Vec<Target>)> {
+) -> Result<(Ledger, Vec<Target>)> {
     if args.which.conditions()? == Filter::default() {
         let hint = "pass job ids, or filter with --queue, --status, --lane, --key or --since";
         return Err(CliError::new(Exit::Usage, "no jobs specified").hint(hint).into());
     }
     let query = args.which.filter(settings, 1)?;
-    let store = settings.open(printer).await?;
-    let (targets, errors) = jobs::select(&*store, query, action, |_| true).await?;
-    unreadable.extend(errors);
-    Ok((store, targets))
+    let ledger = settings.open(printer).await?;
+    let selection = ledger.jobs().select(query, action, |_| true).await?;
+    unreadable.extend(selection.unreadable);
+    Ok((ledger, selection.targets))
 }
 
 fn print_dry_run(printer: &Printer, action: &Action, targets: &[Target]) -> Result<Exit> {
@@ -167,18 +157,12 @@ fn past_tense(action: &Action) -> &'static str {
 
 /// `lanes skip`: cancels the head of a lane.
 pub(super) async fn skip(settings: &Settings, printer: &mut Printer, args: &crate::args::SkipArgs) -> Result<Exit> {
-    let (namespace, lane) = (args.lane.queue.the_namespace()?, Label::new("lane", &args.lane.lane)?);
-    let store = settings.open(printer).await?;
-    let head = jobs::lane_head(&*store, namespace, &lane).await?;
+    let namespace = args.lane.queue.the_namespace()?;
+    let lanes = args.why.on(&settings.open(printer).await?)?.queue_at(&namespace).lanes();
     if args.dry_run {
-        return print_dry_run(printer, &Action::Skip, &[head]);
+        return print_dry_run(printer, &Action::Skip, &[lanes.head(&args.lane.lane).await?]);
     }
-    let id = head.id.clone();
-    print_result(
-        printer,
-        &Action::Skip,
-        &id,
-        jobs::apply_one(&*store, head, &Action::Skip, &args.why.author()?).await?,
-    )?;
+    let (head, operated) = lanes.skip(&args.lane.lane).await?;
+    print_result(printer, &Action::Skip, &head.id, operated)?;
     Ok(Exit::Done)
 }

@@ -1,5 +1,7 @@
 //! A queue's throughput and worker tables.
 
+use acta::ops::WorkerStatus;
+use acta_core::Name;
 use acta_core::State;
 use acta_core::stats::{Flow, WorkerView};
 use anyhow::Result;
@@ -7,7 +9,7 @@ use anyhow::Result;
 use crate::printer::Printer;
 
 /// Prints the tables that have data.
-pub(super) fn print(printer: &Printer, activity: &acta_ops::queues::QueueActivity) -> Result<()> {
+pub(super) fn print(printer: &Printer, activity: &acta::ops::QueueActivity) -> Result<()> {
     let rates = &activity.rates;
     if !rates.last_hour.is_nothing() {
         printer.line("")?;
@@ -22,7 +24,10 @@ pub(super) fn print(printer: &Printer, activity: &acta_ops::queues::QueueActivit
     if !activity.workers.is_empty() {
         printer.line("")?;
         let rows: Vec<_> = activity.workers.iter().map(worker).collect();
-        printer.table(&["WORKER", "STATUS", "RUNNING", "HOST", "PID", "VERSION", "STARTED", "LAST SEEN"], &rows)?;
+        printer.table(
+            &["WORKER", "STATUS", "RUNNING", "HOST", "PID", "VERSION", "STARTED", "LAST SEEN", "JOB NAMES"],
+            &rows,
+        )?;
     }
     Ok(())
 }
@@ -33,17 +38,18 @@ fn row(name: &str, flow: Flow) -> Vec<String> {
     std::iter::once(name.to_owned()).chain(counts).collect()
 }
 
-fn worker(view: &WorkerView) -> Vec<String> {
-    let WorkerView { worker, lost } = view;
-    let card = &worker.card;
+fn worker(view: &WorkerStatus) -> Vec<String> {
+    let WorkerView { worker, lost } = &**view;
+    let info = &worker.card;
     vec![
-        card.robot.to_string(),
+        info.robot.to_string(),
         if *lost { "lost" } else { "active" }.into(),
-        format!("{} of {}", card.running, card.concurrency),
-        card.host.to_string(),
-        card.pid.to_string(),
-        card.version.to_string(),
+        format!("{} of {}", info.running, info.concurrency),
+        info.host.to_string(),
+        info.pid.to_string(),
+        info.version.to_string(),
         worker.started_at.to_string(),
         worker.seen_at.to_string(),
+        view.names.as_ref().map_or("any".into(), |names| names.iter().map(Name::as_str).collect::<Vec<_>>().join(",")),
     ]
 }

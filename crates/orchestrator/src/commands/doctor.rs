@@ -1,7 +1,7 @@
 //! `doctor`: what is wrong with the ledger, and how to fix it.
 
-use acta_core::store::{Finding, Openness, Overview, QueueFilter};
-use acta_core::{Error, Store, Timestamp, audit};
+use acta_core::Error;
+use acta_core::store::Finding;
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -18,7 +18,11 @@ pub(crate) async fn doctor(settings: &Settings, printer: &Printer) -> Result<Exi
         Err(error) => vec![refused(&place, &error.into())],
         Ok(true) => match settings.open(printer).await {
             Err(error) => vec![refused(&place, &error)],
-            Ok(store) => check(store.as_ref(), &place, settings.now()).await?,
+            Ok(ledger) => {
+                // The check reports a ledger whose jobs cannot be counted.
+                let bar = job_progress("checking", ledger.storage().job_count().await.unwrap_or_default())?;
+                ledger.storage().check(&place, &|jobs| bar.inc(jobs)).await?
+            }
         },
     };
     for finding in &findings {
@@ -45,43 +49,8 @@ fn refused(place: &str, error: &anyhow::Error) -> Finding {
     Finding::new(place, format!("can't be opened: {error:#}"), hint.unwrap_or_else(|| "see the error".into()))
 }
 
-async fn check(store: &dyn Store, place: &str, now: Timestamp) -> Result<Vec<Finding>> {
-    let mut findings = store.examine().await?;
-    // A damaged ledger gets no trial write, and a closed one is reported below.
-    if findings.is_empty()
-        && let Err(error) = store.check_writable().await
-        && !error.is_closed()
-    {
-        let fix = "free some disk space, or end the process that holds the ledger's lock";
-        findings.push(Finding::new(place, format!("writes fail: {error}"), fix));
-    }
-    let overview = match store.queues(QueueFilter::default()).await {
-        Ok(overview) => overview,
-        Err(fault) => {
-            findings.push(Finding::new("queues", fault.to_string(), "fix the first finding"));
-            return Ok(findings);
-        }
-    };
-    let bar = job_progress("checking", &overview)?;
-    match audit::check_queues(store, now, &|jobs| bar.inc(jobs)).await {
-        Ok(found) => findings.extend(found),
-        Err(error) => findings.push(Finding::new("queues", error.to_string(), "fix the first finding")),
-    }
-    if let Ok(all) = store.export(None).await
-        && let Err(Error::Closed { place, why }) = all.common.openness.check(place)
-    {
-        let fix = match all.common.openness {
-            Openness::Arriving { .. } => "finish the copy, or abandon it with --give-up and delete this ledger",
-            _ => "use the new ledger; this one is read-only",
-        };
-        findings.push(Finding::new(place, why, fix));
-    }
-    Ok(findings)
-}
-
 /// A bar over all jobs of the ledger, shown only on a terminal.
-pub(super) fn job_progress(action: &'static str, overview: &Overview) -> Result<ProgressBar> {
-    let jobs = overview.queues.iter().flat_map(|(_, counts)| counts.values()).sum();
+pub(super) fn job_progress(action: &'static str, jobs: u64) -> Result<ProgressBar> {
     Ok(ProgressBar::new(jobs)
         .with_message(action)
         .with_style(ProgressStyle::with_template("{msg} {wide_bar} {human_pos}/{human_len} jobs, {eta} left")?))

@@ -1,6 +1,6 @@
 //! `jobs explain`
 
-use acta_core::explain::{Explanation, Reason};
+use acta::ops::CauseCode;
 use anyhow::Result;
 
 use crate::exit::Exit;
@@ -8,21 +8,20 @@ use crate::printer::Printer;
 use crate::settings::Settings;
 
 pub(crate) async fn explain(settings: &Settings, printer: &mut Printer, id: &str) -> Result<Exit> {
-    let (store, found) = super::find(settings, printer, id).await?;
-    let diagnosis = acta_ops::explain::diagnose(&settings.ledger(store), &found).await?;
-    let explanation = &diagnosis.explanation;
+    let (ledger, found) = super::find(settings, printer, id).await?;
+    let diagnosis = ledger.jobs().explain(found.id()).await?;
     if printer.is_json() {
         printer.json(&diagnosis)?;
         return Ok(Exit::Done);
     }
-    printer.line(&format!("{} is {}: {}", explanation.id, explanation.state, reason(explanation)))?;
-    if let Some(since) = explanation.since {
+    printer.line(&format!("{} is {}: {}", diagnosis.id, diagnosis.state, reason(diagnosis.reason)))?;
+    if let Some(since) = diagnosis.since {
         printer.line(&format!("since    {since}"))?;
     }
-    if let Some(until) = explanation.until {
+    if let Some(until) = diagnosis.until {
         printer.line(&format!("until    {until}"))?;
     }
-    if let Some(blocker) = &explanation.blocker {
+    if let Some(blocker) = &diagnosis.blocker {
         let mut text = format!("blocker  {}, {}", blocker.id, blocker.state);
         let mut add = |before: &str, value: Option<String>| {
             text.extend(value.map(|value| format!("{before}{value}")));
@@ -36,23 +35,25 @@ pub(crate) async fn explain(settings: &Settings, printer: &mut Printer, id: &str
     for cause in diagnosis.causes.iter().filter(|_| diagnosis.causes.len() > 1) {
         printer.line(&format!("cause    {}", cause.message))?;
     }
-    printer.line(&format!("advice   {}", explanation.advice))?;
+    printer.line(&format!("advice   {}", diagnosis.advice))?;
     Ok(Exit::Done)
 }
 
-fn reason(explanation: &Explanation) -> &'static str {
-    match explanation.reason {
-        Reason::Next => "it is first in its queue",
-        Reason::BehindOthers => "other ready jobs are ahead of it",
-        Reason::BehindHead => "an earlier job in its lane has not finished",
-        Reason::QueuePaused => "its queue is paused",
-        Reason::LanePaused => "its lane is paused",
-        Reason::Paused => "it is paused",
-        Reason::Deferred => "it is scheduled for later",
-        Reason::WaitingForSignal => "it is waiting for a signal",
-        Reason::Expired => "it has expired",
-        Reason::Held => "a robot has claimed it",
-        Reason::LeaseLapsed => "its lease has expired",
-        Reason::Ended => "it has finished",
+fn reason(code: CauseCode) -> &'static str {
+    match code {
+        CauseCode::Next => "it is first in its queue",
+        CauseCode::BehindOthers => "other ready jobs are ahead of it",
+        CauseCode::BehindHead => "an earlier job in its lane has not finished",
+        CauseCode::QueuePaused => "its queue is paused",
+        CauseCode::LanePaused => "its lane is paused",
+        CauseCode::Paused => "it is paused",
+        CauseCode::Deferred => "it is scheduled for later",
+        CauseCode::WaitingForSignal => "it is waiting for a signal",
+        CauseCode::Expired => "it has expired",
+        CauseCode::Held => "a robot has claimed it",
+        CauseCode::LeaseLapsed => "its lease has expired",
+        CauseCode::Ended => "it has finished",
+        CauseCode::Limited => "a limit holds it back",
+        _ => "it cannot start",
     }
 }

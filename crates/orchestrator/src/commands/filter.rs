@@ -1,7 +1,7 @@
 //! The filter flags of the job commands.
 
 use acta_core::store::JobQuery;
-use acta_ops::jobs::Filter;
+use acta_ops::filter::Filter;
 use anyhow::Result;
 
 use crate::args::FilterArgs;

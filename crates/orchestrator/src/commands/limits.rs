@@ -1,8 +1,7 @@
 //! `limits`.
 
+use acta::ops::{LimitRequest, LimitView, SummaryOptions};
 use acta_core::Name;
-use acta_core::store::QueueFilter;
-use acta_ops::limits::{self, LimitRequest, LimitView};
 use anyhow::Result;
 
 use crate::args::LimitsCommand;
@@ -12,27 +11,32 @@ use crate::settings::Settings;
 
 pub(crate) async fn limits(settings: &Settings, printer: &Printer, command: LimitsCommand) -> Result<Exit> {
     let creates = matches!(command, LimitsCommand::Set { .. });
-    let ledger = settings.ledger(if creates { settings.open_or_make().await? } else { settings.open(printer).await? });
+    let ledger = if creates { settings.open_or_make().await? } else { settings.open(printer).await? };
     let namespace = match command {
         LimitsCommand::List(queue) => queue.namespace()?,
         LimitsCommand::Set { limit, job, by, concurrency, rate, burst } => {
-            let (queue, request) = (
-                limit.target.queue.the_namespace()?,
-                LimitRequest { job, by, partition: limit.partition, concurrency, rate, burst },
-            );
-            limits::set(&ledger, &queue, &limit.name, request, &limit.target.why.author()?).await?;
+            let (queue, mut request) = (limit.target.queue.the_namespace()?, LimitRequest::default());
+            (request.job, request.by, request.partition) = (job, by, limit.partition);
+            (request.concurrency, request.rate, request.burst) = (concurrency, rate, burst);
+            limit.target.why.on(&ledger)?.queue_at(&queue).limits().update(limit.name.as_str(), request).await?;
             Some(queue)
         }
         LimitsCommand::Remove(limit) => {
             let queue = limit.target.queue.the_namespace()?;
-            limits::remove(&ledger, &queue, &limit.name, limit.partition.as_deref(), &limit.target.why.author()?)
-                .await?;
+            let limits = limit.target.why.on(&ledger)?.queue_at(&queue).limits();
+            limits.remove(limit.name.as_str(), limit.partition.as_deref()).await?;
             Some(queue)
         }
     };
+    let queues = match namespace {
+        Some(queue) => vec![queue],
+        None => {
+            ledger.queues(SummaryOptions::counts()).await?.queues.into_iter().map(|queue| queue.namespace).collect()
+        }
+    };
     let mut views = Vec::new();
-    for (queue, _) in ledger.store().queues(QueueFilter { namespace, activity: None }).await?.queues {
-        views.extend(limits::list(&**ledger.store(), &queue.namespace).await?);
+    for queue in &queues {
+        views.extend(ledger.queue_at(queue).limits().list().await?);
     }
     printer.list(&views, "no limits", &["NAME", "QUEUE", "JOB", "BY", "ALLOWS", "RUNNING"], row)
 }

@@ -1,8 +1,7 @@
 //! `jobs list`
 
-use acta_core::store::Found;
+use acta::ops::JobView;
 use acta_core::{Item, Label};
-use acta_ops::jobs::ItemView;
 use anyhow::Result;
 
 use crate::args::ListArgs;
@@ -14,12 +13,12 @@ pub(crate) async fn list(settings: &Settings, printer: &mut Printer, args: &List
     let limit = usize::from(args.limit);
     // Fetch one extra row to detect truncation.
     let filter = args.which.filter(settings, limit + 1)?;
-    let mut page = settings.open(printer).await?.search(filter).await?;
+    let mut page = settings.open(printer).await?.jobs().list(filter).await?;
     let has_more = page.jobs.len() > limit || (page.jobs.len() == limit && page.next.is_some());
     page.jobs.truncate(limit);
     if printer.is_json() {
         for found in &page.jobs {
-            printer.json(&ItemView::new(&found.namespace, &found.job))?;
+            printer.json(found)?;
         }
         return Ok(super::unreadable(printer, &page.unreadable));
     }
@@ -47,8 +46,8 @@ fn state(item: &Item) -> String {
     }
 }
 
-fn row(found: &Found) -> Vec<String> {
-    let item = Item::new(&found.namespace, &found.job);
+fn row(found: &JobView) -> Vec<String> {
+    let item = found.item();
     let or_none = |label: Option<Label>| label.map_or_else(|| "-".into(), |label| label.to_string());
     let took = match (item.claimed_at, item.finished_at) {
         (Some(start), Some(end)) => super::show::seconds(end.since_ms(start)),

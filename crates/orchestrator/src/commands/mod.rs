@@ -1,4 +1,4 @@
-//! One module per command. Each converts arguments, calls the store and prints the result.
+//! One module per command. Each converts arguments, calls the library and prints the result.
 
 mod act;
 mod activity;
@@ -25,14 +25,14 @@ mod tokens;
 mod transfer;
 mod worker;
 
-use std::sync::Arc;
-
-use acta_core::store::{Action, Found, JobUpdate, Outcome};
-use acta_core::{Error, JobId, Json, Name, Store};
+use acta::Ledger;
+use acta::ops::{JobView, Queue, QueueSummary, SummaryOptions};
+use acta_core::store::{Action, JobUpdate, Outcome};
+use acta_core::{Error, JobId, Json, Name};
 use anyhow::Result;
 
 use crate::args::{BuildoutCommand, Command, ConfigCommand, JobsCommand};
-use crate::exit::{Exit, exit_of};
+use crate::exit::{CliError, Exit, exit_of};
 use crate::printer::Printer;
 use crate::settings::Settings;
 
@@ -113,9 +113,20 @@ fn unreadable(printer: &Printer, errors: &[Error]) -> Exit {
 }
 
 /// Opens the ledger and finds a job by its item id or the job id assigned by `run`.
-async fn find(settings: &Settings, printer: &Printer, text: &str) -> Result<(Arc<dyn Store>, Found)> {
+async fn find(settings: &Settings, printer: &Printer, text: &str) -> Result<(Ledger, JobView)> {
     JobId::new(text)?;
-    let store = settings.open(printer).await?;
-    let found = acta_ops::jobs::find(&*store, text).await?;
-    Ok((store, found))
+    let ledger = settings.open(printer).await?;
+    let found = ledger.jobs().find(text).await?;
+    Ok((ledger, found))
+}
+
+/// A queue's summary. If the queue is missing, the error names those of other kinds with its name.
+async fn summary(queue: &Queue) -> Result<QueueSummary> {
+    match queue.summary(SummaryOptions::default()).await {
+        Err(error) if error.is_not_found() => match queue.suggestion().await? {
+            Some(hint) => Err(CliError::new(Exit::NotFound, error.to_string()).hint(hint).into()),
+            None => Err(error.into()),
+        },
+        summary => Ok(summary?),
+    }
 }

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use acta::Ledger;
-use acta::outbox::{self, Dialect, DiscardAudit, Discarded, QuarantineFilter, Quarantined, Relay, Source, TableName};
+use acta::outbox::{self, Dialect, Discarded, QuarantineFilter, Quarantined, Relay, Source, TableName};
 use acta_core::Timestamp;
 use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
 use anyhow::Result;
@@ -11,7 +10,7 @@ use serde::Serialize;
 
 use crate::args::{
     DdlArgs, DiscardArgs, Kind, OutboxCommand, QuarantineArgs, QuarantineCommand, QuarantineListArgs, RelayArgs,
-    ReleaseArgs, SourceArgs,
+    SourceArgs,
 };
 use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
@@ -24,11 +23,8 @@ pub(crate) async fn outbox(settings: &Settings, printer: &Printer, command: Outb
         OutboxCommand::Relay(args) => relay(settings, printer, &args).await,
         OutboxCommand::Status(args) => status(printer, &args).await,
         OutboxCommand::Quarantine(QuarantineCommand::List(args)) => list(printer, &args).await,
-        OutboxCommand::Quarantine(QuarantineCommand::Requeue(args)) => release(settings, printer, &args, None).await,
-        OutboxCommand::Quarantine(QuarantineCommand::Discard(DiscardArgs { release: args, why })) => {
-            let why = DiscardAudit { actor: why.actor.filter(|actor| !actor.is_empty()), reason: why.reason };
-            release(settings, printer, &args, Some(why)).await
-        }
+        OutboxCommand::Quarantine(QuarantineCommand::Requeue(args)) => release(settings, printer, &args, false).await,
+        OutboxCommand::Quarantine(QuarantineCommand::Discard(args)) => release(settings, printer, &args, true).await,
     }
 }
 
@@ -52,8 +48,7 @@ fn open(args: &SourceArgs) -> Result<Vec<Arc<dyn Source>>> {
 async fn relay(settings: &Settings, printer: &Printer, args: &RelayArgs) -> Result<Exit> {
     let sources = open(&args.sources)?;
     let mut interrupts = Interrupts::listen()?;
-    let store = settings.open_or_make().await?;
-    let ledger = Ledger::by_clock(store, Arc::clone(settings.clock()));
+    let ledger = settings.open_or_make().await?;
     for source in &sources {
         // Fail fast at startup. The relay retries later errors.
         source.id().await?;
@@ -70,8 +65,7 @@ async fn status(printer: &Printer, args: &SourceArgs) -> Result<Exit> {
     let mut rows = Vec::new();
     for (source, name) in open(args)?.iter().zip(&args.sources) {
         let name = acta_store::redacted(name);
-        let standing = source.standing().await?;
-        let status = OutboxStatus::of(&name, standing);
+        let status = OutboxStatus::of(&name, source.standing().await?);
         if printer.is_json() {
             printer.json(&status)?;
             continue;
@@ -97,20 +91,29 @@ async fn status(printer: &Printer, args: &SourceArgs) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-fn which(args: &QuarantineArgs) -> Result<QuarantineFilter> {
-    let namespace = args.queue.namespace()?.map(|namespace| namespace.to_string());
-    Ok(QuarantineFilter {
-        namespace,
-        lane: args.lane.clone(),
-        ids: args.ids.clone(),
-        after: 0,
-        limit: args.limit.into(),
-    })
+/// The first matching rows, however they spell their queue.
+async fn matching<T>(
+    args: &QuarantineArgs,
+    read: impl AsyncFn(&QuarantineFilter) -> acta::Result<Vec<T>>,
+    id: fn(&T) -> i64,
+) -> Result<Vec<T>> {
+    let spellings =
+        args.queue.namespace()?.map_or(vec![None], |queue| queue.spellings().into_iter().map(Some).collect());
+    let (mut rows, limit) = (Vec::new(), args.limit.into());
+    for namespace in spellings {
+        rows.extend(
+            read(&QuarantineFilter { namespace, lane: args.lane.clone(), ids: args.ids.clone(), after: 0, limit })
+                .await?,
+        );
+    }
+    rows.sort_by_key(id);
+    rows.truncate(limit);
+    Ok(rows)
 }
 
 async fn find_quarantined(args: &QuarantineArgs) -> Result<(Arc<dyn Source>, Vec<Quarantined>)> {
     let source = outbox::open(&args.source, &TableName::new(&args.table)?)?;
-    let rows = source.quarantined(&which(args)?).await?;
+    let rows = matching(args, async |filter| source.quarantined(filter).await, |row| row.row.id).await?;
     Ok((source, rows))
 }
 
@@ -176,7 +179,8 @@ fn print_discarded(printer: &Printer, rows: &[Discarded]) -> Result<()> {
 async fn list(printer: &Printer, args: &QuarantineListArgs) -> Result<Exit> {
     let (count, none) = if args.discarded {
         let source = outbox::open(&args.which.source, &TableName::new(&args.which.table)?)?;
-        let rows = source.discarded(&which(&args.which)?).await?;
+        let rows =
+            matching(&args.which, async |filter| source.discarded(filter).await, |row| row.quarantined.row.id).await?;
         if !rows.is_empty() {
             print_discarded(printer, &rows)?;
         }
@@ -199,14 +203,14 @@ async fn list(printer: &Printer, args: &QuarantineListArgs) -> Result<Exit> {
 async fn release(
     settings: &Settings,
     printer: &Printer,
-    args: &ReleaseArgs,
-    discard_audit: Option<DiscardAudit>,
+    DiscardArgs { release: args, why }: &DiscardArgs,
+    discards: bool,
 ) -> Result<Exit> {
     let (source, rows) = find_quarantined(&args.which).await?;
     if rows.is_empty() {
         return Err(CliError::new(Exit::NotFound, "no matching rows in quarantine").into());
     }
-    let what = if discard_audit.is_none() { "requeued" } else { "discarded" };
+    let what = if discards { "discarded" } else { "requeued" };
     if args.dry_run || !args.yes {
         print(printer, &rows)?;
         let count = rows.len();
@@ -217,11 +221,9 @@ async fn release(
         let error = CliError::new(Exit::Usage, format!("{count} would be {what}; nothing was changed"));
         return Err(error.hint("pass --yes to confirm").into());
     }
-    let ledger = Ledger::by_clock(settings.open_or_make().await?, Arc::clone(settings.clock()));
-    let released = match discard_audit {
-        None => outbox::requeue(&ledger, source.as_ref(), &rows).await?,
-        Some(why) => outbox::discard(&ledger, source.as_ref(), &rows, &why).await?,
-    };
+    let (ledger, name) = (why.on(&settings.open_or_make().await?)?, acta_store::redacted(&args.which.source));
+    let quarantine = ledger.quarantine(&name, &*source);
+    let released = if discards { quarantine.discard(&rows).await? } else { quarantine.requeue(&rows).await? };
     printer.complain(&format!("{} {what}", released.done));
     if released.arrived > 0 {
         printer.complain(&format!("{} already in the ledger and removed from the outbox", released.arrived));

@@ -1,13 +1,11 @@
 //! `queues`.
 
+use acta::QueueConfig;
+use acta::ops::{QueueList, QueueSummary, SummaryOptions};
 use acta_core::State;
-use acta_core::policy::RETENTION;
-use acta_core::store::Hold;
-use acta_core::store::QueueFilter;
-use acta_ops::queues::{self, QueueConfig, QueueSummary};
 use anyhow::Result;
 
-use super::{act, activity};
+use super::activity;
 use crate::args::{QueueArgs, QueueSetArgs, QueueWhyArgs, QueuesCommand};
 use crate::exit::Exit;
 use crate::printer::Printer;
@@ -22,8 +20,7 @@ pub(crate) async fn queues(settings: &Settings, printer: &mut Printer, command: 
         QueuesCommand::Set(args) => set(settings, printer, args).await,
         QueuesCommand::Delete { target, force } => {
             let namespace = target.queue.the_namespace()?;
-            queues::delete(&settings.ledger(settings.open(printer).await?), &namespace, force, &target.why.author()?)
-                .await?;
+            target.why.on(&settings.open(printer).await?)?.queue_at(&namespace).delete(force).await?;
             printer.result(
                 &serde_json::json!({ "namespace": namespace, "deleted": true }),
                 &format!("deleted {namespace}"),
@@ -33,7 +30,7 @@ pub(crate) async fn queues(settings: &Settings, printer: &mut Printer, command: 
 }
 
 async fn list(settings: &Settings, printer: &Printer) -> Result<Exit> {
-    let (queues, unreadable) = queues::summaries(&*settings.open(printer).await?, QueueFilter::default()).await?;
+    let QueueList { queues, unreadable, .. } = settings.open(printer).await?.queues(SummaryOptions::counts()).await?;
     printer.list(
         &queues,
         "no queues",
@@ -52,10 +49,13 @@ fn row(queue: &QueueSummary) -> Vec<String> {
 }
 
 async fn show(settings: &Settings, printer: &Printer, args: &QueueArgs) -> Result<Exit> {
-    let filter = QueueFilter::closely(args.the_namespace()?);
-    let queue = queues::summary(&*settings.open(printer).await?, filter).await?;
+    let namespace = args.the_namespace()?;
+    print(printer, &super::summary(&settings.open(printer).await?.queue_at(&namespace)).await?)
+}
+
+fn print(printer: &Printer, queue: &QueueSummary) -> Result<Exit> {
     if printer.is_json() {
-        printer.json(&queue)?;
+        printer.json(queue)?;
         return Ok(Exit::Done);
     }
     let line = |name: &str, value: &dyn std::fmt::Display| printer.line(&format!("{name:<12} {value}"));
@@ -76,40 +76,39 @@ async fn show(settings: &Settings, printer: &Printer, args: &QueueArgs) -> Resul
 
 async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Result<Exit> {
     let namespace = args.target.queue.the_namespace()?;
-    let ledger = settings.ledger(settings.open_or_make().await?);
-    let (mut existing, _) = queues::summaries(&**ledger.store(), QueueFilter::closely(namespace.clone())).await?;
-    let with_history = existing.last().filter(|queue| queue.count(State::is_final) > 0);
-    let retained = with_history.map(|queue| queue.settings.retention.unwrap_or(RETENTION));
-    let old = existing.pop().filter(|_| !args.reset).map(|queue| queue.settings).unwrap_or_default();
-    let config = QueueConfig {
-        lease: args.lease.or(old.lease),
-        retention: args.retention.or(old.retention),
-        max_attempts: args.max_attempts.or(old.max_attempts),
-        backoff: args.backoff.or(old.backoff),
-        unique_keys: args.unique_keys.or(old.unique_keys),
-        job_name: args.job_name.or(old.job_name),
-        max_lost_leases: args.max_lost_leases.or(old.max_lost_leases),
+    let queue = args.target.why.on(&settings.open_or_make().await?)?.queue_at(&namespace);
+    let change = |config: &mut QueueConfig| {
+        if args.reset {
+            config.reset();
+        }
+        config.lease = args.lease.or(config.lease);
+        config.retention = args.retention.or(config.retention);
+        config.max_attempts = args.max_attempts.or(config.max_attempts);
+        config.backoff = args.backoff.or(config.backoff);
+        config.unique_keys = args.unique_keys.unwrap_or(config.unique_keys);
+        config.job_name = args.job_name.clone().or(config.job_name.take());
+        config.max_lost_leases = args.max_lost_leases.or(config.max_lost_leases);
+        Ok(())
     };
-    let author = args.target.why.author()?;
-    queues::configure(&ledger, &namespace, &config, &author).await?;
+    let change = queue.configure(change).await?;
     if args.apply_retention {
-        queues::apply_retention(&ledger, &namespace, &author).await?;
-    } else if retained.is_some_and(|before| config.retention.unwrap_or(RETENTION).as_millis() < before.as_millis()) {
+        queue.apply_retention().await?;
+    }
+    let summary = queue.summary(SummaryOptions::default()).await?;
+    if !args.apply_retention && change.shortens_retention() && summary.count(State::is_final) > 0 {
         printer.complain("jobs that have already finished keep their retention; --apply-retention shortens it");
     }
-    show(settings, printer, &args.target.queue).await
+    print(printer, &summary)
 }
 
 async fn set_paused(settings: &Settings, printer: &Printer, args: &QueueWhyArgs, paused: bool) -> Result<Exit> {
     let namespace = args.queue.the_namespace()?;
-    let hold = Hold {
-        namespace: namespace.clone(),
-        lane: None,
-        paused,
-        actor: act::actor(args.why.actor.as_deref())?,
-        reason: args.why.reason.clone(),
-    };
-    settings.open(printer).await?.hold(hold).await?;
+    let queue = args.why.on(&settings.open(printer).await?)?.queue_at(&namespace);
+    if paused {
+        queue.pause().await?;
+    } else {
+        queue.resume().await?;
+    }
     if printer.is_json() {
         printer.json(&serde_json::json!({ "namespace": namespace, "paused": paused }))?;
     } else {

@@ -10,11 +10,9 @@ use crate::printer::Printer;
 use crate::settings::Settings;
 
 pub(crate) async fn schedules(settings: &Settings, printer: &Printer, command: SchedulesCommand) -> Result<Exit> {
-    let ledger = settings.ledger(settings.open(printer).await?);
+    let ledger = settings.open(printer).await?;
     let apply = async |args: ScheduleArgs, action| {
-        anyhow::Ok(vec![
-            schedules::apply(&ledger, &Name::new("schedule", &args.name)?, action, &args.why.author()?).await?,
-        ])
+        anyhow::Ok(vec![schedules::apply(&args.why.on(&ledger)?, &Name::new("schedule", &args.name)?, action).await?])
     };
     let views = match command {
         SchedulesCommand::List => schedules::list(&ledger).await?,

@@ -9,15 +9,22 @@ use crate::printer::Printer;
 use crate::settings::Settings;
 
 pub(crate) async fn show(settings: &Settings, printer: &mut Printer, id: &str) -> Result<Exit> {
-    let (store, found) = super::find(settings, printer, id).await?;
-    let item = Item::new(&found.namespace, &found.job);
+    let (ledger, found) = super::find(settings, printer, id).await?;
+    let item = found.item();
     if printer.is_json() {
-        printer.json(&acta_ops::jobs::ItemView::new(&found.namespace, &found.job))?;
+        printer.json(&found)?;
         return Ok(Exit::Done);
     }
-    let history = store.history(item.id.clone()).await?;
+    let history = ledger.jobs().history(&item.id).await?;
     for (name, value) in lines(&found.namespace.to_string(), &item) {
         printer.line(&format!("{name:<12} {value}"))?;
+    }
+    for (name, value) in serde_json::json!(found.attributes()).as_object().into_iter().flatten() {
+        printer.line(&format!(
+            "{:<12} {}",
+            words(name),
+            value.as_str().map_or_else(|| value.to_string(), Into::into)
+        ))?;
     }
     for entry in &history {
         printer.line(&format!("{:<12} {}", "history", describe_entry(entry)))?;

@@ -1,7 +1,7 @@
 //! `tokens`.
 
+use acta::internal::tokens::{self, Token};
 use acta_core::{Name, Timestamp};
-use acta_ops::tokens::{self, Token};
 use anyhow::Result;
 
 use crate::args::TokensCommand;
@@ -17,20 +17,19 @@ pub(crate) async fn tokens(settings: &Settings, printer: &Printer, command: Toke
             let expires_at =
                 expires.map(|text| acta_ops::items::timestamp("--expires", &text, created_at, 1)).transpose()?;
             let token = Token { name: name.clone(), roles: role, queues, created_at, grants: grant, expires_at };
-            let secret =
-                tokens::create(&settings.ledger(settings.open_or_make().await?), token, &why.author()?).await?;
+            let secret = tokens::create(&why.on(&settings.open_or_make().await?)?, token).await?;
             printer.complain("this token is shown only once; the server now requires tokens");
             printer.result(&serde_json::json!({ "name": name, "token": secret }), &secret)
         }
         TokensCommand::List => {
-            let stored = tokens::list(&settings.ledger(settings.open(printer).await?)).await?;
+            let stored = tokens::list(&settings.open(printer).await?).await?;
             let all: Vec<_> = stored.into_iter().map(|stored| stored.token).collect();
             printer.list(&all, "no tokens", &["NAME", "ROLES", "QUEUES", "CREATED", "GRANTS", "EXPIRES"], |token| {
                 row(token, settings.now())
             })
         }
         TokensCommand::Revoke { name, why } => {
-            tokens::revoke(&settings.ledger(settings.open(printer).await?), &name, &why.author()?).await?;
+            tokens::revoke(&why.on(&settings.open(printer).await?)?, &name).await?;
             printer.result(&serde_json::json!({ "name": name, "revoked": true }), &format!("revoked {name}"))
         }
     }

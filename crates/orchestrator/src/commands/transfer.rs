@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use acta_core::store::QueueFilter;
-use acta_core::{Error, store};
+use acta_core::Error;
 use acta_store::Address;
 use anyhow::Result;
 
@@ -21,29 +20,25 @@ pub(crate) async fn copy(settings: &Settings, printer: &Printer, args: &CopyArgs
     if !from.exists().await? {
         return Err(CliError::new(Exit::NotFound, format!("there is no ledger at {from}")).into());
     }
-    let source = settings.open_at(&from).await?;
+    let source = settings.open_at(&from).await?.storage();
     let names = (from.to_string(), to.to_string());
     if args.give_up {
         let target = if to.exists().await? { Some(settings.open_at(&to).await?) } else { None };
-        store::abandon_copy(source.as_ref(), target.as_deref(), (&names.0, &names.1)).await?;
+        source.abandon_copy(target.as_ref(), (&names.0, &names.1)).await?;
         printer.line(&format!("{from} accepts writes again"))?;
         if target.is_some() {
             printer.complain(&format!("delete {to}: the copy is incomplete"));
         }
         return Ok(Exit::Done);
     }
-    let bar = super::doctor::job_progress("copying", &source.queues(QueueFilter::default()).await?)?;
+    let bar = super::doctor::job_progress("copying", source.job_count().await?)?;
     bar.tick();
     if !to.exists().await? {
         // Check first, so that a refused copy leaves no empty target.
-        store::check_copy_source(source.as_ref(), settings.now()).await?;
+        source.check_copy().await?;
     }
     let target = settings.open_at(&to).await?;
-    let (namespaces, jobs) =
-        store::copy_with_progress(source.as_ref(), target.as_ref(), (&names.0, &names.1), settings.now(), &|jobs| {
-            bar.inc(jobs);
-        })
-        .await?;
+    let (namespaces, jobs) = source.copy_to(&target, (&names.0, &names.1), &|jobs| bar.inc(jobs)).await?;
     bar.finish_and_clear();
     if printer.is_json() {
         printer.json(&serde_json::json!({ "from": names.0, "to": names.1, "namespaces": namespaces, "jobs": jobs }))?;
@@ -64,14 +59,14 @@ pub(crate) async fn backup(settings: &Settings, printer: &Printer, path: &Path) 
         let why = "already exists; choose a new folder for the backup";
         return Err(Error::invalid("path", &path.display().to_string(), why).into());
     }
-    let store = settings.open(printer).await?;
+    let ledger = settings.open(printer).await?;
     // A backup is a data folder that `--root` can open.
     let file = match settings.address() {
         Address::Sqlite(_) => path.join("acta.db"),
         // The PostgreSQL store refuses, and explains how to back up the database.
         Address::File(_) | Address::Postgres(_) => path.to_owned(),
     };
-    store.backup(file).await?;
+    let unreadable = ledger.storage().backup(&file).await?;
     if printer.is_json() {
         printer.json(&serde_json::json!({ "path": path.display().to_string() }))?;
     } else {
@@ -81,5 +76,5 @@ pub(crate) async fn backup(settings: &Settings, printer: &Printer, path: &Path) 
             path.display()
         ))?;
     }
-    Ok(super::unreadable(printer, &store.queues(QueueFilter::default()).await?.unreadable))
+    Ok(super::unreadable(printer, &unreadable))
 }

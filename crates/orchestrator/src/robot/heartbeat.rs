@@ -1,12 +1,13 @@
 //! Renews leases, from before the process starts until its jobs are settled.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 use std::time::Duration;
 
+use acta::Ledger;
+use acta::ops::{Claims, Jobs, Renewal};
 use acta_core::stats::Presence;
-use acta_core::store::{Claimant, Heartbeats};
-use acta_core::{Error, Job, JobId, Namespace, Span, State, Store};
+use acta_core::store::Claimant;
+use acta_core::{Error, Job, JobId, Namespace, Span, State};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
@@ -32,11 +33,13 @@ pub(crate) struct Heartbeat {
 }
 
 impl Heartbeat {
-    pub(crate) fn start(store: Arc<dyn Store>, namespace: Namespace, jobs: &[Job], worker: Option<Presence>) -> Self {
+    pub(crate) fn start(ledger: &Ledger, queue: &Namespace, jobs: &[Job], worker: Option<Presence>) -> Self {
         let beats = jobs.iter().map(|job| (job.identity.id.clone(), Claimant::fence(job.standing.fence))).collect();
         let lease = |job: &Job| Some(job.standing.lease_expires_at?.since_ms(job.standing.claimed_at?));
         let lease = Span::from_millis(jobs.iter().filter_map(lease).min().unwrap_or(0).max(1));
-        let mut request = Heartbeats { namespace, beats, lease: Some(lease), worker };
+        let mut request = Renewal::new(beats, Some(lease));
+        request.worker = worker;
+        let (claims, all_jobs) = (ledger.queue_at(queue).claims(), ledger.jobs());
         let (sender, events) = mpsc::channel(16);
         let (settling, expected) = watch::channel(HashSet::new());
         let task = tokio::spawn(async move {
@@ -45,7 +48,7 @@ impl Heartbeat {
             let mut is_reported = false;
             loop {
                 interval.tick().await;
-                let event = match renew(&*store, &mut request, &expected).await {
+                let event = match renew(&claims, &all_jobs, &mut request, &expected).await {
                     Some(HeartbeatEvent::CancelRequested) if std::mem::replace(&mut is_reported, true) => continue,
                     Some(event) => event,
                     None => continue,
@@ -69,25 +72,25 @@ impl Heartbeat {
 
 /// Sends one heartbeat, and removes the jobs that have ended from `request`.
 async fn renew(
-    store: &dyn Store,
-    request: &mut Heartbeats,
+    claims: &Claims,
+    jobs: &Jobs,
+    request: &mut Renewal,
     settling: &watch::Receiver<HashSet<JobId>>,
 ) -> Option<HeartbeatEvent> {
-    let results = match store.heartbeat(request.clone()).await {
+    let results = match claims.heartbeat(request.clone()).await {
         Ok(results) => results,
         Err(error) => return Some(HeartbeatEvent::Failed(error)),
     };
     let (has_live, mut is_cancel_requested) = (results.iter().any(Result::is_ok), false);
-    for ((id, claimant), result) in std::mem::take(&mut request.beats).into_iter().zip(results) {
+    for ((id, claimant), result) in std::mem::take(&mut request.claims).into_iter().zip(results) {
         match result {
             Ok(beat) => {
                 is_cancel_requested |= beat.cancel_requested;
-                request.beats.push((id, claimant));
+                request.claims.push((id, claimant));
             }
             Err(_) if settling.borrow().contains(&id) => {}
             // A forced cancel of one item does not end the rest of its wave.
-            Err(_)
-                if has_live && store.job(id).await.is_ok_and(|found| found.job.standing.state == State::Cancelled) => {}
+            Err(_) if has_live && jobs.get(&id).await.is_ok_and(|job| job.state() == State::Cancelled) => {}
             Err(error) => return Some(HeartbeatEvent::Lost(error)),
         }
     }

@@ -1,11 +1,11 @@
 //! Sends a process's output to the ledger, a few times a second.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::store::log::MAX_BYTES;
-use acta_core::{JobId, Store};
-use acta_store::health::Health;
+use acta::ops::Jobs;
+use acta_core::JobId;
+use acta_core::internal::log::MAX_BYTES;
+use acta_store::internal::health::Health;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -23,14 +23,9 @@ pub(super) struct JobLog {
 }
 
 impl JobLog {
-    pub(super) fn open(store: &Arc<dyn Store>, id: &JobId) -> Self {
+    pub(super) fn open(jobs: Jobs, id: &JobId) -> Self {
         let ((lines, receiver), finished) = (mpsc::unbounded_channel(), CancellationToken::new());
-        Self {
-            lines,
-            bytes: 0,
-            writer: tokio::spawn(write(Arc::clone(store), id.clone(), receiver, finished.clone())),
-            finished,
-        }
+        Self { lines, bytes: 0, writer: tokio::spawn(write(jobs, id.clone(), receiver, finished.clone())), finished }
     }
 
     pub(super) fn line(&mut self, line: &str) {
@@ -49,17 +44,12 @@ impl JobLog {
     }
 }
 
-async fn write(
-    store: Arc<dyn Store>,
-    id: JobId,
-    mut lines: mpsc::UnboundedReceiver<String>,
-    finished: CancellationToken,
-) {
+async fn write(jobs: Jobs, id: JobId, mut lines: mpsc::UnboundedReceiver<String>, finished: CancellationToken) {
     let mut health = Health::new(format!("writing the log of {id}"));
     while let Some(mut text) = lines.recv().await {
         finished.run_until_cancelled(sleep(FLUSH_INTERVAL)).await;
         text.extend(std::iter::from_fn(|| lines.try_recv().ok()));
-        while let Err(error) = store.append_log(id.clone(), text.clone()).await {
+        while let Err(error) = jobs.append_log(&id, text.clone()).await {
             if error.is_permanent() || !error.is_unavailable() {
                 return tracing::warn!(%id, %error, "dropping the rest of a log");
             }

@@ -24,7 +24,7 @@ pub(crate) fn robot_name(given: Option<&str>) -> Result<Label> {
     if let Some(name) = given {
         return Ok(Label::new("robot", name)?);
     }
-    Ok(Label::new("robot", &format!("{}-{}", acta_store::host_name(), std::process::id()))?)
+    Ok(Label::new("robot", &format!("{}-{}", acta_store::internal::host_name(), std::process::id()))?)
 }
 
 /// Whether an attempt could not start because this machine lacks something for the moment.

@@ -3,10 +3,10 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
+use acta::ops::JobView;
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::{Job, JobId, Json};
-use acta_ops::jobs::ItemView;
 use acta_ops::settlement::SettlementInput;
 use anyhow::Result;
 use tokio::sync::mpsc::UnboundedSender;
@@ -48,13 +48,13 @@ async fn run_process(
 ) -> Result<ControlFlow<()>> {
     let (mut input, scratch, first) = (String::new(), Scratch::create()?, &jobs[0].identity.id);
     for job in jobs {
-        input += &serde_json::to_string(&ItemView::new(work.namespace, job))?.replace(['\n', '\r'], " ");
+        input += &serde_json::to_string(&JobView::new(work.namespace, job.clone()))?.replace(['\n', '\r'], " ");
         input.push('\n');
     }
     let mut process = work.start([], input)?;
     let mut open: HashSet<&JobId> = jobs.iter().map(|job| &job.identity.id).collect();
     let mut first_error = None;
-    let mut log = JobLog::open(work.store, first);
+    let mut log = JobLog::open(work.ledger.jobs(), first);
     let mut output = |line: &Line| {
         if line.is_error || !line.text.trim_start().starts_with('{') {
             log.line(&line.text);

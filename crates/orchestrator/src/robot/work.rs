@@ -3,12 +3,11 @@
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use acta_core::store::Outcome;
-use acta_core::{Job, Json, Label, Namespace, Store};
-use acta_store::health::Health;
+use acta_core::{Job, Json, Label, Namespace};
+use acta_store::internal::health::Health;
 use anyhow::Context;
 use anyhow::Result;
 
@@ -47,7 +46,7 @@ impl Scratch {
 }
 
 pub(crate) struct Work<'a> {
-    pub(crate) store: &'a Arc<dyn Store>,
+    pub(crate) ledger: &'a acta::Ledger,
     pub(crate) jobdef: &'a Jobdef,
     pub(crate) namespace: &'a Namespace,
     pub(crate) robot: &'a Label,
@@ -92,7 +91,7 @@ impl Work<'_> {
                 )));
             }
         };
-        let mut log = JobLog::open(self.store, &job.identity.id);
+        let mut log = JobLog::open(self.ledger.jobs(), &job.identity.id);
         let mut output = |line: &Line| {
             log.line(&line.text);
             if let Some(printer) = show {
@@ -129,7 +128,11 @@ impl Work<'_> {
         variables: impl IntoIterator<Item = (&'static str, String)>,
         stdin: String,
     ) -> Result<Process> {
-        let shared = [("ACTA_QUEUE", self.namespace.name().to_string()), ("ACTA_ROBOT", self.robot.to_string())];
+        let shared = [
+            ("ACTA_QUEUE", self.namespace.name().to_string()),
+            ("ACTA_QUEUE_PATH", self.namespace.path()),
+            ("ACTA_ROBOT", self.robot.to_string()),
+        ];
         let ours = shared.into_iter().chain(variables).map(|(name, value)| (name.to_owned(), value));
         let env = self.jobdef.env.iter().map(|(name, value)| (name.0.clone(), value.0.clone())).chain(ours).collect();
         let command = self.jobdef.command.clone();

@@ -88,7 +88,7 @@ fn unique_warns_about_a_key_that_was_not_unique_or_was_pruned() {
     fixture.ok("queues set --queue q --retention 0s");
     fixture.ok("buildout add --queue q --key k");
     let add = || fixture.run(&["buildout", "add", "--queue", "q", "--key", "k", "--unique"]).err;
-    assert!(add().contains("without --unique"));
+    assert!(add().contains("was not added as unique"));
     fixture.ok("jobs cancel --queue q --yes");
     acta_testkit::block_on(fixture.store().prune("queues/q".parse().unwrap(), 9)).unwrap();
     assert!(add().contains("was pruned"));

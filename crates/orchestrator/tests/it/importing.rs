@@ -58,7 +58,7 @@ fn ambiguous_and_damaged_files_name_the_line_and_the_fix() {
         ("unclosed-quote.csv", 2, "never closed"),
         ("name-column.csv --name greet", 1, "--keep name"),
         ("crlf-line-number.csv", 3, "whole number"),
-        ("priority-column.csv", 2, "--keep \"priority\""),
+        ("priority-column.csv", 2, "--keep priority"),
         ("payload-column.csv", 2, "--keep payload"),
         ("local-time.csv", 2, "--timezone"),
     ] {

@@ -9,6 +9,7 @@ mod copying;
 mod crashes;
 mod docs;
 mod importing;
+mod layers;
 mod outage;
 mod outbox;
 mod printed_sql;

@@ -1,6 +1,6 @@
 //! sqlx.
 
-use acta_core::store::{Enqueue, Enqueued};
+use acta_core::store::{Enqueued, JobBatch};
 use acta_core::{Definition, Error, Result};
 use sqlx::Row as _;
 use sqlx::postgres::{PgConnection, PgDatabaseError, PgRow};
@@ -16,7 +16,7 @@ impl Caller for PgConnection {
     async fn enqueue(
         &mut self,
         ledger: &Opened,
-        enqueue: &Enqueue,
+        enqueue: &JobBatch,
         _definition: Option<&Definition>,
     ) -> Result<Vec<Enqueued>> {
         match ledger {
@@ -27,7 +27,7 @@ impl Caller for PgConnection {
     }
 }
 
-async fn call(connection: &mut PgConnection, store: &PostgresStore, enqueue: &Enqueue) -> Result<Vec<Enqueued>> {
+async fn call(connection: &mut PgConnection, store: &PostgresStore, enqueue: &JobBatch) -> Result<Vec<Enqueued>> {
     let (queue, jobs) = (enqueue.namespace.to_string(), caller::written(enqueue)?);
     let scene = CallerContext::new(store, enqueue);
     // A named statement would outlive the transaction, and a pooler may use another session for the next one.

@@ -1,6 +1,6 @@
 //! tokio-postgres.
 
-use acta_core::store::{Enqueue, Enqueued};
+use acta_core::store::{Enqueued, JobBatch};
 use acta_core::{Definition, Result};
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, GenericClient, Row, Transaction};
@@ -18,7 +18,7 @@ impl Caller for Client {
     async fn enqueue(
         &mut self,
         ledger: &Opened,
-        enqueue: &Enqueue,
+        enqueue: &JobBatch,
         _definition: Option<&Definition>,
     ) -> Result<Vec<Enqueued>> {
         enqueue_on(self, ledger, enqueue).await
@@ -29,14 +29,14 @@ impl Caller for Transaction<'_> {
     async fn enqueue(
         &mut self,
         ledger: &Opened,
-        enqueue: &Enqueue,
+        enqueue: &JobBatch,
         _definition: Option<&Definition>,
     ) -> Result<Vec<Enqueued>> {
         enqueue_on(self, ledger, enqueue).await
     }
 }
 
-async fn enqueue_on(client: &impl GenericClient, ledger: &Opened, enqueue: &Enqueue) -> Result<Vec<Enqueued>> {
+async fn enqueue_on(client: &impl GenericClient, ledger: &Opened, enqueue: &JobBatch) -> Result<Vec<Enqueued>> {
     match ledger {
         Opened::Postgres(store) => call(client, store, enqueue).await,
         #[allow(unreachable_patterns, reason = "with other features there are others")]
@@ -44,7 +44,7 @@ async fn enqueue_on(client: &impl GenericClient, ledger: &Opened, enqueue: &Enqu
     }
 }
 
-async fn call(client: &impl GenericClient, store: &PostgresStore, enqueue: &Enqueue) -> Result<Vec<Enqueued>> {
+async fn call(client: &impl GenericClient, store: &PostgresStore, enqueue: &JobBatch) -> Result<Vec<Enqueued>> {
     let (queue, jobs) = (enqueue.namespace.to_string(), caller::written(enqueue)?);
     let rows = client.query_typed(STATEMENT, &[(&queue, Type::TEXT), (&jobs, Type::TEXT)]).await.map_err(|error| {
         let scene = CallerContext::new(store, enqueue);

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use acta_core::store::{Enqueue, Enqueued};
+use acta_core::store::{Enqueued, JobBatch};
 use acta_core::{Definition, Error, Result};
 use rusqlite::types::ValueRef;
 use rusqlite::{Row, Transaction};
@@ -20,10 +20,10 @@ impl SqliteStore {
     /// order.
     ///
     /// `definition` is registered too, unless it already is. A rejected call leaves the transaction unchanged.
-    pub fn enqueue_on(
+    pub fn add_on(
         &self,
         transaction: &Transaction<'_>,
-        enqueue: &Enqueue,
+        enqueue: &JobBatch,
         definition: Option<&Definition>,
     ) -> Result<Vec<Enqueued>> {
         let place = self.path().display().to_string();

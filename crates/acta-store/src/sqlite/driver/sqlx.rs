@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use acta_core::store::{Enqueue, Enqueued};
+use acta_core::store::{Enqueued, JobBatch};
 use acta_core::{Definition, Error, Result};
 use sqlx::sqlite::{SqliteConnection, SqliteRow};
 use sqlx::{Connection as _, Row as _, TypeInfo as _, ValueRef as _};
@@ -20,7 +20,7 @@ impl Caller for SqliteConnection {
     async fn enqueue(
         &mut self,
         ledger: &Opened,
-        enqueue: &Enqueue,
+        enqueue: &JobBatch,
         definition: Option<&Definition>,
     ) -> Result<Vec<Enqueued>> {
         match ledger {
@@ -34,7 +34,7 @@ impl Caller for SqliteConnection {
 async fn enqueue_on(
     store: &SqliteStore,
     connection: &mut SqliteConnection,
-    enqueue: &Enqueue,
+    enqueue: &JobBatch,
     definition: Option<&Definition>,
 ) -> Result<Vec<Enqueued>> {
     let place = store.path().display().to_string();

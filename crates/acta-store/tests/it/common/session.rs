@@ -1,5 +1,7 @@
 //! A plain SQL client that returns rows as text and errors with their SQLSTATE.
 
+use std::sync::{Arc, Mutex};
+
 use std::time::Duration;
 
 use acta_testkit::postgres::{Database, Server};
@@ -17,6 +19,7 @@ pub(crate) type Row = Vec<Option<String>>;
 /// A connection.
 #[derive(Debug)]
 pub(crate) struct Session {
+    notices: Arc<Mutex<Vec<String>>>,
     client: Client,
     notified: tokio::sync::mpsc::UnboundedReceiver<(String, String)>,
 }
@@ -31,16 +34,27 @@ impl Session {
     pub(crate) async fn open(url: &str) -> Self {
         let (client, mut connection) = tokio_postgres::connect(url, NoTls).await.unwrap();
         let (sender, notified) = tokio::sync::mpsc::unbounded_channel();
+        let notices = Arc::<Mutex<Vec<String>>>::default();
+        let noted = Arc::clone(&notices);
         tokio::spawn(async move {
             while let Some(Ok(message)) = std::future::poll_fn(|context| connection.poll_message(context)).await {
-                if let AsyncMessage::Notification(notification) = message {
-                    let _ = sender.send((notification.channel().to_owned(), notification.payload().to_owned()));
+                match message {
+                    AsyncMessage::Notification(notification) => {
+                        let _ = sender.send((notification.channel().to_owned(), notification.payload().to_owned()));
+                    }
+                    AsyncMessage::Notice(notice) => noted.lock().unwrap().push(notice.message().to_owned()),
+                    _ => {}
                 }
             }
         });
-        let session = Self { client, notified };
+        let session = Self { notices, client, notified };
         session.run("SET lock_timeout = '10s'; SET timezone = 'UTC'").await;
         session
+    }
+
+    /// The notices since the last call.
+    pub(crate) fn notices(&self) -> Vec<String> {
+        std::mem::take(&mut self.notices.lock().unwrap())
     }
 
     /// The rows of a script.

@@ -280,6 +280,11 @@ impl Stage {
         store.explain(id()).await.unwrap();
         store.key_records(queue(), vec![Label::trusted("key 7")]).await.unwrap();
         store.check_writable().await.unwrap();
+        for descending in [false, true] {
+            let mut query = acta_core::store::RecordQuery::new(acta_core::store::RecordKind::Receipt, 10);
+            query.descending = descending;
+            store.record_page(query).await.unwrap();
+        }
     }
 
     /// Calls the public SQL functions, as a client in another language would.

@@ -5,10 +5,10 @@ use std::io::{IsTerminal, Read};
 use std::path::Path;
 use std::time::Duration;
 
-use acta_core::store::{Enqueue, Enqueued, NewJob};
+use acta::ops::{AddRequest, Added, JobSpec};
 use acta_core::{Error, Json};
-use acta_ops::import::{self, Format, Options};
-use acta_ops::items::{self, Added, NewItem, Preview};
+use acta_ops::import::{self, Format, Options, Syntax};
+use acta_ops::items::{NewItem, Preview};
 use anyhow::{Context, Result};
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -35,21 +35,13 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
         jobs.iter().try_for_each(|job| job.check(namespace.family(), None))?;
         return preview(printer, jobs);
     }
-    let ledger = settings.ledger(settings.open_or_make().await?);
-    let (keys, warning) = items::unique_keys(&ledger, &namespace, &jobs).await?;
-    if let Some(warning) = warning {
-        printer.complain(&format!("warning: {warning}"));
-    }
+    let queue = settings.open_or_make().await?.queue_at(&namespace);
     let waiting = spinner(jobs.len());
-    let added = ledger.store().enqueue(Enqueue { namespace: namespace.clone(), jobs }).await;
+    let added = queue.add(AddRequest::new(jobs)).await;
     waiting.finish_and_clear();
     let added = added.map_err(|error| with_location(error, source.as_deref()))?;
-    print_added(printer, &added).context("the items were added, but their ids could not be printed")?;
-    let unique = keys.into_iter().zip(added).filter_map(|(key, added)| Some((key?, added.into())));
-    // The items are added, so a failed check must not fail the command.
-    for warning in
-        items::key_warnings(&ledger, &namespace, unique).await.unwrap_or_else(|error| vec![error.to_string()])
-    {
+    print_added(printer, &added.items).context("the items were added, but their ids could not be printed")?;
+    for warning in added.warnings {
         printer.complain(&format!("warning: {warning}"));
     }
     Ok(Exit::Done)
@@ -68,6 +60,7 @@ fn flags(args: &AddArgs) -> Result<NewItem> {
         lease: args.lease.clone(),
         priority: args.priority,
         name: args.name.clone(),
+        scheduled_at: args.scheduled_at.clone(),
         ..NewItem::default()
     })
 }
@@ -84,11 +77,11 @@ fn with_location(error: Error, source: Option<&str>) -> anyhow::Error {
     }
 }
 
-fn print_added(printer: &Printer, added: &[Enqueued]) -> Result<()> {
+fn print_added(printer: &Printer, added: &[Added]) -> Result<()> {
     let mut differing = 0;
     for item in added {
         differing += usize::from(item.payload_differs);
-        printer.result(&Added::from(item.clone()), item.id.as_str())?;
+        printer.result(item, item.id.as_str())?;
     }
     let duplicates = added.iter().filter(|added| !added.created).count();
     if duplicates > 0 {
@@ -100,7 +93,7 @@ fn print_added(printer: &Printer, added: &[Enqueued]) -> Result<()> {
     Ok(())
 }
 
-fn preview(printer: &Printer, jobs: Vec<NewJob>) -> Result<Exit> {
+fn preview(printer: &Printer, jobs: Vec<JobSpec>) -> Result<Exit> {
     let count = jobs.len();
     let shown: Vec<Preview> =
         jobs.into_iter().take(if printer.is_json() { count } else { 20 }).map(Into::into).collect();
@@ -113,7 +106,13 @@ fn preview(printer: &Printer, jobs: Vec<NewJob>) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-fn read(settings: &Settings, printer: &Printer, path: &Path, args: &AddArgs, defaults: NewItem) -> Result<Vec<NewJob>> {
+fn read(
+    settings: &Settings,
+    printer: &Printer,
+    path: &Path,
+    args: &AddArgs,
+    defaults: NewItem,
+) -> Result<Vec<JobSpec>> {
     let is_stdin = path == Path::new("-");
     let name = if is_stdin { "standard input".into() } else { path.display().to_string() };
     let refused =
@@ -149,6 +148,7 @@ fn read(settings: &Settings, printer: &Printer, path: &Path, args: &AddArgs, def
         date_format,
         timezone,
         defaults,
+        syntax: Syntax::Flags,
     };
     let imported =
         import::read(&mut bar.wrap_read(input), &options, args.queue.the_namespace()?.family(), settings.now());

@@ -1,8 +1,8 @@
 //! `buildout claim`
 
-use acta_core::store::{Claim, ClaimOutcome, EmptyClaim, EmptyReason};
+use acta::ops::{ClaimRequest, JobView};
+use acta_core::store::{ClaimOutcome, EmptyClaim, EmptyReason};
 use acta_core::{JobId, Label, Namespace, Span};
-use acta_ops::jobs::ItemView;
 use anyhow::{Context, Result};
 
 use crate::args::ClaimArgs;
@@ -12,33 +12,30 @@ use crate::settings::Settings;
 
 pub(crate) async fn claim(settings: &Settings, printer: &mut Printer, args: &ClaimArgs) -> Result<Exit> {
     let namespace = args.queue.the_namespace()?;
-    let claim = Claim {
-        count: args.count,
-        lease: args.lease.as_deref().map(str::parse::<Span>).transpose()?,
-        expect: args.expect.as_deref().map(JobId::new).transpose()?,
-        why: true,
-        ..Claim::one(namespace.clone(), Label::new("robot", &args.robot)?)
-    };
-    claim.check()?;
-    let store = settings.open(printer).await?;
-    match store.claim(claim).await?.outcome {
+    let mut claim = ClaimRequest::new(Label::new("robot", &args.robot)?);
+    (claim.count, claim.explain) = (args.count, true);
+    claim.lease = args.lease.as_deref().map(str::parse::<Span>).transpose()?;
+    claim.expect = args.expect.as_deref().map(JobId::new).transpose()?;
+    let claims = settings.open(printer).await?.queue_at(&namespace).claims();
+    match claims.claim(&claim).await? {
         ClaimOutcome::Claimed(jobs) => {
-            for job in &jobs {
-                let id = &job.identity.id;
-                printer.json(&ItemView::new(&namespace, job)).with_context(|| {
+            for job in jobs {
+                let id = job.identity.id.clone();
+                printer.json(&JobView::new(&namespace, job)).with_context(|| {
                     format!("{id} was claimed, but could not be printed; `buildout release` returns it to the queue")
                 })?;
             }
             Ok(Exit::Done)
         }
         ClaimOutcome::Nothing(nothing) => {
-            let limits: Vec<_> = acta_ops::limits::blocking(&*store, &namespace, nothing)
-                .await?
-                .iter()
-                .map(acta_ops::limits::describe)
-                .collect();
+            let details = claims.details(nothing).await?;
+            let limits: Vec<_> = details.limits.iter().map(ToString::to_string).collect();
             let reason = if limits.is_empty() { why(&namespace, nothing) } else { limits.join("; ") };
             printer.complain(&format!("nothing to claim: {reason}"));
+            let others: Vec<_> = details.namesakes.iter().map(Namespace::path).collect();
+            if !others.is_empty() {
+                printer.complain(&format!("hint: did you mean {}?", others.join(" or ")));
+            }
             Ok(Exit::Nothing)
         }
         ClaimOutcome::Mismatch { expected, found } => {

@@ -1,7 +1,8 @@
 //! `buildout start`, `heartbeat`, `progress`, `complete`, `fail` and `release`: updates to a claimed item.
 
+use acta::ops::Renewal;
 use acta_core::job::FailureKind;
-use acta_core::store::{Claimant, Failure, Heartbeats, JobUpdate, Outcome, Report, Settlement, Wave};
+use acta_core::store::{Claimant, Failure, JobUpdate, Outcome};
 use acta_core::{Json, Label, Span};
 use anyhow::Result;
 use serde::Serialize;
@@ -11,7 +12,7 @@ use crate::exit::Exit;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
-/// JSON output: a store result with the item's id.
+/// JSON output: a result with the item's id.
 #[derive(Serialize)]
 struct ItemOutput<'a, T> {
     id: &'a acta_core::JobId,
@@ -46,19 +47,11 @@ pub(crate) async fn settle(
     outcome: Outcome,
 ) -> Result<Exit> {
     let claimant = claimant(args)?;
-    let (store, found) = crate::commands::find(settings, printer, &args.id).await?;
-    let id = found.job.identity.id;
-    let settlements = vec![Settlement { id: id.clone(), claimant, outcome }];
-    for result in store.settle(Wave { namespace: found.namespace, settlements }).await? {
-        let result = result?;
-        if printer.is_json() {
-            printer.json(&ItemOutput { id: &id, result })?;
-            continue;
-        }
-        let again = result.run_at.map(|at| format!(", next attempt at {at}")).unwrap_or_default();
-        printer.line(&format!("{id}: {}{again}", result.state))?;
-    }
-    Ok(Exit::Done)
+    let (ledger, found) = crate::commands::find(settings, printer, &args.id).await?;
+    let (id, claims) = (found.id(), ledger.queue_at(&found.namespace).claims());
+    let result = claims.settle_one(id, claimant, outcome).await?;
+    let again = result.run_at.map(|at| format!(", next attempt at {at}")).unwrap_or_default();
+    printer.result(&ItemOutput { id, result }, &format!("{id}: {}{again}", result.state))
 }
 
 /// Records that an item has started or made progress.
@@ -66,13 +59,13 @@ pub(crate) async fn report(
     settings: &Settings,
     printer: &mut Printer,
     args: &HolderArgs,
-    news: JobUpdate,
+    update: JobUpdate,
 ) -> Result<Exit> {
     let claimant = claimant(args)?;
-    let (store, found) = crate::commands::find(settings, printer, &args.id).await?;
-    let id = found.job.identity.id;
-    store.report(Report { namespace: found.namespace, id: id.clone(), claimant, news }).await?;
-    let state = store.job(id.clone()).await?.job.standing.state;
+    let (ledger, found) = crate::commands::find(settings, printer, &args.id).await?;
+    let (id, claims) = (found.id(), ledger.queue_at(&found.namespace).claims());
+    claims.report(id, claimant, update).await?;
+    let state = ledger.jobs().get(id).await?.state();
     if printer.is_json() {
         printer.json(&serde_json::json!({ "id": id, "state": state }))?;
     } else {
@@ -85,13 +78,12 @@ pub(crate) async fn report(
 pub(crate) async fn heartbeat(settings: &Settings, printer: &mut Printer, args: &HeartbeatArgs) -> Result<Exit> {
     let claimant = claimant(&args.holder)?;
     let lease = args.lease.as_deref().map(str::parse::<Span>).transpose()?;
-    let (store, found) = crate::commands::find(settings, printer, &args.holder.id).await?;
-    let id = found.job.identity.id;
-    let beats = Heartbeats { namespace: found.namespace, beats: vec![(id.clone(), claimant)], lease, worker: None };
-    for beat in store.heartbeat(beats).await? {
+    let (ledger, found) = crate::commands::find(settings, printer, &args.holder.id).await?;
+    let (id, claims) = (found.id(), ledger.queue_at(&found.namespace).claims());
+    for beat in claims.heartbeat(Renewal::new(vec![(id.clone(), claimant)], lease)).await? {
         let beat = beat?;
         if printer.is_json() {
-            printer.json(&ItemOutput { id: &id, result: beat })?;
+            printer.json(&ItemOutput { id, result: beat })?;
             continue;
         }
         printer.line(&format!("{id}: lease extended until {}", beat.lease_expires_at))?;

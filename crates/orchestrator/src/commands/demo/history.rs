@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use acta::{Job, Ledger, Outcome};
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Settlement, Wave};
-use acta_core::{Json, Label, ManualClock, Name, Namespace};
+use acta_core::store::{ClaimOutcome, Claimant, Settlement};
+use acta_core::{Json, Label, ManualClock, Name};
 use anyhow::Result;
 
 use super::jobs::{APPROVAL_CENTS, APPROVAL_SIGNAL, Invoice, Receipt, Shipment, scatter};
@@ -62,9 +62,9 @@ async fn run_batch<J: Job>(
     worker: &str,
     outcome: fn(&J, u64) -> Outcome,
 ) -> Result<()> {
-    let namespace: Namespace = J::QUEUE.parse()?;
-    let claim = Claim { count: 100, ..Claim::one(namespace.clone(), Label::trusted(worker)) };
-    let claimed = ledger.store().claim(claim).await?.outcome;
+    let (claims, mut claim) = (ledger.queue(J::QUEUE)?.claims(), acta::ops::ClaimRequest::new(Label::trusted(worker)));
+    claim.count = 100;
+    let claimed = claims.claim(&claim).await?;
     clock.advance_ms(MINUTE_MS / CLAIMS_PER_MINUTE);
     let ClaimOutcome::Claimed(jobs) = claimed else { return Ok(()) };
     let mut settlements = Vec::new();
@@ -73,7 +73,7 @@ async fn run_batch<J: Job>(
         let outcome = outcome(&serde_json::from_str(job.identity.payload.as_str())?, fence);
         settlements.push(Settlement { id: job.identity.id, claimant: Claimant::fence(fence), outcome });
     }
-    for result in ledger.store().settle(Wave { namespace, settlements }).await? {
+    for result in claims.settle(settlements).await? {
         result?;
     }
     Ok(())

@@ -118,7 +118,7 @@ impl Job for Receipt {
 /// Reports an activity as progress and in the log, and takes a moment over it.
 pub(super) async fn work(context: &Context, ledger: &Ledger, activity: &str) -> Result<(), JobError> {
     context.progress(activity).await?;
-    ledger.store().append_log(context.id().clone(), format!("{} {activity}\n", context.now())).await?;
+    ledger.jobs().append_log(context.id(), format!("{} {activity}\n", context.now())).await?;
     tokio::select! {
         () = tokio::time::sleep(Duration::from_millis(1_500 + scatter(context.job().row, 1_500))) => Ok(()),
         _ = context.cancelled() => Err(JobError::system("stopped on request")),

@@ -41,7 +41,7 @@ pub(crate) async fn demo(printer: &Printer, args: &DemoArgs) -> Result<Exit> {
         number = history::write(&settings) => number?,
         () = interrupts.next() => return Ok(Exit::Interrupted),
     };
-    let ledger = settings.ledger(settings.open_or_make().await?);
+    let ledger = settings.open_or_make().await?;
     printer.complain(&format!("The demo's ledger is in {}. Ctrl-C stops and deletes it.", root.path().display()));
     printer.complain("Some invoices and one outbox row fail on purpose. Open the address below to fix them.");
     let args = serve_args(args.listen);

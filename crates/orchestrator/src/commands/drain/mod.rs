@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use acta::internal::drains::{Counters, Drain, DrainCounts, DrainRequest, DrainState};
 use acta_core::Error;
-use acta_core::store::QueueFilter;
-use acta_ops::drains::{Counters, Drain, DrainCounts, DrainRequest, DrainState};
-use acta_store::health::Health;
+use acta_store::internal::health::Health;
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio_util::sync::CancellationToken;
@@ -29,10 +28,11 @@ const INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainArgs) -> Result<Exit> {
     let (queue, jobdef, mut interrupts) =
         (args.queue.the_namespace()?, processor(settings, args)?, Interrupts::listen()?);
-    let ledger = settings.ledger(settings.open(printer).await?);
+    let ledger = settings.open(printer).await?;
+    let is_paused = super::summary(&ledger.queue_at(&queue)).await?.paused;
     let request = DrainRequest { processor: jobdef.name.clone(), robots: Some(args.robots), wave_size: args.wave_size };
     let mut drain = Drain::new(&ledger, queue, request).await?;
-    if !ledger.store().queues(QueueFilter::closely(drain.queue.clone())).await?.pauses.is_empty() {
+    if is_paused {
         printer.complain(&format!(
             "waiting: the queue is paused; `orchestrator queues resume {}` resumes it",
             drain.queue.flag()

@@ -1,17 +1,17 @@
 //! The robots of a drain: claim, run the processor, settle, until nothing is left to try.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
+use acta::internal::drains::{Drain, DrainCounts};
+use acta::ops::{ClaimRequest, Claims, JobQuery, Renewal};
 use acta_core::job::FailureKind;
 use acta_core::stats::{Presence, WorkerInfo};
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Failure, Outcome, Report, Settlement, Wave};
-use acta_core::store::{EmptyClaim, EmptyReason, Heartbeats, JobUpdate};
+use acta_core::store::{ClaimOutcome, Claimant, Failure, Outcome, Settlement};
+use acta_core::store::{EmptyClaim, EmptyReason, JobUpdate};
 use acta_core::{Job, JobId, Label, State};
-use acta_ops::drains::{Drain, DrainCounts};
-use acta_store::health::{Health, Recurring};
+use acta_store::internal::health::{Health, Recurring};
 use anyhow::Result;
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, watch};
@@ -51,7 +51,7 @@ impl Robots<'_> {
         }
         let known = *self.counts.borrow();
         self.counts.send_replace(self.read(|| self.drain.classify_failures(self.ledger, known)).await?);
-        Ok(self.read(|| acta_ops::leftovers::describe(self.ledger, &self.drain.queue, None)).await?)
+        Ok(self.read(|| acta::internal::leftovers::describe(self.ledger, &self.drain.queue, None)).await?)
     }
 
     /// Repeats a read through an outage, until the drain is stopped.
@@ -68,10 +68,13 @@ impl Robots<'_> {
         }
     }
 
+    fn claims(&self) -> Claims {
+        self.ledger.queue_at(&self.drain.queue).claims()
+    }
+
     async fn work(&self, number: u16) -> Result<()> {
         let robot = Label::new("robot", &format!("{}-drain-{number}", robot_name(None)?))?;
-        let work =
-            Work { store: self.ledger.store(), jobdef: self.jobdef, namespace: &self.drain.queue, robot: &robot };
+        let work = Work { ledger: self.ledger, jobdef: self.jobdef, namespace: &self.drain.queue, robot: &robot };
         let mut health = Health::new(format!("drain of {}", self.drain.queue));
         let mut machine = Health::new(format!("starting {}", self.drain.processor));
         while !self.stop.is_cancelled() {
@@ -93,21 +96,18 @@ impl Robots<'_> {
                 None => sleep(POLL).await,
             }
         }
-        let gone = Heartbeats {
-            namespace: self.drain.queue.clone(),
-            beats: Vec::new(),
-            lease: None,
-            worker: Some(Presence::Gone(robot)),
-        };
-        health.observe(self.ledger.store().heartbeat(gone).await);
+        let mut gone = Renewal::default();
+        gone.worker = Some(Presence::Gone(robot));
+        health.observe(self.claims().heartbeat(gone).await);
         Ok(())
     }
 
     /// Returns `None` when nothing is left to try, and no jobs, after a pause, when more are expected.
     async fn claim(&self, robot: &Label) -> acta::Result<Option<Vec<Job>>> {
-        let (count, lease) = (self.drain.wave_size.unwrap_or(1).into(), self.jobdef.definition().lease);
-        let claim = Claim { count, lease, why: true, ..Claim::one(self.drain.queue.clone(), robot.clone()) };
-        Ok(match self.ledger.store().claim(claim).await?.outcome {
+        let mut claim = ClaimRequest::new(robot.clone());
+        (claim.count, claim.explain) = (self.drain.wave_size.unwrap_or(1).into(), true);
+        claim.lease = self.jobdef.definition().lease;
+        Ok(match self.claims().claim(&claim).await? {
             ClaimOutcome::Claimed(jobs) => Some(jobs),
             ClaimOutcome::Nothing(Some(empty)) if !self.expects_more(empty).await? => None,
             outcome => {
@@ -141,19 +141,17 @@ impl Robots<'_> {
         // The jobs themselves decide: a retry, a job under a slow rate, or one that still runs in a paused lane.
         let mut has_more = false;
         for state in [State::Scheduled, State::Ready, State::Claimed, State::Running] {
-            acta_ops::jobs::for_each(
-                &**self.ledger.store(),
-                acta_ops::jobs::oldest(&self.drain.queue, state, 1),
-                |found| {
+            self.ledger
+                .jobs()
+                .for_each(JobQuery::new().queue(&self.drain.queue).state(state), |found| {
                     let job = &found.job.standing;
                     has_more |= match job.state {
                         State::Scheduled => !job.is_aside() && job.attempts > 0,
                         _ => !job.is_aside() && !job.is_lapsed(empty.at),
                     };
                     Ok(())
-                },
-            )
-            .await?;
+                })
+                .await?;
         }
         if has_more {
             self.stop.run_until_cancelled(sleep(Duration::from_secs(5))).await;
@@ -162,12 +160,8 @@ impl Robots<'_> {
     }
 
     async fn process(&self, work: &Work<'_>, jobs: &[Job], health: &mut Health) -> Result<()> {
-        let heartbeat = Heartbeat::start(
-            Arc::clone(work.store),
-            work.namespace.clone(),
-            jobs,
-            Some(self.presence(work.robot, jobs.len())?),
-        );
+        let heartbeat =
+            Heartbeat::start(work.ledger, work.namespace, jobs, Some(self.presence(work.robot, jobs.len())?));
         let settling = heartbeat.settling.clone();
         let mut orders = DrainOrders { heartbeat, health, abort: self.abort.clone(), is_single: jobs.len() == 1 };
         let mut open: BTreeMap<_, _> = jobs.iter().map(|job| (&job.identity.id, job)).collect();
@@ -218,7 +212,7 @@ impl Robots<'_> {
         Ok(Presence::Here(WorkerInfo {
             id: robot.clone(),
             robot: robot.clone(),
-            host: Label::new("host", &acta_store::host_name())?,
+            host: Label::new("host", &acta_store::internal::host_name())?,
             pid: std::process::id(),
             version: Label::trusted(env!("CARGO_PKG_VERSION")),
             concurrency: self.drain.wave_size.unwrap_or(1).into(),
@@ -232,12 +226,11 @@ impl Robots<'_> {
             claimant: Claimant::fence(job.standing.fence),
             outcome,
         };
-        let wave =
-            Wave { namespace: self.drain.queue.clone(), settlements: outcomes.into_iter().map(settlement).collect() };
+        let settlements: Vec<_> = outcomes.into_iter().map(settlement).collect();
         let mut health = Health::new(format!("settling in {}", self.drain.queue));
         let deadline = Instant::now() + self.jobdef.lease().to_std();
         let results = loop {
-            match self.ledger.store().settle(wave.clone()).await {
+            match self.claims().settle(settlements.clone()).await {
                 Ok(results) => break results,
                 Err(error) if error.is_unavailable() && Instant::now() < deadline && !self.abort.is_cancelled() => {
                     health.failed(&error);
@@ -249,7 +242,7 @@ impl Robots<'_> {
             sleep(POLL).await;
         };
         self.counts.send_modify(|counts| {
-            for (result, Settlement { id, outcome, .. }) in results.into_iter().zip(&wave.settlements) {
+            for (result, Settlement { id, outcome, .. }) in results.into_iter().zip(&settlements) {
                 if let Outcome::Failed(Failure { kind: FailureKind::System, message, .. }) = outcome
                     && counts.retries + counts.system_exceptions == 0
                 {
@@ -270,9 +263,8 @@ impl Robots<'_> {
 }
 
 async fn run_one(work: &Work<'_>, job: &Job, orders: &mut DrainOrders<'_>) -> Result<Outcome> {
-    let (id, claimant) = (job.identity.id.clone(), Claimant::fence(job.standing.fence));
-    let started =
-        work.store.report(Report { namespace: work.namespace.clone(), id, claimant, news: JobUpdate::Started }).await;
+    let claims = work.ledger.queue_at(work.namespace).claims();
+    let started = claims.report(&job.identity.id, Claimant::fence(job.standing.fence), JobUpdate::Started).await;
     if orders.health.observe(started).is_none() {
         return Ok(Outcome::Release);
     }

@@ -2,14 +2,12 @@
 
 mod orders;
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Dedup, Define, Enqueue, JobUpdate, NewJob, Operation, Outcome, Report,
-    SettleAnswer, Settlement, Wave,
-};
-use acta_core::{Error, Item, Job, JobId, Label, Namespace, State, Store, Timestamp, id};
+use acta::Ledger;
+use acta::ops::{AddRequest, ClaimRequest, Claims, JobSpec, JobView};
+use acta_core::store::{ClaimOutcome, Claimant, Dedup, JobUpdate, Outcome, SettleAnswer};
+use acta_core::{Error, Job, JobId, Label, Namespace, State, Timestamp, id};
 use anyhow::{Context, Result};
 use tokio::time::Instant;
 
@@ -25,7 +23,7 @@ use crate::settings::Settings;
 struct Run<'a> {
     settings: &'a Settings,
     printer: &'a Printer,
-    store: Arc<dyn Store>,
+    ledger: Ledger,
     jobdef: Jobdef,
     namespace: Namespace,
     robot: Label,
@@ -39,15 +37,15 @@ struct Run<'a> {
 pub(crate) async fn run(settings: &Settings, printer: &mut Printer, args: &RunArgs) -> Result<Exit> {
     let jobdef = Jobdef::read(&args.jobdef, "nothing was enqueued")?;
     let robot = robot_name(args.robot.as_deref())?;
-    let namespace = Namespace::job_queue(jobdef.queue().as_str())?;
+    let namespace = jobdef.home();
     let interrupts = Interrupts::listen()?;
-    let store = settings.open_or_make().await?;
+    let ledger = settings.open_or_make().await?;
     let mut random = acta_store::random::system_random()?;
-    let job_id = id::run_id(jobdef.queue(), settings.now(), &mut random);
+    let job_id = id::run_id(namespace.name(), settings.now(), &mut random);
     let mut run = Run {
         settings,
         printer,
-        store,
+        ledger,
         jobdef,
         namespace,
         robot,
@@ -116,13 +114,11 @@ impl Run<'_> {
     async fn enqueue(&self) -> Result<JobId> {
         let definition = self.jobdef.definition();
         let given = JobInput { job_id: self.job_id.clone(), input: self.jobdef.input.clone() };
-        let job = NewJob {
-            name: Some(definition.name.clone()),
-            dedup: Some(Dedup { key: Label::new("job id", &self.job_id)?, while_live: false }),
-            ..NewJob::new(given.payload()?)
-        };
-        self.store.define(Define::Job(definition)).await?;
-        let added = self.store.enqueue(Enqueue { namespace: self.namespace.clone(), jobs: vec![job] }).await?;
+        let mut job = JobSpec::new(given.payload()?);
+        job.name = Some(definition.name.clone());
+        job.dedup = Some(Dedup { key: Label::new("job id", &self.job_id)?, while_live: false });
+        self.ledger.register(definition).await?;
+        let added = self.ledger.queue_at(&self.namespace).add(AddRequest::new(vec![job])).await?.items;
         let first = added.into_iter().next();
         first.map(|added| added.id).ok_or_else(|| CliError::new(Exit::Unavailable, "the ledger returned no id").into())
     }
@@ -149,8 +145,9 @@ impl Run<'_> {
 
     /// Claims the job itself, and nothing else.
     async fn claim(&self, id: &JobId) -> Result<Claimed> {
-        let claim = Claim { expect: Some(id.clone()), ..Claim::one(self.namespace.clone(), self.robot.clone()) };
-        let found = match self.store.claim(claim).await?.outcome {
+        let mut claim = ClaimRequest::new(self.robot.clone());
+        claim.expect = Some(id.clone());
+        let found = match self.claims().claim(&claim).await? {
             ClaimOutcome::Claimed(mut jobs) if !jobs.is_empty() => {
                 return Ok(Claimed::Ours(Box::new(jobs.remove(0))));
             }
@@ -158,7 +155,7 @@ impl Run<'_> {
             ClaimOutcome::Claimed(_) | ClaimOutcome::Nothing(_) => None,
         };
         // The job's own state explains more than the job ahead of it.
-        let explanation = self.store.explain(id.clone()).await?;
+        let explanation = self.ledger.jobs().explain(id).await?;
         match found {
             _ if explanation.state.is_final() => Ok(Claimed::Ended(explanation.state)),
             Some(other) if !explanation.state.is_held() => {
@@ -202,20 +199,12 @@ impl Run<'_> {
             standing.attempts.saturating_sub(standing.lost_leases),
             standing.max_attempts
         ));
-        let claimant = self.claimant(job);
-        let started = Report {
-            namespace: self.namespace.clone(),
-            id: id.clone(),
-            claimant: claimant.clone(),
-            news: JobUpdate::Started,
-        };
-        if let Err(error) = self.store.report(started).await {
+        if let Err(error) = self.claims().report(id, self.claimant(job), JobUpdate::Started).await {
             return lost_or(error);
         }
-        let mut heartbeat =
-            Heartbeat::start(Arc::clone(&self.store), self.namespace.clone(), std::slice::from_ref(job), None);
+        let mut heartbeat = Heartbeat::start(&self.ledger, &self.namespace, std::slice::from_ref(job), None);
         let mut orders = RunOrders::new(self.printer, &mut heartbeat, &mut self.interrupts);
-        let work = Work { jobdef: &self.jobdef, namespace: &self.namespace, robot: &self.robot, store: &self.store };
+        let work = Work { jobdef: &self.jobdef, namespace: &self.namespace, robot: &self.robot, ledger: &self.ledger };
         let worked = work.run(job, scratch, &mut orders, Some(self.printer)).await?;
         self.is_interrupted = orders.is_interrupted;
         let is_stopped = matches!(worked, Worked::Stopped(Stop::Interrupted));
@@ -232,6 +221,10 @@ impl Run<'_> {
             Err(error) if error.is_lease_lost() => Ok(Attempt::Lost(error)),
             Err(error) => Ok(Attempt::Unsettled(error)),
         }
+    }
+
+    fn claims(&self) -> Claims {
+        self.ledger.queue_at(&self.namespace).claims()
     }
 
     fn claimant(&self, job: &Job) -> Claimant {
@@ -257,10 +250,7 @@ impl Run<'_> {
     }
 
     async fn settle_once(&self, job: &Job, outcome: Outcome) -> Result<SettleAnswer, Error> {
-        let settlement = Settlement { id: job.identity.id.clone(), claimant: self.claimant(job), outcome };
-        let wave = Wave { namespace: self.namespace.clone(), settlements: vec![settlement] };
-        let none = || Error::Unavailable { place: "the ledger".into(), why: "returned no result".into() };
-        self.store.settle(wave).await?.pop().unwrap_or_else(|| Err(none()))
+        self.claims().settle_one(&job.identity.id, self.claimant(job), outcome).await
     }
 
     fn print_retry(&self, outcome: &Outcome, settled: SettleAnswer) {
@@ -285,32 +275,24 @@ impl Run<'_> {
 
     /// Cancels the job that waits for its next attempt.
     async fn cancel_waiting(&self, id: &JobId) -> Result<Exit> {
-        let operation = Operation {
-            namespace: self.namespace.clone(),
-            ids: vec![id.clone()],
-            action: Action::Cancel { force: false },
-            actor: Some(self.robot.clone()),
-            reason: Some("interrupted while waiting for its next attempt".into()),
-        };
-        for settled in self.store.operate(operation).await? {
-            settled?;
-        }
+        let reason = "interrupted while waiting for its next attempt";
+        self.ledger.acting_as(self.robot.as_str(), Some(reason))?.cancel(id).await?;
         self.print_result(id, Exit::Interrupted).await
     }
 
     /// Prints the job's result. A broken pipe does not change the exit code.
     async fn print_result(&self, id: &JobId, exit: Exit) -> Result<Exit> {
-        let found = self.store.job(id.clone()).await?;
-        match self.print(&Item::new(&found.namespace, &found.job)) {
+        match self.print(&self.ledger.jobs().get(id).await?) {
             Err(error) if !is_broken_pipe(&error) => Err(error),
             _ => Ok(exit),
         }
     }
 
-    fn print(&self, item: &Item) -> Result<()> {
+    fn print(&self, job: &JobView) -> Result<()> {
         if self.printer.is_json() {
-            return self.printer.json(item);
+            return self.printer.json(job);
         }
+        let item = job.item();
         let took = item.claimed_at.zip(item.finished_at).map(|(start, end)| end.since_ms(start));
         let took = took.map(|millis| format!(" in {}", super::show::seconds(millis))).unwrap_or_default();
         self.printer.line(&format!("{} {}{took}", item.status, item.id))?;

@@ -4,9 +4,9 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use acta::Ledger;
-use acta_ops::tokens;
+use acta::internal::tokens;
 use acta_server::Server;
-use acta_store::health::Recurring;
+use acta_store::internal::health::Recurring;
 use anyhow::Result;
 use axum_server::tls_rustls::RustlsAcceptor;
 use hyper_util::rt::TokioTimer;

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
+use acta::Scheduler;
 use acta::outbox::{self, Relay, Source, TableName};
-use acta::{Observed, Scheduler};
-use acta_core::store::Define;
-use acta_core::{Name, Namespace};
+use acta_core::Name;
 use acta_server::Server;
-use acta_store::health::Health;
+use acta_store::internal::health::Health;
 use anyhow::Result;
 use futures_util::TryFutureExt;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
@@ -41,13 +40,13 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     let files = if has_jobdefs { jobdefs::all(settings, &args.jobdefs)? } else { Vec::new() };
     let (outboxes, interrupts) = (outboxes(settings, args)?, Interrupts::listen()?);
     let recorder = (!args.no_api).then(install_recorder).transpose()?;
-    let ledger = settings.ledger(Arc::new(Observed::over(settings.open_or_make().await?)));
+    let ledger = settings.open_observed().await?;
     let (mut scheduler, mut jobdefs) = (Scheduler::new(&ledger), Vec::new());
     for (path, jobdef) in files {
         let schedule =
             jobdef.schedule().map_err(|error| CliError::new(Exit::Usage, format!("{}: {error}", path.display())))?;
         scheduler = schedule.into_iter().fold(scheduler, Scheduler::schedule);
-        ledger.store().define(Define::Job(jobdef.definition())).await?;
+        ledger.register(jobdef.definition()).await?;
         jobdefs.push(jobdef);
     }
     let (stop, abort, grace) = (CancellationToken::new(), CancellationToken::new(), args.grace.to_std());
@@ -68,13 +67,13 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     if !args.no_maintenance {
         tokio::spawn(stop.clone().run_until_cancelled_owned(maintain(ledger.clone())));
     }
-    jobdefs.sort_by(|one, other| one.queue().cmp(other.queue()));
-    for of_queue in jobdefs.chunk_by(|one, other| one.queue() == other.queue()).filter(|_| args.robots > 0) {
-        let worker = worker::local(&ledger, Namespace::job_queue(of_queue[0].queue().as_str())?, of_queue.to_vec())?;
+    jobdefs.sort_by_key(Jobdef::home);
+    for of_queue in jobdefs.chunk_by(|one, other| one.home() == other.home()).filter(|_| args.robots > 0) {
+        let worker = worker::local(&ledger, of_queue[0].home(), of_queue.to_vec())?;
         tasks.spawn(worker.concurrency(args.robots.into()).grace(grace).run(stopped()).err_into());
     }
     if !args.no_drains && !jobdefs.is_empty() {
-        let runner = format!("{}-{}", robot_name(None)?, acta_ops::random_hex::<2>()?);
+        let runner = format!("{}-{}", robot_name(None)?, acta::internal::random_hex::<2>()?);
         tasks.spawn(Supervisor { ledger, jobdefs, runner, stop: stop.clone(), abort: abort.clone() }.run());
     }
     tracing::info!(ledger = %settings.address(), "started");
@@ -127,8 +126,10 @@ fn api(
     recorder: PrometheusHandle,
 ) -> Server {
     let server = Server::new(ledger).metrics(move || recorder.render());
-    let server =
-        jobdefs.iter().fold(server, |server, jobdef| server.processor(jobdef.name.clone(), jobdef.queue().clone()));
+    let server = jobdefs.iter().fold(server, |server, jobdef| match jobdef.home() {
+        home if jobdef.is_qualified() => server.processor_on(jobdef.name.clone(), &home),
+        home => server.processor(jobdef.name.clone(), home.name().clone()),
+    });
     outboxes.iter().fold(server, |server, (name, source)| server.outbox(name.clone(), Arc::clone(source)))
 }
 

@@ -20,10 +20,11 @@ pub(super) fn load(
 ) -> Result<Vec<Jobdef>> {
     let mut ours = Vec::new();
     for (path, jobdef) in all(settings, named)? {
-        if jobdef.queue() == namespace.name() {
+        if jobdef.serves(namespace) {
             ours.push(jobdef);
         } else {
-            let (path, queue) = (path.display(), jobdef.queue());
+            let (path, home) = (path.display(), jobdef.home());
+            let queue = if jobdef.is_qualified() { home.path() } else { home.name().to_string() };
             printer.complain(&format!("skipping {path}: its queue is {queue}, this worker's is {namespace}"));
         }
     }

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::{Context, Ledger, Worker};
-use acta_core::store::Define;
 use anyhow::Result;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -36,19 +35,18 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let robot = robot_name(args.robot.as_deref())?;
     let jobdefs = jobdefs::load(settings, printer, &args.jobdefs, &namespace)?;
     let mut interrupts = Interrupts::listen()?;
-    let store = settings.open_or_make().await?;
+    let ledger = settings.open_or_make().await?;
     for jobdef in &jobdefs {
         // Register before the first claim, which takes its lease from the definition.
-        store.define(Define::Job(jobdef.definition())).await?;
+        ledger.register(jobdef.definition()).await?;
     }
     let (news, mut events) = mpsc::unbounded_channel();
     let (kill, is_over) = watch::channel(false);
-    let ledger = Ledger::by_clock(store, Arc::clone(settings.clock()));
     let names: Vec<_> = jobdefs.iter().map(|jobdef| jobdef.name.clone()).collect();
     let runner = Runner {
         namespace: namespace.clone(),
         robot: robot.clone(),
-        store: Arc::clone(ledger.store()),
+        ledger: ledger.clone(),
         is_over,
         news: news.clone(),
     };
@@ -88,7 +86,7 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let had_nothing = reporter.began() == 0;
     reporter.close()?;
     if args.once && shut_down.is_some() {
-        match acta_ops::leftovers::describe(&ledger, &namespace, Some(&names)).await {
+        match acta::internal::leftovers::describe(&ledger, &namespace, Some(&names)).await {
             Ok(lines) => lines.iter().for_each(|line| printer.complain(&format!("left {line}"))),
             Err(error) => printer.complain(&format!("warning: cannot tell what is left: {error}")),
         }
@@ -126,6 +124,6 @@ pub(super) fn local(ledger: &Ledger, namespace: acta_core::Namespace, jobdefs: V
             }
         }
     });
-    let (store, is_over) = (Arc::clone(ledger.store()), watch::channel(false).1);
-    Ok(set_up(ledger, Runner { namespace, robot: robot_name(None)?, store, is_over, news }, jobdefs))
+    let is_over = watch::channel(false).1;
+    Ok(set_up(ledger, Runner { namespace, robot: robot_name(None)?, ledger: ledger.clone(), is_over, news }, jobdefs))
 }

@@ -1,6 +1,5 @@
 //! The worker's job handler, which runs one process per job.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use acta::{Context, StopReason, Ticket};
@@ -20,7 +19,7 @@ const SNOOZE_DELAY: Duration = Duration::from_secs(10);
 pub(super) struct Runner {
     pub(super) namespace: Namespace,
     pub(super) robot: Label,
-    pub(super) store: Arc<dyn acta_core::Store>,
+    pub(super) ledger: acta::Ledger,
     /// Set when all processes must be killed.
     pub(super) is_over: watch::Receiver<bool>,
     pub(super) news: mpsc::UnboundedSender<Notice>,
@@ -61,7 +60,7 @@ impl Runner {
                 result => result?,
             },
         }
-        let work = Work { jobdef, namespace: &self.namespace, robot: &self.robot, store: &self.store };
+        let work = Work { jobdef, namespace: &self.namespace, robot: &self.robot, ledger: &self.ledger };
         Ok(match work.run(context.job(), scratch, &mut orders, None).await? {
             Worked::Ended(outcome) => outcome,
             Worked::Stopped(stop) => outcome_after_stop(&stop),

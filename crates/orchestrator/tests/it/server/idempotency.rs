@@ -89,7 +89,7 @@ fn a_refused_add_leaves_its_key_free() {
                 &json!({ "items": [{ "name": name }] }).to_string(),
             )
         };
-        assert_eq!(["MemoryQueue", "book", "other"].map(|name| add(name).status), [400, 200, 409], "{provider}");
+        assert_eq!(["Book", "book", "other"].map(|name| add(name).status), [400, 200, 409], "{provider}");
     }
 }
 

@@ -10,6 +10,7 @@ mod grants;
 mod health;
 mod idempotency;
 mod limits;
+mod operations;
 mod retention;
 mod schedules;
 mod shortages;

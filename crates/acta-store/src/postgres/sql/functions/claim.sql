@@ -59,7 +59,7 @@ RETURNS TABLE (
     job bigint, place bigint, priority smallint, lane_number bigint, flags smallint, attempts integer, max_attempts integer,
     fence bigint, lost_leases integer, run_at bigint, expires_at bigint, lease_expires_at bigint, claimed_at bigint,
     retention_ms bigint, id text, name text, lane text, key text, dedup_key text, payload text, created_at bigint,
-    backoff text, lease_ms bigint, traceparent text, detail text)
+    backoff text, lease_ms bigint, traceparent text, attributes text, detail text)
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 #variable_conflict use_column
 DECLARE
@@ -125,7 +125,7 @@ BEGIN
         WHERE s.ctid = p.at
         RETURNING s.job, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
                   s.expires_at, s.lease_expires_at, s.claimed_at, s.retention_ms, j.id, j.name, j.lane, j.key, j.dedup_key,
-                  j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent,
+                  j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes,
                   CASE WHEN s.flags & {HAS_DETAILS} <> 0 THEN (
                       SELECT json_build_array(d.wait, d.progress, d.started_at, d.output, d.exception)::text
                       FROM details d WHERE d.job = s.job) END;

@@ -13,6 +13,12 @@ LANGUAGE sql IMMUTABLE AS $$ SELECT timestamptz 'epoch' + ms * interval '1 milli
 CREATE OR REPLACE FUNCTION acta._ms(instant timestamptz) RETURNS bigint
 LANGUAGE sql IMMUTABLE AS $$ SELECT floor(extract(epoch FROM instant) * 1000)::bigint $$;
 
+-- Formats a timestamp as the other stores do.
+CREATE OR REPLACE FUNCTION acta._instant_text(instant timestamptz) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT to_char(acta._instant(acta._ms(instant)) AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"')
+$$;
+
 -- Raises an error with a machine-readable SQLSTATE and detail.
 CREATE OR REPLACE FUNCTION acta._refuse(code text, message text, what text DEFAULT NULL, given text DEFAULT NULL,
                                         existing text DEFAULT NULL, at_index integer DEFAULT NULL, hint text DEFAULT NULL)
@@ -78,15 +84,17 @@ LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN path LIKE 'queues/%' THEN 600000 WHEN path LIKE 'transactions/%' THEN 300000 ELSE 180000 END::bigint
 $$;
 
--- Rejects an invalid queue path.
-CREATE OR REPLACE FUNCTION acta._check_queue(wanted text) RETURNS void
+-- The stored spelling of a queue's name (acta-core: Namespace). Rejects an invalid name.
+CREATE OR REPLACE FUNCTION acta._queue_path(wanted text) RETURNS text
 LANGUAGE plpgsql AS $$
 BEGIN
-    IF wanted IS NULL OR wanted !~ '^((queues|transactions)/)?[A-Za-z0-9][A-Za-z0-9._-]{0,99}$' THEN
-        PERFORM acta._refuse('invalid', format('queue %L must be 1 to 100 letters, digits, dots, underscores or hyphens, '
-            'starting with a letter or digit, with an optional "queues/" or "transactions/" prefix', left(wanted, 200)),
+    IF wanted IS NULL OR wanted !~ '^((jobs|queues|transactions|plain)/)?[A-Za-z0-9][A-Za-z0-9._-]{0,99}$' THEN
+        PERFORM acta._refuse('invalid', format('queue %L must be 1 to 100 letters, digits, dots, underscores or hyphens, starting '
+            'with a letter or digit, with an optional "jobs/", "transactions/" or "plain/" prefix', left(wanted, 200)),
             'queue', left(wanted, 200));
     END IF;
+    RETURN CASE WHEN wanted LIKE 'jobs/%' THEN 'queues' || substr(wanted, 5) WHEN wanted LIKE 'plain/%' THEN substr(wanted, 7)
+                ELSE wanted END;
 END $$;
 
 -- The namespace of this path; null if there is none.
@@ -110,7 +118,7 @@ DECLARE
     found_one acta.namespaces := acta._namespace(wanted);
 BEGIN
     IF found_one.ns IS NULL THEN
-        PERFORM acta._check_queue(wanted);
+        wanted := acta._queue_path(wanted);
         INSERT INTO acta.namespaces (path) VALUES (wanted) ON CONFLICT DO NOTHING;
         found_one := acta._namespace(wanted);
     END IF;

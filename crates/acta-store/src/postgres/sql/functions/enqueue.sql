@@ -218,7 +218,8 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._enqueue(
     queue text, own boolean, payloads text[], names text[], lanes text[], priorities smallint[], run_ats bigint[],
     expiries bigint[], leases bigint[], keys text[], dedup_keys text[], while_live boolean[], budgets integer[],
-    retryables boolean[], backoffs text[], traceparents text[], now_ms bigint, stems text[], are_free boolean DEFAULT false
+    retryables boolean[], backoffs text[], traceparents text[], attribute_sets text[], now_ms bigint, stems text[],
+    are_free boolean DEFAULT false
 ) RETURNS TABLE (id text, created boolean, state smallint, payload_differs boolean)
 LANGUAGE plpgsql {STABLE_PLANS} AS $$
 #variable_conflict use_column
@@ -256,12 +257,13 @@ BEGIN
         duplicates := _duplicates(space.ns, payloads, dedup_keys, now_ms);
         SELECT array_agg(payload), array_agg(name), array_agg(lane), array_agg(priority), array_agg(run_at), array_agg(expires_at),
                array_agg(lease), array_agg(key), array_agg(dedup_key), array_agg(is_while_live), array_agg(budget),
-               array_agg(retryable), array_agg(backoff), array_agg(traceparent)
+               array_agg(retryable), array_agg(backoff), array_agg(traceparent), array_agg(attributes)
         INTO payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys, while_live, budgets, retryables,
-             backoffs, traceparents
+             backoffs, traceparents, attribute_sets
         FROM unnest(payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys, while_live, budgets, retryables,
-                    backoffs, traceparents, duplicates)
-             i (payload, name, lane, priority, run_at, expires_at, lease, key, dedup_key, is_while_live, budget, retryable, backoff, traceparent)
+                    backoffs, traceparents, attribute_sets, duplicates)
+             i (payload, name, lane, priority, run_at, expires_at, lease, key, dedup_key, is_while_live, budget, retryable, backoff,
+                traceparent, attributes)
         WHERE i.payload_differs IS NULL;
     END IF;
     IF NOT named.are_known THEN
@@ -283,13 +285,13 @@ BEGIN
                coalesce(i.own_backoff, n.backoff, (space.policy -> 'backoff')::text) AS backoff,
                coalesce(i.lane_state, CASE WHEN i.lane IS NOT NULL THEN {BLOCKED} WHEN i.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END) AS state
         FROM unnest(numbers, ids, payloads, names, lanes, lane_numbers, lane_pauses, states, priorities, run_ats, expiries, leases, keys,
-                    dedup_keys, while_live, budgets, retryables, backoffs, traceparents)
+                    dedup_keys, while_live, budgets, retryables, backoffs, traceparents, attribute_sets)
              i (job, id, payload, name, lane, lane_number, lane_paused, lane_state, own_priority, run_at, expires_at, lease, key,
-                dedup_key, is_while_live, budget, may_retry, own_backoff, traceparent)
+                dedup_key, is_while_live, budget, may_retry, own_backoff, traceparent, attributes)
         LEFT JOIN names n ON n.name = i.name
     ), specs AS (
-        INSERT INTO jobs (job, created_at, lease_ms, ns, id, name, lane, key, dedup_key, backoff, traceparent, payload)
-        SELECT job, now_ms, lease, space.ns, id, name, lane, key, dedup_key, backoff, traceparent, payload FROM new
+        INSERT INTO jobs (job, created_at, lease_ms, ns, id, name, lane, key, dedup_key, backoff, traceparent, attributes, payload)
+        SELECT job, now_ms, lease, space.ns, id, name, lane, key, dedup_key, backoff, traceparent, attributes, payload FROM new
     ), watermarks AS (
         INSERT INTO lines (ns, name, priority, floor)
         SELECT space.ns, n.number, n.priority, 0 FROM new n WHERE own GROUP BY 2, 3

@@ -18,7 +18,7 @@ SELECT wait, progress, started_at, output, exception FROM acta.details WHERE job
 -- name: enqueue
 -- Returns parallel arrays, which are cheaper to send than one row per job.
 SELECT array_agg(e.id), array_agg(e.created), array_agg(e.state), array_agg(e.payload_differs)
-FROM acta._enqueue($1, true, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18) e
+FROM acta._enqueue($1, true, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19) e
 
 -- name: enqueue_many
 SELECT id, created, state, payload_differs FROM acta.enqueue_many($1, $2::text::json)
@@ -58,14 +58,14 @@ ORDER BY event
 SELECT acta._lock_jobs($1, $2, $3, $4, $5)
 
 -- name: identity
-SELECT j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent
+SELECT j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes
 FROM acta.jobs j
 WHERE j.job = $1
 
 -- name: insert_job
 INSERT INTO acta.jobs (job, ns, id, is_foreign, name, lane, key, dedup_key, payload, created_at, backoff, lease_ms,
-                       traceparent)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)
+                       traceparent, attributes)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)
 
 -- name: insert_standing
 INSERT INTO acta.standing (job, ns, name, state, place, priority, lane, flags, attempts, max_attempts, fence, lost_leases,

@@ -49,8 +49,11 @@ UPDATE acta.namespaces SET lease_ms = $2, retention_ms = $3 WHERE ns = $1
 -- name: policy
 SELECT policy::text FROM acta.namespaces WHERE path = $1
 
--- name: swap_policy
-UPDATE acta.namespaces SET policy = $3::jsonb WHERE ns = $1 AND policy = $2::jsonb
+-- name: lock_namespace
+SELECT FROM acta.namespaces WHERE ns = $1 FOR NO KEY UPDATE
+
+-- name: save_policy
+UPDATE acta.namespaces SET policy = $2::jsonb WHERE ns = $1
 
 -- name: delete_queue_jobs
 SELECT acta._forget(ARRAY(SELECT job FROM acta.standing WHERE ns = $1))

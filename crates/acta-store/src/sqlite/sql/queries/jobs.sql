@@ -49,13 +49,14 @@ ORDER BY event
 UPDATE acta_counters SET value = value WHERE ns = 0 AND counter = 0 RETURNING value
 
 -- name: identity
-SELECT j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent
+SELECT j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes
 FROM acta_jobs j
 WHERE j.job = ?1
 
 -- name: insert_job
-INSERT OR FAIL INTO acta_jobs (job, id, name, lane, key, dedup_key, created_at, backoff, lease_ms, traceparent, is_foreign, ns, payload)
-VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13)
+INSERT OR FAIL INTO acta_jobs (job, id, name, lane, key, dedup_key, created_at, backoff, lease_ms, traceparent, is_foreign, ns, payload,
+                               attributes)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14)
 
 -- name: insert_standing
 -- A new job. The omitted columns take their defaults.

@@ -1,0 +1,6 @@
+//! Plumbing that the other Acta crates share. It is not offered to applications, and may change in any release.
+
+pub mod batcher;
+pub mod health;
+
+pub use crate::platform::host_name;

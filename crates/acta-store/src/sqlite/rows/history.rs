@@ -1,0 +1,60 @@
+//! Events, signals and saved steps.
+
+use acta_core::history::Entry;
+use acta_core::{Json, Label, Name, Result};
+use rusqlite::Row;
+
+use super::{SqlRows, millis};
+use crate::sqlite::codec;
+use crate::sqlite::connection::statement;
+
+pub(super) fn record(rows: &mut SqlRows<'_, '_>, entry: &Entry) -> Result<()> {
+    let kind = serde_json::to_string(&entry.event).unwrap_or_default();
+    rows.session.db.execute(
+        statement!("record"),
+        (
+            rows.ns,
+            entry.row.map(u64::cast_signed),
+            entry.at.as_millis(),
+            kind.trim_matches('"'),
+            entry.lane.as_ref().map(Label::as_str),
+            entry.fence.map(u64::cast_signed),
+            entry.actor.as_ref().map(Label::as_str),
+            &entry.reason,
+            millis(entry.run_at),
+            entry.exception.as_ref().map(Json::as_str),
+        ),
+    )?;
+    Ok(())
+}
+
+pub(super) fn last_hold(rows: &mut SqlRows<'_, '_>, lane: Option<&Label>) -> Result<Option<Entry>> {
+    rows.session.db.first(statement!("last_hold"), (rows.ns, lane.map(Label::as_str)), codec::entry)
+}
+
+pub(super) fn push_signal(rows: &mut SqlRows<'_, '_>, row: u64, name: &Name, payload: &Json) -> Result<()> {
+    let params = (row.cast_signed(), name.as_str(), payload.as_str());
+    rows.session.db.execute(statement!("push_signal"), params)?;
+    Ok(())
+}
+
+pub(super) fn pop_signal(rows: &mut SqlRows<'_, '_>, row: u64, name: &Name) -> Result<Option<Json>> {
+    let params = (row.cast_signed(), name.as_str());
+    rows.session.db.first(statement!("pop_signal"), params, |row| codec::json(row, 0))
+}
+
+pub(super) fn steps(rows: &mut SqlRows<'_, '_>, row: u64) -> Result<Vec<(String, Json)>> {
+    let read = |row: &Row<'_>| Ok((row.get(0)?, codec::json(row, 1)?));
+    rows.session.db.all(statement!("steps"), [row.cast_signed()], read)
+}
+
+pub(super) fn save_step(rows: &mut SqlRows<'_, '_>, row: u64, name: &str, value: &Json) -> Result<()> {
+    rows.session.db.execute(statement!("save_step"), (row.cast_signed(), name, value.as_str()))?;
+    Ok(())
+}
+
+pub(super) fn forget(rows: &mut SqlRows<'_, '_>, row: u64) -> Result<()> {
+    rows.session.db.execute(statement!("delete_signals"), [row.cast_signed()])?;
+    rows.session.db.execute(statement!("delete_steps"), [row.cast_signed()])?;
+    Ok(())
+}

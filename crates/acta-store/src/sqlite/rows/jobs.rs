@@ -1,0 +1,107 @@
+//! Jobs: their identity, state and details.
+
+use acta_core::rows::Rows;
+use acta_core::{Detail, Identity, JobId, JobState, Json, Name, Result};
+use rusqlite::Row;
+
+use super::{SqlRows, millis};
+use crate::sqlite::codec;
+use crate::sqlite::connection::statement;
+
+pub(super) fn find(rows: &mut SqlRows<'_, '_>, id: &JobId) -> Result<Option<(u64, JobState)>> {
+    if let Some(row) = id.row() {
+        if rows.session.memory.states.get_by_id(row, id).is_none() {
+            rows.prefetch(&mut std::iter::once(id))?;
+        }
+        if let Some(state) = rows.session.memory.states.get_by_id(row, id) {
+            return Ok(Some((row, state.clone())));
+        }
+    }
+    rows.one_state(statement!("find_foreign"), (id.as_str(), rows.ns))
+}
+
+pub(super) fn prefetch(rows: &mut SqlRows<'_, '_>, ids: &mut dyn Iterator<Item = &JobId>) -> Result<()> {
+    rows.flush()?;
+    let states = &rows.session.memory.states;
+    let unknown = |id: &JobId| id.row().filter(|&row| states.get_by_id(row, id).is_none());
+    let numbers: Vec<i64> = ids.filter_map(unknown).map(u64::cast_signed).collect();
+    // A matching row number is not enough, so cache the full id for comparison.
+    for (row, id, state) in rows.session.db.find_many(rows.ns, &numbers)? {
+        rows.session.memory.states.remember(row, Some(&id), &state);
+    }
+    Ok(())
+}
+
+pub(super) fn identity(rows: &mut SqlRows<'_, '_>, row: u64) -> Result<Identity> {
+    // Job state is in another table, so only buffered inserts need flushing.
+    rows.session.memory.states.insert(rows.session.db)?;
+    let read = |row: &Row<'_>| codec::identity(row, 0);
+    let found = rows.session.db.first(statement!("identity"), [row.cast_signed()], read)?;
+    found.ok_or_else(|| rows.missing(row))
+}
+
+pub(super) fn detail(rows: &mut SqlRows<'_, '_>, row: u64) -> Result<Detail> {
+    let read = |row: &Row<'_>| {
+        Ok((
+            row.get::<_, Option<String>>(0)?,
+            row.get::<_, Option<String>>(1)?,
+            codec::instant(row, 2)?,
+            row.get::<_, Option<String>>(3)?,
+            row.get::<_, Option<String>>(4)?,
+        ))
+    };
+    let found = rows.session.db.first(statement!("detail"), [row.cast_signed()], read)?;
+    let Some((wait, progress, started_at, output, exception)) = found else { return Ok(Detail::default()) };
+    let unfit = |error: &dyn std::fmt::Display| rows.session.db.unreadable(&format!("details of row {row}"), error);
+    Ok(Detail {
+        wait: wait.map(|name| Name::new("signal", &name)).transpose().map_err(|error| unfit(&error))?,
+        progress,
+        started_at,
+        output: output.map(Json::trusted),
+        exception: exception.map(|text| serde_json::from_str(&text)).transpose().map_err(|error| unfit(&error))?,
+    })
+}
+
+pub(super) fn save_detail(rows: &mut SqlRows<'_, '_>, row: u64, detail: &Detail) -> Result<()> {
+    if *detail == Detail::default() {
+        rows.session.db.execute(statement!("delete_detail"), [row.cast_signed()])?;
+        return Ok(());
+    }
+    let exception = match &detail.exception {
+        Some(exception) => Some(
+            serde_json::to_string(exception)
+                .map_err(|error| rows.session.db.unreadable(&format!("exception of row {row}"), error))?,
+        ),
+        None => None,
+    };
+    rows.session.db.execute(
+        statement!("save_detail"),
+        (
+            row.cast_signed(),
+            detail.wait.as_ref().map(Name::as_str),
+            &detail.progress,
+            millis(detail.started_at),
+            detail.output.as_ref().map(Json::as_str),
+            exception,
+        ),
+    )?;
+    Ok(())
+}
+
+pub(super) fn delete(rows: &mut SqlRows<'_, '_>, row: u64) -> Result<()> {
+    rows.session.memory.states.forget(row);
+    let tables = [
+        statement!("delete_standing"),
+        statement!("delete_job"),
+        statement!("delete_detail"),
+        statement!("delete_events"),
+        statement!("delete_signals"),
+        statement!("delete_steps"),
+        statement!("delete_foreign"),
+        statement!("delete_logs"),
+    ];
+    for statement in tables {
+        rows.session.db.execute(statement, [row.cast_signed()])?;
+    }
+    Ok(())
+}

@@ -1,0 +1,343 @@
+//! Implements [`Rows`] with SQL statements, one module per subject.
+
+mod candidates;
+mod history;
+mod jobs;
+mod keys;
+mod lanes;
+mod limits;
+
+use std::collections::BTreeMap;
+
+use acta_core::history::Entry;
+use acta_core::job::{LaneNumber, Tally};
+use acta_core::limit::Throttle;
+use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
+use acta_core::stats::{Flow, Minute, Registered};
+use acta_core::{
+    Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, QueueConfig, Result, Timestamp,
+};
+use rusqlite::Row;
+
+use crate::sqlite::codec::NamespaceNumber;
+use crate::sqlite::connection::{Statement, statement};
+use crate::sqlite::session::Session;
+use crate::sqlite::{codec, stats};
+
+/// One namespace inside one transaction.
+pub(super) struct SqlRows<'s, 'a> {
+    pub(super) session: &'s mut Session<'a>,
+    pub(super) ns: NamespaceNumber,
+    pub(super) queue: Queue,
+    keys: Vec<(Label, KeyRecord)>,
+}
+
+fn millis(instant: Option<Timestamp>) -> Option<i64> {
+    instant.map(Timestamp::as_millis)
+}
+
+fn count_of(limit: usize) -> i64 {
+    i64::try_from(limit).unwrap_or(i64::MAX)
+}
+
+impl<'s, 'a> SqlRows<'s, 'a> {
+    pub(super) fn new(session: &'s mut Session<'a>, ns: NamespaceNumber, queue: Queue) -> Self {
+        session.memory.states.select_namespace(ns);
+        Self { session, ns, queue, keys: Vec::new() }
+    }
+
+    pub(super) fn missing(&self, row: u64) -> acta_core::Error {
+        self.session.db.unreadable(&format!("job row {row}"), "does not exist")
+    }
+
+    /// Writes buffered changes. Call it before any index query and at the end of the operation.
+    pub(super) fn flush(&mut self) -> Result<()> {
+        keys::flush(self)?;
+        self.session.memory.states.flush(self.session.db)
+    }
+
+    fn one_state(&mut self, statement: Statement, params: impl rusqlite::Params) -> Result<Option<(u64, JobState)>> {
+        self.flush()?;
+        let found = self.session.db.first(statement, params, codec::row_and_state)?;
+        self.remember(found.iter());
+        Ok(found)
+    }
+
+    fn states(&mut self, statement: Statement, params: impl rusqlite::Params) -> Result<Vec<(u64, JobState)>> {
+        self.flush()?;
+        let found = self.session.db.all(statement, params, codec::row_and_state)?;
+        self.remember(found.iter());
+        Ok(found)
+    }
+
+    fn remember<'r>(&mut self, found: impl Iterator<Item = &'r (u64, JobState)>) {
+        for (row, state) in found {
+            self.session.memory.states.remember(*row, None, state);
+        }
+    }
+}
+
+impl Rows for SqlRows<'_, '_> {
+    fn holders(&mut self) -> Result<Vec<Identity>> {
+        limits::holders(self)
+    }
+
+    fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
+        limits::throttles(self, now_us)
+    }
+
+    fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
+        limits::save_throttles(self, throttles, now_us)
+    }
+
+    fn park(&mut self, jobs: &[(u64, String)]) -> Result<bool> {
+        candidates::park(self, jobs)
+    }
+
+    fn parked(
+        &mut self,
+        now: Timestamp,
+        names: Option<&[Name]>,
+        room: &dyn Fn(&str) -> usize,
+    ) -> Result<Vec<(u64, JobState, Identity)>> {
+        candidates::parked(self, now, names, room)
+    }
+
+    fn policy(&mut self) -> Result<QueueConfig> {
+        self.session.policy(&self.queue.namespace)
+    }
+
+    fn queue(&self) -> &Queue {
+        &self.queue
+    }
+
+    fn set_queue_paused(&mut self, paused: bool) -> Result<()> {
+        self.session.db.execute(statement!("save_namespace_paused"), (self.ns, paused))?;
+        self.queue.paused = paused;
+        self.session.forget_namespace(&self.queue.namespace);
+        Ok(())
+    }
+
+    fn definition(&mut self, name: &Name) -> Result<Option<Definition>> {
+        Ok(self.session.name(name)?.and_then(|(_, definition)| definition))
+    }
+
+    fn next_number(&mut self) -> Result<u64> {
+        self.session.next_number()
+    }
+
+    fn insert(&mut self, job: Job) -> Result<()> {
+        let name = match &job.identity.name {
+            Some(name) => self.session.ensure_name(name)?,
+            None => 0,
+        };
+        self.session.memory.states.add(job, self.ns, name);
+        Ok(())
+    }
+
+    fn wake(&mut self) {
+        self.session.wake(&self.queue.namespace);
+    }
+
+    fn find(&mut self, id: &JobId) -> Result<Option<(u64, JobState)>> {
+        jobs::find(self, id)
+    }
+
+    fn prefetch(&mut self, ids: &mut dyn Iterator<Item = &JobId>) -> Result<()> {
+        jobs::prefetch(self, ids)
+    }
+
+    fn identity(&mut self, row: u64) -> Result<Identity> {
+        jobs::identity(self, row)
+    }
+
+    fn standing(&mut self, row: u64) -> Result<JobState> {
+        if let Some(state) = self.session.memory.states.get(row) {
+            return Ok(state.clone());
+        }
+        let found = self.one_state(statement!("standing"), [row.cast_signed()])?;
+        found.map(|(_, state)| state).ok_or_else(|| self.missing(row))
+    }
+
+    fn detail(&mut self, row: u64) -> Result<Detail> {
+        jobs::detail(self, row)
+    }
+
+    fn save(&mut self, row: u64, state: &JobState) -> Result<()> {
+        if self.session.memory.states.change(row, state) { Ok(()) } else { Err(self.missing(row)) }
+    }
+
+    fn save_detail(&mut self, row: u64, detail: &Detail) -> Result<()> {
+        jobs::save_detail(self, row, detail)
+    }
+
+    fn delete(&mut self, row: u64) -> Result<()> {
+        jobs::delete(self, row)
+    }
+
+    fn count(&mut self, from: Option<Tally>, to: Option<Tally>) {
+        if let Some(from) = from {
+            self.session.count(self.ns, from, -1);
+        }
+        if let Some(to) = to {
+            self.session.count(self.ns, to, 1);
+        }
+    }
+
+    fn tallies(&mut self) -> Result<Tallies> {
+        let read = |row: &Row<'_>| Ok((codec::tally(row, 0)?, codec::number(row, 1)?));
+        let mut tallies: Tallies = self.session.db.all(statement!("counts"), [self.ns], read)?.into_iter().collect();
+        for (tally, change) in self.session.pending_counts(self.ns) {
+            let count = tallies.entry(tally).or_default();
+            *count = count.saturating_add_signed(change);
+        }
+        tallies.retain(|_, count| *count > 0);
+        Ok(tallies)
+    }
+
+    fn flow(&mut self, minute: Timestamp, flow: Flow) {
+        self.session.flow(self.ns, minute, flow);
+    }
+
+    fn minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>> {
+        stats::minutes(self.session.db, self.ns, from)
+    }
+
+    fn remove_minutes(&mut self, before: Timestamp, limit: usize) -> Result<()> {
+        stats::remove_minutes(self.session.db, self.ns, before, count_of(limit))
+    }
+
+    fn worker(&mut self, id: &Label) -> Result<Option<Registered>> {
+        stats::worker(self.session.db, self.ns, id)
+    }
+
+    fn workers(&mut self, limit: usize) -> Result<Vec<Registered>> {
+        stats::workers(self.session.db, self.ns, count_of(limit))
+    }
+
+    fn save_worker(&mut self, worker: &Registered) -> Result<()> {
+        stats::save_worker(self.session.db, self.ns, worker)
+    }
+
+    fn remove_worker(&mut self, id: &Label) -> Result<()> {
+        stats::remove_worker(self.session.db, self.ns, id)
+    }
+
+    fn remove_workers(&mut self, before: Timestamp, limit: usize) -> Result<()> {
+        stats::remove_workers(self.session.db, self.ns, before, count_of(limit))
+    }
+
+    fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, JobState)>> {
+        candidates::due(self, now, lapses, limit)
+    }
+
+    fn candidates(
+        &mut self,
+        now: Timestamp,
+        names: Option<&[Name]>,
+        limit: usize,
+    ) -> Result<Vec<(u64, JobState, Identity)>> {
+        candidates::candidates(self, now, names, limit)
+    }
+
+    fn any_head_named(&mut self, names: &[Name]) -> Result<bool> {
+        candidates::any_head_named(self, names)
+    }
+
+    fn first_lapse(&mut self, names: Option<&[Name]>) -> Result<Option<Timestamp>> {
+        candidates::earliest(self, statement!("first_lapse"), statement!("first_lapse_named"), names)
+    }
+
+    fn first_due(&mut self, names: Option<&[Name]>) -> Result<Option<Timestamp>> {
+        candidates::earliest(self, statement!("first_due"), statement!("first_due_named"), names)
+    }
+
+    fn heads(&mut self, limit: usize) -> Result<Vec<(u64, JobState)>> {
+        self.states(statement!("heads"), (self.ns, count_of(limit)))
+    }
+
+    fn prunable(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, JobState)>> {
+        self.states(statement!("prunable"), (self.ns, now.as_millis(), count_of(limit)))
+    }
+
+    fn last_hold(&mut self, lane: Option<&Label>) -> Result<Option<Entry>> {
+        history::last_hold(self, lane)
+    }
+
+    fn lanes(&mut self, after: Option<&Label>, limit: usize) -> Result<Vec<Lane>> {
+        lanes::page(self, after, limit)
+    }
+
+    fn lane(&mut self, name: &Label) -> Result<Option<Lane>> {
+        lanes::named(self, name)
+    }
+
+    fn lane_numbered(&mut self, number: LaneNumber) -> Result<Lane> {
+        lanes::numbered(self, number)
+    }
+
+    fn add_lane(&mut self, name: &Label) -> Result<Lane> {
+        lanes::add(self, name)
+    }
+
+    fn save_lane(&mut self, lane: &Lane) -> Result<()> {
+        lanes::save(self, lane)
+    }
+
+    fn remove_lane(&mut self, number: LaneNumber) -> Result<()> {
+        lanes::remove(self, number)
+    }
+
+    fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
+        self.one_state(statement!("lane_head"), [number.0.cast_signed()])
+    }
+
+    fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
+        self.one_state(statement!("lane_next"), [number.0.cast_signed()])
+    }
+
+    fn key(&mut self, key: &Label) -> Result<Option<KeyRecord>> {
+        keys::find(self, key)
+    }
+
+    fn keys(&mut self, keys: &[&Label]) -> Result<Vec<Option<KeyRecord>>> {
+        keys::find_many(self, keys)
+    }
+
+    fn save_key(&mut self, key: &Label, record: &KeyRecord) -> Result<()> {
+        self.keys.push((key.clone(), record.clone()));
+        Ok(())
+    }
+
+    fn remove_key(&mut self, key: &Label) -> Result<()> {
+        keys::remove(self, key)
+    }
+
+    fn remove_expired_keys(&mut self, now: Timestamp, limit: usize) -> Result<usize> {
+        keys::remove_expired(self, now, limit)
+    }
+
+    fn record(&mut self, entry: &Entry) -> Result<()> {
+        history::record(self, entry)
+    }
+
+    fn push_signal(&mut self, row: u64, name: &Name, payload: &Json) -> Result<()> {
+        history::push_signal(self, row, name, payload)
+    }
+
+    fn pop_signal(&mut self, row: u64, name: &Name) -> Result<Option<Json>> {
+        history::pop_signal(self, row, name)
+    }
+
+    fn steps(&mut self, row: u64) -> Result<Vec<(String, Json)>> {
+        history::steps(self, row)
+    }
+
+    fn save_step(&mut self, row: u64, name: &str, value: &Json) -> Result<()> {
+        history::save_step(self, row, name, value)
+    }
+
+    fn forget(&mut self, row: u64) -> Result<()> {
+        history::forget(self, row)
+    }
+}

@@ -1,0 +1,18 @@
+//! What the Orchestrator's server and command line need beyond [`crate::ops`]. It is not offered to applications, and
+//! may change in any release.
+
+pub mod drains;
+pub mod grants;
+pub mod leftovers;
+pub(crate) mod records;
+pub mod tokens;
+
+pub use acta_core::internal::sha256;
+use acta_core::{Error, Result};
+
+/// `N` bytes from the operating system's generator, in hexadecimal.
+pub fn random_hex<const N: usize>() -> Result<String> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).map_err(|error| Error::misconfigured("the random generator", error.to_string()))?;
+    Ok(acta_core::internal::hex(&bytes))
+}

@@ -1,0 +1,92 @@
+//! Typed access to the ledger's records.
+
+use std::marker::PhantomData;
+
+use acta_core::store::{Record, RecordKind, RecordQuery};
+use acta_core::{Json, Result, Timestamp};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::Ledger;
+
+const PAGE: usize = 1_000;
+
+/// The records of one kind, whose values are `T`.
+pub(crate) struct Records<T>(RecordKind, PhantomData<fn() -> T>);
+
+/// A record as it was read.
+pub(crate) struct Stored<T> {
+    pub(crate) key: String,
+    pub(crate) value: T,
+    pub(crate) expires_at: Timestamp,
+    /// What a write passes as `read`, so that it fails after a concurrent change.
+    pub(crate) version: Json,
+}
+
+impl<T: Serialize + DeserializeOwned> Records<T> {
+    pub(crate) const fn of(kind: RecordKind) -> Self {
+        Self(kind, PhantomData)
+    }
+
+    fn decode(record: Record) -> Result<Stored<T>> {
+        Ok(Stored { value: record.decode()?, key: record.key, expires_at: record.expires_at, version: record.value })
+    }
+
+    pub(crate) async fn get(&self, ledger: &Ledger, key: &str) -> Result<Option<Stored<T>>> {
+        ledger.store().records(self.0.name().into(), Some(key.into())).await?.pop().map(Self::decode).transpose()
+    }
+
+    /// The first `limit` records whose key starts with `prefix`.
+    pub(crate) async fn first(&self, ledger: &Ledger, prefix: &str, limit: usize) -> Result<Vec<Stored<T>>> {
+        let mut query = RecordQuery::new(self.0, limit);
+        query.prefix = prefix.into();
+        ledger.store().record_page(query).await?.into_iter().map(Self::decode).collect()
+    }
+
+    /// Up to `limit` records from the highest key down, starting after `after`.
+    pub(crate) async fn last(&self, ledger: &Ledger, after: Option<&str>, limit: usize) -> Result<Vec<Stored<T>>> {
+        let mut query = RecordQuery::new(self.0, limit);
+        (query.after, query.descending) = (after.map(Into::into), true);
+        ledger.store().record_page(query).await?.into_iter().map(Self::decode).collect()
+    }
+
+    /// Every record whose key starts with `prefix`, in key order.
+    pub(crate) async fn all(&self, ledger: &Ledger, prefix: &str) -> Result<Vec<Stored<T>>> {
+        let (mut all, mut query) = (Vec::new(), RecordQuery::new(self.0, PAGE));
+        query.prefix = prefix.into();
+        loop {
+            let page = ledger.store().record_page(query.clone()).await?;
+            query.after = page.get(PAGE - 1).map(|last| last.key.clone());
+            all.extend(page.into_iter().map(Self::decode));
+            if query.after.is_none() {
+                return all.into_iter().collect();
+            }
+        }
+    }
+
+    pub(crate) async fn values(&self, ledger: &Ledger) -> Result<Vec<T>> {
+        Ok(self.all(ledger, "").await?.into_iter().map(|stored| stored.value).collect())
+    }
+
+    /// Writes a record if it is still as it was `read` (`None`: absent), and returns whether it did.
+    pub(crate) async fn put(
+        &self,
+        ledger: &Ledger,
+        key: &str,
+        read: Option<Json>,
+        value: &T,
+        expires_at: Timestamp,
+    ) -> Result<bool> {
+        ledger.store().swap_record(read, Record::new(self.0.name(), key, value)?.expiring(expires_at)).await
+    }
+
+    /// Deletes a record if it is still as it was `read`, and returns whether it did.
+    pub(crate) async fn remove(&self, ledger: &Ledger, key: &str, read: Json) -> Result<bool> {
+        ledger.store().swap_record(Some(read), Record::new(self.0.name(), key, &())?.expiring(Timestamp::MIN)).await
+    }
+
+    /// Deletes a record that this process wrote as `value`, unless it has changed.
+    pub(crate) async fn withdraw(&self, ledger: &Ledger, key: &str, value: &T) -> Result<bool> {
+        self.remove(ledger, key, Record::new(self.0.name(), key, value)?.value).await
+    }
+}

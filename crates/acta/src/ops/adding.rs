@@ -1,0 +1,168 @@
+//! Adding jobs that have no Rust type.
+
+use acta_core::store::{Delivered, Enqueued, JobBatch, JobQuery, JobSpec, RecordKind};
+use acta_core::{Error, JobId, Label, Result, State, rules};
+use serde::Serialize;
+
+use super::Queue;
+use crate::internal::records::Records;
+use crate::internal::sha256;
+
+const REQUESTS: Records<String> = Records::of(RecordKind::Request);
+/// How long another body under the same key is refused. Repeats are recognised as long as deduplication keys last.
+const CHECKED_MS: i64 = 3_600_000;
+/// Each check of a key is a query.
+const MAX_CHECKED: usize = 1_000;
+const MAX_WARNINGS: usize = 10;
+
+/// Jobs to add, all or none.
+#[derive(Clone, Debug)]
+pub struct AddRequest {
+    jobs: Vec<JobSpec>,
+    key_and_digest: Option<(String, String)>,
+}
+
+impl AddRequest {
+    /// A request for these jobs.
+    pub fn new(jobs: Vec<JobSpec>) -> Self {
+        Self { jobs, key_and_digest: None }
+    }
+
+    /// Makes it safe to repeat under `key`. `digest` stands for what was asked: for an hour, another one under the same
+    /// key is refused.
+    pub fn idempotent(self, key: &str, digest: &str) -> Self {
+        Self { key_and_digest: Some((key.into(), digest.into())), ..self }
+    }
+}
+
+/// The result for one job.
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Added {
+    /// Its id, or that of the job which existed.
+    pub id: JobId,
+    /// False if the item existed, by its deduplication key or the request's idempotency key.
+    pub created: bool,
+    /// Absent in the answer to a repeated request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state: Option<State>,
+    /// The existing item has another payload.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub payload_differs: bool,
+}
+
+impl From<Enqueued> for Added {
+    fn from(Enqueued { id, created, state, payload_differs }: Enqueued) -> Self {
+        Self { id, created, state: Some(state), payload_differs }
+    }
+}
+
+/// The result of an [`AddRequest`].
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+#[cfg_attr(feature = "openapi", schema(as = AddedItems))]
+pub struct AddOutcome {
+    /// One for each job, in order.
+    pub items: Vec<Added>,
+    /// Where unique keys did not behave as a reader of the job list would expect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+impl Queue {
+    /// Adds jobs, and creates the queue if needed.
+    pub async fn add(&self, AddRequest { mut jobs, key_and_digest }: AddRequest) -> Result<AddOutcome> {
+        let (store, trace) = (self.ledger.store(), self.ledger.traceparent());
+        jobs.iter_mut().filter(|job| job.traceparent.is_none()).for_each(|job| job.traceparent.clone_from(&trace));
+        let config = store.policy(self.namespace.clone()).await?;
+        let keys: Vec<_> = jobs.iter().map(|job| Some(config.complete(job).dedup.as_ref()?.key.clone())).collect();
+        let items = match key_and_digest {
+            Some((key, digest)) => self.add_once(jobs, &keys, &key, digest).await?,
+            None => store.add(JobBatch::new(self.namespace.clone(), jobs)).await?.into_iter().map(Into::into).collect(),
+        };
+        let mut warnings = Vec::new();
+        if let keyless @ 1.. = keys.iter().filter(|key| config.unique_keys && key.is_none()).count() {
+            warnings
+                .push(format!("the queue has unique keys, but items without a key are never deduplicated: {keyless}"));
+        }
+        // The jobs are added, so a failed check must not fail the call.
+        warnings.extend(self.key_warnings(&keys, &items).await.unwrap_or_else(|error| vec![error.to_string()]));
+        Ok(AddOutcome { items, warnings })
+    }
+
+    /// `unique` has the key under which each job is deduplicated, if any.
+    async fn add_once(
+        &self,
+        jobs: Vec<JobSpec>,
+        unique: &[Option<Label>],
+        key: &str,
+        digest: String,
+    ) -> Result<Vec<Added>> {
+        let (ledger, record) = (&self.ledger, sha256(format!("{} {key}", self.namespace)));
+        let is_first = REQUESTS.put(ledger, &record, None, &digest, ledger.clock().now().plus_ms(CHECKED_MS)).await?;
+        if !is_first && REQUESTS.get(ledger, &record).await?.is_some_and(|first| first.value != digest) {
+            return Err(Error::conflict("this Idempotency-Key was used for a different request; use a new key"));
+        }
+        let unique: Vec<_> =
+            jobs.iter().zip(unique).map(|(job, key)| Some((key.as_ref()?, rules::digest(&job.payload)))).collect();
+        let request = sha256(format!("{key} {digest}"));
+        let keys = (0..jobs.len()).map(|index| Label::trusted(format!("request:{}:{index}", &request[..32])));
+        let delivered = ledger.store().add_once(self.namespace.clone(), keys.zip(jobs).collect()).await;
+        if delivered.as_ref().is_err_and(|error| error.is_invalid() || (is_first && !error.is_outcome_unknown())) {
+            // Nothing was added, so a corrected request may use the key. If this fails too, the first error says why.
+            let _ = REQUESTS.withdraw(ledger, &record, &digest).await;
+        }
+        let mut items: Vec<Added> = delivered?.into_iter().map(added).collect::<Result<_>>()?;
+        let existing = items.iter_mut().zip(unique).filter(|(item, _)| !item.created);
+        let (keys, existing): (Vec<_>, Vec<_>) =
+            existing.filter_map(|(item, unique)| unique.map(|(key, digest)| (key.clone(), (item, digest)))).unzip();
+        if !keys.is_empty() {
+            let owners = ledger.store().key_records(self.namespace.clone(), keys).await?;
+            for (owner, (item, digest)) in owners.into_iter().zip(existing) {
+                item.payload_differs = owner.is_some_and(|owner| owner.id == item.id && owner.digest != digest);
+            }
+        }
+        Ok(items)
+    }
+
+    async fn key_warnings(&self, keys: &[Option<Label>], items: &[Added]) -> Result<Vec<String>> {
+        let keyed: Vec<_> =
+            keys.iter().zip(items).filter_map(|(key, added)| Some((key.as_ref()?, added))).take(MAX_CHECKED).collect();
+        let mut warnings = Vec::new();
+        for (key, added) in keyed {
+            let name = key.as_str();
+            if added.created {
+                let query = JobQuery::new().queue(&self.namespace).key(name).after(added.id.row()).limit(1);
+                let earlier = self.ledger.jobs().list(query).await?.jobs.pop();
+                if let Some(earlier) = earlier.filter(|found| found.job.identity.dedup_key.as_ref() != Some(key)) {
+                    let id = earlier.id();
+                    warnings
+                        .push(format!("key {name:?} was added again: {id} has it too, but was not added as unique"));
+                }
+            } else if added.state.is_some_and(State::is_final)
+                && self.ledger.store().key_holder(self.namespace.clone(), key.clone()).await?.is_none()
+            {
+                warnings.push(format!(
+                    "key {name:?} belongs to {}, which was pruned; a key stays taken for 90 days after its job ends",
+                    added.id
+                ));
+            }
+            if warnings.len() == MAX_WARNINGS {
+                break;
+            }
+        }
+        Ok(warnings)
+    }
+}
+
+fn added(delivered: Delivered) -> Result<Added> {
+    match delivered {
+        Delivered::Now { id, created, state } => Ok(Added { id, created, state: Some(state), payload_differs: false }),
+        Delivered::Before(id) => Ok(Added { id, created: false, state: None, payload_differs: false }),
+        Delivered::Closed => Err(Error::conflict("this Idempotency-Key is closed; use a new key")),
+    }
+}

@@ -1,0 +1,187 @@
+//! Claiming, renewing and settling by hand. A [`Worker`](crate::Worker) does all of this for its handlers.
+
+use acta_core::limit::LimitUsage;
+use acta_core::rules::Refusal;
+use acta_core::stats::Presence;
+use acta_core::store::{
+    Beat, Claim, ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Heartbeats, JobUpdate, Outcome, Report, SettleAnswer,
+    Settlement, Wave,
+};
+use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span};
+use acta_store::internal::health::Recurring;
+
+use super::Queue;
+
+/// How many limits the details of an empty claim name.
+const MAX_LIMITS: usize = 5;
+
+/// The operations of a robot on one queue.
+#[derive(Clone, Debug)]
+pub struct Claims(pub(super) Queue);
+
+/// What to claim. Create it with [`ClaimRequest::new`], then set its fields.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ClaimRequest {
+    /// The name to claim under.
+    pub robot: Label,
+    /// 1 to 10,000 jobs.
+    pub count: usize,
+    /// Overrides the lease of the job, its definition and its queue.
+    pub lease: Option<Span>,
+    /// Only jobs with these names.
+    pub names: Option<Vec<Name>>,
+    /// Claim only if this job is next.
+    pub expect: Option<JobId>,
+    /// Whether an empty claim finds out why it is empty.
+    pub explain: bool,
+    /// While the robot holds jobs from an earlier claim under this key, it gets those again instead of others.
+    pub idempotency_key: Option<Label>,
+}
+
+impl ClaimRequest {
+    /// A request for one job of any name.
+    pub fn new(robot: Label) -> Self {
+        Self { robot, count: 1, lease: None, names: None, expect: None, explain: false, idempotency_key: None }
+    }
+
+    pub(super) fn on(&self, queue: &Namespace) -> Claim {
+        let Self { robot, count, lease, names, expect, explain, .. } = self.clone();
+        Claim { count, lease, names, expect, why: explain, ..Claim::one(queue.clone(), robot) }
+    }
+}
+
+/// What a heartbeat renews.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Renewal {
+    /// The claimed jobs.
+    pub claims: Vec<(JobId, Claimant)>,
+    /// The new lease, from now. A lease is never shortened.
+    pub lease: Option<Span>,
+    /// Lists the robot as a worker, or removes it from the list.
+    pub worker: Option<Presence>,
+    /// The job names that this worker claims.
+    pub names: Option<Vec<Name>>,
+}
+
+impl Renewal {
+    /// A heartbeat for these jobs.
+    pub fn new(claims: Vec<(JobId, Claimant)>, lease: Option<Span>) -> Self {
+        Self { claims, lease, ..Self::default() }
+    }
+}
+
+/// What else a robot should know about an empty claim.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct EmptyDetails {
+    /// The first partitions that are at their limit.
+    pub limits: Vec<LimitUsage>,
+    /// If the queue does not exist: the queues of other kinds with its name.
+    pub namesakes: Vec<Namespace>,
+}
+
+impl Queue {
+    /// Claims and settles its jobs.
+    pub fn claims(&self) -> Claims {
+        Claims(self.clone())
+    }
+}
+
+impl Claims {
+    /// Refuses a request whose count or lease is out of range, without reading the ledger.
+    pub fn check(&self, request: &ClaimRequest) -> Result<()> {
+        request.on(&self.0.namespace).check()
+    }
+
+    /// Claims jobs. Each has the fence that later calls for it must pass.
+    pub async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome> {
+        Ok(self.settle_and_claim(Vec::new(), request).await?.1)
+    }
+
+    /// Settles claims and takes the next jobs, in one write.
+    pub async fn settle_and_claim(
+        &self,
+        settlements: Vec<Settlement>,
+        request: &ClaimRequest,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimOutcome)> {
+        let (store, claim) = (self.0.ledger.store(), request.on(&self.0.namespace));
+        claim.check()?;
+        let (settled, answer) = match &request.idempotency_key {
+            Some(key) => return self.exchange_once(settlements, &claim, key).await,
+            None if settlements.is_empty() => (Vec::new(), store.claim(claim).await?),
+            None => store.exchange(self.wave(settlements), claim).await?,
+        };
+        Ok((settled, answer.outcome))
+    }
+
+    /// Looks further into an empty claim.
+    pub async fn details(&self, empty: Option<EmptyClaim>) -> Result<EmptyDetails> {
+        let mut details = EmptyDetails::default();
+        match empty.map(|empty| empty.why) {
+            Some(EmptyReason::NoSuchQueue) => details.namesakes = self.0.namesakes().await?,
+            Some(EmptyReason::Leased | EmptyReason::Deferred | EmptyReason::Held) => {
+                let usage = self.0.limits().usage().await?;
+                details.limits = usage.into_iter().filter(LimitUsage::is_blocking).take(MAX_LIMITS).collect();
+            }
+            _ => {}
+        }
+        Ok(details)
+    }
+
+    /// Waits until a job may have become claimable. With `None` it returns at once, with the value to pass next time.
+    /// Jobs that become due are not announced, so poll as well.
+    pub async fn changed(&self, seen: Option<u64>) -> Result<u64> {
+        self.0.ledger.store().changed(self.0.namespace.clone(), seen).await
+    }
+
+    /// Ends claims in one write. Each is accepted or refused separately.
+    pub async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<Result<SettleAnswer>>> {
+        self.0.ledger.store().settle(self.wave(settlements)).await
+    }
+
+    /// Ends one claim.
+    pub async fn settle_one(&self, id: &JobId, claimant: Claimant, outcome: Outcome) -> Result<SettleAnswer> {
+        let mut results = self.settle(vec![Settlement { id: id.clone(), claimant, outcome }]).await?;
+        results.pop().unwrap_or_else(|| Err(Error::not_found("job", id.as_str())))
+    }
+
+    /// Extends leases. Returns one result for each.
+    pub async fn heartbeat(&self, Renewal { claims, lease, worker, names }: Renewal) -> Result<Vec<Result<Beat>>> {
+        static UNLISTED: Recurring = Recurring::new("could not record the job names of a worker");
+        let beats = Heartbeats { namespace: self.0.namespace.clone(), beats: claims, lease, worker: worker.clone() };
+        let results = self.0.ledger.store().heartbeat(beats).await?;
+        let recorded = match worker.zip(names) {
+            Some((Presence::Here(worker), names)) => self.0.keep_worker_names(&worker.id, &names).await,
+            Some((Presence::Gone(id), names)) => self.0.forget_worker_names(&id, &names).await,
+            None => Ok(()),
+        };
+        // The leases are renewed, so the call has not failed.
+        recorded.unwrap_or_else(|error| UNLISTED.warn(&error));
+        Ok(results)
+    }
+
+    /// Records the start, the progress or a step of a claimed job.
+    pub async fn report(&self, id: &JobId, claimant: Claimant, update: JobUpdate) -> Result<()> {
+        let report = Report { namespace: self.0.namespace.clone(), id: id.clone(), claimant, news: update };
+        self.0.ledger.store().report(report).await
+    }
+
+    /// Appends to a job's log under its latest claim, which may already have settled.
+    pub async fn append_log(&self, id: &JobId, claimant: &Claimant, text: String) -> Result<()> {
+        let found = self.0.ledger.job(id).await?;
+        let job = &found.job.standing;
+        if found.namespace != self.0.namespace {
+            return Err(Error::not_found("job", id.as_str()));
+        }
+        if claimant.fence != Some(job.fence) || (claimant.robot.is_some() && claimant.robot != job.claimed_by) {
+            return Err(Refusal::LeaseLost.error(id, job.state, job.fence, job.claimed_by.as_ref(), claimant));
+        }
+        self.0.ledger.jobs().append_log(id, text).await
+    }
+
+    pub(super) fn wave(&self, settlements: Vec<Settlement>) -> Wave {
+        Wave { namespace: self.0.namespace.clone(), settlements }
+    }
+}

@@ -1,0 +1,51 @@
+//! Why a job is not running: what the rules say, and whether any worker would take it.
+
+use std::collections::BTreeSet;
+
+use acta_core::explain::{Cause, CauseCode, Diagnosis};
+use acta_core::{JobId, Name, Result};
+
+use super::{JobView, Jobs};
+use crate::internal::drains;
+
+impl Jobs {
+    /// Explains a job's state, with everything that keeps it from starting.
+    pub async fn explain(&self, id: &JobId) -> Result<Diagnosis> {
+        let mut diagnosis = self.ledger.store().diagnose(id.clone()).await?;
+        let is_waiting = !diagnosis.state.is_final() && !diagnosis.state.is_held();
+        if is_waiting && let Some(cause) = self.unserved(&self.get(id).await?).await? {
+            if matches!(diagnosis.reason, CauseCode::Next | CauseCode::BehindOthers) {
+                diagnosis.advice.clone_from(&cause.message);
+            }
+            let last = diagnosis.causes.pop_if(|other| other.code == CauseCode::BehindOthers);
+            diagnosis.causes.extend([Some(cause), last].into_iter().flatten());
+        }
+        Ok(diagnosis)
+    }
+
+    /// Why no live worker would claim the job.
+    async fn unserved(&self, job: &JobView) -> Result<Option<Cause>> {
+        let (name, mut served) = (job.job.identity.name.as_ref(), BTreeSet::new());
+        for worker in self.ledger.queue_at(&job.namespace).workers().await?.into_iter().filter(|worker| !worker.lost) {
+            match worker.names {
+                Some(names) if name.is_none_or(|name| !names.contains(name)) => served.extend(names),
+                _ => return Ok(None),
+            }
+        }
+        if drains::list(&self.ledger).await?.iter().any(|drain| drain.is_running() && drain.queue == job.namespace) {
+            return Ok(None);
+        }
+        let served = served.iter().map(Name::as_str).collect::<Vec<_>>().join(", ");
+        Ok(Some(match name {
+            None => Cause::new(
+                CauseCode::NoName,
+                "it has no job name, so workers skip it; start a drain, or a robot that claims any name",
+            ),
+            Some(name) if served.is_empty() => Cause::new(
+                CauseCode::NoWorker,
+                format!("no live worker is registered on this queue; start one that runs {name}"),
+            ),
+            Some(name) => Cause::new(CauseCode::UnknownName, format!("no live worker runs {name}; they run {served}")),
+        }))
+    }
+}

@@ -1,0 +1,49 @@
+//! Everything that an operator or a robot does with a ledger. The command line, the HTTP API and the dashboard call these
+//! same operations.
+//!
+//! | Subject | Start from |
+//! | --- | --- |
+//! | Jobs | [`Ledger::jobs`] |
+//! | Queues | [`Ledger::queues`], [`Ledger::queue`] |
+//! | Lanes, limits, claims | [`Queue::lanes`], [`Queue::limits`], [`Queue::claims`] |
+//! | Schedules | [`Ledger::schedules`], [`Ledger::schedule`] |
+//! | Checks, backups, copies | [`Ledger::storage`] |
+//! | Who did what | [`Ledger::acting_as`], [`Ledger::audit_log`] |
+
+mod adding;
+mod audit;
+mod claims;
+mod diagnosis;
+mod job_view;
+mod jobs;
+mod lanes;
+mod limits;
+mod queue;
+mod receipts;
+mod settings;
+mod storage;
+mod summary;
+pub(crate) mod workers;
+
+pub use acta_core::explain::{Cause, CauseCode, Diagnosis};
+pub use acta_core::store::{Action, JobQuery, JobSpec};
+pub use adding::{AddOutcome, AddRequest, Added};
+pub(crate) use audit::Author;
+pub use audit::{AuditEntry, AuditPage};
+pub use claims::{ClaimRequest, Claims, EmptyDetails, Renewal};
+pub use job_view::JobView;
+pub use jobs::{BulkOutcome, JobPage, Jobs, Selection, Target};
+pub use lanes::{LanePage, LaneSummary, Lanes};
+pub use limits::{LimitRequest, LimitView, Limits};
+pub use queue::Queue;
+pub use settings::ConfigChange;
+pub use storage::Storage;
+pub use summary::{QueueActivity, QueueList, QueueSummary, Rates, SummaryOptions};
+pub use workers::WorkerStatus;
+
+#[cfg(doc)]
+use crate::Ledger;
+pub use crate::schedule::ScheduleHandle;
+
+/// Jobs per read or write in an operation on many, and the largest page.
+const BATCH: usize = 1_000;

@@ -1,0 +1,85 @@
+//! One queue: pausing and deleting it.
+
+use acta_core::store::{Hold, QueueFilter};
+use acta_core::{Error, Family, Label, Namespace, Result};
+
+use super::Author;
+use crate::Ledger;
+
+/// The operations on one queue, which need not exist yet. See [`Ledger::queue`].
+#[derive(Clone, Debug)]
+pub struct Queue {
+    pub(super) ledger: Ledger,
+    pub(super) namespace: Namespace,
+}
+
+/// # Queues
+impl Ledger {
+    /// The queue `jobs/NAME`, `transactions/NAME` or `plain/NAME`.
+    pub fn queue(&self, name: &str) -> Result<Queue> {
+        Ok(self.queue_at(&name.parse()?))
+    }
+
+    /// Like [`Ledger::queue`], for a name that is already parsed.
+    pub fn queue_at(&self, namespace: &Namespace) -> Queue {
+        Queue { ledger: self.clone(), namespace: namespace.clone() }
+    }
+}
+
+impl Queue {
+    /// Its name.
+    pub fn namespace(&self) -> &Namespace {
+        &self.namespace
+    }
+
+    /// Stops claims. Running jobs finish.
+    pub async fn pause(&self) -> Result<()> {
+        self.set_paused(None, true).await
+    }
+
+    /// Lets jobs be claimed again.
+    pub async fn resume(&self) -> Result<()> {
+        self.set_paused(None, false).await
+    }
+
+    pub(super) async fn set_paused(&self, lane: Option<Label>, paused: bool) -> Result<()> {
+        let (namespace, Author { actor, reason }) = (self.namespace.clone(), self.ledger.author().clone());
+        let subject = lane.as_ref().map_or_else(|| namespace.to_string(), |lane| format!("lane {lane} of {namespace}"));
+        self.ledger.store().hold(Hold { namespace, lane, paused, actor, reason }).await?;
+        self.ledger.audit(format!("{} {subject}", if paused { "pause" } else { "resume" })).await;
+        Ok(())
+    }
+
+    /// Deletes the queue with its jobs, keys and logs. Unfinished jobs prevent that unless `force` is set.
+    pub async fn delete(&self, force: bool) -> Result<()> {
+        self.ledger.store().delete_queue(self.namespace.clone(), force).await?;
+        self.ledger.audit(format!("delete queue {}", self.namespace)).await;
+        Ok(())
+    }
+
+    pub(super) async fn exists(&self) -> Result<bool> {
+        let filter = QueueFilter { namespace: Some(self.namespace.clone()), activity: None };
+        match self.ledger.store().queues(filter).await {
+            Err(Error::CaseDiffers { .. }) => Ok(false),
+            found => Ok(!found?.queues.is_empty()),
+        }
+    }
+
+    /// The existing queues of other kinds that have this queue's name.
+    pub async fn namesakes(&self) -> Result<Vec<Namespace>> {
+        let mut found = Vec::new();
+        for family in [Family::JobQueue, Family::TransactionQueue, Family::Plain] {
+            let other = Namespace::new(family, self.namespace.name().clone());
+            if other != self.namespace && self.ledger.queue_at(&other).exists().await? {
+                found.push(other);
+            }
+        }
+        Ok(found)
+    }
+
+    /// For a queue that does not exist: a suggestion of its namesakes, if it has any.
+    pub async fn suggestion(&self) -> Result<Option<String>> {
+        let others: Vec<_> = self.namesakes().await?.iter().map(Namespace::path).collect();
+        Ok((!others.is_empty()).then(|| format!("did you mean {}?", others.join(" or "))))
+    }
+}

@@ -1,0 +1,64 @@
+//! Claims that are safe to repeat under an idempotency key.
+
+use acta_core::internal::receipt::Receipt;
+use acta_core::store::{Claim, ClaimOutcome, Claimant, RecordKind, SettleAnswer, Settlement};
+use acta_core::{Job, Label, Result, Timestamp};
+
+use super::{ClaimRequest, Claims, Renewal};
+use crate::internal::records::Records;
+use crate::internal::sha256;
+
+const RECEIPTS: Records<Receipt> = Records::of(RecordKind::Receipt);
+
+impl Claims {
+    fn receipt_key(&self, robot: &Label, key: &Label) -> String {
+        sha256(serde_json::json!([self.0.namespace, robot, key]).to_string())[..32].to_owned()
+    }
+
+    /// Whether an earlier claim under the request's idempotency key has taken jobs.
+    pub async fn is_repeat(&self, request: &ClaimRequest) -> Result<bool> {
+        let Some(key) = &request.idempotency_key else { return Ok(false) };
+        Ok(RECEIPTS.get(&self.0.ledger, &self.receipt_key(&request.robot, key)).await?.is_some())
+    }
+
+    pub(super) async fn exchange_once(
+        &self,
+        settlements: Vec<Settlement>,
+        claim: &Claim,
+        key: &Label,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimOutcome)> {
+        let (ledger, key) = (&self.0.ledger, self.receipt_key(&claim.robot, key));
+        let exchange = |settlements| ledger.store().exchange_once(self.wave(settlements), claim.clone(), key.clone());
+        let (settled, mut answer) = exchange(settlements).await?;
+        while matches!(answer.outcome, ClaimOutcome::Nothing(_))
+            && let Some(receipt) = RECEIPTS.get(ledger, &key).await?
+        {
+            let held = self.renew(claim, &receipt.value).await?;
+            let end = held.iter().filter_map(|job| job.standing.lease_expires_at).max().unwrap_or(Timestamp::MIN);
+            RECEIPTS.put(ledger, &key, Some(receipt.version), &receipt.value, end).await?;
+            if !held.is_empty() {
+                return Ok((settled, ClaimOutcome::Claimed(held)));
+            }
+            answer = exchange(Vec::new()).await?.1;
+        }
+        Ok((settled, answer.outcome))
+    }
+
+    /// The jobs of a receipt that the robot still holds. Their leases start again, since its work only starts now.
+    async fn renew(&self, claim: &Claim, receipt: &Receipt) -> Result<Vec<Job>> {
+        let claimant = |fence| Claimant { fence: Some(fence), robot: Some(claim.robot.clone()) };
+        let claims = receipt.iter().map(|(id, fence)| (id.clone(), claimant(*fence))).collect();
+        let renewed = match self.heartbeat(Renewal::new(claims, claim.lease)).await {
+            Err(error) if error.is_not_found() => Vec::new(),
+            renewed => renewed?,
+        };
+        let mut held = Vec::new();
+        for ((id, fence), beat) in receipt.iter().zip(renewed) {
+            if beat.is_ok() {
+                let job = self.0.ledger.job(id).await?.job;
+                held.extend((job.standing.fence == *fence && job.standing.state.is_held()).then_some(job));
+            }
+        }
+        Ok(held)
+    }
+}

@@ -1,0 +1,124 @@
+//! Changing a queue's settings.
+
+use acta_core::limit::Limit;
+use acta_core::policy::RETENTION;
+use acta_core::store::JobQuery;
+use acta_core::{Error, JobState, QueueConfig, Result, State};
+use serde_json::json;
+
+use super::{BATCH, Queue};
+
+/// Each conflict means that another change succeeded.
+const MAX_CONFLICTS: usize = 100;
+
+/// A queue's settings before and after a change.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ConfigChange {
+    /// What the change started from.
+    pub before: QueueConfig,
+    /// What it stored.
+    pub after: QueueConfig,
+}
+
+impl ConfigChange {
+    /// Whether jobs that finish from now on are kept for a shorter time.
+    pub fn shortens_retention(&self) -> bool {
+        self.after.retention.unwrap_or(RETENTION) < self.before.retention.unwrap_or(RETENTION)
+    }
+}
+
+impl Queue {
+    /// Its settings and limits.
+    pub async fn config(&self) -> Result<QueueConfig> {
+        self.ledger.store().config(self.namespace.clone()).await
+    }
+
+    /// Changes the settings atomically, and creates the queue if needed. After a concurrent change, `change` runs again
+    /// on the new settings, so neither is lost.
+    pub async fn configure(&self, change: impl Fn(&mut QueueConfig) -> Result<()>) -> Result<ConfigChange> {
+        for _ in 0..MAX_CONFLICTS {
+            let before = self.config().await?;
+            let mut after = before.clone();
+            change(&mut after)?;
+            after.check()?;
+            let change = ConfigChange { before, after };
+            // A raise reaches a finished job only when it is due for pruning, so it must be written down before a cut.
+            if change.shortens_retention() {
+                let outgoing = change.before.retention.unwrap_or(RETENTION).as_millis();
+                self.redate(|job| {
+                    job.retention.is_none() && job.prune_at < job.finished_at.map(|at| at.plus_ms(outgoing))
+                })
+                .await
+                .or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })?;
+            }
+            let ConfigChange { before, after } = change.clone();
+            // Applications repeat their settings at every start, which is not worth an entry.
+            let is_notable = before == after && (self.ledger.author().reason.is_some() || !self.exists().await?);
+            if self.ledger.store().swap_config(self.namespace.clone(), before, after).await? {
+                for action in self.actions(&change, is_notable) {
+                    self.ledger.audit(action).await;
+                }
+                return Ok(change);
+            }
+        }
+        Err(Error::conflict(format!("other processes keep changing the settings of {}; try again", self.namespace)))
+    }
+
+    /// A change as entries of the audit log.
+    fn actions(&self, ConfigChange { before, after }: &ConfigChange, is_notable: bool) -> Vec<String> {
+        let (queue, mut actions) = (&self.namespace, Vec::new());
+        if is_notable || without_limits(before.clone()) != without_limits(after.clone()) {
+            actions.push(format!("set queue {queue} to {}", json!(without_limits(after.clone()))));
+        }
+        let is_kept = |old: &&Limit| after.limits.iter().any(|new| new.name == old.name);
+        actions.extend(
+            before.limits.iter().filter(|old| !is_kept(old)).map(|old| format!("remove limit {} on {queue}", old.name)),
+        );
+        for new in &after.limits {
+            let (name, old) = (&new.name, before.limits.iter().find(|old| old.name == new.name));
+            if old.is_none_or(|old| (&old.job, &old.by, old.quota) != (&new.job, &new.by, new.quota)) {
+                actions.push(format!("set limit {name} on {queue} to {}", json!(new.quota)));
+            }
+            let old = old.map(|old| old.partitions.clone()).unwrap_or_default();
+            for (value, quota) in new.partitions.iter().filter(|(value, quota)| old.get(*value) != Some(quota)) {
+                actions.push(format!("set limit {name} for {value:?} on {queue} to {}", json!(quota)));
+            }
+            let removed = old.keys().filter(|value| !new.partitions.contains_key(*value));
+            actions.extend(removed.map(|value| format!("remove limit {name} for {value:?} on {queue}")));
+        }
+        actions
+    }
+
+    /// Gives the finished jobs the current retention, even if that is shorter than theirs.
+    pub async fn apply_retention(&self) -> Result<()> {
+        // First, because an interrupted run has deleted jobs too.
+        self.ledger.audit(format!("apply the retention of {} to its finished jobs", self.namespace)).await;
+        self.redate(|_| true).await
+    }
+
+    /// Gives the finished jobs that `select` accepts the current retention, a page per write.
+    async fn redate(&self, select: impl Fn(&JobState) -> bool) -> Result<()> {
+        for state in State::ALL.into_iter().filter(|state| state.is_final()) {
+            let mut query = JobQuery::new().queue(&self.namespace).state(state).oldest_first().limit(BATCH);
+            loop {
+                let page = self.ledger.jobs().list(query.clone()).await?;
+                let ids: Vec<_> =
+                    page.jobs.iter().filter(|job| select(&job.job.standing)).map(|job| job.id().clone()).collect();
+                if !ids.is_empty() {
+                    self.ledger.store().apply_retention(self.namespace.clone(), ids).await?;
+                }
+                if page.next.is_none() {
+                    break;
+                }
+                query = query.after(page.next);
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn without_limits(mut config: QueueConfig) -> QueueConfig {
+    config.limits.clear();
+    config
+}

@@ -1,0 +1,190 @@
+//! Queues with their counts, rates and workers.
+
+use std::collections::BTreeMap;
+
+use acta_core::explain::Pause;
+use acta_core::internal::join_config;
+use acta_core::job::Tally;
+use acta_core::stats::{Activity, Flow, Minute};
+use acta_core::store::{JobQuery, QueueFilter};
+use acta_core::{Error, Namespace, QueueConfig, Result, State, Timestamp};
+use serde::Serialize;
+
+use super::settings::without_limits;
+use super::workers::WorkerNames;
+use super::{BATCH, Queue, WorkerStatus};
+use crate::Ledger;
+
+/// What a summary includes beside the counts and settings.
+#[derive(Clone, Copy, Debug)]
+pub struct SummaryOptions {
+    minutes: Option<usize>,
+}
+
+impl SummaryOptions {
+    /// Nothing more.
+    pub fn counts() -> Self {
+        Self { minutes: None }
+    }
+
+    /// The workers, and this many minutes of throughput, up to one day.
+    pub fn activity(minutes: usize) -> Self {
+        Self { minutes: Some(minutes) }
+    }
+}
+
+/// The workers and the last hour.
+impl Default for SummaryOptions {
+    fn default() -> Self {
+        Self::activity(60)
+    }
+}
+
+/// Recent throughput.
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Rates {
+    /// Since the start of this minute.
+    pub this_minute: Flow,
+    /// In the minute before.
+    pub last_minute: Flow,
+    /// In the last 60 minutes.
+    pub last_hour: Flow,
+}
+
+/// A queue's workers and throughput.
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct QueueActivity {
+    /// The time by the ledger's clock.
+    pub at: Timestamp,
+    /// Sums of `minutes`.
+    pub rates: Rates,
+    /// The minutes that had activity, oldest first.
+    pub minutes: Vec<Minute>,
+    /// Up to 1,000 workers, by their start.
+    pub workers: Vec<WorkerStatus>,
+    /// The time since the oldest ready job was created or became due.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oldest_eligible_age_ms: Option<i64>,
+}
+
+/// A queue at one moment.
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct QueueSummary {
+    /// Its name as it is stored.
+    pub namespace: Namespace,
+    /// Its qualified name: `jobs/NAME`, `transactions/NAME` or `plain/NAME`.
+    pub path: String,
+    /// Whether claims are stopped.
+    pub paused: bool,
+    /// Its settings, without the limits.
+    pub settings: QueueConfig,
+    /// Job counts by the statuses of this kind of queue.
+    pub statuses: BTreeMap<&'static str, u64>,
+    /// Job counts by state.
+    pub states: BTreeMap<&'static str, u64>,
+    /// Present if it was asked for.
+    #[serde(flatten)]
+    #[cfg_attr(feature = "openapi", schema(value_type = QueueActivity))]
+    pub activity: Option<QueueActivity>,
+    /// Who paused it, when and why.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pause: Option<Pause>,
+}
+
+impl QueueSummary {
+    /// The number of jobs in the states that `wanted` accepts.
+    pub fn count(&self, wanted: impl Fn(State) -> bool) -> u64 {
+        State::ALL.into_iter().filter(|state| wanted(*state)).filter_map(|state| self.states.get(state.word())).sum()
+    }
+
+    /// Its workers, if its activity was asked for.
+    pub fn workers(&self) -> impl Iterator<Item = &WorkerStatus> {
+        self.activity.iter().flat_map(|activity| &activity.workers)
+    }
+}
+
+/// The queues of a ledger.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct QueueList {
+    /// By name.
+    pub queues: Vec<QueueSummary>,
+    /// The errors of queue files that cannot be read.
+    pub unreadable: Vec<Error>,
+}
+
+impl Ledger {
+    /// Summarises every queue.
+    pub async fn queues(&self, options: SummaryOptions) -> Result<QueueList> {
+        self.summaries(None, options).await
+    }
+
+    async fn summaries(&self, only: Option<&Namespace>, options: SummaryOptions) -> Result<QueueList> {
+        let mut overview =
+            self.store().queues(QueueFilter { namespace: only.cloned(), activity: options.minutes }).await?;
+        let names = WorkerNames::read(self, only, &overview.activity).await?;
+        let mut queues = Vec::new();
+        for (queue, tallies) in overview.queues {
+            let (namespace, paused) = (queue.namespace, queue.paused);
+            let (mut statuses, mut states) = (BTreeMap::new(), BTreeMap::new());
+            for (Tally(state, business), count) in tallies {
+                *statuses.entry(namespace.family().word(state, business)).or_default() += count;
+                *states.entry(state.word()).or_default() += count;
+            }
+            let settings = without_limits(join_config(&queue.settings, self.store().policy(namespace.clone()).await?));
+            let mut activity = overview.activity.remove(&namespace).map(|of| activity(of, &namespace, &names));
+            if let Some(activity) = activity.as_mut().filter(|_| !paused && states.contains_key(State::Ready.word())) {
+                let since = self.eligible_since(&namespace).await?;
+                activity.oldest_eligible_age_ms = since.map(|since| activity.at.since_ms(since).max(0));
+            }
+            let (pause, path) = (overview.pauses.remove(&namespace), namespace.path());
+            queues.push(QueueSummary { namespace, path, paused, settings, statuses, states, activity, pause });
+        }
+        Ok(QueueList { queues, unreadable: overview.unreadable })
+    }
+
+    async fn eligible_since(&self, queue: &Namespace) -> Result<Option<Timestamp>> {
+        // The larger page is needed only when the oldest jobs are paused.
+        for limit in [5, BATCH] {
+            let page = match self
+                .jobs()
+                .list(JobQuery::new().queue(queue).state(State::Ready).oldest_first().limit(limit))
+                .await
+            {
+                Err(error) if error.is_not_found() => break,
+                page => page?,
+            };
+            let eligible = page.jobs.iter().map(|found| &found.job).filter(|job| !job.standing.is_aside());
+            let since = eligible.filter_map(|job| job.standing.run_at.max(Some(job.identity.created_at))).min();
+            if since.is_some() || page.next.is_none() {
+                return Ok(since);
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Queue {
+    /// Its counts and settings. Fails if it does not exist.
+    pub async fn summary(&self, options: SummaryOptions) -> Result<QueueSummary> {
+        let QueueList { mut queues, mut unreadable } = self.ledger.summaries(Some(&self.namespace), options).await?;
+        let missing = || Error::not_found("queue", &self.namespace.to_string());
+        queues.pop().ok_or_else(|| unreadable.pop().unwrap_or_else(missing))
+    }
+}
+
+fn activity(activity: Activity, queue: &Namespace, names: &WorkerNames) -> QueueActivity {
+    let rates =
+        Rates { this_minute: activity.over(0, 1), last_minute: activity.over(1, 1), last_hour: activity.over(0, 60) };
+    let Activity { at, workers, minutes } = activity;
+    QueueActivity { at, rates, minutes, workers: names.attach(queue, workers), oldest_eligible_age_ms: None }
+}

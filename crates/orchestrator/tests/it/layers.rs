@@ -1,0 +1,28 @@
+//! Commands, routes and pages reach the ledger only through the library's operations.
+
+use std::path::{Path, PathBuf};
+
+use crate::common::repository;
+
+fn sources(folder: &Path) -> Vec<PathBuf> {
+    let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    paths.flat_map(|path| if path.is_dir() { sources(&path) } else { vec![path] }).collect()
+}
+
+#[test]
+fn only_the_lab_calls_the_store() {
+    let mut callers = Vec::new();
+    for name in ["orchestrator", "acta-server", "acta-ops"] {
+        for path in sources(&repository(&format!("crates/{name}/src"))) {
+            let is_rust = path.extension().is_some_and(|extension| extension == "rs");
+            let calls = |text: String| [".store()", "dyn Store", "Store as _"].iter().any(|call| text.contains(call));
+            if is_rust && calls(std::fs::read_to_string(&path).unwrap()) {
+                callers.push(path);
+            }
+        }
+    }
+    let (lab, others): (Vec<_>, Vec<_>) =
+        callers.into_iter().partition(|path| path.parent().unwrap().ends_with("ui/lab"));
+    assert!(!lab.is_empty(), "the search finds the calls that are allowed");
+    assert_eq!(others, [repository("crates/orchestrator/src/settings.rs")], "only to open it");
+}
