@@ -133,9 +133,13 @@ impl Dialect {
     }
 
     /// Expands a statement template for this database. `{in 1}` tests membership in the list parameter `$1`. `{free 1}`
-    /// selects the rows with those ids for an update, skipping locked rows on PostgreSQL.
+    /// selects the rows with those ids for an update, skipping locked rows on PostgreSQL. `{queue}` is the one spelling
+    /// of a row's queue that deferred and parked rows get, so that they hold back their lane in every spelling.
     fn statement(self, table: &TableName, text: &str) -> String {
-        let mut filled = text.replace("{now}", self.now());
+        const QUEUE: &str = "CASE substr(@, 1, 5) WHEN 'jobs/' THEN replace(@, 'jobs/', 'queues/') \
+                             ELSE CASE substr(@, 1, 6) WHEN 'plain/' THEN substr(@, 7) ELSE @ END END";
+        let mut filled = text.replace("{now}", self.now()).replace("{queue}", &QUEUE.replace('@', "namespace"));
+        filled = filled.replace("{queue of c}", &QUEUE.replace('@', "c.namespace"));
         filled = filled.replace("{by id}", self.by_id()).replace("{delete}", self.delete());
         for number in 1..=9 {
             let given = match self {

@@ -390,3 +390,10 @@ async fn blob_payload_is_read_as_text() {
         shop.connection().execute("INSERT INTO acta_outbox (namespace, payload, lane) VALUES ('p', '1', X'41')", []);
     assert!(lane.unwrap_err().to_string().contains("no_bytes"));
 }
+
+#[tokio::test]
+async fn a_deferred_row_holds_back_its_lane_in_every_spelling() {
+    for shop in Shop::all() {
+        crate::common::lane_spellings::check(&*shop.source(), |script| shop.run(script)).await;
+    }
+}

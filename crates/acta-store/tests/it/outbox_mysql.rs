@@ -218,3 +218,11 @@ fn invalid_url_error_omits_the_password() {
         assert!(!text.contains("secret"), "{text}");
     }
 }
+
+#[tokio::test]
+async fn a_deferred_row_holds_back_its_lane_in_every_spelling() {
+    let shop = Database::new(Server::shared_url());
+    sql(&shop.url(), &Dialect::Mysql.ddl(&TableName::default())).unwrap();
+    let source = open(&shop.url(), &TableName::default()).unwrap();
+    crate::common::lane_spellings::check(&*source, |script| drop(sql(&shop.url(), script).unwrap())).await;
+}

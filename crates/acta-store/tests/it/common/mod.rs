@@ -69,4 +69,5 @@ pub(crate) fn template() -> &'static Database {
 }
 
 pub(crate) mod child;
+pub(crate) mod lane_spellings;
 pub(crate) mod session;

@@ -2,7 +2,7 @@
 
 -- name: defer
 UPDATE {table}
-SET status = 1, until_ms = {now} + $3, refusals = refusals + 1, fault = $4
+SET namespace = {queue}, status = 1, until_ms = {now} + $3, refusals = refusals + 1, fault = $4
 WHERE {free 1} AND message = $2 AND status = 0
 
 -- name: discard
@@ -40,7 +40,7 @@ WHERE id {in 1} AND status = 3 AND message NOT IN (SELECT d.message FROM {table}
 UPDATE {table}_source SET relay = NULL, until_ms = NULL WHERE relay = $1
 
 -- name: park
-UPDATE {table} SET status = 2 WHERE {free 1} AND status = 0 AND lane IS NOT NULL
+UPDATE {table} SET namespace = {queue}, status = 2 WHERE {free 1} AND status = 0 AND lane IS NOT NULL
 
 -- name: quarantine
 UPDATE {table}

@@ -3,9 +3,9 @@
 -- name: mysql/choose
 SELECT c.id,
        (SELECT o.id FROM {table} o FORCE INDEX ({name}_lane)
-        WHERE o.namespace = c.namespace AND o.lane = c.lane AND o.status = 1 ORDER BY o.id LIMIT 1),
+        WHERE o.namespace = {queue of c} AND o.lane = c.lane AND o.status = 1 ORDER BY o.id LIMIT 1),
        (SELECT o.id FROM {table} o FORCE INDEX ({name}_lane)
-        WHERE o.namespace = c.namespace AND o.lane = c.lane AND o.status = 2 ORDER BY o.id LIMIT 1),
+        WHERE o.namespace = {queue of c} AND o.lane = c.lane AND o.status = 2 ORDER BY o.id LIMIT 1),
        c.namespace, c.lane
 FROM (SELECT id, namespace, lane FROM {table} FORCE INDEX ({name}_status)
       WHERE status = 0 AND ($2 OR namespace NOT IN ($3)) ORDER BY id LIMIT $1) c
@@ -14,7 +14,7 @@ ORDER BY c.id
 -- name: mysql/defer
 UPDATE (SELECT id FROM {table} FORCE INDEX (PRIMARY) WHERE id {in 1} LIMIT 1000 FOR UPDATE SKIP LOCKED) free
 STRAIGHT_JOIN {table} c FORCE INDEX (PRIMARY) ON c.id = free.id
-SET c.status = 1, c.until_ms = {now} + $3, c.refusals = c.refusals + 1, c.fault = $4
+SET c.namespace = {queue of c}, c.status = 1, c.until_ms = {now} + $3, c.refusals = c.refusals + 1, c.fault = $4
 WHERE c.message = $2 AND c.status = 0
 
 -- name: mysql/due
@@ -36,7 +36,7 @@ SELECT id FROM {table} FORCE INDEX ({name}_status) WHERE status = 2 LIMIT 1
 -- name: mysql/park
 UPDATE (SELECT id FROM {table} FORCE INDEX (PRIMARY) WHERE id {in 1} LIMIT 1000 FOR UPDATE SKIP LOCKED) free
 STRAIGHT_JOIN {table} c FORCE INDEX (PRIMARY) ON c.id = free.id
-SET c.status = 2
+SET c.namespace = {queue of c}, c.status = 2
 WHERE c.status = 0 AND c.lane IS NOT NULL
 
 -- name: mysql/parked

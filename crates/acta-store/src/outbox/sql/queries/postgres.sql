@@ -21,7 +21,7 @@ WITH c AS MATERIALIZED (
 )
 SELECT c.*,
        (SELECT o.id FROM {table} o
-        WHERE o.status IN (1, 2) AND o.namespace = c.namespace AND o.lane >= c.lane AND o.lane <= c.lane
+        WHERE o.status IN (1, 2) AND o.namespace = {queue of c} AND o.lane >= c.lane AND o.lane <= c.lane
         ORDER BY o.lane, o.id
         LIMIT 1)
 FROM c
