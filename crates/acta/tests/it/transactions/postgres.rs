@@ -124,6 +124,9 @@ fn open_duration() -> Duration {
 /// the end of the lane, and the rolled-back job never appears.
 #[test]
 fn open_transaction_does_not_block_its_lane() {
+    // An order's number is its deduplication key, so the loop below must never reach these.
+    const COMMITTED: u32 = 1_000_000_000;
+    const ROLLED_BACK: u32 = 2_000_000_000;
     on_postgres(async |db: TestDb| {
         let ledger = db.ledger().await;
         let (mut committed, mut rolled_back) = (Sqlx::open(&db).await, Tokio::open(&db).await);
@@ -136,14 +139,14 @@ fn open_transaction_does_not_block_its_lane() {
             runner.until(number as usize).await;
             if at == 0 {
                 committed.begin().await;
-                committed.order(1_000).await;
+                committed.order(COMMITTED).await;
                 rolled_back.begin().await;
-                rolled_back.order(2_000).await;
+                rolled_back.order(ROLLED_BACK).await;
             }
             assert!(began.elapsed() < Duration::from_secs(5), "without anything open: {:?}", began.elapsed());
         }
-        let (added, wake) = committed.enqueue(&ledger, &ship("ada", 1_000)).await.unwrap();
-        let (never, _wake) = rolled_back.enqueue(&ledger, &ship("ada", 2_000)).await.unwrap();
+        let (added, wake) = committed.enqueue(&ledger, &ship("ada", COMMITTED)).await.unwrap();
+        let (never, _wake) = rolled_back.enqueue(&ledger, &ship("ada", ROLLED_BACK)).await.unwrap();
         let opened = Instant::now();
         while opened.elapsed() < open_duration() {
             number += 1;
@@ -159,7 +162,7 @@ fn open_transaction_does_not_block_its_lane() {
         committed.commit().await;
         wake.send().await;
         let ran = runner.until(number as usize + 1).await;
-        assert_eq!(ran.last(), Some(&1_000));
+        assert_eq!(ran.last(), Some(&COMMITTED));
         tokio::time::sleep(super::QUIET_PERIOD).await;
         assert_eq!(runner.end().await.len(), number as usize + 1);
         assert_eq!(state(&ledger, &added.id).await, State::Succeeded);
