@@ -149,15 +149,15 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
         }
         Step::Heartbeat(path, beats, lease, worker) => {
             let ids = jobs_of(store).await;
-            let mut told = Vec::new();
+            let mut renewals = Vec::new();
             for (pick, who) in beats {
                 let id = picked(&ids, *pick);
                 let claimant = claimant(store, &id, *who).await;
-                told.push((id, claimant));
+                renewals.push((id, claimant));
             }
             let beats = Heartbeats {
                 namespace: namespace(PATHS[*path]),
-                beats: told,
+                beats: renewals,
                 lease: lease.map(seconds),
                 worker: worker.map(|(number, running)| presence(number, running)),
             };
@@ -293,8 +293,8 @@ async fn claim(fixture: &Fixture, path: usize, shape: &ClaimShape) -> Claim {
         lease: shape.lease.map(seconds),
         names: shape.names.as_ref().map(|names| names.iter().map(|number| name(*number)).collect()),
         expect: shape.expect.map(|pick| picked(&ids, pick)),
-        why: shape.told,
-        trace: shape.told,
+        why: shape.explained,
+        trace: shape.explained,
     }
 }
 

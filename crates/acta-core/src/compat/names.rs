@@ -255,3 +255,11 @@ impl crate::State {
         Self::from_name(word)
     }
 }
+
+impl crate::relay::Row {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `lane_key`")]
+    pub fn line(&self) -> Option<(&str, &str)> {
+        self.lane_key()
+    }
+}

@@ -53,10 +53,10 @@ impl Batch {
         }
         let (refused, _) = self.rows.remove(index);
         let mut behind = Vec::new();
-        if let Some(line) = refused.line() {
+        if let Some(lane) = refused.lane_key() {
             let later = self.rows.split_off(index);
             for (row, arrival) in later {
-                if row.line() == Some(line) {
+                if row.lane_key() == Some(lane) {
                     behind.push(row.id);
                 } else {
                     self.rows.push((row, arrival));

@@ -90,7 +90,7 @@ impl Row {
     }
 
     /// The row's namespace and lane, if it has a lane.
-    pub fn line(&self) -> Option<(&str, &str)> {
+    pub fn lane_key(&self) -> Option<(&str, &str)> {
         self.lane.as_deref().map(|lane| (self.namespace.as_str(), lane))
     }
 

@@ -24,13 +24,13 @@ impl ValidatedRows {
         let mut stopped: HashSet<(String, String)> = HashSet::new();
         let owned = |(namespace, lane): (&str, &str)| (namespace.to_owned(), lane.to_owned());
         for row in rows {
-            if !stopped.is_empty() && row.line().map(owned).is_some_and(|line| stopped.contains(&line)) {
+            if !stopped.is_empty() && row.lane_key().map(owned).is_some_and(|lane| stopped.contains(&lane)) {
                 continue;
             }
             match row.judge(id, held) {
                 Ok(arrival) => good.push((row, arrival)),
                 Err(reason) => {
-                    stopped.extend(row.line().map(owned));
+                    stopped.extend(row.lane_key().map(owned));
                     bad.push((row, reason));
                 }
             }

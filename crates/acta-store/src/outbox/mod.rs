@@ -132,7 +132,7 @@ fn ids(rows: &[Row]) -> Vec<i64> {
 
 /// The distinct lanes of `rows`.
 fn lanes<'r>(rows: impl IntoIterator<Item = &'r Row>) -> Vec<(&'r str, &'r str)> {
-    let lanes: BTreeSet<_> = rows.into_iter().filter_map(Row::line).collect();
+    let lanes: BTreeSet<_> = rows.into_iter().filter_map(Row::lane_key).collect();
     lanes.into_iter().collect()
 }
 

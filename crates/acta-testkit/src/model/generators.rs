@@ -70,7 +70,7 @@ pub struct ClaimShape {
     pub(super) expect: Option<Pick>,
     pub(super) lease: Option<u8>,
     pub(super) robot: u8,
-    pub(super) told: bool,
+    pub(super) explained: bool,
 }
 
 /// How a claimant identifies itself.
@@ -122,13 +122,13 @@ fn claim_shape() -> impl Strategy<Value = ClaimShape> {
         0..3_u8,
         any::<bool>(),
     )
-        .prop_map(|(count, names, expect, lease, robot, told)| ClaimShape {
+        .prop_map(|(count, names, expect, lease, robot, explained)| ClaimShape {
             count,
             names,
             expect,
             lease,
             robot,
-            told,
+            explained,
         })
 }
 

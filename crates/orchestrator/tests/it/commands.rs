@@ -25,7 +25,7 @@ impl All {
 
     /// Runs a command, where `{0}` stands for the first id added. Outputs may differ only in ids and timestamps.
     fn run(&mut self, code: i32, arguments: &[&str]) {
-        let mut told = Vec::new();
+        let mut printed = Vec::new();
         for (fixture, ids) in self.fixtures.iter().zip(&mut self.ids) {
             let fill = |argument: &&str| {
                 let filled = |text: String, (index, id): (usize, &String)| text.replace(&format!("{{{index}}}"), id);
@@ -38,12 +38,12 @@ impl All {
             if arguments.starts_with(&["buildout", "add"]) && !arguments.contains(&"--json") {
                 ids.extend(out.lines().map(ToOwned::to_owned));
             }
-            told.push(steady(&format!("code {code}\n-- stdout\n{out}-- stderr\n{err}"), fixture));
+            printed.push(steady(&format!("code {code}\n-- stdout\n{out}-- stderr\n{err}"), fixture));
         }
-        assert_eq!(told[0], told[1], "{arguments:?}");
-        assert_eq!(told[0], told[2], "{arguments:?}");
+        assert_eq!(printed[0], printed[1], "{arguments:?}");
+        assert_eq!(printed[0], printed[2], "{arguments:?}");
         let shown: String = arguments.join(" ").escape_debug().collect();
-        writeln!(self.text, "$ orchestrator {shown}\n{}", told[0]).unwrap();
+        writeln!(self.text, "$ orchestrator {shown}\n{}", printed[0]).unwrap();
     }
 
     /// Asserts that all providers have the same items in the same order.
@@ -230,7 +230,7 @@ fn bad_items_are_named_by_line_and_column_and_add_nothing() {
 #[test]
 fn settings_come_from_flags_then_environment_then_file() {
     let fixture = Fixture::on("sqlite");
-    let told = |arguments: &[&str], environment: &[(&str, &str)]| {
+    let printed = |arguments: &[&str], environment: &[(&str, &str)]| {
         let mut command = fixture.command(arguments);
         command.env_remove("ORCHESTRATOR_ROOT").env_remove("TS_QUEUE_PROVIDER").envs(environment.iter().copied());
         let output = command.output().unwrap();
@@ -238,14 +238,14 @@ fn settings_come_from_flags_then_environment_then_file() {
         steady(&format!("$ {environment:?} {arguments:?}\n{:?}\n{out}{err}\n", output.status.code()), &fixture)
     };
     let show = ["config", "show"];
-    let mut text = told(&show, &[]);
+    let mut text = printed(&show, &[]);
     fixture.write("orchestrator.toml", "root = \"ledger\"\nprovider = \"file\"\n");
-    text += &told(&show, &[]);
-    text += &told(&show, &[("TS_QUEUE_PROVIDER", "sqlite")]);
-    text += &told(&["config", "show", "--root", "elsewhere", "--json"], &[("ORCHESTRATOR_ROOT", "x")]);
+    text += &printed(&show, &[]);
+    text += &printed(&show, &[("TS_QUEUE_PROVIDER", "sqlite")]);
+    text += &printed(&["config", "show", "--root", "elsewhere", "--json"], &[("ORCHESTRATOR_ROOT", "x")]);
     for wrong in ["root = 1\n", "root = \"a\"\nprovder = \"file\"\n", "root = \"a\n", "provider = \"oracle\"\n"] {
         fixture.write("orchestrator.toml", wrong);
-        text += &told(&show, &[]);
+        text += &printed(&show, &[]);
     }
     insta::assert_snapshot!("settings", text);
 }
@@ -258,8 +258,9 @@ fn a_ledger_is_copied_backed_up_and_checked() {
     let mut run = |code: i32, arguments: &[&str]| {
         let Ended { code: exit, out, err } = fixture.run(arguments);
         assert_eq!(exit, Some(code), "{arguments:?}: {out}{err}");
-        let told = format!("$ orchestrator {}\ncode {code}\n-- stdout\n{out}-- stderr\n{err}\n", arguments.join(" "));
-        text.push_str(&steady(&told, &fixture));
+        let printed =
+            format!("$ orchestrator {}\ncode {code}\n-- stdout\n{out}-- stderr\n{err}\n", arguments.join(" "));
+        text.push_str(&steady(&printed, &fixture));
         out
     };
     run(0, &["backup", "before"]);

@@ -105,12 +105,15 @@ fn an_earlier_item_causes_a_claim_failure_and_both_stay_queued() {
         assert_eq!((found.job.standing.state, found.job.standing.attempts), (State::Ready, 0));
     }
     assert!(!ended.err.contains("ran"));
-    let told = fixture.run(&["jobs", "explain", ours.as_str()]);
-    assert!(told.out.contains("other ready jobs are ahead of it") && told.out.contains(first.as_str()), "{told:?}");
+    let printed = fixture.run(&["jobs", "explain", ours.as_str()]);
+    assert!(
+        printed.out.contains("other ready jobs are ahead of it") && printed.out.contains(first.as_str()),
+        "{printed:?}"
+    );
     let cancelled = fixture.run(&["jobs", "cancel", first.as_str(), "--reason", "in the way"]);
     assert_eq!(cancelled.code, Some(0));
-    let told = fixture.run(&["jobs", "explain", ours.as_str()]);
-    assert!(told.out.contains("it is first in its queue"), "{told:?}");
+    let printed = fixture.run(&["jobs", "explain", ours.as_str()]);
+    assert!(printed.out.contains("it is first in its queue"), "{printed:?}");
 }
 
 #[test]

@@ -159,8 +159,8 @@ fn is_alive(pid: &str) -> bool {
 fn workers(shop: &Shop) -> Vec<serde_json::Value> {
     let shown = shop.fixture.run(&["queues", "show", "--queue", "work", "--json"]);
     assert_eq!(shown.code, Some(0), "{}", shown.err);
-    let told: serde_json::Value = serde_json::from_str(&shown.out).unwrap();
-    told["workers"].as_array().unwrap().clone()
+    let printed: serde_json::Value = serde_json::from_str(&shown.out).unwrap();
+    printed["workers"].as_array().unwrap().clone()
 }
 
 /// Waits until a worker has registered, and returns the list.
@@ -229,8 +229,8 @@ fn json_output_has_one_event_per_line_and_escapes_text() {
     let shop = Shop::new();
     shop.define("bad", r#"printf '{"message": "a\\u001b[2J\\nb"}' > "$ACTA_RESULT_FILE"; exit 1"#, "");
     let id = shop.put("bad", "null");
-    let told = shop.once("1");
-    assert!(told.err.contains(r"a\u{1b}[2J\u{a}b") && !told.err.contains('\u{1b}'), "{told:?}");
+    let printed = shop.once("1");
+    assert!(printed.err.contains(r"a\u{1b}[2J\u{a}b") && !printed.err.contains('\u{1b}'), "{printed:?}");
     shop.fixture.run(&["jobs", "restart", id.as_str()]);
     let ended = shop.fixture.run(&["worker", "--queue", "work", "--robots", "1", "--once", "--json"]);
     assert_eq!((ended.code, ended.err.as_str()), (Some(0), ""), "{ended:?}");
@@ -531,20 +531,23 @@ fn invalid_definitions_are_rejected_before_any_claim() {
     let good = shop.define("good", "true", "");
     let id = shop.put("good", "null");
     shop.fixture.write("root/jobdefs/bad.json", "{\n  \"name\": \"bad\",\n  \"comand\": [\"true\"]\n}\n");
-    let told = worker(&[]);
-    assert!(told.contains("bad.json: line 3, column 10: unknown field `comand`"), "{told}");
-    assert!(told.contains("hint: nothing was claimed"), "{told}");
+    let printed = worker(&[]);
+    assert!(printed.contains("bad.json: line 3, column 10: unknown field `comand`"), "{printed}");
+    assert!(printed.contains("hint: nothing was claimed"), "{printed}");
     std::fs::remove_file(shop.fixture.path().join("root/jobdefs/bad.json")).unwrap();
     std::fs::copy(&good, shop.fixture.path().join("root/jobdefs/again.json")).unwrap();
-    let told = worker(&[]);
-    assert!(told.contains("again.json") && told.contains("good.json") && told.contains("both define good"), "{told}");
+    let printed = worker(&[]);
+    assert!(
+        printed.contains("again.json") && printed.contains("good.json") && printed.contains("both define good"),
+        "{printed}"
+    );
     std::fs::remove_file(shop.fixture.path().join("root/jobdefs/again.json")).unwrap();
     assert!(worker(&["--jobdefs", "nowhere"]).contains("nowhere"));
     assert!(worker(&["--grace", "soon"]).contains("--grace"));
     assert_eq!((shop.state(&id), shop.job(&id).standing.fence), (State::Ready, 0));
     let other = shop.fixture.write("other.json", r#"{"name": "other", "command": ["true"]}"#);
-    let told = worker(&["--jobdefs", other.to_str().unwrap()]);
-    assert!(told.contains("skipping") && told.contains("its queue is other"), "{told}");
+    let printed = worker(&["--jobdefs", other.to_str().unwrap()]);
+    assert!(printed.contains("skipping") && printed.contains("its queue is other"), "{printed}");
     let both = [good.to_str().unwrap(), other.to_str().unwrap(), good.to_str().unwrap()];
     let arguments = [&["worker", "--queue", "work", "--robots", "1", "--once", "--jobdefs"], &both[..]].concat();
     let ended = shop.fixture.run(&arguments);

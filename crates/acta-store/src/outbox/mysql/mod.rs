@@ -202,13 +202,13 @@ type Chosen = ([Option<i64>; 2], Option<(String, String)>);
 fn still_first(chosen: BTreeMap<i64, Chosen>, pending: Vec<Row>) -> Vec<(Row, Option<i64>)> {
     let mut pending: BTreeMap<i64, Row> = pending.into_iter().map(|row| (row.id, row)).collect();
     let (mut seen, mut moved) = (Vec::new(), HashSet::new());
-    for (id, (held, line)) in chosen {
-        if line.as_ref().is_some_and(|line| moved.contains(line)) {
+    for (id, (held, lane)) in chosen {
+        if lane.as_ref().is_some_and(|lane| moved.contains(lane)) {
             continue;
         }
         match pending.remove(&id) {
             Some(row) => seen.push((row, held.into_iter().flatten().min())),
-            None => moved.extend(line),
+            None => moved.extend(lane),
         }
     }
     seen
@@ -266,8 +266,8 @@ impl Source for MysqlOutbox {
         let skipped = [one(skipped.is_empty()), texts(skipped.iter().map(String::as_str).take(MAX))];
         let chosen = self.all(&self.mysql.choose, &[&[one(max_rows + in_flight.len())], &skipped[..]].concat()).await?;
         let of = |row: &mysql_async::Row| {
-            let line: (Option<String>, Option<String>) = (get(row, 3)?, get(row, 4)?);
-            Ok((get(row, 0)?, ([get(row, 1)?, get(row, 2)?], line.0.zip(line.1))))
+            let lane: (Option<String>, Option<String>) = (get(row, 3)?, get(row, 4)?);
+            Ok((get(row, 0)?, ([get(row, 1)?, get(row, 2)?], lane.0.zip(lane.1))))
         };
         let chosen: Vec<(i64, Chosen)> = self.read(&chosen, of)?;
         let in_flight: HashSet<i64> = in_flight.iter().copied().collect();

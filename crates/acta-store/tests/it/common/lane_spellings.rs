@@ -11,7 +11,7 @@ pub(crate) async fn check(source: &dyn Source, run: impl Fn(&str)) {
     for (one, other) in [("jobs/a", "queues/a"), ("queues/b", "jobs/b"), ("plain/c", "c"), ("d", "plain/d")] {
         [one, other].into_iter().for_each(stage);
         let rows = poll().await;
-        assert_eq!(rows[0].line(), rows[1].line());
+        assert_eq!(rows[0].lane_key(), rows[1].lane_key());
         source.defer(&rows[0], &[rows[1].id], Span::from_millis(3_600_000), "no").await.unwrap();
         [one, other].into_iter().for_each(stage);
         assert_eq!(poll().await, [], "behind {one}");

@@ -121,8 +121,8 @@ impl Stage {
         let ended = self.claim(3_000).await;
         let (done, rest) = ended.split_at(1_000);
         self.settle(done, |_| Outcome::Succeeded(None)).await;
-        let (told, rest) = rest.split_at(500);
-        self.settle(told, |_| Outcome::Succeeded(Some(Json::new("1").unwrap()))).await;
+        let (with_output, rest) = rest.split_at(500);
+        self.settle(with_output, |_| Outcome::Succeeded(Some(Json::new("1").unwrap()))).await;
         let (failed, waiting) = rest.split_at(1_000);
         let kind = |number| if number % 2 == 0 { FailureKind::Business } else { FailureKind::System };
         self.settle(failed, |number| failure(kind(number))).await;
