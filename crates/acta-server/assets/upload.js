@@ -33,9 +33,10 @@ function options(form) {
  * @param {string} message
  */
 function withLabels(form, message) {
-  return message.replace(/`(\w+)`(?: (\w+)=)?/g, (text, name, field) => {
+  return message.replace(/`(?:map=(\w+)|(\w+))(?:=([^`]*))?`/g, (text, field, name, encoded = "") => {
     const input = form.querySelector(field ? `[data-field="${field}"]` : `[name="${name}"]:not([data-field])`);
-    return input ? `“${input.closest("label")?.textContent.trim()}”${field ? " " : ""}` : text;
+    const value = new URLSearchParams(`value=${encoded}`).get("value");
+    return input ? `“${input.closest("label")?.textContent.trim()}”${value ? ` ${value}` : ""}` : text;
   });
 }
 

@@ -1,6 +1,6 @@
 //! What a page shows of a sandbox, and which moves it offers.
 
-use acta_core::explain::Reason;
+use acta_core::explain::CauseCode;
 use acta_core::{Clock, Job, Label, Result, State};
 
 use super::limits::Gauge;
@@ -179,8 +179,8 @@ impl ShopTables {
 
 /// The engine's explanation of a job, in a few words.
 pub(super) async fn reason(sandbox: &Sandbox, job: &Job) -> Result<String> {
-    let explanation = sandbox.store().explain(job.identity.id.clone()).await?;
-    if matches!(explanation.reason, Reason::Next | Reason::BehindOthers)
+    let explanation = sandbox.store().diagnose(job.identity.id.clone()).await?;
+    if explanation.reason == CauseCode::Limited
         && let Some(reason) = sandbox.limit_reason(job).await?
     {
         return Ok(reason);
@@ -188,16 +188,16 @@ pub(super) async fn reason(sandbox: &Sandbox, job: &Job) -> Result<String> {
     let seconds = sandbox.seconds_until(explanation.until);
     let holder = job.standing.claimed_by.as_ref().map_or("", Label::as_str);
     Ok(match (explanation.reason, explanation.blocker) {
-        (Reason::Next, _) => "next to be claimed".into(),
-        (Reason::BehindOthers, _) => "eligible".into(),
-        (Reason::BehindHead, Some(head)) => format!("behind {}", name_of(sandbox.job(&head.id)?)),
-        (Reason::Paused, _) => "paused by you".into(),
-        (Reason::Deferred, _) if job.standing.attempts > 0 => format!("retry in {seconds} s"),
-        (Reason::Deferred, _) => format!("due in {seconds} s"),
-        (Reason::WaitingForSignal, _) => "needs a signal".into(),
-        (Reason::Held, _) if job.standing.cancel_requested => "asked to stop".into(),
-        (Reason::Held, _) => format!("held by {holder}"),
-        (Reason::LeaseLapsed, _) => "lease expired".into(),
+        (CauseCode::Next, _) => "next to be claimed".into(),
+        (CauseCode::BehindOthers, _) => "eligible".into(),
+        (CauseCode::BehindHead, Some(head)) => format!("behind {}", name_of(sandbox.job(&head.id)?)),
+        (CauseCode::Paused, _) => "paused by you".into(),
+        (CauseCode::Deferred, _) if job.standing.attempts > 0 => format!("retry in {seconds} s"),
+        (CauseCode::Deferred, _) => format!("due in {seconds} s"),
+        (CauseCode::WaitingForSignal, _) => "needs a signal".into(),
+        (CauseCode::Held, _) if job.standing.cancel_requested => "asked to stop".into(),
+        (CauseCode::Held, _) => format!("held by {holder}"),
+        (CauseCode::LeaseLapsed, _) => "lease expired".into(),
         _ => explanation.state.to_string(),
     })
 }
