@@ -28,6 +28,7 @@ pub mod policy;
 mod queue_config;
 pub mod random;
 pub mod relay;
+mod retention;
 pub mod rows;
 pub mod rules;
 pub mod snapshot;

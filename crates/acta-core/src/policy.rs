@@ -19,6 +19,8 @@ pub const MAX_LOST_LEASES: u32 = 5;
 pub const MAX_DUE: usize = 1_000;
 /// How many jobs one call may claim, settle or operate on.
 pub const MAX_PER_CALL: usize = 10_000;
+/// The byte budget of a claim and of a page of jobs. The job that reaches it is the last one.
+pub const MAX_BYTES_PER_CALL: usize = 16 << 20;
 /// The maximum number of jobs in one enqueue, large enough to import a file atomically.
 pub const MAX_ENQUEUED: usize = 250_000;
 /// The priority of a job that sets none.
@@ -27,7 +29,7 @@ pub const DEFAULT_PRIORITY: u8 = 50;
 pub const MAX_PRIORITY: u8 = 100;
 /// How long a finished job is kept unless its definition or queue says otherwise.
 pub const RETENTION: Span = Span(30 * 86_400_000);
-/// How long a deduplication key stays reserved after its job finishes.
+/// How long a deduplication key stays reserved after its job finishes, unless its queue says otherwise.
 pub const TOMBSTONE: Span = Span(90 * 86_400_000);
 /// The heartbeat interval of an idle worker.
 pub const WORKER_PAUSE: Span = Span(30_000);

@@ -21,6 +21,12 @@ pub struct QueueConfig {
     /// How long finished jobs are kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention: Option<Span>,
+    /// How long successful jobs are kept, if that differs. It may be zero.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub success_retention: Option<Span>,
+    /// How long after its job ends a deduplication key stays taken, if the job is pruned sooner.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_retention: Option<Span>,
     /// How many attempts a job gets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_attempts: Option<u32>,
@@ -45,8 +51,17 @@ pub struct QueueConfig {
 
 impl QueueConfig {
     /// The JSON names of the settings. Limits have operations of their own.
-    pub const SETTINGS: &[&str] =
-        &["lease", "retention", "maxAttempts", "backoff", "uniqueKeys", "jobName", "maxLostLeases"];
+    pub const SETTINGS: &[&str] = &[
+        "lease",
+        "retention",
+        "successRetention",
+        "keyRetention",
+        "maxAttempts",
+        "backoff",
+        "uniqueKeys",
+        "jobName",
+        "maxLostLeases",
+    ];
 
     /// Refuses values that no job could run with.
     pub fn check(&self) -> Result<()> {

@@ -84,6 +84,10 @@ pub trait Rows {
     }
     /// The immutable fields of the job in `row`.
     fn identity(&mut self, row: u64) -> Result<Identity>;
+    /// Like [`Rows::identity`], but the payload may be null instead.
+    fn outline(&mut self, row: u64) -> Result<Identity> {
+        self.identity(row)
+    }
     /// The mutable state of the job in `row`.
     fn standing(&mut self, row: u64) -> Result<JobState>;
     /// The rarely set fields of the job in `row`.
@@ -94,6 +98,10 @@ pub trait Rows {
     fn save_detail(&mut self, row: u64, detail: &Detail) -> Result<()>;
     /// Deletes the job in `row` and all its data except its deduplication key.
     fn delete(&mut self, row: u64) -> Result<()>;
+    /// [`Rows::delete`] for several jobs.
+    fn delete_many(&mut self, rows: &[u64]) -> Result<()> {
+        rows.iter().try_for_each(|row| self.delete(*row))
+    }
 
     /// Requests that waiting workers be notified after the commit, because a job became claimable or was scheduled.
     fn wake(&mut self) {}
@@ -131,6 +139,15 @@ pub trait Rows {
         names: Option<&[Name]>,
         limit: usize,
     ) -> Result<Vec<(u64, JobState, Identity)>>;
+    /// Like [`Rows::candidates`], without the immutable fields.
+    fn upcoming(&mut self, now: Timestamp, names: Option<&[Name]>, limit: usize) -> Result<Vec<(u64, JobState)>> {
+        Ok(self.candidates(now, names, limit)?.into_iter().map(|(row, state, _)| (row, state)).collect())
+    }
+    /// Whether the store repeats a claim that [was cut short](crate::Rules::is_cut_short). If so, it must park jobs,
+    /// and [`Rows::candidates`] may stop once the payloads reach [the budget](crate::policy::MAX_BYTES_PER_CALL).
+    fn claims_in_rounds(&self) -> bool {
+        false
+    }
     /// Whether any head or unlaned live job has one of these names.
     fn any_head_named(&mut self, names: &[Name]) -> Result<bool>;
     /// The earliest lease expiry that makes a job claimable or completes a cancellation. Excludes paused jobs and
@@ -192,6 +209,19 @@ pub trait Rows {
     fn holders(&mut self) -> Result<Vec<Identity>> {
         Err(crate::Error::unsupported("limits"))
     }
+    /// The claimed and running jobs with their limit keys.
+    fn slots(&mut self, config: &QueueConfig) -> Result<Vec<(JobId, Option<String>)>> {
+        Ok(self.holders()?.into_iter().map(|job| (job.id.clone(), config.limit_key(&job))).collect())
+    }
+    /// Offers the limit keys of jobs that were just claimed, so that [`Rows::slots`] need not read their payloads.
+    fn save_slots(&mut self, slots: &[(u64, Option<String>)]) -> Result<()> {
+        let _ = slots;
+        Ok(())
+    }
+    /// The `<limit>:<partition>` of the job in `row`, unless it is only under the overall limit or under none.
+    fn limit_key(&mut self, row: u64, config: &QueueConfig) -> Result<Option<String>> {
+        Ok(config.limit_key(&self.identity(row)?))
+    }
     /// The throttles that last beyond `now_us`, by limit key.
     fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
         let _ = now_us;
@@ -216,5 +246,21 @@ pub trait Rows {
     ) -> Result<Vec<(u64, JobState, Identity)>> {
         let _ = (now, names, room);
         Ok(Vec::new())
+    }
+    /// Like [`Rows::parked`], with the limit key instead of the immutable fields.
+    fn parked_keys(
+        &mut self,
+        now: Timestamp,
+        names: Option<&[Name]>,
+        config: &QueueConfig,
+        room: &dyn Fn(&str) -> usize,
+    ) -> Result<Vec<(u64, JobState, Option<String>)>> {
+        let parked = self.parked(now, names, room)?;
+        Ok(parked.into_iter().map(|(row, state, job)| (row, state, config.limit_key(&job))).collect())
+    }
+    /// Returns some of the jobs that were parked under earlier limits to [`Rows::candidates`], and says whether more
+    /// remain.
+    fn unpark(&mut self) -> Result<bool> {
+        Ok(false)
     }
 }

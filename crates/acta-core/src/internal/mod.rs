@@ -6,7 +6,40 @@ pub mod receipt;
 use sha2::{Digest, Sha256};
 
 pub use crate::compat::settings::swap_policy;
-use crate::{Attributes, Identity, QueueConfig, QueueSettings};
+pub use crate::retention::{SCHEDULE_PREFIX, delivery_record, is_request_key, request_key};
+use crate::store::{EmptyClaim, EmptyReason};
+use crate::{Attributes, Identity, Job, Json, QueueConfig, QueueSettings, Timestamp};
+
+/// How many held-back jobs one transaction parks or unparks before it lets other writers pass.
+pub const MAX_PARKED: usize = 2_000;
+
+/// The age at which workers and throughput buckets make their queue due for pruning. It is an hour more than they are
+/// kept for, so that they are removed in few writes.
+pub const STALE_STATS_MS: i64 = 25 * 3_600_000;
+
+/// The reason of a claim that was cut short at `now`: try again at once.
+pub fn cut_short(now: Timestamp) -> EmptyClaim {
+    EmptyClaim { why: EmptyReason::Deferred, at: now, next_at: Some(now) }
+}
+
+/// A job's `<limit>:<partition>`, unless it is only under the overall limit or under none.
+pub fn limit_key(config: &QueueConfig, job: &Identity) -> Option<String> {
+    config.limit_key(job)
+}
+
+/// Whether [`limit_key`] depends on the payload.
+pub fn has_partitions(config: &QueueConfig) -> bool {
+    config.limits.iter().any(|limit| limit.by.is_some())
+}
+
+/// What a job counts against the byte budget of a page.
+pub fn page_bytes(job: &Job) -> usize {
+    let length = |json: &Json| json.as_str().len();
+    let exception = job.detail.exception.as_ref();
+    length(&job.identity.payload)
+        + job.detail.output.as_ref().map_or(0, length)
+        + exception.map_or(0, |exception| exception.message.len() + exception.details.as_ref().map_or(0, length))
+}
 
 /// The stored form of attributes, or `None` if none is set.
 pub fn encode_attributes(attributes: &Attributes) -> Option<String> {

@@ -4,14 +4,32 @@ use super::Rules;
 use crate::error::{Error, Result};
 use crate::id::JobId;
 use crate::job::Tally;
-use crate::job::{Detail, Facts, Identity, Job};
-use crate::policy::{MAX_PER_CALL, Span, check_lease};
+use crate::job::{Detail, Facts, Identity, Job, JobState};
+use crate::policy::{MAX_BYTES_PER_CALL, MAX_DUE, MAX_PER_CALL, Span, check_lease};
 use crate::rows::Rows;
 use crate::state::State;
 use crate::store::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
 use crate::transition::Event;
 
 const MAX_TRACED: usize = 100;
+/// How many expired jobs a claim may have to read past. If there are more, it ends them first.
+const MAX_SKIPPED: usize = 2_000;
+
+pub(super) type Candidate = (u64, JobState, Identity);
+
+/// The first candidates, up to the one whose payload reaches the byte budget. Later ones are not loaded.
+pub(super) fn within_budget(candidates: impl IntoIterator<Item = Result<Candidate>>) -> Result<Vec<Candidate>> {
+    let (mut taken, mut bytes) = (Vec::new(), 0);
+    for candidate in candidates {
+        let candidate = candidate?;
+        bytes += candidate.2.payload.as_str().len();
+        taken.push(candidate);
+        if bytes >= MAX_BYTES_PER_CALL {
+            break;
+        }
+    }
+    Ok(taken)
+}
 
 impl<R: Rows> Rules<'_, R> {
     /// Processes due jobs, then claims up to `count` by priority and position.
@@ -22,22 +40,43 @@ impl<R: Rows> Rules<'_, R> {
             self.rows.definition(name)?;
         }
         let brought_in = self.recover()?;
+        self.is_cut_short = !self.rows.queue().paused && self.clear_backlog(brought_in.len())?;
         let brought_in = if claim.trace { self.states(&brought_in)? } else { Vec::new() };
         let outcome = self.pick(claim)?;
         let trace = if claim.trace { Some(self.trace(brought_in, claim, &outcome)?) } else { None };
         Ok(ClaimAnswer { outcome, trace })
     }
 
+    /// Whether the last claim took nothing because it spent its transaction on jobs that were in its way. Repeating it
+    /// continues from there. See [`Rows::claims_in_rounds`].
+    pub fn is_cut_short(&self) -> bool {
+        self.is_cut_short
+    }
+
+    /// Unparks jobs that were parked under earlier limits. Returns whether too many of those, or of expired jobs, remain to
+    /// find the candidates in this transaction.
+    fn clear_backlog(&mut self, recovered: usize) -> Result<bool> {
+        if recovered == MAX_DUE && self.rows.claims_in_rounds() {
+            let due = self.rows.due(self.now, true, MAX_DUE + MAX_SKIPPED)?;
+            if due.iter().filter(|(_, job)| job.is_expired(self.now)).count() > MAX_SKIPPED {
+                return Ok(true);
+            }
+        }
+        self.rows.unpark()
+    }
+
     fn pick(&mut self, claim: &Claim) -> Result<ClaimOutcome> {
-        let paused = self.rows.queue().paused;
-        let is_limited = !self.policy()?.limits.is_empty();
-        let candidates = if paused {
-            Vec::new()
-        } else if is_limited {
-            self.admitted(claim)?
+        let (candidates, slots) = if self.rows.queue().paused || self.is_cut_short {
+            (Vec::new(), Vec::new())
+        } else if self.policy()?.limits.is_empty() {
+            let candidates = self.rows.candidates(self.now, claim.names.as_deref(), claim.count)?;
+            (within_budget(candidates.into_iter().map(Ok))?, Vec::new())
         } else {
-            self.rows.candidates(self.now, claim.names.as_deref(), claim.count)?
+            self.admitted(claim)?
         };
+        if self.is_cut_short {
+            return Ok(ClaimOutcome::Nothing(claim.why.then(|| crate::internal::cut_short(self.now))));
+        }
         if let Some(expected) = &claim.expect {
             let found = candidates.first().map(|(_, _, identity)| identity.id.clone());
             if found.as_ref() != Some(expected) {
@@ -47,9 +86,6 @@ impl<R: Rows> Rules<'_, R> {
         if candidates.is_empty() {
             let why = if claim.why { Some(self.why_nothing(claim)?) } else { None };
             return Ok(ClaimOutcome::Nothing(why));
-        }
-        if is_limited {
-            self.charge(&candidates)?;
         }
         let mut jobs = Vec::with_capacity(candidates.len());
         for (row, mut standing, identity) in candidates {
@@ -62,6 +98,9 @@ impl<R: Rows> Rules<'_, R> {
             self.advance(row, &mut standing, Event::Claim, &facts)?;
             let detail = if standing.has_detail { self.rows.detail(row)? } else { Detail::default() };
             jobs.push(Job { row, identity, standing, detail });
+        }
+        if !slots.is_empty() {
+            self.charge(&slots)?;
         }
         Ok(ClaimOutcome::Claimed(jobs))
     }
@@ -86,9 +125,10 @@ impl<R: Rows> Rules<'_, R> {
         if self.rows.queue().paused {
             return Ok(false);
         }
-        match self.rows.candidates(self.now, claim.names.as_deref(), 1)?.pop() {
-            Some((_, _, job)) => Ok(self.admission()?(&job)),
-            None => Ok(false),
+        let names = claim.names.as_deref();
+        match self.limit_load()? {
+            Some(load) => self.has_admitted(&load, names),
+            None => Ok(!self.rows.upcoming(self.now, names, 1)?.is_empty()),
         }
     }
 
@@ -137,7 +177,7 @@ impl<R: Rows> Rules<'_, R> {
 
     /// The ids and states of jobs.
     pub fn states(&mut self, rows: &[u64]) -> Result<Vec<(JobId, State)>> {
-        rows.iter().map(|&row| Ok((self.rows.identity(row)?.id, self.rows.standing(row)?.state))).collect()
+        rows.iter().map(|&row| Ok((self.rows.outline(row)?.id, self.rows.standing(row)?.state))).collect()
     }
 
     /// Builds the trace of a claim from its `outcome` and the due jobs that it processed.
@@ -148,7 +188,7 @@ impl<R: Rows> Rules<'_, R> {
         }
         let queue_paused = self.rows.queue().paused;
         for (row, standing) in self.rows.heads(MAX_TRACED + trace.taken.len())? {
-            let identity = self.rows.identity(row)?;
+            let identity = self.rows.outline(row)?;
             if trace.taken.contains(&identity.id) || trace.left_out.len() >= MAX_TRACED {
                 continue;
             }

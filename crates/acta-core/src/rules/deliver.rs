@@ -8,7 +8,7 @@ use super::enqueue::Lanes;
 use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::id::JobId;
-use crate::internal::check_deliveries;
+use crate::internal::{check_deliveries, delivery_record, is_request_key};
 use crate::name::Label;
 use crate::policy::TOMBSTONE;
 use crate::rows::{KeyRecord, Rows};
@@ -114,7 +114,7 @@ impl<R: Rows> Rules<'_, R> {
     /// key, so its delivery gets a separate record.
     fn take(&mut self, key: &Label, job: &JobSpec, lanes: &mut Lanes) -> Result<Delivered> {
         let job = &*self.policy()?.complete(job);
-        if job.dedup.is_some() {
+        if job.dedup.is_some() || is_request_key(key) {
             let answer = Delivered::now(self.enqueue_one(job, lanes)?);
             self.keep(key, &answer)?;
             return Ok(answer);
@@ -137,7 +137,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     fn keep(&mut self, key: &Label, answer: &Delivered) -> Result<()> {
-        match answer.record(self.now) {
+        match delivery_record(&*self.policy()?, key, answer, self.now) {
             Some(record) => self.rows.save_key(key, &record),
             None => Ok(()),
         }

@@ -1,21 +1,23 @@
 //! Everything that keeps an unclaimed job from starting.
 
-use std::cmp::Reverse;
-
 use super::Rules;
 use super::due::judge;
+use super::limits::{Load, rank};
 use crate::explain::{Cause, CauseCode, Diagnosis};
 use crate::limit::{LimitUsage, MAX_NAMED};
 use crate::policy::MAX_DUE;
 use crate::transition::Event;
-use crate::{Identity, JobState, Result, Rows, State};
+use crate::{JobState, Result, Rows, State};
+
+/// How many held-back jobs an explanation looks past. Until a job is parked, its partition is read from its payload.
+const MAX_PASSED: usize = 32;
 
 impl<R: Rows> Rules<'_, R> {
     /// Lists the causes. A limit becomes the reason of a job that could otherwise be claimed.
     pub(super) fn add_causes(&mut self, row: u64, job: &JobState, diagnosis: &mut Diagnosis) -> Result<()> {
-        let (identity, detail) = (self.rows.identity(row)?, self.rows.detail(row)?);
+        let (identity, detail) = (self.rows.outline(row)?, self.rows.detail(row)?);
         let lane = identity.lane.as_ref().map(|name| self.rows.lane(name)).transpose()?.flatten();
-        let limited = self.limited(&identity)?;
+        let limited = self.limited(row)?;
         let when = |applies: bool, code, message: &str| applies.then(|| Cause::new(code, message));
         let until = |until| move |cause| Cause { until, ..cause };
         let behind = |cause| Cause { blockers: diagnosis.blocker.iter().map(|job| job.id.clone()).collect(), ..cause };
@@ -49,12 +51,14 @@ impl<R: Rows> Rules<'_, R> {
         Ok(())
     }
 
-    fn limited(&mut self, job: &Identity) -> Result<Option<Cause>> {
-        let config = self.policy()?;
-        let own: Vec<_> =
-            config.limits.iter().filter_map(|limit| Some((&limit.name, limit.partition_of(job)?))).collect();
+    fn limited(&mut self, row: u64) -> Result<Option<Cause>> {
         let mut usage = self.limit_usage()?;
-        usage.retain(|usage| usage.is_blocking() && own.contains(&(&usage.limit, usage.partition.clone())));
+        usage.retain(LimitUsage::is_blocking);
+        if !usage.is_empty() {
+            let config = self.policy()?;
+            let own: Vec<_> = config.overall_key().into_iter().chain(self.rows.limit_key(row, &config)?).collect();
+            usage.retain(|usage| own.contains(&format!("{}:{}", usage.limit, usage.partition)));
+        }
         let holders = usage.iter().filter(|usage| usage.full).flat_map(|usage| &usage.holders);
         Ok((!usage.is_empty()).then(|| Cause {
             code: CauseCode::Limited,
@@ -66,31 +70,36 @@ impl<R: Rows> Rules<'_, R> {
 
     /// The job that a claim would take before the one in `row`, including jobs that have become due.
     ///
-    /// A job that the limits admit passes those that they hold back, of which up to 1,000 are read.
+    /// A job that the limits admit passes those that they hold back: all parked ones, and [`MAX_PASSED`] others.
     pub(super) fn first_ahead(&mut self, row: u64) -> Result<Option<(u64, JobState)>> {
-        let (max_lost, own) = (self.policy()?.lost_lease_limit(), self.rows.identity(row)?);
-        let admits = self.admission()?;
-        let passes = |job: &Identity| admits(&own) && !admits(job);
-        let mut ready = self.rows.candidates(self.now, None, 1)?;
-        if ready.iter().any(|(_, _, job)| passes(job)) {
-            ready = self.rows.candidates(self.now, None, MAX_DUE)?;
-        }
-        let is_cut_off = ready.len() == MAX_DUE;
-        if !is_cut_off || !ready.iter().all(|(_, _, job)| passes(job)) {
-            ready.extend(self.rows.parked(self.now, None, &|_| 1)?);
-            ready.retain(|(_, _, job)| !passes(job));
-        }
-        let mut jobs: Vec<_> = ready.into_iter().map(|(row, state, _)| (row, state)).collect();
+        let policy = self.policy()?;
+        let passing = match self.limit_load()? {
+            Some(load) if self.may_start(&load, row)? => Some(load),
+            _ => None,
+        };
+        let passing = passing.as_ref();
+        let mut unparked = self.rows.upcoming(self.now, None, if passing.is_some() { MAX_PASSED + 1 } else { 1 })?;
         for (row, state) in self.rows.due(self.now, true, MAX_DUE)? {
-            let comes = matches!(judge(&state, self.now, false, max_lost), Some(Event::Due | Event::Lapse));
-            let is_passed = |rows: &mut R| rows.identity(row).map(|job| passes(&job));
-            let has_limits = !self.policy()?.limits.is_empty();
-            let is_candidate = comes && !state.paused && !state.lane_paused;
-            if is_candidate && !(has_limits && is_passed(self.rows)?) {
-                jobs.push((row, state));
+            let event = judge(&state, self.now, false, policy.lost_lease_limit());
+            let is_candidate = matches!(event, Some(Event::Due | Event::Lapse)) && !state.paused && !state.lane_paused;
+            unparked.extend(is_candidate.then_some((row, state)));
+        }
+        unparked.sort_by_key(|(_, state)| rank(state));
+        let mut jobs = Vec::new();
+        for (passed, job) in unparked.into_iter().enumerate() {
+            if passed == MAX_PASSED || !self.is_passed(passing, job.0)? {
+                jobs.push(job);
+                break;
             }
         }
-        let first = jobs.into_iter().min_by_key(|(_, state)| (Reverse(state.priority), state.place));
-        Ok(first.filter(|(first, _)| *first != row))
+        let room = |key: &str| usize::from(passing.is_none_or(|load| load.has_room(Some(key))));
+        for (row, state, key) in self.rows.parked_keys(self.now, None, &policy, &room)? {
+            jobs.extend(passing.is_none_or(|load| load.has_room(key.as_deref())).then_some((row, state)));
+        }
+        Ok(jobs.into_iter().min_by_key(|(_, state)| rank(state)).filter(|(first, _)| *first != row))
+    }
+
+    fn is_passed(&mut self, passing: Option<&Load>, row: u64) -> Result<bool> {
+        passing.map_or(Ok(false), |load| Ok(!self.may_start(load, row)?))
     }
 }

@@ -83,7 +83,7 @@ impl<R: Rows> Rules<'_, R> {
             explanation.advice = format!("it is paused; `jobs resume {id}` resumes it");
         } else if standing.lane_paused {
             explanation.reason = CauseCode::LanePaused;
-            let lane = self.rows.identity(row)?.lane.unwrap_or_else(|| Label::trusted("?"));
+            let lane = self.rows.outline(row)?.lane.unwrap_or_else(|| Label::trusted("?"));
             (explanation.since, explanation.advice) = self.resume_lane(&lane)?;
         } else if self.rows.queue().paused {
             explanation.reason = CauseCode::QueuePaused;
@@ -177,7 +177,7 @@ impl<R: Rows> Rules<'_, R> {
     pub(super) fn blocker(&mut self, row: u64, standing: &JobState) -> Result<Blocker> {
         let is_held = standing.state.is_held();
         Ok(Blocker {
-            id: self.rows.identity(row)?.id,
+            id: self.rows.outline(row)?.id,
             state: standing.state,
             holder: standing.claimed_by.clone().filter(|_| is_held),
             since: standing.claimed_at.filter(|_| is_held),

@@ -1,7 +1,8 @@
 //! Claiming under limits: walk the candidates in order and take those whose partitions have room.
 //!
 //! A slot is nothing but a claimed or running job, so no transition has to free one. Candidates that the walk passes
-//! over are parked under their partition, which keeps them out of later walks and changes no result.
+//! over are parked under their partition, which keeps them out of later walks and changes no result. One transaction
+//! parks only so many; a claim that has found nothing by then is cut short and repeated.
 
 use std::cell::Cell;
 use std::cmp::Reverse;
@@ -9,18 +10,34 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use super::Rules;
+use super::claim::{Candidate, within_budget};
+use crate::internal::MAX_PARKED;
 use crate::limit::{LimitUsage, Throttle};
+use crate::policy::MAX_BYTES_PER_CALL;
 use crate::store::Claim;
 use crate::{Identity, JobId, JobState, Name, QueueConfig, Result, Rows, Timestamp};
 
-/// How many candidates are parked in one step.
-const MAX_PARKED: usize = 10_000;
+/// A job's row and its limit key.
+pub(super) type Slot = (u64, Option<String>);
 
-type Candidate = (u64, JobState, Identity);
+/// Sorts in claim order.
+pub(super) type Rank = (Reverse<u8>, u64);
+
+pub(super) fn rank(job: &JobState) -> Rank {
+    (Reverse(job.priority), job.place)
+}
+
+/// A candidate whose partition may have room. A parked one is loaded only if it is taken.
+struct Fitting {
+    row: u64,
+    state: JobState,
+    key: Option<String>,
+    identity: Option<Identity>,
+}
 
 /// What is in use, by limit key.
-struct Load {
-    policy: Arc<QueueConfig>,
+pub(super) struct Load {
+    pub(super) policy: Arc<QueueConfig>,
     holders: BTreeMap<String, Vec<JobId>>,
     throttles: BTreeMap<String, Throttle>,
     now_us: i64,
@@ -53,6 +70,11 @@ impl Load {
         starts.min(self.free_slots(key))
     }
 
+    /// Whether a job with this limit key may start now.
+    pub(super) fn has_room(&self, key: Option<&str>) -> bool {
+        self.policy.overall_key().as_deref().into_iter().chain(key).all(|key| self.room(key) > 0)
+    }
+
     /// Counts a job against its partition, unless that has no room for it.
     fn admits(&self, taken: &mut HashMap<String, usize>, key: Option<&String>) -> bool {
         let Some(key) = key else { return true };
@@ -67,73 +89,102 @@ impl<R: Rows> Rules<'_, R> {
     fn load(&mut self) -> Result<Load> {
         let (policy, now_us) = (self.policy()?, self.now.as_millis() * 1_000);
         let mut holders: BTreeMap<String, Vec<JobId>> = BTreeMap::new();
-        for job in self.rows.holders()? {
-            for key in policy.overall_key().into_iter().chain(policy.limit_key(&job)) {
-                holders.entry(key).or_default().push(job.id.clone());
+        for (id, key) in self.rows.slots(&policy)? {
+            for key in policy.overall_key().into_iter().chain(key) {
+                holders.entry(key).or_default().push(id.clone());
             }
         }
         Ok(Load { policy, holders, throttles: self.rows.throttles(now_us)?, now_us })
     }
 
-    /// A test of whether the limits let a job start now.
-    pub(super) fn admission(&mut self) -> Result<impl Fn(&Identity) -> bool + use<R>> {
-        let load = if self.policy()?.limits.is_empty() { None } else { Some(self.load()?) };
-        Ok(move |job: &Identity| {
-            load.iter().all(|load| {
-                load.policy.overall_key().into_iter().chain(load.policy.limit_key(job)).all(|key| load.room(&key) > 0)
-            })
-        })
+    /// What is in use, if the queue has limits.
+    pub(super) fn limit_load(&mut self) -> Result<Option<Load>> {
+        if self.policy()?.limits.is_empty() { Ok(None) } else { self.load().map(Some) }
+    }
+
+    /// Whether the limits let the job in `row` start now.
+    pub(super) fn may_start(&mut self, load: &Load, row: u64) -> Result<bool> {
+        Ok(load.has_room(None) && load.has_room(self.rows.limit_key(row, &load.policy)?.as_deref()))
+    }
+
+    /// Whether the limits admit the first candidate, or a parked one.
+    pub(super) fn has_admitted(&mut self, load: &Load, names: Option<&[Name]>) -> Result<bool> {
+        if let Some((row, _)) = self.rows.upcoming(self.now, names, 1)?.pop() {
+            return self.may_start(load, row);
+        }
+        let room = |key: &str| usize::from(load.has_room(Some(key)));
+        let parked = self.rows.parked_keys(self.now, names, &load.policy, &room)?;
+        Ok(parked.iter().any(|(_, _, key)| load.has_room(key.as_deref())))
     }
 
     /// Whether a claim would find a job if there were no limits.
     pub(super) fn has_candidates(&mut self, names: Option<&[Name]>) -> Result<bool> {
         // One job of one partition is enough.
-        let wanted = Cell::new(1);
-        Ok(!self.rows.candidates(self.now, names, 1)?.is_empty()
-            || !self.rows.parked(self.now, names, &|_| wanted.take())?.is_empty())
+        let (wanted, policy) = (Cell::new(1), self.policy()?);
+        Ok(!self.rows.upcoming(self.now, names, 1)?.is_empty()
+            || !self.rows.parked_keys(self.now, names, &policy, &|_| wanted.take())?.is_empty())
     }
 
-    /// The candidates that the limits admit, in claim order.
-    pub(super) fn admitted(&mut self, claim: &Claim) -> Result<Vec<Candidate>> {
+    /// The candidates that the limits admit, in claim order, and their slots.
+    pub(super) fn admitted(&mut self, claim: &Claim) -> Result<(Vec<Candidate>, Vec<Slot>)> {
         let (load, names) = (self.load()?, claim.names.as_deref());
         let wanted = load.policy.overall_key().map_or(claim.count, |key| load.room(&key).min(claim.count));
-        let mut pool = self.rows.parked(self.now, names, &|key| load.room(key).min(wanted))?;
-        let mut window = wanted;
+        if wanted == 0 {
+            return Ok((Vec::new(), Vec::new()));
+        }
+        let parked = self.rows.parked_keys(self.now, names, &load.policy, &|key| load.room(key).min(wanted))?;
+        let (mut pool, stopped_at) = self.walk(&load, names, wanted)?;
+        // A parked job must not overtake a candidate that the walk has not reached.
+        let parked = parked.into_iter().filter(|(_, state, _)| stopped_at.is_none_or(|end| rank(state) < end));
+        pool.extend(parked.map(|(row, state, key)| Fitting { row, state, key, identity: None }));
+        pool.sort_by_key(|job| rank(&job.state));
+        let (mut taken, mut slots) = (HashMap::new(), Vec::new());
+        let admitted = pool.into_iter().filter(|job| load.admits(&mut taken, job.key.as_ref())).take(wanted);
+        let candidates = within_budget(admitted.map(|Fitting { row, state, key, identity }| {
+            slots.push((row, key));
+            Ok((row, state, identity.map_or_else(|| self.rows.identity(row), Ok)?))
+        }))?;
+        self.is_cut_short = candidates.is_empty() && stopped_at.is_some();
+        Ok((candidates, slots))
+    }
+
+    /// Parks candidates until the first `wanted` fit, and returns those. If it gives up sooner, it also returns the rank
+    /// of the last one that it has read.
+    fn walk(&mut self, load: &Load, names: Option<&[Name]>, wanted: usize) -> Result<(Vec<Fitting>, Option<Rank>)> {
+        let in_rounds = self.rows.claims_in_rounds();
+        let (mut window, mut parked, mut bytes_read) = (wanted, 0, 0);
         loop {
             let batch = self.rows.candidates(self.now, names, window)?;
-            let is_last = batch.len() < window;
+            let bytes: usize = batch.iter().map(|(_, _, job)| job.payload.as_str().len()).sum();
+            let is_last = batch.len() < window && !(in_rounds && bytes >= MAX_BYTES_PER_CALL);
+            let last = batch.last().map(|(_, state, _)| rank(state));
             let (mut taken, mut fitting, mut passed) = (HashMap::new(), Vec::new(), Vec::new());
-            for candidate in batch {
-                match load.policy.limit_key(&candidate.2) {
-                    Some(key) if !load.admits(&mut taken, Some(&key)) => passed.push((candidate.0, key)),
-                    _ => fitting.push(candidate),
+            for (row, state, identity) in batch {
+                match load.policy.limit_key(&identity) {
+                    Some(key) if !load.admits(&mut taken, Some(&key)) => passed.push((row, key)),
+                    key => fitting.push(Fitting { row, state, key, identity: Some(identity) }),
                 }
             }
             let is_parked = self.rows.park(&passed)?;
+            (parked, bytes_read) = (parked + passed.len(), bytes_read + bytes);
             if is_last || fitting.len() >= wanted {
-                pool.extend(fitting);
-                break;
+                return Ok((fitting, None));
             }
-            window = if is_parked { (window * 2).min(wanted + MAX_PARKED) } else { window * 2 };
+            if in_rounds && (parked >= MAX_PARKED || bytes_read >= MAX_BYTES_PER_CALL) {
+                return Ok((fitting, last));
+            }
+            let allowed = if in_rounds { MAX_PARKED - parked } else { MAX_PARKED };
+            window = if is_parked { (window * 2).min(wanted + allowed) } else { window * 2 };
         }
-        pool.sort_by_key(|(_, standing, _)| (Reverse(standing.priority), standing.place));
-        let mut taken = HashMap::new();
-        Ok(pool
-            .into_iter()
-            .filter(|(_, _, job)| load.admits(&mut taken, load.policy.limit_key(job).as_ref()))
-            .take(wanted)
-            .collect())
     }
 
-    /// Charges the starts of these jobs to their rates.
-    pub(super) fn charge(&mut self, started: &[Candidate]) -> Result<()> {
+    /// Saves the slots of jobs that were just claimed, and charges their starts to their rates.
+    pub(super) fn charge(&mut self, started: &[Slot]) -> Result<()> {
+        self.rows.save_slots(started)?;
         let (policy, now_us) = (self.policy()?, self.now.as_millis() * 1_000);
         let load = Load { throttles: self.rows.throttles(now_us)?, policy, holders: BTreeMap::new(), now_us };
         let mut charged: BTreeMap<String, Throttle> = BTreeMap::new();
-        for key in started
-            .iter()
-            .flat_map(|(_, _, job)| load.policy.overall_key().into_iter().chain(load.policy.limit_key(job)))
-        {
+        for key in started.iter().flat_map(|(_, key)| load.policy.overall_key().into_iter().chain(key.clone())) {
             if let Some((throttle, _)) = load.throttle(&key) {
                 charged.entry(key).or_insert(throttle).until_us += throttle.interval_us;
             }
@@ -143,10 +194,7 @@ impl<R: Rows> Rules<'_, R> {
 
     /// The partitions that have running jobs or recent starts.
     pub fn limit_usage(&mut self) -> Result<Vec<LimitUsage>> {
-        if self.policy()?.limits.is_empty() {
-            return Ok(Vec::new());
-        }
-        let load = self.load()?;
+        let Some(load) = self.limit_load()? else { return Ok(Vec::new()) };
         let throttled = load
             .throttles
             .keys()

@@ -54,12 +54,13 @@ pub struct Rules<'a, R: Rows> {
     random: &'a mut dyn Random,
     /// Read on first use.
     policy: Option<Arc<QueueConfig>>,
+    is_cut_short: bool,
 }
 
 impl<'a, R: Rows> Rules<'a, R> {
     /// The operations over `rows` at the time `now`.
     pub fn new(rows: &'a mut R, now: Timestamp, random: &'a mut dyn Random) -> Self {
-        Self { rows, now, random, policy: None }
+        Self { rows, now, random, policy: None, is_cut_short: false }
     }
 
     /// Continues at another time.
@@ -121,7 +122,7 @@ impl<'a, R: Rows> Rules<'a, R> {
     /// Applies the event's transition and saves the row. If a lane head finishes, promotes the next job.
     fn advance(&mut self, row: u64, standing: &mut JobState, event: Event, facts: &Facts<'_>) -> Result<()> {
         let Some(step) = transition(standing.state, event) else {
-            let id = self.rows.identity(row)?.id;
+            let id = self.rows.outline(row)?.id;
             let why = format!("{event:?} is not possible in this state");
             return Err(Error::Refused { id, state: standing.state, why });
         };
@@ -157,9 +158,9 @@ impl<'a, R: Rows> Rules<'a, R> {
 
     /// Starts a finished job's retention, frees a while-live key and removes the job from its lane.
     fn finish(&mut self, row: u64, standing: &mut JobState) -> Result<Option<LaneNumber>> {
-        standing.prune_at = Some(standing.pruned_from(&self.rows.queue().settings, self.now));
+        standing.prune_at = Some(self.kept_until(self.now, standing.state, standing.retention)?);
         if standing.key_hold == KeyHold::WhileLive {
-            let identity = self.rows.identity(row)?;
+            let identity = self.rows.outline(row)?;
             if let Some(key) = identity.dedup_key
                 && self.rows.key(&key)?.is_some_and(|record| record.id == identity.id)
             {

@@ -2,10 +2,10 @@
 
 use super::Rules;
 use crate::error::Result;
-use crate::policy::{MINUTES_KEPT, RETENTION, TOMBSTONE, WORKER_KEPT};
+use crate::policy::{MINUTES_KEPT, WORKER_KEPT};
 use crate::rows::{KeyRecord, Rows};
 use crate::stats::first_minute;
-use crate::{Identity, JobId, JobState, Timestamp};
+use crate::{Identity, JobId, JobState, Span, State, Timestamp};
 
 /// How many batches one call reads while it finds only jobs whose retention was raised.
 const MAX_ROUNDS: usize = 10;
@@ -13,8 +13,8 @@ const MAX_ROUNDS: usize = 10;
 pub(crate) type Finished = (u64, JobState, Identity);
 
 impl<R: Rows> Rules<'_, R> {
-    /// Deletes up to `limit` finished jobs past their retention and up to `limit` expired tombstones, and returns both
-    /// counts. Also prunes throughput buckets and workers older than a day.
+    /// Deletes up to `limit` finished jobs past their retention and up to `limit` expired tombstones, and returns the
+    /// numbers of jobs and of freed keys. Also prunes throughput buckets and workers older than a day.
     pub fn prune(&mut self, limit: usize) -> Result<(usize, usize)> {
         let ended = self.past_retention(limit)?;
         self.delete(&ended, limit)
@@ -25,19 +25,25 @@ impl<R: Rows> Rules<'_, R> {
         self.rows.prefetch(&mut ids.iter())?;
         for id in ids {
             if let Some((row, standing)) = self.rows.find(id)?.filter(|(_, standing)| standing.state.is_final()) {
-                let identity = self.rows.identity(row)?;
-                let prune_at = self.kept_until(&standing, &identity)?;
+                let identity = self.rows.outline(row)?;
+                let prune_at = self.current_end(&standing, &identity)?;
                 self.rows.save(row, &JobState { prune_at, ..standing })?;
             }
         }
         Ok(())
     }
 
+    /// The end of the retention of a job that ended in `state`. `own` is the retention of its definition.
+    pub(super) fn kept_until(&mut self, ended: Timestamp, state: State, own: Option<Span>) -> Result<Timestamp> {
+        let of_queue = self.policy()?.retention_or(self.rows.queue().settings.retention, state);
+        Ok(ended.plus_ms(own.unwrap_or(of_queue).as_millis()))
+    }
+
     /// The end of a finished job's retention, by the current settings of its definition and its queue.
-    fn kept_until(&mut self, standing: &JobState, identity: &Identity) -> Result<Option<Timestamp>> {
+    fn current_end(&mut self, standing: &JobState, identity: &Identity) -> Result<Option<Timestamp>> {
         let definition = identity.name.as_ref().map(|name| self.rows.definition(name)).transpose()?.flatten();
-        let retention = definition.and_then(|definition| definition.retention).or(self.rows.queue().settings.retention);
-        Ok(standing.finished_at.map(|at| at.plus_ms(retention.unwrap_or(RETENTION).as_millis())))
+        let own = definition.and_then(|definition| definition.retention);
+        standing.finished_at.map(|at| self.kept_until(at, standing.state, own)).transpose()
     }
 
     /// Up to `limit` jobs to delete. A job whose retention was raised after it finished gets its new date instead, so
@@ -48,8 +54,8 @@ impl<R: Rows> Rules<'_, R> {
             let due = self.rows.prunable(self.now, limit)?;
             let is_last = due.len() < limit;
             for (row, standing) in due {
-                let identity = self.rows.identity(row)?;
-                let prune_at = self.kept_until(&standing, &identity)?;
+                let identity = self.rows.outline(row)?;
+                let prune_at = self.current_end(&standing, &identity)?;
                 if prune_at > Some(self.now) {
                     self.rows.save(row, &JobState { prune_at, ..standing })?;
                 } else {
@@ -65,21 +71,32 @@ impl<R: Rows> Rules<'_, R> {
 
     /// The second half of [`Rules::prune`].
     pub(crate) fn delete(&mut self, ended: &[Finished], limit: usize) -> Result<(usize, usize)> {
-        for (row, standing, identity) in ended {
-            if let Some(key) = &identity.dedup_key
-                && let Some(record) = self.rows.key(key)?
-                && record.id == identity.id
-            {
-                let end = standing.finished_at.unwrap_or(self.now);
-                let expires_at = Some(end.plus_ms(TOMBSTONE.as_millis()));
-                self.rows.save_key(key, &KeyRecord { state: standing.state, expires_at, ..record })?;
-            }
-            self.rows.delete(*row)?;
+        let freed = self.leave_tombstones(ended)?;
+        self.rows.delete_many(&ended.iter().map(|(row, ..)| *row).collect::<Vec<_>>())?;
+        for (_, standing, _) in ended {
             self.count(Some(standing.tally()), None);
         }
-        let keys = self.rows.remove_expired_keys(self.now, limit)?;
+        let keys = freed + self.rows.remove_expired_keys(self.now, limit)?;
         self.rows.remove_minutes(first_minute(self.now, MINUTES_KEPT), limit)?;
         self.rows.remove_workers(self.now.plus_ms(-WORKER_KEPT.as_millis()), limit)?;
         Ok((ended.len(), keys))
+    }
+
+    /// Starts the expiry of the keys that these jobs own. Frees those whose retention has passed, and returns how many.
+    fn leave_tombstones(&mut self, ended: &[Finished]) -> Result<usize> {
+        let (keys, owners): (Vec<_>, Vec<_>) =
+            ended.iter().filter_map(|(_, state, job)| Some((job.dedup_key.as_ref()?, (state, &job.id)))).unzip();
+        let (policy, records, mut freed) = (self.policy()?, self.rows.keys(&keys)?, 0);
+        for ((key, (standing, id)), record) in keys.into_iter().zip(owners).zip(records) {
+            let Some(record) = record.filter(|record| record.id == *id) else { continue };
+            let end = standing.finished_at.unwrap_or(self.now).plus_ms(policy.retention_of_key(key).as_millis());
+            if end <= self.now {
+                self.rows.remove_key(key)?;
+                freed += 1;
+            } else {
+                self.rows.save_key(key, &KeyRecord { state: standing.state, expires_at: Some(end), ..record })?;
+            }
+        }
+        Ok(freed)
     }
 }

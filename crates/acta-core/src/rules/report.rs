@@ -36,7 +36,7 @@ impl<R: Rows> Rules<'_, R> {
         for (id, claimant) in &beats.beats {
             match self.held(id, claimant) {
                 Ok((row, mut standing)) => {
-                    let identity = self.rows.identity(row)?;
+                    let identity = self.rows.outline(row)?;
                     let lease = self.lease_of(beats.lease, &identity)?;
                     let until = self.now.plus_ms(lease.as_millis());
                     let facts = Facts { lease_expires_at: Some(until), ..Facts::at(self.now) };

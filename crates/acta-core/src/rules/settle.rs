@@ -122,7 +122,7 @@ impl<R: Rows> Rules<'_, R> {
         if let Some(asked) = retry_after {
             return Ok(asked_delay_ms(asked, self.random));
         }
-        let backoff = self.rows.identity(row)?.backoff.unwrap_or_default();
+        let backoff = self.rows.outline(row)?.backoff.unwrap_or_default();
         Ok(backoff.delay_ms(standing.attempts, self.random))
     }
 

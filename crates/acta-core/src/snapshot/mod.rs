@@ -15,9 +15,11 @@ use crate::error::{Error, Result};
 use crate::explain::{Explanation, LaneView};
 use crate::history::Entry;
 use crate::id::JobId;
+use crate::internal::page_bytes;
 use crate::json::Json;
 use crate::memory::{Common, Contents, MemoryQueue};
 use crate::name::{Label, Namespace};
+use crate::policy::MAX_BYTES_PER_CALL;
 use crate::policy::QueueSettings;
 use crate::random::Random;
 use crate::rows::{Queue, Rows};
@@ -377,12 +379,22 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         for loaded in queues {
             let Contents { queue, jobs, .. } = loaded.contents();
             let found = jobs.values().filter(|job| query.matches(&queue.namespace, job));
-            page.jobs.extend(found.map(|job| Found { namespace: queue.namespace.clone(), job: job.clone() }));
+            for mut job in found.cloned() {
+                if query.without_payloads {
+                    (job.identity.payload, job.detail.output) = (Json::null(), None);
+                }
+                page.jobs.push(Found { namespace: queue.namespace.clone(), job });
+            }
             self.keeper.put_back(loaded.into_contents());
         }
         let rank = |row: u64| if query.oldest_first { row } else { u64::MAX - row };
         page.jobs.sort_by_key(|found| rank(found.job.row));
-        let limit = query.page_size();
+        let mut bytes = 0;
+        let is_heavy = |found: &Found| {
+            bytes += page_bytes(&found.job);
+            bytes >= MAX_BYTES_PER_CALL
+        };
+        let limit = page.jobs.iter().position(is_heavy).map_or(usize::MAX, |last| last + 1).min(query.page_size());
         // Manually merged files can repeat a row number. Keep such jobs on the same page.
         let last = page.jobs.get(limit - 1).map(|last| last.job.row);
         page.jobs.retain(|found| last.is_none_or(|last| rank(found.job.row) <= rank(last)));

@@ -16,7 +16,7 @@ pub struct Claim {
     pub namespace: Namespace,
     /// The claimant's name.
     pub robot: Label,
-    /// The maximum number of jobs, 1 to 10,000.
+    /// The maximum number of jobs, 1 to 10,000. Fewer are claimed once their payloads reach 16 MiB.
     pub count: usize,
     /// The lease duration, overriding the defaults.
     pub lease: Option<Span>,

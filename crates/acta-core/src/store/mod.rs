@@ -26,7 +26,7 @@ use crate::json::Json;
 use crate::limit::LimitUsage;
 use crate::name::{Label, Namespace};
 use crate::rows::KeyRecord;
-use crate::{QueueConfig, Timestamp};
+use crate::{QueueConfig, State, Timestamp};
 
 pub use claim::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
 pub use deliver::{Deliver, Delivered, Deliveries};
@@ -55,11 +55,12 @@ pub trait Store: Send + Sync {
     async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>>;
     /// Accepts outbox deliveries, each at most once, or closes them. Returns one result each, in order.
     async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>>;
-    /// Claims up to `count` jobs.
+    /// Claims up to `count` jobs, and no more once their payloads reach 16 MiB.
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer>;
     /// Settles a batch, checking each settlement's fence separately. Returns one result each, in order.
     async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>>;
-    /// Settles a wave and claims, in one commit.
+    /// Settles a wave and claims, in one commit. The results do not wait for a claim that meets thousands of held-back
+    /// or expired jobs: it comes back empty, as deferred until now.
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)>;
     /// Extends leases, and registers or deregisters the worker. Returns one result per lease, in order.
     async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>>;
@@ -71,8 +72,8 @@ pub trait Store: Send + Sync {
     async fn hold(&self, hold: Hold) -> Result<()>;
     /// Processes due jobs and expired leases without claiming. Returns the number of jobs changed.
     async fn recover(&self, namespace: Namespace) -> Result<usize>;
-    /// Deletes up to `limit` finished jobs past their retention and up to `limit` expired tombstones, and returns both
-    /// counts. Also prunes throughput buckets and workers older than a day.
+    /// Deletes up to `limit` finished jobs past their retention and up to `limit` expired tombstones, and returns the
+    /// numbers of jobs and of freed keys. Also prunes throughput buckets and workers older than a day.
     async fn prune(&self, namespace: Namespace, limit: usize) -> Result<(usize, usize)>;
     /// Registers a job definition or a queue's job defaults.
     async fn define(&self, define: Define) -> Result<()>;
@@ -175,7 +176,8 @@ pub trait Store: Send + Sync {
         Err(Error::unsupported("limit_usage"))
     }
 
-    /// Deletes a queue with its jobs, keys and logs. Unfinished jobs prevent that unless `force` is set.
+    /// Deletes a queue with its jobs, keys and logs. Unfinished jobs prevent that unless `force` is set. The queue is
+    /// gone at once, but its storage may be left to [`Store::purge`].
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
         let _ = (namespace, force);
         Err(Error::unsupported("delete_queue"))
@@ -244,6 +246,45 @@ pub trait Store: Send + Sync {
     async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
         let _ = (namespace, ids);
         Err(Error::unsupported("apply_retention"))
+    }
+
+    /// Like [`Store::job`], but the payload may be null and the output missing.
+    async fn outline(&self, id: JobId) -> Result<Found> {
+        self.job(id).await
+    }
+
+    /// [`Store::policy`] for each of these queues, in order.
+    async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
+        let mut policies = Vec::with_capacity(queues.len());
+        for queue in queues {
+            policies.push(self.policy(queue).await?);
+        }
+        Ok(policies)
+    }
+
+    /// Up to `limit` of the oldest ready jobs of each of these queues, as from [`Store::outline`].
+    async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
+        let mut jobs = Vec::new();
+        for queue in &queues {
+            let query = JobQuery::new().queue(queue).state(State::Ready).oldest_first().limit(limit);
+            match self.search(query.without_payloads()).await {
+                Err(error) if error.is_not_found() => {}
+                page => jobs.extend(page?.jobs),
+            }
+        }
+        Ok(jobs)
+    }
+
+    /// The queues in which [`Store::recover`] or [`Store::prune`] may have work, and an error for each that cannot be
+    /// read. The store also does its ledger-wide maintenance here. The default lists all queues.
+    async fn due_queues(&self) -> Result<Vec<Result<Namespace>>> {
+        let Overview { queues, unreadable, .. } = self.queues(QueueFilter::default()).await?;
+        Ok(unreadable.into_iter().map(Err).chain(queues.into_iter().map(|(queue, _)| Ok(queue.namespace))).collect())
+    }
+
+    /// Frees some of the storage of deleted queues. Returns whether more may remain.
+    async fn purge(&self) -> Result<bool> {
+        Ok(false)
     }
 
     /// Makes a write that leaves nothing behind. It fails if the storage is full, read-only or closed.

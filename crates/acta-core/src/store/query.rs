@@ -17,6 +17,8 @@ pub struct JobQuery {
     pub until: Option<Timestamp>,
     /// List in the order of enqueueing instead of newest first.
     pub oldest_first: bool,
+    /// The store need not read payloads and outputs. It may give null and nothing instead.
+    pub without_payloads: bool,
 }
 
 impl JobQuery {
@@ -75,7 +77,12 @@ impl JobQuery {
         Self { oldest_first: true, ..self }
     }
 
-    /// The page size, from 1 to 1,000.
+    /// Without payloads and outputs, which is much cheaper where those are large.
+    pub fn without_payloads(self) -> Self {
+        Self { without_payloads: true, ..self }
+    }
+
+    /// The page size, from 1 to 1,000. A page also ends once its payloads, outputs and exceptions reach 16 MiB.
     pub fn limit(mut self, jobs: usize) -> Self {
         self.filter.limit = jobs;
         self

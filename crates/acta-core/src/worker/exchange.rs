@@ -3,6 +3,7 @@
 use super::shutdown::Phase;
 use super::{Action, Exchanged, Note, Ticket, Worker};
 use crate::error::{Error, Result};
+use crate::policy::MAX_BYTES_PER_CALL;
 use crate::random::Random;
 use crate::store::Outcome;
 
@@ -102,8 +103,10 @@ impl Worker {
                 Err(error) => Note::Dropped(owed.ticket, owed.outcome, error),
             });
         }
-        if flight.wanted > 0 && claimed.len() >= flight.wanted {
-            self.may_have_work = true;
+        if flight.wanted > 0 {
+            let bytes: usize = claimed.iter().map(|job| job.identity.payload.as_str().len()).sum();
+            self.may_have_work |= claimed.len() >= flight.wanted || bytes >= MAX_BYTES_PER_CALL;
+            self.is_work_due = next_in_ms == Some(0);
         }
         if let Some(next_in_ms) = next_in_ms {
             self.poll_at_ms = self.poll_at_ms.min(now_ms.saturating_add(next_in_ms.max(MIN_POLL_MS)));

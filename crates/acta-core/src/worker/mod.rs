@@ -194,6 +194,8 @@ pub struct Worker {
     last_flight: u64,
     /// There may be something to claim.
     may_have_work: bool,
+    /// The last claim was empty, and said to try again at once.
+    is_work_due: bool,
     /// The time of the next fallback poll.
     poll_at_ms: u64,
     /// Back-off after failed exchanges.
@@ -217,6 +219,7 @@ impl Worker {
             flights: BTreeMap::new(),
             last_flight: 0,
             may_have_work: true,
+            is_work_due: false,
             poll_at_ms: 0,
             outage: Retry::of_outage(),
             refusal: Retry::of_refusal(),
@@ -269,7 +272,11 @@ impl Worker {
 
     /// Whether no job is running or unsettled, the last claim emptied the queue, and no notification has arrived since.
     fn is_idle(&self) -> bool {
-        !self.may_have_work && self.held.is_empty() && self.pending.is_empty() && self.flights.is_empty()
+        !self.may_have_work
+            && !self.is_work_due
+            && self.held.is_empty()
+            && self.pending.is_empty()
+            && self.flights.is_empty()
     }
 
     /// How many handlers run.

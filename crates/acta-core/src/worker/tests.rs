@@ -446,3 +446,27 @@ fn shutdown_completes_during_outage() {
     }
     assert!(ended_ms.is_some_and(|at_ms| (28_000..34_000).contains(&at_ms)), "{ended_ms:?}");
 }
+
+#[test]
+fn worker_that_stops_when_idle_goes_on_after_a_claim_that_was_cut_short() {
+    let mut harness = Harness::with(Settings { slots: 2, until_idle: true, ..Settings::default() });
+    harness.on(vec![]);
+    let cut_short = Exchanged { settled: Vec::new(), claimed: Vec::new(), next_in_ms: Some(0) };
+    assert!(harness.on(vec![Event::Exchanged { number: 1, answer: Ok(cut_short) }]).is_empty());
+    let alarm_ms = harness.worker.alarm_ms().unwrap();
+    assert_eq!(harness.at(alarm_ms), ["settle [] claim 2"]);
+    assert_eq!(harness.on(vec![claimed(2, Vec::new())]), ["end"]);
+}
+
+#[test]
+fn claim_that_reached_the_byte_budget_is_followed_by_another() {
+    let mut large = job("a", 1);
+    large.identity.payload = Json::trusted(format!("\"{}\"", "x".repeat(crate::policy::MAX_BYTES_PER_CALL)));
+    let mut harness = Harness::of(3);
+    assert_eq!(harness.begin(vec![large]), ["start a"]);
+    assert_eq!(harness.on(vec![Event::Tick]), ["settle [] claim 2"]);
+
+    let mut harness = Harness::of(3);
+    assert_eq!(harness.begin(vec![job("a", 1)]), ["start a"]);
+    assert!(harness.on(vec![Event::Tick]).is_empty(), "a small claim that left slots free has emptied the queue");
+}
