@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use acta_core::internal::page_bytes;
+use acta_core::policy::MAX_BYTES_PER_CALL;
 use acta_core::store::{Found, JobQuery, Page};
 use acta_core::{Error, Job, Namespace, Result, State, Timestamp};
 
@@ -42,23 +44,24 @@ impl Window {
 
 /// One snapshot of a database.
 pub(crate) trait Searchable {
-    fn exists(&mut self, namespace: &Namespace) -> Result<bool>;
+    fn number_of(&mut self, namespace: &Namespace) -> Result<Option<i64>>;
     fn queues(&mut self) -> Result<BTreeMap<i64, Namespace>>;
     /// The first and the last row created in a period.
     fn created_between(&mut self, since: i64, until: i64) -> Result<Option<(i64, i64)>>;
     fn rows(&mut self, index: &Index<'_>, window: Window) -> Result<Vec<i64>>;
-    /// The jobs in the order of `rows`, each with its queue's number.
-    fn load(&mut self, rows: &[i64]) -> Result<Vec<(i64, Job)>>;
+    /// The jobs in the order of `rows`, each with its queue's number, up to the one that reaches the byte budget.
+    fn load(&mut self, rows: &[i64], without_payloads: bool) -> Result<Vec<(i64, Job)>>;
 }
 
 pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
     query.check()?;
-    if let Some(namespace) = &query.filter.namespace
-        && !db.exists(namespace)?
-    {
-        return Err(Error::not_found("queue", &namespace.to_string()));
-    }
-    let mut queues = db.queues()?;
+    let mut queues = match &query.filter.namespace {
+        Some(queue) => {
+            let number = db.number_of(queue)?.ok_or_else(|| Error::not_found("queue", &queue.to_string()))?;
+            BTreeMap::from([(number, queue.clone())])
+        }
+        None => db.queues()?,
+    };
     queues.retain(|_, namespace| query.covers(namespace));
     let mut indexes = choose(query, &queues);
     let mut page = Page { jobs: Vec::new(), next: None, unreadable: Vec::new() };
@@ -71,6 +74,7 @@ pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
     let limit = i64::try_from(query.page_size()).unwrap_or(1);
     let mut window = Window { low, high, limit, ascending: query.oldest_first };
     let mut cursor = query.filter.after_row.map(|row| i64::try_from(row).unwrap_or(i64::MAX));
+    let mut bytes = 0;
     loop {
         match cursor {
             Some(row) if window.ascending => window.low = window.low.max(row.saturating_add(1)),
@@ -78,14 +82,15 @@ pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
             None => {}
         }
         let rows = db.rows(&indexes[0], window)?;
-        for (queue, job) in db.load(&rows)? {
+        let is_full = visit(db, &rows, query.without_payloads, |queue, job| {
             if let Some(namespace) = queues.get(&queue).filter(|namespace| query.matches(namespace, &job)) {
-                let next = Some(job.row);
+                bytes += page_bytes(&job);
                 page.jobs.push(Found { namespace: namespace.clone(), job });
-                if page.jobs.len() == query.page_size() {
-                    return Ok(Page { next, ..page });
-                }
             }
+            page.jobs.len() == query.page_size() || bytes >= MAX_BYTES_PER_CALL
+        })?;
+        if is_full {
+            return Ok(Page { next: page.jobs.last().map(|last| last.job.row), ..page });
         }
         if i64::try_from(rows.len()).is_ok_and(|count| count < window.limit) {
             return Ok(page);
@@ -96,6 +101,38 @@ pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
         cursor = rows.last().copied();
         window.limit = (window.limit * 4).min(1_000);
     }
+}
+
+/// Loads these rows in order, a byte budget at a time, until `is_enough` says so. Returns whether it did.
+pub(crate) fn visit(
+    db: &mut impl Searchable,
+    mut rows: &[i64],
+    without_payloads: bool,
+    mut is_enough: impl FnMut(i64, Job) -> bool,
+) -> Result<bool> {
+    while !rows.is_empty() {
+        let jobs = db.load(rows, without_payloads)?;
+        let last = jobs.last().and_then(|(_, last)| rows.iter().position(|row| row.cast_unsigned() == last.row));
+        rows = last.map_or(&[], |last| &rows[last + 1..]);
+        if jobs.into_iter().any(|(queue, job)| is_enough(queue, job)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The jobs in these rows, without their payloads. `queues` names their queues.
+pub(crate) fn outlines(
+    db: &mut impl Searchable,
+    rows: &[i64],
+    queues: &BTreeMap<i64, Namespace>,
+) -> Result<Vec<Found>> {
+    let mut found = Vec::with_capacity(rows.len());
+    visit(db, rows, true, |queue, job| {
+        found.extend(queues.get(&queue).map(|namespace| Found { namespace: namespace.clone(), job }));
+        false
+    })?;
+    Ok(found)
 }
 
 fn choose<'q>(query: &'q JobQuery, queues: &BTreeMap<i64, Namespace>) -> Vec<Index<'q>> {

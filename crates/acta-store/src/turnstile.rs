@@ -68,6 +68,15 @@ impl Turnstile {
         taken
     }
 
+    /// Whether another process is waiting for the write lock. Call it while holding that lock.
+    #[cfg(feature = "sqlite")]
+    pub(crate) fn is_awaited(&self) -> bool {
+        match self.file.try_lock() {
+            Ok(()) => self.file.unlock().is_err(),
+            Err(_) => !self.is_stuck.get(),
+        }
+    }
+
     fn fault(&self, error: &std::io::Error) -> Error {
         Error::Unavailable { place: self.path.display().to_string(), why: error.to_string() }
     }

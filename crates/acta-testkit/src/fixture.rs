@@ -78,7 +78,7 @@ pub fn with_key(key: &str) -> NewJob {
 
 impl Fixture {
     /// Opens an empty ledger with `provider`.
-    pub fn open(provider: Provider) -> Self {
+    pub fn open(provider: impl FnOnce(Given) -> (Arc<dyn Store>, Box<dyn Any + Send + Sync>)) -> Self {
         let clock = Arc::new(ManualClock::new(Timestamp::from_millis(START)));
         let (store, keep) = provider(Given { clock: Arc::clone(&clock), random: Box::new(Seeded::new(1)) });
         Self { store, clock, _keep: keep }
@@ -104,6 +104,14 @@ impl Fixture {
         let filter = QueueFilter { namespace: Some(namespace(path)), activity: Some(minutes) };
         let overview = self.store.queues(filter).await.unwrap_or_else(|error| panic!("{error}"));
         overview.activity.into_values().next().unwrap_or_else(|| panic!("there is no {path}"))
+    }
+
+    /// Replaces a queue's settings and limits by those in this JSON object.
+    pub async fn configure(&self, path: &str, settings: &str) {
+        let before = self.store.config(namespace(path)).await.unwrap();
+        assert!(
+            self.store.swap_config(namespace(path), before, serde_json::from_str(settings).unwrap()).await.unwrap()
+        );
     }
 
     /// Adds jobs; fails the test if they are refused.

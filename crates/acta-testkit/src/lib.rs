@@ -3,6 +3,7 @@
 //! - [mod@conformance]: the required behaviour, one function per rule. [`conformance!`] runs it against a provider.
 //! - [`model`]: runs random operations against the reference store and a provider, comparing them after each step.
 //! - [`invariants`]: checks that must hold for any ledger at any time.
+//! - [`work`]: counts what operations cost at two sizes of a ledger.
 
 #![allow(clippy::missing_panics_doc, reason = "test helpers report failure by panicking")]
 
@@ -13,6 +14,7 @@ pub mod mariadb;
 pub mod model;
 pub mod postgres;
 pub mod proxy;
+pub mod work;
 
 pub use fixture::{Fixture, block_on};
 

@@ -427,7 +427,14 @@ fn policy(bits: u8) -> acta_core::QueuePolicy {
         Some(r#"{"name": "each", "by": "/tenant", "concurrency": 3, "rate": "1/5s", "burst": 2}"#),
     ];
     let rest = ["", "", r#""maxLostLeases": 0, "maxAttempts": 2,"#, r#""backoff": "none", "uniqueKeys": true,"#];
+    let retention = [
+        "",
+        "",
+        r#""successRetention": "0s", "keyRetention": "20s","#,
+        r#""successRetention": "9s", "keyRetention": "0s","#,
+    ];
     let part = |shift: u8| usize::from(bits >> shift & 3);
     let limits: Vec<_> = overall[part(0)].into_iter().chain(specific[part(2)]).collect();
-    serde_json::from_str(&format!(r#"{{{} "limits": [{}]}}"#, rest[part(4)], limits.join(","))).expect("a valid policy")
+    let text = format!(r#"{{{} {} "limits": [{}]}}"#, rest[part(4)], retention[part(6)], limits.join(","));
+    serde_json::from_str(&text).expect("a valid policy")
 }

@@ -1,14 +1,16 @@
 //! Operator actions, definitions, queue settings and the deletion of queues.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use acta_core::QueueConfig;
 use acta_core::internal::{join_config, split_config};
 use acta_core::rows::Queue;
 use acta_core::store::{Action, Define, Hold, Operated, Operation};
-use acta_core::{Error, JobId, Namespace, Result};
+use acta_core::{Clock, Error, JobId, Namespace, Result};
 
 use super::PostgresStore;
+use super::codec::get;
 use super::session::{NamespaceNumber, Session, params, statement};
 use super::transaction::{existing, with_rules};
 
@@ -25,26 +27,14 @@ impl Attempts {
 
 impl PostgresStore {
     pub(super) async fn operate_on(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
-        let clock = self.clock.clone();
-        let given = self.given_now();
-        self.write(move |session| {
-            let namespace = &operation.namespace;
-            existing(namespace, session.namespace(namespace)?)?;
-            let path = namespace.to_string();
-            let rows: Vec<Option<i64>> = operation.ids.iter().map(|id| id.row().map(u64::cast_signed)).collect();
-            let ids: Vec<&str> = operation.ids.iter().map(JobId::as_str).collect();
-            let makes = operation.action == Action::Restart;
-            session.all(
-                statement!("hold_jobs"),
-                params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY, makes => BOOL, given => INT8],
-            )?;
-            let done = with_rules(session, clock.as_deref(), namespace, |rules| rules.operate(&operation))?;
-            if makes {
-                session.all(statement!("let_go"), params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY])?;
+        let operation = Arc::new(operation);
+        loop {
+            let (operation, clock, given) = (Arc::clone(&operation), self.clock.clone(), self.given_now());
+            if let Some(done) = self.write(move |session| operate(session, clock.as_deref(), given, &operation)).await?
+            {
+                return Ok(done);
             }
-            existing(namespace, done)
-        })
-        .await
+        }
     }
 
     pub(super) async fn hold_or_resume(&self, hold: Hold) -> Result<()> {
@@ -80,6 +70,31 @@ impl PostgresStore {
     }
 }
 
+/// Returns `None` if the transaction only attached pending jobs to the lanes; call again.
+fn operate(
+    session: &Session,
+    clock: Option<&dyn Clock>,
+    given: Option<i64>,
+    operation: &Operation,
+) -> Result<Option<Vec<Result<Operated>>>> {
+    let namespace = &operation.namespace;
+    existing(namespace, session.namespace(namespace)?)?;
+    let path = namespace.to_string();
+    let rows: Vec<Option<i64>> = operation.ids.iter().map(|id| id.row().map(u64::cast_signed)).collect();
+    let ids: Vec<&str> = operation.ids.iter().map(JobId::as_str).collect();
+    let makes = operation.action == Action::Restart;
+    let locked = session.one(
+        statement!("hold_jobs"),
+        params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY, makes => BOOL, given => INT8],
+    )?;
+    let act = || existing(namespace, with_rules(session, clock, namespace, |rules| rules.operate(operation))?);
+    let done = get::<bool>(&locked, 0)?.then(act).transpose()?;
+    if makes {
+        session.all(statement!("let_go"), params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY])?;
+    }
+    Ok(done)
+}
+
 pub(super) fn config(session: &Session, namespace: &Namespace) -> Result<QueueConfig> {
     let settings = session.namespace(namespace)?.map(|(_, queue)| queue.settings).unwrap_or_default();
     Ok(join_config(&settings, session.policy(namespace)?))
@@ -106,7 +121,8 @@ pub(super) fn swap_config(
     }
     write_config(session, namespace, new.clone())?;
     if !new.is_partitioned_like(expected) {
-        session.execute(statement!("reset_limit_keys"), params![ns => INT4])?;
+        session.execute(statement!("recount_slots"), params![ns => INT4])?;
+        session.all(statement!("unpark"), params![ns => INT4])?;
     }
     Ok(true)
 }
@@ -122,6 +138,7 @@ pub(super) fn write_config(
     Ok((ns, queue))
 }
 
+/// Hides the queue, and frees its name. `acta._purge` deletes its data.
 pub(super) fn delete_queue(session: &Session, attempts: &Attempts, namespace: &Namespace, force: bool) -> Result<()> {
     // Exclude all writers: an enqueue in progress would otherwise leave jobs without a queue.
     attempts.bound_next(session)?;
@@ -129,21 +146,5 @@ pub(super) fn delete_queue(session: &Session, attempts: &Attempts, namespace: &N
     session.all(statement!("begin"), &[])?;
     let (ns, _) = session.namespace(namespace)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))?;
     with_rules(session, None, namespace, |rules| rules.check_deletion(force))?;
-    session.all(statement!("delete_queue_jobs"), params![ns => INT4])?;
-    for table in [
-        "events",
-        "foreign_members",
-        "keys",
-        "lanes",
-        "lines",
-        "throttles",
-        "changes",
-        "counts",
-        "minutes",
-        "workers",
-        "namespaces",
-    ] {
-        session.execute(&format!("DELETE FROM acta.{table} WHERE ns = $1"), params![ns => INT4])?;
-    }
-    Ok(())
+    session.execute(statement!("mark_deleted"), params![ns => INT4]).map(drop)
 }

@@ -1,6 +1,6 @@
 //! Claiming.
 
-use acta_core::internal::receipt;
+use acta_core::internal::{cut_short, receipt};
 use acta_core::store::{Claim, ClaimAnswer, ClaimOutcome, SettleAnswer, Store as _, Wave};
 use acta_core::{Clock, Error, Name, Result, Span, State};
 use tokio_postgres::Row;
@@ -12,6 +12,8 @@ use super::session::{Session, params, statement};
 use super::settle::SettleParams;
 use super::transaction::with_rules;
 use super::{PostgresStore, codec};
+
+type Exchanged = (Vec<Result<SettleAnswer>>, ClaimAnswer);
 
 struct ClaimParams<'c> {
     claim: &'c Claim,
@@ -50,11 +52,14 @@ impl<'c> ClaimParams<'c> {
         .to_vec()
     }
 
+    /// An empty claim has a reason only if it was cut short.
     fn result(&self, rows: &[Row]) -> Result<ClaimAnswer> {
-        // After a settle, an empty claim is one row without a job.
-        let outcome = match rows.first().map(|row| get::<Option<i64>>(row, 0)).transpose()?.flatten() {
-            Some(_) => ClaimOutcome::Claimed(codec::in_claim_order(codec::claimed(rows, &self.claim.robot)?)),
+        let outcome = match rows.first() {
             None => ClaimOutcome::Nothing(None),
+            Some(first) if get::<Option<i64>>(first, 0)?.is_none() => {
+                ClaimOutcome::Nothing(codec::instant(first, codec::CLAIMED_AT)?.map(cut_short))
+            }
+            Some(_) => ClaimOutcome::Claimed(codec::in_claim_order(codec::claimed(rows, &self.claim.robot)?)),
         };
         Ok(ClaimAnswer { outcome, trace: None })
     }
@@ -67,13 +72,15 @@ impl PostgresStore {
         wave: Option<&Wave>,
         claim: Claim,
         key: Option<&str>,
-    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+    ) -> Result<Exchanged> {
         wave.map_or(Ok(()), |wave| receipt::check_same_queue(wave, &claim))?;
         let call = if wave.is_some() { Call::Exchange } else { Call::Other };
+        let repeats = wave.is_none();
         // Without settlements, the claim alone is the cheaper statement.
         let wave = wave.filter(|wave| !wave.settlements.is_empty());
         let done = match wave.map_or(Ok(()), Wave::check).and_then(|()| claim.check()) {
             Err(error) => self.refuse(&claim.namespace, error).await,
+            Ok(()) if repeats => self.in_rounds(&claim, key).await,
             Ok(()) => self.settle_and_claim(call, wave, &claim, key).await,
         };
         let (settled, answer) = match done {
@@ -97,6 +104,16 @@ impl PostgresStore {
         Ok((settled, or_nothing(self.with_reason(answer, claim, key).await)?))
     }
 
+    /// Repeats a claim that was cut short.
+    async fn in_rounds(&self, claim: &Claim, key: Option<&str>) -> Result<Exchanged> {
+        loop {
+            let done = self.settle_and_claim(Call::Other, None, claim, key).await?;
+            if !matches!(done.1.outcome, ClaimOutcome::Nothing(Some(_))) {
+                return Ok(done);
+            }
+        }
+    }
+
     async fn claim_jobs(&self, kind: Call, claim: &Claim, key: Option<&str>) -> Result<ClaimAnswer> {
         let (call, family) = (ClaimParams::new(claim, key, true, self.given_now()), Some(claim.namespace.family()));
         call.result(&self.db.all_as(kind, family, statement!("claim"), &call.params()).await?)
@@ -109,7 +126,7 @@ impl PostgresStore {
         wave: Option<&Wave>,
         claim: &Claim,
         key: Option<&str>,
-    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+    ) -> Result<Exchanged> {
         let now = self.given_now();
         if claim.trace || claim.expect.is_some() {
             let mut randoms = self.randoms().await;
@@ -149,6 +166,9 @@ impl PostgresStore {
     async fn with_reason(&self, mut answer: ClaimAnswer, claim: Claim, key: Option<&str>) -> Result<ClaimAnswer> {
         const TRIES: usize = 3;
         if !claim.why {
+            if let ClaimOutcome::Nothing(why) = &mut answer.outcome {
+                *why = None;
+            }
             return Ok(answer);
         }
         for _ in 0..TRIES {
@@ -200,7 +220,8 @@ fn claim_inspected(
     let mut outcome = call.result(&session.all(statement!("claim"), &call.params())?)?.outcome;
     let found =
         if let ClaimOutcome::Claimed(jobs) = &outcome { jobs.first().map(|job| job.identity.id.clone()) } else { None };
-    if let Some(expected) = claim.expect.clone().filter(|_| claim.expect != found) {
+    let is_cut_short = matches!(outcome, ClaimOutcome::Nothing(Some(_)));
+    if let Some(expected) = claim.expect.clone().filter(|_| claim.expect != found && !is_cut_short) {
         session.command("ROLLBACK TO claim")?;
         outcome = ClaimOutcome::Mismatch { expected, found };
     }

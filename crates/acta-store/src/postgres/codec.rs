@@ -18,6 +18,9 @@ const IDENTITY_WIDTH: usize = 11;
 /// The index of the namespace id in `acta.whole`.
 pub(super) const NAMESPACE: usize = STANDING_WIDTH + IDENTITY_WIDTH + 5;
 
+/// The index of `claimed_at` in the result of a claim.
+pub(super) const CLAIMED_AT: usize = 12;
+
 fn unfit(column: usize, why: impl std::fmt::Display) -> Error {
     Error::Unreadable { place: format!("column {column} of a PostgreSQL result"), why: why.to_string() }
 }
@@ -300,7 +303,7 @@ fn claimed_one(row: &Row, robot: &Label) -> Result<Job> {
         expires_at: instant(row, 10)?,
         lease_expires_at: instant(row, 11)?,
         claimed_by: Some(robot.clone()),
-        claimed_at: instant(row, 12)?,
+        claimed_at: instant(row, CLAIMED_AT)?,
         retention: span(row, 13)?,
         ..flagged(State::Claimed, get(row, 4)?)
     };

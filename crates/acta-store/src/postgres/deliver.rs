@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use acta_core::internal::{delivery_record, is_request_key};
 use acta_core::rows::KeyRecord;
 use acta_core::rules::digest;
 use acta_core::store::{Dedup, Delivered, Enqueued, JobBatch, JobSpec};
@@ -180,12 +181,14 @@ impl<'a> Arrivals<'a> {
         let Self { places, keys, jobs } = self;
         let policy = session.policy(&deliver.namespace)?;
         let mut jobs: Vec<JobSpec> = jobs.iter().map(|job| policy.complete(job).into_owned()).collect();
-        let has_own: Vec<bool> = jobs.iter().map(|job| job.dedup.is_some()).collect();
-        for (job, key) in jobs.iter_mut().zip(&keys) {
-            job.dedup.get_or_insert_with(|| Dedup { key: (*key).clone(), while_live: false });
+        let are_free = jobs.iter().all(|job| job.dedup.is_none());
+        // Whether the delivery needs a record of its own. If not, its key becomes the job's deduplication key.
+        let has_own: Vec<bool> =
+            jobs.iter().zip(&keys).map(|(job, key)| job.dedup.is_some() || is_request_key(key)).collect();
+        for ((job, key), _) in jobs.iter_mut().zip(&keys).zip(&has_own).filter(|(_, has_own)| !**has_own) {
+            job.dedup = Some(Dedup { key: (*key).clone(), while_live: false });
         }
         let enqueue = JobBatch::new(deliver.namespace.clone(), jobs);
-        let are_free = !has_own.contains(&true);
         let columns = Columns::of(&enqueue, stems, given).free(are_free);
         let family = Some(deliver.namespace.family());
         let rows = session.all_in(family, statement!("enqueue"), &columns.params());
@@ -198,10 +201,10 @@ impl<'a> Arrivals<'a> {
         for (((key, answer), job), has_own) in keys.into_iter().zip(enqueued(&rows)?).zip(&enqueue.jobs).zip(has_own) {
             let digest = || digest(&job.payload);
             let record = match &answer {
+                _ if has_own => delivery_record(&policy, key, &Delivered::now(answer.clone()), now),
                 Enqueued { id, state, .. } if are_free => {
                     Some(KeyRecord { id: id.clone(), state: *state, digest: digest(), expires_at: None })
                 }
-                _ if has_own => Delivered::now(answer.clone()).record(now),
                 _ => None,
             };
             kept.extend(record.map(|record| (key.clone(), record)));

@@ -1,24 +1,38 @@
 //! The indexes that job search reads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::search::{Index, Searchable, Window};
+use acta_core::store::Found;
 use acta_core::{Job, Namespace, Result};
 
 use super::codec::{self, NAMESPACE, get};
 use super::connection::Param;
+use super::rows::most;
 use super::session::{Session, params, statement};
+use crate::search::{self, Index, Searchable, Window};
 
 pub(super) struct Indexes<'s>(pub(super) &'s Session);
 
+impl Indexes<'_> {
+    pub(super) fn oldest_ready(&mut self, wanted: &BTreeSet<Namespace>, limit: usize) -> Result<Vec<Found>> {
+        let mut queues = match wanted.first() {
+            Some(only) if wanted.len() == 1 => self.number_of(only)?.map(|ns| (ns, only.clone())).into_iter().collect(),
+            _ => self.queues()?,
+        };
+        queues.retain(|_, queue| wanted.contains(queue));
+        let numbers: Vec<i64> = queues.keys().copied().collect();
+        let rows = self.0.all(statement!("oldest_ready"), params![numbers => INT8_ARRAY, most(limit) => INT8])?;
+        let rows = rows.iter().map(|row| get(row, 0)).collect::<Result<Vec<_>>>()?;
+        search::outlines(self, &rows, &queues)
+    }
+}
+
 impl Searchable for Indexes<'_> {
-    fn exists(&mut self, namespace: &Namespace) -> Result<bool> {
-        Ok(self.0.namespace(namespace)?.is_some())
+    fn number_of(&mut self, namespace: &Namespace) -> Result<Option<i64>> {
+        Ok(self.0.namespace(namespace)?.map(|(ns, _)| ns.into()))
     }
 
     fn queues(&mut self) -> Result<BTreeMap<i64, Namespace>> {
-        // Stale statistics must not turn an ordered index scan into a scan and a sort.
-        self.0.command("SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL enable_sort = off; SET LOCAL jit = off")?;
         Ok(self.0.namespaces()?.into_iter().map(|(ns, queue)| (ns.into(), queue.namespace)).collect())
     }
 
@@ -40,8 +54,8 @@ impl Searchable for Indexes<'_> {
         self.0.all(&window.ordered(&sql), params)?.iter().map(|row| get(row, 0)).collect()
     }
 
-    fn load(&mut self, rows: &[i64]) -> Result<Vec<(i64, Job)>> {
-        let rows = self.0.all(statement!("load"), params![rows => INT8_ARRAY])?;
+    fn load(&mut self, rows: &[i64], without_payloads: bool) -> Result<Vec<(i64, Job)>> {
+        let rows = self.0.all(statement!("load"), params![rows => INT8_ARRAY, !without_payloads => BOOL])?;
         rows.iter().map(|row| Ok((get::<i32>(row, NAMESPACE)?.into(), codec::job(row, 0)?))).collect()
     }
 }

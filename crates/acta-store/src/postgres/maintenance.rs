@@ -1,10 +1,15 @@
 //! Recovery, pruning, counters and watermarks.
 
+use acta_core::internal::STALE_STATS_MS;
 use acta_core::{Error, JobId, Namespace, Result};
 
 use super::PostgresStore;
 use super::codec::get;
+use super::connection::Param;
 use super::session::{params, statement};
+
+/// How many rows of each kind one purge deletes.
+const MAX_PURGED: i32 = 1_000;
 
 impl PostgresStore {
     pub(super) async fn recover_queue(&self, namespace: &Namespace) -> Result<usize> {
@@ -12,13 +17,31 @@ impl PostgresStore {
         let rows = self.db.all(None, statement!("recover"), params).await?;
         let changed: Vec<i64> = rows.first().map_or(Ok(Vec::new()), |row| get(row, 0))?;
         // Ledger-wide maintenance runs with each queue's recovery.
-        self.maintain().await?;
+        self.maintain(Some(namespace)).await?;
         Ok(changed.len())
     }
 
     /// Aggregates the counters and raises the claim watermarks; see `sql/functions/maintenance.sql`.
-    pub(super) async fn maintain(&self) -> Result<()> {
-        self.db.all(None, statement!("maintain"), params![self.given_now() => INT8]).await.map(|_| ())
+    async fn maintain(&self, queue: Option<&Namespace>) -> Result<()> {
+        let queue = queue.map(ToString::to_string);
+        while self.has_more(statement!("maintain"), params![self.given_now() => INT8, queue => TEXT]).await? {}
+        Ok(())
+    }
+
+    async fn has_more(&self, sql: &str, params: &[Param<'_>]) -> Result<bool> {
+        self.db.all(None, sql, params).await?.first().map_or(Ok(false), |row| get(row, 0))
+    }
+
+    pub(super) async fn list_due_queues(&self) -> Result<Vec<Result<Namespace>>> {
+        self.maintain(None).await?;
+        let params = params![self.given_now() => INT8, STALE_STATS_MS => INT8];
+        let rows = self.db.all(None, statement!("due_queues"), params).await?;
+        let parse = |path: &str| path.parse().map_err(|error| self.db.unreadable("namespaces", error));
+        Ok(rows.iter().map(|row| parse(get(row, 0)?)).collect())
+    }
+
+    pub(super) async fn purge_some(&self) -> Result<bool> {
+        self.has_more(statement!("purge"), params![MAX_PURGED => INT4]).await
     }
 
     pub(super) async fn apply_retention_to(&self, namespace: &Namespace, ids: &[JobId]) -> Result<()> {

@@ -6,7 +6,7 @@ use super::codec::get;
 use super::connection::{Client, Connections};
 use crate::migration::{Migration, Pending, behind};
 
-static MIGRATIONS: [Migration; 13] = [
+static MIGRATIONS: [Migration; 14] = [
     Migration { version: 1, name: "ledger", sql: include_str!("sql/migrations/0001_ledger.sql") },
     Migration { version: 2, name: "lean_standing", sql: include_str!("sql/migrations/0002_lean_standing.sql") },
     Migration { version: 3, name: "traceparent", sql: include_str!("sql/migrations/0003_traceparent.sql") },
@@ -20,6 +20,7 @@ static MIGRATIONS: [Migration; 13] = [
     Migration { version: 11, name: "claims", sql: include_str!("sql/migrations/0011_claims.sql") },
     Migration { version: 12, name: "receipts", sql: include_str!("sql/migrations/0012_receipts.sql") },
     Migration { version: 13, name: "attributes", sql: include_str!("sql/migrations/0013_attributes.sql") },
+    Migration { version: 14, name: "rounds", sql: include_str!("sql/migrations/0014_rounds.sql") },
 ];
 
 /// Records the privileges in the schema, then drops the functions of the earlier release.

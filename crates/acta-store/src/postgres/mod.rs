@@ -21,6 +21,7 @@ mod driver;
 mod enqueue;
 mod errors;
 mod examine;
+mod limits;
 mod list;
 mod listener;
 mod logs;
@@ -281,7 +282,7 @@ impl Store for PostgresStore {
     }
 
     async fn job(&self, id: JobId) -> Result<Found> {
-        self.find(id).await
+        self.find(id, false).await
     }
 
     async fn key_holder(&self, namespace: Namespace, key: Label) -> Result<Option<JobId>> {
@@ -353,7 +354,7 @@ impl Store for PostgresStore {
     }
 
     async fn search(&self, query: JobQuery) -> Result<Page> {
-        self.read(move |session| crate::search::page(&mut list::Indexes(session), &query)).await
+        self.read_in_order(move |session| crate::search::page(&mut list::Indexes(session), &query)).await
     }
 
     async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
@@ -436,6 +437,27 @@ impl Store for PostgresStore {
 
     async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
         self.apply_retention_to(&namespace, &ids).await
+    }
+
+    async fn outline(&self, id: JobId) -> Result<Found> {
+        self.find(id, true).await
+    }
+
+    async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
+        self.policies_of(&queues).await
+    }
+
+    async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
+        self.read_in_order(move |session| list::Indexes(session).oldest_ready(&queues.into_iter().collect(), limit))
+            .await
+    }
+
+    async fn due_queues(&self) -> Result<Vec<Result<Namespace>>> {
+        self.list_due_queues().await
+    }
+
+    async fn purge(&self) -> Result<bool> {
+        self.purge_some().await
     }
 
     async fn check_writable(&self) -> Result<()> {

@@ -2,16 +2,19 @@
 
 use acta_core::history::Entry;
 use acta_core::store::{Found, Overview, QueueFilter};
-use acta_core::{Error, JobId, Namespace, Result, Rules, Seeded};
+use acta_core::{Error, JobId, Namespace, QueueConfig, Result, Rules, Seeded};
 
 use super::PostgresStore;
 use super::codec::{self, get};
+use super::list::Indexes;
 use super::rows::PgRows;
-use super::session::{NamespaceNumber, Session, params, statement};
+use super::session::{Session, params, statement};
+use super::stats::Figures;
 use super::transaction::{now, with_rules};
+use crate::search::Searchable as _;
 
 /// The namespace and the row of the job with this id.
-pub(super) fn locate(session: &Session, id: &JobId) -> Result<(NamespaceNumber, i64)> {
+pub(super) fn locate(session: &Session, id: &JobId) -> Result<(Namespace, i64)> {
     let mut found = None;
     if let Some(row) = id.row() {
         found = session.first(statement!("locate"), params![row.cast_signed() => INT8, id.as_str() => TEXT])?;
@@ -20,14 +23,8 @@ pub(super) fn locate(session: &Session, id: &JobId) -> Result<(NamespaceNumber, 
         found = session.first(statement!("locate_foreign"), params![id.as_str() => TEXT])?;
     }
     let row = found.ok_or_else(|| Error::not_found("job", id.as_str()))?;
-    Ok((get(&row, 0)?, get(&row, 1)?))
-}
-
-fn namespace_of(session: &Session, ns: NamespaceNumber) -> Result<Namespace> {
-    let found = session.namespaces()?.into_iter().find(|(number, _)| *number == ns);
-    found
-        .map(|(_, queue)| queue.namespace)
-        .ok_or_else(|| session.unreadable("namespaces", format!("unknown namespace id {ns}")))
+    let queue = get::<&str>(&row, 0)?.parse().map_err(|error| session.unreadable("namespaces", error))?;
+    Ok((queue, get(&row, 1)?))
 }
 
 impl PostgresStore {
@@ -49,21 +46,18 @@ impl PostgresStore {
     ) -> Result<T> {
         let clock = self.clock.clone();
         self.read_rows(move |session| {
-            let (ns, _) = locate(session, &id)?;
-            let namespace = namespace_of(session, ns)?;
+            let (namespace, _) = locate(session, &id)?;
             let found = with_rules(session, clock.as_deref(), &namespace, |rules| operation(rules, &id))?;
             found.ok_or_else(|| Error::not_found("job", id.as_str()))
         })
         .await
     }
 
-    pub(super) async fn find(&self, id: JobId) -> Result<Found> {
+    pub(super) async fn find(&self, id: JobId, without_payload: bool) -> Result<Found> {
         self.read_rows(move |session| {
-            let (ns, row) = locate(session, &id)?;
-            let namespace = namespace_of(session, ns)?;
-            let found = session.first(statement!("whole"), params![row => INT8])?;
-            let found = found.ok_or_else(|| Error::not_found("job", id.as_str()))?;
-            Ok(Found { namespace, job: codec::job(&found, 0)? })
+            let (namespace, row) = locate(session, &id)?;
+            let found = Indexes(session).load(&[row], without_payload)?.pop();
+            Ok(Found { namespace, job: found.ok_or_else(|| Error::not_found("job", id.as_str()))?.1 })
         })
         .await
     }
@@ -71,15 +65,28 @@ impl PostgresStore {
     pub(super) async fn overview(&self, filter: QueueFilter) -> Result<Overview> {
         let clock = self.clock.clone();
         self.read(move |session| {
-            let now = now(session, clock.as_deref())?;
-            let mut overview = Overview::default();
-            for (ns, queue) in session.namespaces()?.into_iter().filter(|(_, queue)| filter.takes(&queue.namespace)) {
+            let queues = match filter.namespace.as_ref().map(|only| session.namespace(only)) {
+                None => session.namespaces()?,
+                Some(Err(Error::CaseDiffers { .. })) => Vec::new(),
+                Some(only) => Vec::from_iter(only?),
+            };
+            let (now, mut overview) = (now(session, clock.as_deref())?, Overview::default());
+            let mut figures = Figures::read(session, &queues, filter.activity, now)?;
+            for (ns, queue) in queues {
                 let mut rows = PgRows::new(session, ns, queue, now);
+                rows.figures = Some(&mut figures);
                 Rules::new(&mut rows, now, &mut Seeded::new(0)).overview(&filter, &mut overview)?;
             }
             Ok(overview)
         })
         .await
+    }
+
+    pub(super) async fn policies_of(&self, queues: &[Namespace]) -> Result<Vec<QueueConfig>> {
+        let paths: Vec<String> = queues.iter().map(ToString::to_string).collect();
+        let rows = self.db.all(None, statement!("policies"), params![paths => TEXT_ARRAY]).await?;
+        let decode = |text| serde_json::from_str(text).map_err(|error| self.db.unreadable("policy", error));
+        rows.iter().map(|row| decode(get(row, 0)?)).collect()
     }
 
     pub(super) async fn history_of(&self, id: JobId) -> Result<Vec<Entry>> {

@@ -15,7 +15,9 @@ use acta_core::{
 use super::cells::{Cells, millis};
 use super::codec::{self, get};
 use super::connection::Param;
+use super::limits;
 use super::session::{NamespaceNumber, Session, params, statement, written};
+use super::stats::Figures;
 
 /// One namespace inside one transaction.
 pub(super) struct PgRows<'s> {
@@ -24,6 +26,8 @@ pub(super) struct PgRows<'s> {
     queue: Queue,
     now: Timestamp,
     counts: BTreeMap<Tally, i64>,
+    /// What an overview has read ahead.
+    pub(super) figures: Option<&'s mut Figures>,
 }
 
 pub(super) fn most(limit: usize) -> i64 {
@@ -32,7 +36,7 @@ pub(super) fn most(limit: usize) -> i64 {
 
 impl<'s> PgRows<'s> {
     pub(super) fn new(session: &'s Session, ns: NamespaceNumber, queue: Queue, now: Timestamp) -> Self {
-        Self { session, ns, queue, now, counts: BTreeMap::new() }
+        Self { session, ns, queue, now, counts: BTreeMap::new(), figures: None }
     }
 
     /// Writes the count deltas. Call it last.
@@ -86,7 +90,7 @@ impl<'s> PgRows<'s> {
         self.session.first(sql, params)?.map(|row| codec::row_and_standing(&row, 0)).transpose()
     }
 
-    fn numbers(&self, names: Option<&[Name]>) -> Result<Option<Vec<i32>>> {
+    pub(super) fn numbers(&self, names: Option<&[Name]>) -> Result<Option<Vec<i32>>> {
         let Some(names) = names else { return Ok(None) };
         let names: Vec<&str> = names.iter().map(Name::as_str).collect();
         get(&self.session.one(statement!("numbers"), params![names => TEXT_ARRAY])?, 0)
@@ -96,6 +100,12 @@ impl<'s> PgRows<'s> {
         let numbers = self.numbers(names)?;
         let found = self.session.first(sql, params![self.ns => INT4, numbers => INT4_ARRAY])?;
         found.map_or(Ok(None), |row| codec::instant(&row, 0))
+    }
+
+    fn immutable(&self, row: u64, with_payload: bool) -> Result<Identity> {
+        let found =
+            self.session.first(statement!("identity"), params![row.cast_signed() => INT8, with_payload => BOOL])?;
+        codec::identity(&found.ok_or_else(|| self.missing(row))?, 0)
     }
 
     fn one_lane(&self, sql: &str, params: &[Param<'_>]) -> Result<Option<Lane>> {
@@ -123,12 +133,22 @@ impl<'s> PgRows<'s> {
 }
 
 impl Rows for PgRows<'_> {
-    fn holders(&mut self) -> Result<Vec<Identity>> {
-        self.session
-            .all(statement!("holders"), params![self.ns => INT4])?
-            .iter()
-            .map(|row| Ok(codec::job(row, 0)?.identity))
-            .collect()
+    fn slots(&mut self, _config: &QueueConfig) -> Result<Vec<(JobId, Option<String>)>> {
+        limits::slots(self)
+    }
+
+    fn limit_key(&mut self, row: u64, config: &QueueConfig) -> Result<Option<String>> {
+        limits::key(self, row, config)
+    }
+
+    fn parked_keys(
+        &mut self,
+        now: Timestamp,
+        names: Option<&[Name]>,
+        _config: &QueueConfig,
+        room: &dyn Fn(&str) -> usize,
+    ) -> Result<Vec<(u64, JobState, Option<String>)>> {
+        limits::parked(self, now, names, room)
     }
 
     fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
@@ -170,8 +190,11 @@ impl Rows for PgRows<'_> {
     }
 
     fn identity(&mut self, row: u64) -> Result<Identity> {
-        let found = self.session.first(statement!("identity"), params![row.cast_signed() => INT8])?;
-        codec::identity(&found.ok_or_else(|| self.missing(row))?, 0)
+        self.immutable(row, true)
+    }
+
+    fn outline(&mut self, row: u64) -> Result<Identity> {
+        self.immutable(row, false)
     }
 
     fn standing(&mut self, row: u64) -> Result<JobState> {
@@ -229,10 +252,7 @@ impl Rows for PgRows<'_> {
     }
 
     fn tallies(&mut self) -> Result<Tallies> {
-        let mut tallies = Tallies::new();
-        for row in self.session.all(statement!("tallies"), params![self.ns => INT4])? {
-            tallies.insert(codec::tally(get(&row, 0)?)?, codec::number(&row, 1)?);
-        }
+        let mut tallies = Tallies::from_iter(self.kept_tallies()?);
         for (tally, change) in &self.counts {
             let count = tallies.entry(*tally).or_default();
             *count = count.saturating_add_signed(*change);
@@ -283,11 +303,14 @@ impl Rows for PgRows<'_> {
         names: Option<&[Name]>,
         limit: usize,
     ) -> Result<Vec<(u64, JobState, Identity)>> {
+        let upcoming = self.upcoming(now, names, limit)?;
+        upcoming.into_iter().map(|(row, state)| Ok((row, state, self.identity(row)?))).collect()
+    }
+
+    fn upcoming(&mut self, now: Timestamp, names: Option<&[Name]>, limit: usize) -> Result<Vec<(u64, JobState)>> {
         let numbers = self.numbers(names)?;
         let params = params![self.ns => INT4, numbers => INT4_ARRAY, now.as_millis() => INT8, most(limit) => INT8];
-        let found = self.session.all(statement!("candidates"), params)?;
-        let jobs = found.iter().map(|row| codec::job(row, 0));
-        jobs.map(|job| job.map(|job| (job.row, job.standing, job.identity))).collect()
+        self.standings(statement!("upcoming"), params)
     }
 
     fn any_head_named(&mut self, names: &[Name]) -> Result<bool> {
@@ -314,6 +337,9 @@ impl Rows for PgRows<'_> {
     }
 
     fn last_hold(&mut self, lane: Option<&Label>) -> Result<Option<Entry>> {
+        if let (Some(figures), None) = (&mut self.figures, lane) {
+            return Ok(figures.hold(self.ns));
+        }
         let lane = lane.map(Label::as_str);
         let found = self.session.first(statement!("last_hold"), params![self.ns => INT4, lane => TEXT])?;
         found.as_ref().map(codec::entry).transpose()

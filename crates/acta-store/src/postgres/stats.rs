@@ -1,12 +1,19 @@
-//! The worker registry and per-minute throughput.
+//! Counts, the worker registry and per-minute throughput.
 
-use acta_core::stats::{Flow, Minute, Presence, Registered, WorkerInfo};
+use std::collections::HashMap;
+
+use acta_core::history::Entry;
+use acta_core::job::Tally;
+use acta_core::policy::MAX_WORKERS;
+use acta_core::rows::Queue;
+use acta_core::stats::{Flow, Minute, Presence, Registered, WorkerInfo, first_minute};
 use acta_core::{Label, Result, Timestamp};
 use tokio_postgres::Row;
 
 use super::codec::{self, get};
+use super::connection::Param;
 use super::rows::{PgRows, most};
-use super::session::{params, statement};
+use super::session::{NamespaceNumber, Session, params, statement};
 
 const MINUTE_MS: i64 = 60_000;
 
@@ -45,11 +52,92 @@ fn worker(row: &Row) -> Result<Registered> {
     Ok(Registered { card, started_at: instant(7)?, seen_at: instant(8)? })
 }
 
+/// The rows of several queues.
+struct ByQueue<T>(HashMap<NamespaceNumber, Vec<T>>);
+
+impl<T> ByQueue<T> {
+    /// Runs a statement whose last column is the queue's number.
+    fn read(session: &Session, sql: &str, params: &[Param<'_>], decode: impl Fn(&Row) -> Result<T>) -> Result<Self> {
+        let mut all = Self::none();
+        for row in session.all(sql, params)? {
+            all.0.entry(get(&row, row.len() - 1)?).or_default().push(decode(&row)?);
+        }
+        Ok(all)
+    }
+
+    fn none() -> Self {
+        Self(HashMap::new())
+    }
+
+    fn take(&mut self, ns: NamespaceNumber) -> Vec<T> {
+        self.0.remove(&ns).unwrap_or_default()
+    }
+}
+
+fn tallies(session: &Session, queues: &[NamespaceNumber]) -> Result<ByQueue<(Tally, u64)>> {
+    let decode = |row: &Row| Ok((codec::tally(get(row, 0)?)?, codec::number(row, 1)?));
+    ByQueue::read(session, statement!("tallies"), params![queues => INT4_ARRAY], decode)
+}
+
+fn minutes(session: &Session, queues: &[NamespaceNumber], from: Timestamp) -> Result<ByQueue<Minute>> {
+    let params = params![queues => INT4_ARRAY, from.as_millis() / MINUTE_MS => INT8];
+    ByQueue::read(session, statement!("minutes"), params, minute)
+}
+
+fn workers(session: &Session, queues: &[NamespaceNumber], limit: usize) -> Result<ByQueue<Registered>> {
+    ByQueue::read(session, statement!("workers"), params![queues => INT4_ARRAY, most(limit) => INT8], worker)
+}
+
+/// What an overview reads of its queues, with one statement for each kind.
+pub(super) struct Figures {
+    tallies: ByQueue<(Tally, u64)>,
+    holds: ByQueue<Entry>,
+    minutes: ByQueue<Minute>,
+    workers: ByQueue<Registered>,
+}
+
+impl Figures {
+    pub(super) fn read(
+        session: &Session,
+        queues: &[(NamespaceNumber, Queue)],
+        activity: Option<usize>,
+        now: Timestamp,
+    ) -> Result<Self> {
+        let all: Vec<_> = queues.iter().map(|(ns, _)| *ns).collect();
+        let paused: Vec<_> = queues.iter().filter(|(_, queue)| queue.paused).map(|(ns, _)| *ns).collect();
+        Ok(Self {
+            tallies: tallies(session, &all)?,
+            holds: if paused.is_empty() {
+                ByQueue::none()
+            } else {
+                ByQueue::read(session, statement!("queue_holds"), params![paused => INT4_ARRAY], codec::entry)?
+            },
+            minutes: match activity {
+                Some(count @ 1..) => minutes(session, &all, first_minute(now, count))?,
+                _ => ByQueue::none(),
+            },
+            workers: if activity.is_some() { workers(session, &all, MAX_WORKERS)? } else { ByQueue::none() },
+        })
+    }
+
+    pub(super) fn hold(&mut self, ns: NamespaceNumber) -> Option<Entry> {
+        self.holds.take(ns).pop()
+    }
+}
+
 impl PgRows<'_> {
-    /// The aggregated minutes, plus the deltas not yet aggregated.
+    pub(super) fn kept_tallies(&mut self) -> Result<Vec<(Tally, u64)>> {
+        Ok(match &mut self.figures {
+            Some(figures) => figures.tallies.take(self.ns),
+            None => tallies(self.session, &[self.ns])?.take(self.ns),
+        })
+    }
+
     pub(super) fn kept_minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>> {
-        let params = params![self.ns => INT4, from.as_millis() / MINUTE_MS => INT8];
-        self.session.all(statement!("minutes"), params)?.iter().map(minute).collect()
+        Ok(match &mut self.figures {
+            Some(figures) => figures.minutes.take(self.ns),
+            None => minutes(self.session, &[self.ns], from)?.take(self.ns),
+        })
     }
 
     pub(super) fn forget_minutes(&mut self, before: Timestamp, limit: usize) -> Result<()> {
@@ -64,8 +152,10 @@ impl PgRows<'_> {
     }
 
     pub(super) fn kept_workers(&mut self, limit: usize) -> Result<Vec<Registered>> {
-        let params = params![self.ns => INT4, most(limit) => INT8];
-        self.session.all(statement!("workers"), params)?.iter().map(worker).collect()
+        Ok(match &mut self.figures {
+            Some(figures) => figures.workers.take(self.ns),
+            None => workers(self.session, &[self.ns], limit)?.take(self.ns),
+        })
     }
 
     pub(super) fn keep_worker(&mut self, worker: &Registered) -> Result<()> {

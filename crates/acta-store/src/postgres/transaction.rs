@@ -18,6 +18,8 @@ pub(super) const BEGIN_WRITE: &str =
 const NO_SCANS: &str = "SET LOCAL enable_seqscan = off; SET LOCAL jit = off";
 const ROW_BY_ROW: &str =
     "SET LOCAL enable_bitmapscan = off; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off";
+/// Stale statistics must not turn an ordered index scan into a scan and a sort.
+const IN_INDEX_ORDER: &str = "SET LOCAL enable_bitmapscan = off; SET LOCAL enable_sort = off";
 /// A read waits only for locks on whole tables.
 const BEGIN_READ: &str =
     "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL jit = off; SET LOCAL lock_timeout = '5s'";
@@ -114,6 +116,14 @@ impl PostgresStore {
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         self.transaction_on(self.db.get().await?, format!("{BEGIN_READ}; {NO_SCANS}; {ROW_BY_ROW}"), work).await
+    }
+
+    /// Like [`PostgresStore::read`], for searches.
+    pub(super) async fn read_in_order<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        self.transaction_on(self.db.get().await?, format!("{BEGIN_READ}; {NO_SCANS}; {IN_INDEX_ORDER}"), work).await
     }
 
     /// A read-only transaction on one snapshot.

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::path::Path;
 
+use acta_core::policy::MAX_BYTES_PER_CALL;
 use acta_core::{Error, JobId, JobState, Result};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, OptionalExtension, Params, Row};
@@ -50,9 +51,6 @@ pub(super) struct Db {
     inserts: RefCell<HashMap<(&'static str, usize), String>>,
 }
 
-/// The number of 4 KiB pages in the write-ahead log that triggers a checkpoint.
-const WAL_PAGES: i64 = 4_000;
-
 /// How many of `left` rows one statement inserts: few sizes, so that few statements are prepared.
 pub(super) fn chunk_of(left: usize) -> usize {
     match left {
@@ -90,12 +88,16 @@ pub(super) fn insert_of(one: &str, rows: usize) -> String {
     format!("{head}VALUES {}{tail}", vec![row; rows].join(", "))
 }
 
+/// In the mask of an update: also clear `limit_key`.
+pub(super) const CLEAR_LIMIT_KEY: u64 = 1 << codec::CELLS;
+
 /// The statement that updates the columns in `mask` for this many jobs.
 ///
 /// It needs no statement journal, because a failed statement rolls back the whole operation.
 pub(super) fn update_of(mask: u64, jobs: usize) -> String {
     let columns = (0..codec::CELLS).filter(|index| mask & 1 << index != 0);
-    let assignments: Vec<String> = columns.map(|index| format!("{} = ?", codec::COLUMNS[index])).collect();
+    let mut assignments: Vec<String> = columns.map(|index| format!("{} = ?", codec::COLUMNS[index])).collect();
+    assignments.extend((mask & CLEAR_LIMIT_KEY != 0).then(|| "limit_key = NULL".into()));
     format!("UPDATE OR FAIL acta_standing SET {} WHERE job IN ({})", assignments.join(", "), marks(jobs))
 }
 
@@ -126,8 +128,8 @@ impl Db {
                     Synchronous::Normal => "normal",
                 };
                 db.raw.pragma_update(None, "synchronous", word)?;
-                // A checkpoint syncs three times. Rarer checkpoints also merge repeated writes to a page.
-                db.raw.pragma_update_and_check(None, "wal_autocheckpoint", WAL_PAGES, |_| Ok(()))?;
+                // The writer thread runs the checkpoints.
+                db.raw.pragma_update_and_check(None, "wal_autocheckpoint", 0, |_| Ok(()))?;
             } else {
                 db.raw.pragma_update(None, "query_only", true)?;
             }
@@ -186,6 +188,28 @@ impl Db {
     ) -> Result<Vec<T>> {
         let run =
             || self.raw.prepare_cached(statement.sql)?.query_map(params, read)?.collect::<rusqlite::Result<Vec<T>>>();
+        run().map_err(|error| self.fault(&error))
+    }
+
+    /// The rows of a query, up to the one with which they reach the byte budget.
+    pub(super) fn within_budget<T>(
+        &self,
+        statement: Statement,
+        params: impl Params,
+        read: impl FnMut(&Row<'_>) -> rusqlite::Result<T>,
+        bytes_of: impl Fn(&T) -> usize,
+    ) -> Result<Vec<T>> {
+        let run = || {
+            let mut prepared = self.raw.prepare_cached(statement.sql)?;
+            let (mut rows, mut found, mut bytes) = (prepared.query_map(params, read)?, Vec::new(), 0);
+            while bytes < MAX_BYTES_PER_CALL
+                && let Some(row) = rows.next().transpose()?
+            {
+                bytes += bytes_of(&row);
+                found.push(row);
+            }
+            Ok(found)
+        };
         run().map_err(|error| self.fault(&error))
     }
 

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use crate::search::{Index, Searchable, Window};
-use acta_core::{Detail, Job, Namespace, Result, Rows};
+use acta_core::internal::page_bytes;
+use acta_core::policy::MAX_BYTES_PER_CALL;
+use acta_core::store::Found;
+use acta_core::{Detail, Error, Job, JobId, Namespace, Result, State};
 use rusqlite::Params;
 
 use super::codec;
 use super::connection::statement;
-use super::rows::SqlRows;
+use super::rows::jobs::detail;
 use super::session::{Session, queue_columns};
+use crate::search::{self, Index, Searchable, Window};
 
 /// The lane index is divided into blocks of 2^12 rows.
 const BLOCK_BITS: u32 = 12;
@@ -21,6 +24,25 @@ impl Indexes<'_, '_> {
         let run =
             || self.0.db.raw.prepare_cached(sql)?.query_map(params, |row| row.get(0))?.collect::<rusqlite::Result<_>>();
         run().map_err(|error| self.0.db.fault(&error))
+    }
+
+    pub(super) fn job(&mut self, id: &JobId, without_payload: bool) -> Result<Found> {
+        let (namespace, row) = self.0.locate(id)?;
+        let (_, job) = self.load(&[row], without_payload)?.pop().ok_or_else(|| Error::not_found("job", id.as_str()))?;
+        Ok(Found { namespace, job })
+    }
+
+    pub(super) fn oldest_ready(&mut self, wanted: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
+        let window =
+            Window { low: 0, high: i64::MAX, limit: i64::try_from(limit).unwrap_or(i64::MAX), ascending: true };
+        let (mut queues, mut rows) = (BTreeMap::new(), Vec::new());
+        for queue in wanted {
+            let Some(ns) = self.number_of(&queue)? else { continue };
+            let groups = format!("[[{ns},{}]]", State::Ready.code());
+            rows.extend(self.rows(&Index::Status { groups, name: None }, window)?);
+            queues.insert(ns, queue);
+        }
+        search::outlines(self, &rows, &queues)
     }
 
     fn lane_rows(&self, queues: &str, lane: &str, window: Window) -> Result<Vec<i64>> {
@@ -47,8 +69,8 @@ impl Indexes<'_, '_> {
 }
 
 impl Searchable for Indexes<'_, '_> {
-    fn exists(&mut self, namespace: &Namespace) -> Result<bool> {
-        Ok(self.0.namespace(namespace)?.is_some())
+    fn number_of(&mut self, namespace: &Namespace) -> Result<Option<i64>> {
+        Ok(self.0.namespace(namespace)?.map(|(ns, _)| ns))
     }
 
     fn queues(&mut self) -> Result<BTreeMap<i64, Namespace>> {
@@ -74,20 +96,20 @@ impl Searchable for Indexes<'_, '_> {
         }
     }
 
-    fn load(&mut self, rows: &[i64]) -> Result<Vec<(i64, Job)>> {
-        let mut jobs = Vec::with_capacity(rows.len());
+    fn load(&mut self, rows: &[i64], without_payloads: bool) -> Result<Vec<(i64, Job)>> {
+        let (db, mut jobs, mut bytes) = (self.0.db, Vec::new(), 0);
         for number in rows {
-            let found = self.0.db.first(statement!("load"), [number], |row| {
+            let found = db.first(statement!("load"), (number, !without_payloads), |row| {
                 Ok((codec::candidate(row)?, row.get(1 + codec::STATE_WIDTH + codec::IDENTITY_WIDTH)?))
             })?;
             let Some(((row, standing, identity), ns)) = found else { continue };
-            let detail = if standing.has_detail {
-                let queue = self.0.namespace_numbered(ns)?;
-                SqlRows::new(self.0, ns, queue).detail(row)?
-            } else {
-                Detail::default()
-            };
-            jobs.push((ns, Job { row, identity, standing, detail }));
+            let detail = if standing.has_detail { detail(db, row, !without_payloads)? } else { Detail::default() };
+            let job = Job { row, identity, standing, detail };
+            bytes += page_bytes(&job);
+            jobs.push((ns, job));
+            if bytes >= MAX_BYTES_PER_CALL {
+                break;
+            }
         }
         Ok(jobs)
     }

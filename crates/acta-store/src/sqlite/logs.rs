@@ -1,20 +1,14 @@
 //! Job logs.
 
 use acta_core::internal::log;
-use acta_core::{Error, JobId, Namespace, Result};
+use acta_core::{JobId, Namespace, Result};
 
 use super::codec;
 use super::connection::statement;
 use super::session::Session;
 
-fn row_of(session: &mut Session<'_>, id: &JobId) -> Result<i64> {
-    let missing = || Error::not_found("job", id.as_str());
-    let namespace = session.locate(id)?.ok_or_else(missing)?;
-    Ok(session.rules(&namespace, |rules| rules.job(id))?.ok_or_else(missing)?.row.cast_signed())
-}
-
 pub(super) fn append(session: &mut Session<'_>, id: &JobId, text: &str) -> Result<()> {
-    let job = row_of(session, id)?;
+    let (_, job) = session.locate(id)?;
     let length = session.db.first(statement!("log_length"), [job], |row| codec::number(row, 0))?.unwrap_or(0);
     let chunk = log::fit(length, text);
     if !chunk.is_empty() {
@@ -24,7 +18,7 @@ pub(super) fn append(session: &mut Session<'_>, id: &JobId, text: &str) -> Resul
 }
 
 pub(super) fn read(session: &mut Session<'_>, id: &JobId, offset: u64) -> Result<String> {
-    let params = (row_of(session, id)?, offset.cast_signed());
+    let params = (session.locate(id)?.1, offset.cast_signed());
     Ok(log::join(
         session.db.all(statement!("read_log"), params, |row| Ok((codec::number(row, 0)?, row.get(1)?)))?,
         offset,

@@ -6,13 +6,14 @@ use acta_core::store::Finding;
 use super::connection::Db;
 use crate::migration::{Migration, Pending, behind};
 
-static MIGRATIONS: [Migration; 6] = [
+static MIGRATIONS: [Migration; 7] = [
     Migration { version: 1, name: "ledger", sql: include_str!("sql/migrations/0001_ledger.sql") },
     Migration { version: 2, name: "traceparent", sql: include_str!("sql/migrations/0002_traceparent.sql") },
     Migration { version: 3, name: "vitals", sql: include_str!("sql/migrations/0003_vitals.sql") },
     Migration { version: 4, name: "lean_jobs", sql: include_str!("sql/migrations/0004_lean_jobs.sql") },
     Migration { version: 5, name: "server", sql: include_str!("sql/migrations/0005_server.sql") },
     Migration { version: 6, name: "attributes", sql: include_str!("sql/migrations/0006_attributes.sql") },
+    Migration { version: 7, name: "rounds", sql: include_str!("sql/migrations/0007_rounds.sql") },
 ];
 
 /// What [`migrate`] does before and after the migrations, for a script that is run by hand.

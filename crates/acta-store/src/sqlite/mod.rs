@@ -3,6 +3,7 @@
 mod admin;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite"))]
 mod caller;
+mod claim;
 mod codec;
 mod connection;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite"))]
@@ -10,6 +11,7 @@ mod driver;
 mod errors;
 mod list;
 mod logs;
+mod maintenance;
 mod migrate;
 #[cfg(test)]
 mod plans;
@@ -22,6 +24,8 @@ mod stats;
 mod threads;
 mod transfer;
 mod wal;
+#[cfg(test)]
+mod work;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -29,7 +33,7 @@ use std::sync::{Arc, Mutex};
 use acta_core::QueueConfig;
 use acta_core::explain::{Diagnosis, Explanation, LaneView};
 use acta_core::history::Entry;
-use acta_core::internal::{self, receipt};
+use acta_core::internal;
 use acta_core::limit::LimitUsage;
 use acta_core::memory::Common;
 use acta_core::random::Random;
@@ -187,10 +191,6 @@ fn existing<T>(
     session.rules(namespace, operation)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))
 }
 
-fn located(session: &mut Session<'_>, id: &JobId) -> Result<Namespace> {
-    session.locate(id)?.ok_or_else(|| Error::not_found("job", id.as_str()))
-}
-
 #[async_trait]
 impl Store for SqliteStore {
     async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>> {
@@ -202,11 +202,7 @@ impl Store for SqliteStore {
     }
 
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
-        self.write(move |session| {
-            let answer = session.rules(&claim.namespace, |rules| rules.claim(&claim))?;
-            Ok(answer.unwrap_or_else(|| ClaimAnswer::no_such_queue(&claim)))
-        })
-        .await
+        Ok(self.exchange_jobs(None, claim, None).await?.1)
     }
 
     async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
@@ -214,12 +210,7 @@ impl Store for SqliteStore {
     }
 
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        receipt::check_same_queue(&wave, &claim)?;
-        self.write(move |session| {
-            let answer = session.rules(&wave.namespace, |rules| rules.exchange(&wave.settlements, &claim))?;
-            Ok(answer.unwrap_or_else(|| (wave.no_such_queue(), ClaimAnswer::no_such_queue(&claim))))
-        })
-        .await
+        self.exchange_jobs(Some(wave), claim, None).await
     }
 
     async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
@@ -264,14 +255,7 @@ impl Store for SqliteStore {
     }
 
     async fn job(&self, id: JobId) -> Result<Found> {
-        self.reader
-            .run(move |session| {
-                let namespace = located(session, &id)?;
-                let found = session.rules(&namespace, |rules| rules.job(&id))?;
-                let job = found.ok_or_else(|| Error::not_found("job", id.as_str()))?;
-                Ok(Found { namespace, job })
-            })
-            .await
+        self.reader.run(move |session| list::Indexes(session).job(&id, false)).await
     }
 
     async fn key_holder(&self, namespace: Namespace, key: Label) -> Result<Option<JobId>> {
@@ -285,10 +269,8 @@ impl Store for SqliteStore {
     async fn history(&self, id: JobId) -> Result<Vec<Entry>> {
         self.reader
             .run(move |session| {
-                let namespace = located(session, &id)?;
-                let job = session.rules(&namespace, |rules| rules.job(&id))?;
-                let row = job.map_or(0, |job| job.row);
-                session.db.all(statement!("history"), [row.cast_signed()], codec::entry)
+                let (_, row) = session.locate(&id)?;
+                session.db.all(statement!("history"), [row], codec::entry)
             })
             .await
     }
@@ -296,7 +278,7 @@ impl Store for SqliteStore {
     async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>> {
         self.reader
             .run(move |session| {
-                let namespace = located(session, &id)?;
+                let (namespace, _) = session.locate(&id)?;
                 Ok(session.rules(&namespace, |rules| rules.steps(&id))?.unwrap_or_default())
             })
             .await
@@ -311,19 +293,7 @@ impl Store for SqliteStore {
     }
 
     async fn queues(&self, filter: QueueFilter) -> Result<Overview> {
-        self.reader
-            .run(move |session| {
-                let rows = session.db.all(statement!("namespaces"), [], session::queue_columns)?;
-                let mut overview = Overview::default();
-                for columns in rows {
-                    let (_, queue) = session.queue_of(columns)?;
-                    if filter.takes(&queue.namespace) {
-                        session.rules(&queue.namespace, |rules| rules.overview(&filter, &mut overview))?;
-                    }
-                }
-                Ok(overview)
-            })
-            .await
+        self.reader.run(move |session| stats::overview(session, &filter)).await
     }
 
     async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk> {
@@ -383,7 +353,7 @@ impl Store for SqliteStore {
     async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
         self.reader
             .run(move |session| {
-                let namespace = located(session, &id)?;
+                let (namespace, _) = session.locate(&id)?;
                 let diagnosis = session.rules(&namespace, |rules| rules.diagnose(&id))?;
                 diagnosis.ok_or_else(|| Error::not_found("job", id.as_str()))
             })
@@ -454,20 +424,7 @@ impl Store for SqliteStore {
         claim: Claim,
         key: String,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        receipt::check_same_queue(&wave, &claim)?;
-        self.write(move |session| {
-            let now = session.environment.clock.now();
-            let is_repeat = !records::list(session.db, receipt::KIND, Some(&key), now)?.is_empty();
-            let done = session.rules(&wave.namespace, |rules| {
-                Ok((rules.settle(&wave.settlements)?, if is_repeat { receipt::REPEATED } else { rules.claim(&claim)? }))
-            })?;
-            let (settled, answer) = done.unwrap_or_else(|| (wave.no_such_queue(), ClaimAnswer::no_such_queue(&claim)));
-            if let Some(record) = receipt::of(&key, &answer)? {
-                records::swap(session.db, None, &record, now)?;
-            }
-            Ok((settled, answer))
-        })
-        .await
+        self.exchange_jobs(Some(wave).filter(|wave| !wave.settlements.is_empty()), claim, Some(key)).await
     }
 
     async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
@@ -476,6 +433,28 @@ impl Store for SqliteStore {
 
     async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
         self.change(namespace, move |rules| rules.apply_retention(&ids)).await
+    }
+
+    async fn outline(&self, id: JobId) -> Result<Found> {
+        self.reader.run(move |session| list::Indexes(session).job(&id, true)).await
+    }
+
+    async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
+        self.reader.run(move |session| queues.iter().map(|queue| session.policy(queue)).collect()).await
+    }
+
+    async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
+        self.reader.run(move |session| list::Indexes(session).oldest_ready(queues, limit)).await
+    }
+
+    async fn due_queues(&self) -> Result<Vec<Result<Namespace>>> {
+        let now = self.environment.clock.now();
+        self.reader.run(move |session| maintenance::due_queues(session.db, now)).await
+    }
+
+    async fn purge(&self) -> Result<bool> {
+        let has_any = self.reader.run(|session| maintenance::deleted_queue(session.db)).await?.is_some();
+        Ok(has_any && self.write(maintenance::purge).await?)
     }
 
     async fn check_writable(&self) -> Result<()> {

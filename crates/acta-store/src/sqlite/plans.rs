@@ -3,8 +3,8 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use super::connection::{Db, MAX_LISTED, Synchronous, chunk_of, find_of, insert_of, update_of};
-use super::{admin, codec, migrate};
+use super::connection::{CLEAR_LIMIT_KEY, Db, MAX_LISTED, Synchronous, chunk_of, find_of, insert_of, update_of};
+use super::{codec, maintenance, migrate};
 use crate::search::Window;
 
 /// The name and text of every query in `sql/queries`, and of the statements derived from them that have one size.
@@ -17,7 +17,9 @@ fn statements() -> Vec<(String, String)> {
     for (name, sql) in all.clone().iter().filter(|(name, _)| name.starts_with("search_")) {
         all.push((format!("{name}, ascending"), ascending.ordered(sql)));
     }
-    all.extend(admin::queue_deletions().map(|sql| (format!("delete_queue, {}", sql.split(' ').nth(2).unwrap()), sql)));
+    all.extend(
+        maintenance::last_deletions().map(|sql| (format!("delete_queue, {}", sql.split(' ').nth(2).unwrap()), sql)),
+    );
     all.sort();
     all
 }
@@ -27,7 +29,7 @@ fn sized_statements() -> Vec<String> {
     let mut all = Vec::new();
     for size in (1..=MAX_LISTED).filter(|size| size.is_power_of_two()) {
         all.push(find_of(size));
-        let masks = (0..codec::CELLS).map(|column| 1 << column).chain([(1 << codec::CELLS) - 1]);
+        let masks = (0..codec::CELLS).map(|column| 1 << column).chain([(CLEAR_LIMIT_KEY << 1) - 1]);
         all.extend(masks.map(|mask| update_of(mask, size)));
     }
     for size in (1..=MAX_LISTED).filter(|size| chunk_of(*size) == *size) {
@@ -60,8 +62,22 @@ const MAY_SCAN: &[&str] = &[
 ];
 
 /// Statements that may search by queue alone: it has few such rows, they stop after a few, or they need them all.
-const MAY_READ_A_QUEUE: [&str; 8] =
-    ["counts", "throttles", "remove_throttles", "workers", "remove_workers", "heads", "unpark_all", "delete_queue"];
+const MAY_READ_A_QUEUE: &[&str] = &[
+    "counts",
+    "throttles",
+    "remove_throttles",
+    "workers",
+    "remove_workers",
+    "due_queues", // its workers
+    "heads",
+    "unpark",
+    "purge_rows",
+    "purge_keys",
+    "purge_lanes",
+    "purge_events",
+    "purge_throttles",
+    "delete_queue",
+];
 
 /// Statements that sort what they have found: a bounded number of heads, the steps of one job, the workers of
 /// a queue.
@@ -113,7 +129,7 @@ fn no_statement_scans_a_table() {
         }
         let scans = |line: &str| line.starts_with("SCAN") && !SMALL.iter().any(|small| line.starts_with(small));
         assert!(!plan.lines().any(scans), "{name} scans:\n{plan}");
-        assert!(!plan.contains("(ns=?)") || is_in(&MAY_READ_A_QUEUE, name), "{name} reads a whole queue:\n{plan}");
+        assert!(!plan.contains("(ns=?)") || is_in(MAY_READ_A_QUEUE, name), "{name} reads a whole queue:\n{plan}");
         assert!(!plan.contains("TEMP B-TREE") || is_in(&MAY_SORT, name), "{name} sorts:\n{plan}");
     }
     insta::assert_snapshot!("plans", golden);

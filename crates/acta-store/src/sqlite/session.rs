@@ -121,6 +121,11 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// Whether this transaction has added or restarted jobs.
+    pub(super) fn has_added(&self) -> bool {
+        self.pending.last_number.is_some()
+    }
+
     /// Performs the deferred writes.
     pub(super) fn finish(&mut self) -> Result<()> {
         let pending = std::mem::take(&mut self.pending);
@@ -294,33 +299,18 @@ impl<'a> Session<'a> {
         self.pending.counts.iter().filter(move |((of, _), _)| *of == ns).map(|((_, tally), change)| (*tally, *change))
     }
 
-    /// The namespace of the job with this id.
-    pub(super) fn locate(&mut self, id: &JobId) -> Result<Option<Namespace>> {
-        let mut ns = None;
+    /// The namespace and the row of the job with this id.
+    pub(super) fn locate(&mut self, id: &JobId) -> Result<(Namespace, i64)> {
+        let read = |row: &Row<'_>| <(String, i64)>::try_from(row);
+        let mut found = None;
         if let Some(row) = id.row() {
-            let found = self.db.first(statement!("locate"), [row.cast_signed()], |row| {
-                Ok((row.get::<_, String>(0)?, row.get::<_, i64>(1)?))
-            })?;
-            ns = found.filter(|(found, _)| found == id.as_str()).map(|(_, ns)| ns);
+            found = self.db.first(statement!("locate"), (row.cast_signed(), id.as_str()), read)?;
         }
-        if ns.is_none() {
-            ns = self.db.first(statement!("locate_foreign"), [id.as_str()], |row| row.get(0))?;
+        if found.is_none() {
+            found = self.db.first(statement!("locate_foreign"), [id.as_str()], read)?;
         }
-        match ns {
-            Some(ns) => Ok(Some(self.namespace_numbered(ns)?.namespace)),
-            None => Ok(None),
-        }
-    }
-
-    /// The namespace with this number.
-    pub(super) fn namespace_numbered(&mut self, ns: NamespaceNumber) -> Result<Queue> {
-        if let Some((_, queue)) = self.memory.namespaces.values().find(|(number, _)| *number == ns) {
-            return Ok(queue.clone());
-        }
-        let found = self.db.first(statement!("namespace_numbered"), [ns], queue_columns)?;
-        let columns =
-            found.ok_or_else(|| self.db.unreadable("acta_namespaces", format!("unknown namespace id {ns}")))?;
-        Ok(self.queue_of(columns)?.1)
+        let (path, row) = found.ok_or_else(|| Error::not_found("job", id.as_str()))?;
+        Ok((path.parse().map_err(|error| self.db.unreadable("acta_namespaces", error))?, row))
     }
 }
 

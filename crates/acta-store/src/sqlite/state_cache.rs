@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use acta_core::{Identity, Job, JobId, JobState, Label, Result};
 
 use super::codec::{self, CELLS, Cell, NamespaceNumber};
-use super::connection::{Db, chunk_of, statement};
+use super::connection::{CLEAR_LIMIT_KEY, Db, chunk_of, statement};
 
 /// A job's stored state and its unsaved change.
 #[derive(Debug)]
@@ -133,9 +133,9 @@ impl StateCache {
         true
     }
 
+    /// Drops a deleted job. A flush skips the changes of jobs that are not cached.
     pub(super) fn forget(&mut self, row: u64) {
         self.cached.remove(&row);
-        self.dirty.retain(|dirty| *dirty != row);
     }
 
     /// Writes all changes.
@@ -217,6 +217,10 @@ fn change_between<'s>(before: &JobState, after: &'s JobState) -> Change<'s> {
             mask |= 1 << index;
             cells.push(new[index]);
         }
+    }
+    // A limit key is valid only while its job is parked or held. The limits may have changed since.
+    if after.is_candidate() && !before.is_candidate() {
+        mask |= CLEAR_LIMIT_KEY;
     }
     (mask, cells)
 }

@@ -1,13 +1,30 @@
 //! The worker registry and per-minute throughput.
 
 use acta_core::stats::{Flow, Minute, Registered, WorkerInfo};
+use acta_core::store::{Overview, QueueFilter};
 use acta_core::{Label, Result, Timestamp};
 use rusqlite::Row;
 
 use super::codec::{self, Cell, NamespaceNumber};
 use super::connection::{Db, statement};
+use super::session::{Session, queue_columns};
 
 const MINUTE_MS: i64 = 60_000;
+
+pub(super) fn overview(session: &mut Session<'_>, filter: &QueueFilter) -> Result<Overview> {
+    let rows = match &filter.namespace {
+        Some(queue) => session.db.all(statement!("namespace"), [queue.to_string()], queue_columns)?,
+        None => session.db.all(statement!("namespaces"), [], queue_columns)?,
+    };
+    let mut overview = Overview::default();
+    for columns in rows {
+        let (ns, queue) = session.queue_of(columns)?;
+        if filter.takes(&queue.namespace) {
+            session.rules_in(ns, queue, |rules| rules.overview(filter, &mut overview))?;
+        }
+    }
+    Ok(overview)
+}
 
 /// The parameters of `add_minute`.
 pub(super) fn flow_cells(ns: NamespaceNumber, minute: Timestamp, flow: Flow) -> [Cell<'static>; 7] {

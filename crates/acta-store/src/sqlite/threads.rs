@@ -21,6 +21,10 @@ use crate::turnstile::Turnstile;
 const MAX_OPERATIONS: usize = 256;
 /// How long a group accepts more operations. The limit lets other processes take the write lock.
 const MAX_TIME: Duration = Duration::from_millis(20);
+/// The longest that a process yields after adding jobs; see [`Writer::not_before`].
+const MAX_YIELD: Duration = Duration::from_millis(100);
+/// A shorter turn is no longer than a worker's.
+const MIN_YIELD: Duration = Duration::from_millis(2);
 
 /// A queued operation. It runs inside a transaction and replies after the commit or rollback.
 trait Work: Send {
@@ -107,7 +111,7 @@ impl ConnectionThread {
         environment: Arc<Environment>,
         changes: Arc<Changes>,
     ) -> Result<Self> {
-        let writer = Writer { db, turn, memory: Memory::default(), environment, changes };
+        let writer = Writer { db, turn, memory: Memory::default(), environment, changes, not_before: None };
         Self::spawn(path, "acta-writer", move |receiver| writer.work(&receiver))
     }
 
@@ -184,12 +188,18 @@ struct Writer {
     memory: Memory,
     environment: Arc<Environment>,
     changes: Arc<Changes>,
+    /// After adding jobs while other processes waited, this one yields for as long as that took. Turns of equal
+    /// number would let a producer's large batches crowd out the workers' small ones.
+    not_before: Option<Instant>,
 }
 
 impl Writer {
     fn work(mut self, receiver: &Receiver<Box<dyn Work>>) {
         let mut wal = Wal::of(&self.db);
         while let Some(first) = next(receiver, || wal.shrink(&self.db)) {
+            if let Some(turn) = self.not_before.take() {
+                std::thread::park_timeout(turn.saturating_duration_since(Instant::now()));
+            }
             let mut group = vec![first];
             let outcome = self.commit(&mut group, receiver);
             if outcome.is_err() {
@@ -202,6 +212,7 @@ impl Writer {
             for work in group {
                 work.answer(outcome.clone());
             }
+            wal.after_commit(&self.db, &self.turn);
         }
         // Closing checkpoints only if no other process has the file open.
         wal.checkpoint(&self.db);
@@ -209,7 +220,7 @@ impl Writer {
 
     /// Runs the first operation and those queued behind it in one transaction, up to the group limits.
     fn commit(&mut self, group: &mut Vec<Box<dyn Work>>, receiver: &Receiver<Box<dyn Work>>) -> Result<()> {
-        let Self { db, turn, memory, environment, changes } = self;
+        let Self { db, turn, memory, environment, changes, not_before } = self;
         // Operations that were queued during a failed wait share its error, so that their waits do not add up.
         let begun = turn.take(|| Session::begin(db, memory, environment, "BEGIN IMMEDIATE"));
         let mut session = begun.inspect_err(|_| group.extend(receiver.try_iter()))?;
@@ -227,10 +238,12 @@ impl Writer {
             let Ok(work) = receiver.try_recv() else { break };
             group.push(work);
         }
+        let should_yield = session.has_added() && start.elapsed() >= MIN_YIELD && turn.is_awaited();
         session.finish()?;
         let woken = std::mem::take(&mut session.woken);
         failpoint("commit");
         db.command("COMMIT")?;
+        *not_before = should_yield.then(|| Instant::now() + start.elapsed().min(MAX_YIELD));
         for namespace in &woken {
             changes.note(namespace);
         }

@@ -1,34 +1,103 @@
-//! Checkpoints beyond SQLite's automatic ones: when the write-ahead log is oversized, and on close.
+//! Checkpoints of the write-ahead log.
+//!
+//! SQLite's own checkpoints run beside the other writers, so under steady load from several processes the log is never
+//! wholly copied and never starts over. These copy most of it that way, and then the rest while holding the turnstile.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use acta_core::Result;
+
 use super::connection::Db;
 use crate::internal::health::Health;
-use crate::turnstile;
+use crate::turnstile::{self, Turnstile};
 
-/// Twice the size at which SQLite checkpoints by itself. Only a long reader or a large transaction gets past it.
+/// The growth of the log, in 4 KiB pages, that triggers a checkpoint. A checkpoint syncs several times, and a rare one
+/// also merges repeated writes to a page.
+const PAGES: i64 = 4_000;
+/// Twice that. Only a long reader or a large transaction gets past it.
 const MAX_BYTES: u64 = 32 << 20;
 /// How often the size is checked.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a checkpoint may keep writers waiting for the readers to finish, for each [`PAGES`] of the log.
+const WAIT: Duration = Duration::from_millis(100);
+const MAX_WAIT: Duration = Duration::from_millis(800);
+
+/// The result of `PRAGMA wal_checkpoint`.
+struct Progress {
+    is_busy: bool,
+    pages: i64,
+    copied: i64,
+}
 
 pub(super) struct Wal {
     file: PathBuf,
     checked: Instant,
+    /// The log's length when readers last kept it from starting over, and how much of it was copied by then.
+    stalled: Option<(i64, i64)>,
     health: Health,
+}
+
+fn run(db: &Db, pragma: &str) -> Result<Progress> {
+    let read = |row: &rusqlite::Row<'_>| Ok(Progress { is_busy: row.get(0)?, pages: row.get(1)?, copied: row.get(2)? });
+    db.raw.prepare_cached(pragma).and_then(|mut pragma| pragma.query_row([], read)).map_err(|error| db.fault(&error))
+}
+
+/// Runs a checkpoint that waits at most `wait` for the writer and the readers.
+fn run_waiting(db: &Db, pragma: &str, wait: Duration) -> Result<Progress> {
+    db.raw.busy_timeout(wait).map_err(|error| db.fault(&error))?;
+    let progress = run(db, pragma);
+    db.raw.busy_handler(Some(turnstile::retry_when_busy)).map_err(|error| db.fault(&error))?;
+    progress
 }
 
 impl Wal {
     pub(super) fn of(db: &Db) -> Self {
         let file = format!("{}-wal", db.raw.path().unwrap_or_default());
-        Self { health: Health::new(format!("checkpoint of {file}")), file: file.into(), checked: Instant::now() }
+        let health = Health::new(format!("checkpoint of {file}"));
+        Self { health, file: file.into(), checked: Instant::now(), stalled: None }
     }
 
-    /// Truncates an oversized log, unless a reader still needs it.
+    /// Makes a full log start over. Call it after each commit.
+    pub(super) fn after_commit(&mut self, db: &Db, turn: &Turnstile) {
+        let restarted = self.restart(db, turn);
+        // A log that needs no checkpoint says nothing about the last failure.
+        if restarted != Ok(false) {
+            self.health.observe(restarted);
+        }
+    }
+
+    /// Returns whether a checkpoint was due.
+    fn restart(&mut self, db: &Db, turn: &Turnstile) -> Result<bool> {
+        let log = run(db, "PRAGMA wal_checkpoint(NOOP)")?;
+        self.stalled = self.stalled.filter(|(pages, _)| *pages <= log.pages);
+        if log.pages < self.stalled.map_or(0, |(pages, _)| pages) + PAGES || log.copied == log.pages {
+            return Ok(false);
+        }
+        let log = run(db, "PRAGMA wal_checkpoint(PASSIVE)")?;
+        if log.is_busy {
+            // Another process is running one.
+            return Ok(false);
+        }
+        // If nothing more could be copied, the same reader is still there, and waiting for it again would be in vain.
+        let is_stuck = self.stalled.is_some_and(|(_, copied)| copied == log.copied);
+        let pragma =
+            if self.is_oversized() { "PRAGMA wal_checkpoint(TRUNCATE)" } else { "PRAGMA wal_checkpoint(RESTART)" };
+        let wait = WAIT.saturating_mul(u32::try_from(log.pages / PAGES).unwrap_or(u32::MAX)).clamp(WAIT, MAX_WAIT);
+        let has_restarted = !is_stuck && !turn.take(|| run_waiting(db, pragma, wait))?.is_busy;
+        self.stalled = (!has_restarted).then_some((log.pages, log.copied));
+        Ok(true)
+    }
+
+    fn is_oversized(&self) -> bool {
+        self.file.metadata().is_ok_and(|file| file.len() > MAX_BYTES)
+    }
+
+    /// Truncates an oversized log, unless it is in use.
     pub(super) fn shrink(&mut self, db: &Db) {
         if self.checked.elapsed() >= CHECK_INTERVAL {
             self.checked = Instant::now();
-            if self.file.metadata().is_ok_and(|file| file.len() > MAX_BYTES) {
+            if self.is_oversized() {
                 self.checkpoint(db);
             }
         }
@@ -36,10 +105,6 @@ impl Wal {
 
     /// Moves the log into the database file as far as readers allow, without waiting for them.
     pub(super) fn checkpoint(&mut self, db: &Db) {
-        let done = db
-            .raw
-            .busy_handler(None)
-            .and_then(|()| db.raw.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(())));
-        self.health.observe(db.raw.busy_handler(Some(turnstile::retry_when_busy)).and(done));
+        self.health.observe(run_waiting(db, "PRAGMA wal_checkpoint(TRUNCATE)", Duration::ZERO));
     }
 }

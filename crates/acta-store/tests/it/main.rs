@@ -24,3 +24,5 @@ mod sql_names;
 mod sql_settle;
 mod sqlite;
 mod transfer;
+mod wal;
+mod work;

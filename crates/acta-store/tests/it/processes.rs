@@ -356,9 +356,9 @@ fn crash_during_a_write_is_atomic_on_sqlite() {
         "save_namespace_paused",
         "delete_signals",
         "delete_steps",
-        "delete_standing",
-        "delete_job",
-        "delete_events",
+        "prune_standing",
+        "prune_jobs",
+        "prune_events",
         "pop_signal",
         "remove_expired_keys",
     ];

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use crate::common::session::{Session, ledger};
-use acta_core::{JobId, Store};
+use acta_core::{JobId, QueueConfig, Store};
 use acta_store::{PostgresStore, postgres};
 
 /// Runs a test with a new ledger and a connection to it.
@@ -260,6 +260,22 @@ fn an_open_transaction_does_not_block_its_lane() {
         let at = |payload: &str| order.iter().position(|one| one == payload).unwrap();
         assert_eq!(order.len(), 4, "{order:?}");
         assert!(at("11") < at("12") && at("3") < at("4"), "{order:?}");
+    });
+}
+
+#[test]
+fn one_claim_gets_past_any_backlog_because_its_caller_may_roll_back() {
+    with_ledger(|url, session| async move {
+        let jobs = "SELECT json_agg(json_build_object('payload', json_build_object('t', n / 9000))) FROM generate_series(1, 9000) n";
+        session.run(&format!("SELECT acta.enqueue_many('q', ({jobs}))")).await;
+        let limit = r#"{"limits": [{"name": "each", "by": "/t", "concurrency": 1}]}"#;
+        let (store, queue) = (store(&url), "q".parse::<acta_core::Namespace>().unwrap());
+        let claim = "SELECT payload::jsonb ->> 't' FROM acta.claim('q', 'w')";
+        let (none, limited) = (QueueConfig::default(), serde_json::from_str::<QueueConfig>(limit).unwrap());
+        assert_eq!(store.swap_config(queue.clone(), none.clone(), limited.clone()).await, Ok(true));
+        assert_eq!([session.lines(claim).await, session.lines(claim).await], [["0"], ["1"]]);
+        assert_eq!(store.swap_config(queue, limited, none).await, Ok(true));
+        assert_eq!(session.lines(claim).await, ["0"]);
     });
 }
 

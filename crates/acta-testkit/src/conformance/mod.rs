@@ -1,6 +1,7 @@
 //! The conformance suite, with one function per rule. A `cNNN_` prefix identifies a known real-world failure case.
 
 pub mod administering;
+pub mod bounding;
 pub mod changes;
 pub mod claiming;
 pub mod delivering;
@@ -36,6 +37,16 @@ macro_rules! conformance {
             retaining: [
                 a_longer_retention_applies_to_finished_jobs,
                 a_shorter_retention_applies_on_request,
+                successes_have_their_own_retention,
+                keys_have_their_own_retention,
+                relays_and_schedulers_keep_their_keys,
+                a_request_leaves_a_key_for_a_day,
+            ],
+            bounding: [
+                a_claim_stops_at_its_byte_budget,
+                a_page_stops_at_its_byte_budget,
+                the_oldest_ready_jobs_of_several_queues_are_read_at_once,
+                every_queue_with_work_is_due,
             ],
             reasons: [
                 a_slot_held_in_a_paused_lane_is_reported_as_leased,
@@ -196,6 +207,7 @@ mod tests {
     fn every_rule_is_listed() {
         let list = include_str!("mod.rs");
         let themes = [
+            include_str!("bounding.rs"),
             include_str!("changes.rs"),
             include_str!("claiming.rs"),
             include_str!("extending.rs"),

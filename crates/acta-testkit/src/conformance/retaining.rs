@@ -1,9 +1,10 @@
 //! Changes of retention.
 
-use acta_core::store::{Define, NewJob};
-use acta_core::{Definition, JobId, Name, QueueSettings, Span};
+use acta_core::internal::{request_key, sha256};
+use acta_core::store::{Action, Define, Delivered, JobSpec, NewJob};
+use acta_core::{Definition, JobId, Name, QueueSettings, Span, State};
 
-use crate::fixture::{Fixture, namespace, new_job};
+use crate::fixture::{Fixture, json, namespace, new_job, with_key};
 
 /// Sets the retention of the queue `q`, or of a definition.
 async fn retain(fixture: &Fixture, name: Option<&Name>, seconds: i64) {
@@ -48,4 +49,82 @@ pub async fn a_shorter_retention_applies_on_request(fixture: Fixture) {
     assert_eq!(pruned_after(&fixture, 50).await, 0);
     fixture.store.apply_retention(namespace("q"), ids).await.unwrap();
     assert_eq!((pruned_after(&fixture, 0).await, fixture.all("q").await.len()), (1, 1));
+}
+
+/// Successes can go at once while failures stay. A definition's retention comes first, and a raise still applies.
+pub async fn successes_have_their_own_retention(fixture: Fixture) {
+    let name = Name::trusted("report");
+    retain(&fixture, Some(&name), 50).await;
+    fixture.configure("q", r#"{"retention": "100s", "successRetention": "0s"}"#).await;
+    finish(&fixture, None).await;
+    let (named, cancelled) = (finish(&fixture, Some(&name)).await, fixture.add_one("q", new_job()).await);
+    fixture.act("q", &cancelled, Action::Cancel { force: false }).await.unwrap();
+    assert_eq!(pruned_after(&fixture, 0).await, 1);
+    assert_eq!((fixture.state(&named).await, fixture.state(&cancelled).await), (State::Succeeded, State::Cancelled));
+
+    finish(&fixture, None).await;
+    fixture.configure("q", r#"{"retention": "100s", "successRetention": "200s"}"#).await;
+    for (seconds, pruned) in [(49, 0), (1, 1), (49, 0), (1, 1), (99, 0), (1, 1)] {
+        assert_eq!(pruned_after(&fixture, seconds).await, pruned, "at {} s", fixture.clock_at());
+    }
+}
+
+async fn finish_with_key(fixture: &Fixture, key: &str) {
+    fixture.add_one("q", with_key(key)).await;
+    fixture.done("q", &fixture.claim_one("q", "r").await).await;
+}
+
+async fn is_taken(fixture: &Fixture, key: &str) -> bool {
+    fixture.store.key_records(namespace("q"), vec![crate::fixture::label(key)]).await.unwrap()[0].is_some()
+}
+
+/// A key is taken while its job is kept, and at least for the key retention after the job ends.
+pub async fn keys_have_their_own_retention(fixture: Fixture) {
+    for (settings, pruned_at, freed_at) in [
+        (r#"{"retention": "10s", "keyRetention": "30s"}"#, 10, 30),
+        (r#"{"retention": "10s", "keyRetention": "0s"}"#, 10, 10),
+    ] {
+        fixture.configure("q", settings).await;
+        finish_with_key(&fixture, "key").await;
+        for second in 1..=freed_at {
+            fixture.pass(1);
+            let expected = (usize::from(second == pruned_at), usize::from(second == freed_at));
+            assert_eq!(fixture.store.prune(namespace("q"), 10).await.unwrap(), expected, "{settings} at {second} s");
+            assert_eq!(is_taken(&fixture, "key").await, second < freed_at);
+        }
+    }
+}
+
+/// A short key retention must not let an outbox row or a schedule's tick be added twice.
+pub async fn relays_and_schedulers_keep_their_keys(fixture: Fixture) {
+    fixture.configure("q", r#"{"retention": "0s", "keyRetention": "0s"}"#).await;
+    for key in ["outbox:shop:1", "schedule:nightly:1"] {
+        finish_with_key(&fixture, key).await;
+        assert_eq!(pruned_after(&fixture, 90 * 86_400 - 1).await, 1);
+        assert!(is_taken(&fixture, key).await, "{key}");
+        pruned_after(&fixture, 1).await;
+        assert!(!is_taken(&fixture, key).await, "{key}");
+    }
+}
+
+/// The key of a request expires by itself, whatever becomes of its job. A key retention replaces the day, down to an hour.
+pub async fn a_request_leaves_a_key_for_a_day(fixture: Fixture) {
+    for (settings, hours) in [("{}", 24), (r#"{"keyRetention": "0s"}"#, 1), (r#"{"keyRetention": "7d"}"#, 7 * 24)] {
+        fixture.configure("q", settings).await;
+        let key = request_key(&sha256(settings), 0);
+        let add = async || {
+            fixture
+                .store
+                .add_once(namespace("q"), vec![(key.clone(), JobSpec::new(json("1")))])
+                .await
+                .unwrap()
+                .remove(0)
+        };
+        let Delivered::Now { id, .. } = add().await else { panic!("the request is new") };
+        assert_eq!(fixture.found(&id).await.job.identity.dedup_key, None);
+        pruned_after(&fixture, hours * 3_600 - 1).await;
+        assert_eq!(add().await, Delivered::Before(id));
+        pruned_after(&fixture, 1).await;
+        assert!(!is_taken(&fixture, key.as_str()).await, "{settings}");
+    }
 }

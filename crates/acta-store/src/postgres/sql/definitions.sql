@@ -38,6 +38,10 @@
 \set KEY_RETENTION        7776000000
 \set MAX_LOST_LEASES      5
 \set MAX_DUE              1000
+\set MAX_SKIPPED          2000
+\set MAX_PARKED           2000
+\set MAX_ADMITTED         1000
+\set MAX_BYTES            16777216
 \set MAX_STEPS            10000
 \set MAX_TIME             253402128000000
 \set LEDGER_LOCK          1633907809
@@ -49,12 +53,20 @@
 \set IS_PAUSED            (s.flags & ({PAUSED} | {LANE_PAUSED}) <> 0)
 \set IS_EXPIRED           ((s.fence = 0 AND s.expires_at <= now_ms) IS TRUE)
 \set IS_CANDIDATE         (s.state = {READY} AND NOT {IS_PAUSED} AND NOT {IS_EXPIRED})
+-- Under a pause of its lane or of the queue `space`, only a cancel request ends an expired lease.
+\set MAY_RECOVER          (NOT {IS_HELD} OR s.flags & {CANCEL_REQUESTED} <> 0 OR NOT (space.paused OR s.flags & {LANE_PAUSED} <> 0))
 \set SCAN_FLAGS           s.flags & ({PAUSED} | {LANE_PAUSED} | {FRESH})
 \set IS_FRESH             (s.state = {READY} AND {SCAN_FLAGS} = {FRESH})
 \set IS_PROMOTED          (s.state = {READY} AND {SCAN_FLAGS} = 0 AND s.limit_key IS NULL)
 \set IS_PARKED            (s.state = {READY} AND {SCAN_FLAGS} = 0 AND s.limit_key IS NOT NULL)
 \set IS_SUSPENDED         (s.state IN ({READY}, {SCHEDULED}, {WAITING}) AND ({IS_PAUSED} OR (s.state = {WAITING} AND s.wait_until IS NULL)))
 \set HOLDS_SLOT           ({IS_HELD} AND s.limit_key IS NOT NULL)
+
+-- The columns of `s` that the codec reads.
+\set STATE                s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+
+-- A deleted queue keeps its row, under the path `/<ns>`, until its data is purged. Valid paths sort after that.
+\set FIRST_PATH           '0'
 
 -- Settings of entry points. A queue's statistics are always stale, so plans must not depend on them. Bitmap scans would
 -- not mark dead index entries.

@@ -1,5 +1,7 @@
 //! Jobs that are due or can be claimed.
 
+use acta_core::policy::MAX_BYTES_PER_CALL;
+use acta_core::rows::Rows;
 use acta_core::{Identity, JobState, Name, Result, Timestamp};
 use rusqlite::Row;
 
@@ -27,12 +29,16 @@ fn names_to_scan(rows: &mut SqlRows<'_, '_>, names: Option<&[Name]>) -> Result<V
     Ok(numbers)
 }
 
+fn payload_bytes((_, _, job): &(u64, JobState, Identity)) -> usize {
+    job.payload.as_str().len()
+}
+
 fn candidates_of(
     rows: &mut SqlRows<'_, '_>,
     statement: Statement,
     params: impl rusqlite::Params,
 ) -> Result<Vec<(u64, JobState, Identity)>> {
-    let found = rows.session.db.all(statement, params, codec::candidate)?;
+    let found = rows.session.db.within_budget(statement, params, codec::candidate, payload_bytes)?;
     for (row, state, identity) in &found {
         rows.session.memory.states.remember(*row, Some(&identity.id), state);
     }
@@ -47,13 +53,13 @@ pub(super) fn earliest(
     names: Option<&[Name]>,
 ) -> Result<Option<Timestamp>> {
     rows.flush()?;
-    let read = |row: &Row<'_>| row.get::<_, i64>(0).map(Timestamp::from_millis);
+    let read = |row: &Row<'_>| codec::instant(row, 0);
     if names.is_none() {
-        return rows.session.db.first(all, [rows.ns], read);
+        return Ok(rows.session.db.first(all, [rows.ns], read)?.flatten());
     }
     let mut earliest: Option<Timestamp> = None;
     for number in names_to_scan(rows, names)? {
-        let found = rows.session.db.first(of_one, (rows.ns, number), read)?;
+        let found = rows.session.db.first(of_one, (rows.ns, number), read)?.flatten();
         earliest = match (earliest, found) {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),
@@ -95,7 +101,19 @@ pub(super) fn candidates(
         let params = (rows.ns, number, count_of(limit), now);
         return candidates_of(rows, statement!("candidates"), params);
     }
-    // Several definitions: their orders are merged from the index alone, and only the winners are read.
+    let (mut candidates, mut bytes) = (Vec::new(), 0);
+    for job in merged(rows, now, numbers, limit)? {
+        candidates.extend(candidates_of(rows, statement!("candidate"), [job])?);
+        bytes += candidates.last().map_or(0, payload_bytes);
+        if bytes >= MAX_BYTES_PER_CALL {
+            break;
+        }
+    }
+    Ok(candidates)
+}
+
+/// The rows of the first candidates of several definitions, merged from the index alone.
+fn merged(rows: &SqlRows<'_, '_>, now: i64, numbers: Vec<i64>, limit: usize) -> Result<Vec<i64>> {
     let mut order: Vec<(i64, i64, i64)> = Vec::new();
     for number in numbers {
         let params = (rows.ns, number, count_of(limit), now);
@@ -103,12 +121,19 @@ pub(super) fn candidates(
         order.extend(rows.session.db.all(statement!("candidate_keys"), params, read)?);
     }
     order.sort_unstable();
-    order.truncate(limit);
-    let mut candidates = Vec::with_capacity(order.len());
-    for (_, _, job) in order {
-        candidates.extend(candidates_of(rows, statement!("candidate"), [job])?);
-    }
-    Ok(candidates)
+    Ok(order.into_iter().take(limit).map(|(_, _, job)| job).collect())
+}
+
+pub(super) fn upcoming(
+    rows: &mut SqlRows<'_, '_>,
+    now: Timestamp,
+    names: Option<&[Name]>,
+    limit: usize,
+) -> Result<Vec<(u64, JobState)>> {
+    rows.flush()?;
+    let numbers = names_to_scan(rows, names)?;
+    let first = merged(rows, now.as_millis(), numbers, limit)?.into_iter().map(i64::cast_unsigned);
+    first.map(|row| Ok((row, rows.standing(row)?))).collect()
 }
 
 pub(super) fn any_head_named(rows: &mut SqlRows<'_, '_>, names: &[Name]) -> Result<bool> {
@@ -122,29 +147,21 @@ pub(super) fn any_head_named(rows: &mut SqlRows<'_, '_>, names: &[Name]) -> Resu
     Ok(false)
 }
 
-pub(super) fn park(rows: &mut SqlRows<'_, '_>, jobs: &[(u64, String)]) -> Result<bool> {
-    for (row, key) in jobs {
-        rows.session.db.execute(statement!("park"), (row.cast_signed(), key))?;
-    }
-    Ok(true)
-}
-
 pub(super) fn parked(
     rows: &mut SqlRows<'_, '_>,
     now: Timestamp,
     names: Option<&[Name]>,
     room: &dyn Fn(&str) -> usize,
-) -> Result<Vec<(u64, JobState, Identity)>> {
+) -> Result<Vec<(u64, JobState, Option<String>)>> {
     rows.flush()?;
     let numbers = names.map(|names| names_to_scan(rows, Some(names))).transpose()?;
     let (db, mut candidates, (mut name, mut key)) = (rows.session.db, Vec::new(), (-1, String::new()));
     while let Some(next) = db.first(statement!("next_parked"), (rows.ns, name, &key), |row| row.try_into())? {
         (name, key) = next;
         let limit = if numbers.as_ref().is_none_or(|numbers| numbers.contains(&name)) { room(&key) } else { 0 };
-        for job in db.all(statement!("parked"), (rows.ns, name, &key, now.as_millis(), count_of(limit)), |row| {
-            row.get::<_, i64>(0)
-        })? {
-            candidates.extend(candidates_of(rows, statement!("candidate"), [job])?);
+        if limit > 0 {
+            let first = rows.states(statement!("parked"), (rows.ns, name, &key, now.as_millis(), count_of(limit)))?;
+            candidates.extend(first.into_iter().map(|(row, state)| (row, state, Some(key.clone()))));
         }
     }
     Ok(candidates)

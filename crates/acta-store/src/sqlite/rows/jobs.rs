@@ -6,7 +6,8 @@ use rusqlite::Row;
 
 use super::{SqlRows, millis};
 use crate::sqlite::codec;
-use crate::sqlite::connection::statement;
+use crate::sqlite::connection::{Db, Statement, statement};
+use crate::sqlite::session::Session;
 
 pub(super) fn find(rows: &mut SqlRows<'_, '_>, id: &JobId) -> Result<Option<(u64, JobState)>> {
     if let Some(row) = id.row() {
@@ -32,15 +33,16 @@ pub(super) fn prefetch(rows: &mut SqlRows<'_, '_>, ids: &mut dyn Iterator<Item =
     Ok(())
 }
 
-pub(super) fn identity(rows: &mut SqlRows<'_, '_>, row: u64) -> Result<Identity> {
+/// Runs `identity` or `outline`.
+pub(super) fn identity(rows: &mut SqlRows<'_, '_>, statement: Statement, row: u64) -> Result<Identity> {
     // Job state is in another table, so only buffered inserts need flushing.
     rows.session.memory.states.insert(rows.session.db)?;
     let read = |row: &Row<'_>| codec::identity(row, 0);
-    let found = rows.session.db.first(statement!("identity"), [row.cast_signed()], read)?;
+    let found = rows.session.db.first(statement, [row.cast_signed()], read)?;
     found.ok_or_else(|| rows.missing(row))
 }
 
-pub(super) fn detail(rows: &mut SqlRows<'_, '_>, row: u64) -> Result<Detail> {
+pub(in crate::sqlite) fn detail(db: &Db, row: u64, with_output: bool) -> Result<Detail> {
     let read = |row: &Row<'_>| {
         Ok((
             row.get::<_, Option<String>>(0)?,
@@ -50,9 +52,9 @@ pub(super) fn detail(rows: &mut SqlRows<'_, '_>, row: u64) -> Result<Detail> {
             row.get::<_, Option<String>>(4)?,
         ))
     };
-    let found = rows.session.db.first(statement!("detail"), [row.cast_signed()], read)?;
+    let found = db.first(statement!("detail"), (row.cast_signed(), with_output), read)?;
     let Some((wait, progress, started_at, output, exception)) = found else { return Ok(Detail::default()) };
-    let unfit = |error: &dyn std::fmt::Display| rows.session.db.unreadable(&format!("details of row {row}"), error);
+    let unfit = |error: &dyn std::fmt::Display| db.unreadable(&format!("details of row {row}"), error);
     Ok(Detail {
         wait: wait.map(|name| Name::new("signal", &name)).transpose().map_err(|error| unfit(&error))?,
         progress,
@@ -88,20 +90,24 @@ pub(super) fn save_detail(rows: &mut SqlRows<'_, '_>, row: u64, detail: &Detail)
     Ok(())
 }
 
-pub(super) fn delete(rows: &mut SqlRows<'_, '_>, row: u64) -> Result<()> {
-    rows.session.memory.states.forget(row);
-    let tables = [
-        statement!("delete_standing"),
-        statement!("delete_job"),
-        statement!("delete_detail"),
-        statement!("delete_events"),
-        statement!("delete_signals"),
-        statement!("delete_steps"),
-        statement!("delete_foreign"),
-        statement!("delete_logs"),
-    ];
-    for statement in tables {
-        rows.session.db.execute(statement, [row.cast_signed()])?;
+/// Deletes jobs with all their data except their keys.
+pub(in crate::sqlite) fn delete(session: &mut Session<'_>, rows: &[u64]) -> Result<()> {
+    if rows.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    for row in rows {
+        session.memory.states.forget(*row);
+    }
+    let listed = serde_json::Value::from(rows).to_string();
+    let tables = [
+        statement!("prune_standing"),
+        statement!("prune_jobs"),
+        statement!("prune_details"),
+        statement!("prune_events"),
+        statement!("prune_signals"),
+        statement!("prune_steps"),
+        statement!("prune_foreign"),
+        statement!("prune_logs"),
+    ];
+    tables.into_iter().try_for_each(|statement| session.db.execute(statement, [&listed]).map(drop))
 }

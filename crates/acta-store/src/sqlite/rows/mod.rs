@@ -2,7 +2,7 @@
 
 mod candidates;
 mod history;
-mod jobs;
+pub(super) mod jobs;
 mod keys;
 mod lanes;
 mod limits;
@@ -78,8 +78,16 @@ impl<'s, 'a> SqlRows<'s, 'a> {
 }
 
 impl Rows for SqlRows<'_, '_> {
-    fn holders(&mut self) -> Result<Vec<Identity>> {
-        limits::holders(self)
+    fn slots(&mut self, config: &QueueConfig) -> Result<Vec<(JobId, Option<String>)>> {
+        limits::slots(self, config)
+    }
+
+    fn save_slots(&mut self, slots: &[(u64, Option<String>)]) -> Result<()> {
+        limits::save_keys(self, slots.iter().map(|(row, key)| (*row, key.as_deref().unwrap_or_default())))
+    }
+
+    fn limit_key(&mut self, row: u64, config: &QueueConfig) -> Result<Option<String>> {
+        limits::key(self, row, config)
     }
 
     fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
@@ -91,16 +99,25 @@ impl Rows for SqlRows<'_, '_> {
     }
 
     fn park(&mut self, jobs: &[(u64, String)]) -> Result<bool> {
-        candidates::park(self, jobs)
+        limits::save_keys(self, jobs.iter().map(|(row, key)| (*row, key.as_str()))).map(|()| true)
     }
 
-    fn parked(
+    fn parked_keys(
         &mut self,
         now: Timestamp,
         names: Option<&[Name]>,
+        _config: &QueueConfig,
         room: &dyn Fn(&str) -> usize,
-    ) -> Result<Vec<(u64, JobState, Identity)>> {
+    ) -> Result<Vec<(u64, JobState, Option<String>)>> {
         candidates::parked(self, now, names, room)
+    }
+
+    fn unpark(&mut self) -> Result<bool> {
+        limits::unpark(self)
+    }
+
+    fn claims_in_rounds(&self) -> bool {
+        true
     }
 
     fn policy(&mut self) -> Result<QueueConfig> {
@@ -148,7 +165,11 @@ impl Rows for SqlRows<'_, '_> {
     }
 
     fn identity(&mut self, row: u64) -> Result<Identity> {
-        jobs::identity(self, row)
+        jobs::identity(self, statement!("identity"), row)
+    }
+
+    fn outline(&mut self, row: u64) -> Result<Identity> {
+        jobs::identity(self, statement!("outline"), row)
     }
 
     fn standing(&mut self, row: u64) -> Result<JobState> {
@@ -160,7 +181,7 @@ impl Rows for SqlRows<'_, '_> {
     }
 
     fn detail(&mut self, row: u64) -> Result<Detail> {
-        jobs::detail(self, row)
+        jobs::detail(self.session.db, row, true)
     }
 
     fn save(&mut self, row: u64, state: &JobState) -> Result<()> {
@@ -172,7 +193,11 @@ impl Rows for SqlRows<'_, '_> {
     }
 
     fn delete(&mut self, row: u64) -> Result<()> {
-        jobs::delete(self, row)
+        self.delete_many(&[row])
+    }
+
+    fn delete_many(&mut self, rows: &[u64]) -> Result<()> {
+        jobs::delete(self.session, rows)
     }
 
     fn count(&mut self, from: Option<Tally>, to: Option<Tally>) {
@@ -238,6 +263,10 @@ impl Rows for SqlRows<'_, '_> {
         limit: usize,
     ) -> Result<Vec<(u64, JobState, Identity)>> {
         candidates::candidates(self, now, names, limit)
+    }
+
+    fn upcoming(&mut self, now: Timestamp, names: Option<&[Name]>, limit: usize) -> Result<Vec<(u64, JobState)>> {
+        candidates::upcoming(self, now, names, limit)
     }
 
     fn any_head_named(&mut self, names: &[Name]) -> Result<bool> {

@@ -1,6 +1,8 @@
 -- Locks everything that an operator action on these jobs may touch, in the global order: keys, lanes, rows. Pending
 -- jobs are attached to their lanes first. `makes` means that the jobs may rejoin lanes and reacquire keys.
-CREATE OR REPLACE FUNCTION acta._lock_jobs(queue text, rows bigint[], ids text[], makes boolean, now_ms bigint) RETURNS void
+--
+-- Returns false if more are pending than one transaction attaches. The caller must then commit and call again.
+CREATE OR REPLACE FUNCTION acta._lock_jobs(queue text, rows bigint[], ids text[], makes boolean, now_ms bigint) RETURNS boolean
 LANGUAGE plpgsql {STABLE_PLANS} AS $$
 DECLARE
     space acta.namespaces;
@@ -25,18 +27,19 @@ BEGIN
         PERFORM 1 FROM acta.keys k WHERE k.ns = space.ns AND k.key = ANY (found_keys) ORDER BY k.key FOR UPDATE;
     END IF;
     IF found_lanes IS NOT NULL THEN
-        SELECT array_agg(DISTINCT s.arriving) INTO arrived FROM acta.standing s
-        WHERE s.ns = space.ns AND s.arriving = ANY (found_lanes);
+        SELECT array_agg(n.name) INTO arrived FROM unnest(found_lanes) n (name),
+               LATERAL (SELECT FROM acta.standing s WHERE s.ns = space.ns AND s.arriving = n.name COLLATE "C" LIMIT 1) s;
         IF makes OR arrived IS NOT NULL THEN
             PERFORM acta._lock_lanes(space.ns, found_lanes);
         ELSE
             PERFORM 1 FROM acta.lanes l WHERE l.ns = space.ns AND l.name = ANY (found_lanes) ORDER BY l.name FOR UPDATE;
         END IF;
-        IF arrived IS NOT NULL THEN
-            PERFORM acta._admit_into(space.ns, arrived, acta._now(now_ms));
+        IF arrived IS NOT NULL AND acta._admit_into(space.ns, arrived, {MAX_ADMITTED}, acta._now(now_ms)) THEN
+            RETURN false;
         END IF;
     END IF;
     PERFORM 1 FROM acta.standing s WHERE s.job = ANY (found_jobs) ORDER BY s.job FOR UPDATE;
+    RETURN true;
 END $$;
 
 -- Deletes the unused keys and lanes that were created only to be locked.

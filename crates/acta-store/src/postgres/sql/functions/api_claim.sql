@@ -19,7 +19,7 @@ BEGIN
     ON CONFLICT DO NOTHING;
     arrived := ARRAY(SELECT l.name FROM acta.lanes l WHERE l.ns = of_ns AND l.name = ANY (arrived) ORDER BY l.name
                      FOR UPDATE SKIP LOCKED);
-    PERFORM acta._admit_into(of_ns, arrived, acta._now(now_ms));
+    PERFORM acta._admit_into(of_ns, arrived, {MAX_ADMITTED}, acta._now(now_ms));
 END $$;
 
 CREATE OR REPLACE FUNCTION acta.claim(
@@ -54,12 +54,13 @@ BEGIN
     RETURN QUERY
     SELECT c.id, c.fence, c.payload::json, c.name, c.lane, c.attempts, c.max_attempts, _instant(c.lease_expires_at),
            _instant(c.created_at), c.key, c.traceparent
-    FROM _claim(queue, worker, claim.count,
-                   _interval_ms(lease), names, false, NULL) c
+    -- The caller takes no rows for an empty queue, and may roll back then, which would undo a round.
+    FROM _claim(queue, worker, claim.count, _interval_ms(lease), names, false, NULL, in_rounds => false) c
+    WHERE c.job IS NOT NULL
     ORDER BY c.priority DESC, c.place;
 END $$;
 COMMENT ON FUNCTION acta.claim(text, text, integer, interval, text[])
-IS 'Claims up to `count` jobs. Pass each job''s fence to later calls for that claim.';
+IS 'Claims up to `count` jobs, or 16 MiB of payloads. Pass each job''s fence to later calls for that claim.';
 
 -- The row numbers of these job ids.
 CREATE OR REPLACE FUNCTION acta._rows_of(ids text[]) RETURNS bigint[]

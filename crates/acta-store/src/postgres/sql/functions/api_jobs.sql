@@ -32,7 +32,7 @@ BEGIN
            w.flags & {CANCEL_REQUESTED} <> 0, w.progress, w.wait, _instant(w.wait_until), _instant(w.created_at), _instant(w.run_at),
            _instant(w.expires_at), _instant(w.claimed_at), _instant(w.started_at), _instant(w.lease_expires_at),
            _instant(w.finished_at), w.output::json, w.exception::json
-    FROM whole w JOIN namespaces n ON n.ns = w.ns WHERE w.job = at_row;
+    FROM whole w JOIN namespaces n ON n.ns = w.ns WHERE w.job = at_row AND n.path >= {FIRST_PATH};
 END $$;
 COMMENT ON FUNCTION acta.job(text)
 IS 'Returns one job, or no row if it does not exist.';

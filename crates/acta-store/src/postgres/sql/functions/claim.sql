@@ -49,12 +49,15 @@ BEGIN
     RETURN numbers;
 END $$;
 
--- Claims up to `most` jobs and returns them in no particular order.
+-- Claims up to `most` jobs, as far as the byte budget allows, and returns them in no particular order.
+--
+-- A claim that took nothing because it spent its transaction on jobs in its way is cut short. It returns one row with only
+-- `claimed_at`, and a repeat continues from there (acta-core: Rules::is_cut_short). Without `in_rounds`, it gets past them all.
 --
 -- With `admits`, pending lane members are attached first. That waits for lanes, so the transaction must hold no row yet.
 -- With `receipt`, the claim is recorded under that key, and takes nothing if it has been recorded before.
 CREATE OR REPLACE FUNCTION acta._claim(queue text, robot text, most integer, lease bigint, names text[], admits boolean, now_ms bigint,
-                                       receipt text DEFAULT NULL)
+                                       receipt text DEFAULT NULL, in_rounds boolean DEFAULT true)
 RETURNS TABLE (
     job bigint, place bigint, priority smallint, lane_number bigint, flags smallint, attempts integer, max_attempts integer,
     fence bigint, lost_leases integer, run_at bigint, expires_at bigint, lease_expires_at bigint, claimed_at bigint,
@@ -72,17 +75,21 @@ DECLARE
     limit_keys text[];
     seen bigint;
     claimed bigint[];
+    has_many_expired boolean;
+    unparked integer;
+    taken integer;
+    is_cut_short boolean := false;
 BEGIN
     IF space.ns IS NULL THEN
         RETURN;
     END IF;
     numbers := _numbers(names);
     IF admits AND _arrivals(space.ns) IS NOT NULL THEN
-        PERFORM _admit(space.ns, now_ms);
+        is_cut_short := _admit(space.ns, now_ms);
         -- The queue may have been paused during the wait.
         space := _open(queue);
     END IF;
-    IF space.policy ? 'limits' THEN
+    IF space.policy ? 'limits' OR space.unparking THEN
         PERFORM pg_advisory_xact_lock({CLAIM_LOCK}, space.ns);
         space := _open(queue);
     END IF;
@@ -91,12 +98,24 @@ BEGIN
     END IF;
     now_ms := _now(now_ms);
     IF EXISTS (SELECT FROM standing s WHERE s.ns = space.ns AND s.due_at BETWEEN space.due_from AND now_ms) THEN
-        PERFORM _recover(space, space.due_from, now_ms);
+        IF cardinality(_recover(space, space.due_from, now_ms)) = {MAX_DUE} AND in_rounds THEN
+            -- Expired jobs stay in the claim indexes until they are ended.
+            SELECT count(*) FILTER (WHERE {IS_EXPIRED}) > {MAX_SKIPPED} INTO has_many_expired
+            FROM (SELECT o.fence, o.expires_at FROM standing o WHERE o.ns = space.ns AND o.due_at BETWEEN space.due_from AND now_ms
+                  ORDER BY o.due_at, o.place LIMIT {MAX_DUE} + {MAX_SKIPPED}) s;
+        END IF;
     END IF;
     IF space.paused THEN
         RETURN;
+    ELSIF space.unparking THEN
+        SELECT u.has_more, u.moved INTO space.unparking, unparked FROM _unpark(space.ns, CASE WHEN in_rounds THEN {MAX_PARKED} END) u;
+    END IF;
+    IF has_many_expired OR space.unparking THEN
+        -- Jobs that other transactions have locked are no reason to repeat at once.
+        is_cut_short := has_many_expired IS TRUE OR unparked > 0;
     ELSIF space.policy ? 'limits' THEN
-        SELECT * INTO picked, limit_keys FROM _pick_within_limits(space.ns, space.policy -> 'limits', numbers, most, now_ms);
+        SELECT p.picked, p.limit_keys, is_cut_short OR p.has_stopped INTO picked, limit_keys, is_cut_short
+        FROM _pick_within_limits(space.ns, space.policy -> 'limits', numbers, most, now_ms, in_rounds) p;
     ELSE
         LOOP
             WITH first AS (SELECT c.at FROM _candidates(space.ns, numbers, reach, now_ms) c)
@@ -110,28 +129,36 @@ BEGIN
     END IF;
     IF picked <> '{}' THEN
         IF receipt IS NOT NULL THEN
-            claimed := ARRAY(SELECT s.job FROM standing s WHERE s.ctid = ANY (picked));
+            claimed := ARRAY(SELECT (SELECT s.job FROM standing s WHERE s.ctid = p) FROM unnest(picked) p);
         END IF;
         RETURN QUERY
         UPDATE standing s
         SET state = {CLAIMED}, attempts = s.attempts + 1, fence = s.fence + 1, settled = NULL, settled_run_at = NULL,
-            claimed_by = robot, claimed_at = now_ms, flags = s.flags & ~{FRESH}, limit_key = p.limit_key,
+            claimed_by = robot, claimed_at = now_ms, flags = s.flags & ~{FRESH}, limit_key = j.limit_key,
             lease_expires_at = j.until, due_at = j.until
-        FROM unnest(picked, limit_keys) p (at, limit_key) CROSS JOIN LATERAL (
-            SELECT j.*, least({MAX_TIME}, now_ms + coalesce(lease, j.lease_ms,
-                ((SELECT jsonb_object_agg(n.name, n.lease_ms) FROM names n WHERE n.lease_ms IS NOT NULL) ->> j.name)::bigint,
-                default_lease)) AS until
-            FROM jobs j WHERE j.job = (SELECT o.job FROM standing o WHERE o.ctid = p.at) LIMIT 1) j
-        WHERE s.ctid = p.at
+        FROM (SELECT p.*, j.*, sum(octet_length(j.payload)) OVER (ROWS UNBOUNDED PRECEDING) - octet_length(j.payload) AS bytes_before
+              FROM unnest(picked, limit_keys) p (at, limit_key) CROSS JOIN LATERAL (
+                  SELECT j.*, least({MAX_TIME}, now_ms + coalesce(lease, j.lease_ms,
+                      ((SELECT jsonb_object_agg(n.name, n.lease_ms) FROM names n WHERE n.lease_ms IS NOT NULL) ->> j.name)::bigint,
+                      default_lease)) AS until
+                  FROM jobs j WHERE j.job = (SELECT o.job FROM standing o WHERE o.ctid = p.at) LIMIT 1) j) j
+        WHERE s.ctid = j.at AND j.bytes_before < {MAX_BYTES}
         RETURNING s.job, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
                   s.expires_at, s.lease_expires_at, s.claimed_at, s.retention_ms, j.id, j.name, j.lane, j.key, j.dedup_key,
                   j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes,
                   CASE WHEN s.flags & {HAS_DETAILS} <> 0 THEN (
                       SELECT json_build_array(d.wait, d.progress, d.started_at, d.output, d.exception)::text
                       FROM details d WHERE d.job = s.job) END;
-        PERFORM _count(space.ns, now_ms, array_fill({READY}, ARRAY[cardinality(picked)]), array_fill({CLAIMED}, ARRAY[cardinality(picked)]));
-        IF receipt IS NOT NULL THEN
-            PERFORM _keep_receipt(receipt, claimed, now_ms);
+        GET DIAGNOSTICS taken = ROW_COUNT;
+        PERFORM _count(space.ns, now_ms, array_fill({READY}, ARRAY[taken]), array_fill({CLAIMED}, ARRAY[taken]));
+        IF limit_keys IS NOT NULL THEN
+            PERFORM _charge(space.ns, space.policy -> 'limits', limit_keys[1:taken], now_ms);
         END IF;
+        IF receipt IS NOT NULL THEN
+            PERFORM _keep_receipt(receipt, claimed[1:taken], now_ms);
+        END IF;
+    ELSIF is_cut_short THEN
+        claimed_at := now_ms;
+        RETURN NEXT;
     END IF;
 END $$;

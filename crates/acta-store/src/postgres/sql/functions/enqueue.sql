@@ -1,17 +1,20 @@
--- Appends pending jobs to these lanes, which the caller has locked.
+-- Appends pending jobs to these lanes, which the caller has locked: the first `most`. Returns whether it stopped there.
 --
 -- An enqueue in an application's transaction must not lock lanes, so its jobs are pending (`arriving`) until this runs.
-CREATE OR REPLACE FUNCTION acta._admit_into(of_ns integer, names text[], now_ms bigint) RETURNS void
+CREATE OR REPLACE FUNCTION acta._admit_into(of_ns integer, names text[], most integer, now_ms bigint) RETURNS boolean
 LANGUAGE plpgsql SET enable_hashjoin = on AS $$
 DECLARE
     states smallint[];
 BEGIN
     WITH arrived AS (
-        SELECT s.job, s.run_at, l.lane, l.paused,
-               l.live = 0 AND row_number() OVER (PARTITION BY s.arriving ORDER BY s.job) = 1 AS is_head
-        FROM acta.standing s JOIN acta.lanes l ON l.ns = of_ns AND l.name = s.arriving
-        WHERE s.ns = of_ns AND s.arriving = ANY (names)
-        ORDER BY s.arriving, s.job
+        SELECT a.*, a.live = 0 AND row_number() OVER (PARTITION BY a.name ORDER BY a.job) = 1 AS is_head
+        FROM (SELECT n.name, s.*, l.*
+              FROM (SELECT DISTINCT u COLLATE "C" AS name FROM unnest(names) u ORDER BY 1) n,
+                   LATERAL (SELECT o.lane, o.live, o.paused FROM acta.lanes o WHERE o.ns = of_ns AND o.name = n.name LIMIT 1) l,
+                   LATERAL (SELECT o.job, o.run_at FROM acta.standing o WHERE o.ns = of_ns AND o.arriving = n.name
+                            ORDER BY o.job LIMIT most) s
+              LIMIT most) a
+        ORDER BY a.name, a.job
     ), placed AS (
         SELECT a.*, nextval('acta.numbers') AS place FROM arrived a
     ), counted AS (
@@ -30,6 +33,7 @@ BEGIN
     )
     SELECT ARRAY(SELECT m.state FROM moved m) INTO states;
     PERFORM acta._count(of_ns, now_ms, array_fill({BLOCKED}, ARRAY[cardinality(states)]), states);
+    RETURN cardinality(states) IS NOT DISTINCT FROM most;
 END $$;
 
 -- Locks these lanes in name order, creating the missing ones. To avoid deadlocks, call it before locking any job row.
@@ -46,19 +50,21 @@ CREATE OR REPLACE FUNCTION acta._arrivals(of_ns integer) RETURNS text[]
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (SELECT array_agg(DISTINCT a.arriving)
-            FROM (SELECT s.arriving FROM acta.standing s WHERE s.ns = of_ns AND s.arriving IS NOT NULL LIMIT 1000) a);
+            FROM (SELECT s.arriving FROM acta.standing s WHERE s.ns = of_ns AND s.arriving IS NOT NULL
+                  ORDER BY s.arriving LIMIT {MAX_ADMITTED}) a);
 END $$;
 
--- Appends pending jobs to their lanes. Call it before locking any job row.
-CREATE OR REPLACE FUNCTION acta._admit(of_ns integer, now_ms bigint) RETURNS void
+-- Appends some pending jobs to their lanes, and returns whether more may remain. Call it before locking any job row.
+CREATE OR REPLACE FUNCTION acta._admit(of_ns integer, now_ms bigint) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
     arrived text[] := acta._arrivals(of_ns);
 BEGIN
-    IF arrived IS NOT NULL THEN
-        PERFORM acta._lock_lanes(of_ns, arrived);
-        PERFORM acta._admit_into(of_ns, arrived, acta._now(now_ms));
+    IF arrived IS NULL THEN
+        RETURN false;
     END IF;
+    PERFORM acta._lock_lanes(of_ns, arrived);
+    RETURN acta._admit_into(of_ns, arrived, {MAX_ADMITTED}, acta._now(now_ms));
 END $$;
 
 -- Raises an error for the first invalid job.
@@ -133,13 +139,7 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._join_lanes(of_ns integer, lanes text[], run_ats bigint[], now_ms bigint,
                                             OUT numbers bigint[], OUT pauses boolean[], OUT states smallint[])
 LANGUAGE plpgsql AS $$
-DECLARE
-    arrived boolean := EXISTS (SELECT 1 FROM acta.standing s WHERE s.ns = of_ns AND s.arriving = ANY (lanes));
 BEGIN
-    IF arrived THEN
-        PERFORM acta._lock_lanes(of_ns, array_remove(lanes, NULL));
-        PERFORM acta._admit_into(of_ns, array_remove(lanes, NULL), acta._now(now_ms));
-    END IF;
     WITH asked AS (
         SELECT i.nth, i.lane, i.run_at, row_number() OVER (PARTITION BY i.lane ORDER BY i.nth) AS nth_in_lane
         FROM unnest(lanes, run_ats) WITH ORDINALITY i (lane, run_at, nth)
@@ -271,6 +271,11 @@ BEGIN
     END IF;
     IF NOT named.are_known OR named.lane IS NOT NULL THEN
         lanes := ARRAY(SELECT coalesce(i.lane, (SELECT n.lane FROM names n WHERE n.name = i.name)) FROM unnest(names, lanes) i (name, lane));
+    END IF;
+    IF own AND lanes IS NOT NULL AND EXISTS (SELECT FROM standing s WHERE s.ns = space.ns AND s.arriving = ANY (lanes)) THEN
+        PERFORM _lock_lanes(space.ns, array_remove(lanes, NULL));
+        -- If more are pending than one transaction attaches, the new jobs are pending behind them.
+        own := NOT _admit_into(space.ns, array_remove(lanes, NULL), {MAX_ADMITTED}, _now(now_ms));
     END IF;
     IF own AND array_remove(lanes, NULL) <> '{}' THEN
         SELECT * INTO lane_numbers, lane_pauses, states FROM _join_lanes(space.ns, lanes, run_ats, now_ms);

@@ -8,7 +8,9 @@ DECLARE
                                         jsonb_build_object('name', job_name));
     value json;
 BEGIN
-    IF strpos(payload, '\u') > 0 THEN
+    IF own ->> 'by' IS NULL THEN
+        RETURN coalesce(own ->> 'name' || ':', '');
+    ELSIF strpos(payload, '\u') > 0 THEN
         -- The JSON operators fail on NUL and lone surrogates, wherever they are.
         payload := regexp_replace(payload, '(\\\\|\\ud[89ab]..\\ud[c-f]..)|\\u(?:0000|d[89a-f]..)', '\1', 'gi');
     END IF;
@@ -62,22 +64,48 @@ LANGUAGE sql STABLE AS $$
     ORDER BY s.priority DESC, s.place LIMIT most
 $$;
 
--- Locks the first candidates whose partitions have room, and charges their rates. The caller has the queue's claim lock.
+-- The key of the overall limit, if there is one.
+CREATE OR REPLACE FUNCTION acta._overall_key(limits jsonb) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT jsonb_path_query_first(limits, '$[*] ? (!exists(@.job) && !exists(@.by))') ->> 'name' || ':'
+$$;
+
+-- Returns up to `most` (null: all) of the jobs that were parked under earlier limits to the claim scan. Claims must be locked out.
+CREATE OR REPLACE FUNCTION acta._unpark(of_ns integer, most integer, OUT moved integer, OUT has_more boolean)
+LANGUAGE plpgsql {INDEX_PLANS} AS $$
+BEGIN
+    UPDATE standing o SET limit_key = NULL WHERE o.ctid = ANY (ARRAY(
+        SELECT s.ctid FROM standing s WHERE s.ns = of_ns AND {IS_PARKED}
+        ORDER BY s.name, s.limit_key LIMIT most FOR UPDATE SKIP LOCKED));
+    GET DIAGNOSTICS moved = ROW_COUNT;
+    has_more := (SELECT s.job FROM standing s WHERE s.ns = of_ns AND {IS_PARKED} ORDER BY s.name, s.limit_key LIMIT 1) IS NOT NULL;
+    UPDATE namespaces n SET unparking = has_more WHERE n.ns = of_ns AND n.unparking <> has_more;
+END $$;
+
+-- Locks the first candidates whose partitions have room, in claim order. The caller has the queue's claim lock.
+-- `has_stopped`: it has parked as much as one round may, and there are more candidates to read.
 CREATE OR REPLACE FUNCTION acta._pick_within_limits(of_ns integer, limits jsonb, numbers integer[], most integer, now_ms bigint,
-                                                    OUT picked tid[], OUT limit_keys text[])
+                                                    in_rounds boolean, OUT picked tid[], OUT limit_keys text[], OUT has_stopped boolean)
 LANGUAGE plpgsql AS $$
 DECLARE
-    overall text := jsonb_path_query_first(limits, '$[*] ? (!exists(@.job) && !exists(@.by))') ->> 'name' || ':';
-    wanted integer := (acta._room(of_ns, limits, overall, most, now_ms)).room;
+    wanted integer := (acta._room(of_ns, limits, acta._overall_key(limits), most, now_ms)).room;
     reach bigint := wanted;
+    parked_count bigint := 0;
+    bytes_read bigint := 0;
+    -- The negated priority and the place of the last candidate read, if there may be more that fit.
+    stopped_at bigint[];
     scan record;
 BEGIN
     -- Park what does not fit, until the front of the queue does.
     LOOP
-        WITH partitions AS (
-            SELECT (SELECT acta._limit_key(limits, j.name, j.payload) FROM acta.jobs j WHERE j.job = c.job) AS limit_key,
-                   array_agg(c.at ORDER BY c.priority DESC, c.place) AS rows
-            FROM acta._candidates(of_ns, numbers, reach, now_ms) c GROUP BY 1
+        WITH sized AS (
+            SELECT c.*, j.*, sum(octet_length(j.payload)) OVER (ORDER BY c.priority DESC, c.place ROWS UNBOUNDED PRECEDING) AS bytes
+            FROM acta._candidates(of_ns, numbers, reach, now_ms) c,
+                 LATERAL (SELECT o.name, o.payload FROM acta.jobs o WHERE o.job = c.job LIMIT 1) j
+        ), partitions AS (
+            SELECT acta._limit_key(limits, c.name, c.payload) AS limit_key, array_agg(c.at ORDER BY c.priority DESC, c.place) AS rows,
+                   max(c.bytes) AS bytes, max(ARRAY[-c.priority, c.place]) AS last
+            FROM sized c WHERE c.bytes - octet_length(c.payload) < {MAX_BYTES} GROUP BY 1
         ), judged AS (
             SELECT c.at, p.limit_key, r.room, c.nth <= r.room AS fits
             FROM partitions p, acta._room(of_ns, limits, p.limit_key, wanted, now_ms) r, unnest(p.rows) WITH ORDINALITY c (at, nth)
@@ -88,11 +116,19 @@ BEGIN
             WHERE o.ctid = l.at RETURNING 1
         )
         SELECT array_agg(at) AS rows, array_agg(limit_key) AS keys, array_agg(room) AS rooms, count(*) AS fitting,
-               (SELECT count(*) FROM judged) AS seen, (SELECT count(*) FROM parked) AS parked
+               (SELECT count(*) FROM judged) AS seen, (SELECT count(*) FROM parked) AS parked,
+               (SELECT coalesce(max(bytes), 0) FROM partitions) AS bytes, (SELECT max(last) FROM partitions) AS last
         INTO scan FROM judged WHERE fits;
-        EXIT WHEN scan.seen < reach OR scan.fitting >= wanted;
-        reach := CASE WHEN scan.parked > 10000 THEN reach ELSE reach * 2 END;
+        EXIT WHEN (scan.seen < reach AND scan.bytes < {MAX_BYTES}) OR scan.fitting >= wanted;
+        parked_count := parked_count + scan.parked;
+        bytes_read := bytes_read + scan.bytes;
+        IF (in_rounds AND (parked_count >= {MAX_PARKED} OR bytes_read >= {MAX_BYTES})) OR (scan.parked = 0 AND scan.bytes >= {MAX_BYTES}) THEN
+            stopped_at := scan.last;
+            EXIT;
+        END IF;
+        reach := CASE WHEN scan.parked = 0 OR NOT in_rounds THEN reach * 2 ELSE least(reach * 2, wanted + {MAX_PARKED} - parked_count) END;
     END LOOP;
+    has_stopped := stopped_at IS NOT NULL AND parked_count > 0;
     WITH pool AS (
         SELECT f.*, s.* FROM unnest(scan.rows, scan.keys, scan.rooms) f (at, limit_key, room),
                              LATERAL (SELECT o.priority, o.place FROM acta.standing o WHERE o.ctid = f.at LIMIT 1) s
@@ -100,17 +136,25 @@ BEGIN
         SELECT p.at, g.limit_key, r.room, p.priority, p.place
         FROM acta._parked_groups(of_ns, numbers) g, acta._room(of_ns, limits, g.limit_key, wanted, now_ms) r,
              acta._parked(of_ns, g.name, g.limit_key, r.room, now_ms) p
-        WHERE wanted > 0
+        -- A parked job must not overtake a candidate that the scan has not reached.
+        WHERE wanted > 0 AND (stopped_at IS NULL OR ARRAY[-p.priority, p.place] <= stopped_at)
     ), ranked AS (
         SELECT *, row_number() OVER (PARTITION BY limit_key ORDER BY priority DESC, place) AS nth FROM pool
     )
     SELECT array_agg(l.ctid), array_agg(c.limit_key) INTO picked, limit_keys
     FROM (SELECT * FROM ranked WHERE nth <= room ORDER BY priority DESC, place LIMIT wanted) c
     CROSS JOIN LATERAL (SELECT s.ctid FROM acta.standing s WHERE s.ctid = c.at AND {IS_CANDIDATE} FOR UPDATE SKIP LOCKED) l;
-    IF picked IS NOT NULL AND limits @? '$.**.rate' THEN
+END $$;
+
+-- Charges the starts of jobs with these limit keys to their rates.
+CREATE OR REPLACE FUNCTION acta._charge(of_ns integer, limits jsonb, limit_keys text[], now_ms bigint) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF limits @? '$.**.rate' THEN
         INSERT INTO acta.throttles (ns, limit_key, until_us, interval_us)
         SELECT of_ns, c.limit_key, r.until_us + c.starts * r.interval_us, r.interval_us
-        FROM (SELECT k, count(*) FROM unnest(limit_keys) k GROUP BY k UNION ALL SELECT overall, cardinality(picked)) c (limit_key, starts),
+        FROM (SELECT k, count(*) FROM unnest(limit_keys) k GROUP BY k
+              UNION ALL SELECT acta._overall_key(limits), cardinality(limit_keys)) c (limit_key, starts),
              acta._room(of_ns, limits, c.limit_key, 0, now_ms) r
         WHERE r.interval_us IS NOT NULL
         ON CONFLICT (ns, limit_key) DO UPDATE SET until_us = excluded.until_us, interval_us = excluded.interval_us;

@@ -1,16 +1,15 @@
 -- Periodic maintenance, which any process may run without coordination.
 
 -- Folds the pending changes into the counters and the per-minute statistics.
--- Returns the number of changes.
-CREATE OR REPLACE FUNCTION acta._aggregate_counts(most integer, now_ms bigint) RETURNS integer
+-- Returns the number of changes, and their queues.
+CREATE OR REPLACE FUNCTION acta._aggregate_counts(most integer, now_ms bigint, OUT folded integer, OUT spaces integer[])
 LANGUAGE plpgsql
 SET search_path = acta, pg_temp AS $$
-DECLARE
-    folded integer;
 BEGIN
     -- Skip if another process is doing it.
     IF NOT pg_try_advisory_xact_lock({LEDGER_LOCK}, 3) THEN
-        RETURN 0;
+        folded := 0;
+        RETURN;
     END IF;
     WITH gone AS (
         DELETE FROM acta.changes c
@@ -36,13 +35,12 @@ BEGIN
         SET added = m.added + excluded.added, claimed = m.claimed + excluded.claimed, succeeded = m.succeeded + excluded.succeeded,
             failed = m.failed + excluded.failed, cancelled = m.cancelled + excluded.cancelled
     )
-    SELECT count(*) INTO folded FROM gone;
-    RETURN folded;
+    SELECT count(*), array_agg(DISTINCT g.ns) INTO folded, spaces FROM gone g;
 END $$;
 
--- Advances the claim watermarks to the first fresh job, but never past a number that an uncommitted enqueue may hold.
+-- Advances the claim watermarks of these queues to the first fresh job, but never past a number that an uncommitted enqueue may hold.
 -- Jobs enqueued in an application's transaction are never fresh.
-CREATE OR REPLACE FUNCTION acta._raise_watermarks(now_ms bigint) RETURNS void
+CREATE OR REPLACE FUNCTION acta._raise_watermarks(spaces integer[], now_ms bigint) RETURNS void
 LANGUAGE plpgsql {STABLE_PLANS} AS $$
 DECLARE
     last_given bigint;
@@ -68,13 +66,13 @@ BEGIN
     IF bound IS NULL THEN
         RETURN;
     END IF;
-    UPDATE acta.tide SET number = last_given, running = runs;
+    UPDATE acta.tide SET number = last_given, running = runs WHERE (number, running) <> (last_given, runs);
     UPDATE acta.lines l SET floor = f.floor
     FROM (SELECT o.ns, o.name, o.priority, least(bound + 1, coalesce((
               SELECT s.place FROM acta.standing s
               WHERE s.ns = o.ns AND s.name = o.name AND s.priority = o.priority AND {IS_FRESH} AND s.place >= o.floor
               ORDER BY s.place LIMIT 1), bound + 1)) AS floor
-          FROM acta.lines o) f
+          FROM acta.lines o WHERE o.ns = ANY (spaces)) f
     WHERE l.ns = f.ns AND l.name = f.name AND l.priority = f.priority AND l.floor < f.floor;
     -- Advance the watermark of due times too. A job that had already expired when an application's transaction enqueued it
     -- may be below it; the full scan of `_recover_queue` finds it.
@@ -82,17 +80,42 @@ BEGIN
     FROM (SELECT o.ns, least(now_ms - 60000, coalesce((
               SELECT s.due_at FROM acta.standing s WHERE s.ns = o.ns AND s.due_at >= o.due_from
               ORDER BY s.due_at LIMIT 1), now_ms)) AS due_from
-          FROM acta.namespaces o) f
+          FROM acta.namespaces o WHERE o.ns = ANY (spaces)) f
     WHERE n.ns = f.ns AND n.due_from < f.due_from - 10000;
 END $$;
 
--- Runs both tasks.
-CREATE OR REPLACE FUNCTION acta._maintain(now_ms bigint) RETURNS void
+-- Runs both tasks, the second for `queue` and for the queues that have changed. Returns whether more changes may be pending.
+CREATE OR REPLACE FUNCTION acta._maintain(now_ms bigint, queue text DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql AS $$
+DECLARE
+    most constant integer := 10000;
+    done record;
+    spaces integer[];
 BEGIN
     now_ms := acta._now(now_ms);
-    PERFORM acta._raise_watermarks(now_ms);
-    PERFORM acta._aggregate_counts(10000, now_ms);
+    done := acta._aggregate_counts(most, now_ms);
+    spaces := done.spaces || ARRAY(SELECT n.ns FROM acta.namespaces n WHERE n.path = queue);
+    IF spaces <> '{}' THEN
+        PERFORM acta._raise_watermarks(spaces, now_ms);
+    END IF;
+    RETURN done.folded = most;
+END $$;
+
+-- The queues that have due or pending jobs, or something to prune. Statistics count once they are `stale_ms` old.
+CREATE OR REPLACE FUNCTION acta._due_queues(now_ms bigint, stale_ms bigint) RETURNS SETOF text
+LANGUAGE plpgsql {INDEX_PLANS} AS $$
+BEGIN
+    now_ms := _now(now_ms);
+    -- With EXISTS, the planner might read each table as a whole.
+    RETURN QUERY
+    SELECT space.path FROM namespaces space WHERE space.path >= {FIRST_PATH} AND coalesce(
+        (SELECT true FROM standing s WHERE s.ns = space.ns AND s.due_at <= now_ms AND {MAY_RECOVER} ORDER BY s.due_at LIMIT 1),
+        (SELECT true FROM standing s WHERE s.ns = space.ns AND s.arriving IS NOT NULL ORDER BY s.arriving LIMIT 1),
+        (SELECT true FROM standing s WHERE s.ns = space.ns AND s.prune_at <= now_ms ORDER BY s.prune_at LIMIT 1),
+        (SELECT true FROM keys k WHERE k.ns = space.ns AND k.expires_at <= now_ms ORDER BY k.expires_at LIMIT 1),
+        (SELECT true FROM minutes m WHERE m.ns = space.ns AND m.minute < (now_ms - stale_ms) / 60000 LIMIT 1),
+        (SELECT true FROM workers w WHERE w.ns = space.ns AND w.seen_at < now_ms - stale_ms LIMIT 1), false)
+    ORDER BY space.path;
 END $$;
 
 -- The sequences that would hand out a number that is in use, each with the value that it needs.

@@ -12,12 +12,25 @@ BEGIN
     DELETE FROM acta.foreign_members m WHERE m.job = ANY (of_jobs);
 END $$;
 
--- The end of a finished job's retention, by the current settings of its definition and its queue.
-CREATE OR REPLACE FUNCTION acta._kept_until(finished_at bigint, of_name integer, queue_retention bigint) RETURNS TABLE (until bigint)
+-- The end of the retention of a finished job, by the current settings of its definition and its queue.
+CREATE OR REPLACE FUNCTION acta._kept_until(finished_at bigint, state smallint, of_name integer, success_ms bigint, other_ms bigint)
+RETURNS TABLE (until bigint)
 LANGUAGE sql STABLE AS $$
-    SELECT least({MAX_TIME}, finished_at + coalesce((SELECT n.retention_ms FROM acta.names n WHERE n.number = of_name),
-                                                    queue_retention, {RETENTION}))
+    SELECT least({MAX_TIME}, finished_at + coalesce(
+        ((SELECT jsonb_object_agg(n.number, n.retention_ms) FROM acta.names n WHERE n.retention_ms IS NOT NULL) ->> of_name::text)::bigint,
+        CASE state WHEN {SUCCEEDED} THEN success_ms ELSE other_ms END))
 $$;
+
+-- Gives finished jobs, which the caller has locked, the current retention.
+CREATE OR REPLACE FUNCTION acta._redate(space acta.namespaces, of_jobs bigint[]) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    success_ms bigint := acta._queue_retention(space, true);
+    other_ms bigint := acta._queue_retention(space, false);
+BEGIN
+    UPDATE acta.standing s SET prune_at = (SELECT k.until FROM acta._kept_until(s.finished_at, s.state, s.name, success_ms, other_ms) k)
+    WHERE s.job = ANY (of_jobs);
+END $$;
 
 -- Gives finished jobs the current retention, even if it is shorter than theirs.
 CREATE OR REPLACE FUNCTION acta._apply_retention(queue text, rows bigint[], ids text[]) RETURNS void
@@ -26,66 +39,121 @@ DECLARE
     space namespaces := _open(queue);
 BEGIN
     rows := ARRAY(SELECT j.job FROM unnest(rows, ids) i (job, id), _find(space.ns, i.job, i.id) j);
-    rows := ARRAY(SELECT s.job FROM standing s WHERE s.job = ANY (rows) AND s.state >= {SUCCEEDED} ORDER BY s.job FOR UPDATE);
-    UPDATE standing s SET prune_at = (SELECT k.until FROM _kept_until(s.finished_at, s.name, space.retention_ms) k)
-    WHERE s.job = ANY (rows);
+    PERFORM _redate(space, ARRAY(SELECT s.job FROM standing s WHERE s.job = ANY (rows) AND s.state >= {SUCCEEDED} ORDER BY s.job FOR UPDATE));
 END $$;
 
--- Up to `most` jobs to delete. A job whose retention was raised after it finished gets its new date instead.
-CREATE OR REPLACE FUNCTION acta._past_retention(space acta.namespaces, most bigint, now_ms bigint, OUT ended bigint[])
+-- Starts the expiry of the keys that these jobs own, and frees those whose retention has passed (acta-core:
+-- QueueConfig::retention_of_key). `busy` are the jobs whose keys another transaction has locked.
+CREATE OR REPLACE FUNCTION acta._leave_tombstones(space acta.namespaces, of_jobs bigint[], states smallint[], ends bigint[], now_ms bigint,
+                                                  OUT busy bigint[], OUT freed integer)
 LANGUAGE plpgsql AS $$
 DECLARE
-    kept bigint[];
+    kept_ms bigint := coalesce(acta._span(space.policy ->> 'keyRetention'), {KEY_RETENTION});
+    locked tid[];
 BEGIN
-    FOR round IN 1 .. 10 LOOP
-        SELECT array_agg(s.job) FILTER (WHERE k.until <= now_ms), array_agg(s.job) FILTER (WHERE k.until > now_ms) INTO ended, kept
-        FROM (SELECT o.job, o.finished_at, o.name FROM acta.standing o WHERE o.ns = space.ns AND o.prune_at <= now_ms
-              ORDER BY o.prune_at, o.job LIMIT most) s,
-             acta._kept_until(s.finished_at, s.name, space.retention_ms) k;
-        EXIT WHEN kept IS NULL;
-        kept := ARRAY(SELECT s.job FROM acta.standing s WHERE s.job = ANY (kept) AND s.state >= {SUCCEEDED} FOR UPDATE SKIP LOCKED);
-        UPDATE acta.standing s SET prune_at = (SELECT k.until FROM acta._kept_until(s.finished_at, s.name, space.retention_ms) k)
-        WHERE s.job = ANY (kept);
-        EXIT WHEN ended IS NOT NULL;
-    END LOOP;
+    WITH owned AS MATERIALIZED (
+        SELECT i.*, j.*, (SELECT k.ctid FROM acta.keys k WHERE k.ns = space.ns AND k.key = j.dedup_key AND k.id = j.id FOR UPDATE SKIP LOCKED) AS at
+        FROM unnest(of_jobs, states, ends) i (job, state, ended),
+             LATERAL (SELECT o.id, o.dedup_key FROM acta.jobs o WHERE o.job = i.job AND o.dedup_key IS NOT NULL LIMIT 1) j
+    )
+    SELECT array_agg(o.at), array_agg(o.state),
+           array_agg(least({MAX_TIME}, o.ended + CASE WHEN o.dedup_key LIKE ANY ('{outbox:%,schedule:%}') THEN greatest(kept_ms, {KEY_RETENTION})
+                                                      ELSE kept_ms END)),
+           array_agg(o.job) FILTER (WHERE o.at IS NULL AND (
+               SELECT k.id FROM acta.keys k WHERE k.ns = space.ns AND k.key = o.dedup_key) = o.id)
+    INTO locked, states, ends, busy FROM owned o;
+    UPDATE acta.keys k SET state = t.state, expires_at = t.until, job = NULL
+    FROM unnest(locked, states, ends) t (at, state, until) WHERE k.ctid = t.at AND t.until > now_ms;
+    DELETE FROM acta.keys k USING unnest(locked, ends) t (at, until) WHERE k.ctid = t.at AND t.until <= now_ms;
+    GET DIAGNOSTICS freed = ROW_COUNT;
 END $$;
 
--- Deletes a limited number of jobs past their retention and of expired keys, and returns how many. Locked rows are
--- skipped until a later call.
+-- Deletes a limited number of jobs past their retention and of expired keys, and returns how many. A job whose retention was
+-- raised after it finished gets its new date instead. Locked rows are skipped until a later call, so the order of the locks
+-- does not matter.
 CREATE OR REPLACE FUNCTION acta._prune(queue text, most bigint, now_ms bigint, OUT pruned integer, OUT freed integer)
-LANGUAGE plpgsql {STABLE_PLANS} AS $$
+LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
-    space acta.namespaces;
-    found_jobs bigint[];
-    held_keys text[];
+    space namespaces := _open(queue);
+    success_ms bigint := _queue_retention(space, true);
+    other_ms bigint := _queue_retention(space, false);
+    due record;
+    tombstones record;
+    expired integer;
 BEGIN
-    space := acta._open(queue);
-    now_ms := acta._now(now_ms);
-    found_jobs := acta._past_retention(space, most, now_ms);
-    -- Keys before rows.
-    held_keys := ARRAY(SELECT k.key FROM acta.keys k WHERE k.ns = space.ns AND k.key = ANY (
-                           SELECT j.dedup_key FROM acta.jobs j WHERE j.job = ANY (found_jobs) AND j.dedup_key IS NOT NULL)
-                       ORDER BY k.key FOR UPDATE SKIP LOCKED);
-    found_jobs := ARRAY(
-        SELECT s.job FROM acta.standing s JOIN acta.jobs j ON j.job = s.job
-        WHERE s.job = ANY (found_jobs) AND s.prune_at <= now_ms
-          AND (j.dedup_key IS NULL OR j.dedup_key = ANY (held_keys)
-               OR NOT EXISTS (SELECT 1 FROM acta.keys k WHERE k.ns = space.ns AND k.key = j.dedup_key))
-        ORDER BY s.job
-        FOR UPDATE OF s SKIP LOCKED);
-    pruned := cardinality(found_jobs);
-    IF pruned > 0 THEN
-        UPDATE acta.keys k
-        SET state = s.state, expires_at = least(s.finished_at + {KEY_RETENTION}, {MAX_TIME}), job = NULL
-        FROM acta.jobs j JOIN acta.standing s ON s.job = j.job
-        WHERE j.job = ANY (found_jobs) AND k.ns = space.ns AND k.key = j.dedup_key AND k.id = j.id;
-        PERFORM acta._count(space.ns, now_ms,
-                            ARRAY(SELECT s.state + (s.flags & {BUSINESS}) FROM acta.standing s WHERE s.job = ANY (found_jobs)), '{}');
-        PERFORM acta._forget(found_jobs);
+    now_ms := _now(now_ms);
+    FOR round IN 1 .. 10 LOOP
+        SELECT array_agg(s.job) FILTER (WHERE k.until > now_ms) AS kept,
+               array_agg(s.job) FILTER (WHERE k.until <= now_ms) AS jobs,
+               array_agg(s.state + (s.flags & {BUSINESS})) FILTER (WHERE k.until <= now_ms) AS counters,
+               array_agg(s.job) FILTER (WHERE s.has_key AND k.until <= now_ms) AS keyed,
+               array_agg(s.state) FILTER (WHERE s.has_key AND k.until <= now_ms) AS states,
+               array_agg(s.finished_at) FILTER (WHERE s.has_key AND k.until <= now_ms) AS ends
+        INTO due
+        FROM (SELECT o.job, o.state, o.flags, o.name, o.finished_at, o.flags & ({KEY_KEPT} | {KEY_WHILE_LIVE}) <> 0 AS has_key
+              FROM standing o WHERE o.ns = space.ns AND o.prune_at <= now_ms ORDER BY o.prune_at, o.job LIMIT most FOR UPDATE SKIP LOCKED) s,
+             LATERAL (SELECT * FROM _kept_until(s.finished_at, s.state, s.name, success_ms, other_ms) LIMIT 1) k;
+        EXIT WHEN due.kept IS NULL;
+        PERFORM _redate(space, due.kept);
+        EXIT WHEN due.jobs IS NOT NULL;
+    END LOOP;
+    freed := 0;
+    IF due.keyed IS NOT NULL THEN
+        tombstones := _leave_tombstones(space, due.keyed, due.states, due.ends, now_ms);
+        freed := tombstones.freed;
+        IF tombstones.busy IS NOT NULL THEN
+            SELECT array_agg(i.job) AS jobs, array_agg(i.counter) AS counters INTO due
+            FROM unnest(due.jobs, due.counters) i (job, counter) WHERE i.job <> ALL (tombstones.busy);
+        END IF;
     END IF;
-    DELETE FROM acta.keys k WHERE k.ctid = ANY (ARRAY(
-        SELECT e.ctid FROM acta.keys e WHERE e.ns = space.ns AND e.expires_at <= now_ms
+    pruned := coalesce(cardinality(due.jobs), 0);
+    IF pruned > 0 THEN
+        PERFORM _count(space.ns, now_ms, due.counters, '{}');
+        PERFORM _forget(due.jobs);
+    END IF;
+    DELETE FROM keys k WHERE k.ctid = ANY (ARRAY(
+        SELECT e.ctid FROM keys e WHERE e.ns = space.ns AND e.expires_at <= now_ms
         ORDER BY e.expires_at, e.key LIMIT most FOR UPDATE SKIP LOCKED));
-    GET DIAGNOSTICS freed = ROW_COUNT;
-    PERFORM acta._forget_vitals(space.ns, most, now_ms);
+    GET DIAGNOSTICS expired = ROW_COUNT;
+    freed := freed + expired;
+    PERFORM _forget_vitals(space.ns, most, now_ms);
+END $$;
+
+-- Deletes up to `most` rows of each kind that a deleted queue has left, or else the queue's own row. Returns whether more
+-- remains of any deleted queue, unless another process is purging.
+CREATE OR REPLACE FUNCTION acta._purge(most integer) RETURNS boolean
+LANGUAGE plpgsql {INDEX_PLANS} AS $$
+DECLARE
+    gone integer := (SELECT n.ns FROM namespaces n WHERE n.path < {FIRST_PATH} LIMIT 1);
+    found_jobs bigint[];
+    has_deleted boolean;
+BEGIN
+    IF gone IS NULL OR NOT pg_try_advisory_xact_lock({LEDGER_LOCK}, 5) THEN
+        RETURN false;
+    END IF;
+    PERFORM _begin(true);
+    found_jobs := ARRAY(SELECT s.job FROM standing s WHERE s.attempts >= 0 AND s.ns = gone ORDER BY s.state + (s.flags & {BUSINESS}) LIMIT most);
+    PERFORM _forget(found_jobs);
+    WITH keys_gone AS (
+        DELETE FROM keys WHERE ctid = ANY (ARRAY(SELECT ctid FROM keys WHERE ns = gone ORDER BY key LIMIT most)) RETURNING 1
+    ), lanes_gone AS (
+        DELETE FROM lanes WHERE ctid = ANY (ARRAY(SELECT ctid FROM lanes WHERE ns = gone ORDER BY name LIMIT most)) RETURNING 1
+    ), events_gone AS (
+        DELETE FROM events WHERE ctid = ANY (ARRAY(SELECT ctid FROM events WHERE ns = gone AND job IS NULL LIMIT most)) RETURNING 1
+    ), throttles_gone AS (
+        DELETE FROM throttles WHERE ctid = ANY (ARRAY(SELECT ctid FROM throttles WHERE ns = gone LIMIT most)) RETURNING 1
+    )
+    SELECT EXISTS (TABLE keys_gone UNION ALL TABLE lanes_gone UNION ALL TABLE events_gone UNION ALL TABLE throttles_gone) INTO has_deleted;
+    IF found_jobs = '{}' AND NOT has_deleted THEN
+        -- Maintenance locks these rows in another order.
+        PERFORM pg_advisory_xact_lock({LEDGER_LOCK}, 3);
+        DELETE FROM foreign_members WHERE ns = gone;
+        DELETE FROM lines WHERE ns = gone;
+        DELETE FROM changes WHERE ns = gone;
+        DELETE FROM counts WHERE ns = gone;
+        DELETE FROM minutes WHERE ns = gone;
+        DELETE FROM workers WHERE ns = gone;
+        DELETE FROM namespaces WHERE ns = gone;
+    END IF;
+    RETURN EXISTS (SELECT FROM namespaces n WHERE n.path < {FIRST_PATH});
 END $$;

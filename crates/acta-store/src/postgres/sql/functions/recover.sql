@@ -21,9 +21,7 @@ BEGIN
             WHEN {IS_EXPIRED} THEN 'expired'
             WHEN {IS_HELD} AND s.flags & {CANCEL_REQUESTED} <> 0 THEN 'cancelled'
             WHEN {IS_HELD} AND s.lost_leases >= max_lost THEN 'lease-lost' END AS code) e
-        WHERE s.ns = space.ns AND s.due_at BETWEEN since AND now_ms AND s.arriving IS NULL
-          -- Under a pause, only a cancel request ends an expired lease.
-          AND (NOT {IS_HELD} OR e.code = 'cancelled' OR NOT (space.paused OR s.flags & {LANE_PAUSED} <> 0))
+        WHERE s.ns = space.ns AND s.due_at BETWEEN since AND now_ms AND s.arriving IS NULL AND {MAY_RECOVER}
           AND (e.code IS NULL OR acta._try_lock_to_end(s))
         ORDER BY s.due_at, s.place LIMIT {MAX_DUE}
         FOR UPDATE OF s SKIP LOCKED);

@@ -1,15 +1,23 @@
 -- Writes what settles and recoveries have decided. Every way in which these end a job goes through here.
 
+-- How long a queue keeps a finished job whose definition has no retention (acta-core: QueueConfig::retention_of).
+CREATE OR REPLACE FUNCTION acta._queue_retention(space acta.namespaces, has_succeeded boolean) RETURNS bigint
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT coalesce(CASE WHEN has_succeeded THEN acta._span(space.policy ->> 'successRetention') END, space.retention_ms, {RETENTION})
+$$;
+
 -- Applies transitions, with their details, history, counters, retention, keys and lanes. The caller has locked the rows,
 -- and the lanes and keys of the jobs that end.
 CREATE OR REPLACE FUNCTION acta._apply(space acta.namespaces, moves acta.transition[], now_ms bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
+    success_ms bigint := acta._queue_retention(space, true);
+    other_ms bigint := acta._queue_retention(space, false);
     needs record;
 BEGIN
     WITH moved AS (
         UPDATE acta.standing s
-        SET state = m.to_state, lease_expires_at = NULL,
+        SET state = m.to_state, lease_expires_at = NULL, limit_key = NULL,
             attempts = greatest(s.attempts - m.refund::integer, 0),
             lost_leases = CASE WHEN m.digest IS NULL THEN s.lost_leases + ({IS_HELD})::integer ELSE 0 END,
             run_at = CASE WHEN m.event IN ('retried', 'snoozed') THEN m.due_at ELSE s.run_at END,
@@ -18,8 +26,8 @@ BEGIN
             settled = coalesce(m.digest << 4 | m.to_state, s.settled),
             settled_run_at = CASE WHEN m.digest IS NULL THEN s.settled_run_at ELSE m.due_at END,
             finished_at = CASE WHEN m.to_state >= {SUCCEEDED} THEN now_ms END,
-            prune_at = CASE WHEN m.to_state >= {SUCCEEDED}
-                            THEN least(now_ms + coalesce(s.retention_ms, space.retention_ms, {RETENTION}), {MAX_TIME}) END,
+            prune_at = CASE WHEN m.to_state >= {SUCCEEDED} THEN least({MAX_TIME},
+                now_ms + coalesce(s.retention_ms, CASE m.to_state WHEN {SUCCEEDED} THEN success_ms ELSE other_ms END)) END,
             lane = CASE WHEN m.to_state < {SUCCEEDED} THEN s.lane END,
             flags = s.flags & ~({FRESH} | CASE WHEN m.to_state >= {SUCCEEDED} THEN {PAUSED} | {LANE_PAUSED} | {CANCEL_REQUESTED} ELSE 0 END)
                     | CASE WHEN m.business THEN {BUSINESS} ELSE 0 END
@@ -81,7 +89,7 @@ BEGIN
         RETURNING l.lane, l.live, l.paused, e.lost_head
     ), promoted AS (
         UPDATE acta.standing s
-        SET state = CASE WHEN s.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END,
+        SET state = CASE WHEN s.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END, limit_key = NULL,
             due_at = least(CASE WHEN s.run_at > now_ms THEN s.run_at END, s.due_at),
             flags = s.flags | CASE WHEN l.paused THEN {LANE_PAUSED} ELSE 0 END
         FROM shrunk l CROSS JOIN LATERAL (

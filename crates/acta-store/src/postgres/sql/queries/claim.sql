@@ -10,13 +10,9 @@ SELECT EXISTS (SELECT FROM unnest($2) n, LATERAL (SELECT FROM acta.standing s WH
 -- name: recover
 SELECT acta._recover_queue($1, $2, $3)
 
--- name: candidates
-SELECT w.* FROM acta.whole w WHERE w.job = ANY (ARRAY(
-    SELECT c.job FROM (SELECT * FROM acta._candidates($1, $2, $4, $3)
-                       UNION ALL
-                       SELECT p.* FROM acta._parked_groups($1, $2) g, acta._parked($1, g.name, g.limit_key, $4, $3) p) c
-    ORDER BY c.priority DESC, c.place LIMIT $4))
-ORDER BY w.priority DESC, w.place
+-- name: upcoming
+SELECT s.* FROM acta._candidates($1, $2, $4, $3) c, LATERAL (SELECT {STATE} FROM acta.standing s WHERE s.ctid = c.at LIMIT 1) s
+ORDER BY s.priority DESC, s.place
 
 -- name: claim
 SELECT * FROM acta._claim($1, $2, $3, $4, $5, $7, $8, $6)
@@ -29,9 +25,7 @@ SELECT pg_advisory_xact_lock({CLAIM_LOCK}, $1)
 
 -- name: due
 -- The last condition: in a paused queue, an expired lease is recovered only if a cancel was requested.
-SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
-       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
-       s.settled, s.settled_run_at
+SELECT {STATE}
 FROM acta.standing s
 WHERE s.ns = $1 AND s.due_at <= $2
   AND (s.state NOT IN ({CLAIMED}, {RUNNING}) OR s.flags & {CANCEL_REQUESTED} <> 0 OR ($3 AND s.flags & {LANE_PAUSED} = 0))
@@ -72,9 +66,7 @@ ORDER BY s.due_at
 LIMIT 1
 
 -- name: heads
-SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
-       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
-       s.settled, s.settled_run_at
+SELECT {STATE}
 FROM acta.standing s
 WHERE s.job IN (
     (SELECT s.job FROM acta.standing s WHERE s.ns = $1 AND {IS_FRESH} LIMIT $2)

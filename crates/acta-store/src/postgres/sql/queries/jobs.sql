@@ -24,16 +24,12 @@ FROM acta._enqueue($1, true, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13,
 SELECT id, created, state, payload_differs FROM acta.enqueue_many($1, $2::text::json)
 
 -- name: find
-SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
-       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
-       s.settled, s.settled_run_at, j.id
+SELECT {STATE}, j.id
 FROM acta.standing s JOIN acta.jobs j ON j.job = s.job
 WHERE s.job = $1 AND j.id = $2 AND s.ns = $3
 
 -- name: find_foreign
-SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
-       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
-       s.settled, s.settled_run_at, j.id
+SELECT {STATE}, j.id
 FROM acta.jobs j JOIN acta.standing s ON s.job = j.job
 WHERE j.is_foreign AND j.id = $1 AND s.ns = $2
 
@@ -58,7 +54,8 @@ ORDER BY event
 SELECT acta._lock_jobs($1, $2, $3, $4, $5)
 
 -- name: identity
-SELECT j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes
+SELECT j.id, j.name, j.lane, j.key, j.dedup_key, CASE WHEN $2 THEN j.payload ELSE 'null' END, j.created_at, j.backoff, j.lease_ms,
+       j.traceparent, j.attributes
 FROM acta.jobs j
 WHERE j.job = $1
 
@@ -81,10 +78,10 @@ SELECT CASE WHEN is_called THEN last_value ELSE 0 END FROM acta.numbers
 SELECT acta._let_go($1, $2, $3)
 
 -- name: locate
-SELECT j.ns, j.job FROM acta.jobs j WHERE j.job = $1 AND j.id = $2
+SELECT n.path, j.job FROM acta.jobs j JOIN acta.namespaces n ON n.ns = j.ns WHERE j.job = $1 AND j.id = $2 AND n.path >= {FIRST_PATH}
 
 -- name: locate_foreign
-SELECT j.ns, j.job FROM acta.jobs j WHERE j.is_foreign AND j.id = $1
+SELECT n.path, j.job FROM acta.jobs j JOIN acta.namespaces n ON n.ns = j.ns WHERE j.is_foreign AND j.id = $1 AND n.path >= {FIRST_PATH}
 
 -- name: next_number
 SELECT nextval('acta.numbers')
@@ -102,9 +99,7 @@ WHERE signal = (SELECT min(g.signal) FROM acta.signals g WHERE g.job = $1 AND g.
 RETURNING payload
 
 -- name: prunable
-SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
-       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
-       s.settled, s.settled_run_at
+SELECT {STATE}
 FROM acta.standing s
 WHERE s.ns = $1 AND s.prune_at <= $2
 ORDER BY s.prune_at, s.job
@@ -125,11 +120,12 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
 
 -- name: save
 -- Clears the FRESH flag: the job may now be below its watermark, so claims must find it in `standing_late`.
+-- A job that is not held is unparked, since the limits may change before it is a candidate again.
 UPDATE acta.standing
 SET state = $2, place = $3, priority = $4, lane = $5, flags = $6, attempts = $7, max_attempts = $8, fence = $9,
     lost_leases = $10, run_at = $11, expires_at = $12, wait_until = $13, lease_expires_at = $14, claimed_by = $15,
     claimed_at = $16, finished_at = $17, retention_ms = $18, prune_at = $19, settled = $20, settled_run_at = $21, due_at = $22,
-    arriving = CASE WHEN $2 >= {SUCCEEDED} THEN NULL ELSE arriving END
+    arriving = CASE WHEN $2 >= {SUCCEEDED} THEN NULL ELSE arriving END, limit_key = CASE WHEN $2 IN ({CLAIMED}, {RUNNING}) THEN limit_key END
 WHERE job = $1
 
 -- name: save_detail
@@ -151,9 +147,7 @@ FROM acta._settle($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)
 SELECT * FROM acta._report($1, $2, $3, $4, $5, $6, $7, $8)
 
 -- name: standing
-SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
-       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
-       s.settled, s.settled_run_at
+SELECT {STATE}
 FROM acta.standing s
 WHERE s.job = $1
 
@@ -161,7 +155,10 @@ WHERE s.job = $1
 SELECT name, value FROM acta.steps WHERE job = $1 ORDER BY step
 
 -- name: maintain
-SELECT acta._maintain($1)
+SELECT acta._maintain($1, $2)
 
--- name: whole
-SELECT w.* FROM acta.whole w WHERE w.job = $1
+-- name: due_queues
+SELECT acta._due_queues($1, $2)
+
+-- name: purge
+SELECT acta._purge($1)

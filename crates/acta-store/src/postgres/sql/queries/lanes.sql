@@ -22,16 +22,12 @@ SELECT 1 FROM acta.lanes WHERE ns = $1 AND name = $2 FOR UPDATE
 SELECT lane, name, live, paused FROM acta.lanes WHERE ns = $1 AND name = $2
 
 -- name: lane_head
-SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
-       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
-       s.settled, s.settled_run_at
+SELECT {STATE}
 FROM acta.standing s
 WHERE s.lane = $1 AND s.state BETWEEN {READY} AND {WAITING}
 
 -- name: lane_next
-SELECT s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
-       s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at,
-       s.settled, s.settled_run_at
+SELECT {STATE}
 FROM acta.standing s
 WHERE s.lane = $1 AND s.state = {BLOCKED}
 ORDER BY s.place

@@ -1,8 +1,20 @@
 -- Concurrency and rate limits.
 
--- name: holders
-SELECT w.* FROM acta.whole w
-WHERE w.job = ANY (ARRAY(SELECT s.job FROM acta.standing s WHERE s.ns = $1 AND {HOLDS_SLOT}))
+-- name: slots
+SELECT (SELECT j.id FROM acta.jobs j WHERE j.job = s.job), nullif(s.limit_key, '') FROM acta.standing s WHERE s.ns = $1 AND {HOLDS_SLOT}
+
+-- name: limit_key
+SELECT nullif(CASE WHEN {HOLDS_SLOT} OR {IS_PARKED} THEN s.limit_key ELSE (
+    SELECT acta._limit_key($2::jsonb, j.name, j.payload) FROM acta.jobs j WHERE j.job = s.job) END, '')
+FROM acta.standing s WHERE s.job = $1
+
+-- name: parked_groups
+SELECT name, limit_key FROM acta._parked_groups($1, $2)
+
+-- name: parked
+SELECT s.*, nullif(g.limit_key, '')
+FROM unnest($2, $3, $4) g (name, limit_key, most), acta._parked($1, g.name, g.limit_key, g.most, $5) p,
+     LATERAL (SELECT {STATE} FROM acta.standing s WHERE s.ctid = p.at LIMIT 1) s
 
 -- name: throttles
 SELECT limit_key, until_us, interval_us FROM acta.throttles WHERE ns = $1 AND until_us > $2
@@ -10,10 +22,13 @@ SELECT limit_key, until_us, interval_us FROM acta.throttles WHERE ns = $1 AND un
 -- name: lock_out_claims
 SELECT pg_advisory_xact_lock({LEDGER_LOCK}, 1)
 
--- name: reset_limit_keys
--- Unparks all jobs, and counts the running ones against the new limits.
+-- name: recount_slots
+-- Counts the held jobs against the new limits.
 UPDATE acta.standing s
-SET limit_key = CASE WHEN {IS_HELD} AND n.policy ? 'limits' THEN (
+SET limit_key = CASE WHEN n.policy ? 'limits' THEN (
         SELECT acta._limit_key(n.policy -> 'limits', j.name, j.payload) FROM acta.jobs j WHERE j.job = s.job) END
 FROM acta.namespaces n
-WHERE n.ns = $1 AND s.ns = $1 AND ({IS_HELD} OR s.limit_key IS NOT NULL)
+WHERE n.ns = $1 AND s.ns = $1 AND s.attempts >= 0 AND s.state + (s.flags & {BUSINESS}) IN ({CLAIMED}, {RUNNING})
+
+-- name: unpark
+SELECT FROM acta._unpark($1, {MAX_PARKED})

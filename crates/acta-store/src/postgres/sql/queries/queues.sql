@@ -27,7 +27,7 @@ ORDER BY number
 SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces WHERE lower(path) = lower($1 COLLATE "C")
 
 -- name: namespaces
-SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces ORDER BY lower(path) COLLATE "C"
+SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces WHERE path >= {FIRST_PATH} ORDER BY lower(path) COLLATE "C"
 
 -- name: numbers
 SELECT acta._numbers($1)
@@ -49,11 +49,21 @@ UPDATE acta.namespaces SET lease_ms = $2, retention_ms = $3 WHERE ns = $1
 -- name: policy
 SELECT policy::text FROM acta.namespaces WHERE path = $1
 
+-- name: policies
+SELECT coalesce((SELECT policy::text FROM acta.namespaces WHERE path = q.path COLLATE "C"), '{}')
+FROM unnest($1) WITH ORDINALITY q (path, nth) ORDER BY q.nth
+
+-- name: queue_holds
+-- The latest pause or resume of each of these queues.
+SELECT e.*, q.ns FROM unnest($1) q (ns), LATERAL (
+    SELECT job, at, kind, lane, fence, actor, reason, run_at, exception FROM acta.events
+    WHERE ns = q.ns AND lane IS NULL AND job IS NULL ORDER BY lane DESC, event DESC LIMIT 1) e
+
 -- name: lock_namespace
 SELECT FROM acta.namespaces WHERE ns = $1 FOR NO KEY UPDATE
 
 -- name: save_policy
 UPDATE acta.namespaces SET policy = $2::jsonb WHERE ns = $1
 
--- name: delete_queue_jobs
-SELECT acta._forget(ARRAY(SELECT job FROM acta.standing WHERE ns = $1))
+-- name: mark_deleted
+UPDATE acta.namespaces SET path = '/' || ns WHERE ns = $1

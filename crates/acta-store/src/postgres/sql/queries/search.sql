@@ -42,6 +42,31 @@ SELECT s.job FROM g CROSS JOIN LATERAL (
 WHERE g.name >= 0 AND ($5 IS NULL OR g.name = (SELECT number FROM acta.names WHERE name = $5))
 ORDER BY s.job DESC LIMIT $3
 
+-- name: oldest_ready
+-- The first $2 ready jobs of each of the queues $1.
+SELECT r.job FROM unnest($1) q (ns), LATERAL (
+    WITH RECURSIVE g (name) AS (
+        SELECT -1
+        UNION ALL
+        SELECT (SELECT name FROM acta.standing WHERE attempts >= 0 AND ns = q.ns AND state + (flags & {BUSINESS}) = {READY} AND name > g.name
+                ORDER BY name LIMIT 1)
+        FROM g WHERE name IS NOT NULL
+    )
+    SELECT s.job FROM g, LATERAL (
+        SELECT job FROM acta.standing WHERE attempts >= 0 AND ns = q.ns AND state + (flags & {BUSINESS}) = {READY} AND name = g.name
+        ORDER BY job + 0 LIMIT $2) s
+    WHERE g.name >= 0 ORDER BY s.job LIMIT $2) r
+
 -- name: load
-SELECT w.* FROM unnest($1) WITH ORDINALITY i (job, nth)
-CROSS JOIN LATERAL (SELECT * FROM acta.whole WHERE job = i.job LIMIT 1) w ORDER BY i.nth
+-- The columns of acta.whole, with payloads and outputs if $2. Measuring a text does not read it.
+SELECT w.job, w.state, w.place, w.priority, w.lane_number, w.flags, w.attempts, w.max_attempts, w.fence, w.lost_leases, w.run_at,
+       w.expires_at, w.wait_until, w.lease_expires_at, w.claimed_by, w.claimed_at, w.finished_at, w.retention_ms, w.prune_at, w.settled,
+       w.settled_run_at, w.id, w.name, w.lane, w.key, w.dedup_key, CASE WHEN $2 THEN w.payload ELSE 'null' END, w.created_at, w.backoff,
+       w.lease_ms, w.traceparent, w.attributes, w.wait, w.progress, w.started_at, CASE WHEN $2 THEN w.output END, w.exception, w.ns
+FROM (SELECT w.*, i.nth, sum(w.bytes) OVER (ORDER BY i.nth) AS total
+      FROM unnest($1) WITH ORDINALITY i (job, nth), LATERAL (
+          SELECT *, coalesce(octet_length(exception), 0)
+                    + CASE WHEN $2 THEN octet_length(payload) + coalesce(octet_length(output), 0) ELSE 0 END AS bytes
+          FROM acta.whole WHERE job = i.job LIMIT 1) w) w
+WHERE w.total - w.bytes < {MAX_BYTES}
+ORDER BY w.nth

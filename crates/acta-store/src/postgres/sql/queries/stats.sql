@@ -6,14 +6,14 @@ INSERT INTO acta.changes (ns, at, amounts) VALUES ($1, $2, $3)
 -- name: minutes
 -- The aggregated minutes, plus the deltas not yet aggregated.
 SELECT t.minute, sum(t.added)::bigint, sum(t.claimed)::bigint, sum(t.succeeded)::bigint, sum(t.failed)::bigint,
-       sum(t.cancelled)::bigint
-FROM (SELECT m.minute, m.added, m.claimed, m.succeeded, m.failed, m.cancelled
-      FROM acta.minutes m WHERE m.ns = $1 AND m.minute >= $2
+       sum(t.cancelled)::bigint, t.ns
+FROM (SELECT m.ns, m.minute, m.added, m.claimed, m.succeeded, m.failed, m.cancelled
+      FROM acta.minutes m WHERE m.ns = ANY ($1) AND m.minute >= $2
       UNION ALL
-      SELECT g.at / 60000, f.added, f.claimed, f.succeeded, f.failed, f.cancelled
+      SELECT g.ns, g.at / 60000, f.added, f.claimed, f.succeeded, f.failed, f.cancelled
       FROM acta.changes g CROSS JOIN LATERAL acta._flow(g.amounts) f
-      WHERE g.ns = $1 AND g.at >= $2 * 60000) t
-GROUP BY t.minute
+      WHERE g.ns = ANY ($1) AND g.at >= $2 * 60000) t
+GROUP BY t.ns, t.minute
 HAVING sum(t.added + t.claimed + t.succeeded + t.failed + t.cancelled) > 0
 ORDER BY t.minute
 
@@ -37,18 +37,19 @@ SET robot = excluded.robot, host = excluded.host, pid = excluded.pid, version = 
 
 -- name: tallies
 -- The aggregated counters, plus the deltas not yet aggregated.
-SELECT t.counter, sum(t.value)::bigint
-FROM (SELECT c.counter, c.value FROM acta.counts c WHERE c.ns = $1
+SELECT t.counter, sum(t.value)::bigint, t.ns
+FROM (SELECT c.ns, c.counter, c.value FROM acta.counts c WHERE c.ns = ANY ($1)
       UNION ALL
-      SELECT (a.nth - 1)::smallint, a.amount
+      SELECT g.ns, (a.nth - 1)::smallint, a.amount
       FROM acta.changes g CROSS JOIN LATERAL unnest(g.amounts) WITH ORDINALITY a (amount, nth)
-      WHERE g.ns = $1 AND a.amount <> 0) t
-GROUP BY t.counter
+      WHERE g.ns = ANY ($1) AND a.amount <> 0) t
+GROUP BY t.ns, t.counter
 HAVING sum(t.value) > 0
 
 -- name: worker
 SELECT id, robot, host, pid, version, concurrency, running, started_at, seen_at FROM acta.workers WHERE ns = $1 AND id = $2
 
 -- name: workers
-SELECT id, robot, host, pid, version, concurrency, running, started_at, seen_at
-FROM acta.workers WHERE ns = $1 ORDER BY seen_at DESC, id LIMIT $2
+SELECT id, robot, host, pid, version, concurrency, running, started_at, seen_at, ns
+FROM (SELECT *, row_number() OVER (PARTITION BY ns ORDER BY seen_at DESC, id) AS nth FROM acta.workers WHERE ns = ANY ($1)) w
+WHERE nth <= $2 ORDER BY ns, nth

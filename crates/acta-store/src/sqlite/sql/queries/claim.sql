@@ -10,13 +10,11 @@ SELECT EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_ready
                WHERE s.ns = ?1 AND s.name = ?2 AND s.aside IS NOT NULL)
     OR EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_leases
                WHERE s.ns = ?1 AND s.name = ?2 AND s.lease_expires_at IS NOT NULL)
-    OR EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_due
-               WHERE s.ns = ?1 AND s.name = ?2 AND s.due_at IS NOT NULL)
+    OR EXISTS (SELECT 1 FROM acta_standing s INDEXED BY acta_due_named
+               WHERE s.ns = ?1 AND s.name = ?2 AND s.due_at IS NOT NULL AND s.aside IS NULL)
 
 -- name: candidate
-SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
-       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at,
+SELECT {STATE},
        j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes
 FROM acta_standing s JOIN acta_jobs j ON j.job = s.job
 WHERE s.job = ?1
@@ -32,9 +30,7 @@ LIMIT ?3
 
 -- name: candidates
 -- The candidates of one job name, in claim order, from the ready index.
-SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
-       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at,
+SELECT {STATE},
        j.id, j.name, j.lane, j.key, j.dedup_key, j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes
 FROM acta_standing s INDEXED BY acta_ready JOIN acta_jobs j ON j.job = s.job
 WHERE s.ns = ?1 AND s.name = ?2 AND s.ready_place IS NOT NULL AND s.limit_key IS NULL
@@ -43,34 +39,36 @@ ORDER BY s.priority DESC, s.ready_place
 LIMIT ?3
 
 -- name: due
-SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
-       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+SELECT {STATE}
 FROM acta_standing s INDEXED BY acta_due
 WHERE s.ns = ?1 AND s.due_at IS NOT NULL AND s.due_at <= ?2
 ORDER BY s.due_at, s.place
 LIMIT ?3
 
 -- name: expired
-SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
-       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+SELECT {STATE}
 FROM acta_standing s INDEXED BY acta_expiries
 WHERE s.ns = ?1 AND s.expires_by IS NOT NULL AND s.expires_by <= ?2
 ORDER BY s.expires_by, s.place
 LIMIT ?3
 
 -- name: first_due
-SELECT s.due_at
-FROM acta_standing s INDEXED BY acta_due
-WHERE s.ns = ?1 AND s.due_at IS NOT NULL AND s.aside IS NULL
-ORDER BY s.due_at
-LIMIT 1
+-- Skips through the index by name, because acta_due also has the suspended jobs.
+WITH RECURSIVE g (name) AS (
+    SELECT -1
+    UNION ALL
+    SELECT (SELECT min(s.name) FROM acta_standing s INDEXED BY acta_due_named
+            WHERE s.ns = ?1 AND s.name > g.name AND s.due_at IS NOT NULL AND s.aside IS NULL)
+    FROM g WHERE name IS NOT NULL
+)
+SELECT min((SELECT min(s.due_at) FROM acta_standing s INDEXED BY acta_due_named
+            WHERE s.ns = ?1 AND s.name = g.name AND s.due_at IS NOT NULL AND s.aside IS NULL))
+FROM g
 
 -- name: first_due_named
 SELECT s.due_at
-FROM acta_standing s INDEXED BY acta_due
-WHERE s.ns = ?1 AND s.due_at IS NOT NULL AND s.aside IS NULL AND s.name = ?2
+FROM acta_standing s INDEXED BY acta_due_named
+WHERE s.ns = ?1 AND s.name = ?2 AND s.due_at IS NOT NULL AND s.aside IS NULL
 ORDER BY s.due_at
 LIMIT 1
 
@@ -91,9 +89,7 @@ ORDER BY s.lease_expires_at
 LIMIT 1
 
 -- name: heads
-SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
-       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+SELECT {STATE}
 FROM acta_standing s
 WHERE s.job IN (
     SELECT * FROM (SELECT r.job FROM acta_standing r INDEXED BY acta_ready
@@ -115,9 +111,7 @@ LIMIT ?2
 
 -- name: lapsed
 -- Expired leases. Flags: 2 lane paused, 4 cancel requested. If ?4 is false, only jobs with a cancel request match.
-SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
-       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+SELECT {STATE}
 FROM acta_standing s INDEXED BY acta_leases
 WHERE s.ns = ?1 AND s.lease_expires_at IS NOT NULL AND s.lease_expires_at <= ?2
   AND (s.flags & 4 OR (?4 AND NOT s.flags & 2))

@@ -3,38 +3,22 @@
 -- name: delete_detail
 DELETE FROM acta_details WHERE job = ?1
 
--- name: delete_events
-DELETE FROM acta_events WHERE job = ?1
-
--- name: delete_foreign
-DELETE FROM acta_foreign WHERE job = ?1
-
--- name: delete_job
-DELETE FROM acta_jobs WHERE job = ?1
-
 -- name: delete_signals
 DELETE FROM acta_signals WHERE job = ?1
-
--- name: delete_standing
-DELETE FROM acta_standing WHERE job = ?1
 
 -- name: delete_steps
 DELETE FROM acta_steps WHERE job = ?1
 
 -- name: detail
-SELECT wait, progress, started_at, output, exception FROM acta_details WHERE job = ?1
+SELECT wait, progress, started_at, CASE WHEN ?2 THEN output END, exception FROM acta_details WHERE job = ?1
 
 -- name: find
-SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
-       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at, j.id
+SELECT {STATE}, j.id
 FROM acta_standing s JOIN acta_jobs j ON j.job = s.job
 WHERE s.job = ?1 AND s.ns = ?2
 
 -- name: find_foreign
-SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
-       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+SELECT {STATE}
 FROM acta_jobs j JOIN acta_standing s ON s.job = j.job
 WHERE j.is_foreign = 1 AND j.id = ?1 AND s.ns = ?2
 
@@ -68,10 +52,15 @@ VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?
 SELECT value FROM acta_counters WHERE ns = 0 AND counter = 0
 
 -- name: locate
-SELECT j.id, j.ns FROM acta_jobs j WHERE j.job = ?1
+SELECT n.path, j.job FROM acta_jobs j CROSS JOIN acta_namespaces n ON n.ns = j.ns WHERE j.job = ?1 AND j.id = ?2 AND {IS_PRESENT}
 
 -- name: locate_foreign
-SELECT j.ns FROM acta_jobs j WHERE j.is_foreign = 1 AND j.id = ?1
+SELECT n.path, j.job FROM acta_jobs j CROSS JOIN acta_namespaces n ON n.ns = j.ns WHERE j.is_foreign = 1 AND j.id = ?1 AND {IS_PRESENT}
+
+-- name: outline
+SELECT j.id, j.name, j.lane, j.key, j.dedup_key, 'null', j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes
+FROM acta_jobs j
+WHERE j.job = ?1
 
 -- name: pop_signal
 DELETE FROM acta_signals
@@ -79,9 +68,7 @@ WHERE signal = (SELECT min(signal) FROM acta_signals WHERE job = ?1 AND name = ?
 RETURNING payload
 
 -- name: prunable
-SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
-       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+SELECT {STATE}
 FROM acta_standing s INDEXED BY acta_prune
 WHERE s.ns = ?1 AND s.prune_at IS NOT NULL AND s.prune_at <= ?2
 ORDER BY s.prune_at, s.job
@@ -108,9 +95,7 @@ UPDATE acta_counters SET value = ?1 WHERE ns = 0 AND counter = 0
 INSERT INTO acta_steps (job, name, value) VALUES (?1, ?2, ?3)
 
 -- name: standing
-SELECT s.job, s.state, s.place, s.priority, coalesce(s.head_of, s.blocked_in), s.flags, s.attempts, s.max_attempts, s.fence,
-       s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at,
-       s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+SELECT {STATE}
 FROM acta_standing s
 WHERE s.job = ?1
 

@@ -12,6 +12,3 @@ SELECT ends_at, chunk FROM acta_logs WHERE job = ?1 AND ends_at > ?2 ORDER BY en
 -- name: logged_jobs
 SELECT j.id FROM acta_jobs j JOIN acta_namespaces n ON n.ns = j.ns
 WHERE n.path = ?1 AND j.job IN (SELECT job FROM acta_logs) ORDER BY j.job
-
--- name: delete_logs
-DELETE FROM acta_logs WHERE job = ?1

@@ -22,11 +22,8 @@ SELECT name FROM acta_names ORDER BY number
 -- name: namespace
 SELECT ns, path, settings, paused FROM acta_namespaces WHERE path = ?1
 
--- name: namespace_numbered
-SELECT ns, path, settings, paused FROM acta_namespaces WHERE ns = ?1
-
 -- name: namespaces
-SELECT ns, path, settings, paused FROM acta_namespaces ORDER BY path
+SELECT ns, path, settings, paused FROM acta_namespaces n WHERE {IS_PRESENT} ORDER BY path
 
 -- name: save_definition
 UPDATE acta_names SET definition = ?2 WHERE number = ?1

@@ -1,0 +1,48 @@
+//! What explanations read of the limits. Claims use the SQL functions.
+
+use acta_core::{JobId, JobState, Name, QueueConfig, Result, Timestamp};
+use tokio_postgres::Row;
+
+use super::codec::{self, get};
+use super::rows::{PgRows, most};
+use super::session::{params, statement};
+
+pub(super) fn slots(rows: &PgRows<'_>) -> Result<Vec<(JobId, Option<String>)>> {
+    let slots = rows.session.all(statement!("slots"), params![rows.ns => INT4])?;
+    slots.iter().map(|slot| Ok((JobId::trusted(get::<&str>(slot, 0)?), get(slot, 1)?))).collect()
+}
+
+pub(super) fn key(rows: &PgRows<'_>, row: u64, config: &QueueConfig) -> Result<Option<String>> {
+    let limits = serde_json::json!(config.limits).to_string();
+    get(&rows.session.one(statement!("limit_key"), params![row.cast_signed() => INT8, limits => TEXT])?, 0)
+}
+
+pub(super) fn parked(
+    rows: &PgRows<'_>,
+    now: Timestamp,
+    names: Option<&[Name]>,
+    room: &dyn Fn(&str) -> usize,
+) -> Result<Vec<(u64, JobState, Option<String>)>> {
+    let wanted = rows.numbers(names)?;
+    let groups = rows.session.all(statement!("parked_groups"), params![rows.ns => INT4, wanted => INT4_ARRAY])?;
+    let (mut numbers, mut keys, mut rooms) = (Vec::<i32>::new(), Vec::<&str>::new(), Vec::new());
+    for group in &groups {
+        let key = get(group, 1)?;
+        if let room @ 1.. = room(key) {
+            numbers.push(get(group, 0)?);
+            keys.push(key);
+            rooms.push(most(room));
+        }
+    }
+    if rooms.is_empty() {
+        return Ok(Vec::new());
+    }
+    let params = params![
+        rows.ns => INT4, numbers => INT4_ARRAY, keys => TEXT_ARRAY, rooms => INT8_ARRAY, now.as_millis() => INT8,
+    ];
+    let decode = |job: &Row| {
+        let (row, state) = codec::row_and_standing(job, 0)?;
+        Ok((row, state, get(job, job.len() - 1)?))
+    };
+    rows.session.all(statement!("parked"), params)?.iter().map(decode).collect()
+}

@@ -1,0 +1,53 @@
+//! Claiming, in as many transactions as it takes to get past held-back and expired jobs.
+
+use std::sync::Arc;
+
+use acta_core::Result;
+use acta_core::internal::receipt;
+use acta_core::store::{Claim, ClaimAnswer, SettleAnswer, Wave};
+
+use super::session::Session;
+use super::{SqliteStore, records};
+
+type Exchanged = (Vec<Result<SettleAnswer>>, ClaimAnswer);
+
+impl SqliteStore {
+    /// Settles and claims. `key` names the claim's receipt. Only a claim without a wave goes on to further rounds.
+    pub(super) async fn exchange_jobs(
+        &self,
+        wave: Option<Wave>,
+        claim: Claim,
+        key: Option<String>,
+    ) -> Result<Exchanged> {
+        let repeats = wave.is_none();
+        let wave = wave.unwrap_or_else(|| Wave { namespace: claim.namespace.clone(), settlements: Vec::new() });
+        receipt::check_same_queue(&wave, &claim)?;
+        let request = Arc::new((wave, claim, key));
+        loop {
+            let request = Arc::clone(&request);
+            let (done, is_cut_short) =
+                self.write(move |session| round(session, &request.0, &request.1, request.2.as_deref())).await?;
+            if !(repeats && is_cut_short) {
+                return Ok(done);
+            }
+        }
+    }
+}
+
+/// One transaction. Also returns whether the claim was cut short.
+fn round(session: &mut Session<'_>, wave: &Wave, claim: &Claim, key: Option<&str>) -> Result<(Exchanged, bool)> {
+    let now = session.environment.clock.now();
+    let is_repeat = key.is_some() && !records::list(session.db, receipt::KIND, key, now)?.is_empty();
+    let done = session.rules(&claim.namespace, |rules| {
+        let settled = rules.settle(&wave.settlements)?;
+        let answer = if is_repeat { receipt::REPEATED } else { rules.claim(claim)? };
+        Ok(((settled, answer), rules.is_cut_short()))
+    })?;
+    let Some(((settled, answer), is_cut_short)) = done else {
+        return Ok(((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim)), false));
+    };
+    if let Some(record) = key.map(|key| receipt::of(key, &answer)).transpose()?.flatten() {
+        records::swap(session.db, None, &record, now)?;
+    }
+    Ok(((settled, answer), is_cut_short))
+}
