@@ -24,6 +24,7 @@ pub mod outbox;
 mod prefetch;
 mod prepare;
 mod presence;
+mod pruning;
 mod schedule;
 mod shutdown;
 mod stop_signal;

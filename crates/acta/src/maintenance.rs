@@ -1,19 +1,21 @@
 //! Background maintenance. Every worker runs it, with no leader: the first does the work, and the others pay for one
 //! query that finds nothing.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use acta_core::{Definition, Namespace, Random, Result, Seeded, Store};
 use acta_store::internal::health::Health;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::context::QueueHandle;
 use crate::ledger::Ledger;
+use crate::pruning::Pruner;
 
-/// The maximum number of jobs pruned per call. It is small so that other writers are not blocked for long.
-const MAX_PRUNED: usize = 100;
-/// The maximum number of consecutive prune calls.
-const MAX_CALLS: usize = 10;
+/// How often a pass that is still pruning looks for due jobs again.
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(1);
+/// A worker looks for the remains of deleted queues in one of this many passes.
+const PASSES_PER_PURGE: u32 = 60;
 
 /// An interval of about one second, jittered so that workers do not run together.
 pub(crate) struct Pace(Seeded);
@@ -31,25 +33,59 @@ impl Pace {
 /// Periodically processes due jobs and prunes old ones, until aborted.
 pub(crate) async fn maintain(queue: QueueHandle, mut pace: Pace) {
     let mut health = Health::new(format!("maintenance of {}", queue.namespace));
-    loop {
+    for number in (0..PASSES_PER_PURGE).cycle() {
         sleep(pace.next()).await;
-        health.observe(maintain_once(&*queue.store, &queue.namespace).await);
+        health.observe(pass(&*queue.store, Some(&queue.namespace), number == 0).await);
     }
 }
 
-/// Recovers due jobs and prunes a bounded number of old ones. A queue that does not exist needs nothing.
-async fn maintain_once(store: &dyn Store, namespace: &Namespace) -> Result<()> {
-    match store.recover(namespace.clone()).await {
-        Err(error) if error.is_not_found() => return Ok(()),
-        recovered => recovered?,
+/// Recovers due jobs, and prunes until nothing is past its retention: in `only`, or else in all queues, which take
+/// turns. One queue's error does not stop the others.
+async fn pass(store: &dyn Store, only: Option<&Namespace>, mut purges: bool) -> Result<()> {
+    let (mut pruners, mut result) = (VecDeque::<Pruner>::new(), Ok(()));
+    // A queue that does not exist needs nothing.
+    let mut note = |error: acta_core::Error| {
+        if result.is_ok() && !error.is_not_found() {
+            result = Err(error);
+        }
     };
-    for _ in 0..MAX_CALLS {
-        let (jobs, keys) = store.prune(namespace.clone(), MAX_PRUNED).await?;
-        if jobs.max(keys) < MAX_PRUNED {
-            break;
+    loop {
+        let due = match only {
+            Some(queue) => vec![Ok(queue.clone())],
+            None => store.due_queues().await?,
+        };
+        for queue in due {
+            match async { store.recover(queue.clone()?).await.and(queue) }.await {
+                Ok(queue) if pruners.iter().any(|pruner| pruner.queue == queue) => {}
+                Ok(queue) => pruners.push_back(Pruner::new(queue)),
+                Err(error) => note(error),
+            }
+        }
+        let recovered = Instant::now();
+        while recovered.elapsed() < RECOVERY_INTERVAL {
+            if let Some(mut pruner) = pruners.pop_front() {
+                match pruner.step(store).await {
+                    Ok(has_more) => pruners.extend(has_more.then_some(pruner)),
+                    Err(error) => note(error),
+                }
+            }
+            purges = purges && purge_step(store).await.map_err(&mut note).unwrap_or(false);
+            if pruners.is_empty() && !purges {
+                return result;
+            }
         }
     }
-    Ok(())
+}
+
+/// Frees a batch of what deleted queues have left, and returns whether more may remain. If so, it first leaves as much
+/// time to other writers as it took.
+pub(crate) async fn purge_step(store: &dyn Store) -> Result<bool> {
+    let start = Instant::now();
+    let has_more = store.purge().await?;
+    if has_more {
+        sleep(start.elapsed()).await;
+    }
+    Ok(has_more)
 }
 
 /// Registers definitions, retrying each until it succeeds.
@@ -66,15 +102,11 @@ pub(crate) async fn register(ledger: Ledger, definitions: Vec<Definition>) {
 }
 
 impl Ledger {
-    /// Recovers expired leases, promotes due jobs and prunes some old ones, in every queue.
+    /// Recovers expired leases, promotes due jobs and prunes old ones, in every queue. It returns when pruning has
+    /// caught up, which takes a while after a retention was shortened.
     ///
     /// Workers do this for their own queue. Call it every few seconds for queues that have no [`Worker`](crate::Worker).
     pub async fn maintain(&self) -> Result<()> {
-        let mut overview = self.store().queues(acta_core::store::QueueFilter::default()).await?;
-        let mut result = overview.unreadable.pop().map_or(Ok(()), Err);
-        for (queue, _) in overview.queues {
-            result = result.and(maintain_once(&**self.store(), &queue.namespace).await);
-        }
-        result
+        pass(&**self.store(), None, true).await
     }
 }

@@ -373,6 +373,26 @@ impl Store for Observed {
         call("apply_retention", None, self.store.apply_retention(namespace, ids)).await
     }
 
+    async fn outline(&self, id: JobId) -> Result<Found> {
+        call("job", None, self.store.outline(id)).await
+    }
+
+    async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
+        call("policy", None, self.store.policies(queues)).await
+    }
+
+    async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
+        call("search", None, self.store.oldest_ready(queues, limit)).await
+    }
+
+    async fn due_queues(&self) -> Result<Vec<Result<Namespace>>> {
+        call("due_queues", None, self.store.due_queues()).await
+    }
+
+    async fn purge(&self) -> Result<bool> {
+        call("purge", None, self.store.purge()).await
+    }
+
     async fn check_writable(&self) -> Result<()> {
         call("check_writable", None, self.store.check_writable()).await
     }

@@ -45,6 +45,10 @@ const BATCH_DELAY: Duration = Duration::from_millis(5);
 /// From this size, two half batches on two connections are faster than one batch.
 const PARALLEL_FROM_SLOTS: usize = 64;
 
+/// On a remote store, the reason for an empty claim costs several round trips. A busy worker is soon woken anyway, so
+/// it asks only after this long without a job, and at most this often.
+const REASON_INTERVAL: Duration = Duration::from_millis(50);
+
 /// A callback for worker events.
 pub(crate) type Listener = Arc<dyn Fn(&Note) + Send + Sync>;
 
@@ -70,6 +74,8 @@ pub(crate) struct WorkerLoop {
     seen: Option<u64>,
     is_watching: bool,
     has_failed: bool,
+    /// From when an empty claim asks for its reason; `None` if it always does.
+    reason_from: Option<Instant>,
     /// The origin of the state machine's clock.
     start: Instant,
 }
@@ -115,6 +121,7 @@ impl WorkerLoop {
             seen: None,
             is_watching: false,
             has_failed: false,
+            reason_from: (ledger.store().is_parallel() && !settings.until_idle).then(Instant::now),
             start: Instant::now(),
         })
     }
@@ -268,13 +275,16 @@ impl WorkerLoop {
         match action {
             Action::Exchange { number, settlements, wanted } => {
                 let (queue, robot, names) = (self.queue.clone(), self.robot.clone(), self.names.clone());
-                let is_idle = self.worker.running() == 0;
+                let (is_idle, reason_in) = (self.worker.running() == 0, self.reason_in(wanted));
                 self.spawn(TaskKind::Exchange(number), async move {
-                    let answer = exchange(&queue, robot, names, settlements, wanted, is_idle).await;
+                    let answer = exchange(&queue, robot, names, settlements, wanted, is_idle, reason_in).await;
                     TaskOutput::Event(Event::Exchanged { number, answer })
                 });
             }
-            Action::Start(job) => self.prefetched.push(*job),
+            Action::Start(job) => {
+                self.postpone_reason();
+                self.prefetched.push(*job);
+            }
             Action::Tell(ticket, reason) => {
                 if let Some(stop_signal) = self.stop_signal.get(&ticket) {
                     stop_signal.tell(reason);
@@ -300,6 +310,19 @@ impl WorkerLoop {
             }
             Action::End => {}
         }
+    }
+
+    /// How long it is until a claim may ask for its reason; zero if the one that is about to be sent does.
+    fn reason_in(&mut self, wanted: usize) -> Duration {
+        let left = self.reason_from.map(|from| from.saturating_duration_since(Instant::now())).unwrap_or_default();
+        if left.is_zero() && wanted > 0 {
+            self.postpone_reason();
+        }
+        left
+    }
+
+    fn postpone_reason(&mut self) {
+        self.reason_from = self.reason_from.map(|_| Instant::now() + REASON_INTERVAL);
     }
 
     fn tell(&self, note: &Note) {
@@ -336,6 +359,7 @@ async fn exchange(
     settlements: Vec<(Ticket, Outcome)>,
     wanted: usize,
     is_idle: bool,
+    reason_in: Duration,
 ) -> Result<Exchanged> {
     let QueueHandle { store, namespace, .. } = queue;
     let settle = |(ticket, outcome): (Ticket, Outcome)| Settlement {
@@ -349,9 +373,10 @@ async fn exchange(
         let settled: Vec<Result<SettleAnswer, Error>> = store.settle(wave).await?;
         return Ok(Exchanged { settled, claimed: Vec::new(), next_in_ms: None });
     }
-    let claim = Claim { count: wanted, names: Some(names), why: true, ..Claim::one(namespace.clone(), robot) };
-    // Where a lock can block only the claim, an exchange gives up sooner, so that results do not wait behind it.
-    let (settled, answer) = if wave.settlements.is_empty() && (is_idle || !store.is_parallel()) {
+    let why = reason_in.is_zero();
+    let claim = Claim { count: wanted, names: Some(names), why, ..Claim::one(namespace.clone(), robot) };
+    // An exchange gives up sooner at a lock or a backlog, so that the results of running jobs do not wait behind it.
+    let (settled, answer) = if wave.settlements.is_empty() && is_idle {
         (Vec::new(), store.claim(claim).await?)
     } else {
         store.exchange(wave, claim).await?
@@ -362,6 +387,7 @@ async fn exchange(
     };
     let (claimed, next_in_ms) = match answer.outcome {
         ClaimOutcome::Claimed(jobs) => (jobs, None),
+        ClaimOutcome::Nothing(_) if !why => (Vec::new(), u64::try_from(reason_in.as_millis() + 1).ok()),
         ClaimOutcome::Nothing(why) => (Vec::new(), why.and_then(until)),
         ClaimOutcome::Mismatch { .. } => (Vec::new(), None),
     };

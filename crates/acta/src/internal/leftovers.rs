@@ -18,8 +18,12 @@ pub async fn describe(ledger: &Ledger, queue: &Namespace, names: Option<&[Name]>
     let mut lines = Vec::new();
     for state in State::ALL.into_iter().filter(|state| !state.is_final()) {
         if let Some(count) = summary.states.get(state.word())
-            && let Some(found) =
-                ledger.jobs().list(JobQuery::new().queue(queue).state(state).oldest_first().limit(1)).await?.jobs.pop()
+            && let Some(found) = ledger
+                .jobs()
+                .list(JobQuery::new().queue(queue).state(state).oldest_first().without_payloads().limit(1))
+                .await?
+                .jobs
+                .pop()
         {
             let first = if *count > 1 { "the oldest is " } else { "" };
             lines.push(format!(

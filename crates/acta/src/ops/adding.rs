@@ -1,7 +1,8 @@
 //! Adding jobs that have no Rust type.
 
+use acta_core::internal::request_key;
 use acta_core::store::{Delivered, Enqueued, JobBatch, JobQuery, JobSpec, RecordKind};
-use acta_core::{Error, JobId, Label, Result, State, rules};
+use acta_core::{Error, JobId, Label, QueueConfig, Result, State, rules};
 use serde::Serialize;
 
 use super::Queue;
@@ -9,7 +10,7 @@ use crate::internal::records::Records;
 use crate::internal::sha256;
 
 const REQUESTS: Records<String> = Records::of(RecordKind::Request);
-/// How long another body under the same key is refused. Repeats are recognised as long as deduplication keys last.
+/// How long another body under the same key is refused. Repeats are recognised at least as long.
 const CHECKED_MS: i64 = 3_600_000;
 /// Each check of a key is a query.
 const MAX_CHECKED: usize = 1_000;
@@ -29,7 +30,7 @@ impl AddRequest {
     }
 
     /// Makes it safe to repeat under `key`. `digest` stands for what was asked: for an hour, another one under the same
-    /// key is refused.
+    /// key is refused. A repeat is recognised for a day, or for the queue's key retention if that is set.
     pub fn idempotent(self, key: &str, digest: &str) -> Self {
         Self { key_and_digest: Some((key.into(), digest.into())), ..self }
     }
@@ -90,7 +91,8 @@ impl Queue {
                 .push(format!("the queue has unique keys, but items without a key are never deduplicated: {keyless}"));
         }
         // The jobs are added, so a failed check must not fail the call.
-        warnings.extend(self.key_warnings(&keys, &items).await.unwrap_or_else(|error| vec![error.to_string()]));
+        warnings
+            .extend(self.key_warnings(&config, &keys, &items).await.unwrap_or_else(|error| vec![error.to_string()]));
         Ok(AddOutcome { items, warnings })
     }
 
@@ -110,7 +112,7 @@ impl Queue {
         let unique: Vec<_> =
             jobs.iter().zip(unique).map(|(job, key)| Some((key.as_ref()?, rules::digest(&job.payload)))).collect();
         let request = sha256(format!("{key} {digest}"));
-        let keys = (0..jobs.len()).map(|index| Label::trusted(format!("request:{}:{index}", &request[..32])));
+        let keys = (0..jobs.len()).map(|index| request_key(&request, index));
         let delivered = ledger.store().add_once(self.namespace.clone(), keys.zip(jobs).collect()).await;
         if delivered.as_ref().is_err_and(|error| error.is_invalid() || (is_first && !error.is_outcome_unknown())) {
             // Nothing was added, so a corrected request may use the key. If this fails too, the first error says why.
@@ -129,14 +131,15 @@ impl Queue {
         Ok(items)
     }
 
-    async fn key_warnings(&self, keys: &[Option<Label>], items: &[Added]) -> Result<Vec<String>> {
+    async fn key_warnings(&self, config: &QueueConfig, keys: &[Option<Label>], items: &[Added]) -> Result<Vec<String>> {
         let keyed: Vec<_> =
             keys.iter().zip(items).filter_map(|(key, added)| Some((key.as_ref()?, added))).take(MAX_CHECKED).collect();
         let mut warnings = Vec::new();
         for (key, added) in keyed {
             let name = key.as_str();
             if added.created {
-                let query = JobQuery::new().queue(&self.namespace).key(name).after(added.id.row()).limit(1);
+                let query =
+                    JobQuery::new().queue(&self.namespace).key(name).after(added.id.row()).without_payloads().limit(1);
                 let earlier = self.ledger.jobs().list(query).await?.jobs.pop();
                 if let Some(earlier) = earlier.filter(|found| found.job.identity.dedup_key.as_ref() != Some(key)) {
                     let id = earlier.id();
@@ -146,9 +149,9 @@ impl Queue {
             } else if added.state.is_some_and(State::is_final)
                 && self.ledger.store().key_holder(self.namespace.clone(), key.clone()).await?.is_none()
             {
+                let (id, kept) = (&added.id, config.retention_of_key(key));
                 warnings.push(format!(
-                    "key {name:?} belongs to {}, which was pruned; a key stays taken for 90 days after its job ends",
-                    added.id
+                    "key {name:?} belongs to {id}, which was pruned; a key stays taken for {kept} after its job ends"
                 ));
             }
             if warnings.len() == MAX_WARNINGS {

@@ -25,7 +25,7 @@ pub struct Claims(pub(super) Queue);
 pub struct ClaimRequest {
     /// The name to claim under.
     pub robot: Label,
-    /// 1 to 10,000 jobs.
+    /// 1 to 10,000 jobs. Fewer are claimed once their payloads reach 16 MiB.
     pub count: usize,
     /// Overrides the lease of the job, its definition and its queue.
     pub lease: Option<Span>,
@@ -170,7 +170,7 @@ impl Claims {
 
     /// Appends to a job's log under its latest claim, which may already have settled.
     pub async fn append_log(&self, id: &JobId, claimant: &Claimant, text: String) -> Result<()> {
-        let found = self.0.ledger.job(id).await?;
+        let found = self.0.ledger.jobs().outline(id).await?;
         let job = &found.job.standing;
         if found.namespace != self.0.namespace {
             return Err(Error::not_found("job", id.as_str()));

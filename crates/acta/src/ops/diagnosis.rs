@@ -13,7 +13,7 @@ impl Jobs {
     pub async fn explain(&self, id: &JobId) -> Result<Diagnosis> {
         let mut diagnosis = self.ledger.store().diagnose(id.clone()).await?;
         let is_waiting = !diagnosis.state.is_final() && !diagnosis.state.is_held();
-        if is_waiting && let Some(cause) = self.unserved(&self.get(id).await?).await? {
+        if is_waiting && let Some(cause) = self.unserved(&self.outline(id).await?).await? {
             if matches!(diagnosis.reason, CauseCode::Next | CauseCode::BehindOthers) {
                 diagnosis.advice.clone_from(&cause.message);
             }

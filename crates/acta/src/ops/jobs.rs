@@ -79,26 +79,41 @@ impl Jobs {
         self.ledger.job(id).await.map(Into::into)
     }
 
+    /// Like [`Jobs::get`], but the payload may be null and the output missing.
+    pub async fn outline(&self, id: &JobId) -> Result<JobView> {
+        self.ledger.store().outline(id.clone()).await.map(Into::into)
+    }
+
     /// Finds a job by its id, or by the id that `orchestrator run` gave it, `job-<queue>-<time>-<random>`.
     pub async fn find(&self, text: &str) -> Result<JobView> {
-        let found = self.get(&JobId::new(text)?).await;
-        if found.as_ref().is_err_and(Error::is_not_found)
-            && let Some(queue) = text.strip_prefix("job-").and_then(|rest| rest.rsplitn(3, '-').nth(2))
+        self.get(&self.resolve(text).await?).await
+    }
+
+    /// Like [`Jobs::find`], but the payload may be null and the output missing.
+    pub async fn find_outline(&self, text: &str) -> Result<JobView> {
+        self.outline(&self.resolve(text).await?).await
+    }
+
+    /// The id of the job that `text` stands for. An id that only looks like one of `run` stands for itself.
+    async fn resolve(&self, text: &str) -> Result<JobId> {
+        let id = JobId::new(text)?;
+        if let Some(queue) = text.strip_prefix("job-").and_then(|rest| rest.rsplitn(3, '-').nth(2))
             && let Ok(name) = Name::new("queue", queue)
+            && self.outline(&id).await.is_err_and(|error| error.is_not_found())
         {
             for family in [Family::JobQueue, Family::TransactionQueue, Family::Plain] {
                 let queue = Namespace::new(family, name.clone());
                 match self.ledger.store().key_holder(queue, Label::new("job id", text)?).await {
-                    Ok(Some(id)) => return self.get(&id).await,
+                    Ok(Some(id)) => return Ok(id),
                     Ok(None) | Err(Error::CaseDiffers { .. }) => {}
                     Err(error) => return Err(error),
                 }
             }
         }
-        found
+        Ok(id)
     }
 
-    /// A page of the matching jobs.
+    /// A page of the matching jobs. It may be short without being the last, if they are large.
     pub async fn list(&self, query: JobQuery) -> Result<JobPage> {
         let page = self.ledger.store().search(query).await?;
         Ok(JobPage {
@@ -163,7 +178,7 @@ impl Jobs {
 
     /// Applies any action to a job, and records it in the job's history.
     pub async fn apply(&self, id: &JobId, action: &Action) -> Result<Operated> {
-        let target = Target::from(&self.get(id).await?);
+        let target = Target::from(&self.outline(id).await?);
         self.operate(&[target], action).await?.pop().unwrap_or_else(|| Err(Error::not_found("job", id.as_str())))
     }
 

@@ -65,10 +65,11 @@ impl Lanes {
         Ok(self.0.ledger.store().lanes(filter).await?.into_iter().map(LaneSummary).collect())
     }
 
-    /// The unfinished jobs of a lane, in the order in which they will run.
+    /// The unfinished jobs of a lane, in the order in which they will run, without their payloads.
     pub async fn members(&self, lane: &str) -> Result<Vec<JobView>> {
         let live = self.get(lane).await?.map_or(0, |lane| lane.live);
-        let (mut members, mut query) = (Vec::new(), JobQuery::new().queue(&self.0.namespace).lane(lane).limit(BATCH));
+        let (mut members, mut query) =
+            (Vec::new(), JobQuery::new().queue(&self.0.namespace).lane(lane).without_payloads().limit(BATCH));
         while (members.len() as u64) < live {
             let page = self.0.ledger.jobs().list(query.clone()).await?;
             members.extend(page.jobs.into_iter().filter(|job| !job.state().is_final()));

@@ -2,9 +2,11 @@
 
 use acta_core::store::{Hold, QueueFilter};
 use acta_core::{Error, Family, Label, Namespace, Result};
+use acta_store::internal::health::Recurring;
 
 use super::Author;
 use crate::Ledger;
+use crate::maintenance::purge_step;
 
 /// The operations on one queue, which need not exist yet. See [`Ledger::queue`].
 #[derive(Clone, Debug)]
@@ -51,9 +53,13 @@ impl Queue {
     }
 
     /// Deletes the queue with its jobs, keys and logs. Unfinished jobs prevent that unless `force` is set.
+    ///
+    /// The queue is gone at once. Its storage is then freed in batches; if that is interrupted, maintenance finishes it.
     pub async fn delete(&self, force: bool) -> Result<()> {
+        static LEFT: Recurring = Recurring::new("maintenance will free the rest of a deleted queue's storage");
         self.ledger.store().delete_queue(self.namespace.clone(), force).await?;
         self.ledger.audit(format!("delete queue {}", self.namespace)).await;
+        while purge_step(&**self.ledger.store()).await.map_err(|error| LEFT.warn(&error)) == Ok(true) {}
         Ok(())
     }
 

@@ -1,7 +1,6 @@
 //! Changing a queue's settings.
 
 use acta_core::limit::Limit;
-use acta_core::policy::RETENTION;
 use acta_core::store::JobQuery;
 use acta_core::{Error, JobState, QueueConfig, Result, State};
 use serde_json::json;
@@ -24,7 +23,12 @@ pub struct ConfigChange {
 impl ConfigChange {
     /// Whether jobs that finish from now on are kept for a shorter time.
     pub fn shortens_retention(&self) -> bool {
-        self.after.retention.unwrap_or(RETENTION) < self.before.retention.unwrap_or(RETENTION)
+        !self.shortened().is_empty()
+    }
+
+    /// The final states whose retention gets shorter.
+    fn shortened(&self) -> Vec<State> {
+        final_states().filter(|state| self.after.retention_of(*state) < self.before.retention_of(*state)).collect()
     }
 }
 
@@ -44,9 +48,9 @@ impl Queue {
             after.check()?;
             let change = ConfigChange { before, after };
             // A raise reaches a finished job only when it is due for pruning, so it must be written down before a cut.
-            if change.shortens_retention() {
-                let outgoing = change.before.retention.unwrap_or(RETENTION).as_millis();
-                self.redate(|job| {
+            for state in change.shortened() {
+                let outgoing = change.before.retention_of(state).as_millis();
+                self.redate(state, |job| {
                     job.retention.is_none() && job.prune_at < job.finished_at.map(|at| at.plus_ms(outgoing))
                 })
                 .await
@@ -94,28 +98,33 @@ impl Queue {
     pub async fn apply_retention(&self) -> Result<()> {
         // First, because an interrupted run has deleted jobs too.
         self.ledger.audit(format!("apply the retention of {} to its finished jobs", self.namespace)).await;
-        self.redate(|_| true).await
-    }
-
-    /// Gives the finished jobs that `select` accepts the current retention, a page per write.
-    async fn redate(&self, select: impl Fn(&JobState) -> bool) -> Result<()> {
-        for state in State::ALL.into_iter().filter(|state| state.is_final()) {
-            let mut query = JobQuery::new().queue(&self.namespace).state(state).oldest_first().limit(BATCH);
-            loop {
-                let page = self.ledger.jobs().list(query.clone()).await?;
-                let ids: Vec<_> =
-                    page.jobs.iter().filter(|job| select(&job.job.standing)).map(|job| job.id().clone()).collect();
-                if !ids.is_empty() {
-                    self.ledger.store().apply_retention(self.namespace.clone(), ids).await?;
-                }
-                if page.next.is_none() {
-                    break;
-                }
-                query = query.after(page.next);
-            }
+        for state in final_states() {
+            self.redate(state, |_| true).await?;
         }
         Ok(())
     }
+
+    /// Gives the jobs that ended in `state` and that `select` accepts the current retention, a page per write.
+    async fn redate(&self, state: State, select: impl Fn(&JobState) -> bool) -> Result<()> {
+        let mut query =
+            JobQuery::new().queue(&self.namespace).state(state).oldest_first().without_payloads().limit(BATCH);
+        loop {
+            let page = self.ledger.jobs().list(query.clone()).await?;
+            let ids: Vec<_> =
+                page.jobs.iter().filter(|job| select(&job.job.standing)).map(|job| job.id().clone()).collect();
+            if !ids.is_empty() {
+                self.ledger.store().apply_retention(self.namespace.clone(), ids).await?;
+            }
+            if page.next.is_none() {
+                return Ok(());
+            }
+            query = query.after(page.next);
+        }
+    }
+}
+
+fn final_states() -> impl Iterator<Item = State> {
+    State::ALL.into_iter().filter(|state| state.is_final())
 }
 
 pub(super) fn without_limits(mut config: QueueConfig) -> QueueConfig {

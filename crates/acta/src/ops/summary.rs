@@ -6,7 +6,7 @@ use acta_core::explain::Pause;
 use acta_core::internal::join_config;
 use acta_core::job::Tally;
 use acta_core::stats::{Activity, Flow, Minute};
-use acta_core::store::{JobQuery, QueueFilter};
+use acta_core::store::{Found, QueueFilter};
 use acta_core::{Error, Namespace, QueueConfig, Result, State, Timestamp};
 use serde::Serialize;
 
@@ -98,6 +98,9 @@ pub struct QueueSummary {
     /// Who paused it, when and why.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pause: Option<Pause>,
+    /// Whether it has concurrency or rate limits.
+    #[serde(skip)]
+    pub has_limits: bool,
 }
 
 impl QueueSummary {
@@ -132,44 +135,67 @@ impl Ledger {
         let mut overview =
             self.store().queues(QueueFilter { namespace: only.cloned(), activity: options.minutes }).await?;
         let names = WorkerNames::read(self, only, &overview.activity).await?;
+        let all = overview.queues.iter().map(|(queue, _)| queue.namespace.clone()).collect();
+        let policies = self.store().policies(all).await?;
+        let waiting = overview.queues.iter().filter(|(queue, tallies)| {
+            options.minutes.is_some() && !queue.paused && tallies.contains_key(&Tally(State::Ready, false))
+        });
+        let eligible = self.eligible_since(waiting.map(|(queue, _)| queue.namespace.clone()).collect()).await?;
         let mut queues = Vec::new();
-        for (queue, tallies) in overview.queues {
+        for ((queue, tallies), policy) in overview.queues.into_iter().zip(policies) {
             let (namespace, paused) = (queue.namespace, queue.paused);
             let (mut statuses, mut states) = (BTreeMap::new(), BTreeMap::new());
             for (Tally(state, business), count) in tallies {
                 *statuses.entry(namespace.family().word(state, business)).or_default() += count;
                 *states.entry(state.word()).or_default() += count;
             }
-            let settings = without_limits(join_config(&queue.settings, self.store().policy(namespace.clone()).await?));
+            let has_limits = !policy.limits.is_empty();
+            let settings = without_limits(join_config(&queue.settings, policy));
             let mut activity = overview.activity.remove(&namespace).map(|of| activity(of, &namespace, &names));
-            if let Some(activity) = activity.as_mut().filter(|_| !paused && states.contains_key(State::Ready.word())) {
-                let since = self.eligible_since(&namespace).await?;
-                activity.oldest_eligible_age_ms = since.map(|since| activity.at.since_ms(since).max(0));
+            if let Some((activity, since)) = activity.as_mut().zip(eligible.get(&namespace)) {
+                activity.oldest_eligible_age_ms = Some(activity.at.since_ms(*since).max(0));
             }
             let (pause, path) = (overview.pauses.remove(&namespace), namespace.path());
-            queues.push(QueueSummary { namespace, path, paused, settings, statuses, states, activity, pause });
+            queues.push(QueueSummary {
+                namespace,
+                path,
+                paused,
+                settings,
+                statuses,
+                states,
+                activity,
+                pause,
+                has_limits,
+            });
         }
         Ok(QueueList { queues, unreadable: overview.unreadable })
     }
 
-    async fn eligible_since(&self, queue: &Namespace) -> Result<Option<Timestamp>> {
-        // The larger page is needed only when the oldest jobs are paused.
-        for limit in [5, BATCH] {
-            let page = match self
-                .jobs()
-                .list(JobQuery::new().queue(queue).state(State::Ready).oldest_first().limit(limit))
-                .await
-            {
-                Err(error) if error.is_not_found() => break,
-                page => page?,
-            };
-            let eligible = page.jobs.iter().map(|found| &found.job).filter(|job| !job.standing.is_aside());
-            let since = eligible.filter_map(|job| job.standing.run_at.max(Some(job.identity.created_at))).min();
-            if since.is_some() || page.next.is_none() {
-                return Ok(since);
+    /// Since when the oldest ready job of each queue could have been claimed.
+    async fn eligible_since(&self, queues: Vec<Namespace>) -> Result<BTreeMap<Namespace, Timestamp>> {
+        const SAMPLE: usize = 5;
+        let (mut earliest, mut paused) = (BTreeMap::new(), BTreeMap::<_, usize>::new());
+        if queues.is_empty() {
+            return Ok(earliest);
+        }
+        for found in self.store().oldest_ready(queues, SAMPLE).await? {
+            *paused.entry(found.namespace.clone()).or_default() += usize::from(found.job.standing.is_aside());
+            note_eligible(&mut earliest, found);
+        }
+        // A larger sample is needed only where the oldest jobs are all paused.
+        for (queue, _) in paused.into_iter().filter(|(_, paused)| *paused == SAMPLE) {
+            for found in self.store().oldest_ready(vec![queue], BATCH).await? {
+                note_eligible(&mut earliest, found);
             }
         }
-        Ok(None)
+        Ok(earliest)
+    }
+}
+
+fn note_eligible(earliest: &mut BTreeMap<Namespace, Timestamp>, Found { namespace, job }: Found) {
+    if !job.standing.is_aside() {
+        let since = job.identity.created_at.max(job.standing.run_at.unwrap_or(Timestamp::MIN));
+        earliest.entry(namespace).and_modify(|earliest| *earliest = since.min(*earliest)).or_insert(since);
     }
 }
 

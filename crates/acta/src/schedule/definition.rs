@@ -1,5 +1,6 @@
 //! What an application or a jobdef declares about a schedule.
 
+use acta_core::internal::SCHEDULE_PREFIX;
 use acta_core::store::{Dedup, JobBatch, JobSpec};
 use acta_core::{Definition, Error, Json, Label, Name, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -103,7 +104,7 @@ impl Schedule {
     /// The job for a tick, or for a manual trigger.
     pub(super) fn job(&self, tick: Option<Timestamp>, is_repeat: bool) -> JobBatch {
         let suffix = if is_repeat { "#2" } else { "" };
-        let key = Label::trusted(format!("schedule:{}", self.name));
+        let key = Label::trusted(format!("{SCHEDULE_PREFIX}{}", self.name));
         let mut job = JobSpec::new(self.payload.clone());
         job.name = Some(self.definition.name.clone());
         job.dedup = tick.map(|tick| Dedup { key: Label::trusted(format!("{key}:{tick}{suffix}")), while_live: false });

@@ -387,17 +387,17 @@ fn settle_waits_to_batch_newly_started_jobs() {
             let outage = Arc::clone(&outage);
             async move {
                 if order.number == 0 {
-                    outage.until_called("claim", 3).await;
+                    outage.until_called("exchange", 2).await;
                 }
                 Ok(())
             }
         });
         let running = Running::start(worker);
-        // The worker claims once more after subscribing to notifications.
-        bench.outage.until_called("claim", 2).await;
+        // The worker claims once more after subscribing to notifications. While a job runs, each claim is an exchange.
+        bench.outage.until_called("exchange", 1).await;
         let others = bench.ledger.enqueue_many(&[Order::new(1), Order::new(2)]).await.unwrap();
         bench.until(&others[1].id, State::Succeeded).await;
         running.end().await;
-        assert_eq!(bench.outage.calls("exchange"), 1, "all three are settled by one call");
+        assert_eq!(bench.outage.calls("exchange"), 3, "all three are settled by one more call");
     });
 }

@@ -135,7 +135,7 @@ impl Drain {
         if totals.system_exceptions > known.system_exceptions {
             ledger
                 .jobs()
-                .for_each(JobQuery::new().queue(&self.queue).state(State::Failed), |failed| {
+                .for_each(JobQuery::new().queue(&self.queue).state(State::Failed).without_payloads(), |failed| {
                     found += u64::from(
                         failed.job.standing.business && failed.job.standing.finished_at > Some(reading.began_at),
                     );
