@@ -194,14 +194,17 @@ pub(crate) struct Id {
 }
 
 /// The job of `{id}`.
-pub(crate) struct Job(pub(crate) JobView);
+///
+/// Its payload and output are read only if it is `WHOLE`.
+pub(crate) struct Job<const WHOLE: bool = false>(pub(crate) JobView);
 
-impl FromRequestParts<Arc<App>> for Job {
+impl<const WHOLE: bool> FromRequestParts<Arc<App>> for Job<WHOLE> {
     type Rejection = Problem;
 
     async fn from_request_parts(request: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
         let Path(Id { id }) = Path::from_request_parts(request, app).await?;
-        let found = app.ledger.jobs().find(&id).await?;
+        let jobs = app.ledger.jobs();
+        let found = if WHOLE { jobs.find(&id).await? } else { jobs.find_outline(&id).await? };
         Caller::from_request_parts(request, app).await?.require_job(&found)?;
         Ok(Self(found))
     }

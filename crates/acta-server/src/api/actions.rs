@@ -154,7 +154,7 @@ async fn bulk(
     let filter = filter.ok_or_else(|| Problem::invalid("filter", "give a filter with at least one condition"))?;
     let is_in_group = |job: &JobView| request.failure_group.is_none() || request.failure_group == failure_group(job);
     let Selection { targets, mut unreadable, .. } =
-        jobs.select(caller.query(&app, &filter, 1)?, &action, is_in_group).await?;
+        jobs.select(caller.query(&app, &filter, 1)?.without_payloads(), &action, is_in_group).await?;
     unreadable.pop().map_or(Ok(()), Err)?;
     let ids = targets.iter().take(LISTED).map(|target| target.id.clone()).collect();
     let matched = targets.len();

@@ -42,7 +42,7 @@ pub(super) fn routes() -> Vec<Route> {
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Paging {
-    /// 1 to 1,000; 50 by default, and 1,000 in the audit log.
+    /// 1 to 1,000; 50 by default, and 1,000 in the audit log. A page of jobs also ends at 16 MiB.
     limit: Option<usize>,
     /// The `next` of the previous page.
     pub(crate) cursor: Option<String>,
@@ -132,7 +132,7 @@ async fn export(State(app): AppState, caller: Caller, mut params: Params) -> Res
     Ok(([(header::CONTENT_TYPE, media_type), (header::CONTENT_DISPOSITION, &disposition)], body).into_response())
 }
 
-async fn show(Job(found): Job) -> Json<JobView> {
+async fn show(Job(found): Job<true>) -> Json<JobView> {
     Json(found)
 }
 

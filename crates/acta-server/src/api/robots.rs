@@ -61,7 +61,7 @@ pub(super) fn routes() -> Vec<Route> {
 struct ClaimRequest {
     /// Required, except inside a settle.
     robot: Option<Label>,
-    /// 1 to 10,000; 1 by default.
+    /// 1 to 10,000; 1 by default. Fewer are claimed once their payloads reach 16 MiB.
     count: Option<usize>,
     lease: Option<Span>,
     /// Only jobs with these names. Any job by default.

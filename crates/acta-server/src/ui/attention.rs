@@ -78,7 +78,8 @@ pub(super) async fn needs_worker(app: &App, queue: &QueueSummary) -> Result<bool
 
 /// Under a slow rate limit, a long time without claims is expected.
 async fn is_throttled(app: &App, queue: &QueueSummary) -> Result<bool> {
-    Ok(app.ledger.queue_at(&queue.namespace).limits().usage().await?.iter().any(|usage| usage.next_start_at.is_some()))
+    let limits = app.ledger.queue_at(&queue.namespace).limits();
+    Ok(queue.has_limits && limits.usage().await?.iter().any(|usage| usage.next_start_at.is_some()))
 }
 
 /// An unregistered robot shows itself by a recent claim or, during a long job, by its lease.
@@ -88,7 +89,8 @@ pub(super) async fn has_worker(app: &App, queue: &QueueSummary) -> Result<bool> 
     }
     for state in [State::Claimed, State::Running] {
         if queue.states.contains_key(state.word()) {
-            let oldest = JobQuery::new().queue(&queue.namespace).state(state).oldest_first().limit(5);
+            let oldest =
+                JobQuery::new().queue(&queue.namespace).state(state).oldest_first().without_payloads().limit(5);
             let held = app.ledger.jobs().list(oldest).await?.jobs;
             if held.iter().any(|found| !found.job.standing.is_lapsed(app.now())) {
                 return Ok(true);

@@ -74,7 +74,7 @@ impl JobPage {
     }
 }
 
-pub(super) async fn show(State(app): AppState, page: Page, extract::Job(found): extract::Job) -> Rendered {
+pub(super) async fn show(State(app): AppState, page: Page, extract::Job(found): extract::Job<true>) -> Rendered {
     let causes = causes(&app, &found).await?;
     let Found { namespace, job } = found.into_stored();
     let id = &job.identity.id;

@@ -58,7 +58,8 @@ pub(super) async fn stuck(app: &App, queue: &Namespace) -> Result<Vec<(LaneSumma
     let all = app.ledger.queue_at(queue).lanes();
     let mut lanes = all.list(None, SAMPLED_LANES).await?.items;
     if lanes.len() == SAMPLED_LANES {
-        let query = JobQuery::new().queue(queue).state(State::Blocked).oldest_first().limit(SAMPLED_JOBS);
+        let query =
+            JobQuery::new().queue(queue).state(State::Blocked).oldest_first().without_payloads().limit(SAMPLED_JOBS);
         let oldest = app.ledger.jobs().list(query).await?.jobs;
         let mut names: BTreeSet<_> = oldest.into_iter().filter_map(|found| found.job.identity.lane.clone()).collect();
         names.retain(|name| lanes.iter().all(|lane| lane.name != *name));

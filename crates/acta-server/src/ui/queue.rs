@@ -3,7 +3,7 @@
 use acta::internal::drains::{self, Drain, DrainState};
 use acta::internal::grants::Right;
 use acta::ops::{LanePage, LimitView, QueueSummary, SummaryOptions};
-use acta_core::policy::{MAX_LOST_LEASES, RETENTION};
+use acta_core::policy::{MAX_LOST_LEASES, RETENTION, TOMBSTONE};
 use acta_core::{Backoff, Label, Name, Namespace, Span, Timestamp};
 use askama::Template;
 use axum::extract::State;
@@ -65,7 +65,7 @@ fn setting(label: &'static str, field: &'static str, value: Option<impl ToString
 }
 
 impl QueuePage {
-    fn settings(&self) -> [Setting; 6] {
+    fn settings(&self) -> [Setting; 8] {
         let (config, family) = (&self.queue.settings, self.namespace.family());
         let number = |setting| Setting { input: "number", ..setting };
         let delays = |backoff| match backoff {
@@ -78,6 +78,13 @@ impl QueuePage {
             setting("Back-off", "backoff", config.backoff.map(delays), &delays(Backoff::default())),
             number(setting("Max lost leases", "maxLostLeases", config.max_lost_leases, &MAX_LOST_LEASES)),
             setting("Retention", "retention", config.retention, &RETENTION),
+            setting(
+                "Success retention",
+                "successRetention",
+                config.success_retention,
+                &config.retention.unwrap_or(RETENTION),
+            ),
+            setting("Key retention", "keyRetention", config.key_retention, &TOMBSTONE),
             setting("Job name", "jobName", config.job_name.as_ref(), &"none"),
         ]
     }

@@ -162,6 +162,14 @@ pub(crate) struct QueueSetArgs {
     #[arg(long, value_name = "DURATION")]
     pub(crate) retention: Option<Span>,
 
+    /// How long successful jobs are kept; 0s prunes them at once [default: the retention]
+    #[arg(long, value_name = "DURATION")]
+    pub(crate) success_retention: Option<Span>,
+
+    /// How long after its job ends a deduplication key stays taken, if the job is pruned sooner [default: 90d]
+    #[arg(long, value_name = "DURATION")]
+    pub(crate) key_retention: Option<Span>,
+
     /// Apply a shorter retention to the jobs that have already finished; a longer one always applies to them
     #[arg(long)]
     pub(crate) apply_retention: bool,

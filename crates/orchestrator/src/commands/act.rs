@@ -81,7 +81,7 @@ async fn filtered(
     }
     let query = args.which.filter(settings, 1)?;
     let ledger = settings.open(printer).await?;
-    let selection = ledger.jobs().select(query, action, |_| true).await?;
+    let selection = ledger.jobs().select(query.without_payloads(), action, |_| true).await?;
     unreadable.extend(selection.unreadable);
     Ok((ledger, selection.targets))
 }

@@ -64,15 +64,20 @@ fn row(view: &LaneSummary) -> Vec<String> {
 
 async fn show(settings: &Settings, printer: &Printer, args: &LaneArgs) -> Result<Exit> {
     let namespace = args.queue.the_namespace()?;
-    let lanes = settings.open(printer).await?.queue_at(&namespace).lanes();
+    let ledger = settings.open(printer).await?;
+    let lanes = ledger.queue_at(&namespace).lanes();
     let view = lanes.get(&args.lane).await?.ok_or_else(|| {
         CliError::new(Exit::NotFound, Error::not_found("lane", &args.lane).to_string())
             .hint("a lane exists only while it is paused or has unfinished items")
     })?;
     let members = lanes.members(&args.lane).await?;
     if printer.is_json() {
-        for found in &members {
-            printer.json(found)?;
+        // One at a time, since a lane's payloads may not fit in memory.
+        for member in &members {
+            match ledger.jobs().get(member.id()).await {
+                Err(error) if error.is_not_found() => {}
+                job => printer.json(&job?)?,
+            }
         }
         return Ok(Exit::Done);
     }

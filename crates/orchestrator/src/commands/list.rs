@@ -11,29 +11,41 @@ use crate::settings::Settings;
 
 pub(crate) async fn list(settings: &Settings, printer: &mut Printer, args: &ListArgs) -> Result<Exit> {
     let limit = usize::from(args.limit);
-    // Fetch one extra row to detect truncation.
-    let filter = args.which.filter(settings, limit + 1)?;
-    let mut page = settings.open(printer).await?.jobs().list(filter).await?;
-    let has_more = page.jobs.len() > limit || (page.jobs.len() == limit && page.next.is_some());
-    page.jobs.truncate(limit);
-    if printer.is_json() {
-        for found in &page.jobs {
-            printer.json(found)?;
+    let (mut query, jobs) = (args.which.filter(settings, limit)?, settings.open(printer).await?.jobs());
+    query.without_payloads = !printer.is_json();
+    let (mut listed, mut rows) = (0, Vec::new());
+    // Large jobs come in several pages. One job more than the limit shows that the list is cut.
+    let unreadable = loop {
+        let page = jobs.list(query.clone().limit(limit + 1 - listed)).await?;
+        for found in page.jobs.iter().take(limit - listed) {
+            if printer.is_json() {
+                printer.json(found)?;
+            } else {
+                rows.push(row(found));
+            }
         }
-        return Ok(super::unreadable(printer, &page.unreadable));
+        listed += page.jobs.len();
+        if listed > limit || page.next.is_none() {
+            break page.unreadable;
+        }
+        query = query.after(page.next);
+    };
+    if !printer.is_json() {
+        print_table(printer, &rows, listed > limit)?;
     }
-    if page.jobs.is_empty() {
+    Ok(super::unreadable(printer, &unreadable))
+}
+
+fn print_table(printer: &Printer, rows: &[Vec<String>], has_more: bool) -> Result<()> {
+    if rows.is_empty() {
         printer.complain("no matching jobs");
-        return Ok(super::unreadable(printer, &page.unreadable));
+        return Ok(());
     }
-    printer.table(
-        &["ID", "STATUS", "STATE", "ATTEMPTS", "LANE", "KEY", "CLAIMED BY", "CREATED", "DURATION"],
-        &page.jobs.iter().map(row).collect::<Vec<_>>(),
-    )?;
+    printer.table(&["ID", "STATUS", "STATE", "ATTEMPTS", "LANE", "KEY", "CLAIMED BY", "CREATED", "DURATION"], rows)?;
     if has_more {
-        printer.complain(&format!("showing the newest {}; raise --limit or add filters", args.limit));
+        printer.complain(&format!("showing the newest {}; raise --limit or add filters", rows.len()));
     }
-    Ok(super::unreadable(printer, &page.unreadable))
+    Ok(())
 }
 
 /// The detailed state, with the pause or cancellation flag.

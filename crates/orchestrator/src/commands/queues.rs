@@ -83,6 +83,8 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Resu
         }
         config.lease = args.lease.or(config.lease);
         config.retention = args.retention.or(config.retention);
+        config.success_retention = args.success_retention.or(config.success_retention);
+        config.key_retention = args.key_retention.or(config.key_retention);
         config.max_attempts = args.max_attempts.or(config.max_attempts);
         config.backoff = args.backoff.or(config.backoff);
         config.unique_keys = args.unique_keys.unwrap_or(config.unique_keys);

@@ -143,7 +143,7 @@ impl Robots<'_> {
         for state in [State::Scheduled, State::Ready, State::Claimed, State::Running] {
             self.ledger
                 .jobs()
-                .for_each(JobQuery::new().queue(&self.drain.queue).state(state), |found| {
+                .for_each(JobQuery::new().queue(&self.drain.queue).state(state).without_payloads(), |found| {
                     let job = &found.job.standing;
                     has_more |= match job.state {
                         State::Scheduled => !job.is_aside() && job.attempts > 0,

@@ -7,6 +7,7 @@ mod connections;
 mod drains;
 mod failover;
 mod grants;
+mod growth;
 mod health;
 mod idempotency;
 mod limits;

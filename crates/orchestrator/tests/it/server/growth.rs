@@ -1,0 +1,92 @@
+//! A server with many queues, much to prune, or large jobs.
+
+use acta_testkit::block_on;
+use acta_testkit::postgres::sql;
+use acta_testkit::work::{Meter as _, PostgresMeter};
+use serde_json::{Value, json};
+
+use super::Served;
+use crate::common::{Fixture, until};
+
+#[test]
+fn overviews_and_maintenance_send_no_statement_per_queue() {
+    let postgres = PostgresMeter::server();
+    let fixture = Fixture::on_server(&postgres.url("postgres"));
+    fixture.ok("migrate");
+    let url = fixture.database_url().unwrap();
+    let meter = PostgresMeter::new(&url);
+    sql(&url, "SELECT acta.enqueue('jobs/q' || n, '1') FROM generate_series(1, 200) n").unwrap();
+    sql(&url, "UPDATE acta.namespaces SET paused = ns % 2 = 0").unwrap();
+    for path in ["/queues", "/workers", "/metrics", "/ui", "/ui/queues"] {
+        // A new server has nothing cached, and begins with a round of maintenance.
+        block_on(meter.take());
+        let server = Served::start(&fixture, &[]);
+        server.ok(&format!("GET {path}"), "");
+        let maintained = "SELECT 1 FROM pg_stat_statements WHERE query ~ 'SELECT acta._purge'";
+        until("maintenance has run", || !sql(&url, maintained).unwrap().is_empty());
+        let work = block_on(meter.take());
+        assert!(work.statements < 200, "{path}: {work:?}");
+    }
+}
+
+#[test]
+fn one_round_of_maintenance_prunes_everything_and_finishes_a_deletion() {
+    for provider in ["sqlite", "postgres"] {
+        let fixture = Fixture::on(provider);
+        fixture.write("rows.jsonl", &"{\"payload\": 1}\n".repeat(5_000));
+        for queue in ["a", "b"] {
+            fixture.ok(&format!("buildout add --queue {queue} --from rows.jsonl"));
+        }
+        fixture.ok("queues set --queue a --retention 0s");
+        let address = fixture.database_url().unwrap_or(format!("sqlite:{}/root/acta.db", fixture.path().display()));
+        block_on(async {
+            let ledger = acta::Ledger::open(&address).await.unwrap();
+            let (jobs, action) = (ledger.jobs(), acta::store::Action::Cancel { force: false });
+            let query = acta::store::JobQuery::new().queue(&"jobs/a".parse().unwrap());
+            jobs.apply_all(jobs.select(query, &action, |_| true).await.unwrap().targets, &action).await.unwrap();
+            // As if the process had been killed before it purged anything.
+            ledger.store().delete_queue("jobs/b".parse().unwrap(), true).await.unwrap();
+            ledger.maintain().await.unwrap();
+            assert_eq!(ledger.storage().job_count().await, Ok(0));
+        });
+        let rows = match fixture.database_url() {
+            Some(url) => sql(&url, "SELECT count(*) FROM acta.jobs").unwrap()[0].parse().unwrap(),
+            None => rusqlite::Connection::open(fixture.path().join("root/acta.db"))
+                .and_then(|db| db.query_row("SELECT count(*) FROM acta_jobs", [], |row| row.get::<_, i64>(0)))
+                .unwrap(),
+        };
+        assert_eq!(rows, 0, "{provider}");
+        fixture.ok("doctor");
+    }
+}
+
+#[test]
+fn commands_list_every_large_job_although_pages_are_short() {
+    let fixture = Fixture::on("sqlite");
+    fixture.write("rows.jsonl", &format!("{}\n", json!({ "lane": "a", "payload": "x".repeat(1_000_000) })).repeat(20));
+    fixture.ok("buildout add --transactions t --from rows.jsonl");
+    for line in ["jobs list --limit 25", "lanes show a --transactions t"] {
+        let jobs = fixture.json(line);
+        assert_eq!(jobs.iter().filter(|job| job["payload"].as_str().map(str::len) == Some(1_000_000)).count(), 20);
+    }
+    assert_eq!(fixture.json("jobs list --limit 18").len(), 18);
+    let table = fixture.run(&["jobs", "list", "--limit", "19"]);
+    assert!(table.out.lines().count() == 20 && table.err.contains("showing the newest 19"), "{}", table.err);
+}
+
+#[test]
+fn successes_and_keys_are_set_apart_from_the_retention() {
+    let fixture = Fixture::on("sqlite");
+    let server = Served::start(&fixture, &[]);
+    fixture.ok("queues set --transactions t --success-retention 0s");
+    let settings = server.ok("PATCH Q", r#"{"keyRetention": "0s"}"#)["settings"].take();
+    assert_eq!(settings, json!({ "successRetention": "0s", "keyRetention": "0s" }));
+    let add =
+        || server.ok("POST Q/items", r#"{"items": [{"payload": 1, "dedupKey": "k"}]}"#)["items"][0]["created"].take();
+    assert_eq!([add(), add()], [true, false].map(Value::Bool));
+    let job = server.ok("POST Q/claim", r#"{"robot": "r"}"#)["items"][0].take();
+    let settlement = json!({ "id": job["id"], "fence": job["fence"], "outcome": "succeeded" });
+    server.ok("POST Q/settle", &json!({ "robot": "r", "settlements": [settlement] }).to_string());
+    until("the job is pruned", || fixture.jobs().is_empty());
+    assert_eq!(add(), true);
+}
