@@ -108,7 +108,7 @@ impl PostgresStore {
     async fn in_rounds(&self, claim: &Claim, key: Option<&str>) -> Result<Exchanged> {
         loop {
             let done = self.settle_and_claim(Call::Other, None, claim, key).await?;
-            if !matches!(done.1.outcome, ClaimOutcome::Nothing(Some(_))) {
+            if !matches!(done.1.outcome, ClaimOutcome::Nothing(Some(empty)) if empty == cut_short(empty.at)) {
                 return Ok(done);
             }
         }

@@ -1,9 +1,9 @@
 //! Calls whose size is bounded however large the ledger is.
 
-use acta_core::store::{Action, JobQuery, NewJob, Outcome};
+use acta_core::store::{Action, Claim, ClaimAnswer, JobQuery, NewJob, Outcome};
 use acta_core::{Json, Name, Result};
 
-use crate::fixture::{Fixture, ids, json, namespace, new_job, with_key};
+use crate::fixture::{Fixture, ids, json, label, namespace, new_job, with_key};
 
 /// Sixteen of these stay just under the budget.
 fn large() -> Json {
@@ -81,4 +81,10 @@ pub async fn every_queue_with_work_is_due(fixture: Fixture) {
     }
     fixture.pass(26 * 3_600);
     assert!(due().await.contains(&namespace("statistics")));
+}
+
+/// A missing queue also gives an empty claim a reason, which must not pass for a claim that was cut short.
+pub async fn a_traced_claim_on_a_missing_queue_ends(fixture: Fixture) {
+    let claim = Claim { why: true, trace: true, ..Claim::one(namespace("missing"), label("r")) };
+    assert_eq!(fixture.store.claim(claim.clone()).await, Ok(ClaimAnswer::no_such_queue(&claim)));
 }

@@ -47,6 +47,7 @@ macro_rules! conformance {
                 a_page_stops_at_its_byte_budget,
                 the_oldest_ready_jobs_of_several_queues_are_read_at_once,
                 every_queue_with_work_is_due,
+                a_traced_claim_on_a_missing_queue_ends,
             ],
             reasons: [
                 a_slot_held_in_a_paused_lane_is_reported_as_leased,
