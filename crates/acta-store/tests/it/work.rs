@@ -65,5 +65,5 @@ fn pending_jobs_join_their_lanes_in_rounds() {
         let place = async |id: JobId| rig.fixture.store.job(id).await.unwrap().job.standing.place;
         assert!(place(last).await < place(behind).await);
     };
-    compare(open, [SMALL, 10 * SMALL], scenario, |small, large| is_flat(small.largest, large.largest));
+    compare(open, [SMALL, 10 * SMALL], &scenario, |small, large| is_flat(small.largest, large.largest));
 }

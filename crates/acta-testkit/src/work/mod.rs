@@ -65,7 +65,7 @@ impl Rig {
 pub fn compare(
     open: impl Fn() -> Rig,
     sizes: [usize; 2],
-    scenario: impl AsyncFn(&mut Rig, usize),
+    scenario: &impl AsyncFn(&mut Rig, usize),
     is_flat: impl Fn(Work, Work) -> bool,
 ) {
     let [small, large] = sizes.map(|size| {
@@ -99,7 +99,7 @@ macro_rules! work_guards {
     ($open:path, $sizes:expr, $is_flat:expr, $($scenario:ident),*) => {
         $(#[test]
         fn $scenario() {
-            $crate::work::compare($open, $sizes, $crate::work::scenarios::$scenario, $is_flat);
+            $crate::work::compare($open, $sizes, &$crate::work::scenarios::$scenario, $is_flat);
         })*
     };
 }
