@@ -34,11 +34,20 @@ pub(super) fn within_budget(candidates: impl IntoIterator<Item = Result<Candidat
 impl<R: Rows> Rules<'_, R> {
     /// Processes due jobs, then claims up to `count` by priority and position.
     pub fn claim(&mut self, claim: &Claim) -> Result<ClaimAnswer> {
+        self.check_claim(claim)?;
+        self.claim_checked(claim)
+    }
+
+    pub(super) fn check_claim(&mut self, claim: &Claim) -> Result<()> {
         claim.check()?;
         for name in claim.names.iter().flatten() {
             // A name that differs from a known one only by case would never find a job.
             self.rows.definition(name)?;
         }
+        Ok(())
+    }
+
+    pub(super) fn claim_checked(&mut self, claim: &Claim) -> Result<ClaimAnswer> {
         let brought_in = self.recover()?;
         self.is_cut_short = !self.rows.queue().paused && self.clear_backlog(brought_in.len())?;
         let brought_in = if claim.trace { self.states(&brought_in)? } else { Vec::new() };

@@ -45,8 +45,11 @@ impl<R: Rows> Rules<'_, R> {
         settlements: &[Settlement],
         claim: &Claim,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        // A rollback would not undo the random values that retries have drawn.
+        check_wave(settlements)?;
+        self.check_claim(claim)?;
         let settled = self.settle(settlements)?;
-        Ok((settled, self.claim(claim)?))
+        Ok((settled, self.claim_checked(claim)?))
     }
 
     fn settle_one(&mut self, settlement: &Settlement) -> Result<SettleAnswer> {

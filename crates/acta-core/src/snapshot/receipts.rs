@@ -22,8 +22,11 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         let (before, now) = (loaded.common().clone(), self.clock.now());
         before.openness.check(self.keeper.place())?;
         let mut rules = Rules::new(&mut loaded, now, self.random.as_mut());
-        let settled = rules.settle(&wave.settlements)?;
-        let answer = if is_repeat { receipt::REPEATED } else { rules.claim(claim)? };
+        let (settled, answer) = if is_repeat {
+            (rules.settle(&wave.settlements)?, receipt::REPEATED)
+        } else {
+            rules.exchange(&wave.settlements, claim)?
+        };
         if let Some(record) = receipt::of(key, &answer)? {
             // Every call reads all records, so they must not pile up for a whole lease.
             for record in before.records() {

@@ -39,9 +39,12 @@ fn round(session: &mut Session<'_>, wave: &Wave, claim: &Claim, key: Option<&str
     let now = session.environment.clock.now();
     let is_repeat = key.is_some() && !records::list(session.db, receipt::KIND, key, now)?.is_empty();
     let done = session.rules(&claim.namespace, |rules| {
-        let settled = rules.settle(&wave.settlements)?;
-        let answer = if is_repeat { receipt::REPEATED } else { rules.claim(claim)? };
-        Ok(((settled, answer), rules.is_cut_short()))
+        let exchanged = if is_repeat {
+            (rules.settle(&wave.settlements)?, receipt::REPEATED)
+        } else {
+            rules.exchange(&wave.settlements, claim)?
+        };
+        Ok((exchanged, rules.is_cut_short()))
     })?;
     let Some(((settled, answer), is_cut_short)) = done else {
         return Ok(((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim)), false));

@@ -89,6 +89,7 @@ macro_rules! conformance {
             settling: [
                 c017_job_finishes_only_once,
                 c060_empty_batches_succeed,
+                a_refused_exchange_draws_no_random_value,
                 c134_failures_keep_kind_message_and_code,
                 settle_is_idempotent,
                 batch_settlements_are_fenced_individually,

@@ -7,7 +7,7 @@ use acta_core::store::{
 };
 use acta_core::{Backoff, Job, Name, Span, State};
 
-use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job};
+use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job, reference};
 
 const Q: &str = "transactions/q";
 
@@ -401,4 +401,19 @@ pub async fn history_records_failures_and_lost_leases(fixture: Fixture) {
     assert_eq!(actual, expected);
     assert!(history[0].exception.as_ref().unwrap().as_str().contains("boom"));
     assert_eq!(history[2].reason.as_deref(), Some("test"));
+}
+
+/// The model test compares ids and retry times, so every provider must draw the same random values.
+pub async fn a_refused_exchange_draws_no_random_value(fixture: Fixture) {
+    let name = |text| Name::new("name", text).unwrap();
+    let start = async |fixture: &Fixture| {
+        fixture.add_one(Q, NewJob { name: Some(name("report")), max_attempts: Some(2), ..new_job() }).await;
+        fixture.claim_one(Q, "r").await
+    };
+    let untouched = Fixture::open(reference);
+    let (job, _) = (start(&fixture).await, start(&untouched).await);
+    let wave = Wave { namespace: namespace(Q), settlements: vec![by_fence(&job, fail(FailureKind::System))] };
+    let claim = Claim { names: Some(vec![name("Report")]), ..Claim::one(namespace(Q), label("r")) };
+    fixture.store.exchange(wave, claim).await.unwrap_err();
+    assert_eq!(fixture.add_one(Q, new_job()).await, untouched.add_one(Q, new_job()).await);
 }
