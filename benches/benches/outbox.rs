@@ -66,7 +66,9 @@ impl Pair {
             }
             Kind::Sqlite(synchronous) => {
                 let folder = tempfile::tempdir()?;
-                let ledger = benches::ledger::Ledger::open(&folder.path().join("acta.db"), synchronous)?.library();
+                let options = acta_store::sqlite::Options { synchronous, ..Default::default() };
+                let store = acta_store::SqliteStore::open(folder.path().join("acta.db"), options)?;
+                let ledger = Ledger::over(std::sync::Arc::new(acta::Observed::over(std::sync::Arc::new(store))));
                 Ok(Self { shop: Shop::Sqlite(tempfile::tempdir()?), ledger, _kept: Box::new(folder) })
             }
         }

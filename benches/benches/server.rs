@@ -1,6 +1,7 @@
 //! `cargo bench -p benches --bench server`: the `orchestrator` binary on small and large ledgers.
 //!
-//! Run `cargo build --release` first. It rewrites the second table of `docs/PERFORMANCE.md`.
+//! Run `cargo build --release` first. A full run rewrites its table in `docs/PERFORMANCE.md`. Arguments after `--` select
+//! parts: `small`, `growth`, `queues` or `payloads`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -8,8 +9,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use acta::{Job as _, Ledger};
+use acta::{Job as _, Json, Ledger, Namespace};
+use acta_core::store::{Enqueue, NewJob};
 use acta_testkit::postgres::{Database, Server, sql};
+use acta_testkit::work::{Meter as _, PostgresMeter};
 use anyhow::{Context as _, Result};
 use benches::report::{self, Process, median};
 use benches::workload::{self, Kind, Task};
@@ -39,7 +42,7 @@ impl Served {
             .post(format!("{}{QUEUE}/{action}", self.url))
             .content_type("application/json")
             .send(body.to_string())?;
-        Ok(serde_json::from_slice(&response.body_mut().read_to_vec()?).unwrap_or_default())
+        Ok(serde_json::from_slice(&response.body_mut().with_config().read_to_vec()?).unwrap_or_default())
     }
 
     /// Claims and settles one wave. Returns false if the queue is empty.
@@ -53,15 +56,14 @@ impl Served {
         self.post("settle", &json!({ "robot": "r", "settlements": settlements })).map(|_| true)
     }
 
+    /// Reads a response to its end.
+    fn get(&self, page: &str) -> Result<u64> {
+        let mut response = self.agent.get(format!("{}{page}", self.url)).call().with_context(|| page.to_owned())?;
+        Ok(std::io::copy(&mut response.body_mut().as_reader(), &mut std::io::sink())?)
+    }
+
     fn page_times(&self) -> Result<Vec<f64>> {
-        PAGES
-            .iter()
-            .map(|page| {
-                median_ms(|| {
-                    Ok(self.agent.get(format!("{}{page}", self.url)).call().context(*page)?.body_mut().read_to_vec()?)
-                })
-            })
-            .collect()
+        PAGES.iter().map(|page| median_ms(|| self.get(page))).collect()
     }
 }
 
@@ -212,31 +214,93 @@ impl Bench {
             &format!("copy --from {} --to sqlite:copy.db", self.url()),
         )
     }
+
+    async fn idle_queues(&mut self, ledger: &Ledger) -> Result<()> {
+        let (server, mut times) = (self.serve()?, Vec::new());
+        for queues in [0..10, 10..1_000] {
+            for number in queues {
+                add(ledger, &format!("idle-{number}"), "1").await?;
+            }
+            times.push(median_ms(|| server.get("/queues"))?);
+        }
+        self.record("`/queues` with 10 / 1,000 queues", format!("{:.1} / {:.1} ms", times[0], times[1]));
+        let mut statements = String::new();
+        if let Some(meter) = self.database.as_ref().map(|database| PostgresMeter::new(&database.url())) {
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            meter.take().await;
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            statements = meter.take().await.statements.div_ceil(10).to_string();
+        }
+        self.record("Statements per second of an idle server with 1,000 queues", statements);
+        Ok(())
+    }
+
+    /// Each request goes to a new server. The limit admits one job of this single tenant.
+    async fn large_payloads(&mut self, ledger: &Ledger) -> Result<()> {
+        let payload = json!({ "tenant": 0, "text": "x".repeat((1 << 20) - 100) }).to_string();
+        for _ in 0..500 {
+            add(ledger, "bench", &payload).await?;
+        }
+        let peak = |request: &dyn Fn(&Served) -> Result<()>| {
+            let server = self.serve()?;
+            request(&server)?;
+            server.process.peak_mib().context("the server has ended")
+        };
+        let mut peaks = Vec::new();
+        for page in ["/metrics", "/jobs?limit=1000", "/ui/jobs", "/jobs/export?format=jsonl"] {
+            peaks.push((format!("`{page}`"), peak(&|server| server.get(page).map(drop))?));
+        }
+        let claim = |server: &Served| server.post("claim", &json!({ "robot": "r", "count": 1_000 })).map(drop);
+        peaks.push(("a claim of 1,000".into(), peak(&claim)?));
+        let limit = json!({ "name": "each", "by": "/tenant", "concurrency": 1 });
+        ledger.set_limit(Task::QUEUE, serde_json::from_value(limit)?).await?;
+        peaks.push(("the same under a limit".into(), peak(&claim)?));
+        for (what, peak) in peaks {
+            self.record(&format!("Server with 500 payloads of 1 MiB: {what}"), format!("{peak} MiB"));
+        }
+        Ok(())
+    }
 }
 
-async fn measure(server: Option<&Server>) -> Result<Vec<(String, String)>> {
-    let bench = |results| {
-        anyhow::Ok(Bench {
-            folder: tempfile::tempdir()?,
-            database: server.map(|server| Database::new(&server.url("postgres"), None)),
-            results,
-        })
-    };
-    let mut small = bench(Vec::new())?;
-    small.waves(&Ledger::open(&small.url()).await?).await?;
-    small.long_polls()?;
-    small.imports()?;
-    let mut large = bench(small.results)?;
-    large.growth(&Ledger::open(&large.url()).await?).await?;
-    Ok(large.results)
+async fn add(ledger: &Ledger, queue: &str, payload: &str) -> Result<()> {
+    let (namespace, jobs) = (Namespace::job_queue(queue)?, vec![NewJob::new(Json::new(payload)?)]);
+    Ok(ledger.store().enqueue(Enqueue { namespace, jobs }).await.map(drop)?)
+}
+
+async fn measure(server: Option<&Server>, parts: &[String]) -> Result<Vec<(String, String)>> {
+    let mut results = Vec::new();
+    for part in ["small", "growth", "queues", "payloads"] {
+        if !parts.is_empty() && !parts.iter().any(|wanted| wanted == part) {
+            continue;
+        }
+        let database = server.map(|server| Database::new(&server.url("postgres"), None));
+        let mut bench = Bench { folder: tempfile::tempdir()?, database, results };
+        let ledger = Ledger::open(&bench.url()).await?;
+        match part {
+            "small" => {
+                bench.waves(&ledger).await?;
+                drop(ledger);
+                bench.long_polls()?;
+                bench.imports()?;
+            }
+            "growth" => bench.growth(&ledger).await?,
+            "queues" => bench.idle_queues(&ledger).await?,
+            _ => bench.large_payloads(&ledger).await?,
+        }
+        results = bench.results;
+    }
+    Ok(results)
 }
 
 #[tokio::main(worker_threads = 2)]
 async fn main() -> Result<()> {
-    let server = Server::start(&["shared_buffers=1GB", "max_wal_size=8GB"]);
+    let parts: Vec<String> = std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
+    let server =
+        Server::start(&["shared_buffers=1GB", "max_wal_size=8GB", "shared_preload_libraries=pg_stat_statements"]);
     let mut lines = vec!["| Measurement | SQLite | PostgreSQL |\n| --- | ---: | ---: |".to_owned()];
-    for ((what, sqlite), (_, postgres)) in measure(None).await?.into_iter().zip(measure(Some(&server)).await?) {
+    let on_sqlite = measure(None, &parts).await?;
+    for ((what, sqlite), (_, postgres)) in on_sqlite.into_iter().zip(measure(Some(&server), &parts).await?) {
         lines.push(format!("| {what} | {sqlite} | {postgres} |"));
     }
-    report::write_table("server", &lines)
+    if parts.is_empty() { report::write_table("server", &lines) } else { Ok(()) }
 }

@@ -1,6 +1,6 @@
-//! `cargo bench -p benches --bench workloads`: throughput, start latency and memory, beside other job queues.
+//! `cargo bench -p benches --bench workloads`: drain and enqueue rates, start latency and memory, beside other job queues.
 //!
-//! A full run rewrites the table and chart of `docs/PERFORMANCE.md`. Arguments after `--` select rows by their text.
+//! A full run rewrites its table in `docs/PERFORMANCE.md`. Arguments after `--` select rows by their text.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,9 +10,9 @@ use acta_testkit::postgres::{Database, Server};
 use anyhow::Result;
 use benches::latency::{self, Ping};
 use benches::peers::Peers;
-use benches::postgres::raw;
 use benches::report::{self, median};
 use benches::workload::{self, Kind, Task};
+use benches::{raw, work};
 
 const JOBS: u16 = 30_000;
 const RUNS: usize = 3;
@@ -23,13 +23,15 @@ enum Setup {
     Prefetch(Kind),
     Limited,
     BehindBacklog,
+    /// The jobs per call.
+    Enqueue(&'static str),
     Raw,
     /// A script in `peers` and its mode.
     Node(&'static str, &'static str),
     Effectum,
 }
 
-const OURS: [(&str, Setup); 8] = [
+const OURS: [(&str, Setup); 10] = [
     ("mixed", Setup::Plain(Kind::Mixed)),
     ("empty", Setup::Plain(Kind::Empty)),
     ("output", Setup::Plain(Kind::Output)),
@@ -38,6 +40,8 @@ const OURS: [(&str, Setup); 8] = [
     ("empty, prefetch 2,000", Setup::Prefetch(Kind::Empty)),
     ("mixed, limit on 1,000 partitions", Setup::Limited),
     ("behind 200,000 jobs of another name", Setup::BehindBacklog),
+    ("enqueue, 1,000 per call", Setup::Enqueue("1000")),
+    ("enqueue, 1 per call from 16 tasks", Setup::Enqueue("1")),
 ];
 const POSTGRES_PEERS: [(&str, &str, Setup); 4] = [
     ("Raw SQL", "empty", Setup::Raw),
@@ -54,6 +58,13 @@ async fn main() -> Result<()> {
             "{}",
             f64::from(JOBS) / workload::drain(&Ledger::open(url).await?, JOBS.into(), prefetch.parse()?).await?
         ),
+        ["--enqueue", url, batch] => {
+            let took = match (Ledger::open(url).await?, batch.parse()?) {
+                (ledger, 1) => work::insert_singly(&ledger, JOBS.into(), 16).await?,
+                (ledger, batch) => work::insert(&ledger, JOBS.into(), batch, 0).await?,
+            };
+            println!("{}", f64::from(JOBS) / took.as_secs_f64());
+        }
         ["--raw", url] => println!("{}", f64::from(JOBS) / raw::drain(url, 2, 50).await?.as_secs_f64()),
         ["--starts", url] => latency::print_starts(&Ledger::open(url).await?).await?,
         _ => compare(&arguments).await?,
@@ -62,7 +73,7 @@ async fn main() -> Result<()> {
 }
 
 async fn compare(filters: &[String]) -> Result<()> {
-    let peers = Peers::install(Path::new(env!("CARGO_TARGET_TMPDIR")).join("peers"))?;
+    let peers = Peers::install(Path::new(env!("CARGO_TARGET_TMPDIR")).join("peers"), "effectum")?;
     let server = Server::start(&["shared_buffers=1GB", "max_wal_size=8GB", "max_connections=200"]);
     let ours = |product| OURS.map(|(workload, setup)| (product, workload, setup));
     let rows = [
@@ -76,7 +87,6 @@ async fn compare(filters: &[String]) -> Result<()> {
         "| Queue | Workload | Jobs/s | Start p50 / p99, ms | Worker, MiB |\n| --- | --- | ---: | ---: | ---: |"
             .to_owned(),
     ];
-    let mut bars = Vec::new();
     for (product, workload, setup) in rows {
         let label = format!("{product}: {workload}");
         if !filters.is_empty() && !filters.iter().any(|filter| label.contains(filter)) {
@@ -102,7 +112,6 @@ async fn compare(filters: &[String]) -> Result<()> {
             }
             let rounded = (median(rates) / 100.0).round() * 100.0;
             (rate, memory) = (rounded.to_string(), peak.to_string());
-            bars.push((label, rounded));
         }
         let start = start_latency(setup, &storage()?.0, &peers).await?;
         let line = format!("| {product} | {workload} | {rate} | {start} | {memory} |");
@@ -111,7 +120,6 @@ async fn compare(filters: &[String]) -> Result<()> {
     }
     if filters.is_empty() {
         report::write_table("workloads", &lines)?;
-        report::write_chart(&bars)?;
     }
     Ok(())
 }
@@ -125,12 +133,15 @@ async fn prepare(setup: Setup, url: &str, peers: &Peers) -> Result<Command> {
             raw::insert(url, JOBS.into(), 1_000, r#"{"kind":"Empty","number":10000,"tenant":100}"#).await?;
             command.args(["--raw", url]);
         }
+        Setup::Enqueue(batch) => {
+            command.args(["--enqueue", url, batch]);
+        }
         Setup::Node(script, mode) => {
             command = peers.node(script);
             command.args(["drain", url, mode]);
         }
         Setup::Effectum => {
-            command = peers.effectum();
+            command = peers.rust();
             command.args(["drain", url]);
         }
         _ => {
@@ -172,7 +183,7 @@ async fn start_latency(setup: Setup, url: &str, peers: &Peers) -> Result<String>
         }
         // These enqueue only through their libraries, so they time themselves within one process.
         Setup::Node(script, "plain") => Ok(report::run(peers.node(script).args(["latency", url]))?.0),
-        Setup::Effectum => Ok(report::run(peers.effectum().args(["latency", url]))?.0),
+        Setup::Effectum => Ok(report::run(peers.rust().args(["latency", url]))?.0),
         _ => Ok(String::new()),
     }
 }

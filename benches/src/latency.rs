@@ -24,7 +24,7 @@ impl Job for Ping {
 }
 
 /// The monotonic clock, which all processes of a machine share.
-fn now_ns() -> i64 {
+pub(crate) fn now_ns() -> i64 {
     let now = clock_gettime(ClockId::Monotonic);
     now.tv_sec * 1_000_000_000 + now.tv_nsec
 }

@@ -11,7 +11,7 @@ use acta_testkit::postgres::Database;
 use anyhow::Result;
 use rusqlite::Connection;
 
-use crate::postgres::raw::connect;
+use crate::raw::connect;
 
 /// The baseline's schema: a minimal table on each side.
 pub const RAW: [&str; 5] = [

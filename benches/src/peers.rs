@@ -5,16 +5,26 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-/// The folder in which the peers are installed.
+const NODE_FILES: [&str; 7] = [
+    "package.json",
+    "package-lock.json",
+    "graphile.mjs",
+    "pg-boss.mjs",
+    "sustained/protocol.mjs",
+    "sustained/graphile.mjs",
+    "sustained/bullmq.mjs",
+];
+
+/// The folder in which the peers are installed, and the one that is written in Rust.
 #[derive(Debug)]
-pub struct Peers(PathBuf);
+pub struct Peers(PathBuf, &'static str);
 
 impl Peers {
-    /// Installs and builds them in `folder`. Needs npm, and Linux on x86-64.
-    pub fn install(folder: PathBuf) -> Result<Self> {
+    /// Installs the Node.js peers in `folder`, and builds the peer `rust` there. Needs npm, and Linux on x86-64.
+    pub fn install(folder: PathBuf, rust: &'static str) -> Result<Self> {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers");
-        std::fs::create_dir_all(&folder)?;
-        for name in ["package.json", "package-lock.json", "graphile.mjs", "pg-boss.mjs"] {
+        std::fs::create_dir_all(folder.join("sustained"))?;
+        for name in NODE_FILES {
             std::fs::copy(source.join(name), folder.join(name))?;
         }
         let npm = Command::new("npm")
@@ -25,10 +35,10 @@ impl Peers {
         let cargo = Command::new("cargo")
             .args(["build", "--quiet", "--release", "--target-dir"])
             .arg(&folder)
-            .current_dir(source.join("effectum"))
+            .current_dir(source.join(rust))
             .status();
-        ensure!(cargo?.success(), "cargo could not build the effectum worker");
-        Ok(Self(folder))
+        ensure!(cargo?.success(), "cargo could not build the {rust} worker");
+        Ok(Self(folder, rust))
     }
 
     /// The command that runs a Node.js peer.
@@ -39,8 +49,8 @@ impl Peers {
         node
     }
 
-    /// The command that runs effectum.
-    pub fn effectum(&self) -> Command {
-        Command::new(self.0.join("release/effectum-peer"))
+    /// The command that runs the Rust peer.
+    pub fn rust(&self) -> Command {
+        Command::new(self.0.join(format!("release/{}-peer", self.1)))
     }
 }

@@ -65,7 +65,7 @@ pub fn write_chart(bars: &[(String, f64)]) -> Result<()> {
         r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 900 {}" font-family="sans-serif" font-size="13">"#,
         45 + 22 * bars.len()
     );
-    svg += r#"<rect width="100%" height="100%" fill="white"/><text x="400" y="20" font-weight="bold">Jobs per second, one worker, concurrency 100</text>"#;
+    svg += r#"<rect width="100%" height="100%" fill="white"/><text x="400" y="20" font-weight="bold">Jobs per second, sustained for two minutes</text>"#;
     for (y, (label, rate)) in (32..).step_by(22).zip(bars) {
         let (width, colour) = (430.0 * rate / longest, if label.starts_with("Acta") { "#2563eb" } else { "#94a3b8" });
         writeln!(

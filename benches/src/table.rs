@@ -54,15 +54,6 @@ impl Table {
         let (took, base) = (format!("{took:.1?}"), format!("{base:.1?}"));
         println!("{what:<48} {took:>12} {base:>12} {ratio:>7.2} {:>7}{verdict}", format!("≤ {most}"));
     }
-
-    /// Marks the run as invalid if raw SQL is slower than this rate.
-    pub fn floor(&mut self, what: &str, count: usize, took: Duration, least: f64) {
-        let rate = per_second(count, took);
-        if rate < least {
-            self.missed += 1;
-            println!("{what}: raw SQL reaches {rate:.0}/s, less than {least:.0}/s: this run is invalid");
-        }
-    }
 }
 
 impl Drop for Table {

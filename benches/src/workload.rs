@@ -1,4 +1,4 @@
-//! The jobs of the `workloads` benchmark, and the worker process that runs them.
+//! The jobs of the benchmarks, and a worker that drains them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,9 +29,28 @@ pub enum Kind {
 /// A job with a small payload.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Task {
-    kind: Kind,
-    number: usize,
-    tenant: usize,
+    pub(crate) kind: Kind,
+    pub(crate) number: usize,
+    pub(crate) tenant: usize,
+    /// When it fell due under sustained load, in microseconds of the monotonic clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) due: Option<u64>,
+}
+
+impl Task {
+    /// The handler.
+    pub(crate) async fn run(self, context: &Context) -> Result<Option<usize>, JobError> {
+        let Self { kind, number, .. } = self;
+        if kind == Kind::Mixed && (number + number / 1_000) % 20 == 0 && context.attempt() == 1 {
+            return Err(JobError::system("the service is busy"));
+        }
+        if kind == Kind::Steps {
+            for step in ["fetch", "convert", "store"] {
+                context.step(step, async move || Ok::<_, JobError>(number)).await?;
+            }
+        }
+        Ok((kind != Kind::Empty).then_some(number))
+    }
 }
 
 impl Job for Task {
@@ -53,7 +72,7 @@ impl Job for Task {
 pub async fn fill(ledger: &Ledger, kind: Kind, total: usize, tenants: std::ops::Range<usize>) -> Result<()> {
     for first in (0..total).step_by(5_000) {
         let tasks: Vec<_> = (first..total.min(first + 5_000))
-            .map(|number| Task { kind, number, tenant: tenants.start + number % tenants.len() })
+            .map(|number| Task { kind, number, tenant: tenants.start + number % tenants.len(), due: None })
             .collect();
         ledger.enqueue_many(&tasks).await?;
     }
@@ -64,21 +83,14 @@ pub async fn fill(ledger: &Ledger, kind: Kind, total: usize, tenants: std::ops::
 pub async fn drain(ledger: &Ledger, total: usize, prefetch: usize) -> Result<f64> {
     let progress = Arc::new((AtomicUsize::new(total), Notify::new()));
     let shared = Arc::clone(&progress);
-    let handler = move |Task { kind, number, .. }, context: Context| {
+    let handler = move |task: Task, context: Context| {
         let progress = Arc::clone(&shared);
         async move {
-            if kind == Kind::Mixed && (number + number / 1_000) % 20 == 0 && context.attempt() == 1 {
-                return Err(JobError::system("the service is busy"));
-            }
-            if kind == Kind::Steps {
-                for step in ["fetch", "convert", "store"] {
-                    context.step(step, async move || Ok::<_, JobError>(number)).await?;
-                }
-            }
+            let output = task.run(&context).await?;
             if progress.0.fetch_sub(1, Ordering::Relaxed) == 1 {
                 progress.1.notify_one();
             }
-            Ok((kind != Kind::Empty).then_some(number))
+            Ok::<_, JobError>(output)
         }
     };
     let start = Instant::now();
