@@ -67,7 +67,7 @@ impl Results {
     }
 
     fn held(&mut self, (name, workload): (&str, &str), prepared: &Prepared, trial: &Trial) -> Result<()> {
-        let (rate, waits) = (trial.load.rate, trial.waits(0..u32::MAX));
+        let (rate, waits) = (trial.load.rate, trial.measured());
         let [p50, p99] = [50, 99].map(|percent| waits.percentile(percent).unwrap_or_default());
         let (unfinished, stored) = trial.counts.context("the trial gave up")?;
         let unpruned = f64::from(stored.saturating_sub(prepared.stored + unfinished)) / f64::from(rate);

@@ -16,9 +16,11 @@ use crate::report::{self, Process};
 const WORKERS: usize = 2;
 /// A rate holds if fewer than 1 % of the jobs wait this long, and no more than this much load is left at the end.
 const LATE_MS: u32 = 1_000;
+/// Waits do not count in these first seconds, while connections open and caches fill.
+const WARM_UP_SECONDS: u32 = 10;
 /// Long enough for pruning to have begun.
-const PROBE_SECONDS: u32 = 20;
-const HOLD_SECONDS: u32 = 120;
+const PROBE_SECONDS: u32 = WARM_UP_SECONDS + 15;
+const HOLD_SECONDS: u32 = WARM_UP_SECONDS + 120;
 
 /// Worker processes, and the waits that they report.
 struct Workers {
@@ -81,6 +83,9 @@ pub struct Trial {
     pub load: Load,
     /// The workers' reports, with the second of the trial in which each arrived.
     reports: Vec<(u32, Waits)>,
+    started: u32,
+    /// The jobs that started late after the warm-up.
+    late: u32,
     /// The unfinished jobs and all stored jobs at the end, unless the trial gave up.
     pub counts: Option<(u32, u32)>,
 }
@@ -98,27 +103,39 @@ impl Trial {
         let mut workers = Workers::start(program, url, WORKERS)?;
         let arguments = ["produce", url, &load.rate.to_string(), &load.seconds.to_string()];
         let mut producer = Process(program().args(arguments).stdout(Stdio::null()).spawn()?);
-        let (start, mut trial, mut all) =
-            (Instant::now(), Self { load, reports: Vec::new(), counts: None }, Waits::new());
+        let (start, mut trial) =
+            (Instant::now(), Self { load, reports: Vec::new(), started: 0, late: 0, counts: None });
         while producer.0.try_wait()?.is_none() {
             let (waits, second) = (workers.report()?, u32::try_from(start.elapsed().as_secs())?);
-            all.merge(&waits);
-            trial.reports.push((second, waits));
+            trial.record(second, waits);
             // Three seconds leave time for the producer's start and for the reports.
-            if load.gives_up && trial.has_too_many_late(&all, second.saturating_sub(3)) {
+            if load.gives_up && second >= WARM_UP_SECONDS && trial.has_too_many_late(second - 3) {
                 return Ok(trial);
             }
         }
         ensure!(producer.0.wait()?.success(), "the producer has failed");
-        trial.reports.push((load.seconds, workers.stop()?));
+        trial.record(load.seconds, workers.stop()?);
         trial.counts = Some(count(program, url)?);
         Ok(trial)
     }
 
-    /// Whether over 1 % of the whole load started late, or was due in the first `seconds` and has not started.
-    fn has_too_many_late(&self, all: &Waits, seconds: u32) -> bool {
-        let overdue = (self.load.rate * seconds).saturating_sub(all.at_least(0));
-        all.at_least(LATE_MS) + overdue > self.load.rate * self.load.seconds / 100
+    fn record(&mut self, second: u32, waits: Waits) {
+        self.started += waits.at_least(0);
+        if second >= WARM_UP_SECONDS {
+            self.late += waits.at_least(LATE_MS);
+        }
+        self.reports.push((second, waits));
+    }
+
+    /// Whether over 1 % of the measured load started late, or was due in the first `seconds` and has not started.
+    fn has_too_many_late(&self, seconds: u32) -> bool {
+        let overdue = (self.load.rate * seconds).saturating_sub(self.started);
+        self.late + overdue > self.load.rate * (self.load.seconds - WARM_UP_SECONDS) / 100
+    }
+
+    /// The waits of the jobs that started after the warm-up.
+    pub fn measured(&self) -> Waits {
+        self.waits(WARM_UP_SECONDS..u32::MAX)
     }
 
     /// The waits of the jobs that started in these seconds of the trial.
@@ -130,10 +147,10 @@ impl Trial {
 
     /// Whether the waits were short and no backlog has built up.
     pub fn has_held(&self) -> bool {
-        let (all, Load { rate, seconds, .. }) = (self.waits(0..u32::MAX), self.load);
+        let Load { rate, seconds, .. } = self.load;
         self.counts.is_some_and(|(unfinished, _)| unfinished <= rate)
-            && all.at_least(0) >= rate * (seconds - 1)
-            && !self.has_too_many_late(&all, seconds - 1)
+            && self.started >= rate * (seconds - 1)
+            && !self.has_too_many_late(seconds - 1)
     }
 }
 
@@ -142,7 +159,7 @@ pub fn highest_rate(program: Program<'_>, prepared: &Storage, mut rate: u32) -> 
     let attempt = |rate, seconds| {
         let storage = prepared.copy()?;
         let trial = Trial::run(program, &storage.url(), Load { rate, seconds, gives_up: true })?;
-        let (all, ended) = (trial.waits(0..u32::MAX), trial.reports.last().map_or(0, |report| report.0));
+        let (all, ended) = (trial.measured(), trial.reports.last().map_or(0, |report| report.0));
         let verdict = if trial.has_held() { "held" } else { "not held" };
         eprintln!("  {rate}/s: {verdict} after {ended} s, p99 wait {} ms", all.percentile(99).unwrap_or_default());
         anyhow::Ok(trial)
