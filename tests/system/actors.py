@@ -134,5 +134,28 @@ class HttpWorker(Actor):
         return {**claim, "outcome": "failed", "kind": outcome}
 
 
+class Repeater(Actor):
+    """Works its own items, and adds each again later, when the successful ones are gone."""
+
+    def run(self):
+        for number, items in self.batches("repeated"):
+            earlier = workload.batch(self.seed, self.name, number // 2, self.queue) if number else []
+            items = [{**item, "dedupKey": item["key"]} for item in earlier + items]
+            answers = self.post("items", {"items": items})["items"]
+            self.record("repeated", items=[item | answer for item, answer in zip(items, answers, strict=True)])
+            self.work()
+        while self.api.unfinished(self.queue):
+            self.work()
+            time.sleep(0.1)
+
+    def work(self):
+        claim = {"robot": self.name, "count": 10, "lease": f"{workload.LEASE_S}s"}
+        for item in self.post("claim", claim).get("items", []):
+            result = {"outcome": "failed", "kind": "business"} if workload.is_kept(item) else {"outcome": "succeeded"}
+            settlement = {"id": item["id"], "fence": item["fence"], **result}
+            self.post("settle", {"robot": self.name, "settlements": [settlement]})
+
+
 if __name__ == "__main__":
-    {"producer": Producer, "application": Application, "http": HttpWorker}[sys.argv[1]](*sys.argv[1:]).run()
+    roles = {"producer": Producer, "application": Application, "http": HttpWorker, "repeater": Repeater}
+    roles[sys.argv[1]](*sys.argv[1:]).run()

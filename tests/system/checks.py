@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from .faults import FAULTS, WORKERS
 from .history import claim_of, grouped, millis
-from .workload import CONCURRENCY, DRAINED, MAX_ATTEMPTS, RATES, SCHEDULES, TICKS
+from .workload import CONCURRENCY, DRAINED, MAX_ATTEMPTS, RATES, SCHEDULES, TICKS, is_kept
 
 CHECKS = []
 
@@ -183,6 +183,17 @@ def drain_totals_match_the_ledger(run):
     }
     if not facts.items() <= run.drain.items():
         yield f"the ledger has {facts}, but the drain reports {run.drain}"
+
+
+@check
+def pruning_takes_only_successes_and_leaves_their_keys(run):
+    items = [item for event in run.all("repeated") for item in event["items"]]
+    failed = {item["key"] for item in items if is_kept(item)}
+    yield from (f"{key} was pruned although it failed" for key in failed - set(run.unpruned))
+    yield from (f"{key} is still stored" for key in set(run.unpruned) - failed)
+    for key, answers in grouped(items, lambda item: item["key"]).items():
+        if len({answer["id"] for answer in answers}) > 1:
+            yield f"{key} was added twice"
 
 
 @check

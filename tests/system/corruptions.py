@@ -153,6 +153,21 @@ def strand_a_job(run):
     job_of(run, run.orders[-1]).update(status="blocked", history=[])
 
 
+@caught_by(checks.pruning_takes_only_successes_and_leaves_their_keys)
+def prune_a_failure(run):
+    run.unpruned.pop()
+
+
+@caught_by(checks.pruning_takes_only_successes_and_leaves_their_keys)
+def keep_a_success(run):
+    run.unpruned.append("succeeded")
+
+
+@caught_by(checks.pruning_takes_only_successes_and_leaves_their_keys)
+def prune_a_key_with_its_job(run):
+    run.all("repeated")[-1]["items"][0]["id"] = "another"
+
+
 @caught_by(checks.everything_finishes)
 def strand_an_outbox_row(run):
     run.outbox_rows = 1

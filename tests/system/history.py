@@ -44,6 +44,7 @@ def grouped(values, key):
 class Evidence:
     events: list
     jobs: dict  # The ledger's items by id, each with its full `queue` and its `history`.
+    unpruned: list  # The keys of the items that are left in the pruned queue.
     orders: list  # The keys that the application's database has committed.
     outbox_rows: int
     schedules: list  # Their status by name, before and after the faults.

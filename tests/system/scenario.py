@@ -9,7 +9,7 @@ from .actors import STOP
 from .api import SERVERS, wait_for
 from .databases import sql
 from .history import Evidence, read, record
-from .workload import DRAINED, LIMITED, MIXED, QUEUES, flag, name
+from .workload import DRAINED, LIMITED, MIXED, PRUNED, QUEUES, flag, name
 
 
 def run(cluster, seed, rounds):
@@ -32,13 +32,14 @@ def run(cluster, seed, rounds):
 
     after = stop_schedules(cluster)
     (cluster.folder / STOP).touch()
-    cluster.join(*cluster.named("producer", "application"))
+    cluster.join(*cluster.named("producer", "application", "repeater"))
     add_last_items(cluster)
     complete(cluster, anchor)
     try:
         wait_for("an empty outbox", lambda: not outbox_rows(cluster))
         wait_for("the drain to end", lambda: cluster.api.call(drain_path)["state"] != "running", 0.2)
         wait_until_idle(cluster)
+        wait_for("pruning", lambda: not cluster.api.call(f"/queues/{PRUNED}")["states"].get("succeeded"), 0.2)
     except TimeoutError as error:
         # The checks say what is left.
         record(cluster.folder, "error", what=str(error))
@@ -46,9 +47,10 @@ def run(cluster, seed, rounds):
 
 
 def configure_queues(cluster):
-    for queue in QUEUES:
+    for queue in (*QUEUES, PRUNED):
         # A slow machine loses leases even without faults, which must not end a job.
         cluster.cli("queues", "set", flag(queue), "--backoff=50ms", "--max-lost-leases=100")
+    cluster.cli("queues", "set", flag(PRUNED), "--success-retention=0s")
     for queue, slots in workload.CONCURRENCY.items():
         cluster.cli("limits", "set", "tenants", flag(queue), "--by=/tenant", f"--concurrency={slots}")
     for queue, (rate, burst) in workload.RATES.items():
@@ -77,6 +79,7 @@ def define_processes(cluster, seed):
     for queue in workload.FED:
         actor("producer", queue, "add", "read")
     actor("application", MIXED)
+    actor("repeater", PRUNED, "add", "consume", "read")
 
 
 def add_and_claim(cluster, key):
@@ -131,12 +134,16 @@ def wait_until_idle(cluster):
         wait_for(f"one of the last {left} jobs to finish", lambda: unfinished() < left, 0.2)
 
 
+def export(cluster, queue):
+    return list(map(json.loads, cluster.cli("jobs", "export", flag(queue), "--format=jsonl").stdout.splitlines()))
+
+
 def collect(cluster, **facts):
     cluster.stop(*cluster.named("library", "relay"), how=signal.SIGTERM)
     cluster.stop(*cluster.named("http"))
     jobs = {}
     for queue in QUEUES:
-        for job in map(json.loads, cluster.cli("jobs", "export", flag(queue), "--format=jsonl").stdout.splitlines()):
+        for job in export(cluster, queue):
             jobs[job["id"]] = job | {"queue": queue, "history": cluster.api.call(f"/jobs/{job['id']}/history")["items"]}
     cluster.stop(*SERVERS, how=signal.SIGTERM)
     events = read(cluster.folder / "history.jsonl")
@@ -147,6 +154,7 @@ def collect(cluster, **facts):
     return Evidence(
         events=events,
         jobs=jobs,
+        unpruned=[job["key"] for job in export(cluster, PRUNED)],
         orders=sql(cluster.shop, "SELECT name FROM orders"),
         outbox_rows=outbox_rows(cluster),
         doctor={"code": doctor.returncode, "findings": doctor.stdout},

@@ -9,6 +9,8 @@ MAX_ATTEMPTS = 3
 # Library and HTTP workers compete for the first two queues. The servers work the other two.
 MIXED, LIMITED, DRAINED, TICKS = QUEUES = "plain/mixed", "transactions/limited", "transactions/drained", "jobs/ticks"
 FED = MIXED, LIMITED, DRAINED
+# It keeps no successes, so it has a client and a check of its own.
+PRUNED = "transactions/pruned"
 
 # Jobs at once for each tenant; and claims a second, with the burst.
 CONCURRENCY = {LIMITED: 2}
@@ -51,6 +53,11 @@ def batch(seed, source, number, queue):
             item["priority"] = rng.choice([10, 50, 90])
         items.append(item)
     return items
+
+
+def is_kept(item):
+    """Whether an item of the pruned queue fails."""
+    return item["payload"]["tenant"] == "b"
 
 
 def jobdef(job, queue, role, **fields):
