@@ -21,8 +21,10 @@ use crate::turnstile::Turnstile;
 const MAX_OPERATIONS: usize = 256;
 /// How long a group accepts more operations. The limit lets other processes take the write lock.
 const MAX_TIME: Duration = Duration::from_millis(20);
-/// The longest that a process yields after adding jobs; see [`Writer::not_before`].
-const MAX_YIELD: Duration = Duration::from_millis(100);
+/// After adding jobs while other processes waited, a process yields for this many times as long as that took, checkpoint
+/// included. Running and pruning a job cost about that much more than adding it.
+const YIELD_FACTOR: u32 = 3;
+const MAX_YIELD: Duration = Duration::from_millis(250);
 /// A shorter turn is no longer than a worker's.
 const MIN_YIELD: Duration = Duration::from_millis(2);
 
@@ -111,7 +113,7 @@ impl ConnectionThread {
         environment: Arc<Environment>,
         changes: Arc<Changes>,
     ) -> Result<Self> {
-        let writer = Writer { db, turn, memory: Memory::default(), environment, changes, not_before: None };
+        let writer = Writer { db, turn, memory: Memory::default(), environment, changes };
         Self::spawn(path, "acta-writer", move |receiver| writer.work(&receiver))
     }
 
@@ -188,16 +190,13 @@ struct Writer {
     memory: Memory,
     environment: Arc<Environment>,
     changes: Arc<Changes>,
-    /// After adding jobs while other processes waited, this one yields for as long as that took. Turns of equal
-    /// number would let a producer's large batches crowd out the workers' small ones.
-    not_before: Option<Instant>,
 }
 
 impl Writer {
     fn work(mut self, receiver: &Receiver<Box<dyn Work>>) {
-        let mut wal = Wal::of(&self.db);
+        let (mut wal, mut not_before) = (Wal::of(&self.db), None::<Instant>);
         while let Some(first) = next(receiver, || wal.shrink(&self.db)) {
-            if let Some(turn) = self.not_before.take() {
+            if let Some(turn) = not_before {
                 std::thread::park_timeout(turn.saturating_duration_since(Instant::now()));
             }
             let mut group = vec![first];
@@ -210,17 +209,24 @@ impl Writer {
                 }
             }
             for work in group {
-                work.answer(outcome.clone());
+                work.answer(outcome.clone().map(drop));
             }
             wal.after_commit(&self.db, &self.turn);
+            not_before =
+                outcome.ok().flatten().map(|start| Instant::now() + (start.elapsed() * YIELD_FACTOR).min(MAX_YIELD));
         }
         // Closing checkpoints only if no other process has the file open.
         wal.checkpoint(&self.db);
     }
 
-    /// Runs the first operation and those queued behind it in one transaction, up to the group limits.
-    fn commit(&mut self, group: &mut Vec<Box<dyn Work>>, receiver: &Receiver<Box<dyn Work>>) -> Result<()> {
-        let Self { db, turn, memory, environment, changes, not_before } = self;
+    /// Runs the first operation and those queued behind it in one transaction, up to the group limits. If the
+    /// process should yield afterwards, returns when its turn began.
+    fn commit(
+        &mut self,
+        group: &mut Vec<Box<dyn Work>>,
+        receiver: &Receiver<Box<dyn Work>>,
+    ) -> Result<Option<Instant>> {
+        let Self { db, turn, memory, environment, changes } = self;
         // Operations that were queued during a failed wait share its error, so that their waits do not add up.
         let begun = turn.take(|| Session::begin(db, memory, environment, "BEGIN IMMEDIATE"));
         let mut session = begun.inspect_err(|_| group.extend(receiver.try_iter()))?;
@@ -243,12 +249,11 @@ impl Writer {
         let woken = std::mem::take(&mut session.woken);
         failpoint("commit");
         db.command("COMMIT")?;
-        *not_before = should_yield.then(|| Instant::now() + start.elapsed().min(MAX_YIELD));
         for namespace in &woken {
             changes.note(namespace);
         }
         failpoint("committed");
-        Ok(())
+        Ok(should_yield.then_some(start))
     }
 }
 
