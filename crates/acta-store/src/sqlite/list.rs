@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use acta_core::internal::page_bytes;
 use acta_core::policy::MAX_BYTES_PER_CALL;
 use acta_core::store::Found;
-use acta_core::{Detail, Error, Job, JobId, Namespace, Result, State};
+use acta_core::{Detail, Error, Job, JobId, Namespace, Result};
 use rusqlite::Params;
 
 use super::codec;
@@ -33,16 +33,31 @@ impl Indexes<'_, '_> {
     }
 
     pub(super) fn oldest_ready(&mut self, wanted: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
-        let window =
-            Window { low: 0, high: i64::MAX, limit: i64::try_from(limit).unwrap_or(i64::MAX), ascending: true };
         let (mut queues, mut rows) = (BTreeMap::new(), Vec::new());
         for queue in wanted {
             let Some(ns) = self.number_of(&queue)? else { continue };
-            let groups = format!("[[{ns},{}]]", State::Ready.code());
-            rows.extend(self.rows(&Index::Status { groups, name: None }, window)?);
+            rows.extend(self.first_ready(ns, limit)?);
             queues.insert(ns, queue);
         }
         search::outlines(self, &rows, &queues)
+    }
+
+    /// Reads the first rows of each job name. An overview does this for every queue, and a search costs several times as much.
+    fn first_ready(&self, ns: i64, limit: usize) -> Result<Vec<i64>> {
+        let (mut rows, mut after, most) = (Vec::new(), -1, i64::try_from(limit).unwrap_or(i64::MAX));
+        loop {
+            let found: Vec<(i64, i64)> =
+                self.0.db.all(statement!("ready_after"), (ns, after, most), |row| row.try_into())?;
+            let Some(&(name, _)) = found.first().filter(|_| found.len() == limit) else {
+                rows.extend(found.iter().map(|(_, row)| row));
+                break;
+            };
+            rows.extend(found.iter().filter(|(of, _)| *of == name).map(|(_, row)| row));
+            after = name;
+        }
+        rows.sort_unstable();
+        rows.truncate(limit);
+        Ok(rows)
     }
 
     fn lane_rows(&self, queues: &str, lane: &str, window: Window) -> Result<Vec<i64>> {

@@ -45,6 +45,12 @@ WHERE g.name >= 0 AND (?5 IS NULL OR g.name = (SELECT number FROM acta_names WHE
                 ORDER BY job DESC LIMIT ?3)
 ORDER BY s.job DESC LIMIT ?3
 
+-- name: ready_after
+-- The ready jobs (state 1) of the job names after ?2.
+SELECT name, job FROM acta_standing INDEXED BY acta_status
+WHERE ns = ?1 AND state + (flags & 16) = 1 AND name > ?2
+ORDER BY name, job LIMIT ?3
+
 -- name: load
 SELECT {STATE},
        j.id, j.name, j.lane, j.key, j.dedup_key, CASE WHEN ?2 THEN j.payload ELSE 'null' END, j.created_at, j.backoff, j.lease_ms,
