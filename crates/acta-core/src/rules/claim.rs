@@ -165,10 +165,12 @@ impl<R: Rows> Rules<'_, R> {
             usage.clear();
         }
         let is_full = usage.iter().any(|usage| usage.full);
-        // PostgreSQL would read past every scheduled job to find that there is no lease.
+        // PostgreSQL would read past every scheduled job to find that there is no lease, and the other way round.
         let has_leases = tallies.keys().any(|tally| tally.0.is_held());
         let lapse = if has_leases { self.rows.first_lapse(names.filter(|_| !is_full))? } else { None };
-        let due = usage.iter().filter_map(|usage| usage.next_start_at).chain(self.rows.first_due(names)?).min();
+        let has_timers = tallies.keys().any(|tally| matches!(tally.0, State::Scheduled | State::Waiting));
+        let timer = if has_timers { self.rows.first_due(names)? } else { None };
+        let due = usage.iter().filter_map(|usage| usage.next_start_at).chain(timer).min();
         let earliest = match (lapse, due) {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),

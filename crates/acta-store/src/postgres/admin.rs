@@ -89,9 +89,7 @@ fn operate(
     )?;
     let act = || existing(namespace, with_rules(session, clock, namespace, |rules| rules.operate(operation))?);
     let done = get::<bool>(&locked, 0)?.then(act).transpose()?;
-    if makes {
-        session.all(statement!("let_go"), params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY])?;
-    }
+    session.all(statement!("let_go"), params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY])?;
     Ok(done)
 }
 

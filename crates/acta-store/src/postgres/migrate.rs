@@ -6,7 +6,7 @@ use super::codec::get;
 use super::connection::{Client, Connections};
 use crate::migration::{Migration, Pending, behind};
 
-static MIGRATIONS: [Migration; 14] = [
+static MIGRATIONS: [Migration; 15] = [
     Migration { version: 1, name: "ledger", sql: include_str!("sql/migrations/0001_ledger.sql") },
     Migration { version: 2, name: "lean_standing", sql: include_str!("sql/migrations/0002_lean_standing.sql") },
     Migration { version: 3, name: "traceparent", sql: include_str!("sql/migrations/0003_traceparent.sql") },
@@ -21,6 +21,7 @@ static MIGRATIONS: [Migration; 14] = [
     Migration { version: 12, name: "receipts", sql: include_str!("sql/migrations/0012_receipts.sql") },
     Migration { version: 13, name: "attributes", sql: include_str!("sql/migrations/0013_attributes.sql") },
     Migration { version: 14, name: "rounds", sql: include_str!("sql/migrations/0014_rounds.sql") },
+    Migration { version: 15, name: "old_snapshots", sql: include_str!("sql/migrations/0015_old_snapshots.sql") },
 ];
 
 /// Records the privileges in the schema, then drops the functions of the earlier release.
@@ -28,9 +29,11 @@ const BEFORE_UPGRADE: &str = concat!(include_str!("sql/save_grants.sql"), includ
 const AFTER_UPGRADE: &str = include_str!("sql/restore_grants.sql");
 
 /// The SQL functions, recreated after every migration. Changing one requires a migration, even an empty one.
-const FUNCTIONS: [&str; 19] = [
+const FUNCTIONS: [&str; 21] = [
     query!("postgres/functions/common"),
     query!("postgres/functions/records"),
+    query!("postgres/functions/watermarks"),
+    query!("postgres/functions/lanes"),
     query!("postgres/functions/transition"),
     query!("postgres/functions/enqueue"),
     query!("postgres/functions/recover"),

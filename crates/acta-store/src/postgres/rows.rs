@@ -352,7 +352,8 @@ impl Rows for PgRows<'_> {
     }
 
     fn lane(&mut self, name: &Label) -> Result<Option<Lane>> {
-        self.one_lane(statement!("lane"), params![self.ns => INT4, name.as_str() => TEXT])
+        let found = self.one_lane(statement!("lane"), params![self.ns => INT4, name.as_str() => TEXT])?;
+        Ok(found.filter(|lane| lane.live > 0 || lane.paused))
     }
 
     fn lane_numbered(&mut self, number: LaneNumber) -> Result<Lane> {
@@ -361,7 +362,9 @@ impl Rows for PgRows<'_> {
     }
 
     fn add_lane(&mut self, name: &Label) -> Result<Lane> {
-        let made = self.one_lane(statement!("add_lane"), params![self.ns => INT4, name.as_str() => TEXT])?;
+        let params = params![self.ns => INT4, name.as_str() => TEXT];
+        self.session.execute(statement!("add_lane"), params)?;
+        let made = self.one_lane(statement!("lane"), params)?;
         made.ok_or_else(|| self.session.unreadable(&format!("lane {name}"), "was not created"))
     }
 

@@ -118,6 +118,10 @@ fn doctor_finds_the_damage_of_a_cutover_and_a_dropped_index() {
         run("SELECT acta.repair()");
         assert_eq!(findings(&store).await, "");
         run_a_job(&store).await;
+        run("SELECT acta.enqueue('other', '1'); UPDATE acta.namespaces SET generation = generation + 2");
+        assert!(findings(&store).await.contains("watermarks"));
+        run("SELECT acta.repair()");
+        assert_eq!(run("SELECT payload::text FROM acta.claim('other', 'r')"), "1");
         let index =
             run("SELECT min(indexname) FROM pg_indexes WHERE tablename = 'standing' AND indexdef LIKE '%WHERE%'");
         run(&format!("DROP INDEX acta.{index}"));

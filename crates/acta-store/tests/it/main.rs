@@ -10,6 +10,7 @@ mod file;
 mod files;
 mod interleaved;
 mod migrations;
+mod old_snapshots;
 mod outbox;
 mod outbox_mysql;
 mod pgbouncer;

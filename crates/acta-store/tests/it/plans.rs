@@ -11,8 +11,8 @@ use workload::Stage;
 
 /// Tables that grow with jobs, lanes or time. The others have one row per queue or definition, or are emptied by
 /// maintenance (`changes`).
-const LARGE: [&str; 9] =
-    ["standing", "jobs", "details", "keys", "lanes", "events", "signals", "steps", "foreign_members"];
+const LARGE: [&str; 10] =
+    ["standing", "jobs", "details", "keys", "lanes", "lane_sizes", "events", "signals", "steps", "foreign_members"];
 
 /// Indexes, with the columns that a scan must constrain to avoid reading a whole queue. The other indexes are small or
 /// used for single-row lookups.
@@ -20,7 +20,7 @@ const NARROWED_BY: [(&str, &[&str]); 8] = [
     ("standing_fresh", &["ns", "name", "priority", "place"]),
     ("standing_due", &["ns", "due_at"]),
     ("standing_prune", &["ns", "prune_at"]),
-    ("standing_late", &["ns", "name"]),
+    ("standing_late", &["ns", "generation", "name"]),
     ("standing_arriving", &["ns"]),
     ("keys_pkey", &["ns", "key"]),
     ("keys_expired", &["ns", "expires_at"]),
@@ -52,6 +52,10 @@ fn scans(plan: &Plan) -> Vec<String> {
                 if index == Some("standing_due") && FIRST_MATCH.iter().any(|start| plan.query().starts_with(start)) =>
             {
                 !condition.is_some_and(|condition| mentions(condition, "ns"))
+            }
+            // Whether a generation has any job left.
+            "Index Scan" if index == Some("standing_late") && plan.query().starts_with("WITH judged") => {
+                !condition.is_some_and(|condition| mentions(condition, "generation"))
             }
             "Index Scan" | "Index Only Scan" | "Bitmap Index Scan" => is_large && !condition.is_some_and(is_narrow),
             _ => false,

@@ -12,7 +12,7 @@ use acta_testkit::work::{PostgresMeter, Rig, SMALL, compare, is_flat};
 use acta_testkit::{Fixture, block_on};
 
 /// A ledger on a server of its own, and its URL.
-fn rig_and_url() -> (Rig, String) {
+pub(crate) fn rig_and_url() -> (Rig, String) {
     let server = PostgresMeter::server();
     let url = server.url("postgres");
     let fixture = Fixture::open(|given| {

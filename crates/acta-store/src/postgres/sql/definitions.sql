@@ -41,9 +41,13 @@
 \set MAX_SKIPPED          2000
 \set MAX_PARKED           2000
 \set MAX_ADMITTED         1000
+\set MAX_SWEPT            1000
 \set MAX_BYTES            16777216
 \set MAX_STEPS            10000
 \set MAX_TIME             253402128000000
+\set LANE_KEPT_FOR        10000
+\set TURN_INTERVAL        2000
+\set MARK_INTERVAL        10000
 \set LEDGER_LOCK          1633907809
 \set RECORD_LOCK          1633907810
 \set CLAIM_LOCK           1633907811
@@ -64,6 +68,9 @@
 
 -- The columns of `s` that the codec reads.
 \set STATE                s.job, s.state, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at, s.expires_at, s.wait_until, s.lease_expires_at, s.claimed_by, s.claimed_at, s.finished_at, s.retention_ms, s.prune_at, s.settled, s.settled_run_at
+
+-- Part of every update of a row `z` of acta.lane_sizes. A new key needs an index entry, and an old one collects dead versions.
+\set COUNT_WRITE          writes = z.writes + 1, turn = (z.writes + 1) / 8
 
 -- A deleted queue keeps its row, under the path `/<ns>`, until its data is purged. Valid paths sort after that.
 \set FIRST_PATH           '0'

@@ -1,8 +1,8 @@
 -- Locks everything that an operator action on these jobs may touch, in the global order: keys, lanes, rows. Pending
--- jobs are attached to their lanes first. `makes` means that the jobs may rejoin lanes and reacquire keys.
+-- jobs are attached to their lanes first. `makes` means that the jobs may reacquire keys. Call acta._let_go afterwards.
 --
 -- Returns false if more are pending than one transaction attaches. The caller must then commit and call again.
-CREATE OR REPLACE FUNCTION acta._lock_jobs(queue text, rows bigint[], ids text[], makes boolean, now_ms bigint) RETURNS boolean
+CREATE OR REPLACE FUNCTION acta._lock_for_action(queue text, rows bigint[], ids text[], makes boolean, now_ms bigint) RETURNS boolean
 LANGUAGE plpgsql {STABLE_PLANS} AS $$
 DECLARE
     space acta.namespaces;
@@ -16,9 +16,7 @@ BEGIN
     SELECT array_agg(j.job), array_agg(DISTINCT j.dedup_key) FILTER (WHERE j.dedup_key IS NOT NULL),
            array_agg(DISTINCT j.lane) FILTER (WHERE j.lane IS NOT NULL)
     INTO found_jobs, found_keys, found_lanes
-    FROM (SELECT o.* FROM acta.jobs o WHERE o.job = ANY (rows) AND o.ns = space.ns
-          UNION
-          SELECT o.* FROM acta.jobs o WHERE o.is_foreign AND o.id = ANY (ids) AND o.ns = space.ns) j;
+    FROM unnest(rows, ids) i (job, id), acta._find(space.ns, i.job, i.id) j;
     IF found_keys IS NOT NULL AND makes THEN
         INSERT INTO acta.keys AS k (ns, key, id, digest, state)
         SELECT space.ns, d, '', 0, 0 FROM unnest(found_keys) d ORDER BY d COLLATE "C"
@@ -29,11 +27,8 @@ BEGIN
     IF found_lanes IS NOT NULL THEN
         SELECT array_agg(n.name) INTO arrived FROM unnest(found_lanes) n (name),
                LATERAL (SELECT FROM acta.standing s WHERE s.ns = space.ns AND s.arriving = n.name COLLATE "C" LIMIT 1) s;
-        IF makes OR arrived IS NOT NULL THEN
-            PERFORM acta._lock_lanes(space.ns, found_lanes);
-        ELSE
-            PERFORM 1 FROM acta.lanes l WHERE l.ns = space.ns AND l.name = ANY (found_lanes) ORDER BY l.name FOR UPDATE;
-        END IF;
+        -- Missing lanes too: a concurrent restart may be creating one.
+        PERFORM acta._lock_lanes(space.ns, found_lanes);
         IF arrived IS NOT NULL AND acta._admit_into(space.ns, arrived, {MAX_ADMITTED}, acta._now(now_ms)) THEN
             RETURN false;
         END IF;
@@ -47,10 +42,10 @@ CREATE OR REPLACE FUNCTION acta._let_go(queue text, rows bigint[], ids text[]) R
 LANGUAGE plpgsql {STABLE_PLANS} AS $$
 DECLARE
     space acta.namespaces := acta._namespace(queue);
+    named record;
 BEGIN
-    DELETE FROM acta.keys k USING acta.jobs j
-    WHERE (j.job = ANY (rows) OR (j.is_foreign AND j.id = ANY (ids))) AND k.ns = space.ns AND k.key = j.dedup_key AND k.id = '';
-    DELETE FROM acta.lanes l USING acta.jobs j
-    WHERE (j.job = ANY (rows) OR (j.is_foreign AND j.id = ANY (ids))) AND l.ns = space.ns AND l.name = j.lane
-      AND l.live = 0 AND NOT l.paused;
+    SELECT array_agg(j.dedup_key) AS keys, array_agg(j.lane) AS lanes INTO named
+    FROM unnest(rows, ids) i (job, id), acta._find(space.ns, i.job, i.id) j;
+    DELETE FROM acta.keys k WHERE k.ns = space.ns AND k.key = ANY (named.keys) AND k.id = '';
+    PERFORM acta._drop_unused_lanes(space.ns, named.lanes);
 END $$;

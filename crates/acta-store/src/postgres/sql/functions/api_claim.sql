@@ -11,8 +11,8 @@ BEGIN
         RETURN;
     END IF;
     -- Inserting a lane that another transaction is creating would wait for its commit.
-    INSERT INTO acta.lanes (ns, name, live)
-    SELECT of_ns, m.name, 0
+    INSERT INTO acta.lanes (ns, name)
+    SELECT of_ns, m.name
     FROM (SELECT a AS name FROM unnest(arrived) a
           WHERE NOT EXISTS (SELECT 1 FROM acta.lanes l WHERE l.ns = of_ns AND l.name = a) ORDER BY a COLLATE "C" LIMIT 100) m
     WHERE pg_try_advisory_xact_lock({RECORD_LOCK}, hashtext(of_ns || m.name))

@@ -3,14 +3,15 @@
 -- The first `most` candidates in claim order, of the job names in `numbers` or of all. Parked jobs are left out.
 --
 -- Fresh jobs are read from their watermark on, past the dead index entries that an old snapshot keeps. Jobs that
--- became ready later may be below it and have an index of their own.
+-- became ready later may be below it. They have an index of their own, which is read by generation.
 CREATE OR REPLACE FUNCTION acta._candidates(of_ns integer, numbers integer[], most bigint, now_ms bigint)
 RETURNS TABLE (at tid, job bigint, priority smallint, place bigint)
 LANGUAGE sql STABLE AS $$
-    WITH RECURSIVE promoted_names (name) AS (
-        SELECT unnest(coalesce(numbers, '{-1}'))
+    WITH RECURSIVE promoted_names (generation, name) AS (
+        SELECT g, n FROM acta._generations(of_ns) g, unnest(coalesce(numbers, '{-1}')) n
         UNION ALL
-        SELECT (SELECT min(s.name) FROM acta.standing s WHERE s.ns = of_ns AND {IS_PROMOTED} AND s.name > p.name)
+        SELECT p.generation,
+               (SELECT min(s.name) FROM acta.standing s WHERE s.ns = of_ns AND s.generation = p.generation AND {IS_PROMOTED} AND s.name > p.name)
         FROM promoted_names p WHERE numbers IS NULL AND p.name IS NOT NULL)
     SELECT c.* FROM acta.lines l CROSS JOIN LATERAL (
         SELECT s.ctid, s.job, s.priority, s.place FROM acta.standing s
@@ -20,7 +21,7 @@ LANGUAGE sql STABLE AS $$
     UNION ALL
     SELECT c.* FROM promoted_names p CROSS JOIN LATERAL (
         SELECT s.ctid, s.job, s.priority, s.place FROM acta.standing s
-        WHERE s.ns = of_ns AND s.name = p.name AND {IS_PROMOTED} AND NOT {IS_EXPIRED}
+        WHERE s.ns = of_ns AND s.generation = p.generation AND s.name = p.name AND {IS_PROMOTED} AND NOT {IS_EXPIRED}
         ORDER BY s.priority DESC, s.place LIMIT most) c
     ORDER BY 3 DESC, 4 LIMIT most
 $$;

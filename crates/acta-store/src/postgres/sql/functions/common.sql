@@ -162,9 +162,9 @@ BEGIN
     RETURN CASE WHEN number < 9223372036854775808 THEN number::bigint END;
 END $$;
 
--- Eight bytes of the SHA-256 of a text, as every store computes it.
+-- Eight bytes of the SHA-256 of a text, as every store computes it. As IMMUTABLE, it would not be inlined.
 CREATE OR REPLACE FUNCTION acta._digest(given text) RETURNS bigint
-LANGUAGE sql IMMUTABLE STRICT AS $$
+LANGUAGE sql STABLE AS $$
     SELECT ('x' || encode(substr(sha256(convert_to(given, 'UTF8')), 1, 8), 'hex'))::bit(64)::bigint
 $$;
 

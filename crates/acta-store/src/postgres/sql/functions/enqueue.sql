@@ -1,71 +1,4 @@
--- Appends pending jobs to these lanes, which the caller has locked: the first `most`. Returns whether it stopped there.
---
--- An enqueue in an application's transaction must not lock lanes, so its jobs are pending (`arriving`) until this runs.
-CREATE OR REPLACE FUNCTION acta._admit_into(of_ns integer, names text[], most integer, now_ms bigint) RETURNS boolean
-LANGUAGE plpgsql SET enable_hashjoin = on AS $$
-DECLARE
-    states smallint[];
-BEGIN
-    WITH arrived AS (
-        SELECT a.*, a.live = 0 AND row_number() OVER (PARTITION BY a.name ORDER BY a.job) = 1 AS is_head
-        FROM (SELECT n.name, s.*, l.*
-              FROM (SELECT DISTINCT u COLLATE "C" AS name FROM unnest(names) u ORDER BY 1) n,
-                   LATERAL (SELECT o.lane, o.live, o.paused FROM acta.lanes o WHERE o.ns = of_ns AND o.name = n.name LIMIT 1) l,
-                   LATERAL (SELECT o.job, o.run_at FROM acta.standing o WHERE o.ns = of_ns AND o.arriving = n.name
-                            ORDER BY o.job LIMIT most) s
-              LIMIT most) a
-        ORDER BY a.name, a.job
-    ), placed AS (
-        SELECT a.*, nextval('acta.numbers') AS place FROM arrived a
-    ), counted AS (
-        UPDATE acta.lanes l SET live = l.live + n.added
-        FROM (SELECT p.lane, count(*) AS added FROM placed p GROUP BY p.lane) n
-        WHERE l.lane = n.lane
-    ), moved AS (
-        UPDATE acta.standing s
-        SET place = p.place, lane = p.lane, arriving = NULL,
-            state = CASE WHEN NOT p.is_head THEN {BLOCKED} WHEN p.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END,
-            due_at = least(CASE WHEN p.is_head AND p.run_at > now_ms THEN p.run_at END, s.expires_at),
-            flags = s.flags | CASE WHEN p.is_head AND p.paused THEN {LANE_PAUSED} ELSE 0 END
-        FROM placed p
-        WHERE s.job = p.job
-        RETURNING s.state
-    )
-    SELECT ARRAY(SELECT m.state FROM moved m) INTO states;
-    PERFORM acta._count(of_ns, now_ms, array_fill({BLOCKED}, ARRAY[cardinality(states)]), states);
-    RETURN cardinality(states) IS NOT DISTINCT FROM most;
-END $$;
-
--- Locks these lanes in name order, creating the missing ones. To avoid deadlocks, call it before locking any job row.
-CREATE OR REPLACE FUNCTION acta._lock_lanes(of_ns integer, names text[]) RETURNS void
-LANGUAGE plpgsql AS $$
-BEGIN
-    INSERT INTO acta.lanes AS l (ns, name, live)
-    SELECT DISTINCT of_ns, n, 0 FROM (SELECT u COLLATE "C" AS n FROM unnest(names) u) d ORDER BY n
-    ON CONFLICT (ns, name) DO UPDATE SET live = l.live;
-END $$;
-
--- The lanes of up to 1,000 pending jobs.
-CREATE OR REPLACE FUNCTION acta._arrivals(of_ns integer) RETURNS text[]
-LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    RETURN (SELECT array_agg(DISTINCT a.arriving)
-            FROM (SELECT s.arriving FROM acta.standing s WHERE s.ns = of_ns AND s.arriving IS NOT NULL
-                  ORDER BY s.arriving LIMIT {MAX_ADMITTED}) a);
-END $$;
-
--- Appends some pending jobs to their lanes, and returns whether more may remain. Call it before locking any job row.
-CREATE OR REPLACE FUNCTION acta._admit(of_ns integer, now_ms bigint) RETURNS boolean
-LANGUAGE plpgsql AS $$
-DECLARE
-    arrived text[] := acta._arrivals(of_ns);
-BEGIN
-    IF arrived IS NULL THEN
-        RETURN false;
-    END IF;
-    PERFORM acta._lock_lanes(of_ns, arrived);
-    RETURN acta._admit_into(of_ns, arrived, {MAX_ADMITTED}, acta._now(now_ms));
-END $$;
+-- Adding jobs.
 
 -- Raises an error for the first invalid job.
 CREATE OR REPLACE FUNCTION acta._check_jobs(has_priority boolean, names text[], priorities smallint[], budgets integer[],
@@ -132,32 +65,6 @@ BEGIN
     THEN
         PERFORM acta._check_jobs(true, wanted, NULL, NULL, NULL);
     END IF;
-END $$;
-
--- Appends jobs to their lanes, in order. Returns each job's lane number, whether that lane is paused, and the job's
--- initial state. All three are null for a job without a lane.
-CREATE OR REPLACE FUNCTION acta._join_lanes(of_ns integer, lanes text[], run_ats bigint[], now_ms bigint,
-                                            OUT numbers bigint[], OUT pauses boolean[], OUT states smallint[])
-LANGUAGE plpgsql AS $$
-BEGIN
-    WITH asked AS (
-        SELECT i.nth, i.lane, i.run_at, row_number() OVER (PARTITION BY i.lane ORDER BY i.nth) AS nth_in_lane
-        FROM unnest(lanes, run_ats) WITH ORDINALITY i (lane, run_at, nth)
-    ), joined AS (
-        INSERT INTO acta.lanes AS l (ns, name, live)
-        SELECT of_ns, a.lane, count(*) FROM asked a WHERE a.lane IS NOT NULL GROUP BY a.lane ORDER BY a.lane COLLATE "C"
-        ON CONFLICT (ns, name) DO UPDATE SET live = l.live + excluded.live
-        RETURNING l.lane, l.name, l.paused, l.live
-    )
-    SELECT array_agg(j.lane ORDER BY a.nth), array_agg(j.paused ORDER BY a.nth),
-           array_agg(CASE WHEN a.lane IS NULL THEN NULL
-                          WHEN j.live > c.added OR a.nth_in_lane > 1 THEN {BLOCKED}
-                          WHEN a.run_at > acta._now(now_ms) THEN {SCHEDULED}
-                          ELSE {READY} END::smallint ORDER BY a.nth)
-    INTO numbers, pauses, states
-    FROM asked a
-    LEFT JOIN joined j ON j.name = a.lane
-    LEFT JOIN (SELECT g.lane, count(*) AS added FROM asked g GROUP BY g.lane) c ON c.lane = a.lane;
 END $$;
 
 -- The ids of new jobs: a prefix from `stems` followed by the row number. Without `stems`, the prefixes are generated
@@ -228,6 +135,7 @@ DECLARE
     space namespaces := _ensure_namespace(queue);
     default_attempts integer := least(coalesce((space.policy ->> 'maxAttempts')::bigint, _attempts_of(queue)), 2147483647);
     named record;
+    new_keys integer;
     duplicates answered[];
     numbers bigint[];
     ids text[];
@@ -250,9 +158,13 @@ BEGIN
 
     -- Lock keys, then names, then lanes.
     IF NOT are_free AND array_remove(dedup_keys, NULL) <> '{}' THEN
+        -- Existing keys are only locked. If the statement writes a row for every key, no job is a duplicate.
         INSERT INTO keys AS k (ns, key, id, digest, state)
         SELECT DISTINCT space.ns, d COLLATE "C", '', 0, 0 FROM unnest(dedup_keys) d WHERE d IS NOT NULL ORDER BY 2
-        ON CONFLICT (ns, key) DO UPDATE SET digest = k.digest;
+        ON CONFLICT (ns, key) DO UPDATE SET digest = k.digest WHERE false;
+        GET DIAGNOSTICS new_keys = ROW_COUNT;
+    END IF;
+    IF new_keys < cardinality(array_remove(dedup_keys, NULL)) THEN
         now_ms := _now(now_ms);
         duplicates := _duplicates(space.ns, payloads, dedup_keys, now_ms);
         SELECT array_agg(payload), array_agg(name), array_agg(lane), array_agg(priority), array_agg(run_at), array_agg(expires_at),
@@ -273,7 +185,7 @@ BEGIN
         lanes := ARRAY(SELECT coalesce(i.lane, (SELECT n.lane FROM names n WHERE n.name = i.name)) FROM unnest(names, lanes) i (name, lane));
     END IF;
     IF own AND lanes IS NOT NULL AND EXISTS (SELECT FROM standing s WHERE s.ns = space.ns AND s.arriving = ANY (lanes)) THEN
-        PERFORM _lock_lanes(space.ns, array_remove(lanes, NULL));
+        PERFORM _lock_lanes(space.ns, lanes);
         -- If more are pending than one transaction attaches, the new jobs are pending behind them.
         own := NOT _admit_into(space.ns, array_remove(lanes, NULL), {MAX_ADMITTED}, _now(now_ms));
     END IF;
@@ -303,10 +215,11 @@ BEGIN
         HAVING NOT EXISTS (SELECT FROM lines l WHERE l.ns = space.ns AND l.name = n.number AND l.priority = n.priority)
         ORDER BY 2, 3 ON CONFLICT DO NOTHING
     ), added AS (
-        INSERT INTO standing (job, place, lane, arriving, run_at, expires_at, due_at, retention_ms, ns, name, max_attempts, state, priority, flags)
+        INSERT INTO standing (job, place, lane, arriving, run_at, expires_at, due_at, retention_ms, ns, name, max_attempts, state, priority,
+                              generation, flags)
         SELECT job, job, lane_number, CASE WHEN NOT own THEN lane END, run_at, expires_at,
                least(CASE WHEN state = {SCHEDULED} THEN run_at END, expires_at), retention_ms, space.ns, number, max_attempts, state, priority,
-               CASE WHEN retryable THEN 0 ELSE {NOT_RETRYABLE} END
+               space.generation, CASE WHEN retryable THEN 0 ELSE {NOT_RETRYABLE} END
                | CASE WHEN dedup_key IS NULL THEN 0 WHEN is_while_live THEN {KEY_WHILE_LIVE} ELSE {KEY_KEPT} END
                | CASE WHEN lane_paused AND state <> {BLOCKED} THEN {LANE_PAUSED} ELSE 0 END
                -- Logical replication copies watermarks but not sequences, so a new job can be below one.
@@ -316,19 +229,20 @@ BEGIN
     )
     SELECT ARRAY(SELECT n.state FROM new n ORDER BY n.job) INTO states;
     PERFORM _count(space.ns, now_ms, '{}', states);
-    -- Claims look for due jobs only from `due_from` on. A caller's transaction must not lock that row; maintenance finds its jobs.
+    -- A caller's transaction must not lock the queue's row; maintenance finds its jobs.
     IF own AND expiries IS NOT NULL THEN
-        UPDATE namespaces n SET due_from = e.first FROM (SELECT min(x) AS first FROM unnest(expiries) x) e
-        WHERE n.ns = space.ns AND n.due_from > e.first;
+        PERFORM _lower_due_from(space.ns, (SELECT min(x) FROM unnest(expiries) x));
+    END IF;
+    IF new_keys IS NOT NULL THEN
+        UPDATE keys k SET id = m.id, job = m.job, digest = _digest(m.payload), state = m.state, expires_at = NULL
+        FROM unnest(numbers, ids, states, payloads, dedup_keys) m (job, id, state, payload, dedup_key)
+        CROSS JOIN LATERAL (SELECT o.ctid AS at FROM keys o WHERE o.ns = space.ns AND o.key = m.dedup_key LIMIT 1) o
+        WHERE k.ctid = o.at;
     END IF;
     IF duplicates IS NULL THEN
         RETURN QUERY SELECT unnest(ids), true, unnest(states), false;
         RETURN;
     END IF;
-    UPDATE keys k SET id = m.id, job = m.job, digest = _digest(m.payload), state = m.state, expires_at = NULL
-    FROM unnest(numbers, ids, states, payloads, dedup_keys) m (job, id, state, payload, dedup_key)
-    CROSS JOIN LATERAL (SELECT o.ctid AS at FROM keys o WHERE o.ns = space.ns AND o.key = m.dedup_key LIMIT 1) o
-    WHERE k.ctid = o.at;
     -- Subscripting a text array takes linear time, and a jsonb array constant time.
     RETURN QUERY
     SELECT coalesce(d.id, (SELECT to_jsonb(ids)) ->> d.nth_new - 1), d.payload_differs IS NULL, coalesce(d.state, states[d.nth_new]),

@@ -74,7 +74,7 @@ $$;
 CREATE OR REPLACE FUNCTION acta._unpark(of_ns integer, most integer, OUT moved integer, OUT has_more boolean)
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 BEGIN
-    UPDATE standing o SET limit_key = NULL WHERE o.ctid = ANY (ARRAY(
+    UPDATE standing o SET limit_key = NULL, generation = 0 WHERE o.ctid = ANY (ARRAY(
         SELECT s.ctid FROM standing s WHERE s.ns = of_ns AND {IS_PARKED}
         ORDER BY s.name, s.limit_key LIMIT most FOR UPDATE SKIP LOCKED));
     GET DIAGNOSTICS moved = ROW_COUNT;

@@ -38,53 +38,8 @@ BEGIN
     SELECT count(*), array_agg(DISTINCT g.ns) INTO folded, spaces FROM gone g;
 END $$;
 
--- Advances the claim watermarks of these queues to the first fresh job, but never past a number that an uncommitted enqueue may hold.
--- Jobs enqueued in an application's transaction are never fresh.
-CREATE OR REPLACE FUNCTION acta._raise_watermarks(spaces integer[], now_ms bigint) RETURNS void
-LANGUAGE plpgsql {STABLE_PLANS} AS $$
-DECLARE
-    last_given bigint;
-    runs text[];
-    before acta.tide;
-    bound bigint;
-BEGIN
-    IF NOT pg_try_advisory_xact_lock({LEDGER_LOCK}, 4) THEN
-        RETURN;
-    END IF;
-    -- The order matters: an enqueue takes its lock before it draws a number, so it is in the list unless it has ended.
-    SELECT CASE WHEN n.is_called THEN n.last_value ELSE 0 END INTO last_given FROM acta.numbers n;
-    runs := ARRAY(
-        SELECT l.virtualtransaction FROM pg_locks l
-        WHERE l.locktype = 'advisory' AND l.classid = {LEDGER_LOCK} AND l.objid = 1 AND l.objsubid = 2
-          AND l.database = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database()));
-    SELECT * INTO before FROM acta.tide;
-    IF runs = '{}' THEN
-        bound := last_given;
-    ELSIF NOT before.running && runs THEN
-        bound := least(before.number, last_given);
-    END IF;
-    IF bound IS NULL THEN
-        RETURN;
-    END IF;
-    UPDATE acta.tide SET number = last_given, running = runs WHERE (number, running) <> (last_given, runs);
-    UPDATE acta.lines l SET floor = f.floor
-    FROM (SELECT o.ns, o.name, o.priority, least(bound + 1, coalesce((
-              SELECT s.place FROM acta.standing s
-              WHERE s.ns = o.ns AND s.name = o.name AND s.priority = o.priority AND {IS_FRESH} AND s.place >= o.floor
-              ORDER BY s.place LIMIT 1), bound + 1)) AS floor
-          FROM acta.lines o WHERE o.ns = ANY (spaces)) f
-    WHERE l.ns = f.ns AND l.name = f.name AND l.priority = f.priority AND l.floor < f.floor;
-    -- Advance the watermark of due times too. A job that had already expired when an application's transaction enqueued it
-    -- may be below it; the full scan of `_recover_queue` finds it.
-    UPDATE acta.namespaces n SET due_from = f.due_from
-    FROM (SELECT o.ns, least(now_ms - 60000, coalesce((
-              SELECT s.due_at FROM acta.standing s WHERE s.ns = o.ns AND s.due_at >= o.due_from
-              ORDER BY s.due_at LIMIT 1), now_ms)) AS due_from
-          FROM acta.namespaces o WHERE o.ns = ANY (spaces)) f
-    WHERE n.ns = f.ns AND n.due_from < f.due_from - 10000;
-END $$;
-
--- Runs both tasks, the second for `queue` and for the queues that have changed. Returns whether more changes may be pending.
+-- Folds the changes, moves the watermarks of `queue` and of the queues that have changed, and deletes empty lanes. Returns
+-- whether more may be pending.
 CREATE OR REPLACE FUNCTION acta._maintain(now_ms bigint, queue text DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -94,11 +49,16 @@ DECLARE
 BEGIN
     now_ms := acta._now(now_ms);
     done := acta._aggregate_counts(most, now_ms);
+    IF NOT pg_try_advisory_xact_lock({LEDGER_LOCK}, 4) THEN
+        RETURN done.folded = most;
+    END IF;
     spaces := done.spaces || ARRAY(SELECT n.ns FROM acta.namespaces n WHERE n.path = queue);
     IF spaces <> '{}' THEN
-        PERFORM acta._raise_watermarks(spaces, now_ms);
+        PERFORM acta._raise_watermarks(spaces);
+        PERFORM acta._mark_times(spaces, now_ms);
+        PERFORM acta._turn_generations(done.spaces, now_ms);
     END IF;
-    RETURN done.folded = most;
+    RETURN acta._sweep_lanes(done.folded = 0, now_ms) OR done.folded = most;
 END $$;
 
 -- The queues that have due or pending jobs, or something to prune. Statistics count once they are `stale_ms` old.
@@ -108,11 +68,13 @@ BEGIN
     now_ms := _now(now_ms);
     -- With EXISTS, the planner might read each table as a whole.
     RETURN QUERY
-    SELECT space.path FROM namespaces space WHERE space.path >= {FIRST_PATH} AND coalesce(
-        (SELECT true FROM standing s WHERE s.ns = space.ns AND s.due_at <= now_ms AND {MAY_RECOVER} ORDER BY s.due_at LIMIT 1),
+    SELECT space.path
+    FROM namespaces space, _since(space.due_from, space.marked_at, now_ms) due, _since(space.prune_from, space.marked_at, now_ms) kept
+    WHERE space.path >= {FIRST_PATH} AND coalesce(
+        (SELECT true FROM standing s WHERE s.ns = space.ns AND s.due_at BETWEEN due AND now_ms AND {MAY_RECOVER} ORDER BY s.due_at LIMIT 1),
         (SELECT true FROM standing s WHERE s.ns = space.ns AND s.arriving IS NOT NULL ORDER BY s.arriving LIMIT 1),
-        (SELECT true FROM standing s WHERE s.ns = space.ns AND s.prune_at <= now_ms ORDER BY s.prune_at LIMIT 1),
-        (SELECT true FROM keys k WHERE k.ns = space.ns AND k.expires_at <= now_ms ORDER BY k.expires_at LIMIT 1),
+        (SELECT true FROM standing s WHERE s.ns = space.ns AND s.prune_at BETWEEN kept AND now_ms ORDER BY s.prune_at LIMIT 1),
+        (SELECT true FROM keys k WHERE k.ns = space.ns AND k.expires_at BETWEEN kept AND now_ms ORDER BY k.expires_at LIMIT 1),
         (SELECT true FROM minutes m WHERE m.ns = space.ns AND m.minute < (now_ms - stale_ms) / 60000 LIMIT 1),
         (SELECT true FROM workers w WHERE w.ns = space.ns AND w.seen_at < now_ms - stale_ms LIMIT 1), false)
     ORDER BY space.path;
@@ -141,6 +103,7 @@ BEGIN
     PERFORM setval(q.sequence, q.needed) FROM _lagging_sequences() q;
     UPDATE tide SET number = 0, running = '{}';
     UPDATE lines SET floor = 0;
+    UPDATE standing SET generation = 0 WHERE job = ANY (ARRAY(SELECT _stranded()));
 END $$;
 COMMENT ON FUNCTION acta.repair()
 IS 'Advances the sequences and resets the claim watermarks. Run it as the owner after a logical-replication cutover.';

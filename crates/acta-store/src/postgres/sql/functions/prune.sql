@@ -38,6 +38,8 @@ LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
     space namespaces := _open(queue);
 BEGIN
+    -- The new dates may be below the watermark.
+    UPDATE namespaces n SET marked_at = 0 WHERE n.ns = space.ns;
     rows := ARRAY(SELECT j.job FROM unnest(rows, ids) i (job, id), _find(space.ns, i.job, i.id) j);
     PERFORM _redate(space, ARRAY(SELECT s.job FROM standing s WHERE s.job = ANY (rows) AND s.state >= {SUCCEEDED} ORDER BY s.job FOR UPDATE));
 END $$;
@@ -80,8 +82,10 @@ DECLARE
     due record;
     tombstones record;
     expired integer;
+    since bigint;
 BEGIN
     now_ms := _now(now_ms);
+    since := _since(space.prune_from, space.marked_at, now_ms);
     FOR round IN 1 .. 10 LOOP
         SELECT array_agg(s.job) FILTER (WHERE k.until > now_ms) AS kept,
                array_agg(s.job) FILTER (WHERE k.until <= now_ms) AS jobs,
@@ -91,7 +95,8 @@ BEGIN
                array_agg(s.finished_at) FILTER (WHERE s.has_key AND k.until <= now_ms) AS ends
         INTO due
         FROM (SELECT o.job, o.state, o.flags, o.name, o.finished_at, o.flags & ({KEY_KEPT} | {KEY_WHILE_LIVE}) <> 0 AS has_key
-              FROM standing o WHERE o.ns = space.ns AND o.prune_at <= now_ms ORDER BY o.prune_at, o.job LIMIT most FOR UPDATE SKIP LOCKED) s,
+              FROM standing o WHERE o.ns = space.ns AND o.prune_at BETWEEN since AND now_ms
+              ORDER BY o.prune_at, o.job LIMIT most FOR UPDATE SKIP LOCKED) s,
              LATERAL (SELECT * FROM _kept_until(s.finished_at, s.state, s.name, success_ms, other_ms) LIMIT 1) k;
         EXIT WHEN due.kept IS NULL;
         PERFORM _redate(space, due.kept);
@@ -112,7 +117,7 @@ BEGIN
         PERFORM _forget(due.jobs);
     END IF;
     DELETE FROM keys k WHERE k.ctid = ANY (ARRAY(
-        SELECT e.ctid FROM keys e WHERE e.ns = space.ns AND e.expires_at <= now_ms
+        SELECT e.ctid FROM keys e WHERE e.ns = space.ns AND e.expires_at BETWEEN since AND now_ms
         ORDER BY e.expires_at, e.key LIMIT most FOR UPDATE SKIP LOCKED));
     GET DIAGNOSTICS expired = ROW_COUNT;
     freed := freed + expired;
@@ -126,6 +131,7 @@ LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
     gone integer := (SELECT n.ns FROM namespaces n WHERE n.path < {FIRST_PATH} LIMIT 1);
     found_jobs bigint[];
+    found_lanes bigint[];
     has_deleted boolean;
 BEGIN
     IF gone IS NULL OR NOT pg_try_advisory_xact_lock({LEDGER_LOCK}, 5) THEN
@@ -134,17 +140,17 @@ BEGIN
     PERFORM _begin(true);
     found_jobs := ARRAY(SELECT s.job FROM standing s WHERE s.attempts >= 0 AND s.ns = gone ORDER BY s.state + (s.flags & {BUSINESS}) LIMIT most);
     PERFORM _forget(found_jobs);
+    found_lanes := ARRAY(SELECT l.lane FROM lanes l WHERE l.ns = gone ORDER BY l.name LIMIT most FOR UPDATE);
+    PERFORM _drop_lanes(found_lanes);
     WITH keys_gone AS (
         DELETE FROM keys WHERE ctid = ANY (ARRAY(SELECT ctid FROM keys WHERE ns = gone ORDER BY key LIMIT most)) RETURNING 1
-    ), lanes_gone AS (
-        DELETE FROM lanes WHERE ctid = ANY (ARRAY(SELECT ctid FROM lanes WHERE ns = gone ORDER BY name LIMIT most)) RETURNING 1
     ), events_gone AS (
         DELETE FROM events WHERE ctid = ANY (ARRAY(SELECT ctid FROM events WHERE ns = gone AND job IS NULL LIMIT most)) RETURNING 1
     ), throttles_gone AS (
         DELETE FROM throttles WHERE ctid = ANY (ARRAY(SELECT ctid FROM throttles WHERE ns = gone LIMIT most)) RETURNING 1
     )
-    SELECT EXISTS (TABLE keys_gone UNION ALL TABLE lanes_gone UNION ALL TABLE events_gone UNION ALL TABLE throttles_gone) INTO has_deleted;
-    IF found_jobs = '{}' AND NOT has_deleted THEN
+    SELECT EXISTS (TABLE keys_gone UNION ALL TABLE events_gone UNION ALL TABLE throttles_gone) INTO has_deleted;
+    IF found_jobs = '{}' AND found_lanes = '{}' AND NOT has_deleted THEN
         -- Maintenance locks these rows in another order.
         PERFORM pg_advisory_xact_lock({LEDGER_LOCK}, 3);
         DELETE FROM foreign_members WHERE ns = gone;

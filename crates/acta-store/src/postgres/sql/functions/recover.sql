@@ -56,5 +56,6 @@ DECLARE
     space namespaces := _open(queue);
 BEGIN
     PERFORM _admit(space.ns, now_ms) WHERE admits;
-    RETURN _recover(space, 0, _now(now_ms));
+    now_ms := _now(now_ms);
+    RETURN _recover(space, _since(space.due_from, space.marked_at, now_ms), now_ms);
 END $$;

@@ -31,7 +31,7 @@ BEGIN
     IF arrived IS NOT NULL THEN
         PERFORM _lock_lanes(space.ns, arrived || lane_names);
         PERFORM _admit_into(space.ns, arrived, {MAX_ADMITTED}, _now(now_ms));
-        DELETE FROM lanes l WHERE l.ns = space.ns AND l.name = ANY (lane_names) AND l.live = 0 AND NOT l.paused;
+        PERFORM _drop_unused_lanes(space.ns, arrived || lane_names);
     ELSIF lane_names IS NOT NULL THEN
         PERFORM FROM (SELECT n COLLATE "C" AS name FROM unnest(lane_names) n ORDER BY 1) w,
                      LATERAL (SELECT FROM lanes l WHERE l.ns = space.ns AND l.name = w.name FOR UPDATE) l;

@@ -17,7 +17,7 @@ DECLARE
 BEGIN
     WITH moved AS (
         UPDATE acta.standing s
-        SET state = m.to_state, lease_expires_at = NULL, limit_key = NULL,
+        SET state = m.to_state, lease_expires_at = NULL, limit_key = NULL, generation = space.generation,
             attempts = greatest(s.attempts - m.refund::integer, 0),
             lost_leases = CASE WHEN m.digest IS NULL THEN s.lost_leases + ({IS_HELD})::integer ELSE 0 END,
             run_at = CASE WHEN m.event IN ('retried', 'snoozed') THEN m.due_at ELSE s.run_at END,
@@ -36,12 +36,15 @@ BEGIN
     )
     SELECT array_agg(m.from_state) AS sources, array_agg(m.to_state + {BUSINESS} * m.business::integer) AS targets,
            bool_or(coalesce(m.output, m.exception, m.signal) IS NOT NULL) AS details,
-           bool_or(m.event IS NOT NULL OR m.digest IS NULL) AS history,
+           bool_or(m.event IS NOT NULL OR m.digest IS NULL) AS history, min(m.due_at) AS first_due,
            bool_or(m.to_state >= {SUCCEEDED} AND m.lane IS NOT NULL) AS lanes,
            array_agg(m.job) FILTER (WHERE m.to_state >= {SUCCEEDED} AND m.flags & {KEY_WHILE_LIVE} <> 0) AS keys,
            array_agg(m.job) FILTER (WHERE m.to_state = {SUCCEEDED} AND m.output IS NULL AND m.flags & {HAS_DETAILS} <> 0) AS cleared
     INTO needs FROM unnest(moves) m;
     PERFORM acta._count(space.ns, now_ms, needs.sources, needs.targets);
+    IF needs.first_due < space.due_from THEN
+        PERFORM acta._lower_due_from(space.ns, needs.first_due);
+    END IF;
     IF needs.details THEN
         INSERT INTO acta.details AS d (job, output, exception, wait)
         SELECT m.job, m.output, m.exception, m.signal FROM unnest(moves) m WHERE coalesce(m.output, m.exception, m.signal) IS NOT NULL
@@ -69,39 +72,7 @@ BEGIN
             FROM acta.jobs j WHERE j.job = ANY (needs.keys)));
     END IF;
     IF needs.lanes THEN
-        PERFORM acta._leave_lanes(space.ns, moves, now_ms);
-    END IF;
-END $$;
-
--- Takes the jobs that ended out of their lanes, and promotes the next member where a head ended.
-CREATE OR REPLACE FUNCTION acta._leave_lanes(of_ns integer, moves acta.transition[], now_ms bigint) RETURNS void
-LANGUAGE plpgsql AS $$
-DECLARE
-    states smallint[];
-    emptied bigint[];
-BEGIN
-    WITH shrunk AS (
-        UPDATE acta.lanes l SET live = l.live - e.ended
-        FROM (SELECT (SELECT o.ctid FROM acta.lanes o WHERE o.lane = m.lane) AS at, count(*) AS ended,
-                     bool_or(m.from_state <> {BLOCKED}) AS lost_head
-              FROM unnest(moves) m WHERE m.to_state >= {SUCCEEDED} AND m.lane IS NOT NULL GROUP BY m.lane) e
-        WHERE l.ctid = e.at
-        RETURNING l.lane, l.live, l.paused, e.lost_head
-    ), promoted AS (
-        UPDATE acta.standing s
-        SET state = CASE WHEN s.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END, limit_key = NULL,
-            due_at = least(CASE WHEN s.run_at > now_ms THEN s.run_at END, s.due_at),
-            flags = s.flags | CASE WHEN l.paused THEN {LANE_PAUSED} ELSE 0 END
-        FROM shrunk l CROSS JOIN LATERAL (
-            SELECT o.ctid AS at FROM acta.standing o WHERE o.lane = l.lane AND o.state = {BLOCKED} ORDER BY o.place LIMIT 1) n
-        WHERE l.lost_head AND s.ctid = n.at
-        RETURNING s.state
-    )
-    SELECT ARRAY(SELECT p.state FROM promoted p), ARRAY(SELECT l.lane FROM shrunk l WHERE l.live = 0 AND NOT l.paused)
-    INTO states, emptied;
-    PERFORM acta._count(of_ns, now_ms, array_fill({BLOCKED}, ARRAY[cardinality(states)]), states);
-    IF emptied <> '{}' THEN
-        DELETE FROM acta.lanes l WHERE l.lane = ANY (emptied);
+        PERFORM acta._leave_lanes(space, moves, now_ms);
     END IF;
 END $$;
 

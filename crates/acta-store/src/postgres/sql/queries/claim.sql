@@ -1,11 +1,12 @@
 -- Candidates, due jobs and the reasons for an empty claim.
 
 -- name: any_head_named
-SELECT EXISTS (SELECT FROM unnest($2) n, LATERAL (SELECT FROM acta.standing s WHERE s.ns = $1 AND s.name = n AND {IS_FRESH} LIMIT 1) s)
-    OR EXISTS (SELECT FROM unnest($2) n, LATERAL (SELECT FROM acta.standing s WHERE s.ns = $1 AND s.name = n AND {IS_PROMOTED} LIMIT 1) s)
+SELECT EXISTS (SELECT FROM acta._candidates($1, $2, 1, 0))
     OR EXISTS (SELECT FROM unnest($2) n, LATERAL (SELECT FROM acta.standing s WHERE s.ns = $1 AND s.name = n AND {IS_PARKED} LIMIT 1) s)
     OR EXISTS (SELECT FROM unnest($2) n, LATERAL (SELECT FROM acta.standing s WHERE s.ns = $1 AND s.name = n AND {IS_SUSPENDED} LIMIT 1) s)
-    OR EXISTS (SELECT FROM acta.standing s WHERE s.ns = $1 AND s.due_at IS NOT NULL AND s.state <> {BLOCKED} AND s.name = ANY ($2))
+    -- The latest leases are the most likely to be live.
+    OR (SELECT s.job FROM acta.standing s WHERE s.ns = $1 AND s.due_at IS NOT NULL AND s.state <> {BLOCKED} AND s.name = ANY ($2)
+        ORDER BY s.due_at DESC LIMIT 1) IS NOT NULL
 
 -- name: recover
 SELECT acta._recover_queue($1, $2, $3)

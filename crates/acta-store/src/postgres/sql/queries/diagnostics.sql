@@ -15,7 +15,7 @@ SELECT current_setting('server_version_num')::integer, current_setting('synchron
                  WHERE a.datname = current_database() AND a.backend_type = 'client backend'), 0)
 
 -- name: needs_repair
-SELECT EXISTS (SELECT FROM acta._lagging_sequences())
+SELECT EXISTS (SELECT FROM acta._lagging_sequences()) OR EXISTS (SELECT FROM acta._stranded())
     OR EXISTS (SELECT FROM acta.standing s JOIN acta.lines l USING (ns, name, priority) WHERE {IS_FRESH} AND s.place < l.floor)
 
 -- name: schema_objects

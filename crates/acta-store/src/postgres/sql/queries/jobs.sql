@@ -51,7 +51,7 @@ WHERE job = $1
 ORDER BY event
 
 -- name: hold_jobs
-SELECT acta._lock_jobs($1, $2, $3, $4, $5)
+SELECT acta._lock_for_action($1, $2, $3, $4, $5)
 
 -- name: identity
 SELECT j.id, j.name, j.lane, j.key, j.dedup_key, CASE WHEN $2 THEN j.payload ELSE 'null' END, j.created_at, j.backoff, j.lease_ms,
@@ -119,12 +119,12 @@ INSERT INTO acta.events (ns, job, at, kind, lane, fence, actor, reason, run_at, 
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
 
 -- name: save
--- Clears the FRESH flag: the job may now be below its watermark, so claims must find it in `standing_late`.
+-- Clears the FRESH flag: the job may now be below its watermark, so claims must find it in `standing_late`, in generation 0.
 -- A job that is not held is unparked, since the limits may change before it is a candidate again.
 UPDATE acta.standing
 SET state = $2, place = $3, priority = $4, lane = $5, flags = $6, attempts = $7, max_attempts = $8, fence = $9,
     lost_leases = $10, run_at = $11, expires_at = $12, wait_until = $13, lease_expires_at = $14, claimed_by = $15,
-    claimed_at = $16, finished_at = $17, retention_ms = $18, prune_at = $19, settled = $20, settled_run_at = $21, due_at = $22,
+    claimed_at = $16, finished_at = $17, retention_ms = $18, prune_at = $19, settled = $20, settled_run_at = $21, due_at = $22, generation = 0,
     arriving = CASE WHEN $2 >= {SUCCEEDED} THEN NULL ELSE arriving END, limit_key = CASE WHEN $2 IN ({CLAIMED}, {RUNNING}) THEN limit_key END
 WHERE job = $1
 

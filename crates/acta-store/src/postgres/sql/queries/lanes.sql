@@ -1,10 +1,8 @@
 -- Lanes.
 
 -- name: add_lane
--- Uses the existing row if another transaction has created the lane.
-INSERT INTO acta.lanes AS l (ns, name, live) VALUES ($1, $2, 0)
-ON CONFLICT (ns, name) DO UPDATE SET live = l.live
-RETURNING lane, name, live, paused
+-- Locks the lane, and creates it if it is missing.
+SELECT acta._lock_lanes($1, ARRAY[$2])
 
 -- name: admit
 SELECT acta._admit($1, $2)
@@ -19,7 +17,7 @@ SELECT 1 FROM acta.standing WHERE state BETWEEN {READY} AND {WAITING} AND lane =
 SELECT 1 FROM acta.lanes WHERE ns = $1 AND name = $2 FOR UPDATE
 
 -- name: lane
-SELECT lane, name, live, paused FROM acta.lanes WHERE ns = $1 AND name = $2
+SELECT lane, name, live, paused FROM acta.sized_lanes WHERE ns = $1 AND name = $2
 
 -- name: lane_head
 SELECT {STATE}
@@ -34,13 +32,14 @@ ORDER BY s.place
 LIMIT 1
 
 -- name: lane_numbered
-SELECT lane, name, live, paused FROM acta.lanes WHERE lane = $1
+SELECT lane, name, live, paused FROM acta.sized_lanes WHERE lane = $1
 
 -- name: lanes
-SELECT lane, name, live, paused FROM acta.lanes WHERE ns = $1 AND name > $2 AND (live > 0 OR paused) ORDER BY name LIMIT $3
+SELECT lane, name, live, paused FROM acta.sized_lanes
+WHERE ns = $1 AND name > $2 AND (live > 0 OR paused) ORDER BY name LIMIT $3
 
 -- name: remove_lane
-DELETE FROM acta.lanes WHERE lane = $1
+SELECT acta._drop_lanes(ARRAY[$1])
 
 -- name: save_lane
-UPDATE acta.lanes SET live = $2, paused = $3 WHERE lane = $1
+SELECT acta._save_lane($1, $2, $3)

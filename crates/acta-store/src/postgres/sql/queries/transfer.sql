@@ -21,7 +21,7 @@ SELECT w.* FROM acta.whole w WHERE w.ns = $1 ORDER BY w.job
 SELECT id, state, digest, expires_at, key FROM acta.keys WHERE ns = $1 AND id <> '' ORDER BY key
 
 -- name: export_lanes
-SELECT lane, name, live, paused FROM acta.lanes WHERE ns = $1 ORDER BY name
+SELECT lane, name, live, paused FROM acta.sized_lanes WHERE ns = $1 AND (live > 0 OR paused) ORDER BY name
 
 -- name: export_signals
 SELECT g.job, g.name, g.payload FROM acta.signals g JOIN acta.standing s ON s.job = g.job WHERE s.ns = $1 ORDER BY g.signal
