@@ -440,7 +440,7 @@ impl Store for SqliteStore {
     }
 
     async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
-        self.reader.run(move |session| queues.iter().map(|queue| session.policy(queue)).collect()).await
+        self.reader.run(move |session| session.policies(&queues)).await
     }
 
     async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {

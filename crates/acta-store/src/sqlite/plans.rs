@@ -45,6 +45,7 @@ const MAY_SCAN: &[&str] = &[
     "schema_objects",
     "export_records",
     "namespaces", // one row per queue
+    "policies",   // one row per queue
     "is_used",    // the first row, if there is one
     "openness",   // a single row
     "newest_version",

@@ -265,7 +265,23 @@ impl<'a> Session<'a> {
 
     pub(super) fn policy(&self, namespace: &Namespace) -> Result<QueueConfig> {
         let text: Option<String> = self.db.first(statement!("policy"), [namespace.to_string()], |row| row.get(0))?;
-        serde_json::from_str(text.as_deref().unwrap_or("{}")).map_err(|error| self.db.unreadable("policy", error))
+        self.policy_of(text.as_deref())
+    }
+
+    /// The policies of these queues, in one statement.
+    pub(super) fn policies(&self, queues: &[Namespace]) -> Result<Vec<QueueConfig>> {
+        if let [only] = queues {
+            return Ok(vec![self.policy(only)?]);
+        }
+        let rows: Vec<(String, String)> = self.db.all(statement!("policies"), [], |row| row.try_into())?;
+        let stored = HashMap::<_, _>::from_iter(rows);
+        let text_of = |queue: &Namespace| stored.get(&queue.to_string().to_ascii_lowercase()).map(String::as_str);
+        queues.iter().map(|queue| self.policy_of(text_of(queue))).collect()
+    }
+
+    fn policy_of(&self, text: Option<&str>) -> Result<QueueConfig> {
+        let parse = |text| serde_json::from_str(text).map_err(|error| self.db.unreadable("policy", error));
+        Ok(text.map(parse).transpose()?.unwrap_or_default())
     }
 
     /// Whether the ledger accepts writes.

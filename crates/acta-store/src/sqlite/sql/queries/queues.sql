@@ -37,5 +37,8 @@ UPDATE acta_namespaces SET settings = ?2 WHERE ns = ?1
 -- name: policy
 SELECT policy FROM acta_namespaces WHERE path = ?1
 
+-- name: policies
+SELECT lower(path), policy FROM acta_namespaces WHERE policy <> '{}'
+
 -- name: save_policy
 UPDATE acta_namespaces SET policy = ?2 WHERE path = ?1
