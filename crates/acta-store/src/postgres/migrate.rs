@@ -6,7 +6,7 @@ use super::codec::get;
 use super::connection::{Client, Connections};
 use crate::migration::{Migration, Pending, behind};
 
-static MIGRATIONS: [Migration; 15] = [
+static MIGRATIONS: [Migration; 16] = [
     Migration { version: 1, name: "ledger", sql: include_str!("sql/migrations/0001_ledger.sql") },
     Migration { version: 2, name: "lean_standing", sql: include_str!("sql/migrations/0002_lean_standing.sql") },
     Migration { version: 3, name: "traceparent", sql: include_str!("sql/migrations/0003_traceparent.sql") },
@@ -22,6 +22,7 @@ static MIGRATIONS: [Migration; 15] = [
     Migration { version: 13, name: "attributes", sql: include_str!("sql/migrations/0013_attributes.sql") },
     Migration { version: 14, name: "rounds", sql: include_str!("sql/migrations/0014_rounds.sql") },
     Migration { version: 15, name: "old_snapshots", sql: include_str!("sql/migrations/0015_old_snapshots.sql") },
+    Migration { version: 16, name: "rivals", sql: include_str!("sql/migrations/0016_rivals.sql") },
 ];
 
 /// Records the privileges in the schema, then drops the functions of the earlier release.

@@ -18,6 +18,7 @@ mod plans;
 mod postgres;
 mod power;
 mod processes;
+mod rivals;
 mod schema_lock;
 mod sql;
 mod sql_docs;

@@ -56,6 +56,7 @@
 \set IS_HELD              s.state IN ({CLAIMED}, {RUNNING})
 \set IS_PAUSED            (s.flags & ({PAUSED} | {LANE_PAUSED}) <> 0)
 \set IS_EXPIRED           ((s.fence = 0 AND s.expires_at <= now_ms) IS TRUE)
+\set IS_TAKEN             (s.xmax <> '0' AND s.xmax = ANY ((SELECT acta._rivals())::xid[]))
 \set IS_CANDIDATE         (s.state = {READY} AND NOT {IS_PAUSED} AND NOT {IS_EXPIRED})
 -- Under a pause of its lane or of the queue `space`, only a cancel request ends an expired lease.
 \set MAY_RECOVER          (NOT {IS_HELD} OR s.flags & {CANCEL_REQUESTED} <> 0 OR NOT (space.paused OR s.flags & {LANE_PAUSED} <> 0))

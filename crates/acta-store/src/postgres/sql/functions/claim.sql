@@ -1,10 +1,26 @@
 -- Claiming.
 
--- The first `most` candidates in claim order, of the job names in `numbers` or of all. Parked jobs are left out.
+-- Other transactions that had not ended at the calling statement's snapshot. A row with one of these as its `xmax` is taken.
+--
+-- The snapshot does not list the newest transactions. Of those, only the ones older than this one count, since a later id may
+-- be that of one of its savepoints.
+CREATE OR REPLACE FUNCTION acta._rivals() RETURNS xid[]
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    snapshot pg_snapshot := pg_current_snapshot();
+    unlisted xid8 := pg_snapshot_xmax(snapshot);
+BEGIN
+    RETURN ARRAY(SELECT pg_snapshot_xip(snapshot)::xid
+                 UNION ALL
+                 SELECT (unlisted::text::bigint + generate_series(0, age(unlisted::xid) - 1))::text::xid8::xid);
+END $$;
+
+-- The first `most` candidates in claim order, of the job names in `numbers` or of all. Parked jobs are left out, and with
+-- `skips_taken` those that other transactions are known to have locked.
 --
 -- Fresh jobs are read from their watermark on, past the dead index entries that an old snapshot keeps. Jobs that
 -- became ready later may be below it. They have an index of their own, which is read by generation.
-CREATE OR REPLACE FUNCTION acta._candidates(of_ns integer, numbers integer[], most bigint, now_ms bigint)
+CREATE OR REPLACE FUNCTION acta._candidates(of_ns integer, numbers integer[], most bigint, now_ms bigint, skips_taken boolean DEFAULT false)
 RETURNS TABLE (at tid, job bigint, priority smallint, place bigint)
 LANGUAGE sql STABLE AS $$
     WITH RECURSIVE promoted_names (generation, name) AS (
@@ -16,12 +32,14 @@ LANGUAGE sql STABLE AS $$
     SELECT c.* FROM acta.lines l CROSS JOIN LATERAL (
         SELECT s.ctid, s.job, s.priority, s.place FROM acta.standing s
         WHERE s.ns = of_ns AND s.name = l.name AND s.priority = l.priority AND s.place >= l.floor AND {IS_FRESH} AND NOT {IS_EXPIRED}
+          AND NOT (skips_taken AND {IS_TAKEN})
         ORDER BY s.place LIMIT most) c
     WHERE l.ns = of_ns AND (numbers IS NULL OR l.name = ANY (numbers))
     UNION ALL
     SELECT c.* FROM promoted_names p CROSS JOIN LATERAL (
         SELECT s.ctid, s.job, s.priority, s.place FROM acta.standing s
         WHERE s.ns = of_ns AND s.generation = p.generation AND s.name = p.name AND {IS_PROMOTED} AND NOT {IS_EXPIRED}
+          AND NOT (skips_taken AND {IS_TAKEN})
         ORDER BY s.priority DESC, s.place LIMIT most) c
     ORDER BY 3 DESC, 4 LIMIT most
 $$;
@@ -69,8 +87,8 @@ LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
     space namespaces := _open(queue, required => false);
     default_lease bigint := coalesce(space.lease_ms, _lease_of(queue));
-    -- Concurrent claims have locked some of the first candidates, so read more than are wanted.
-    reach bigint := 2 * most + 8;
+    -- Concurrent claims may lock some of the first candidates, so read more than are wanted.
+    reach bigint := most + most / 4 + 8;
     numbers integer[];
     picked tid[];
     limit_keys text[];
@@ -119,10 +137,12 @@ BEGIN
         FROM _pick_within_limits(space.ns, space.policy -> 'limits', numbers, most, now_ms, in_rounds) p;
     ELSE
         LOOP
-            WITH first AS (SELECT c.at FROM _candidates(space.ns, numbers, reach, now_ms) c)
+            -- SKIP LOCKED alone would lock a job whose claim has just committed, and so delay its settle.
+            WITH first AS (SELECT c.at FROM _candidates(space.ns, numbers, reach, now_ms, skips_taken => true) c)
             SELECT (SELECT count(*) FROM first), ARRAY(
                 SELECT l.ctid FROM first f CROSS JOIN LATERAL (
-                    SELECT s.ctid FROM standing s WHERE s.ctid = f.at AND {IS_CANDIDATE} FOR UPDATE SKIP LOCKED) l LIMIT most)
+                    SELECT s.ctid FROM standing s WHERE s.ctid = f.at AND {IS_CANDIDATE} AND NOT {IS_TAKEN}
+                    FOR UPDATE SKIP LOCKED) l LIMIT most)
             INTO seen, picked;
             EXIT WHEN cardinality(picked) = most OR seen < reach;
             reach := reach * 4;

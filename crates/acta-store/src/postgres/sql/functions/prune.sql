@@ -1,8 +1,12 @@
--- Deletes jobs and all their data except their keys.
-CREATE OR REPLACE FUNCTION acta._forget(of_jobs bigint[]) RETURNS void
+-- Deletes jobs and all their data except their keys. A caller that has locked their rows can save a search with `locked`.
+CREATE OR REPLACE FUNCTION acta._forget(of_jobs bigint[], locked tid[] DEFAULT NULL) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
-    DELETE FROM acta.standing s WHERE s.job = ANY (of_jobs);
+    IF locked IS NULL THEN
+        DELETE FROM acta.standing s WHERE s.job = ANY (of_jobs);
+    ELSE
+        DELETE FROM acta.standing s WHERE s.ctid = ANY (locked);
+    END IF;
     DELETE FROM acta.jobs j WHERE j.job = ANY (of_jobs);
     DELETE FROM acta.details d WHERE d.job = ANY (of_jobs);
     DELETE FROM acta.events e WHERE e.job = ANY (of_jobs);
@@ -89,12 +93,13 @@ BEGIN
     FOR round IN 1 .. 10 LOOP
         SELECT array_agg(s.job) FILTER (WHERE k.until > now_ms) AS kept,
                array_agg(s.job) FILTER (WHERE k.until <= now_ms) AS jobs,
+               array_agg(s.at) FILTER (WHERE k.until <= now_ms) AS locked,
                array_agg(s.state + (s.flags & {BUSINESS})) FILTER (WHERE k.until <= now_ms) AS counters,
                array_agg(s.job) FILTER (WHERE s.has_key AND k.until <= now_ms) AS keyed,
                array_agg(s.state) FILTER (WHERE s.has_key AND k.until <= now_ms) AS states,
                array_agg(s.finished_at) FILTER (WHERE s.has_key AND k.until <= now_ms) AS ends
         INTO due
-        FROM (SELECT o.job, o.state, o.flags, o.name, o.finished_at, o.flags & ({KEY_KEPT} | {KEY_WHILE_LIVE}) <> 0 AS has_key
+        FROM (SELECT o.ctid AS at, o.job, o.state, o.flags, o.name, o.finished_at, o.flags & ({KEY_KEPT} | {KEY_WHILE_LIVE}) <> 0 AS has_key
               FROM standing o WHERE o.ns = space.ns AND o.prune_at BETWEEN since AND now_ms
               ORDER BY o.prune_at, o.job LIMIT most FOR UPDATE SKIP LOCKED) s,
              LATERAL (SELECT * FROM _kept_until(s.finished_at, s.state, s.name, success_ms, other_ms) LIMIT 1) k;
@@ -107,14 +112,14 @@ BEGIN
         tombstones := _leave_tombstones(space, due.keyed, due.states, due.ends, now_ms);
         freed := tombstones.freed;
         IF tombstones.busy IS NOT NULL THEN
-            SELECT array_agg(i.job) AS jobs, array_agg(i.counter) AS counters INTO due
-            FROM unnest(due.jobs, due.counters) i (job, counter) WHERE i.job <> ALL (tombstones.busy);
+            SELECT array_agg(i.job) AS jobs, array_agg(i.at) AS locked, array_agg(i.counter) AS counters INTO due
+            FROM unnest(due.jobs, due.locked, due.counters) i (job, at, counter) WHERE i.job <> ALL (tombstones.busy);
         END IF;
     END IF;
     pruned := coalesce(cardinality(due.jobs), 0);
     IF pruned > 0 THEN
         PERFORM _count(space.ns, now_ms, due.counters, '{}');
-        PERFORM _forget(due.jobs);
+        PERFORM _forget(due.jobs, due.locked);
     END IF;
     DELETE FROM keys k WHERE k.ctid = ANY (ARRAY(
         SELECT e.ctid FROM keys e WHERE e.ns = space.ns AND e.expires_at BETWEEN since AND now_ms

@@ -1,0 +1,1 @@
+-- Only functions change: claims pass over the jobs that concurrent claims have taken, and pruning finds each row once.
