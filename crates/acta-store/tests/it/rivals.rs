@@ -42,3 +42,15 @@ fn own_locks_and_released_locks_hide_no_job() {
         }
     });
 }
+
+#[test]
+fn many_savepoints_do_not_make_many_rivals() {
+    let database = ledger();
+    block_on(async {
+        let (session, loader) = (Session::open(&database.url()).await, Session::open(&database.url()).await);
+        loader.run("CREATE TABLE loaded (n integer)").await;
+        loader.run(&format!("BEGIN; {}", "SAVEPOINT s; INSERT INTO loaded VALUES (1); RELEASE s;".repeat(5_000))).await;
+        let unlisted = "SELECT cardinality(acta._rivals()) - count(*) FROM pg_snapshot_xip(pg_current_snapshot())";
+        assert!(session.one(unlisted).await.parse::<u32>().unwrap() <= 100);
+    });
+}

@@ -1,9 +1,10 @@
 -- Claiming.
 
--- Other transactions that had not ended at the calling statement's snapshot. A row with one of these as its `xmax` is taken.
+-- Other transactions that had not ended at the calling statement's snapshot. A row with one of these as its `xmax` is taken,
+-- unless that is a multixact id that happens to be equal; the row is then passed over until that transaction ends.
 --
--- The snapshot does not list the newest transactions. Of those, only the ones older than this one count, since a later id may
--- be that of one of its savepoints.
+-- The snapshot does not list the newest ids. Only those older than the current transaction count, since a later one may belong to
+-- its own savepoints. Others' savepoints can make them many, and a subset is enough, because claims also use SKIP LOCKED.
 CREATE OR REPLACE FUNCTION acta._rivals() RETURNS xid[]
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -12,7 +13,7 @@ DECLARE
 BEGIN
     RETURN ARRAY(SELECT pg_snapshot_xip(snapshot)::xid
                  UNION ALL
-                 SELECT (unlisted::text::bigint + generate_series(0, age(unlisted::xid) - 1))::text::xid8::xid);
+                 SELECT (unlisted::text::bigint + generate_series(0, least(age(unlisted::xid), 100) - 1))::text::xid8::xid);
 END $$;
 
 -- The first `most` candidates in claim order, of the job names in `numbers` or of all. Parked jobs are left out, and with
