@@ -198,9 +198,11 @@ impl Bench {
         }
         workload::fill(ledger, Kind::Output, 520, 1..10).await?;
         let start = Instant::now();
+        // The first wave returns at once, with the one job that tenant 0 may start.
+        server.wave(10)?;
         server.wave(10)?;
         self.record(
-            "First claim behind 1,000,000 jobs that a limit holds back",
+            "First start behind 1,000,000 jobs that a limit holds back",
             format!("{:.1} s", start.elapsed().as_secs_f64()),
         );
         self.record(

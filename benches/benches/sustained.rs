@@ -31,8 +31,8 @@ const ROWS: [(&str, &str, Product, u32); 8] = [
     ("Acta on PostgreSQL", "empty", Product::Acta("Empty", "10s"), 17_000),
     ("Acta on PostgreSQL", "empty, success retention 0", Product::Acta("Empty", "0s"), 17_000),
     ("graphile-worker", "empty", Product::Node("sustained/graphile.mjs"), 22_000),
-    ("Awa", "empty", Product::Awa, 9_000),
-    ("BullMQ on PostgreSQL", "empty", Product::Node("sustained/bullmq.mjs"), 1_400),
+    ("Awa", "empty", Product::Awa, 3_000),
+    ("BullMQ on PostgreSQL", "empty", Product::Node("sustained/bullmq.mjs"), 1_000),
     ("Acta on SQLite", "mixed", MIXED, 11_000),
     ("Acta on SQLite", "empty", Product::Acta("Empty", "10s"), 28_000),
 ];
