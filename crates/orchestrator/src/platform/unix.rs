@@ -56,6 +56,8 @@ pub(crate) fn signal_of(status: ExitStatus) -> Option<i32> {
 }
 
 /// A job's process group, which is killed if this process dies.
+///
+/// The watchdog learns the group's id just after the job has started, so a SIGKILL between the two leaves the job running.
 #[derive(Debug)]
 pub(crate) struct Group {
     id: Option<Pid>,
