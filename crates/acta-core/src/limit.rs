@@ -124,6 +124,7 @@ impl Quota {
 /// A queue has at most one overall limit, and each job is under at most one other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(from = "StoredLimit")]
 #[non_exhaustive]
 pub struct Limit {
     /// Unique within the queue.
@@ -140,6 +141,25 @@ pub struct Limit {
     /// Other numbers for single partitions. Those that are not set come from the limit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub partitions: BTreeMap<String, Quota>,
+}
+
+/// Reads a [`Limit`] without `flatten`, which would hide the members that a later release has added.
+#[derive(Deserialize)]
+struct StoredLimit {
+    name: Name,
+    job: Option<Name>,
+    by: Option<String>,
+    concurrency: Option<u32>,
+    rate: Option<Rate>,
+    burst: Option<u32>,
+    #[serde(default)]
+    partitions: BTreeMap<String, Quota>,
+}
+
+impl From<StoredLimit> for Limit {
+    fn from(StoredLimit { name, job, by, concurrency, rate, burst, partitions }: StoredLimit) -> Self {
+        Self { name, job, by, quota: Quota { concurrency, rate, burst }, partitions }
+    }
 }
 
 impl Limit {

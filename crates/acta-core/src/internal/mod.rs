@@ -2,6 +2,7 @@
 
 pub mod log;
 pub mod receipt;
+pub mod unknown;
 
 use sha2::{Digest, Sha256};
 
@@ -59,6 +60,11 @@ pub fn split_config(mut config: QueueConfig) -> (QueueSettings, QueueConfig) {
 /// The reverse of [`split_config`].
 pub fn join_config(settings: &QueueSettings, rest: QueueConfig) -> QueueConfig {
     QueueConfig { lease: settings.lease, retention: settings.retention, ..rest }
+}
+
+/// Whether this release knows the kind of a stored history entry. Those of later releases are not shown.
+pub fn is_known_event(kind: &str) -> bool {
+    serde_json::from_value::<crate::history::EventKind>(kind.into()).is_ok()
 }
 
 /// SHA-256 in hexadecimal.
