@@ -1,5 +1,5 @@
-//! Splits the files of named queries into one file per query, so that a misspelt name fails to compile, and
-//! substitutes the names that a store's `definitions.sql` defines.
+//! Splits the files of named queries into one file per query, so that a misspelt name fails to compile,
+//! substitutes the names that a store's `definitions.sql` defines, and lists its migrations.
 
 use std::io::Result;
 use std::path::{Path, PathBuf};
@@ -7,6 +7,9 @@ use std::{env, fs};
 
 fn main() -> Result<()> {
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
+    if out.join("migrations").exists() {
+        fs::remove_dir_all(out.join("migrations"))?;
+    }
     for store in ["outbox", "postgres", "sqlite"] {
         println!("cargo::rerun-if-changed=src/{store}/sql");
         let (source, target) = (Path::new("src").join(store).join("sql"), out.join(store));
@@ -26,6 +29,9 @@ fn main() -> Result<()> {
             let file = file?;
             write(&target.join("functions").join(file.file_name()), &read(&file.path())?)?;
         }
+        if source.join("migrations").exists() {
+            list_migrations(store, &source.join("migrations"), &out.join("migrations").join(store))?;
+        }
         for file in fs::read_dir(source.join("queries"))? {
             for (name, sql) in sections(&read(&file?.path())?) {
                 write(&target.join(format!("{name}.sql")), &format!("{sql}\n"))?;
@@ -33,6 +39,22 @@ fn main() -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Copies a store's files `NNNN_name.sql`, and lists them as a Rust slice.
+fn list_migrations(store: &str, source: &Path, target: &Path) -> Result<()> {
+    let names = fs::read_dir(source)?.map(|file| Ok(file?.file_name().to_string_lossy().into_owned()));
+    let mut names = names.collect::<Result<Vec<_>>>()?;
+    names.sort();
+    let mut entries = Vec::new();
+    for (version, stem) in (1..).zip(names.iter().filter_map(|name| name.strip_suffix(".sql"))) {
+        let name = stem.strip_prefix(&format!("{version:04}_")).expect("migrations are numbered from 1, without gaps");
+        write(&target.join(format!("{stem}.sql")), &read(&source.join(format!("{stem}.sql")))?)?;
+        entries.push(format!(
+            r#"Migration {{ version: {version}, name: "{name}", sql: query!("migrations/{store}/{stem}") }}"#
+        ));
+    }
+    write(&target.with_extension("rs"), &format!("&[{}]", entries.join(",\n")))
 }
 
 fn read(path: &Path) -> Result<String> {

@@ -121,6 +121,18 @@ pub enum Error {
         /// The database's message.
         why: String,
     },
+    /// The ledger no longer admits this release. Jobs that the process holds can still be renewed and settled.
+    #[error(
+        "{place} admits only releases of format {oldest} and later, but this one has format {}",
+        crate::Format::CURRENT
+    )]
+    #[non_exhaustive]
+    NotAdmitted {
+        /// The ledger's path or address.
+        place: String,
+        /// The oldest format that it admits.
+        oldest: u32,
+    },
 }
 
 /// Ends the message of an [`Error::Unavailable`] whose call may have taken effect.
@@ -176,6 +188,11 @@ impl Error {
         Self::Misconfigured { place: place.into(), why: why.into() }
     }
 
+    /// The ledger at `place` admits only the formats from `oldest` on.
+    pub fn not_admitted(place: impl Into<String>, oldest: u32) -> Self {
+        Self::NotAdmitted { place: place.into(), oldest }
+    }
+
     /// Adds the index of the batch element that caused the error.
     pub fn at(self, index: usize) -> Self {
         Self::At { index, source: Box::new(self) }
@@ -203,7 +220,15 @@ impl Error {
 
     /// The database will keep failing this way until an operator intervenes.
     pub fn is_permanent(&self) -> bool {
-        matches!(self.root(), Self::Closed { .. } | Self::Unreadable { .. } | Self::Misconfigured { .. })
+        matches!(
+            self.root(),
+            Self::Closed { .. } | Self::Unreadable { .. } | Self::Misconfigured { .. } | Self::NotAdmitted { .. }
+        )
+    }
+
+    /// The ledger needs a newer release. The process should exit, so that it is replaced.
+    pub fn is_not_admitted(&self) -> bool {
+        matches!(self.root(), Self::NotAdmitted { .. })
     }
 
     /// The caller's claim is over: stop the work, do not report its result.
@@ -250,6 +275,7 @@ impl Error {
             }
             Self::NotFound { what: "job", .. } => Some("check the id with `jobs list`; finished jobs are deleted after their retention period".into()),
             Self::NotFound { what: "queue", .. } => Some("`queues list` shows the existing queues".into()),
+            Self::NotAdmitted { .. } => Some("replace this program with a newer release".into()),
             _ if self.is_outcome_unknown() => Some("a write may have been committed: check before repeating it; an add with --key and --unique, or a settle with --fence, is safe to repeat".into()),
             Self::Unavailable { .. } | Self::Busy { .. } => Some("nothing was changed; try again".into()),
             Self::Invalid { .. }

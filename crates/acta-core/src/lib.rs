@@ -11,6 +11,7 @@ pub mod clock;
 mod compat;
 pub mod error;
 pub mod explain;
+mod format;
 pub mod history;
 pub mod id;
 #[doc(hidden)]
@@ -43,6 +44,7 @@ pub use attributes::Attributes;
 pub use changes::Changes;
 pub use clock::{Clock, ManualClock, SystemClock, Timestamp};
 pub use error::{Error, Result};
+pub use format::{Format, Process};
 pub use id::JobId;
 pub use item::Item;
 pub use job::{Detail, Identity, Job, JobState};

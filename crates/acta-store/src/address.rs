@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use acta_core::{Clock, Error, Result, Store};
 
-use crate::migration::{Migration, Pending};
+use crate::migration::{MigrateOptions, Migration, Pending};
 
 /// A ledger's location and kind of store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +51,18 @@ impl Opened {
         }
     }
 
+    /// Also reads the log files that release 0.1.0 left in `folder`. The file store has its logs there anyway.
+    pub fn read_log_files_from(&self, folder: std::path::PathBuf) {
+        match self {
+            #[cfg(feature = "sqlite")]
+            Self::Sqlite(store) => store.log_files.set_folder(folder),
+            #[cfg(feature = "file")]
+            Self::File(_) => drop(folder),
+            #[cfg(feature = "postgres")]
+            Self::Postgres(store) => store.log_files.set_folder(folder),
+        }
+    }
+
     /// The error for a caller's connection to a different kind of database than the ledger's.
     pub fn is_elsewhere(connection: &str) -> Error {
         Error::invalid("connection to", connection, "cannot be used: the ledger is stored by a different provider")
@@ -80,7 +92,7 @@ impl Address {
             #[cfg(feature = "postgres")]
             Self::Postgres(url) => {
                 drop(clock);
-                let store = crate::PostgresStore::new(url, crate::postgres::Options::default())?;
+                let store = unconnected(url)?;
                 store.create_or_accept().await?;
                 Opened::Postgres(Arc::new(store))
             }
@@ -111,7 +123,7 @@ impl Address {
             #[cfg(feature = "file")]
             Self::File(root) => Ok(root.exists()),
             #[cfg(feature = "postgres")]
-            Self::Postgres(url) => crate::PostgresStore::new(url, crate::postgres::Options::default())?.exists().await,
+            Self::Postgres(url) => unconnected(url)?.exists().await,
         }
     }
 }
@@ -125,39 +137,50 @@ impl Address {
             #[cfg(feature = "file")]
             Self::File(_) => Ok(Pending::default()),
             #[cfg(feature = "postgres")]
-            Self::Postgres(url) => {
-                let store = crate::PostgresStore::new(url, crate::postgres::Options::default())?;
-                Ok(crate::postgres::pending(store.version().await?))
-            }
+            Self::Postgres(url) => Ok(unconnected(url)?.pending().await?.0),
         }
     }
 
-    /// The pending migrations as a complete script, with the transaction and locks that [`Address::migrate`] uses.
+    /// The pending migrations as a complete script, with the transactions and locks that [`Address::migrate`] uses.
     /// `None` if the ledger is current.
     pub async fn migration_script(&self) -> Result<Option<String>> {
-        let (begin, end) = match self {
-            #[cfg(feature = "sqlite")]
-            Self::Sqlite(_) => crate::sqlite::MIGRATION_FRAME,
-            #[cfg(feature = "file")]
-            Self::File(_) => ("", ""),
-            #[cfg(feature = "postgres")]
-            Self::Postgres(_) => (crate::postgres::BEGIN_MIGRATION, "COMMIT;\n"),
-        };
-        let script = self.pending().await?.script;
-        Ok((!script.is_empty()).then(|| format!("{begin}{script}{end}")))
-    }
-
-    /// Creates or upgrades the ledger and returns the migrations applied.
-    pub async fn migrate(&self) -> Result<Vec<&'static Migration>> {
         match self {
             #[cfg(feature = "sqlite")]
-            Self::Sqlite(path) => crate::SqliteStore::migrate(path),
+            Self::Sqlite(_) => {
+                let ((begin, end), script) = (crate::sqlite::MIGRATION_FRAME, self.pending().await?.script);
+                Ok((!script.is_empty()).then(|| format!("{begin}{script}{end}")))
+            }
             #[cfg(feature = "file")]
-            Self::File(root) => crate::FileStore::open(root, crate::file::Options::default()).map(|_| Vec::new()),
+            Self::File(_) => Ok(None),
             #[cfg(feature = "postgres")]
-            Self::Postgres(url) => crate::PostgresStore::new(url, crate::postgres::Options::default())?.migrate().await,
+            Self::Postgres(url) => Ok(unconnected(url)?.pending().await?.1),
         }
     }
+
+    /// Creates or upgrades the ledger and returns the migrations applied. Any number of processes may call it at once.
+    pub async fn migrate(&self) -> Result<Vec<&'static Migration>> {
+        self.migrate_with(&MigrateOptions::default()).await
+    }
+
+    /// Like [`Address::migrate`], with options.
+    pub async fn migrate_with(&self, options: &MigrateOptions) -> Result<Vec<&'static Migration>> {
+        match self {
+            #[cfg(feature = "sqlite")]
+            Self::Sqlite(path) => crate::SqliteStore::migrate_with(path, options),
+            #[cfg(feature = "file")]
+            Self::File(root) => crate::FileStore::open(root, crate::file::Options::default())?
+                .migrate(options)
+                .await
+                .map(|()| Vec::new()),
+            #[cfg(feature = "postgres")]
+            Self::Postgres(url) => unconnected(url)?.migrate_with(options).await,
+        }
+    }
+}
+
+#[cfg(feature = "postgres")]
+fn unconnected(url: &crate::postgres::Url) -> Result<crate::PostgresStore> {
+    crate::PostgresStore::new(url, crate::postgres::Options::default())
 }
 
 impl FromStr for Address {

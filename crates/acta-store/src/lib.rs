@@ -21,6 +21,8 @@ pub mod file;
 pub mod filesystem;
 #[doc(hidden)]
 pub mod internal;
+#[cfg(any(feature = "sqlite", feature = "postgres"))]
+mod log_files;
 mod migration;
 #[cfg(any(feature = "sqlite", feature = "postgres", feature = "mysql"))]
 pub mod outbox;
@@ -42,7 +44,7 @@ pub use address::{Address, Opened};
 pub use caller::Caller;
 #[cfg(feature = "file")]
 pub use file::FileStore;
-pub use migration::{Migration, Pending};
+pub use migration::{MigrateOptions, Migration, Pending};
 #[cfg(feature = "postgres")]
 pub use postgres::PostgresStore;
 pub use redact::redacted;

@@ -10,6 +10,7 @@ use serde::Serialize;
 use tokio::sync::OnceCell;
 
 use crate::context::QueueHandle;
+use crate::internal::admission::Admission;
 use crate::job::{Job, definition_of, namespace_of};
 use crate::ops::Author;
 use crate::prepare::{Prepared, new_jobs};
@@ -27,6 +28,7 @@ struct Inner {
     clock: Arc<dyn Clock>,
     enqueues: Arc<Batcher<JobSpec, Enqueued>>,
     traces: Traces,
+    admission: Admission,
     /// Definitions that this process has registered, or is about to.
     defined: Mutex<HashMap<&'static str, Arc<OnceCell<()>>>>,
     /// The concrete store, for store-specific operations. `None` if the application supplied its own.
@@ -42,6 +44,7 @@ impl Inner {
             clock,
             enqueues: Arc::default(),
             traces: Traces::default(),
+            admission: Admission::default(),
             defined: Mutex::default(),
             #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
             opened: None,
@@ -68,6 +71,16 @@ impl Ledger {
         Ok(Self { inner: Arc::new(inner), author: Arc::default() })
     }
 
+    /// Like [`Ledger::open`], and first upgrades a ledger of an earlier release, as `orchestrator migrate` does.
+    ///
+    /// Any number of processes may start this way at once: one migrates, and the others wait for it. The progress is logged.
+    /// On PostgreSQL, the role must own the schema whenever there is something to migrate.
+    #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
+    pub async fn migrate_and_open(url: &str) -> Result<Self> {
+        url.parse::<acta_store::Address>()?.migrate().await?;
+        Self::open(url).await
+    }
+
     /// Wraps any store, using the system clock.
     pub fn over(store: Arc<dyn Store>) -> Self {
         Self::by_clock(store, Arc::new(SystemClock))
@@ -91,6 +104,10 @@ impl Ledger {
     /// The trace context for a job enqueued by the current task.
     pub(crate) fn traceparent(&self) -> Option<Traceparent> {
         self.inner.traces.current()
+    }
+
+    pub(crate) fn admission(&self) -> &Admission {
+        &self.inner.admission
     }
 
     pub(crate) fn author(&self) -> &Author {

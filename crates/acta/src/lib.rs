@@ -41,8 +41,8 @@ pub use acta_core::store::{Enqueued, Failure, Found, Operated, Outcome};
 pub use acta_core::worker::{Note, StopReason, Ticket};
 pub use acta_core::{Attributes, Item, Job as StoredJob, ManualClock, QueueConfig, QueuePolicy, QueueSettings, store};
 pub use acta_core::{
-    Backoff, Clock, Definition, Error, JobId, Json, Label, Name, Namespace, Result, Span, State, Store, SystemClock,
-    Timestamp, Traceparent,
+    Backoff, Clock, Definition, Error, Format, JobId, Json, Label, Name, Namespace, Process, Result, Span, State,
+    Store, SystemClock, Timestamp, Traceparent,
 };
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 pub use acta_store::Caller;

@@ -401,6 +401,14 @@ impl Store for Observed {
         call("database_time", None, self.store.database_time()).await
     }
 
+    async fn format(&self) -> Result<acta_core::Format> {
+        call("format", None, self.store.format()).await
+    }
+
+    async fn finalize(&self) -> Result<()> {
+        call("finalize", None, self.store.finalize()).await
+    }
+
     fn is_parallel(&self) -> bool {
         self.store.is_parallel()
     }

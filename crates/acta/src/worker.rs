@@ -13,6 +13,7 @@ use serde::Serialize;
 use crate::context::Context;
 use crate::error::JobError;
 use crate::handler::Handlers;
+use crate::internal::admission::Role;
 use crate::job::Job;
 use crate::ledger::Ledger;
 use crate::worker_loop::{Listener, WorkerLoop};
@@ -169,8 +170,9 @@ impl Worker {
 
     /// Runs until `shutdown` resolves and running jobs have ended.
     ///
-    /// Ledger failures do not stop the worker: calls are retried with back-off. The only error is an invalid
-    /// configuration, reported before any job is claimed.
+    /// Ledger failures do not stop the worker: calls are retried with back-off. An invalid configuration is reported before
+    /// any job is claimed. If the ledger [stops admitting](Error::is_not_admitted) this release, the worker shuts down by
+    /// itself and returns that error.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<()> {
         let (handlers, namespace) = self.set_up()?;
         let robot = match &self.robot {
@@ -178,6 +180,7 @@ impl Worker {
             None => default_robot()?,
         };
         let version = Label::new("version", self.version.as_deref().unwrap_or(env!("CARGO_PKG_VERSION")))?;
+        let role = Role::new(&self.ledger, format!("worker of {}", namespace.path()));
         let worker_loop = WorkerLoop::new(
             &self.ledger,
             namespace,
@@ -187,8 +190,8 @@ impl Worker {
             self.prefetch,
             self.listener,
         )?;
-        worker_loop.run(shutdown).await;
-        Ok(())
+        let shutdown = role.refused_or(shutdown);
+        role.run(worker_loop.run(shutdown)).await
     }
 
     /// Validates the configuration and returns the handlers and their queue.

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::context::QueueHandle;
 use crate::handler::{Handlers, died, panicked};
+use crate::internal::admission;
 use crate::ledger::Ledger;
 use crate::maintenance;
 use crate::prefetch::Prefetched;
@@ -302,6 +303,7 @@ impl WorkerLoop {
                     TaskOutput::Event(Event::Beaten(registration.send(&queue, heartbeats).await))
                 });
             }
+            Action::Note(Note::Failing(error, _)) if error.is_not_admitted() => admission::notice(&self.ledger, &error),
             Action::Note(note) => {
                 self.tell(&note);
                 if let Some(listener) = &self.listener {

@@ -165,7 +165,7 @@ impl Settings {
 
     /// Opens the ledger, creating it if needed.
     pub(crate) async fn open_or_make(&self) -> Result<Ledger> {
-        Ok(self.open_at(&self.address).await?)
+        Ok(self.open_with_logs(&self.address).await?)
     }
 
     /// Opens the ledger. A missing ledger reads as empty and is not created.
@@ -184,6 +184,20 @@ impl Settings {
         Ok(self.ledger(Arc::new(MemoryStore::new(Arc::clone(&self.clock), Box::new(Seeded::new(0))))))
     }
 
+    /// Opens a ledger together with the log files that release 0.1.0 kept in its data folder.
+    pub(crate) async fn open_with_logs(&self, address: &Address) -> acta_core::Result<Ledger> {
+        Ok(self.ledger(self.store_with_logs(address).await?))
+    }
+
+    async fn store_with_logs(&self, address: &Address) -> acta_core::Result<Arc<dyn Store>> {
+        let opened = address.opened(Arc::clone(&self.clock)).await?;
+        opened.read_log_files_from(match address {
+            Address::Sqlite(file) => file.with_file_name("logs"),
+            Address::File(_) | Address::Postgres(_) => self.root.join("logs"),
+        });
+        Ok(opened.store())
+    }
+
     /// Opens another ledger.
     pub(crate) async fn open_at(&self, address: &Address) -> acta_core::Result<Ledger> {
         Ok(self.ledger(address.open(Arc::clone(&self.clock)).await?))
@@ -191,12 +205,7 @@ impl Settings {
 
     /// Like [`Settings::open_or_make`], with metrics for every call.
     pub(crate) async fn open_observed(&self) -> Result<Ledger> {
-        Ok(self.ledger(Arc::new(Observed::over(self.address.open(Arc::clone(&self.clock)).await?))))
-    }
-
-    /// The folder of the logs.
-    pub(crate) fn logs(&self) -> PathBuf {
-        self.root.join("logs")
+        Ok(self.ledger(Arc::new(Observed::over(self.store_with_logs(&self.address).await?))))
     }
 
     /// The default folder for job definitions.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::store::{Openness, Record};
-use crate::{Definition, Error, Name, Namespace, QueueConfig, Result, Timestamp};
+use crate::{Definition, Error, Format, Name, Namespace, QueueConfig, Result, Timestamp};
 
 /// The data that all queues of a ledger share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,6 +16,8 @@ pub struct Common {
     pub(super) definitions: BTreeMap<Name, Definition>,
     /// Whether the ledger takes writes.
     pub openness: Openness,
+    /// Which releases may use the ledger.
+    pub format: Format,
     /// The policies of the queues that have one.
     pub policies: BTreeMap<Namespace, QueueConfig>,
     /// The state of rate limits, by queue and limit key.

@@ -1,4 +1,4 @@
-//! Queue settings, deletion, logs and records for stores that load whole queues.
+//! Queue settings, deletion, the format, logs and records for stores that load whole queues.
 
 use super::{SnapshotBackend, SnapshotStore};
 use crate::internal::{join_config, log, split_config};
@@ -58,6 +58,12 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         let mut common = self.keeper.common()?;
         common.policies.remove(namespace);
         common.throttles.remove(namespace);
+        self.keeper.save_common(&common)
+    }
+
+    pub(super) fn finalize(&mut self) -> Result<()> {
+        let mut common = self.keeper.common()?;
+        common.format = common.format.finalized();
         self.keeper.save_common(&common)
     }
 

@@ -19,7 +19,7 @@ use crate::store::{
     Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page, QueueFilter,
     Record, Report, SettleAnswer, Store, Wave,
 };
-use crate::{QueueConfig, internal};
+use crate::{Format, QueueConfig, internal};
 
 /// The access that an operation needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +46,18 @@ pub trait Shared: Send + Sync {
     fn changed(&self, namespace: Namespace, seen: Option<u64>) -> impl Future<Output = Result<u64>> + Send;
 }
 
+/// Runs a write, unless this release is no longer admitted. Calls for the jobs that it already holds skip this check.
+async fn change<S: Shared, T: Send + 'static>(
+    shared: &S,
+    operation: impl FnOnce(&mut SnapshotStore<S::Keeper>) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let checked = |store: &mut SnapshotStore<S::Keeper>| {
+        store.keeper.common()?.format.check_admitted(store.keeper.place())?;
+        operation(store)
+    };
+    shared.run(Access::Change, checked).await
+}
+
 #[async_trait]
 impl<S: Shared> Store for S {
     async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>> {
@@ -53,11 +65,11 @@ impl<S: Shared> Store for S {
     }
 
     async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>> {
-        self.run(Access::Change, move |store| store.deliver(&deliver)).await
+        change(self, move |store| store.deliver(&deliver)).await
     }
 
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
-        self.run(Access::Change, move |store| store.claim(&claim)).await
+        change(self, move |store| store.claim(&claim)).await
     }
 
     async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
@@ -65,7 +77,7 @@ impl<S: Shared> Store for S {
     }
 
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        self.run(Access::Change, move |store| store.exchange(&wave, &claim)).await
+        change(self, move |store| store.exchange(&wave, &claim)).await
     }
 
     async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
@@ -77,23 +89,23 @@ impl<S: Shared> Store for S {
     }
 
     async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
-        self.run(Access::Change, move |store| store.operate(&operation)).await
+        change(self, move |store| store.operate(&operation)).await
     }
 
     async fn hold(&self, hold: Hold) -> Result<()> {
-        self.run(Access::Change, move |store| store.hold(&hold)).await
+        change(self, move |store| store.hold(&hold)).await
     }
 
     async fn recover(&self, namespace: Namespace) -> Result<usize> {
-        self.run(Access::Change, move |store| store.recover(&namespace)).await
+        change(self, move |store| store.recover(&namespace)).await
     }
 
     async fn prune(&self, namespace: Namespace, limit: usize) -> Result<(usize, usize)> {
-        self.run(Access::Change, move |store| store.prune(&namespace, limit)).await
+        change(self, move |store| store.prune(&namespace, limit)).await
     }
 
     async fn define(&self, define: Define) -> Result<()> {
-        self.run(Access::Change, move |store| store.define(define)).await
+        change(self, move |store| store.define(define)).await
     }
     async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64> {
         Shared::changed(self, namespace, seen).await
@@ -136,11 +148,11 @@ impl<S: Shared> Store for S {
     }
 
     async fn import(&self, parcel: ExportChunk) -> Result<()> {
-        self.run(Access::Change, move |store| store.import(parcel)).await
+        change(self, move |store| store.import(parcel)).await
     }
 
     async fn mark(&self, mark: Mark) -> Result<()> {
-        self.run(Access::Change, move |store| store.mark(&mark)).await
+        change(self, move |store| store.mark(&mark)).await
     }
 
     async fn backup(&self, path: PathBuf) -> Result<()> {
@@ -156,11 +168,11 @@ impl<S: Shared> Store for S {
     }
 
     async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
-        self.run(Access::Change, move |store| store.on_new(&batch.namespace, |rules| rules.add(&batch.jobs))).await
+        change(self, move |store| store.on_new(&batch.namespace, |rules| rules.add(&batch.jobs))).await
     }
 
     async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
-        self.run(Access::Change, move |store| store.on_new(&namespace, |rules| rules.add_once(&jobs))).await
+        change(self, move |store| store.on_new(&namespace, |rules| rules.add_once(&jobs))).await
     }
 
     async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
@@ -176,7 +188,7 @@ impl<S: Shared> Store for S {
     }
 
     async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
-        self.run(Access::Change, move |store| store.swap_config(&namespace, &expected, config)).await
+        change(self, move |store| store.swap_config(&namespace, &expected, config)).await
     }
 
     async fn policy(&self, namespace: Namespace) -> Result<QueueConfig> {
@@ -193,7 +205,7 @@ impl<S: Shared> Store for S {
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
-        self.run(Access::Change, move |store| store.delete_queue(&namespace, force)).await
+        change(self, move |store| store.delete_queue(&namespace, force)).await
     }
 
     async fn append_log(&self, id: JobId, text: String) -> Result<()> {
@@ -213,7 +225,7 @@ impl<S: Shared> Store for S {
     }
 
     async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
-        self.run(Access::Change, move |store| store.swap_record(expected.as_ref(), record)).await
+        change(self, move |store| store.swap_record(expected.as_ref(), record)).await
     }
 
     async fn exchange_once(
@@ -222,7 +234,7 @@ impl<S: Shared> Store for S {
         claim: Claim,
         key: String,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        self.run(Access::Change, move |store| store.exchange_once(&wave, &claim, &key)).await
+        change(self, move |store| store.exchange_once(&wave, &claim, &key)).await
     }
 
     async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
@@ -234,15 +246,23 @@ impl<S: Shared> Store for S {
     }
 
     async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
-        self.run(Access::Change, move |store| store.on(&namespace, |rules| rules.apply_retention(&ids))).await
+        change(self, move |store| store.on(&namespace, |rules| rules.apply_retention(&ids))).await
     }
 
     async fn check_writable(&self) -> Result<()> {
-        self.run(Access::Change, |store| {
+        change(self, |store| {
             store.keeper.common()?.openness.check(store.keeper.place())?;
             store.keeper.check_writable()
         })
         .await
+    }
+
+    async fn format(&self) -> Result<Format> {
+        self.run(Access::Look, |store| Ok(store.keeper.common()?.format)).await
+    }
+
+    async fn finalize(&self) -> Result<()> {
+        change(self, SnapshotStore::finalize).await
     }
 
     fn is_parallel(&self) -> bool {

@@ -21,10 +21,10 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// [`crate::Store::import`].
     pub fn import(&mut self, parcel: ExportChunk) -> Result<()> {
-        let openness = self.keeper.common()?.openness;
+        let Common { openness, format, .. } = self.keeper.common()?;
         openness.check_arriving(self.keeper.place())?;
         let mut common: Common = parcel.common;
-        common.openness = openness;
+        (common.openness, common.format) = (openness, format);
         // Save the counter first: skipping a number is harmless, but reusing one is not.
         self.keeper.save_common(&common)?;
         match parcel.contents {
@@ -59,6 +59,10 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// [`crate::Store::backup`].
     pub fn backup(&mut self, path: &Path) -> Result<()> {
+        // A damaged ledger can still be backed up.
+        if let Ok(common) = self.keeper.common() {
+            common.format.check_known("a backup", self.keeper.place())?;
+        }
         self.keeper.backup(path)
     }
 

@@ -26,7 +26,7 @@ use crate::json::Json;
 use crate::limit::LimitUsage;
 use crate::name::{Label, Namespace};
 use crate::rows::KeyRecord;
-use crate::{QueueConfig, State, Timestamp};
+use crate::{Format, QueueConfig, State, Timestamp};
 
 pub use claim::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
 pub use deliver::{Deliver, Delivered, Deliveries};
@@ -295,5 +295,15 @@ pub trait Store: Send + Sync {
     /// The time by the database's clock, if the store follows that instead of this machine's.
     async fn database_time(&self) -> Result<Option<Timestamp>> {
         Ok(None)
+    }
+
+    /// The ledger's format. It can be read even if this release is no longer admitted.
+    async fn format(&self) -> Result<Format> {
+        Err(Error::unsupported("format"))
+    }
+
+    /// Stops admitting releases older than this one. From its return on, they can only finish the jobs that they hold.
+    async fn finalize(&self) -> Result<()> {
+        Err(Error::unsupported("finalize"))
     }
 }

@@ -16,6 +16,8 @@ pub enum RecordKind {
     Drain,
     /// Marks a queue whose drain is starting.
     DrainStart,
+    /// The processes that use the ledger, by a random id.
+    Process,
     /// What a claim with an idempotency key has taken.
     Receipt,
     /// The digests of requests with an idempotency key.
@@ -39,6 +41,7 @@ impl RecordKind {
             Self::Audit => "audit",
             Self::Drain => "drain",
             Self::DrainStart => "drain-start",
+            Self::Process => "process",
             Self::Receipt => "claim",
             Self::Request => "request",
             Self::Schedule => "schedule",

@@ -153,6 +153,7 @@ impl Finding {
 
 /// Checks, without changing anything, that the source can be copied and that a target could accept its data.
 pub async fn check_copy_source(from: &dyn Store, now: Timestamp) -> Result<()> {
+    check_known_format(from, "the source").await?;
     let overview = from.queues(QueueFilter::default()).await?;
     if let Some(error) = overview.unreadable.first() {
         return Err(error.clone());
@@ -203,6 +204,8 @@ pub async fn copy_with_progress(
         check_copy_source(from, now).await?;
     }
     if !was_done {
+        check_known_format(from, names.0).await?;
+        check_known_format(to, names.1).await?;
         to.mark(Mark::Arriving { from: names.0.to_owned() }).await?;
         if let Err(error) = from.mark(Mark::Leaving { to: names.1.to_owned() }).await {
             if !has_left {
@@ -251,6 +254,13 @@ pub async fn abandon_copy(from: &dyn Store, to: Option<&dyn Store>, names: (&str
         }
     }
     from.mark(Mark::Staying { to: names.1.to_owned() }).await
+}
+
+async fn check_known_format(store: &dyn Store, place: &str) -> Result<()> {
+    match store.format().await {
+        Err(error) if error == Error::unsupported("format") => Ok(()),
+        format => format?.check_known("a copy", place),
+    }
 }
 
 async fn openness(store: &dyn Store) -> Result<Openness> {

@@ -6,20 +6,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use acta_core::internal::unknown::Unknown;
 use acta_core::memory::{Common, Contents};
 use acta_core::snapshot::SnapshotBackend;
 use acta_core::stats::Vitals;
-use acta_core::store::{Finding, Openness, Record};
-use acta_core::{Clock, Definition, Error, Family, JobId, Name, Namespace, QueueConfig, Result, Timestamp};
-use serde::{Deserialize, Serialize};
+use acta_core::store::Finding;
+use acta_core::{Clock, Error, Family, JobId, Name, Namespace, Result, Timestamp};
 
 use super::backup;
+use super::common;
 use super::disk::{self, Stamp, WriteLock, unavailable};
-use super::document::{self, Read};
+use super::document::{self, Kept, Read};
 use super::logs;
-use super::metadata::MAX_NUMBER;
 use super::stats;
-use super::text::{self, ParseError};
+use super::text::ParseError;
 use crate::turnstile::Turnstile;
 
 /// The subdirectory for each kind of queue.
@@ -60,6 +60,7 @@ pub struct Files {
 struct CachedCommon {
     text: Option<Vec<u8>>,
     common: Common,
+    unknown: Unknown,
     /// Row numbers have been allocated but not yet saved.
     is_ahead: bool,
 }
@@ -69,31 +70,9 @@ struct CachedCommon {
 struct CachedNamespace {
     text: Vec<u8>,
     contents: Option<Contents>,
+    kept: Kept,
     /// The namespace was repaired on loading. The next write saves the repairs.
     is_repaired: bool,
-}
-
-/// The file format of the ledger-wide data.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct CommonText {
-    last_number: u64,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    names: Vec<Name>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    definitions: Vec<Definition>,
-    #[serde(skip_serializing_if = "is_open")]
-    openness: Openness,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    policies: BTreeMap<Namespace, QueueConfig>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    records: Vec<Record>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    throttles: BTreeMap<Namespace, BTreeMap<String, acta_core::limit::Throttle>>,
-}
-
-fn is_open(openness: &Openness) -> bool {
-    *openness == Openness::Open
 }
 
 impl Files {
@@ -165,15 +144,15 @@ impl Files {
     }
 
     /// The current ledger-wide data.
-    fn kept(&mut self) -> Result<&mut CachedCommon> {
+    fn cached_common(&mut self) -> Result<&mut CachedCommon> {
         let path = self.root.join(COMMON);
         let text = disk::read(&path)?;
         if self.common.as_ref().is_none_or(|kept| kept.text != text) {
-            let common = match &text {
-                Some(bytes) => parse_common(&path, bytes)?,
-                None => self.rebuild_common()?,
+            let (common, unknown) = match &text {
+                Some(bytes) => parse_common(&self.root, bytes)?,
+                None => (self.rebuild_common()?, Unknown::default()),
             };
-            self.common = Some(CachedCommon { text, common, is_ahead: false });
+            self.common = Some(CachedCommon { text, common, unknown, is_ahead: false });
         }
         self.common.as_mut().ok_or_else(|| unavailable(&self.root, "the ledger's metadata is not loaded"))
     }
@@ -198,7 +177,7 @@ impl Files {
     fn find_repairs(&mut self, namespace: &Namespace) -> Result<Vec<String>> {
         let path = self.path(namespace);
         let Some(text) = disk::read(&path)? else { return Ok(Vec::new()) };
-        let mut common = self.kept()?.common.clone();
+        let mut common = self.cached_common()?.common.clone();
         Ok(parse(namespace, &path, &text, &mut common, self.clock.now())?.repairs)
     }
 
@@ -218,30 +197,18 @@ fn parse(namespace: &Namespace, path: &Path, text: &[u8], common: &mut Common, n
     read.map_err(|flaw| unreadable(path, flaw))
 }
 
-fn parse_common(path: &Path, bytes: &[u8]) -> Result<Common> {
-    let parse = |text| text::read::<CommonText>(text, text);
-    let decoded = utf8(bytes).and_then(parse).map_err(|flaw| unreadable(path, flaw))?;
-    if decoded.last_number > MAX_NUMBER {
-        let why = format!("lastNumber is more than {MAX_NUMBER}");
-        return Err(unreadable(path, ParseError { line: 1, column: 1, why }));
-    }
-    let mut common = Common::default();
-    common.last_number = decoded.last_number;
-    common.openness = decoded.openness;
-    common.policies = decoded.policies;
-    common.throttles = decoded.throttles;
-    for record in decoded.records {
-        common.put_record(record);
-    }
-    for name in &decoded.names {
-        common.add_name(name);
-    }
-    for definition in decoded.definitions {
-        common
-            .define(definition)
-            .map_err(|error| unreadable(path, ParseError { line: 1, column: 1, why: error.to_string() }))?;
-    }
-    Ok(common)
+/// A ledger that no longer admits this release may have a shape that it cannot read, which is then not reported as damage.
+fn parse_common(root: &Path, bytes: &[u8]) -> Result<(Common, Unknown)> {
+    utf8(bytes).and_then(common::read).map_err(|flaw| {
+        let refusal = utf8(bytes).ok().and_then(common::format).and_then(|f| f.check_admitted(root.display()).err());
+        refusal.unwrap_or_else(|| unreadable(&root.join(COMMON), flaw))
+    })
+}
+
+/// Fails if the ledger does not admit this release. Other faults are left to the calls that meet them.
+pub(super) fn check_admitted(root: &Path) -> Result<()> {
+    let bytes = disk::read(&root.join(COMMON)).unwrap_or_default().unwrap_or_default();
+    utf8(&bytes).ok().and_then(common::format).map_or(Ok(()), |format| format.check_admitted(root.display()))
 }
 
 /// A file that can't be read, as a finding.
@@ -300,20 +267,21 @@ impl SnapshotBackend for Files {
         let path = self.path(namespace);
         let Some(text) = disk::read(&path)? else { return Ok(None) };
         self.traffic.reads += 1;
-        if let Some(CachedNamespace { text: same, contents: Some(contents), is_repaired }) = before
-            && same == text
+        if let Some(mut same) = before.filter(|before| before.text == text)
+            && let Some(contents) = same.contents.take()
         {
-            self.seen.insert(namespace.clone(), CachedNamespace { text, contents: None, is_repaired });
+            self.seen.insert(namespace.clone(), same);
             return Ok(Some(contents));
         }
-        let mut common = self.kept()?.common.clone();
-        let Read { contents, repairs } = parse(namespace, &path, &text, &mut common, self.clock.now())?;
-        let kept = self.kept()?;
-        if common != kept.common {
-            kept.common = common;
-            kept.is_ahead = true;
+        let mut common = self.cached_common()?.common.clone();
+        let Read { contents, repairs, kept } = parse(namespace, &path, &text, &mut common, self.clock.now())?;
+        let cached = self.cached_common()?;
+        if common != cached.common {
+            cached.common = common;
+            cached.is_ahead = true;
         }
-        self.seen.insert(namespace.clone(), CachedNamespace { text, contents: None, is_repaired: !repairs.is_empty() });
+        let is_repaired = !repairs.is_empty();
+        self.seen.insert(namespace.clone(), CachedNamespace { text, contents: None, kept, is_repaired });
         Ok(Some(contents))
     }
 
@@ -328,19 +296,20 @@ impl SnapshotBackend for Files {
     }
 
     fn save(&mut self, contents: Contents) -> Result<()> {
-        let kept = self.kept()?;
-        if kept.is_ahead {
-            let common = kept.common.clone();
+        let cached = self.cached_common()?;
+        if cached.is_ahead {
+            let common = cached.common.clone();
             self.save_common(&common)?;
         }
         let namespace = contents.queue.namespace.clone();
         let path = self.path(&namespace);
         // Manual edits do not take the lock.
-        let before = self.seen.remove(&namespace).map(|seen| seen.text);
+        let (before, kept) = self.seen.remove(&namespace).map(|seen| (seen.text, seen.kept)).unzip();
+        let kept = kept.unwrap_or_default();
         if disk::read(&path)? != before {
             return Err(unavailable(&path, "was modified by another program during this operation"));
         }
-        let text = document::write(&contents).map_err(|error| unavailable(&path, error))?;
+        let text = document::write(&contents, &kept).map_err(|error| unavailable(&path, error))?;
         let replaced = disk::stamp(&path);
         self.write(&path, &text)?;
         if let Some(stamp) = self.stamps.get_mut(&namespace).filter(|stamp| **stamp == replaced) {
@@ -348,7 +317,9 @@ impl SnapshotBackend for Files {
             *stamp = disk::stamp(&path);
         }
         self.traffic.writes += 1;
-        self.seen.insert(namespace, CachedNamespace { text, contents: Some(contents), is_repaired: false });
+        // With unknown data, the next call parses the file again, so that what was left out now cannot return.
+        let contents = kept.is_empty().then_some(contents);
+        self.seen.insert(namespace, CachedNamespace { text, contents, kept, is_repaired: false });
         Ok(())
     }
 
@@ -397,7 +368,7 @@ impl SnapshotBackend for Files {
 
     fn examine(&mut self) -> Result<Vec<Finding>> {
         let mut findings = Vec::new();
-        if let Err(error) = self.kept() {
+        if let Err(error) = self.cached_common() {
             findings.push(unreadable_finding(error, "correct the file at that position, or restore it from a backup"));
         }
         for namespace in self.namespaces()? {
@@ -434,7 +405,8 @@ impl SnapshotBackend for Files {
 
     fn save_vitals(&mut self, namespace: &Namespace, vitals: Vitals) -> Result<()> {
         let path = self.vitals_path(namespace);
-        let text = stats::write(&vitals).map_err(|error| unavailable(&path, error))?;
+        let before = self.vitals.get(namespace).map(|(text, _)| text.as_slice());
+        let text = stats::write(&vitals, before).map_err(|error| unavailable(&path, error))?;
         match &self.tick {
             Some(tick) => disk::replace_unsynced(&path, &text, tick)?,
             None => return Err(unavailable(&path, "cannot be written without the lock")),
@@ -444,25 +416,19 @@ impl SnapshotBackend for Files {
     }
 
     fn common(&mut self) -> Result<Common> {
-        Ok(self.kept()?.common.clone())
+        Ok(self.cached_common()?.common.clone())
     }
 
     fn save_common(&mut self, common: &Common) -> Result<()> {
-        let text = CommonText {
-            last_number: common.last_number,
-            names: common.names().cloned().collect(),
-            definitions: common.definitions().cloned().collect(),
-            openness: common.openness.clone(),
-            throttles: common.throttles.clone(),
-            policies: common.policies.clone(),
-            records: common.records().cloned().collect(),
-        };
         let path = self.root.join(COMMON);
-        let mut bytes = serde_json::to_vec_pretty(&text).map_err(|error| unavailable(&path, error))?;
-        bytes.push(b'\n');
+        let unknown = self.cached_common()?.unknown.clone();
+        let bytes = common::write(common, &unknown, |queue| self.path(queue).exists());
+        let bytes = bytes.map_err(|error| unavailable(&path, error))?;
         self.common = None;
         self.write(&path, &bytes)?;
-        self.common = Some(CachedCommon { text: Some(bytes), common: common.clone(), is_ahead: false });
+        // What was left out now must not return with a later object of the same name.
+        let unknown = if unknown.is_empty() { unknown } else { parse_common(&self.root, &bytes)?.1 };
+        self.common = Some(CachedCommon { text: Some(bytes), common: common.clone(), unknown, is_ahead: false });
         Ok(())
     }
 }

@@ -1,8 +1,9 @@
 //! Reads and writes a queue file: the public items, followed by the ledger's metadata.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use acta_core::history::Entry;
+use acta_core::internal::unknown::{Step, Unknown};
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::{KeyRecord, Lane, Queue};
 use acta_core::{Item, Job, JobId, Label, Namespace, QueueSettings, State, Timestamp};
@@ -10,6 +11,7 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 
+use super::events::{self, Event, UnknownEvents};
 use super::job_record;
 use super::metadata::{JobMetadata, MAX_NUMBER};
 use super::reconcile;
@@ -31,6 +33,20 @@ struct Key {
 pub(super) struct Read {
     pub(super) contents: Contents,
     pub(super) repairs: Vec<String>,
+    pub(super) kept: Kept,
+}
+
+/// Unknown data that [`Contents`] has no place for: that which is not directly in the queue or in an item.
+#[derive(Debug, Default)]
+pub(super) struct Kept {
+    members: Unknown,
+    events: UnknownEvents,
+}
+
+impl Kept {
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty() && self.events.is_empty()
+    }
 }
 
 /// Parses the file of `namespace`. Items without a row number get one from `common`.
@@ -53,6 +69,7 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
     let keys: BTreeMap<Label, Key> = members.read(text, "keys")?.unwrap_or_default();
     let events = members.take(text, "events")?;
     let mut contents = Contents::new(Queue { namespace: namespace.clone(), settings, paused });
+    let mut unknown_paths = members.take_unknown_inside();
     contents.foreign.of_queue = members.into_unknown();
 
     let mut read = Vec::with_capacity(items.len());
@@ -73,6 +90,10 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
             ));
         }
         let job = job_record::read(&contents.queue, text, &id, &mut fields, &aside, now, &mut repairs)?;
+        let inside = fields.take_unknown_inside();
+        if !inside.is_empty() {
+            unknown_paths.extend(text::below(&[Step::Member("items".into()), Step::Element(index)], inside));
+        }
         read.push((job, aside, fields.into_unknown()));
     }
     repairs.extend(reconcile::number(namespace, common, read.iter_mut().map(|(job, aside, _)| (job, &*aside))));
@@ -93,34 +114,17 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
         jobs.push((job.row, job));
     }
     contents.jobs = jobs.into_iter().collect();
-    contents.history = history(text, events, &rows)?;
+    let events = events.map(|events| events::read(text, events, &rows)).transpose()?.unwrap_or_default();
+    contents.history = events.history;
+    unknown_paths.extend(events.unknown_members);
+    let kept = Kept { members: Unknown::at(text, &unknown_paths), events: events.of_unknown_kinds };
     for (key, record) in keys {
         let Key { item: id, state, digest, expires_at } = record;
         contents.keys.insert(key, KeyRecord { id, state, digest, expires_at });
     }
     repairs.extend(reconcile::keys(&mut contents, &rows, now));
     repairs.extend(reconcile::lanes(&mut contents, &paused_lanes, now));
-    Ok(Read { contents, repairs })
-}
-
-fn history(text: &str, events: Option<&str>, rows: &HashMap<JobId, u64>) -> Result<Vec<Entry>, ParseError> {
-    let mut history = Vec::new();
-    let parts: Vec<&RawValue> = events.map_or(Ok(Vec::new()), |events| text::read(text, events))?;
-    for part in parts {
-        let mut fields: Fields<'_> = text::read(text, part.get())?;
-        let id: Option<JobId> = fields.read(text, "item")?;
-        let mut entry: Entry = text::read(text, part.get())?;
-        entry.row = match &id {
-            None => None,
-            Some(id) => match rows.get(id) {
-                Some(row) => Some(*row),
-                // The entry's item was removed from the file.
-                None => continue,
-            },
-        };
-        history.push(entry);
-    }
-    Ok(history)
+    Ok(Read { contents, repairs, kept })
 }
 
 fn stored_key(record: &KeyRecord) -> Key {
@@ -128,14 +132,18 @@ fn stored_key(record: &KeyRecord) -> Key {
     Key { item: id, state, digest, expires_at }
 }
 
-/// Serialises a namespace.
-pub(super) fn write(contents: &Contents) -> serde_json::Result<Vec<u8>> {
-    let mut text = serde_json::to_vec_pretty(&Document(contents))?;
-    text.push(b'\n');
-    Ok(text)
+/// Serialises a namespace, with what a later release had written into its file.
+pub(super) fn write(contents: &Contents, kept: &Kept) -> serde_json::Result<Vec<u8>> {
+    let ids = LazyCell::new(|| contents.jobs.values().map(|job| job.identity.id.as_str()).collect::<HashSet<_>>());
+    let events = events::merged(contents, &kept.events, |id| ids.contains(id));
+    text::write(&Document(contents, events), &kept.members, &|path| match path {
+        ["settings" | "ledger"] => true,
+        ["ledger", id] | ["ledger", id, "attributes"] => ids.contains(id),
+        _ => false,
+    })
 }
 
-struct Document<'a>(&'a Contents);
+struct Document<'a>(&'a Contents, Vec<Event<'a>>);
 
 #[derive(Serialize)]
 struct ItemRecord<'a> {
@@ -145,17 +153,9 @@ struct ItemRecord<'a> {
     unknown: Members<'a>,
 }
 
-#[derive(Serialize)]
-struct Event<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    item: Option<&'a JobId>,
-    #[serde(flatten)]
-    entry: &'a Entry,
-}
-
 impl Serialize for Document<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Contents { queue, jobs, lanes, keys, history, signals, steps, foreign } = self.0;
+        let Contents { queue, jobs, lanes, keys, signals, steps, foreign, .. } = self.0;
         let mut in_order: Vec<&Job> = jobs.values().collect();
         in_order.sort_by_key(|job| job.standing.place);
         let mut map = serializer.serialize_map(None)?;
@@ -191,10 +191,8 @@ impl Serialize for Document<'_> {
         if !keys.is_empty() {
             map.serialize_entry("keys", &keys)?;
         }
-        if !history.is_empty() {
-            let id_of = |row: u64| jobs.get(&row).map(|job| &job.identity.id);
-            let events = history.iter().map(|entry| Event { item: entry.row.and_then(id_of), entry });
-            map.serialize_entry("events", &events.collect::<Vec<_>>())?;
+        if !self.1.is_empty() {
+            map.serialize_entry("events", &self.1)?;
         }
         for (name, value) in &foreign.of_queue {
             map.serialize_entry(name, value)?;

@@ -6,8 +6,10 @@
 
 mod backend;
 mod backup;
+mod common;
 mod disk;
 mod document;
+mod events;
 mod job_record;
 mod logs;
 mod metadata;
@@ -21,13 +23,14 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
 use acta_core::random::Random;
-use acta_core::snapshot::{Access, Shared, SnapshotStore};
-use acta_core::{Changes, Clock, Error, Namespace, Result, SystemClock};
+use acta_core::snapshot::{Access, Shared, SnapshotBackend as _, SnapshotStore};
+use acta_core::store::RecordKind;
+use acta_core::{Changes, Clock, Error, Format, Namespace, Result, Store as _, SystemClock};
 use tokio::sync::oneshot;
 
 pub use backend::{Files, Traffic};
 
-use crate::filesystem;
+use crate::{MigrateOptions, filesystem};
 
 /// Options for opening a file ledger.
 pub struct Options {
@@ -61,13 +64,14 @@ pub struct FileStore {
 impl FileStore {
     /// Opens the ledger in the directory `root`. The first write creates the directory if necessary.
     ///
-    /// Rejects network file systems.
+    /// Rejects network file systems, and a ledger that does not admit this release.
     pub fn open(root: impl AsRef<Path>, options: Options) -> Result<Self> {
         let root = root.as_ref().to_owned();
         if root.exists() && !root.is_dir() {
             return Err(disk::unavailable(&root, "is not a folder"));
         }
         filesystem::refuse_network(&root.join("queues"))?;
+        backend::check_admitted(&root)?;
         let random = match options.random {
             Some(random) => random,
             None => Box::new(crate::random::system_random()?),
@@ -85,6 +89,22 @@ impl FileStore {
     /// The ledger's directory.
     pub fn root(&self) -> &Path {
         &self.root
+    }
+
+    /// Records this release's format. The files need no other change.
+    pub(crate) async fn migrate(&self, options: &MigrateOptions) -> Result<()> {
+        let before = self.format().await?;
+        let after = before.migrated_by(Format::RELEASE);
+        if after == before {
+            return Ok(());
+        }
+        options.check_processes(&self.records(RecordKind::Process.name().into(), None).await?, after.oldest)?;
+        self.run(Access::Change, |store| {
+            let mut common = store.keeper.common()?;
+            common.format = common.format.migrated_by(Format::RELEASE);
+            store.keeper.save_common(&common)
+        })
+        .await
     }
 
     /// Counts this store's reads and writes of queue files.

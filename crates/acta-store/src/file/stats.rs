@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use acta_core::Timestamp;
+use acta_core::internal::unknown;
 use acta_core::stats::{Flow, Registered, Vitals};
 use serde::{Deserialize, Serialize};
 
@@ -33,13 +34,14 @@ pub(super) fn read(text: &[u8]) -> Vitals {
     }
 }
 
-pub(super) fn write(vitals: &Vitals) -> serde_json::Result<Vec<u8>> {
+/// `before` is the file that is replaced.
+pub(super) fn write(vitals: &Vitals, before: Option<&[u8]>) -> serde_json::Result<Vec<u8>> {
     let row = |(at, flow): (&Timestamp, &Flow)| {
         let Flow { added, claimed, succeeded, failed, cancelled } = *flow;
         (at.as_millis() / MINUTE_MS, added, claimed, succeeded, failed, cancelled)
     };
     let minutes = vitals.minutes.iter().map(row).collect();
-    let mut text = serde_json::to_vec(&Text { workers: vitals.workers.values().cloned().collect(), minutes })?;
-    text.push(b'\n');
-    Ok(text)
+    let text = Text { workers: vitals.workers.values().cloned().collect(), minutes };
+    let text = unknown::rewrite(before.and_then(|bytes| str::from_utf8(bytes).ok()), &text)?;
+    Ok((text + "\n").into_bytes())
 }

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use acta_core::Json;
+use acta_core::internal::unknown::{self, Path, Step, Unknown};
 use serde::de::{DeserializeOwned, MapAccess, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -16,6 +17,8 @@ pub(super) struct Fields<'t> {
     /// Where the next search starts. Fields are usually taken in file order.
     next: usize,
     first: Option<&'t str>,
+    /// The unknown members inside the fields that were parsed.
+    unknown_inside: Vec<Path>,
 }
 
 /// A parse error and its location.
@@ -61,6 +64,31 @@ pub(super) fn read<'t, T: Deserialize<'t>>(text: &str, part: &'t str) -> Result<
     serde_json::from_str(part).map_err(|error| ParseError::of(text, part, &error))
 }
 
+/// Like [`read`], and also returns the paths of the members that `T` does not have.
+pub(super) fn read_known<'t, T: Deserialize<'t>>(text: &str, part: &'t str) -> Result<(T, Vec<Path>), ParseError> {
+    unknown::parse(part).map_err(|error| ParseError::of(text, part, &error))
+}
+
+/// Serialises a file, with the unknown members of its last version. See [`Unknown::restore`].
+pub(super) fn write(
+    known: &impl Serialize,
+    unknown: &Unknown,
+    is_implied: &dyn Fn(&[&str]) -> bool,
+) -> serde_json::Result<Vec<u8>> {
+    let mut text = serde_json::to_string_pretty(known)?;
+    if !unknown.is_empty() {
+        let whole = serde_json::to_string_pretty(&unknown.restore(&text, is_implied)?)?;
+        text = whole;
+    }
+    text.push('\n');
+    Ok(text.into_bytes())
+}
+
+/// Paths inside a value, as seen from where that value is at `start`.
+pub(super) fn below(start: &[Step], paths: Vec<Path>) -> impl Iterator<Item = Path> {
+    paths.into_iter().map(move |path| [start, &path].concat())
+}
+
 impl<'t> Fields<'t> {
     /// Removes a field and returns its raw JSON, or `None` if it is missing.
     pub(super) fn take(&mut self, text: &str, name: &str) -> Result<Option<&'t str>, ParseError> {
@@ -81,9 +109,19 @@ impl<'t> Fields<'t> {
         match self.take(text, name)? {
             None | Some("null") => Ok(None),
             Some(part) => {
-                read(text, part).map(Some).map_err(|flaw| ParseError { why: format!("{name}: {}", flaw.why), ..flaw })
+                let named = |flaw: ParseError| ParseError { why: format!("{name}: {}", flaw.why), ..flaw };
+                let (value, unknown) = read_known(text, part).map_err(named)?;
+                if !unknown.is_empty() {
+                    self.unknown_inside.extend(below(&[Step::Member(name.into())], unknown));
+                }
+                Ok(Some(value))
             }
         }
+    }
+
+    /// The paths of the unknown members inside the fields that were parsed.
+    pub(super) fn take_unknown_inside(&mut self) -> Vec<Path> {
+        std::mem::take(&mut self.unknown_inside)
     }
 
     /// An error about the whole object, located at its first field.
@@ -115,7 +153,7 @@ impl<'de> Deserialize<'de> for Fields<'de> {
                     members.push((name, Some(map.next_value()?)));
                 }
                 let first = members.first().and_then(|(_, raw)| *raw).map(RawValue::get);
-                Ok(Fields { members, next: 0, first })
+                Ok(Fields { members, next: 0, first, unknown_inside: Vec::new() })
             }
         }
         deserializer.deserialize_map(Members)

@@ -1,16 +1,17 @@
-//! Operator actions, definitions, queue settings and the deletion of queues.
+//! Operator actions, definitions, queue settings, the deletion of queues and the end of an upgrade.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use acta_core::QueueConfig;
-use acta_core::internal::{join_config, split_config};
+use acta_core::internal::{join_config, split_config, unknown};
 use acta_core::rows::Queue;
 use acta_core::store::{Action, Define, Hold, Operated, Operation};
-use acta_core::{Clock, Error, JobId, Namespace, Result};
+use acta_core::{Clock, Error, Format, JobId, Namespace, Result};
 
 use super::PostgresStore;
-use super::codec::get;
+use super::codec::{self, get};
+use super::migrate::raise_format;
 use super::session::{NamespaceNumber, Session, params, statement};
 use super::transaction::{existing, with_rules};
 
@@ -132,8 +133,20 @@ pub(super) fn write_config(
 ) -> Result<(NamespaceNumber, Queue)> {
     let (settings, policy) = split_config(config);
     let (ns, queue) = session.configure(namespace, &settings)?;
-    session.execute(statement!("save_policy"), params![ns => INT4, serde_json::json!(policy).to_string() => TEXT])?;
+    let stored = session.one(statement!("policy"), params![namespace.to_string() => TEXT])?;
+    let text =
+        unknown::rewrite(Some(get(&stored, 0)?), &policy).map_err(|error| session.unreadable("policy", error))?;
+    session.execute(statement!("save_policy"), params![ns => INT4, text => TEXT])?;
     Ok((ns, queue))
+}
+
+/// Waits for the writes in progress, so that none by an older release commits afterwards.
+pub(super) fn finalize(session: &Session, attempts: &Attempts) -> Result<()> {
+    attempts.bound_next(session)?;
+    session.all(statement!("exclude_own_writers"), &[])?;
+    session.all(statement!("begin"), &[])?;
+    let Format { version, oldest, .. } = codec::format(&session.one(statement!("format"), &[])?)?.finalized();
+    session.command(&raise_format(version, oldest))
 }
 
 /// Hides the queue, and frees its name. `acta._purge` deletes its data.

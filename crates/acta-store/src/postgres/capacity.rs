@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use acta_core::Format;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -22,13 +23,28 @@ const RESERVE_FROM: usize = 4;
 /// The kind of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Call {
-    /// A heartbeat, a readiness check or a token lookup. It is short, and waits only for locks on the whole ledger.
+    /// A readiness check or a token lookup. It is short, and waits only for locks on the whole ledger.
     Urgent,
+    /// Urgent, and allowed even if the ledger no longer admits this release.
+    Heartbeat,
+    /// A settle or a report. It too is allowed to a release that is no longer admitted.
+    Result,
     /// Gives up early, because its worker's results wait behind it while their leases run out.
     Exchange,
     /// Gives up early, because the relay has other queues to serve.
     Delivery,
     Other,
+}
+
+impl Call {
+    fn is_urgent(self) -> bool {
+        matches!(self, Self::Urgent | Self::Heartbeat)
+    }
+
+    /// The value of the setting `acta.format`, by which the functions decide whether the caller is admitted.
+    pub(super) fn declared_format(self) -> String {
+        if matches!(self, Self::Heartbeat | Self::Result) { String::new() } else { Format::CURRENT.to_string() }
+    }
 }
 
 #[derive(Debug)]
@@ -53,7 +69,7 @@ impl Capacity {
 
     /// Waits for the right to use a connection.
     pub(super) async fn admit(&self, call: Call) -> OwnedSemaphorePermit {
-        if call != Call::Urgent {
+        if !call.is_urgent() {
             let _front = self.line.lock().await;
             return acquire(&self.shared).await;
         }
@@ -73,7 +89,7 @@ impl Capacity {
         let limit = match call {
             Call::Exchange => Duration::from_secs(1),
             Call::Delivery => Duration::from_secs(2),
-            Call::Urgent | Call::Other => LOCK_WAIT,
+            Call::Urgent | Call::Heartbeat | Call::Result | Call::Other => LOCK_WAIT,
         };
         let deadline = Instant::now() + limit;
         LockBudget { capacity: self, call, deadline, pause: BRIEF_WAIT / 2, long_wait: None, blocked: None }
@@ -102,7 +118,7 @@ impl LockBudget<'_> {
     /// The `lock_timeout` of the next attempt, in milliseconds.
     pub(super) fn timeout_ms(&mut self) -> String {
         let mut wait = self.left();
-        if self.call != Call::Urgent && self.long_wait.is_none() {
+        if !self.call.is_urgent() && self.long_wait.is_none() {
             self.long_wait = Arc::clone(&self.capacity.long_waits).try_acquire_owned().ok();
             if self.long_wait.is_none() {
                 let blocked = u32::try_from(Arc::strong_count(&self.capacity.blocked)).unwrap_or(u32::MAX);

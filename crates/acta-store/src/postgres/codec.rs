@@ -250,6 +250,10 @@ pub(super) fn entry(row: &Row) -> Result<Entry> {
     })
 }
 
+pub(super) fn format(row: &Row) -> Result<acta_core::Format> {
+    Ok(acta_core::Format::of(get::<i32>(row, 0)?.unsigned_abs(), get::<i32>(row, 1)?.unsigned_abs()))
+}
+
 /// The offset from a state's counter to its business failure counter.
 const BUSINESS: i16 = 16;
 /// The number of counters per namespace.

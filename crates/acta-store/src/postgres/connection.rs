@@ -141,8 +141,10 @@ impl Connections {
         params: &[Param<'_>],
     ) -> Result<Vec<Row>> {
         // The condition is evaluated once, before the query. It costs no round trip and leaves no session state.
-        let last = params.len() + 1;
-        let sql = &format!("SELECT * FROM ({sql}) q WHERE (SELECT set_config('lock_timeout', ${last}, true)) <> ''");
+        let (last, format) = (params.len() + 1, call.declared_format());
+        let settings =
+            format!("set_config('lock_timeout', ${last}, true) || set_config('acta.format', '{format}', true)");
+        let sql = &format!("SELECT * FROM ({sql}) q WHERE (SELECT {settings}) <> ''");
         Box::pin(self.bounded(call, |client, lock_timeout| async move {
             let params = [params, &[(&lock_timeout, Type::TEXT)]].concat();
             client.attend(self.query(&client, sql, &params)).await.map_err(|error| client.commit_error(family, &error))

@@ -90,11 +90,23 @@ impl Connector {
 
     /// Tries each host in turn. The driver's own timeout covers only TCP, so a frozen server would block it for ever.
     pub(super) async fn connect(&self, application_name: Option<&str>) -> Result<(Client, Transport)> {
+        self.connect_with(application_name, "").await
+    }
+
+    /// Like [`Connector::connect`], with further start-up options.
+    pub(super) async fn connect_with(
+        &self,
+        application_name: Option<&str>,
+        options: &str,
+    ) -> Result<(Client, Transport)> {
         let ((hosts, tls), mut errors) = (self.credentials(), Vec::new());
         for (index, host) in hosts.iter().enumerate().cycle().skip(self.preferred.load(Relaxed)).take(hosts.len()) {
             let mut host = host.clone();
             if let Some(name) = application_name {
                 host.application_name(name);
+            }
+            if !options.is_empty() {
+                host.options(format!("{} {options}", host.get_options().unwrap_or_default()));
             }
             let limit = host.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
             // Leaves time for a second address of the same name.

@@ -114,6 +114,7 @@ fn refused(place: String, family: Option<Family>, refusal: &Refused, message: &s
                 _ => Error::Unavailable { place, why: message.into() },
             };
         }
+        "format" => return Error::not_admitted(place, refusal.given.parse().unwrap_or(u32::MAX)),
         "invalid" => {
             validation_error(family, refusal).unwrap_or_else(|| Error::invalid("job", &refusal.given, message))
         }

@@ -8,7 +8,7 @@ use acta_core::store::Finding;
 
 use super::PostgresStore;
 use super::capacity::Call;
-use super::codec::get;
+use super::codec::{self, get};
 use super::session::{Session, params, statement};
 
 /// The output of the query `schema_objects` on a new ledger. A test keeps it current.
@@ -57,6 +57,14 @@ fn schema_objects(session: &Session) -> Result<BTreeSet<String>> {
 }
 
 fn check_schema(session: &Session) -> Result<Vec<Finding>> {
+    if get(&session.one(statement!("is_migrating"), &[])?, 0)? {
+        let fix = "unless it is still running, resume it with the newer release's `orchestrator migrate`";
+        return Ok(vec![Finding::new(session.place(), "a migration has not finished", fix)]);
+    }
+    // Only the later release knows what its migrations have changed.
+    if codec::format(&session.one(statement!("format"), &[])?)?.is_newer() {
+        return Ok(Vec::new());
+    }
     let actual = schema_objects(session)?;
     let fix = "recreate it; `orchestrator migrate --sql` on an empty database prints its definition";
     let missing = EXPECTED_SCHEMA.lines().filter(|object| !actual.contains(*object));

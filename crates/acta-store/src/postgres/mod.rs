@@ -64,19 +64,19 @@ use acta_core::store::{
     Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page,
     PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
 };
-use acta_core::{Clock, Error, JobId, Json, Label, Namespace, Result, Seeded, Store, SystemClock, Timestamp};
+use acta_core::{Clock, Error, Format, JobId, Json, Label, Namespace, Result, Seeded, Store, SystemClock, Timestamp};
 use acta_core::{QueueConfig, internal};
 use async_trait::async_trait;
 use tokio::sync::Mutex;
 
 use crate::internal::batcher::Batcher;
-use crate::migration::Migration;
+use crate::log_files::LogFiles;
+use crate::migration::{MigrateOptions, Migration, Pending};
 use crate::random::system_random;
 use connection::Connections;
 use notify::Notifier;
 use random::{RandomBuffer, RandomValues};
 
-pub(crate) use migrate::BEGIN_MIGRATION;
 pub use migrate::pending;
 pub use url::Url;
 
@@ -115,6 +115,7 @@ pub struct PostgresStore {
     reports: Arc<Batcher<Report, ()>>,
     /// Whether the last trial write succeeded.
     has_room: AtomicBool,
+    pub(crate) log_files: LogFiles,
 }
 
 impl PostgresStore {
@@ -131,17 +132,29 @@ impl PostgresStore {
             rng: std::sync::Mutex::new(system_random()?),
             reports: Arc::default(),
             has_room: AtomicBool::new(false),
+            log_files: LogFiles::default(),
         })
     }
 
-    /// Creates the ledger if it is missing. Rejects an older, newer, incomplete or unrelated schema.
+    /// Creates the ledger if it is missing. Rejects an older, incomplete or unrelated schema, and a ledger that no longer
+    /// admits this release.
     pub async fn create_or_accept(&self) -> Result<()> {
         migrate::create_or_accept(&self.db).await
     }
 
     /// Creates or upgrades the schema and returns the migrations applied.
     pub async fn migrate(&self) -> Result<Vec<&'static Migration>> {
-        migrate::migrate(&self.db).await
+        self.migrate_with(&MigrateOptions::default()).await
+    }
+
+    pub(crate) async fn migrate_with(&self, options: &MigrateOptions) -> Result<Vec<&'static Migration>> {
+        migrate::migrate(&self.db, &migrate::RELEASE, options).await
+    }
+
+    /// What is left to migrate, and a script that does it as [`PostgresStore::migrate`] would.
+    pub(crate) async fn pending(&self) -> Result<(Pending, Option<String>)> {
+        let plan = migrate::plan(&self.db).await?;
+        Ok((plan.pending(), plan.script()))
     }
 
     /// Whether there is a ledger, of any version.
@@ -151,7 +164,7 @@ impl PostgresStore {
 
     /// The version of the ledger's schema, if there is a ledger.
     pub async fn version(&self) -> Result<Option<i64>> {
-        migrate::inspect(&self.db, &self.db.get().await?).await
+        migrate::version(&self.db).await
     }
 
     /// Notifies the namespace's workers in all processes, after an external transaction has added jobs. Returns once
@@ -402,11 +415,14 @@ impl Store for PostgresStore {
     }
 
     async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
-        self.read(move |session| logs::read(session, &id, offset)).await
+        let job = id.clone();
+        self.log_files.read(&id, offset, |offset| self.read(move |session| logs::read(session, &job, offset))).await
     }
 
     async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
-        self.read(move |session| logs::jobs(session, &namespace)).await
+        let queue = namespace.clone();
+        let stored = self.read(move |session| logs::jobs(session, &queue)).await?;
+        self.log_files.add_jobs(self, &namespace, stored).await
     }
 
     async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
@@ -468,6 +484,16 @@ impl Store for PostgresStore {
         let rows =
             if self.clock.is_some() { Vec::new() } else { self.db.all(None, query!("postgres/now"), &[]).await? };
         rows.first().map(|row| codec::get(row, 0).map(Timestamp::from_millis)).transpose()
+    }
+
+    async fn format(&self) -> Result<Format> {
+        let rows = self.db.all_as(capacity::Call::Urgent, None, query!("postgres/format"), &[]).await?;
+        codec::format(rows.first().ok_or_else(|| self.db.unreadable("acta.ledger", "has no row"))?)
+    }
+
+    async fn finalize(&self) -> Result<()> {
+        let attempts = admin::Attempts::default();
+        self.write(move |session| admin::finalize(session, &attempts)).await
     }
 
     fn is_parallel(&self) -> bool {

@@ -1,6 +1,7 @@
 //! Read-only queries.
 
 use acta_core::history::Entry;
+use acta_core::internal::is_known_event;
 use acta_core::store::{Found, Overview, QueueFilter};
 use acta_core::{Error, JobId, Namespace, QueueConfig, Result, Rules, Seeded};
 
@@ -92,7 +93,8 @@ impl PostgresStore {
     pub(super) async fn history_of(&self, id: JobId) -> Result<Vec<Entry>> {
         self.read_rows(move |session| {
             let (_, row) = locate(session, &id)?;
-            session.all(statement!("history"), params![row => INT8])?.iter().map(codec::entry).collect()
+            let rows = session.all(statement!("history"), params![row => INT8])?;
+            rows.iter().filter(|row| get(row, 2).is_ok_and(is_known_event)).map(codec::entry).collect()
         })
         .await
     }

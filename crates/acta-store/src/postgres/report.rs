@@ -37,7 +37,7 @@ impl PostgresStore {
             let open: Vec<_> = beats.beats.iter().zip(&mut results).filter(|(_, result)| result.is_none()).collect();
             let claimants = Claimants::new(&beats.namespace, open.iter().map(|((id, claimant), _)| (id, claimant)));
             let params = claimants.params(params![lease => INT8, now => INT8, worker => TEXT]);
-            let rows = self.db.all_as(Call::Urgent, None, sql, &params).await?;
+            let rows = self.db.all_as(Call::Heartbeat, None, sql, &params).await?;
             for (row, ((id, claimant), result)) in rows.iter().zip(open) {
                 *result = match get(row, 0)? {
                     Some("busy") => None,
@@ -91,7 +91,8 @@ async fn send_distinct(db: &Connections, now: Option<i64>, reports: &[Report]) -
     let texts = column(reports, |report| Some(text_of(report)?.replace('\0', "\u{fffd}")));
     let mut results = vec![Ok(()); reports.len()];
     for row in db
-        .all(
+        .all_as(
+            Call::Result,
             None,
             statement!("report"),
             &claimants.params(params![names => TEXT_ARRAY, texts => TEXT_ARRAY, now => INT8]),

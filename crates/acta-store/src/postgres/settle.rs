@@ -100,7 +100,7 @@ impl PostgresStore {
             !claim.is_empty(),
         );
         let (call, sql) = if claim.is_empty() {
-            (Call::Other, statement!("settle"))
+            (Call::Result, statement!("settle"))
         } else {
             (Call::Exchange, statement!("exchange"))
         };

@@ -101,10 +101,10 @@ impl PostgresStore {
         call: Call,
         work: impl Fn(&Session) -> Result<T> + Send + Sync + 'static,
     ) -> Result<T> {
-        let work = Arc::new(work);
+        let (work, format) = (Arc::new(work), call.declared_format());
         let attempt = |client, lock_timeout| {
-            let (work, begin) =
-                (Arc::clone(&work), format!("{BEGIN_WRITE}; {NO_SCANS}; SET LOCAL lock_timeout = {lock_timeout}"));
+            let settings = format!("SET LOCAL lock_timeout = {lock_timeout}; SET LOCAL acta.format = '{format}'");
+            let (work, begin) = (Arc::clone(&work), format!("{BEGIN_WRITE}; {NO_SCANS}; {settings}"));
             self.transaction_on(client, begin, move |session| work(session))
         };
         self.db.bounded(call, attempt).await

@@ -1,6 +1,6 @@
-//! Queue settings and the deletion of queues.
+//! Queue settings, the deletion of queues, and the end of an upgrade.
 
-use acta_core::internal::{join_config, split_config};
+use acta_core::internal::{join_config, split_config, unknown};
 use acta_core::{Error, Namespace, QueueConfig, Result};
 
 use super::connection::statement;
@@ -23,7 +23,8 @@ pub(super) fn swap_config(
     }
     let (settings, policy) = split_config(new);
     session.configure(namespace, &settings)?;
-    let text = serde_json::to_string(&policy).map_err(|error| session.db.unreadable("policy", error))?;
+    let stored: Option<String> = session.db.first(statement!("policy"), [namespace.to_string()], |row| row.get(0))?;
+    let text = unknown::rewrite(stored.as_deref(), &policy).map_err(|error| session.db.unreadable("policy", error))?;
     session.db.execute(statement!("save_policy"), (namespace.to_string(), text))?;
     if !policy.is_partitioned_like(expected)
         && let Some((ns, queue)) = session.namespace(namespace)?
@@ -31,6 +32,12 @@ pub(super) fn swap_config(
         SqlRows::new(session, ns, queue).change_limits(&policy)?;
     }
     Ok(true)
+}
+
+pub(super) fn finalize(session: &mut Session<'_>) -> Result<()> {
+    let format = super::migrate::format(session.db)?.finalized();
+    session.memory.format = None;
+    session.db.execute(statement!("save_format"), [format.version, format.oldest]).map(drop)
 }
 
 /// Hides the queue, and frees its name. [`super::maintenance::purge`] deletes its data.

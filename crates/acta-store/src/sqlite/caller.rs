@@ -9,6 +9,7 @@ use std::future::Future;
 use std::path::Path;
 use std::sync::PoisonError;
 
+use acta_core::Format;
 use acta_core::job::LaneNumber;
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows};
@@ -17,7 +18,6 @@ use acta_core::{Definition, Error, Job, JobId, Label, MemoryQueue, Name, Namespa
 
 use super::codec::{self, Cell};
 use super::connection::{Statement, statement};
-use super::migrate;
 use super::session::Environment;
 use super::state_cache::Added;
 use super::stats::flow_cells;
@@ -210,14 +210,11 @@ async fn check_file(executor: &mut impl SqlExecutor, path: &Path) -> Result<()> 
     Err(Error::invalid("connection to", if file.is_empty() { ":memory:" } else { file }, why))
 }
 
-/// Rejects a ledger that is read-only or whose schema version has changed.
+/// Rejects a ledger that is read-only or no longer admits this release.
 async fn check_ledger(executor: &mut impl SqlExecutor, path: &Path) -> Result<()> {
-    let row = one(executor, statement!("newest_version"), &[]).await?;
-    let (version, ours) = (number(&row, 0)?, migrate::newest());
-    if version != ours {
-        return Err(unreadable("schema", format!("is version {version}, but this release requires version {ours}")));
-    }
     let row = one(executor, statement!("openness"), &[]).await?;
+    let format = |column| u32::try_from(number(&row, column)?).map_err(|error| unreadable("acta_ledger", error));
+    Format::of(format(1)?, format(2)?).check_admitted(path.display())?;
     let openness: Openness = serde_json::from_str(text(&row, 0)?).map_err(|error| unreadable("acta_ledger", error))?;
     openness.check(path.display())
 }

@@ -1,20 +1,14 @@
 //! Schema migrations.
 
-use acta_core::Result;
-use acta_core::store::Finding;
+use acta_core::policy::WORKER_LOST;
+use acta_core::store::{Finding, RecordKind};
+use acta_core::{Clock as _, Format, Result, SystemClock};
 
-use super::connection::Db;
-use crate::migration::{Migration, Pending, behind};
+use super::connection::{Db, statement};
+use super::records;
+use crate::migration::{MigrateOptions, Migration, Pending, behind, version_of, warn_of_first_workers};
 
-static MIGRATIONS: [Migration; 7] = [
-    Migration { version: 1, name: "ledger", sql: include_str!("sql/migrations/0001_ledger.sql") },
-    Migration { version: 2, name: "traceparent", sql: include_str!("sql/migrations/0002_traceparent.sql") },
-    Migration { version: 3, name: "vitals", sql: include_str!("sql/migrations/0003_vitals.sql") },
-    Migration { version: 4, name: "lean_jobs", sql: include_str!("sql/migrations/0004_lean_jobs.sql") },
-    Migration { version: 5, name: "server", sql: include_str!("sql/migrations/0005_server.sql") },
-    Migration { version: 6, name: "attributes", sql: include_str!("sql/migrations/0006_attributes.sql") },
-    Migration { version: 7, name: "rounds", sql: include_str!("sql/migrations/0007_rounds.sql") },
-];
+static MIGRATIONS: &[Migration] = include!(concat!(env!("OUT_DIR"), "/migrations/sqlite.rs"));
 
 /// What [`migrate`] does before and after the migrations, for a script that is run by hand.
 pub(crate) const MIGRATION_FRAME: (&str, &str) = (
@@ -22,19 +16,15 @@ pub(crate) const MIGRATION_FRAME: (&str, &str) = (
     "COMMIT;\nPRAGMA foreign_keys = ON;\n",
 );
 
-/// The schema found in a file.
-enum Schema {
-    Absent,
-    Current,
-    Older(i64),
-}
+/// The schema version and the format of an existing ledger.
+type Found = Option<(i64, Format)>;
 
-/// Creates a missing ledger, accepts a current one and rejects any other.
+/// Creates a missing ledger, and accepts one that admits this release and has all of its migrations.
 pub(super) fn create_or_accept(db: &Db) -> Result<()> {
     match inspect(db)? {
-        Schema::Current => Ok(()),
-        Schema::Absent => migrate(db).map(|_| ()),
-        Schema::Older(version) => {
+        None => migrate(db, &MigrateOptions::default()).map(drop),
+        Some((version, _)) if version >= newest() => Ok(()),
+        Some((version, _)) => {
             let why =
                 format!("its schema is version {version}; `orchestrator migrate` upgrades it to version {}", newest());
             Err(db.unreadable("schema", why))
@@ -45,18 +35,28 @@ pub(super) fn create_or_accept(db: &Db) -> Result<()> {
 /// Creates or upgrades the ledger and returns the migrations applied.
 ///
 /// All migrations run in one transaction, so a schema is never partly upgraded.
-pub(super) fn migrate(db: &Db) -> Result<Vec<&'static Migration>> {
+pub(super) fn migrate(db: &Db, options: &MigrateOptions) -> Result<Vec<&'static Migration>> {
     // Rebuilding a ledger table must not affect application tables that reference it.
     db.command("PRAGMA foreign_keys = OFF")?;
-    let done = migrate_at_once(db);
+    let done = migrate_at_once(db, options);
     db.command("PRAGMA foreign_keys = ON")?;
     done
 }
 
-fn migrate_at_once(db: &Db) -> Result<Vec<&'static Migration>> {
-    db.command("BEGIN IMMEDIATE")?;
+fn migrate_at_once(db: &Db, options: &MigrateOptions) -> Result<Vec<&'static Migration>> {
+    // Another process's migration can take longer than a write waits.
+    while let Err(error) = db.raw.execute_batch("BEGIN IMMEDIATE") {
+        if error.sqlite_error_code() != Some(rusqlite::ErrorCode::DatabaseBusy) {
+            return Err(db.fault(&error));
+        }
+        tracing::info!("migration: waiting for the process that holds the write lock");
+    }
     // Another process may have migrated the ledger while this one waited.
-    let done = pending(db).and_then(|pending| {
+    let done = inspect(db).and_then(|found| {
+        if let Some((_, format)) = found {
+            check_processes(db, format, options)?;
+        }
+        let pending = pending_of(found);
         db.raw.execute_batch(&pending.script).map_err(|error| db.fault(&error))?;
         crate::failpoint::failpoint("migrate");
         Ok(pending.migrations)
@@ -70,18 +70,26 @@ fn migrate_at_once(db: &Db) -> Result<Vec<&'static Migration>> {
     }
 }
 
-/// The ledger's pending migrations.
-pub(super) fn pending(db: &Db) -> Result<Pending> {
-    Ok(behind_version(match inspect(db)? {
-        Schema::Absent => None,
-        Schema::Current => Some(newest()),
-        Schema::Older(version) => Some(version),
-    }))
+/// Looks for the processes that the migration would stop admitting.
+fn check_processes(db: &Db, format: Format, options: &MigrateOptions) -> Result<()> {
+    let (now, oldest) = (SystemClock.now(), format.migrated_by(Format::RELEASE).oldest);
+    if format != Format::UNRECORDED && oldest > format.oldest {
+        options.check_processes(&records::list(db, RecordKind::Process.name(), None, now)?, oldest)?;
+    } else if format == Format::UNRECORDED && count(db, "sqlite_schema WHERE name = 'acta_workers'")? > 0 {
+        let since = now.as_millis() - WORKER_LOST.as_millis();
+        warn_of_first_workers(&db.all(statement!("live_workers"), [since], |row| row.get(0))?);
+    }
+    Ok(())
 }
 
-/// The migrations pending for this schema version.
-pub(super) fn behind_version(version: Option<i64>) -> Pending {
-    let migrations = behind(&MIGRATIONS, version);
+/// The ledger's pending migrations.
+pub(super) fn pending(db: &Db) -> Result<Pending> {
+    inspect(db).map(pending_of)
+}
+
+pub(super) fn pending_of(found: Found) -> Pending {
+    let (version, format) = found.unzip();
+    let migrations = behind(MIGRATIONS, version);
     let script_of = |migration: &&Migration| {
         let Migration { version, name, sql } = migration;
         format!(
@@ -89,60 +97,65 @@ pub(super) fn behind_version(version: Option<i64>) -> Pending {
              CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER));\n"
         )
     };
-    Pending { script: migrations.iter().map(script_of).collect(), migrations }
+    let mut scripts: Vec<_> = migrations.iter().map(script_of).collect();
+    let after = format.map_or_else(Format::default, |format| format.migrated_by(Format::RELEASE));
+    if format != Some(after) {
+        scripts.push(format!("UPDATE acta_ledger SET format = {}, oldest_format = {};\n", after.version, after.oldest));
+    }
+    Pending { script: scripts.concat(), migrations }
 }
 
-pub(super) fn newest() -> i64 {
+fn newest() -> i64 {
     MIGRATIONS.last().map_or(0, |migration| migration.version)
 }
 
-fn inspect(db: &Db) -> Result<Schema> {
-    let count =
-        |sql: &str| -> Result<i64> { db.raw.query_row(sql, [], |row| row.get(0)).map_err(|error| db.fault(&error)) };
-    let has_table = count("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'acta_migrations'")? > 0;
-    if !has_table {
-        let ours = count("SELECT count(*) FROM sqlite_schema WHERE name GLOB 'acta_[a-z]*'")?;
-        return if ours == 0 {
-            Ok(Schema::Absent)
+fn count(db: &Db, rows: &str) -> Result<i64> {
+    db.raw.query_row(&format!("SELECT count(*) FROM {rows}"), [], |row| row.get(0)).map_err(|error| db.fault(&error))
+}
+
+pub(super) fn format(db: &Db) -> Result<Format> {
+    let format = db.first(statement!("format"), [], |row| Ok(Format::of(row.get(0)?, row.get(1)?)))?;
+    format.ok_or_else(|| db.unreadable("acta_ledger", "has no row"))
+}
+
+/// Rejects an unrelated or incomplete schema, and a ledger that does not admit this release.
+fn inspect(db: &Db) -> Result<Found> {
+    // One snapshot, because another process may be migrating.
+    db.command("SAVEPOINT inspect")?;
+    let found = read_schema(db);
+    db.command("RELEASE inspect")?;
+    found
+}
+
+fn read_schema(db: &Db) -> Result<Found> {
+    if count(db, "sqlite_schema WHERE type = 'table' AND name = 'acta_migrations'")? == 0 {
+        return if count(db, "sqlite_schema WHERE name GLOB 'acta_[a-z]*'")? == 0 {
+            Ok(None)
         } else {
             Err(db.unreadable("schema", "is incomplete: it has ledger tables but no migration history"))
         };
     }
+    let is_recorded = count(db, "pragma_table_info('acta_ledger') WHERE name = 'oldest_format'")? > 0;
+    let format = if is_recorded { format(db)? } else { Format::UNRECORDED };
+    format.check_admitted(db.place())?;
     let read = || -> rusqlite::Result<Vec<(i64, String)>> {
         let mut statement = db.raw.prepare("SELECT version, name FROM acta_migrations ORDER BY version")?;
         let rows = statement.query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?;
         rows.collect()
     };
-    let applied = read().map_err(|error| db.fault(&error))?;
-    for (index, (version, name)) in applied.iter().enumerate() {
-        match MIGRATIONS.get(index) {
-            Some(known) if known.version == *version && known.name == name => {}
-            _ if *version > newest() => {
-                let why = format!(
-                    "its schema is version {version}, but this release supports up to {}; use a newer release",
-                    newest()
-                );
-                return Err(db.unreadable("schema", why));
-            }
-            _ => {
-                let why = format!(
-                    "version {version} of its schema is the unknown migration {name:?}; the file may belong to another product"
-                );
-                return Err(db.unreadable("schema", why));
-            }
-        }
-    }
-    match applied.last() {
-        Some((version, _)) if *version == newest() => Ok(Schema::Current),
-        Some((version, _)) => Ok(Schema::Older(*version)),
-        None => Err(db.unreadable("schema", "is incomplete: its migration history is empty")),
-    }
+    let history = read().map_err(|error| db.fault(&error))?;
+    let version = version_of(MIGRATIONS, &history, format.is_newer()).map_err(|why| db.unreadable("schema", why))?;
+    Ok(Some((version, format)))
 }
 
 /// Compares the tables and indexes with those that the migrations create in an empty database.
 pub(super) fn schema_differences(db: &Db) -> Result<Vec<Finding>> {
     static EXPECTED: std::sync::OnceLock<Vec<(String, String, String)>> = std::sync::OnceLock::new();
-    let objects = super::connection::statement!("schema_objects");
+    // Only the later release knows what its migrations have changed.
+    if format(db)?.is_newer() {
+        return Ok(Vec::new());
+    }
+    let objects = statement!("schema_objects");
     let read = |row: &rusqlite::Row<'_>| <(String, String, String)>::try_from(row);
     let expected = || {
         let empty = rusqlite::Connection::open_in_memory()?;

@@ -43,7 +43,9 @@ use acta_core::store::{
     Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page, PartReceiver,
     PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
 };
-use acta_core::{Changes, Clock, Error, JobId, Json, Label, Namespace, Result, Rules, Seeded, Store, SystemClock};
+use acta_core::{
+    Changes, Clock, Error, Format, JobId, Json, Label, Namespace, Result, Rules, Seeded, Store, SystemClock,
+};
 use async_trait::async_trait;
 
 pub use connection::Synchronous;
@@ -54,7 +56,8 @@ use session::{Environment, Session};
 use threads::ConnectionThread;
 
 use crate::filesystem;
-use crate::migration::{Migration, Pending};
+use crate::log_files::LogFiles;
+use crate::migration::{MigrateOptions, Migration, Pending};
 use crate::turnstile::Turnstile;
 
 /// How a ledger is opened.
@@ -85,12 +88,14 @@ pub struct SqliteStore {
     reader: ConnectionThread,
     writer: ConnectionThread,
     changes: Arc<Changes>,
+    pub(crate) log_files: LogFiles,
 }
 
 impl SqliteStore {
     /// Opens the ledger at `path`, creating the file and its directories if needed.
     ///
-    /// Rejects a network file system, a newer or unrelated schema, and a file that is not a database.
+    /// Rejects a network file system, a file that is not a database, an older or unrelated schema, and a ledger that no
+    /// longer admits this release.
     pub fn open(path: impl AsRef<Path>, options: Options) -> Result<Self> {
         let path = path.as_ref();
         filesystem::make_parents(path)?;
@@ -113,7 +118,7 @@ impl SqliteStore {
         let changes = Arc::new(Changes::default());
         let writer = ConnectionThread::writer(path, db, turn, Arc::clone(&environment), Arc::clone(&changes))?;
         let reader = ConnectionThread::reader(path, Arc::new(beside), Arc::clone(&changes))?;
-        Ok(Self { path: path.to_owned(), environment, reader, writer, changes })
+        Ok(Self { path: path.to_owned(), environment, reader, writer, changes, log_files: LogFiles::default() })
     }
 
     /// The pending migrations of the ledger at `path`: all of them if the file does not exist.
@@ -122,16 +127,19 @@ impl SqliteStore {
         if path.exists() {
             migrate::pending(&Db::open(path, Synchronous::Full, false)?)
         } else {
-            Ok(migrate::behind_version(None))
+            Ok(migrate::pending_of(None))
         }
     }
 
     /// Creates or upgrades the ledger at `path` and returns the migrations applied.
     pub fn migrate(path: impl AsRef<Path>) -> Result<Vec<&'static Migration>> {
-        let path = path.as_ref();
+        Self::migrate_with(path.as_ref(), &MigrateOptions::default())
+    }
+
+    pub(crate) fn migrate_with(path: &Path, options: &MigrateOptions) -> Result<Vec<&'static Migration>> {
         filesystem::make_parents(path)?;
         filesystem::refuse_network(path)?;
-        Turnstile::of(path)?.take(|| migrate::migrate(&Db::open(path, Synchronous::Full, true)?))
+        Turnstile::of(path)?.take(|| migrate::migrate(&Db::open(path, Synchronous::Full, true)?, options))
     }
 
     /// The ledger's file.
@@ -146,16 +154,28 @@ impl SqliteStore {
         self.changes.note(namespace);
     }
 
-    /// Runs a write, unless the ledger is read-only.
+    /// Runs a write, unless the ledger is read-only or no longer admits this release.
     async fn write<T: Send + 'static>(
         &self,
         operation: impl FnOnce(&mut Session<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         self.writer
             .run(|session| {
+                session.check_admitted()?;
                 session.check_open()?;
                 operation(session)
             })
+            .await
+    }
+
+    /// An operation on jobs that this process holds. It is allowed even if this release is no longer admitted.
+    async fn finish<T: Send + 'static>(
+        &self,
+        namespace: Namespace,
+        operation: impl FnOnce(&mut Rules<'_, SqlRows<'_, '_>>) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        self.writer
+            .run(move |session| session.check_open().and_then(|()| existing(session, &namespace, operation)))
             .await
     }
 
@@ -206,7 +226,7 @@ impl Store for SqliteStore {
     }
 
     async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
-        self.change(wave.namespace, move |rules| rules.settle(&wave.settlements)).await
+        self.finish(wave.namespace, move |rules| rules.settle(&wave.settlements)).await
     }
 
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
@@ -214,11 +234,11 @@ impl Store for SqliteStore {
     }
 
     async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
-        self.change(beats.namespace.clone(), move |rules| rules.heartbeat(&beats)).await
+        self.finish(beats.namespace.clone(), move |rules| rules.heartbeat(&beats)).await
     }
 
     async fn report(&self, report: Report) -> Result<()> {
-        self.change(report.namespace.clone(), move |rules| rules.report(&report)).await
+        self.finish(report.namespace.clone(), move |rules| rules.report(&report)).await
     }
 
     async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
@@ -270,7 +290,10 @@ impl Store for SqliteStore {
         self.reader
             .run(move |session| {
                 let (_, row) = session.locate(&id)?;
-                session.db.all(statement!("history"), [row], codec::entry)
+                let known = |row: &rusqlite::Row<'_>| {
+                    internal::is_known_event(&row.get::<_, String>(2)?).then(|| codec::entry(row)).transpose()
+                };
+                Ok(session.db.all(statement!("history"), [row], known)?.into_iter().flatten().collect())
             })
             .await
     }
@@ -396,11 +419,16 @@ impl Store for SqliteStore {
     }
 
     async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
-        self.reader.run(move |session| logs::read(session, &id, offset)).await
+        let job = id.clone();
+        self.log_files
+            .read(&id, offset, |offset| self.reader.run(move |session| logs::read(session, &job, offset)))
+            .await
     }
 
     async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
-        self.reader.run(move |session| logs::jobs(session, &namespace)).await
+        let queue = namespace.clone();
+        let stored = self.reader.run(move |session| logs::jobs(session, &queue)).await?;
+        self.log_files.add_jobs(self, &namespace, stored).await
     }
 
     async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
@@ -462,6 +490,14 @@ impl Store for SqliteStore {
         let probe = Record::new("probe", "", &" ".repeat(filesystem::PROBE_BYTES))?.expiring(acta_core::Timestamp::MIN);
         self.write(move |session| records::put(session.db, &probe)).await?;
         self.write(|session| session.db.execute(statement!("remove_expired_records"), [0]).map(drop)).await
+    }
+
+    async fn format(&self) -> Result<Format> {
+        self.reader.run(|session| migrate::format(session.db)).await
+    }
+
+    async fn finalize(&self) -> Result<()> {
+        self.write(admin::finalize).await
     }
 
     fn is_parallel(&self) -> bool {

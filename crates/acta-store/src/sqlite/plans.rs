@@ -48,8 +48,10 @@ const MAY_SCAN: &[&str] = &[
     "policies",   // one row per queue
     "is_used",    // the first row, if there is one
     "openness",   // a single row
-    "newest_version",
-    "main_file", // the names of a connection's files
+    "format",
+    "save_format",
+    "live_workers", // once, in the migration from 0.1
+    "main_file",    // the names of a connection's files
     "save_openness",
     "names",
     "export_jobs", // a copy takes all of a namespace

@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
+use acta_core::internal::unknown;
 use acta_core::job::Tally;
 use acta_core::random::Random;
 use acta_core::rows::Queue;
 use acta_core::stats::Flow;
 use acta_core::store::Openness;
-use acta_core::{Clock, Definition, Error, JobId, Name, Namespace, QueueConfig, QueueSettings, Result, Timestamp};
+use acta_core::{
+    Clock, Definition, Error, Format, JobId, Name, Namespace, QueueConfig, QueueSettings, Result, Timestamp,
+};
 use rusqlite::Row;
 
 use super::codec::{self, NamespaceNumber};
@@ -24,6 +27,7 @@ pub(super) struct Memory {
     last_number: Option<u64>,
     data_version: i64,
     pub(super) openness: Option<Openness>,
+    pub(super) format: Option<Format>,
     pub(super) states: StateCache,
 }
 
@@ -223,7 +227,9 @@ impl<'a> Session<'a> {
     /// Registers a job definition.
     pub(super) fn define(&mut self, definition: &Definition) -> Result<()> {
         let number = self.ensure_name(&definition.name)?;
-        let text = serde_json::to_string(definition).map_err(|error| self.db.unreadable("definition", error))?;
+        let stored = self.db.first(statement!("name"), [definition.name.as_str()], name_columns)?;
+        let text = unknown::rewrite(stored.and_then(|(.., text)| text).as_deref(), definition);
+        let text = text.map_err(|error| self.db.unreadable("definition", error))?;
         self.db.execute(statement!("save_definition"), (number, text))?;
         self.memory.names.remove(&definition.name);
         Ok(())
@@ -289,6 +295,13 @@ impl<'a> Session<'a> {
         let text: Option<String> = self.db.first(statement!("openness"), [], |row| row.get(0))?;
         let text = text.ok_or_else(|| self.db.unreadable("acta_ledger", "has no row"))?;
         serde_json::from_str(&text).map_err(|error| self.db.unreadable("acta_ledger", error))
+    }
+
+    /// Fails if the ledger no longer admits this release.
+    pub(super) fn check_admitted(&mut self) -> Result<()> {
+        let format = self.memory.format.map_or_else(|| super::migrate::format(self.db), Ok)?;
+        self.memory.format = Some(format);
+        format.check_admitted(self.db.place())
     }
 
     /// Fails if the ledger is read-only.

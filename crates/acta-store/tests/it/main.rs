@@ -9,6 +9,7 @@ mod encrypted;
 mod file;
 mod files;
 mod interleaved;
+mod later_data;
 mod migrations;
 mod old_snapshots;
 mod outbox;

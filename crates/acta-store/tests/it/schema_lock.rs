@@ -26,6 +26,8 @@ fn the_schema_changes_only_through_new_migrations() {
     // `migrate` installs the functions only together with a migration.
     let fresh = acta_store::postgres::pending(None);
     current.push((format!("postgres/functions@{}", fresh.migrations.len()), digest(&fresh.script)));
+    // An older release recognises the later migrations by the format.
+    current.push((format!("format@{}", acta_core::Format::CURRENT), digest(&format!("{} entries", current.len()))));
     current.sort();
 
     let lock = std::fs::read_to_string(root.join("schema.lock")).unwrap();
@@ -33,6 +35,9 @@ fn the_schema_changes_only_through_new_migrations() {
         lock.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once(' ')).collect();
     for (name, expected) in &recorded {
         match current.iter().find(|entry| entry.0 == *name) {
+            Some((_, found)) if name.starts_with("format@") => {
+                assert_eq!(found, expected, "a new migration needs a new format: raise `Format::CURRENT`");
+            }
             Some((_, found)) => assert_eq!(found, expected, "{name} changed: add a new migration, even an empty one"),
             None => assert!(name.contains('@'), "{name} was removed"),
         }

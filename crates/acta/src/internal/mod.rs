@@ -1,6 +1,7 @@
 //! What the Orchestrator's server and command line need beyond [`crate::ops`]. It is not offered to applications, and
 //! may change in any release.
 
+pub mod admission;
 pub mod drains;
 pub mod grants;
 pub mod leftovers;

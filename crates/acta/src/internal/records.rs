@@ -2,8 +2,9 @@
 
 use std::marker::PhantomData;
 
+use acta_core::internal::unknown;
 use acta_core::store::{Record, RecordKind, RecordQuery};
-use acta_core::{Json, Result, Timestamp};
+use acta_core::{Error, Json, Result, Timestamp};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -68,7 +69,8 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
         Ok(self.all(ledger, "").await?.into_iter().map(|stored| stored.value).collect())
     }
 
-    /// Writes a record if it is still as it was `read` (`None`: absent), and returns whether it did.
+    /// Writes a record if it is still as it was `read` (`None`: absent), and returns whether it did. Members that a later
+    /// release has added stay.
     pub(crate) async fn put(
         &self,
         ledger: &Ledger,
@@ -77,7 +79,9 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
         value: &T,
         expires_at: Timestamp,
     ) -> Result<bool> {
-        ledger.store().swap_record(read, Record::new(self.0.name(), key, value)?.expiring(expires_at)).await
+        let text = unknown::rewrite(read.as_ref().map(Json::as_str), value);
+        let value = Json::trusted(text.map_err(|error| Error::invalid("record", key, error.to_string()))?);
+        ledger.store().swap_record(read, Record::new(self.0.name(), key, &value)?.expiring(expires_at)).await
     }
 
     /// Deletes a record if it is still as it was `read`, and returns whether it did.

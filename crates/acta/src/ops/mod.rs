@@ -7,7 +7,7 @@
 //! | Queues | [`Ledger::queues`], [`Ledger::queue`] |
 //! | Lanes, limits, claims | [`Queue::lanes`], [`Queue::limits`], [`Queue::claims`] |
 //! | Schedules | [`Ledger::schedules`], [`Ledger::schedule`] |
-//! | Checks, backups, copies | [`Ledger::storage`] |
+//! | Checks, backups, copies, upgrades | [`Ledger::storage`] |
 //! | Who did what | [`Ledger::acting_as`], [`Ledger::audit_log`] |
 
 mod adding;

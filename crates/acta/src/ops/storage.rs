@@ -1,11 +1,12 @@
-//! The ledger as a whole: checks, backups and copies.
+//! The ledger as a whole: checks, backups, copies and upgrades.
 
 use std::path::Path;
 
 use acta_core::store::{self, Finding, Openness, QueueFilter};
-use acta_core::{Error, Result, audit};
+use acta_core::{Error, Format, Process, Result, audit};
 
 use crate::Ledger;
+use crate::internal::admission::PROCESSES;
 
 /// The operations on a ledger's storage. See [`Ledger::storage`].
 #[derive(Clone, Debug)]
@@ -13,7 +14,7 @@ pub struct Storage(Ledger);
 
 /// # Storage
 impl Ledger {
-    /// Checks, backs up and copies the ledger.
+    /// Checks, backs up and copies the ledger, and finalizes its upgrades.
     pub fn storage(&self) -> Storage {
         Storage(self.clone())
     }
@@ -23,6 +24,36 @@ impl Storage {
     /// Makes a write that leaves nothing behind. It fails if the storage is full, read-only or closed.
     pub async fn check_writable(&self) -> Result<()> {
         self.0.store().check_writable().await
+    }
+
+    /// The ledger's format, and the oldest one that it admits.
+    pub async fn format(&self) -> Result<Format> {
+        self.0.store().format().await
+    }
+
+    /// The processes that run a worker, server, scheduler, relay or drain. One that was killed stays listed for up to 90 s.
+    pub async fn processes(&self) -> Result<Vec<Process>> {
+        let mut processes = PROCESSES.values(&self.0).await?;
+        processes.sort_by(|one, other| (&one.host, one.pid).cmp(&(&other.host, other.pid)));
+        Ok(processes)
+    }
+
+    /// Checks, without changing anything, that no process of an older format runs. The error names those that do.
+    pub async fn check_finalize(&self) -> Result<()> {
+        Process::check_none_older(&self.processes().await?, Format::CURRENT)
+    }
+
+    /// Ends an upgrade: the ledger stops admitting older formats, which turns on the features of this one and rules out a
+    /// rollback. Running processes of an older format prevent that, unless `force` is set; they then exit.
+    pub async fn finalize(&self, force: bool) -> Result<Format> {
+        if self.format().await?.oldest < Format::CURRENT {
+            if !force {
+                self.check_finalize().await?;
+            }
+            self.0.store().finalize().await?;
+            self.0.audit(format!("finalize format {}", Format::CURRENT)).await;
+        }
+        self.format().await
     }
 
     /// The number of jobs in all readable queues.

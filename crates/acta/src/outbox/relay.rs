@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::source_relay::SourceRelay;
+use crate::internal::admission::Role;
 use crate::ledger::Ledger;
 
 /// How long rows may stay undelivered, or a call unanswered, before that is logged.
@@ -71,12 +72,19 @@ impl Relay {
         self.woken.clone()
     }
 
-    /// Runs until `shutdown` completes, then finishes the deliveries in flight.
+    /// Runs until `shutdown` completes, then finishes the deliveries in flight. It also ends, with an error, if the ledger
+    /// [stops admitting](acta_core::Error::is_not_admitted) this release.
     ///
     /// # Panics
     /// If the task of a source panics, stops the other sources gracefully and then resumes the panic.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<()> {
         check_relay_lease(self.hold)?;
+        let role = Role::new(&self.ledger, "relay");
+        let shutdown = role.refused_or(shutdown);
+        role.run(self.relay_sources(shutdown)).await?
+    }
+
+    async fn relay_sources(self, shutdown: impl Future<Output = ()>) -> Result<()> {
         let mut set = JoinSet::new();
         let ending = Arc::new(watch::Sender::new(false));
         for (index, source) in self.sources.iter().enumerate() {

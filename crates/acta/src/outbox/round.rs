@@ -63,7 +63,7 @@ impl RoundResult {
     fn failed(&mut self, done: Result<()>, until: Instant) {
         if let Err(what) = done {
             let is_unreachable = what.is_unavailable() && !what.is_busy() && Instant::now() < until;
-            let is_ledger_wide = is_unreachable || what.is_closed();
+            let is_ledger_wide = is_unreachable || what.is_closed() || what.is_not_admitted();
             self.add(Self { fault: Some(Failed { what, is_ledger_wide }), is_complete: false, ..Self::empty() });
         }
     }

@@ -15,6 +15,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::Ledger;
+use crate::internal::admission::Role;
 use clock::LedgerClock;
 
 pub use definition::{Missed, Overlap, Schedule};
@@ -56,7 +57,8 @@ impl Scheduler {
         self
     }
 
-    /// Fires schedules until `shutdown` resolves. Errors of the ledger are logged and retried.
+    /// Fires schedules until `shutdown` resolves. Errors of the ledger are logged and retried, unless it
+    /// [stops admitting](Error::is_not_admitted) this release.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<()> {
         for (index, (schedule, _)) in self.schedules.iter().enumerate() {
             if self.schedules[..index].iter().any(|(other, _)| other.name == schedule.name) {
@@ -64,11 +66,15 @@ impl Scheduler {
             }
         }
         let loops = join_all(self.schedules.iter().map(|entry| self.keep_firing(entry)));
-        tokio::select! {
-            _ = loops, if !self.schedules.is_empty() => {}
-            () = shutdown => {}
-        }
-        Ok(())
+        let role = Role::new(&self.ledger, "scheduler");
+        let shutdown = role.refused_or(shutdown);
+        role.run(async {
+            tokio::select! {
+                _ = loops, if !self.schedules.is_empty() => {}
+                () = shutdown => {}
+            }
+        })
+        .await
     }
 
     /// Fires whatever is due now, for tests and for applications with a loop of their own.

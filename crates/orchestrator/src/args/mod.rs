@@ -136,6 +136,9 @@ pub(crate) enum Command {
   orchestrator backup before-upgrade")]
     Backup(BackupArgs),
     /// Create or upgrade the ledger's schema
+    #[command(after_help = "Example:
+  orchestrator migrate               # the previous release goes on working
+  orchestrator migrate --finalize    # once all its processes are replaced")]
     Migrate(MigrateArgs),
     /// Check the ledger for problems and suggest fixes
     Doctor,

@@ -139,14 +139,26 @@ pub(crate) enum ConfigCommand {
 }
 
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 pub(crate) struct MigrateArgs {
-    /// List pending migrations without applying them
+    /// List pending migrations and running processes, and change nothing
     #[arg(long, conflicts_with = "sql")]
     pub(crate) dry_run: bool,
 
     /// Print the SQL script instead of running it
     #[arg(long)]
     pub(crate) sql: bool,
+
+    /// Also stop admitting older releases, which turns on the new features and rules out a rollback
+    #[arg(long, conflicts_with = "sql")]
+    pub(crate) finalize: bool,
+
+    /// Go on although running processes would no longer be admitted; they then exit with 7
+    #[arg(long, conflicts_with_all = ["sql", "dry_run"])]
+    pub(crate) force: bool,
+
+    #[command(flatten)]
+    pub(crate) why: WhyArgs,
 }
 
 #[derive(Debug, clap::Args)]

@@ -45,6 +45,10 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "DURATION", default_value = "25s")]
     pub(crate) grace: Span,
 
+    /// Upgrade the ledger first, as `migrate` does; several servers may do so at once
+    #[arg(long)]
+    pub(crate) migrate: bool,
+
     /// Do not serve the API and the dashboard
     #[arg(long)]
     pub(crate) no_api: bool,

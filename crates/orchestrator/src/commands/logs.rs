@@ -9,13 +9,7 @@ use crate::settings::Settings;
 pub(crate) async fn logs(settings: &Settings, printer: &mut Printer, id: &str) -> Result<Exit> {
     let (ledger, found) = super::find(settings, printer, id).await?;
     let id = &found.job.identity.id;
-    // Earlier releases wrote logs to this folder. The file provider still keeps its logs there.
-    let earlier = match settings.address() {
-        acta_store::Address::File(_) => Vec::new(),
-        _ => std::fs::read(settings.logs().join(format!("{id}.log"))).unwrap_or_default(),
-    };
-    let (earlier, stored) = (String::from_utf8_lossy(&earlier), ledger.jobs().log(id, 0).await?);
-    let text = if stored.starts_with(&*earlier) { stored } else { format!("{earlier}{stored}") };
+    let text = ledger.jobs().log(id, 0).await?;
     if text.is_empty() && (found.job.detail.started_at.is_none() || found.job.identity.name.is_none()) {
         return Err(CliError::new(Exit::NotFound, format!("{id} has no log"))
             .hint("no robot has started it or written output")

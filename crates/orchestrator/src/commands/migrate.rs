@@ -1,5 +1,7 @@
-//! `migrate`: creates or upgrades the ledger's schema.
+//! `migrate`: creates or upgrades the ledger's schema, and finalizes an upgrade.
 
+use acta::Format;
+use acta_store::MigrateOptions;
 use anyhow::Result;
 
 use crate::args::MigrateArgs;
@@ -19,7 +21,7 @@ pub(crate) async fn migrate(settings: &Settings, printer: &Printer, args: &Migra
     let (status, migrations) = if args.dry_run {
         ("would be applied", address.pending().await?.migrations)
     } else {
-        ("applied", address.migrate().await?)
+        ("applied", address.migrate_with(&MigrateOptions::default().force(args.force)).await?)
     };
     for migration in &migrations {
         printer.line(&format!("{status}: {} {}", migration.version, migration.name))?;
@@ -27,5 +29,38 @@ pub(crate) async fn migrate(settings: &Settings, printer: &Printer, args: &Migra
     if migrations.is_empty() {
         printer.line(&format!("{address} is current"))?;
     }
+    if address.exists().await? && (migrations.is_empty() || !args.dry_run) {
+        finish(settings, printer, args).await?;
+    }
     Ok(Exit::Done)
+}
+
+/// Finalizes if asked to, and says which releases the ledger admits unless there is nothing to know.
+async fn finish(settings: &Settings, printer: &Printer, args: &MigrateArgs) -> Result<()> {
+    let ledger = settings.open_or_make().await?;
+    let storage = ledger.storage();
+    let format = if args.finalize && !args.dry_run {
+        args.why.on(&ledger)?.storage().finalize(args.force).await?
+    } else {
+        storage.format().await?
+    };
+    if args.dry_run || args.finalize || format != Format::default() {
+        printer.complain(&format!("the ledger has {format}; this release has format {}", Format::CURRENT));
+    }
+    if args.dry_run {
+        for process in storage.processes().await? {
+            printer.complain(&format!("running: {process}"));
+        }
+    }
+    if args.dry_run && args.finalize {
+        storage.check_finalize().await?;
+    }
+    if format.version < Format::CURRENT {
+        printer.complain("`orchestrator migrate` records this release's format");
+    } else if format.oldest < Format::CURRENT {
+        printer.complain(
+            "once all older processes are replaced, `orchestrator migrate --finalize` turns on the new features",
+        );
+    }
+    Ok(())
 }

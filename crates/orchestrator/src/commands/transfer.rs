@@ -20,7 +20,7 @@ pub(crate) async fn copy(settings: &Settings, printer: &Printer, args: &CopyArgs
     if !from.exists().await? {
         return Err(CliError::new(Exit::NotFound, format!("there is no ledger at {from}")).into());
     }
-    let source = settings.open_at(&from).await?.storage();
+    let source = settings.open_with_logs(&from).await?.storage();
     let names = (from.to_string(), to.to_string());
     if args.give_up {
         let target = if to.exists().await? { Some(settings.open_at(&to).await?) } else { None };

@@ -1,5 +1,6 @@
 //! The integration tests of this crate, in one binary so that they link once.
 
+mod admission;
 mod cases;
 mod cli;
 mod commands;

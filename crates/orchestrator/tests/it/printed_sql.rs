@@ -10,9 +10,11 @@ fn the_migration_script_runs_as_printed_and_takes_the_locks() {
     for fixture in [Fixture::on("sqlite"), released("sqlite"), Fixture::on("postgres"), released("postgres")] {
         let script = fixture.ok("migrate --sql");
         if let Some(url) = fixture.database_url() {
-            let before_ddl = script.split_once("CREATE").unwrap().0.split("DO $$").next().unwrap();
+            let uncommitted = script.trim_end().strip_suffix("COMMIT;").unwrap();
             let locks = "SELECT objid FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid() ORDER BY 1";
-            assert!(sql(&url, &format!("{before_ddl}{locks}")).unwrap().ends_with(&["0", "1", "2"].map(String::from)));
+            let held = sql(&url, &format!("{uncommitted}{locks}; ROLLBACK")).unwrap();
+            assert!(held.ends_with(&["0", "1", "2", "5"].map(String::from)), "{held:?}");
+            assert!(script.find("pg_advisory_xact_lock(1633907809, 1)").unwrap() < script.find("CREATE").unwrap());
             sql(&url, &script).unwrap();
         } else {
             assert!(script.is_empty() || script.contains("PRAGMA foreign_keys = OFF;\nBEGIN IMMEDIATE;"));

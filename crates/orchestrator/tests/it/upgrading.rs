@@ -1,11 +1,14 @@
 //! Ledgers written by released versions, from `tests/releases`.
 
-use std::process::Command;
+use std::process::{Command, Stdio};
 
+use acta_core::Format;
+use acta_testkit::block_on;
 use acta_testkit::postgres::{program, sql};
 use serde_json::Value;
 
-use crate::common::{Fixture, PROVIDERS, repository};
+use crate::common::{Fixture, PROVIDERS, repository, until, wait};
+use crate::server::Served;
 
 const RELEASES: [&str; 2] = ["tests/releases/2d09d3a", "tests/releases/9c48f7e"];
 
@@ -164,4 +167,138 @@ fn work_through_the_migration(fixture: &Fixture) {
             .iter()
             .all(|job| job["attempts"] == 1 && job["finishedAt"].is_string())
     );
+}
+
+fn address(fixture: &Fixture) -> String {
+    let root = fixture.path().join("root");
+    fixture.database_url().unwrap_or_else(|| match fixture.provider() {
+        "file" => format!("file:{}", root.display()),
+        _ => format!("sqlite:{}", root.join("acta.db").display()),
+    })
+}
+
+fn assert_is_whole(fixture: &Fixture, release: &str) {
+    let expected = repository(&format!("{release}/{}.expected.jsonl", fixture.provider()));
+    assert_eq!(fixture.ok("jobs list --json"), std::fs::read_to_string(expected).unwrap());
+    assert_eq!(block_on(fixture.store().format()), Ok(Format::default()), "after a stop, every feature is on");
+}
+
+#[test]
+fn servers_and_applications_that_start_together_all_migrate() {
+    for (release, provider) in RELEASES.into_iter().flat_map(|release| PROVIDERS.map(|provider| (release, provider))) {
+        let fixture = ledger_of(release, provider);
+        let serve = || {
+            let flags = ["--migrate", "--no-maintenance", "--no-scheduler"];
+            Served::start(&fixture, &flags).ok("GET /readyz", "");
+        };
+        let open = || block_on(acta::Ledger::migrate_and_open(&address(&fixture))).map(drop).unwrap();
+        std::thread::scope(|scope| {
+            for _ in 0..3 {
+                scope.spawn(serve);
+                scope.spawn(open);
+            }
+        });
+        assert_is_whole(&fixture, release);
+    }
+}
+
+#[test]
+fn a_killed_migration_leaves_the_released_ledger_or_the_new_one() {
+    for provider in ["sqlite", "postgres"] {
+        let fixture = ledger_of(RELEASES[0], provider);
+        let pending = fixture.ok("migrate --dry-run");
+        for delay_ms in (0..).step_by(4) {
+            let mut migration = fixture.start(&["migrate"]);
+            std::thread::park_timeout(std::time::Duration::from_millis(delay_ms));
+            migration.kill().unwrap();
+            migration.wait().unwrap();
+            let left = fixture.ok("migrate --dry-run");
+            if left != pending {
+                assert!(left.contains("is current"), "{left}");
+                break;
+            }
+        }
+        assert_is_whole(&fixture, RELEASES[0]);
+    }
+}
+
+#[test]
+fn migrating_names_the_transaction_in_its_way_and_the_live_workers_of_0_1() {
+    let fixture = ledger_of(RELEASES[1], "postgres");
+    let url = fixture.database_url().unwrap();
+    let register =
+        "INSERT INTO acta.workers VALUES (1, 'w', 'old-robot', 'old-host', 77, '0.1.1', 1, 0, 0, acta._now(NULL))";
+    sql(&url, register).unwrap();
+    let mut psql = Command::new(program("psql"));
+    psql.args(["-qX", &url, "-c", "BEGIN", "-c", "SELECT acta.enqueue('q', '1')", "-f", "-"]);
+    let mut application = psql.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+    let is_open = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND backend_xid IS NOT NULL";
+    until("the transaction is open", || !sql(&url, is_open).unwrap().is_empty());
+    let log = std::fs::File::create(fixture.path().join("log")).unwrap();
+    let migration = fixture.command(&["migrate"]).stdout(Stdio::piped()).stderr(log).spawn().unwrap();
+    until("it reports", || fixture.read("log").contains("waiting for the transaction of process"));
+    sql(&url, "SET lock_timeout = '5s'; SELECT acta.enqueue('other', '1')").unwrap();
+    drop(application.stdin.take());
+    application.wait().unwrap();
+    assert_eq!(wait(migration).code, Some(0));
+    assert!(fixture.read("log").contains("old-robot on old-host, pid 77"), "{}", fixture.read("log"));
+}
+
+#[test]
+fn a_migrated_file_ledger_has_a_write_mode_that_0_1_cannot_read() {
+    let fixture = ledger_of(RELEASES[1], "file");
+    let mode = || serde_json::from_str::<Value>(&fixture.read("root/.ledger.json")).unwrap()["openness"].take();
+    fixture.put("q", "1");
+    assert_eq!(mode(), Value::Null, "until `migrate`, a rollback is possible");
+    fixture.ok("migrate");
+    fixture.ok("copy --from file:root --to sqlite:copy.db");
+    // The released type.
+    let refusal = serde_json::from_value::<acta_core::store::Openness>(mode()).unwrap_err();
+    assert!(refusal.to_string().contains("needs a newer release"), "{refusal}");
+    assert_eq!(fixture.run(&["buildout", "add", "--queue", "q", "--payload", "1"]).code, Some(5));
+}
+
+#[test]
+fn log_files_of_the_first_release_are_served_and_copied() {
+    for (provider, target) in [
+        ("sqlite", "--provider file --root root"),
+        ("sqlite", "--provider file --root other"),
+        ("sqlite", "--provider postgres --root other"),
+        ("postgres", "--provider sqlite --root root"),
+        ("postgres", "--provider sqlite --root other"),
+        ("file", "--provider sqlite --root root"),
+    ] {
+        let fixture = Fixture::on(provider);
+        let [old, both, none] = [(); 3].map(|()| fixture.put("q", "1"));
+        std::fs::create_dir_all(fixture.path().join("root/logs")).unwrap();
+        std::fs::write(fixture.path().join(format!("root/logs/{old}.log")), b"old \xff\n").unwrap();
+        fixture.write(&format!("root/logs/{both}.log"), "first\n");
+        fixture.write("root/logs/pruned.log", "of no job\n");
+        block_on(fixture.store().append_log(both.clone(), "second\n".into())).unwrap();
+        let logs = [(&old, "old \u{fffd}\n"), (&both, "first\nsecond\n")];
+        let served = Served::start(&fixture, &[]);
+        let get = |path: String| served.ok(&format!("GET /jobs/{path}"), "")["text"].take();
+        for (id, text) in logs.into_iter().chain([(&none, "")]) {
+            assert_eq!(get(format!("{id}/logs")), text, "{provider}");
+        }
+        assert_eq!(get(format!("{both}/logs?offset=3")), "st\nsecond\n");
+        drop(served);
+
+        let database = Fixture::on("postgres");
+        let (url, words) = (database.database_url().unwrap(), target.split(' ').collect::<Vec<_>>());
+        let (to, flags) = match words[1] {
+            "file" => (format!("file:{}", words[3]), target.to_owned()),
+            "sqlite" => (format!("sqlite:{}/acta.db", words[3]), target.to_owned()),
+            _ => (url.clone(), format!("{target} --database-url {url}")),
+        };
+        fixture.ok(&format!("copy --from {} --to {to}", address(&fixture)));
+        for (id, text) in logs {
+            assert_eq!(fixture.ok(&format!("jobs logs {id}")), text, "{provider} after the copy to {to}");
+            assert_eq!(fixture.ok(&format!("jobs logs {id} {flags}")), text, "{provider} to {to}");
+        }
+        if words[1] != "file" {
+            std::fs::remove_dir_all(fixture.path().join("root/logs")).unwrap();
+            assert_eq!(fixture.ok(&format!("jobs logs {both} {flags}")), logs[1].1, "the target holds it itself");
+        }
+    }
 }

@@ -73,6 +73,10 @@
 -- Part of every update of a row `z` of acta.lane_sizes. A new key needs an index entry, and an old one collects dead versions.
 \set COUNT_WRITE          writes = z.writes + 1, turn = (z.writes + 1) / 8
 
+-- A condition on the row `g` of acta.ledger. The library declares its format in the setting `acta.format`, except to finish jobs
+-- that it holds. Callers of the documented functions declare none.
+\set IS_ADMITTED          (g.oldest_format > nullif(current_setting('acta.format', true), '')::integer) IS NOT TRUE
+
 -- A deleted queue keeps its row, under the path `/<ns>`, until its data is purged. Valid paths sort after that.
 \set FIRST_PATH           '0'
 

@@ -11,7 +11,9 @@ BEGIN
         FOR privilege IN
             WITH models AS (
                 SELECT * FROM acta._grants g
-                WHERE g.kind = object.kind AND CASE WHEN object.existed THEN g.name = object.name ELSE g.is_ordinary END)
+                WHERE g.kind = object.kind AND CASE WHEN object.existed THEN g.name = object.name
+                                                    WHEN object.name = 'migration_steps' THEN g.name = 'migrations'
+                                                    ELSE g.is_ordinary END)
             SELECT grantee, privilege_type, bool_and(is_grantable) AS is_grantable FROM models WHERE grantee IS NOT NULL
             GROUP BY 1, 2 HAVING count(DISTINCT name) = (SELECT count(DISTINCT name) FROM models)
         LOOP

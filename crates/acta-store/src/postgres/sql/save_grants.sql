@@ -1,9 +1,9 @@
--- An upgrade recreates all functions and some tables, which drops their privileges. Record them until it ends.
+-- Objects that an upgrade adds or recreates start without privileges. Record the present ones until its transaction ends.
 CREATE VIEW acta._objects AS
 SELECT c.oid AS id, CASE c.relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END AS kind, c.relname::text AS name,
        format('acta.%I', c.relname) AS target, c.relacl AS acl,
        -- acta.grant_to allows no writes to the others.
-       c.relkind <> 'v' AND c.relname NOT IN ('migrations', 'ledger') AS is_ordinary
+       c.relkind <> 'v' AND c.relname NOT IN ('migrations', 'migration_steps', 'ledger') AS is_ordinary
 FROM pg_catalog.pg_class c
 WHERE c.relnamespace = 'acta'::regnamespace AND c.relkind IN ('r', 'v', 'S') AND c.relname NOT IN ('_objects', '_grants')
 UNION ALL

@@ -69,6 +69,7 @@ fn serve_args(listen: SocketAddr) -> ServeArgs {
         tls_cert: None,
         tls_key: None,
         grace: Span::from_millis(1_000),
+        migrate: false,
         no_api: false,
         no_scheduler: false,
         no_drains: false,

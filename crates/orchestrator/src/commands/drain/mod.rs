@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use acta::internal::admission::Role;
 use acta::internal::drains::{Counters, Drain, DrainCounts, DrainRequest, DrainState};
 use acta_core::Error;
 use acta_store::internal::health::Health;
@@ -66,8 +67,9 @@ pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainAr
     };
     let working =
         async { anyhow::Ok((robots.run().await?, robots.read(|| Counters::read(&ledger, &started.queue)).await?)) };
+    let role = Role::new(&ledger, format!("drain of {}", started.queue.path()));
     let result = tokio::select! {
-        result = working => result,
+        result = role.run(working) => result.unwrap_or_else(|refusal| Err(refusal.into())),
         never = watching => never,
         never = interrupting => never,
     };

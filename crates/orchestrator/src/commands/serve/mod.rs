@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use acta::Ledger;
 use acta::Scheduler;
+use acta::internal::admission::Role;
 use acta::outbox::{self, Relay, Source, TableName};
 use acta_core::Name;
 use acta_server::Server;
@@ -38,7 +39,13 @@ const LATENCY_BUCKETS: [f64; 8] = [0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 5.0, 30.
 pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeArgs) -> Result<Exit> {
     let has_jobdefs = !args.jobdefs.is_empty() || settings.jobdefs().is_dir();
     let files = if has_jobdefs { jobdefs::all(settings, &args.jobdefs)? } else { Vec::new() };
-    let (outboxes, interrupts) = (outboxes(settings, args)?, Interrupts::listen()?);
+    let (outboxes, mut interrupts) = (outboxes(settings, args)?, Interrupts::listen()?);
+    if args.migrate {
+        tokio::select! {
+            applied = settings.address().migrate() => drop(applied?),
+            () = interrupts.next() => return Ok(Exit::Interrupted),
+        }
+    }
     let recorder = (!args.no_api).then(install_recorder).transpose()?;
     let ledger = settings.open_observed().await?;
     let (mut scheduler, mut jobdefs) = (Scheduler::new(&ledger), Vec::new());
@@ -52,6 +59,9 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     let (stop, abort, grace) = (CancellationToken::new(), CancellationToken::new(), args.grace.to_std());
     let stopped = || stop.clone().cancelled_owned();
     let mut tasks = JoinSet::new();
+    let role = Role::new(&ledger, "server");
+    let refused = role.refused_or(stopped());
+    tasks.spawn(role.run(refused).err_into());
     if let Some(recorder) = recorder {
         let listener = listener::Listener::bind(&ledger, args).await?;
         let url = listener.url()?;

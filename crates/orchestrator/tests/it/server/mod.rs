@@ -98,7 +98,7 @@ impl Served {
         self.ok("POST Q/items", r#"{"items": [{"payload": 1}]}"#)["items"][0]["id"].as_str().unwrap().into()
     }
 
-    fn signal(&self, name: &str) {
+    pub(crate) fn signal(&self, name: &str) {
         assert!(Command::new("kill").args([name, &self.process.0.id().to_string()]).status().unwrap().success());
     }
 }

@@ -27,7 +27,7 @@ LANGUAGE plpgsql AS $$
 BEGIN
     RAISE EXCEPTION USING
         ERRCODE = CASE code WHEN 'missing' THEN 'ACTA2' WHEN 'lost' THEN 'ACTA3' WHEN 'refused' THEN 'ACTA4'
-                            WHEN 'closed' THEN 'ACTA5' WHEN 'isolation' THEN 'ACTA6' ELSE 'ACTA1' END,
+                            WHEN 'closed' THEN 'ACTA5' WHEN 'isolation' THEN 'ACTA6' WHEN 'format' THEN 'ACTA7' ELSE 'ACTA1' END,
         MESSAGE = message,
         DETAIL = json_strip_nulls(json_build_object('code', code, 'what', what, 'given', given, 'existing', existing,
                                                     'index', at_index))::text,
@@ -55,8 +55,10 @@ LANGUAGE plpgsql AS $$
 DECLARE
     supplied text := acta._lock_ledger(own);
 BEGIN
-    SELECT openness INTO supplied FROM acta.ledger WHERE NOT is_open;
-    IF FOUND THEN
+    SELECT CASE WHEN {IS_ADMITTED} THEN g.openness END INTO supplied FROM acta.ledger g WHERE NOT (g.is_open AND {IS_ADMITTED});
+    IF FOUND AND supplied IS NULL THEN
+        PERFORM acta._refuse('format', 'the ledger no longer admits this release', 'format', g.oldest_format::text) FROM acta.ledger g;
+    ELSIF FOUND THEN
         PERFORM acta._refuse('closed', 'the ledger is read-only: ' || supplied, 'openness', supplied);
     END IF;
     RETURN true;
@@ -194,9 +196,9 @@ DECLARE
     locked constant text := acta._lock_ledger(true);
     space acta.namespaces;
 BEGIN
-    SELECT * INTO space FROM acta.namespaces n WHERE n.path = queue AND (SELECT g.is_open FROM acta.ledger g WHERE g.one);
+    SELECT * INTO space FROM acta.namespaces n WHERE n.path = queue AND (SELECT g.is_open AND {IS_ADMITTED} FROM acta.ledger g WHERE g.one);
     IF NOT FOUND THEN
-        -- These refuse a closed ledger and a name that differs only by case.
+        -- These refuse a closed ledger, a release that it does not admit, and a name that differs only by case.
         PERFORM acta._begin(true);
         space := acta._namespace(queue);
         IF space.ns IS NULL AND required THEN

@@ -29,7 +29,8 @@ BEGIN
     EXECUTE format('GRANT USAGE ON ALL SEQUENCES IN SCHEMA acta TO %I', role);
     -- Only the owner may change the schema version or the write mode.
     FOR entry IN SELECT c.relname FROM pg_catalog.pg_class c
-                 WHERE c.relnamespace = 'acta'::regnamespace AND c.relkind = 'r' AND c.relname NOT IN ('migrations', 'ledger')
+                 WHERE c.relnamespace = 'acta'::regnamespace AND c.relkind = 'r'
+                   AND c.relname NOT IN ('migrations', 'migration_steps', 'ledger')
     LOOP
         EXECUTE format('GRANT INSERT, UPDATE, DELETE ON acta.%I TO %I', entry, role);
     END LOOP;

@@ -9,8 +9,8 @@ PRAGMA journal_mode
 -- name: main_file
 SELECT file FROM pragma_database_list WHERE name = 'main'
 
--- name: newest_version
-SELECT max(version) FROM acta_migrations
+-- name: live_workers
+SELECT robot || ' on ' || host || ', pid ' || pid FROM acta_workers WHERE seen_at > ?1 ORDER BY 1
 
 -- name: schema_objects
 SELECT s.type || ' ' || s.name,

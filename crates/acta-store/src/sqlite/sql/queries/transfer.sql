@@ -51,8 +51,14 @@ VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 
 -- name: is_used
 SELECT EXISTS (SELECT 1 FROM acta_namespaces) OR EXISTS (SELECT 1 FROM acta_names)
 
+-- name: format
+SELECT format, oldest_format FROM acta_ledger
+
+-- name: save_format
+UPDATE acta_ledger SET format = ?1, oldest_format = ?2
+
 -- name: openness
-SELECT openness FROM acta_ledger
+SELECT openness, format, oldest_format FROM acta_ledger
 
 -- name: save_openness
 UPDATE acta_ledger SET openness = ?1

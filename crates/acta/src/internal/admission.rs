@@ -1,0 +1,166 @@
+//! A long-running process records itself in the ledger, so that an upgrade can name it, and watches whether its release is still
+//! admitted. All parts of a process that share a [`Ledger`] share one record and one poll.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use acta_core::policy::{WORKER_LOST, WORKER_PAUSE};
+use acta_core::store::RecordKind;
+use acta_core::{Error, Format, Process, Result};
+use acta_store::internal::health::Health;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::records::Records;
+use crate::Ledger;
+
+pub(crate) const PROCESSES: Records<Process> = Records::of(RecordKind::Process);
+
+const POLL: Duration = Duration::from_secs(2);
+/// The timeout for deleting the record on exit.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How many roles the record lists.
+const MAX_ROLES: usize = 10;
+
+/// What the parts of a process share.
+#[derive(Default)]
+pub(crate) struct Admission {
+    /// What runs, and how many of each.
+    roles: Mutex<BTreeMap<String, usize>>,
+    /// The key of the record, and the value last sent. The part that holds this lock does the polling.
+    record: tokio::sync::Mutex<Option<(String, Process)>>,
+    refusal: watch::Sender<Option<Error>>,
+}
+
+impl Admission {
+    fn roles(&self) -> MutexGuard<'_, BTreeMap<String, usize>> {
+        self.roles.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn process(&self) -> Process {
+        let (mut process, roles) = (Process::default(), self.roles());
+        (process.host, process.pid) = (crate::presence::host(), std::process::id());
+        (process.release, process.format) = (env!("CARGO_PKG_VERSION").into(), Format::CURRENT);
+        process.roles = roles.keys().take(MAX_ROLES).cloned().collect();
+        process.roles.extend((roles.len() > MAX_ROLES).then(|| format!("{} more", roles.len() - MAX_ROLES)));
+        process
+    }
+}
+
+/// A part of the process, such as a worker, for as long as it runs.
+pub struct Role {
+    ledger: Ledger,
+    name: String,
+}
+
+impl std::fmt::Debug for Role {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Role({})", self.name)
+    }
+}
+
+impl Role {
+    pub fn new(ledger: &Ledger, name: impl Into<String>) -> Self {
+        let name = name.into();
+        *ledger.admission().roles().entry(name.clone()).or_default() += 1;
+        Self { ledger: ledger.clone(), name }
+    }
+
+    /// Resolves with `shutdown`, or once the ledger is found to no longer admit this release.
+    pub fn refused_or<F: Future<Output = ()>>(&self, shutdown: F) -> impl Future<Output = ()> + use<F> {
+        let mut refusal = self.ledger.admission().refusal.subscribe();
+        async move {
+            tokio::select! {
+                () = shutdown => {}
+                _ = refusal.wait_for(Option::is_some) => {}
+            }
+        }
+    }
+
+    /// Keeps the process's record while `work` runs. The work should end when it is [refused](Role::refused_or); this then
+    /// returns the refusal.
+    pub async fn run<T>(self, work: impl Future<Output = T>) -> Result<T> {
+        let (ledger, mut work) = (self.ledger.clone(), pin!(work));
+        let output = tokio::select! {
+            output = &mut work => output,
+            () = Box::pin(poll(&ledger)) => work.await,
+        };
+        drop(self);
+        // A record that stays behind expires.
+        let _ = timeout(LEAVE_TIMEOUT, Box::pin(leave(&ledger))).await;
+        let refusal = ledger.admission().refusal.borrow().clone();
+        refusal.map_or(Ok(output), Err)
+    }
+}
+
+impl Drop for Role {
+    fn drop(&mut self) {
+        let mut roles = self.ledger.admission().roles();
+        match roles.get_mut(&self.name) {
+            Some(count @ 2..) => *count -= 1,
+            _ => drop(roles.remove(&self.name)),
+        }
+    }
+}
+
+/// Ends all roles of the process if `error` says that its release is no longer admitted.
+pub(crate) fn notice(ledger: &Ledger, error: &Error) {
+    if error.is_not_admitted() && ledger.admission().refusal.send_replace(Some(error.clone())).is_none() {
+        tracing::error!("{error}; finishing the running work and stopping");
+    }
+}
+
+/// Returns once the release is no longer admitted.
+async fn poll(ledger: &Ledger) {
+    let admission = ledger.admission();
+    let mut sent = admission.record.lock().await;
+    let mut health = Health::new("recording this process in the ledger");
+    let mut recorded: Option<(Process, tokio::time::Instant)> = None;
+    while admission.refusal.borrow().is_none() {
+        let process = admission.process();
+        let is_due =
+            recorded.as_ref().is_none_or(|(same, at)| *same != process || at.elapsed() >= WORKER_PAUSE.to_std());
+        let checked = if is_due { record(ledger, &mut sent, &process).await } else { check(ledger).await };
+        match checked {
+            Err(error) if error.is_not_admitted() => return notice(ledger, &error),
+            Err(error) if !error.is_permanent() => health.failed(&error),
+            // The store may be a custom one, or read-only. It then cannot hold up an upgrade, and only the check remains.
+            Ok(()) | Err(_) => {
+                health.succeeded();
+                if is_due {
+                    recorded = Some((process, tokio::time::Instant::now()));
+                }
+            }
+        }
+        sleep(POLL).await;
+    }
+}
+
+async fn check(ledger: &Ledger) -> Result<()> {
+    ledger.store().format().await?.check_admitted("the ledger")
+}
+
+async fn record(ledger: &Ledger, sent: &mut Option<(String, Process)>, process: &Process) -> Result<()> {
+    let key = sent.take().map_or_else(super::random_hex::<8>, |(key, _)| Ok(key))?;
+    let (key, _) = sent.insert((key, process.clone()));
+    let now = ledger.store().database_time().await?.unwrap_or_else(|| ledger.clock().now());
+    let read = PROCESSES.get(ledger, key).await?.map(|stored| stored.version);
+    PROCESSES.put(ledger, key, read, process, now.plus_ms(WORKER_LOST.as_millis())).await.map(drop)
+}
+
+/// Deletes the record, unless other parts of the process still run.
+async fn leave(ledger: &Ledger) -> Result<()> {
+    let admission = ledger.admission();
+    let Ok(sent) = admission.record.try_lock() else { return Ok(()) };
+    let is_last = admission.roles().is_empty();
+    // The first attempt is a write, so it comes after one that was interrupted. That may or may not have taken effect.
+    if let Some((key, process)) = sent.as_ref().filter(|_| is_last)
+        && !PROCESSES.withdraw(ledger, key, process).await?
+        && let Some(stored) = PROCESSES.get(ledger, key).await?
+    {
+        PROCESSES.remove(ledger, key, stored.version).await?;
+    }
+    Ok(())
+}
