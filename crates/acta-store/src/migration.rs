@@ -45,7 +45,7 @@ impl MigrateOptions {
 }
 
 /// Warns of the live workers of a 0.1 release, which neither record their format nor exit by themselves.
-#[cfg(any(feature = "sqlite", feature = "postgres"))]
+#[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
 pub(crate) fn warn_of_first_workers(workers: &[String]) {
     for worker in workers {
         tracing::warn!(worker, "stop this worker: its release cannot use the migrated ledger");

@@ -24,13 +24,14 @@ use std::time::{Duration, Instant};
 
 use acta_core::random::Random;
 use acta_core::snapshot::{Access, Shared, SnapshotBackend as _, SnapshotStore};
-use acta_core::store::RecordKind;
-use acta_core::{Changes, Clock, Error, Format, Namespace, Result, Store as _, SystemClock};
+use acta_core::store::{QueueFilter, Record, RecordKind};
+use acta_core::{Changes, Clock, Error, Format, Namespace, Process, Result, Store as _, SystemClock};
 use tokio::sync::oneshot;
 
 pub use backend::{Files, Traffic};
 
-use crate::{MigrateOptions, filesystem};
+use crate::filesystem;
+use crate::migration::{MigrateOptions, warn_of_first_workers};
 
 /// Options for opening a file ledger.
 pub struct Options {
@@ -98,13 +99,31 @@ impl FileStore {
         if after == before {
             return Ok(());
         }
-        options.check_processes(&self.records(RecordKind::Process.name().into(), None).await?, after.oldest)?;
+        let processes = self.records(RecordKind::Process.name().into(), None).await?;
+        options.check_processes(&processes, after.oldest)?;
+        if before == Format::UNRECORDED {
+            warn_of_first_workers(&self.unrecorded_workers(&processes).await?);
+        }
         self.run(Access::Change, |store| {
             let mut common = store.keeper.common()?;
             common.format = common.format.migrated_by(Format::RELEASE);
             store.keeper.save_common(&common)
         })
         .await
+    }
+
+    /// The live workers that belong to none of these processes.
+    async fn unrecorded_workers(&self, processes: &[Record]) -> Result<Vec<String>> {
+        let processes = processes.iter().map(Record::decode).collect::<Result<Vec<Process>>>()?;
+        let activity = self.queues(QueueFilter { namespace: None, activity: Some(0) }).await?.activity;
+        let live = activity.into_values().flat_map(|activity| activity.workers).filter(|view| !view.lost);
+        Ok(live
+            .map(|view| view.worker.card)
+            .filter(|card| {
+                !processes.iter().any(|process| (&*process.host, process.pid) == (card.host.as_str(), card.pid))
+            })
+            .map(|card| format!("{} on {}, pid {}", card.robot, card.host, card.pid))
+            .collect())
     }
 
     /// Counts this store's reads and writes of queue files.

@@ -112,7 +112,7 @@ fn the_shared_file_keeps_unknown_data_for_as_long_as_its_owner() {
     let (store, path) = (open(folder.path()), folder.path().join(".ledger.json"));
     let put = |key: &str| assert!(block_on(store.swap_record(None, Record::new("kind", key, &1).unwrap())).unwrap());
     block_on(configure(&*store, |config| {
-        config.limits.push(Limit::new("l", Quota::default().concurrency(1)).unwrap())
+        config.limits.push(Limit::new("l", Quota::default().concurrency(1)).unwrap());
     }));
     define(&*store, 1);
     put("b");
@@ -158,7 +158,7 @@ fn a_database_keeps_unknown_settings_and_hides_unknown_events(store: &dyn Store,
     run("UPDATE @events SET kind = 'edited'");
     block_on(act(store, &id, Action::Resume));
     block_on(configure(store, |config| {
-        (config.max_attempts, config.key_retention) = (None, Some(Span::from_millis(1_000)))
+        (config.max_attempts, config.key_retention) = (None, Some(Span::from_millis(1_000)));
     }));
     let policy: Value = serde_json::from_str(&run("SELECT policy FROM @namespaces")).unwrap();
     assert_eq!(policy, json!({"later": 1, "keyRetention": "1s"}));

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use acta_core::Format;
+use acta_core::{Clock as _, Format, SystemClock};
 use acta_testkit::block_on;
 use acta_testkit::postgres::{program, sql};
 use serde_json::Value;
@@ -242,6 +242,26 @@ fn migrating_names_the_transaction_in_its_way_and_the_live_workers_of_0_1() {
     application.wait().unwrap();
     assert_eq!(wait(migration).code, Some(0));
     assert!(fixture.read("log").contains("old-robot on old-host, pid 77"), "{}", fixture.read("log"));
+}
+
+#[test]
+fn migrating_a_local_ledger_warns_of_the_live_workers_of_0_1() {
+    let now = SystemClock.now();
+    let sqlite = ledger_of(RELEASES[1], "sqlite");
+    let register = "INSERT INTO acta_workers VALUES (1, 'w', 'old-robot', 'old-host', 77, '0.1.1', 1, 0, 0, ?1)";
+    rusqlite::Connection::open(sqlite.path().join("root/acta.db"))
+        .unwrap()
+        .execute(register, [now.as_millis()])
+        .unwrap();
+    let files = ledger_of(RELEASES[1], "file");
+    let worker = serde_json::json!({
+        "id": "w", "robot": "old-robot", "host": "old-host", "pid": 77, "version": "0.1.1", "concurrency": 1, "running": 0,
+        "startedAt": now, "seenAt": now,
+    });
+    files.write("root/transactions/.invoices.vitals.json", &format!(r#"{{"workers": [{worker}]}}"#));
+    for ended in [sqlite, files].map(|fixture| fixture.run(&["migrate"])) {
+        assert!(ended.code == Some(0) && ended.err.contains("old-robot on old-host, pid 77"), "{ended:?}");
+    }
 }
 
 #[test]

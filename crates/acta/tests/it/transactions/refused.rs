@@ -35,6 +35,23 @@ fn connection_to_another_file_is_rejected() {
 }
 
 #[test]
+fn a_later_ledger_is_accepted_until_it_no_longer_admits_this_release() {
+    on_sqlite(async |db: TestDb| {
+        let (ledger, connection) = (db.ledger().await, Connection::open(db.file("acta.db")).unwrap());
+        let enqueue_after = |change: &str| {
+            connection.execute_batch(change).unwrap();
+            let transaction = Transaction::new_unchecked(&connection, TransactionBehavior::Immediate).unwrap();
+            ledger.blocking_enqueue_in(&transaction, &ship("ada", 1)).map(drop)
+        };
+        let later = "INSERT INTO acta_migrations VALUES (999, 'later', 0); UPDATE acta_ledger SET format = format + 1";
+        assert_eq!(enqueue_after(later), Ok(()));
+        assert!(enqueue_after("UPDATE acta_ledger SET oldest_format = format").unwrap_err().is_not_admitted());
+        assert!(ledger.enqueue(&ship("ada", 2)).await.unwrap_err().is_not_admitted());
+        assert!(acta::Scheduler::new(&ledger).run(std::future::pending()).await.unwrap_err().is_not_admitted());
+    });
+}
+
+#[test]
 fn connection_to_another_database_type_is_rejected() {
     on_postgres(async |db: TestDb| {
         let files = TestDb::sqlite();
