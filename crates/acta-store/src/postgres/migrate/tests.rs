@@ -10,6 +10,8 @@ use acta_testkit::postgres::{Database, Server, sql};
 use futures_util::future::join_all;
 
 use self::stage::{AFTER_NEXT, NEXT, OLD_JOBS, Stage, until};
+use super::link::Link;
+use super::plan::{self, Locks};
 use super::steps::{self, Kind};
 use super::{FIRST_RECORDED, RELEASE};
 use crate::migration::{MigrateOptions, Migration};
@@ -32,6 +34,27 @@ async fn this_release_works_through_concurrent_migrations_to_the_next() {
     stage.assert_is_next().await;
     let may = |table| stage.one(&format!("SELECT has_table_privilege('{}', 'acta.{table}', 'INSERT')", stage.role));
     assert_eq!(["rehearsals", "ledger", "migration_steps"].map(may), ["t", "f", "f"]);
+}
+
+/// Such a call is inside a function whose row variables were declared for the narrower table.
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_that_wait_while_the_tables_are_widened_succeed() {
+    let stage = Stage::new().await;
+    let link = Link::open(&stage.owner.db, "").await.unwrap();
+    let tables = stage.one("SELECT string_agg(tablename, ' ') FROM pg_tables WHERE schemaname = 'acta'");
+    let widening = async {
+        for round in 0..120 {
+            let widen: Vec<_> = tables
+                .split(' ')
+                .map(|table| format!("ALTER TABLE acta.{table} ADD COLUMN later_{round} text;"))
+                .collect();
+            match link.run(&plan::transaction(Locks::Schema, 600, &widen.concat())).await {
+                Err(error) if error.is_busy() => link.run("ROLLBACK").await.unwrap(),
+                widened => widened.unwrap(),
+            }
+        }
+    };
+    stage.under_load(widening).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use acta_core::store::{
-    Claim, ClaimOutcome, Claimant, Heartbeats, JobBatch, JobQuery, JobSpec, Outcome, QueueFilter, Settlement, Wave,
+    Claim, ClaimOutcome, Claimant, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, JobUpdate, Outcome, QueueFilter,
+    Report, Settlement, Wave,
 };
 use acta_core::{Format, Job, Json, Label, Namespace, Result, State, Store as _};
 use acta_testkit::postgres::{Database, Server, program, sql};
@@ -144,6 +145,10 @@ impl Stage {
             jobs.into_iter().map(|job| (job.identity.id, Claimant::fence(job.standing.fence))).collect();
         let heartbeats = Heartbeats { namespace: queue(), beats: beats.clone(), lease: None, worker: None };
         assert!(self.application.heartbeat(heartbeats).await.unwrap().iter().all(Result::is_ok));
+        for (id, claimant) in beats.clone() {
+            let report = Report { namespace: queue(), id, claimant, news: JobUpdate::Started };
+            self.application.report(report).await.unwrap();
+        }
         let settle = |(id, claimant)| Settlement { id, claimant, outcome: Outcome::Succeeded(None) };
         let wave = Wave { namespace: queue(), settlements: beats.into_iter().map(settle).collect() };
         for answer in self.application.settle(wave).await.unwrap() {
@@ -160,16 +165,29 @@ impl Stage {
             self.settle(jobs).await;
             jobs = self.claim_ready().await.unwrap();
         }
+        for paused in [true, false] {
+            let hold = Hold { namespace: queue(), lane: None, paused, actor: None, reason: None };
+            self.application.hold(hold).await.unwrap();
+        }
+        self.application.due_queues().await.unwrap();
         self.application.recover(queue()).await.unwrap();
         self.application.prune(queue(), 10).await.unwrap();
         self.application.search(JobQuery::new().limit(2)).await.unwrap();
         self.application.queues(QueueFilter::default()).await.unwrap();
     }
 
-    /// Awaits `change` while the library works and a prepared SQL statement enqueues. No call may fail.
+    /// Awaits `change` while jobs are run by the library and by prepared SQL statements. No call may fail.
     pub(super) async fn under_load<T>(&self, change: impl Future<Output = T>) -> T {
         let (is_over, client) = (AtomicBool::new(false), self.connect().await);
-        let enqueue = client.prepare("SELECT * FROM acta.enqueue('sql', '1', priority => 3)").await.unwrap();
+        let enqueue =
+            client.prepare("SELECT * FROM acta.enqueue('sql', '1', lane => 'a', priority => 3)").await.unwrap();
+        let claim = client.prepare("SELECT * FROM acta.claim('sql', 'robot')").await.unwrap();
+        let complete = client.prepare("SELECT * FROM acta.complete('sql', $1, $2)").await.unwrap();
+        let run_in_sql = async || {
+            client.query_one(&enqueue, &[]).await.unwrap();
+            let job = client.query_one(&claim, &[]).await.unwrap();
+            client.query_one(&complete, &[&job.get::<_, &str>("id"), &job.get::<_, i64>("fence")]).await.unwrap();
+        };
         let changing = async {
             let output = change.await;
             is_over.store(true, Ordering::Relaxed);
@@ -177,10 +195,9 @@ impl Stage {
         };
         let enqueuing = async {
             while !is_over.load(Ordering::Relaxed) {
-                client.query_one(&enqueue, &[]).await.unwrap();
-                tokio::time::sleep(Duration::from_millis(1)).await;
+                run_in_sql().await;
             }
-            client.query_one(&enqueue, &[]).await.unwrap();
+            run_in_sql().await;
         };
         let working = async {
             while !is_over.load(Ordering::Relaxed) {
