@@ -166,7 +166,7 @@ impl Address {
     pub async fn migrate_with(&self, options: &MigrateOptions) -> Result<Vec<&'static Migration>> {
         match self {
             #[cfg(feature = "sqlite")]
-            Self::Sqlite(path) => crate::SqliteStore::migrate_with(path, options),
+            Self::Sqlite(path) => crate::SqliteStore::migrate_aside(path.clone(), options.clone()).await,
             #[cfg(feature = "file")]
             Self::File(root) => crate::FileStore::open(root, crate::file::Options::default())?
                 .migrate(options)

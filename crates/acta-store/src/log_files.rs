@@ -9,6 +9,10 @@ use acta_core::internal::log;
 use acta_core::store::JobQuery;
 use acta_core::{Error, JobId, Namespace, Result, Store};
 
+use crate::internal::health::Recurring;
+
+static UNREADABLE: Recurring = Recurring::new("cannot read a log file of release 0.1.0");
+
 /// The folder of such files, if one is set. They are only read.
 #[derive(Debug, Default)]
 pub(crate) struct LogFiles(OnceLock<PathBuf>);
@@ -24,7 +28,8 @@ impl LogFiles {
         F: Future<Output = Result<String>>,
     {
         let path = self.0.get().map(|folder| folder.join(format!("{id}.log")));
-        let Some(bytes) = off_thread(path, |path| std::fs::read(path)).await? else { return stored(offset).await };
+        let file = off_thread(path, |path| std::fs::read(path)).await.inspect_err(|error| UNREADABLE.warn(error));
+        let Ok(Some(bytes)) = file else { return stored(offset).await };
         let (earlier, stored) = (log::fit(0, &String::from_utf8_lossy(&bytes)), stored(0).await?);
         // A copy within one data folder leaves the text in both places.
         let whole = match () {
@@ -35,14 +40,22 @@ impl LogFiles {
         Ok(log::tail(whole, offset))
     }
 
-    /// Adds the jobs of a queue that have a file to those that have a log in the ledger.
+    /// Adds the jobs of a queue that have a file to those that have a log in the ledger. A copy starts with this, so it
+    /// fails if any file cannot be read.
     pub(crate) async fn add_jobs(
         &self,
         store: &dyn Store,
         queue: &Namespace,
         mut ids: Vec<JobId>,
     ) -> Result<Vec<JobId>> {
-        let list = |folder: &Path| std::fs::read_dir(folder)?.map(|file| Ok(file?.file_name())).collect();
+        let list = |folder: &Path| {
+            let readable = |file: std::fs::DirEntry| std::fs::File::open(file.path()).map(|_| file.file_name());
+            let is_log = |file: &std::fs::DirEntry| file.path().extension().is_some_and(|ending| ending == "log");
+            std::fs::read_dir(folder)?
+                .filter(|file| file.as_ref().map_or(true, is_log))
+                .map(|file| readable(file?))
+                .collect()
+        };
         let mut names: HashSet<_> = off_thread(self.0.get().cloned(), list).await?.unwrap_or_default();
         let name_of = |id: &JobId| std::ffi::OsString::from(format!("{id}.log"));
         for id in &ids {

@@ -48,8 +48,32 @@ fn path_of(path: &serde_ignored::Path<'_>) -> Path {
 /// Serialises `value`, which replaces `stored`, with the members of `stored` that `T` does not have.
 pub fn rewrite<T: Serialize + DeserializeOwned>(stored: Option<&str>, value: &T) -> serde_json::Result<String> {
     let text = serde_json::to_string(value)?;
-    let unknown = stored.and_then(|stored| Some(Unknown::at(stored, &parse::<T>(stored).ok()?.1))).unwrap_or_default();
+    // Compared with a round trip, because `parse` does not see the members beside a flattened field.
+    let unknown = stored.and_then(|stored| {
+        let known = serde_json::to_string(&serde_json::from_str::<T>(stored).ok()?).ok()?;
+        Some(Unknown::at(stored, &missing(stored, &known)))
+    });
+    let unknown = unknown.unwrap_or_default();
     if unknown.is_empty() { Ok(text) } else { serde_json::to_string(&unknown.restore(&text, &|_| false)?) }
+}
+
+/// The paths of the members that `whole` has and `part` lacks, apart from those that are null.
+fn missing(whole: &str, part: &str) -> Vec<Path> {
+    let below = |step: Step, whole: &RawValue, part: &RawValue| -> Vec<Path> {
+        let paths = if whole.get() == part.get() { Vec::new() } else { missing(whole.get(), part.get()) };
+        paths.into_iter().map(|path| [vec![step.clone()], path].concat()).collect()
+    };
+    if let (Ok(Members(whole)), Ok(Members(part))) = (serde_json::from_str(whole), serde_json::from_str(part)) {
+        let of_member = |(name, value): (Cow<'_, str>, &RawValue)| match part.iter().find(|(known, _)| *known == name) {
+            Some((_, known)) => below(Step::Member(name.into()), value, known),
+            None if value.get() == "null" => Vec::new(),
+            None => vec![vec![Step::Member(name.into())]],
+        };
+        return whole.into_iter().flat_map(of_member).collect();
+    }
+    let elements = |text| serde_json::from_str::<Vec<&RawValue>>(text).unwrap_or_default();
+    let pairs = elements(whole).into_iter().zip(elements(part)).enumerate();
+    pairs.flat_map(|(index, (whole, part))| below(Step::Element(index), whole, part)).collect()
 }
 
 /// The identifying members of an object, and how many equal ones precede it in its array.
@@ -272,6 +296,17 @@ mod tests {
         let unknown = Unknown::at(stored, &parse::<Known>(stored).unwrap().1);
         let restored = unknown.restore("{}", &|path| path == ["inner"]).unwrap();
         assert_eq!(serde_json::to_string(&restored).unwrap(), r#"{"inner":{"x":1}}"#);
+    }
+
+    #[test]
+    fn unknown_members_stay_beside_a_flattened_field() {
+        #[derive(Serialize, Deserialize)]
+        struct Outer {
+            #[serde(flatten)]
+            counts: crate::stats::Flow,
+        }
+        let text = rewrite(Some(r#"{"added":7,"x":1}"#), &Outer { counts: crate::stats::Flow::default() }).unwrap();
+        assert!(text.starts_with(r#"{"added":0,"#) && text.ends_with(r#","x":1}"#), "{text}");
     }
 
     #[test]

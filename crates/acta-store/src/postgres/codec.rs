@@ -250,6 +250,11 @@ pub(super) fn entry(row: &Row) -> Result<Entry> {
     })
 }
 
+/// `None` for a kind of event that only a later release knows.
+pub(super) fn known_entry(row: &Row) -> Result<Option<Entry>> {
+    acta_core::internal::is_known_event(get(row, 2)?).then(|| entry(row)).transpose()
+}
+
 pub(super) fn format(row: &Row) -> Result<acta_core::Format> {
     Ok(acta_core::Format::of(get::<i32>(row, 0)?.unsigned_abs(), get::<i32>(row, 1)?.unsigned_abs()))
 }

@@ -1,7 +1,6 @@
 //! Read-only queries.
 
 use acta_core::history::Entry;
-use acta_core::internal::is_known_event;
 use acta_core::store::{Found, Overview, QueueFilter};
 use acta_core::{Error, JobId, Namespace, QueueConfig, Result, Rules, Seeded};
 
@@ -94,7 +93,7 @@ impl PostgresStore {
         self.read_rows(move |session| {
             let (_, row) = locate(session, &id)?;
             let rows = session.all(statement!("history"), params![row => INT8])?;
-            rows.iter().filter(|row| get(row, 2).is_ok_and(is_known_event)).map(codec::entry).collect()
+            rows.iter().filter_map(|row| codec::known_entry(row).transpose()).collect()
         })
         .await
     }

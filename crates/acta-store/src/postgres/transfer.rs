@@ -38,8 +38,9 @@ pub(super) fn export(
         parts.part(0)?.keys.insert(Label::trusted(get::<&str>(row, 4)?), codec::key_record(row, 0)?);
         Ok(())
     })?;
+    let is_newer = codec::format(&session.one(statement!("format"), &[])?)?.is_newer();
     session.each(statement!("export_events"), of_ns, |row| {
-        parts.part(0)?.history.push(codec::entry(row)?);
+        parts.part(0)?.history.extend(if is_newer { codec::known_entry(row)? } else { Some(codec::entry(row)?) });
         Ok(())
     })?;
     session.each(statement!("export_signals"), of_ns, |row| {

@@ -292,6 +292,11 @@ pub(super) fn entry(row: &Row<'_>) -> Result<acta_core::history::Entry> {
     })
 }
 
+/// `None` for a kind of event that only a later release knows.
+pub(super) fn known_entry(row: &Row<'_>) -> Result<Option<acta_core::history::Entry>> {
+    acta_core::internal::is_known_event(&row.get::<_, String>(2)?).then(|| entry(row)).transpose()
+}
+
 /// The offset of a business failure's counter from its state's counter.
 const BUSINESS: i64 = 16;
 

@@ -36,6 +36,9 @@ pub(super) fn create_or_accept(db: &Db) -> Result<()> {
 ///
 /// All migrations run in one transaction, so a schema is never partly upgraded.
 pub(super) fn migrate(db: &Db, options: &MigrateOptions) -> Result<Vec<&'static Migration>> {
+    if pending(db)?.script.is_empty() {
+        return Ok(Vec::new());
+    }
     // Rebuilding a ledger table must not affect application tables that reference it.
     db.command("PRAGMA foreign_keys = OFF")?;
     let done = migrate_at_once(db, options);

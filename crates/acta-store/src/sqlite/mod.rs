@@ -136,7 +136,12 @@ impl SqliteStore {
         Self::migrate_with(path.as_ref(), &MigrateOptions::default())
     }
 
-    pub(crate) fn migrate_with(path: &Path, options: &MigrateOptions) -> Result<Vec<&'static Migration>> {
+    /// Like [`SqliteStore::migrate`], without blocking the caller's thread.
+    pub(crate) async fn migrate_aside(path: PathBuf, options: MigrateOptions) -> Result<Vec<&'static Migration>> {
+        on_own_thread("migration", path, move |path| Self::migrate_with(path, &options)).await
+    }
+
+    fn migrate_with(path: &Path, options: &MigrateOptions) -> Result<Vec<&'static Migration>> {
         filesystem::make_parents(path)?;
         filesystem::refuse_network(path)?;
         Turnstile::of(path)?.take(|| migrate::migrate(&Db::open(path, Synchronous::Full, true)?, options))
@@ -200,6 +205,19 @@ impl SqliteStore {
         })
         .await
     }
+}
+
+/// Runs a long task on the ledger's file, beside the store's own threads.
+async fn on_own_thread<T: Send + 'static>(
+    task: &str,
+    path: PathBuf,
+    run: impl FnOnce(&Path) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    let gone = Error::Unavailable { place: path.display().to_string(), why: format!("the {task} thread failed") };
+    let thread = std::thread::Builder::new().name(format!("acta-{task}"));
+    thread.spawn(move || drop(sender.send(run(&path)))).map_err(|_| gone.clone())?;
+    receiver.await.map_err(|_| gone)?
 }
 
 /// An operation on the rows of a namespace that must exist.
@@ -290,10 +308,7 @@ impl Store for SqliteStore {
         self.reader
             .run(move |session| {
                 let (_, row) = session.locate(&id)?;
-                let known = |row: &rusqlite::Row<'_>| {
-                    internal::is_known_event(&row.get::<_, String>(2)?).then(|| codec::entry(row)).transpose()
-                };
-                Ok(session.db.all(statement!("history"), [row], known)?.into_iter().flatten().collect())
+                Ok(session.db.all(statement!("history"), [row], codec::known_entry)?.into_iter().flatten().collect())
             })
             .await
     }
@@ -345,15 +360,7 @@ impl Store for SqliteStore {
     }
 
     async fn backup(&self, path: PathBuf) -> Result<()> {
-        let (sender, receiver) = tokio::sync::oneshot::channel();
-        let from = self.path.clone();
-        let gone =
-            || Error::Unavailable { place: self.path.display().to_string(), why: "the backup thread failed".into() };
-        std::thread::Builder::new()
-            .name("acta-backup".into())
-            .spawn(move || sender.send(transfer::backup(&from, &path)))
-            .map_err(|_| gone())?;
-        receiver.await.map_err(|_| gone())?
+        on_own_thread("backup", self.path.clone(), move |from| transfer::backup(from, &path)).await
     }
 
     async fn examine(&self) -> Result<Vec<Finding>> {

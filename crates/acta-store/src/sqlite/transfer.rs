@@ -42,9 +42,9 @@ pub(super) fn export(
         parts.add_job(Job { row, identity, standing, detail })
     })?;
     db.each(statement!("export_keys"), [ns], key, |key| parts.part(0).map(|part| part.keys.extend([key])))?;
-    db.each(statement!("export_events"), [ns], codec::entry, |entry| {
-        parts.part(0).map(|part| part.history.push(entry))
-    })?;
+    let is_newer = super::migrate::format(db)?.is_newer();
+    let entry = |row: &Row<'_>| if is_newer { codec::known_entry(row) } else { codec::entry(row).map(Some) };
+    db.each(statement!("export_events"), [ns], entry, |entry| parts.part(0).map(|part| part.history.extend(entry)))?;
     let named = |row: &Row<'_>| Ok((codec::number(row, 0)?, row.get::<_, String>(1)?, codec::json(row, 2)?));
     db.each(statement!("export_signals"), [ns], named, |(row, name, payload)| {
         parts.part(payload.as_str().len())?.signals.entry(row).or_default().push_back((Name::trusted(name), payload));

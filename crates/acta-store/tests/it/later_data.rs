@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use acta_core::job::FailureKind;
 use acta_core::limit::{Limit, Quota};
-use acta_core::store::{Action, Dedup, Define, Failure, NewJob, Operation, Outcome, Record};
+use acta_core::store::{Action, Dedup, Define, Failure, Hold, NewJob, Operation, Outcome, QueueFilter, Record};
 use acta_core::{Definition, JobId, ManualClock, Name, QueueConfig, Span, Store, SystemClock, Timestamp};
 use acta_testkit::block_on;
 use acta_testkit::postgres::sql;
@@ -162,7 +162,15 @@ fn a_database_keeps_unknown_settings_and_hides_unknown_events(store: &dyn Store,
     }));
     let policy: Value = serde_json::from_str(&run("SELECT policy FROM @namespaces")).unwrap();
     assert_eq!(policy, json!({"later": 1, "keyRetention": "1s"}));
-    assert_eq!(block_on(store.history(id)).unwrap().len(), 1);
+    assert_eq!(block_on(store.history(id.clone())).unwrap().len(), 1);
+
+    block_on(store.hold(Hold { namespace: queue(), lane: None, paused: true, actor: None, reason: None })).unwrap();
+    run("INSERT INTO @events (ns, at, kind) VALUES (1, 1, 'throttled')");
+    block_on(store.queues(QueueFilter { namespace: None, activity: Some(1) })).unwrap();
+    block_on(store.diagnose(id)).unwrap();
+    assert!(block_on(store.export(Some(queue()))).is_err(), "in a ledger of this format, they are damage");
+    run("UPDATE @ledger SET format = format + 1");
+    assert_eq!(block_on(store.export(Some(queue()))).unwrap().contents.unwrap().history.len(), 2);
 }
 
 #[test]

@@ -122,11 +122,14 @@ async fn poll(ledger: &Ledger) {
         let process = admission.process();
         let is_due =
             recorded.as_ref().is_none_or(|(same, at)| *same != process || at.elapsed() >= WORKER_PAUSE.to_std());
-        let checked = if is_due { record(ledger, &mut sent, &process).await } else { check(ledger).await };
+        let mut checked = check(ledger).await;
+        if is_due && !checked.as_ref().is_err_and(Error::is_not_admitted) {
+            checked = record(ledger, &mut sent, &process).await;
+        }
         match checked {
             Err(error) if error.is_not_admitted() => return notice(ledger, &error),
             Err(error) if !error.is_permanent() => health.failed(&error),
-            // The store may be a custom one, or read-only. It then cannot hold up an upgrade, and only the check remains.
+            // A custom or read-only store keeps no record.
             Ok(()) | Err(_) => {
                 health.succeeded();
                 if is_due {

@@ -203,6 +203,39 @@ fn servers_and_applications_that_start_together_all_migrate() {
 }
 
 #[test]
+fn a_server_that_waits_to_migrate_can_be_stopped_and_a_current_ledger_needs_no_lock() {
+    let fixture = released("sqlite");
+    let holder = rusqlite::Connection::open(fixture.path().join("root/acta.db")).unwrap();
+    holder.execute_batch("BEGIN IMMEDIATE").unwrap();
+    let server = fixture.start(&["serve", "--migrate", "--listen", "127.0.0.1:0"]);
+    let threads = || std::fs::read_dir(format!("/proc/{}/task", server.id())).unwrap().flatten();
+    let is_migration = |thread: std::fs::DirEntry| {
+        std::fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name.starts_with("acta-migration"))
+    };
+    until("it waits", || threads().any(is_migration));
+    assert!(Command::new("kill").arg(server.id().to_string()).status().unwrap().success());
+    assert_eq!(wait(server).code, Some(130));
+    holder.execute_batch("ROLLBACK").unwrap();
+    fixture.ok("migrate");
+    holder.execute_batch("BEGIN IMMEDIATE").unwrap();
+    fixture.ok("migrate");
+}
+
+#[test]
+fn an_unreadable_log_file_hides_only_itself_but_prevents_a_copy() {
+    let fixture = Fixture::on("sqlite");
+    let id = fixture.put("q", "1");
+    block_on(fixture.store().append_log(id.clone(), "stored\n".into())).unwrap();
+    std::fs::create_dir(fixture.path().join("root/logs")).unwrap();
+    let file = fixture.path().join(format!("root/logs/{id}.log"));
+    std::os::unix::fs::symlink(&file, &file).unwrap();
+    let shown = fixture.run(&["jobs", "logs", id.as_str()]);
+    assert!(shown.out == "stored\n" && shown.err.contains("cannot read a log file"), "{shown:?}");
+    assert_eq!(fixture.run(&["copy", "--from", &address(&fixture), "--to", "file:copy"]).code, Some(7));
+    fixture.put("q", "2");
+}
+
+#[test]
 fn a_killed_migration_leaves_the_released_ledger_or_the_new_one() {
     for provider in ["sqlite", "postgres"] {
         let fixture = ledger_of(RELEASES[0], provider);

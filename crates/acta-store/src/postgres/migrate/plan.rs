@@ -107,7 +107,8 @@ impl Plan {
     fn functions(&self) -> Option<String> {
         let is_installed = self.is_done(|version, name| name == FUNCTIONS && version >= self.release.newest());
         let retire = fill(statement!("retire_functions"), &[("format", &self.release.format.version)]);
-        (!self.migrations.is_empty() && !is_installed).then(|| self.release.functions.concat() + &retire)
+        (!self.migrations.is_empty() && !is_installed)
+            .then(|| [statement!("note_functions"), &self.release.functions.concat(), &retire].concat())
     }
 
     /// Clears the recorded steps, and raises the format.
@@ -189,15 +190,17 @@ impl Plan {
         let lock = |scope| fill(statement!("take_migration_lock"), &[("scope", &scope)]);
         if self.is_empty() {
             return None;
-        } else if !self.is_online() {
+        }
+        let Some(found) = self.found.as_ref().filter(|_| self.is_online()) else {
             let work = locked(Locks::Everything, MAX_WAIT_MS, &self.at_once());
             return Some(format!("{}{}{work}", statement!("begin_migration"), lock("xact_")));
-        }
+        };
+        let check = fill(statement!("check_unchanged"), &[("version", &found.version), ("steps", &found.done.len())]);
         let sql = |task: &Task| match *task {
             Task::Transaction { locks, ref sql, .. } => transaction(locks, MAX_WAIT_MS, sql),
             Task::Index(step, name) => {
                 let (drop, create) = build_index(step, name);
-                drop + &create + &record_step(step.version, step.name)
+                drop + &create + &record_index(step)
             }
             Task::Rewrite(step) => rewrite(step, SCRIPT_BATCH, MAX_WAIT_MS, true),
         };
@@ -205,7 +208,7 @@ impl Plan {
         Some(format!(
             "-- Run this with psql, outside a transaction. If it fails, `orchestrator migrate --sql` prints what is left.\n\
              \\set ON_ERROR_STOP on\nSET statement_timeout = 0;\nSET lock_timeout = 0;\n\
-             SET default_transaction_isolation = 'read committed';\n{}{}",
+             SET default_transaction_isolation = 'read committed';\n{}{check}{}",
             lock(""),
             parts.concat()
         ))
@@ -243,8 +246,13 @@ pub(super) fn about_rewrite(template: &str, step: Step) -> String {
     fill(template, &[("version", &step.version), ("step", &step.name), ("table", &table), ("key", &key)])
 }
 
-pub(super) fn record_step(version: i64, name: &str) -> String {
-    format!("INSERT INTO acta.migration_steps (version, step) VALUES ({version}, '{name}');\n")
+pub(super) fn record_index(step: Step) -> String {
+    transaction(Locks::Nothing, MAX_WAIT_MS, &record_step(step.version, step.name))
+}
+
+fn record_step(version: i64, name: &str) -> String {
+    let check = fill(statement!("check_unfinished"), &[("version", &version)]);
+    format!("{check}INSERT INTO acta.migration_steps (version, step) VALUES ({version}, '{name}');\n")
 }
 
 fn record_migration(Migration { version, name, .. }: &Migration) -> String {

@@ -40,11 +40,11 @@ pub(in crate::postgres) async fn migrate(
     release: &'static Release,
     options: &MigrateOptions,
 ) -> Result<Vec<&'static Migration>> {
+    let (guard, mut progress) = (Link::open(db, "").await?, Progress(Instant::now()));
     // Most starts find nothing to do, and need neither a lock nor the owner's privileges.
-    if Plan::new(release, super::found(db, release).await?).is_empty() {
+    if Plan::new(release, inspect(db.place(), &guard.client, release).await?).is_empty() {
         return Ok(Vec::new());
     }
-    let (guard, mut progress) = (Link::open(db, "").await?, Progress(Instant::now()));
     let mut attempts = Attempts::default();
     loop {
         let plan = take_turn(db, &guard, release, &mut progress).await?;
@@ -57,7 +57,10 @@ pub(in crate::postgres) async fn migrate(
         if plan.is_online() {
             let mut runner = Runner { work: open_untimed(db, &guard).await?, guard, progress };
             for task in plan.tasks() {
-                runner.perform(task).await?;
+                let stopped = |_: &_| {
+                    tracing::warn!("the migration has stopped; its finished steps stay, and the next one resumes");
+                };
+                runner.perform(task).await.inspect_err(stopped)?;
                 failpoint("migration_step");
             }
             return runner.guard.run("ROLLBACK").await.map(|()| plan.migrations);
@@ -182,8 +185,6 @@ struct Runner {
 
 impl Runner {
     async fn perform(&mut self, task: Task) -> Result<()> {
-        // Without the guard's lock, another migration could have begun.
-        self.guard.run("SELECT").await?;
         self.progress.say(&task.to_string());
         match task {
             Task::Transaction { title, locks, sql } => {
@@ -194,10 +195,16 @@ impl Runner {
         }
     }
 
+    /// Without the guard's lock, another migration could have begun.
+    async fn check_guard(&self) -> Result<()> {
+        self.guard.run("SELECT").await
+    }
+
     /// Repeats a transaction, given its lock timeout, until it commits. Returns how long the last attempt took.
     async fn commit(&mut self, title: &str, locks: Locks, sql: impl Fn(u64) -> String) -> Result<Duration> {
         let mut attempts = Attempts::default();
         loop {
+            self.check_guard().await?;
             let (start, sql) = (Instant::now(), sql(attempts.wait_ms()));
             if attempts.run(&self.work, &sql, locks, title, &mut self.progress).await? {
                 return Ok(start.elapsed());
@@ -209,9 +216,10 @@ impl Runner {
         let (state, (drop, create)) =
             (plan::fill(statement!("index_state"), &[("index", &name)]), plan::build_index(step, name));
         loop {
+            self.check_guard().await?;
             let row = self.work.one(&state).await?;
             let built = match (get::<Option<bool>>(&row, 0)?, get::<Option<&str>>(&row, 1)?) {
-                (Some(true), _) => return self.work.run(&plan::record_step(step.version, step.name)).await,
+                (Some(true), _) => return self.work.run(&plan::record_index(step)).await,
                 // The server goes on with the build of a client that was killed.
                 (Some(false), Some(phase)) => {
                     self.progress.remind(&format!("{step}: {phase}"));

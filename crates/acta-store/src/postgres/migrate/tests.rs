@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 
 use self::stage::{AFTER_NEXT, NEXT, OLD_JOBS, Stage, until};
 use super::link::Link;
-use super::plan::{self, Locks};
+use super::plan::{self, Locks, Task};
 use super::steps::{self, Kind};
 use super::{FIRST_RECORDED, RELEASE};
 use crate::migration::{MigrateOptions, Migration};
@@ -103,6 +103,27 @@ async fn a_migration_resumes_after_each_part_of_its_script() {
             return assert!(parts >= 6, "{parts}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_steps_of_an_overtaken_migration_change_nothing() {
+    let stage = Stage::new().await;
+    let plan = stage.plan(&NEXT).await;
+    stage.migrate(&NEXT).await.unwrap();
+    let index = || stage.one("SELECT 'acta.jobs_rehearsed'::regclass::oid");
+    let before = index();
+    assert!(stage.try_psql(&plan.script().unwrap()).unwrap_err().contains("print it again"));
+    for task in plan.tasks() {
+        let script = match &task {
+            Task::Transaction { sql, .. } if sql.is_empty() => continue,
+            Task::Transaction { locks, sql, .. } => plan::transaction(*locks, 600, sql),
+            Task::Index(step, _) => plan::record_index(*step),
+            Task::Rewrite(step) => plan::rewrite(*step, 100, 600, true),
+        };
+        assert!(stage.try_psql(&script).is_err(), "{task}");
+    }
+    assert_eq!(index(), before);
+    stage.assert_is_next().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

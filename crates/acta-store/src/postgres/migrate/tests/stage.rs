@@ -1,7 +1,6 @@
 //! A ledger of this release with an application on it, and the releases to migrate it to.
 
-use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -101,11 +100,16 @@ impl Stage {
     }
 
     pub(super) fn psql(&self, script: &str) {
+        self.try_psql(script).unwrap();
+    }
+
+    pub(super) fn try_psql(&self, script: &str) -> Result<(), String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, script).unwrap();
         let mut psql = Command::new(program("psql"));
-        psql.args(["-qX", "-v", "ON_ERROR_STOP=1", &self.database.url()]).stdin(Stdio::piped()).stdout(Stdio::null());
-        let mut child = psql.spawn().unwrap();
-        child.stdin.take().unwrap().write_all(script.as_bytes()).unwrap();
-        assert!(child.wait().unwrap().success());
+        let output =
+            psql.args(["-qX", "-v", "ON_ERROR_STOP=1", &self.database.url(), "-f"]).arg(file.path()).output().unwrap();
+        if output.status.success() { Ok(()) } else { Err(String::from_utf8(output.stderr).unwrap()) }
     }
 
     pub(super) async fn plan(&self, release: &'static Release) -> Plan {

@@ -5,7 +5,7 @@
 SELECT format, oldest_format FROM acta.ledger
 
 -- name: is_migrating
-SELECT EXISTS (SELECT FROM acta.migration_steps)
+SELECT EXISTS (SELECT FROM acta.migration_steps WHERE version > (SELECT max(m.version) FROM acta.migrations m))
 
 -- name: schema_outline
 SELECT to_regclass('acta.migrations') IS NOT NULL, to_regclass('acta.jobs') IS NOT NULL, current_setting('server_encoding'),
@@ -45,6 +45,18 @@ SELECT pg_try_advisory_xact_lock({LEDGER_LOCK}, 0)
 -- name: take_migration_lock
 -- Waiting for it would deadlock with the other migration's index build, which waits for every older transaction.
 DO $$ BEGIN IF NOT pg_try_advisory_{scope}lock({LEDGER_LOCK}, 0) THEN RAISE 'another migration is running'; END IF; END $$;
+
+-- name: check_unfinished
+-- Part of every step, in case another migration has overtaken this one.
+DO $$ BEGIN IF EXISTS (SELECT FROM acta.migrations WHERE version >= {version}) THEN RAISE 'another migration has finished'; END IF; END $$;
+
+-- name: check_unchanged
+DO $$
+BEGIN
+    IF (SELECT max(version) FROM acta.migrations) <> {version} OR (SELECT count(*) FROM acta.migration_steps WHERE is_done) <> {steps} THEN
+        RAISE 'the ledger has changed since this script was printed; print it again';
+    END IF;
+END $$;
 
 -- name: try_step_lock
 -- The server finishes a step even if its client is killed.
@@ -108,6 +120,9 @@ DECLARE
 BEGIN
     LOOP
         PERFORM set_config('lock_timeout', '{wait_ms}', true), pg_advisory_xact_lock({LEDGER_LOCK}, 1);
+        IF EXISTS (SELECT FROM acta.migrations m WHERE m.version = {version}) THEN
+            RAISE 'another migration has finished';
+        END IF;
         low := coalesce((SELECT s.position FROM acta.migration_steps s WHERE (s.version, s.step) = ({version}, '{step}')), -1);
         EXECUTE 'SELECT coalesce(max({key}), $1), count(*) FROM (SELECT {key} FROM acta.{table} WHERE {key} > $1 ORDER BY {key} LIMIT {rows}) k'
         INTO high, batch USING low;
@@ -125,22 +140,29 @@ SELECT s.is_done, coalesce((100 * (s.position - k.low)::numeric / nullif(k.high 
 FROM acta.migration_steps s, (SELECT min({key}) AS low, max({key}) AS high FROM acta.{table}) k
 WHERE (s.version, s.step) = ({version}, '{step}')
 
+-- name: note_functions
+-- Precedes the installation of a release's functions, which gives each of them a new row version.
+SELECT set_config('acta.earlier_functions', coalesce(array_agg(concat(p.oid, ' ', p.xmin, p.ctid)), '{}')::text, true) IS NULL
+FROM pg_catalog.pg_proc p WHERE p.pronamespace = 'acta'::regnamespace;
+
 -- name: retire_functions
--- Follows the installation of a release's functions. Those that it has not written belong to earlier releases: they are marked,
+-- Follows that installation. The functions that it has not written belong to earlier releases: they are marked,
 -- and dropped by the first migration after those releases have ceased to be admitted.
 DO $$
 DECLARE
     entry record;
 BEGIN
     FOR entry IN
-        SELECT p.oid, p.oid::regprocedure AS signature, p.proname, age(p.xmin) <= 0 AS is_current,
+        WITH functions AS (
+            SELECT p.*, concat(p.oid, ' ', p.xmin, p.ctid) <> ALL (current_setting('acta.earlier_functions')::text[]) AS is_current
+            FROM pg_catalog.pg_proc p WHERE p.pronamespace = 'acta'::regnamespace)
+        SELECT p.oid, p.oid::regprocedure AS signature, p.is_current,
                substring(obj_description(p.oid, 'pg_proc') FROM '^Not used from format ([0-9]+) on\.$')::integer AS unused_from,
                -- A successor with further optional parameters takes the same calls, which would then be ambiguous.
-               EXISTS (SELECT FROM pg_catalog.pg_proc n
-                       WHERE (n.pronamespace, n.proname) = (p.pronamespace, p.proname) AND age(n.xmin) <= 0
-                         AND n.pronargs - n.pronargdefaults <= p.pronargs
+               EXISTS (SELECT FROM functions n
+                       WHERE n.proname = p.proname AND n.is_current AND n.pronargs - n.pronargdefaults <= p.pronargs
                          AND starts_with(n.proargtypes::text || ' ', ltrim(p.proargtypes::text || ' '))) AS has_successor
-        FROM pg_catalog.pg_proc p WHERE p.pronamespace = 'acta'::regnamespace
+        FROM functions p
     LOOP
         IF entry.is_current THEN
             IF entry.unused_from IS NOT NULL THEN

@@ -9,7 +9,7 @@ SELECT ns, path, lease_ms, retention_ms, paused FROM acta._ensure_namespace($1)
 -- name: last_hold
 SELECT job, at, kind, lane, fence, actor, reason, run_at, exception
 FROM acta.events
-WHERE ns = $1 AND lane IS NOT DISTINCT FROM $2 AND job IS NULL
+WHERE ns = $1 AND lane IS NOT DISTINCT FROM $2 AND job IS NULL AND kind IN ('paused', 'resumed')
 ORDER BY event DESC
 LIMIT 1
 
@@ -57,7 +57,7 @@ FROM unnest($1) WITH ORDINALITY q (path, nth) ORDER BY q.nth
 -- The latest pause or resume of each of these queues.
 SELECT e.*, q.ns FROM unnest($1) q (ns), LATERAL (
     SELECT job, at, kind, lane, fence, actor, reason, run_at, exception FROM acta.events
-    WHERE ns = q.ns AND lane IS NULL AND job IS NULL ORDER BY lane DESC, event DESC LIMIT 1) e
+    WHERE ns = q.ns AND lane IS NULL AND job IS NULL AND kind IN ('paused', 'resumed') ORDER BY lane DESC, event DESC LIMIT 1) e
 
 -- name: lock_namespace
 SELECT FROM acta.namespaces WHERE ns = $1 FOR NO KEY UPDATE

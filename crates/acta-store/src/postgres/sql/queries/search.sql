@@ -58,15 +58,16 @@ SELECT r.job FROM unnest($1) q (ns), LATERAL (
     WHERE g.name >= 0 ORDER BY s.job LIMIT $2) r
 
 -- name: load
--- The columns of acta.whole, with payloads and outputs if $2. Measuring a text does not read it.
+-- The columns of acta.whole, with payloads and outputs if $2. Measuring a text does not read it. The underscores
+-- avoid the names of columns that a later release may add.
 SELECT w.job, w.state, w.place, w.priority, w.lane_number, w.flags, w.attempts, w.max_attempts, w.fence, w.lost_leases, w.run_at,
        w.expires_at, w.wait_until, w.lease_expires_at, w.claimed_by, w.claimed_at, w.finished_at, w.retention_ms, w.prune_at, w.settled,
        w.settled_run_at, w.id, w.name, w.lane, w.key, w.dedup_key, CASE WHEN $2 THEN w.payload ELSE 'null' END, w.created_at, w.backoff,
        w.lease_ms, w.traceparent, w.attributes, w.wait, w.progress, w.started_at, CASE WHEN $2 THEN w.output END, w.exception, w.ns
-FROM (SELECT w.*, i.nth, sum(w.bytes) OVER (ORDER BY i.nth) AS total
+FROM (SELECT w.*, i.nth AS _nth, sum(w._bytes) OVER (ORDER BY i.nth) AS _total
       FROM unnest($1) WITH ORDINALITY i (job, nth), LATERAL (
           SELECT *, coalesce(octet_length(exception), 0)
-                    + CASE WHEN $2 THEN octet_length(payload) + coalesce(octet_length(output), 0) ELSE 0 END AS bytes
+                    + CASE WHEN $2 THEN octet_length(payload) + coalesce(octet_length(output), 0) ELSE 0 END AS _bytes
           FROM acta.whole WHERE job = i.job LIMIT 1) w) w
-WHERE w.total - w.bytes < {MAX_BYTES}
-ORDER BY w.nth
+WHERE w._total - w._bytes < {MAX_BYTES}
+ORDER BY w._nth

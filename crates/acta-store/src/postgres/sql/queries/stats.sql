@@ -51,5 +51,5 @@ SELECT id, robot, host, pid, version, concurrency, running, started_at, seen_at 
 
 -- name: workers
 SELECT id, robot, host, pid, version, concurrency, running, started_at, seen_at, ns
-FROM (SELECT *, row_number() OVER (PARTITION BY ns ORDER BY seen_at DESC, id) AS nth FROM acta.workers WHERE ns = ANY ($1)) w
-WHERE nth <= $2 ORDER BY ns, nth
+FROM (SELECT *, row_number() OVER (PARTITION BY ns ORDER BY seen_at DESC, id) AS _nth FROM acta.workers WHERE ns = ANY ($1)) w
+WHERE _nth <= $2 ORDER BY ns, _nth

@@ -9,7 +9,7 @@ INSERT INTO acta_namespaces (path, settings) VALUES (?1, '{}')
 -- name: last_hold
 SELECT job, at, kind, lane, fence, actor, reason, run_at, exception
 FROM acta_events
-WHERE ns = ?1 AND lane IS ?2 AND job IS NULL
+WHERE ns = ?1 AND lane IS ?2 AND job IS NULL AND kind IN ('paused', 'resumed')
 ORDER BY event DESC
 LIMIT 1
 
