@@ -53,6 +53,39 @@ test("the lab", async (t) => {
     });
   }
 
+  await t.test("on a phone, each step shows its text, its button and a job that it changed", async (t) => {
+    const size = page.viewportSize();
+    t.after(() => page.setViewportSize(size));
+    await page.setViewportSize({ width: 375, height: 667 });
+    for (const [path, steps] of Object.entries(tours)) {
+      await page.goto(path);
+      const next = await page.locator("#next").boundingBox();
+      assert.ok(next.height >= 44 && next.y + next.height <= 667, `${path}: Next is small or out of sight`);
+      for (let step = 2; step <= steps.length; step++) {
+        const before = await states(page);
+        await page.mouse.click(next.x + next.width - 20, next.y + next.height / 2);
+        await page.waitForURL(`**${path}?step=${step}`);
+        const changed = Object.entries(await states(page)).filter(([name, state]) => before[name] !== state);
+        const { inSight, overflow } = await page.evaluate(() => {
+          const guide = document.querySelector("#guide");
+          const isInSight = (box) => box.top >= 0 && box.bottom <= guide.getBoundingClientRect().top;
+          const parts = [...document.querySelectorAll("[data-state], .lab-worker")];
+          const boxes = [document.documentElement, guide.firstElementChild, ...parts];
+          return {
+            inSight: parts
+              .filter((part) => isInSight(part.getBoundingClientRect()))
+              .map(({ dataset: { job, row } }) => job ?? (row ? `row:${row}` : "worker")),
+            overflow: boxes.some((box) => box.scrollWidth > box.clientWidth) || boxes[1].scrollHeight > boxes[1].clientHeight,
+          };
+        });
+        assert.ok(!overflow, `${path} overflows at step ${step}`);
+        const isShown = changed.length === 0 || changed.some(([name]) => inSight.includes(name));
+        assert.ok(isShown, `${path}, step ${step}: only ${inSight} in sight`);
+      }
+      await assertAccessible(page);
+    }
+  });
+
   await t.test("free play keeps focus, and can be undone and reloaded", async () => {
     await page.emulateMedia({ reducedMotion: "no-preference" });
     await page.goto("/ui/lab?step=0");

@@ -4,6 +4,7 @@ import { Problem } from "../api.js";
 import { find, messageOf, toast } from "../dom.js";
 import { morph } from "../morph.js";
 import { withMotion } from "./motion.js";
+import { revealStep, withReveal } from "./reveal.js";
 
 const lab = find("#lab", HTMLFormElement);
 let queue = Promise.resolve();
@@ -23,6 +24,8 @@ lab.addEventListener("click", (event) => {
   // By its turn, the link may lead to the next tour.
   enqueue(() => visit(link.search || position()));
 });
+
+revealStep(lab);
 
 addEventListener("popstate", () => enqueue(() => show(location.search)));
 
@@ -65,7 +68,10 @@ async function show(query) {
   const next = find("#lab", HTMLFormElement, new DOMParser().parseFromString(await response.text(), "text/html"));
   // `morph` spares selected text, which would leave a part of the old board behind.
   getSelection()?.removeAllRanges();
-  keepingFocus(() => withMotion(lab, () => morph(lab, next)));
+  const change = () => keepingFocus(() => withMotion(lab, () => morph(lab, next)));
+  // In free play the view stays with the button that was pressed.
+  if (find("[name=moves]", HTMLInputElement, next).value) change();
+  else withReveal(lab, change);
 }
 
 /**

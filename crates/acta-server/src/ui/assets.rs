@@ -33,6 +33,7 @@ pub(super) const SHARED: Assets = self::embed![
     "dom.js",
     "forms.js",
     "json-view.js",
+    "lab/reveal.js",
     "live.js",
     "log.js",
     "main.js",
