@@ -29,6 +29,7 @@ pub(super) const SHARED: Assets = self::embed![
     "icons.svg",
     "logo.svg",
     "actions.js",
+    "ansi.js",
     "api.js",
     "dom.js",
     "forms.js",
