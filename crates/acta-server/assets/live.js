@@ -2,6 +2,7 @@
 
 import { root } from "./api.js";
 import { element, find, onClick } from "./dom.js";
+import { mergeOrHold } from "./hold.js";
 import { morph } from "./morph.js";
 
 /** Events come each second. After this much silence the stream is opened again. */
@@ -12,7 +13,7 @@ const FETCH_TIMEOUT_MS = 30_000;
 const REST_FACTOR = 4;
 const DISCONNECTED = "Disconnected from the server. This page may be out of date. Reconnecting…";
 
-const live = document.querySelector("#live");
+const live = document.getElementById("live");
 const toggle = find("#live-toggle", HTMLElement);
 let isPaused = sessionStorage.getItem("acta-paused") === "true";
 /** @type {EventSource | undefined} */
@@ -21,7 +22,7 @@ let timer = 0;
 let latestRequest = 0;
 let restUntil = 0;
 
-function showStatus({ problem = "", isHeld = false } = {}) {
+function showStatus({ problem = "", heldFor = "" } = {}) {
   const banner = find("#connection", HTMLElement);
   if (banner.textContent !== problem) {
     banner.replaceChildren(problem && element("p", { class: "notice warn sentence" }, problem));
@@ -29,37 +30,9 @@ function showStatus({ problem = "", isHeld = false } = {}) {
   let [label, tone] = ["Live", "good"];
   if (isPaused) [label, tone] = ["Paused", "warn"];
   else if (problem) [label, tone] = ["Offline", "bad"];
-  else if (isHeld) [label, tone] = ["Held for selection", "warn"];
+  else if (heldFor) [label, tone] = [`Held for ${heldFor}`, "warn"];
   toggle.textContent = label;
   toggle.className = `quiet dot ${tone}`;
-}
-
-/**
- * Whether an update would drop the row that has the selection or the keyboard focus.
- * @param {Element} next
- */
-function wouldDisturb(next) {
-  const selection = getSelection();
-  const ends = selection && !selection.isCollapsed ? [selection.anchorNode, selection.focusNode] : [];
-  return [document.querySelector("a:focus-visible"), ...ends].some((node) => {
-    const key = node?.parentElement?.closest("#live [data-key]")?.getAttribute("data-key");
-    return key && !next.querySelector(`[data-key="${CSS.escape(key)}"]`);
-  });
-}
-
-/**
- * Keeps the first visible row where it is. Browsers do not anchor to rows inside a box that scrolls sideways.
- * @param {() => void} change
- */
-function keepingPlace(change) {
-  const rows = [...document.querySelectorAll("#live tr[data-key]")];
-  const visible = rows
-    .map((row) => ({ row, top: row.getBoundingClientRect().top }))
-    .filter(({ top }) => top >= 0 && top < innerHeight / 2);
-  change();
-  const anchor = visible.find(({ row }) => row.isConnected);
-  const shift = anchor ? Math.round(anchor.row.getBoundingClientRect().top - anchor.top) : 0;
-  if (shift && scrollY > 0) scrollBy(0, shift);
 }
 
 /**
@@ -73,13 +46,10 @@ function apply(response, page, isAutomatic) {
   if (!response.ok || !live || !next) {
     return showStatus({ problem: page.querySelector("#problem")?.textContent ?? DISCONNECTED });
   }
-  const isHeld = isAutomatic && wouldDisturb(next);
-  showStatus({ isHeld });
-  if (isHeld) return;
 
   const focused = document.activeElement;
   const neighbourhood = focused?.parentElement;
-  keepingPlace(() => morph(live, next));
+  showStatus({ heldFor: mergeOrHold(live, next, isAutomatic) });
   if (!document.querySelector("dialog[open]")) morph(find("#dialogs", Element), find("#dialogs", Element, page));
   if (!focused?.isConnected) {
     // The next Tab continues from where the removed control was.

@@ -28,12 +28,45 @@ export function morph(current, next) {
 }
 
 /**
+ * Like `morph`, but adds, removes and reorders nothing, except inside the elements that match `whole`.
+ * @param {Element} current
+ * @param {Element} next
+ * @param {string} whole
+ * @param {(Element | null)[]} spared Elements to leave as they are.
+ */
+export function morphValues(current, next, whole, spared) {
+  const offered = Map.groupBy(next.children, identity);
+  for (const [name, elements] of Map.groupBy(current.children, identity)) {
+    const wanted = offered.get(name);
+    // There is no telling which of several like elements came or went.
+    if (wanted?.length !== elements.length) continue;
+    for (const [index, element] of elements.entries()) {
+      if (spared.includes(element) || element.hasAttribute("data-keep")) continue;
+      const hasSameOutline = outline(element) === outline(wanted[index]);
+      const isFree = !spared.some((other) => element.contains(other));
+      if (isFree && (element.matches(whole) || hasSameOutline)) update(element, wanted[index]);
+      else morphValues(element, wanted[index], whole, spared);
+    }
+  }
+}
+
+/**
+ * The identities of all elements in `element`, in order.
+ * @param {Element} element
+ */
+function outline(element) {
+  return [...element.querySelectorAll("*")].map(identity).join("\n");
+}
+
+/**
  * Nodes are reused only for the same identity: a focused button never turns into a different action.
  * @param {Node} node
  */
 function identity(node) {
   if (!(node instanceof HTMLElement)) return node.nodeName;
-  return `${node.nodeName} ${node.dataset.key ?? node.dataset.post ?? node.dataset.open ?? node.id}`;
+  // A notice that appears must not take over the box of a table, whose rows would lose their ticks.
+  const kind = node instanceof HTMLDivElement ? node.classList[0] : "";
+  return `${node.nodeName} ${node.dataset.key ?? node.dataset.post ?? node.dataset.open ?? (node.id || kind)}`;
 }
 
 /** @param {Node} node */
