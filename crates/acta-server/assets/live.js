@@ -4,6 +4,7 @@ import { root } from "./api.js";
 import { element, find, onClick } from "./dom.js";
 import { mergeOrHold } from "./hold.js";
 import { morph } from "./morph.js";
+import { localiseTimes } from "./times.js";
 
 /** Events come each second. After this much silence the stream is opened again. */
 const SILENCE_MS = 5000;
@@ -46,6 +47,7 @@ function apply(response, page, isAutomatic) {
   if (!response.ok || !live || !next) {
     return showStatus({ problem: page.querySelector("#problem")?.textContent ?? DISCONNECTED });
   }
+  localiseTimes(page);
 
   const focused = document.activeElement;
   const neighbourhood = focused?.parentElement;

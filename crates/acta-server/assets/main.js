@@ -6,6 +6,9 @@ import "./json-view.js";
 import "./log.js";
 import { api } from "./api.js";
 import { find, onClick } from "./dom.js";
+import { localiseTimes } from "./times.js";
+
+localiseTimes(document);
 
 onClick("#theme-toggle", () => {
   const { dataset } = document.documentElement;

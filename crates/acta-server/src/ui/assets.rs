@@ -43,6 +43,7 @@ pub(super) const SHARED: Assets = self::embed![
     "morph.js",
     "sign-in.js",
     "theme.js",
+    "times.js",
     "upload.js",
 ];
 
