@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::clock::Timestamp;
+use crate::job::Exception;
 use crate::json::Json;
 use crate::name::Label;
 
@@ -74,12 +75,41 @@ pub struct Entry {
     /// When the job becomes claimable again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run_at: Option<Timestamp>,
-    /// The exception, in the same format as in the item.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The exception, in the same format as in the item. For a restart with a new payload, it is the exception that was
+    /// corrected.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "unbounded")]
     pub exception: Option<Json>,
 }
 
+/// An exception wraps values that may each reach the bounds of [`Json`].
+fn unbounded<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Option<Json>, D::Error> {
+    Ok(Option::<Box<serde_json::value::RawValue>>::deserialize(input)?.map(|raw| Json::trusted(raw.get())))
+}
+
+/// Programs match on [`EventKind`] and build an [`Entry`], so neither can grow. A correction is therefore a restart whose
+/// exception has one more member.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Correction {
+    kind: crate::job::FailureKind,
+    message: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    code: Option<String>,
+    previous_payload: Json,
+}
+
 impl Entry {
+    /// For a restart with a new payload: the payload that the job had before.
+    pub fn previous_payload(&self) -> Option<Json> {
+        let exception = self.exception.as_ref().filter(|_| self.event == EventKind::Restarted)?;
+        Some(serde_json::from_str::<Correction>(exception.as_str()).ok()?.previous_payload)
+    }
+
+    pub(crate) fn record_correction(&mut self, Exception { kind, message, code, .. }: Exception, previous: &Json) {
+        let correction = Correction { kind, message, code, previous_payload: previous.clone() };
+        self.exception = serde_json::to_string(&correction).ok().map(Json::trusted);
+    }
+
     /// An entry about the job in `row`.
     pub(crate) fn of_job(at: Timestamp, row: u64, event: EventKind) -> Self {
         Self {

@@ -12,6 +12,7 @@ mod compat;
 pub mod error;
 pub mod explain;
 mod format;
+mod grouping;
 pub mod history;
 pub mod id;
 #[doc(hidden)]
@@ -32,15 +33,17 @@ pub mod relay;
 mod retention;
 pub mod rows;
 pub mod rules;
+mod search;
 pub mod snapshot;
 pub mod state;
 pub mod stats;
 pub mod store;
 pub mod traceparent;
 pub mod transition;
+pub mod trend;
 pub mod worker;
 
-pub use attributes::Attributes;
+pub use attributes::{Attributes, Handled};
 pub use changes::Changes;
 pub use clock::{Clock, ManualClock, SystemClock, Timestamp};
 pub use error::{Error, Result};

@@ -20,6 +20,7 @@ use crate::policy::{Definition, QueueSettings};
 use crate::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use crate::state::State;
 use crate::stats::{Flow, Minute, Registered, Vitals};
+use crate::trend::{Measures, MeasuresByMinute};
 
 /// One namespace's jobs as plain values: the reference model that every store is tested against.
 ///
@@ -33,6 +34,8 @@ pub struct MemoryQueue {
     is_changed: bool,
     is_woken: bool,
     stats: LoadedStats,
+    /// What operations have added.
+    measures: MeasuresByMinute,
 }
 
 /// The worker registry and throughput buckets loaded into or added by this queue.
@@ -109,7 +112,8 @@ impl MemoryQueue {
     pub fn open(contents: Contents, common: Common) -> Self {
         let ids = contents.jobs.values().map(|job| (job.identity.id.clone(), job.row)).collect();
         let lane_numbers = contents.lanes.values().map(|lane| (lane.name.clone(), lane.number)).collect();
-        Self { contents, common, ids, lane_numbers, is_changed: false, is_woken: false, stats: LoadedStats::default() }
+        let (stats, measures) = Default::default();
+        Self { contents, common, ids, lane_numbers, is_changed: false, is_woken: false, stats, measures }
     }
 
     /// The data to store.
@@ -137,6 +141,11 @@ impl MemoryQueue {
     pub fn changed_vitals(&mut self) -> Option<(Vitals, bool)> {
         let LoadedStats { vitals, is_loaded, is_changed } = std::mem::take(&mut self.stats);
         is_changed.then_some((vitals, is_loaded))
+    }
+
+    /// The measures to add to the stored ones.
+    pub(crate) fn take_measures(&mut self) -> MeasuresByMinute {
+        std::mem::take(&mut self.measures)
     }
 
     /// Sets the queue's job defaults.
@@ -292,6 +301,18 @@ impl Rows for MemoryQueue {
         Ok(())
     }
 
+    fn save_payload(&mut self, row: u64, payload: &Json) -> Result<()> {
+        self.at_mut(row)?.identity.payload = payload.clone();
+        Ok(())
+    }
+
+    fn save_handled(&mut self, row: u64, mark: Option<&crate::Handled>) -> Result<()> {
+        let identity = &mut self.at_mut(row)?.identity;
+        let attributes = crate::Attributes { handled: mark.cloned(), ..identity.attributes().clone() };
+        *identity = identity.clone().with_attributes(attributes);
+        Ok(())
+    }
+
     fn delete(&mut self, row: u64) -> Result<()> {
         if let Some(job) = self.changed().jobs.remove(&row) {
             self.ids.remove(&job.identity.id);
@@ -317,6 +338,10 @@ impl Rows for MemoryQueue {
 
     fn flow(&mut self, minute: Timestamp, flow: Flow) {
         *self.changed_of_vitals().minutes.entry(minute).or_default() += flow;
+    }
+
+    fn measure(&mut self, minute: Timestamp, measures: Measures) {
+        *self.measures.entry(minute).or_default() += measures;
     }
 
     fn minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>> {

@@ -14,6 +14,7 @@ use crate::name::{Label, Name, Namespace};
 use crate::policy::{Definition, QueueSettings};
 use crate::state::State;
 use crate::stats::{Flow, Minute, Registered};
+use crate::trend::Measures;
 
 /// A stored namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,6 +97,16 @@ pub trait Rows {
     fn save(&mut self, row: u64, standing: &JobState) -> Result<()>;
     /// Saves the rarely set fields of the job in `row`.
     fn save_detail(&mut self, row: u64, detail: &Detail) -> Result<()>;
+    /// Replaces the payload of the finished job in `row`.
+    fn save_payload(&mut self, row: u64, payload: &Json) -> Result<()> {
+        let _ = (row, payload);
+        Err(crate::Error::unsupported("corrections"))
+    }
+    /// Sets or removes the mark of the failed job in `row`, which has a detail.
+    fn save_handled(&mut self, row: u64, mark: Option<&crate::Handled>) -> Result<()> {
+        let _ = (row, mark);
+        Err(crate::Error::unsupported("handled failures"))
+    }
     /// Deletes the job in `row` and all its data except its deduplication key.
     fn delete(&mut self, row: u64) -> Result<()>;
     /// [`Rows::delete`] for several jobs.
@@ -112,6 +123,10 @@ pub trait Rows {
     fn tallies(&mut self) -> Result<Tallies>;
     /// Adds to a minute's throughput.
     fn flow(&mut self, minute: Timestamp, flow: Flow);
+    /// Adds to a minute's measures.
+    fn measure(&mut self, minute: Timestamp, measures: Measures) {
+        let _ = (minute, measures);
+    }
     /// The non-empty throughput buckets starting at `from`, oldest first.
     fn minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>>;
     /// Removes throughput buckets older than `before`, oldest first.

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use acta_core::internal::page_bytes;
 use acta_core::policy::MAX_BYTES_PER_CALL;
-use acta_core::store::{Found, JobQuery, Page};
-use acta_core::{Error, Job, Namespace, Result, State, Timestamp};
+use acta_core::store::{FailurePage, Found, JobQuery, OpenFailure, Page};
+use acta_core::{Error, Job, JobId, Label, Namespace, Result, State, Timestamp};
 
 /// An index, and what to look up in it. Lists are JSON, which both databases can unnest.
 pub(crate) enum Index<'q> {
     /// The primary key.
     All,
+    /// The jobs that have an exception.
+    Exception,
     Key {
         queues: String,
         key: &'q str,
@@ -51,6 +53,39 @@ pub(crate) trait Searchable {
     fn rows(&mut self, index: &Index<'_>, window: Window) -> Result<Vec<i64>>;
     /// The jobs in the order of `rows`, each with its queue's number, up to the one that reaches the byte budget.
     fn load(&mut self, rows: &[i64], without_payloads: bool) -> Result<Vec<(i64, Job)>>;
+    /// Up to `limit` open failures of these queues below the row `before`, newest first, within the byte budget.
+    fn failures(&mut self, queues: &[i64], before: i64, limit: i64) -> Result<Vec<FailureRow>>;
+}
+
+/// An open failure as it is stored.
+pub(crate) struct FailureRow {
+    pub(crate) row: i64,
+    pub(crate) queue: i64,
+    pub(crate) state: i64,
+    pub(crate) at: Option<i64>,
+    pub(crate) exception: String,
+    pub(crate) id: String,
+    pub(crate) key: Option<String>,
+}
+
+pub(crate) fn failures(db: &mut impl Searchable, wanted: &[Namespace], after: Option<u64>) -> Result<FailurePage> {
+    /// Small enough that other reads do not wait long.
+    const PAGE: usize = 10_000;
+    let (wanted, mut queues) = (std::collections::BTreeSet::from_iter(wanted), db.queues()?);
+    queues.retain(|_, queue| wanted.contains(queue));
+    let before = after.and_then(|row| row.try_into().ok()).unwrap_or(i64::MAX);
+    let rows = db.failures(&queues.keys().copied().collect::<Vec<_>>(), before, PAGE.try_into().unwrap_or(i64::MAX))?;
+    let is_full = rows.len() == PAGE || rows.iter().map(|row| row.exception.len()).sum::<usize>() >= MAX_BYTES_PER_CALL;
+    let mut page = FailurePage::default();
+    page.next = rows.last().filter(|_| is_full).map(|last| last.row.cast_unsigned());
+    for FailureRow { queue, state, at, exception, id, key, .. } in rows {
+        let (Some(queue), Some(state)) = (queues.get(&queue), State::from_code(state)) else { continue };
+        let exception = serde_json::from_str(&exception)
+            .map_err(|error| Error::Unreadable { place: format!("the exception of {id}"), why: error.to_string() })?;
+        let (names, at) = ((JobId::new(&id)?, key.map(Label::trusted)), at.map(Timestamp::from_millis));
+        page.failures.push(OpenFailure::new(queue.clone(), names, (state, at), exception));
+    }
+    Ok(page)
 }
 
 pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
@@ -82,7 +117,7 @@ pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
             None => {}
         }
         let rows = db.rows(&indexes[0], window)?;
-        let is_full = visit(db, &rows, query.without_payloads, |queue, job| {
+        let is_full = visit(db, &rows, !query.needs_payloads(), |queue, job| {
             if let Some(namespace) = queues.get(&queue).filter(|namespace| query.matches(namespace, &job)) {
                 bytes += page_bytes(&job);
                 page.jobs.push(Found { namespace: namespace.clone(), job });
@@ -141,6 +176,7 @@ fn choose<'q>(query: &'q JobQuery, queues: &BTreeMap<i64, Namespace>) -> Vec<Ind
     let mut indexes =
         Vec::from_iter(filter.key.as_ref().map(|key| Index::Key { queues: numbers(), key: key.as_str() }));
     indexes.extend(filter.lane.as_ref().map(|lane| Index::Lane { queues: numbers(), lane: lane.as_str() }));
+    indexes.extend(query.needs_exception.then_some(Index::Exception));
     if filter.status.is_none() && query.name.is_none() {
         if !indexes.is_empty() {
             return indexes;

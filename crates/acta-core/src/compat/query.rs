@@ -79,7 +79,9 @@ impl JobFilter {
     /// The filter that says the same as `query`, for a store that knows only this form.
     pub(crate) fn of(query: JobQuery) -> Result<Self> {
         match query {
-            JobQuery { filter, within, name: None, until: None, oldest_first: false, .. } if within.is_empty() => {
+            JobQuery { filter, within, name: None, until: None, oldest_first: false, scan, .. }
+                if within.is_empty() && scan.is_empty() =>
+            {
                 Ok(filter)
             }
             _ => Err(Error::unsupported("search")),

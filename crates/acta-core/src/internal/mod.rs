@@ -7,7 +7,9 @@ pub mod unknown;
 use sha2::{Digest, Sha256};
 
 pub use crate::compat::settings::swap_policy;
+pub use crate::grouping::Signature;
 pub use crate::retention::{SCHEDULE_PREFIX, delivery_record, is_request_key, request_key};
+pub use crate::store::scan::Scan;
 use crate::store::{EmptyClaim, EmptyReason};
 use crate::{Attributes, Identity, Job, Json, QueueConfig, QueueSettings, Timestamp};
 
@@ -26,6 +28,11 @@ pub fn cut_short(now: Timestamp) -> EmptyClaim {
 /// A job's `<limit>:<partition>`, unless it is only under the overall limit or under none.
 pub fn limit_key(config: &QueueConfig, job: &Identity) -> Option<String> {
     config.limit_key(job)
+}
+
+/// Whether a payload has a string, number or boolean at a JSON pointer.
+pub fn has_value_at(payload: &Json, pointer: &str) -> bool {
+    crate::pointer::scalar_at(payload.as_str(), pointer).is_some()
 }
 
 /// Whether [`limit_key`] depends on the payload.
@@ -50,6 +57,11 @@ pub fn encode_attributes(attributes: &Attributes) -> Option<String> {
 /// Gives a job its stored attributes. Unreadable ones are ignored, so that they cannot block claims.
 pub fn with_stored_attributes(job: Identity, stored: Option<&str>) -> Identity {
     job.with_attributes(stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default())
+}
+
+/// The attributes that a job was enqueued with.
+pub fn initial_attributes(job: &Identity) -> Attributes {
+    Attributes { scheduled_at: job.scheduled_at(), handled: None }
 }
 
 /// The two parts in which a configuration is stored: the lease and the retention, and everything else.

@@ -128,6 +128,11 @@ pub trait Source: Send + Sync + std::fmt::Debug {
     async fn quarantined(&self, filter: &QuarantineFilter) -> Result<Vec<Quarantined>>;
     /// Requeues quarantined rows under new message ids. Returns the number requeued.
     async fn requeue(&self, rows: &[Requeue]) -> Result<u64>;
+    /// Replaces the payload of a row that is still in quarantine. Returns whether it did.
+    async fn correct(&self, row: &Row, payload: &crate::Json) -> Result<bool> {
+        let _ = (row, payload);
+        Err(crate::Error::unsupported("correct"))
+    }
     /// Archives quarantined rows before they are discarded.
     async fn keep(&self, ids: &[i64], why: &DiscardAudit) -> Result<()>;
     /// Deletes quarantined rows. Returns the number deleted.

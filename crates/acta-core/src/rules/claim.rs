@@ -8,8 +8,10 @@ use crate::job::{Detail, Facts, Identity, Job, JobState};
 use crate::policy::{MAX_BYTES_PER_CALL, MAX_DUE, MAX_PER_CALL, Span, check_lease};
 use crate::rows::Rows;
 use crate::state::State;
+use crate::stats::minute_of;
 use crate::store::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
 use crate::transition::Event;
+use crate::trend::Measures;
 
 const MAX_TRACED: usize = 100;
 /// How many expired jobs a claim may have to read past. If there are more, it ends them first.
@@ -104,6 +106,9 @@ impl<R: Rows> Rules<'_, R> {
                 lease_expires_at: Some(self.now.plus_ms(lease.as_millis())),
                 ..Facts::at(self.now)
             };
+            if standing.fence == 0 {
+                self.rows.measure(minute_of(self.now), Measures::of_first_claim(&identity, &standing, self.now));
+            }
             self.advance(row, &mut standing, Event::Claim, &facts)?;
             let detail = if standing.has_detail { self.rows.detail(row)? } else { Detail::default() };
             jobs.push(Job { row, identity, standing, detail });

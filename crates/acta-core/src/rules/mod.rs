@@ -3,6 +3,7 @@
 //! Each operation validates the request, gets the next state from [`crate::transition`] and applies the effects to the
 //! rows. A store must run each operation atomically.
 
+mod amend;
 mod claim;
 mod deliver;
 mod diagnose;
@@ -38,6 +39,7 @@ use crate::random::Random;
 use crate::rows::{KeyRecord, Rows};
 use crate::stats::{Flow, minute_of};
 use crate::transition::{Effect, Event, transition};
+use crate::trend::Measures;
 
 /// Rejects a size above its limit.
 pub(crate) fn check_size(what: &'static str, size: usize, most: usize) -> Result<()> {
@@ -141,6 +143,10 @@ impl<'a, R: Rows> Rules<'a, R> {
             self.rows.wake();
         }
         self.count(Some(before), Some(standing.tally()));
+        let measures = Measures::of_event(event, standing, self.now);
+        if measures != Measures::default() {
+            self.rows.measure(minute_of(self.now), measures);
+        }
         match ended_lane {
             Some(lane) => self.leave_lane(lane, step.effects.contains(&Effect::PromoteNext)),
             None => Ok(()),

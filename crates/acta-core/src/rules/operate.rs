@@ -4,10 +4,9 @@ use super::Rules;
 use crate::error::{Error, Result};
 use crate::history::{Entry, EventKind};
 use crate::id::JobId;
-use crate::job::{Detail, Exception, Facts, FailureKind, Identity, JobState};
-use crate::name::Label;
+use crate::job::{Exception, Facts, FailureKind, JobState};
 use crate::policy::{MAX_PER_CALL, check_priority};
-use crate::rows::{KeyRecord, Rows};
+use crate::rows::Rows;
 use crate::state::State;
 use crate::store::{Action, Operated, Operation};
 use crate::transition::{Event, transition};
@@ -32,12 +31,22 @@ impl Action {
 impl<R: Rows> Rules<'_, R> {
     /// Applies an operator action to each job. Returns one result per job, in order.
     pub fn operate(&mut self, operation: &Operation) -> Result<Vec<Result<Operated>>> {
-        super::check_size("number of jobs", operation.ids.len(), MAX_PER_CALL)?;
         check_reason(operation.reason.as_deref())?;
-        self.rows.prefetch(&mut operation.ids.iter())?;
-        let mut answers = Vec::with_capacity(operation.ids.len());
-        for id in &operation.ids {
-            match self.act(id, operation) {
+        self.on_each(&operation.ids, |id| id, |rules, id| rules.act(id, operation))
+    }
+
+    /// Applies `act` to the job of each request. An error that concerns only one job is that job's result.
+    pub(super) fn on_each<T>(
+        &mut self,
+        requests: &[T],
+        id_of: fn(&T) -> &JobId,
+        act: impl Fn(&mut Self, &T) -> Result<Operated>,
+    ) -> Result<Vec<Result<Operated>>> {
+        super::check_size("number of jobs", requests.len(), MAX_PER_CALL)?;
+        self.rows.prefetch(&mut requests.iter().map(id_of))?;
+        let mut answers = Vec::with_capacity(requests.len());
+        for request in requests {
+            match act(self, request) {
                 Err(error) if !error.is_job_specific() => return Err(error),
                 answer => answers.push(answer),
             }
@@ -77,7 +86,10 @@ impl<R: Rows> Rules<'_, R> {
                     entry.run_at = run_at;
                 })?;
             }
-            Action::Restart => self.restart(id, row, &mut standing, operation)?,
+            Action::Restart => {
+                self.restart(id, row, &mut standing, None)?;
+                self.note(row, EventKind::Restarted, |entry| sign(entry, operation))?;
+            }
             Action::Signal { name, payload } => {
                 let waits_for = if standing.state == State::Waiting { self.rows.detail(row)?.wait } else { None };
                 if waits_for.as_ref() == Some(name) {
@@ -173,53 +185,6 @@ impl<R: Rows> Rules<'_, R> {
         }
         self.advance(row, standing, event, facts)
     }
-
-    /// Gives a restarted job its deduplication key back. A live owner prevents the restart; a finished or pruned owner
-    /// keeps the key.
-    fn take_key_again(&mut self, identity: &Identity, key: &Label, state: State) -> Result<()> {
-        if let Some(record) = self.rows.key(key)?
-            && record.id != identity.id
-            && record.expires_at.is_none_or(|expires| expires > self.now)
-        {
-            if record.expires_at.is_none() && !self.find(&record.id)?.1.state.is_final() {
-                let why = format!("its key {:?} is in use by the unfinished job {}", key.as_str(), record.id);
-                return Err(Error::Refused { id: identity.id.clone(), state, why });
-            }
-            return Ok(());
-        }
-        let digest = super::enqueue::digest(&identity.payload);
-        let record = KeyRecord { id: identity.id.clone(), state: State::Ready, digest, expires_at: None };
-        self.rows.save_key(key, &record)
-    }
-
-    /// Restarts a job at the back of its queue and lane, keeping its fence and keys.
-    fn restart(&mut self, id: &JobId, row: u64, standing: &mut JobState, operation: &Operation) -> Result<()> {
-        if !matches!(standing.state, State::Failed | State::Cancelled) {
-            return Err(refused(id, standing, "only a failed or cancelled job can be restarted"));
-        }
-        let identity = self.rows.identity(row)?;
-        if let Some(key) = &identity.dedup_key {
-            self.take_key_again(&identity, key, standing.state)?;
-        }
-        let place = self.rows.next_number()?;
-        let mut event = Event::RestartNow;
-        if let Some(lane) = &identity.lane {
-            let mut joined = JobState { state: State::Ready, ..standing.clone() };
-            self.join_lane(lane, &mut joined)?;
-            standing.lane = joined.lane;
-            standing.lane_paused = joined.lane_paused;
-            if joined.state == State::Blocked {
-                event = Event::RestartBlocked;
-            }
-        }
-        if standing.has_detail {
-            self.rows.save_detail(row, &Detail::default())?;
-            standing.has_detail = false;
-        }
-        self.rows.forget(row)?;
-        self.advance(row, standing, event, &Facts { place, ..Facts::at(self.now) })?;
-        self.note(row, EventKind::Restarted, |entry| sign(entry, operation))
-    }
 }
 
 /// Validates the reason given for an operator action.
@@ -234,7 +199,7 @@ pub(super) fn check_reason(reason: Option<&str>) -> Result<()> {
     }
 }
 
-fn refused(id: &JobId, standing: &JobState, why: &str) -> Error {
+pub(super) fn refused(id: &JobId, standing: &JobState, why: &str) -> Error {
     Error::Refused { id: id.clone(), state: standing.state, why: why.into() }
 }
 

@@ -15,6 +15,7 @@ use crate::name::Namespace;
 use crate::random::Random;
 use crate::stats::Vitals;
 use crate::store::Finding;
+use crate::trend::MeasuresByMinute;
 
 /// An in-memory store built on the reference model. Its data is lost when the process exits.
 #[derive(Debug)]
@@ -30,6 +31,7 @@ pub struct Memory {
     common: Common,
     logs: BTreeMap<JobId, String>,
     vitals: BTreeMap<Namespace, Vitals>,
+    measures: BTreeMap<Namespace, MeasuresByMinute>,
 }
 
 impl MemoryStore {
@@ -81,9 +83,19 @@ impl SnapshotBackend for Memory {
         Ok(())
     }
 
+    fn measures(&mut self, namespace: &Namespace) -> Result<MeasuresByMinute> {
+        Ok(self.measures.get(namespace).cloned().unwrap_or_default())
+    }
+
+    fn save_stats(&mut self, namespace: &Namespace, vitals: Vitals, measures: MeasuresByMinute) -> Result<()> {
+        self.measures.insert(namespace.clone(), measures);
+        self.save_vitals(namespace, vitals)
+    }
+
     fn remove(&mut self, namespace: &Namespace) -> Result<()> {
         self.queues.remove(namespace);
         self.vitals.remove(namespace);
+        self.measures.remove(namespace);
         Ok(())
     }
 

@@ -4,6 +4,7 @@ mod admin;
 mod memory;
 mod receipts;
 mod shared;
+mod stats;
 mod transfer;
 
 use std::path::Path;
@@ -29,6 +30,7 @@ use crate::store::{
     Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
     JobFilter, JobQuery, LaneFilter, Operated, Operation, Overview, Page, QueueFilter, Report, SettleAnswer, Wave,
 };
+use crate::trend::MeasuresByMinute;
 
 pub use memory::{Memory, MemoryStore};
 pub use shared::{Access, Shared};
@@ -51,6 +53,14 @@ pub trait SnapshotBackend {
     fn vitals(&mut self, namespace: &Namespace) -> Result<Vitals>;
     /// Saves workers and throughput buckets. A power failure may lose them but must not affect other data.
     fn save_vitals(&mut self, namespace: &Namespace, vitals: Vitals) -> Result<()>;
+    /// Loads a namespace's measures. By default none are kept.
+    fn measures(&mut self, _namespace: &Namespace) -> Result<MeasuresByMinute> {
+        Ok(MeasuresByMinute::new())
+    }
+    /// Like [`SnapshotBackend::save_vitals`], and replaces the measures too.
+    fn save_stats(&mut self, namespace: &Namespace, vitals: Vitals, _measures: MeasuresByMinute) -> Result<()> {
+        self.save_vitals(namespace, vitals)
+    }
     /// The ledger-wide data shared by all namespaces.
     fn common(&mut self) -> Result<Common>;
     /// The ledger's name, for errors.
@@ -180,7 +190,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
             self.keeper.save_common(loaded.common())?;
         }
         let namespace = loaded.contents().queue.namespace.clone();
-        let vitals = loaded.changed_vitals();
+        let (vitals, measures) = (loaded.changed_vitals(), loaded.take_measures());
         if loaded.is_changed() || is_new || self.keeper.wants_saving(&namespace) {
             let is_woken = loaded.is_woken();
             self.keeper.save(loaded.into_contents())?;
@@ -188,24 +198,12 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
                 self.changes.note(&namespace);
             }
             // The jobs are already saved, so a failure to save statistics must not fail the call.
-            let _ = self.keep_vitals(&namespace, vitals);
+            let _ = self.keep_stats(&namespace, vitals, measures);
         } else {
             self.keeper.put_back(loaded.into_contents());
-            self.keep_vitals(&namespace, vitals)?;
+            self.keep_stats(&namespace, vitals, measures)?;
         }
         Ok(())
-    }
-
-    fn keep_vitals(&mut self, namespace: &Namespace, changed: Option<(Vitals, bool)>) -> Result<()> {
-        match changed {
-            None => Ok(()),
-            Some((all, true)) => self.keeper.save_vitals(namespace, all),
-            Some((more, false)) => {
-                let mut kept = self.keeper.vitals(namespace)?;
-                kept.add(&more.minutes);
-                self.keeper.save_vitals(namespace, kept)
-            }
-        }
     }
 
     /// Loads a namespace with its workers and throughput buckets.

@@ -15,10 +15,11 @@ use crate::limit::LimitUsage;
 use crate::name::{Label, Namespace};
 use crate::rows::KeyRecord;
 use crate::store::{
-    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found, Heartbeats,
-    Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page, QueueFilter,
-    Record, Report, SettleAnswer, Store, Wave,
+    Amendments, Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found,
+    Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page,
+    QueueFilter, Record, Report, SettleAnswer, Store, Wave,
 };
+use crate::trend::Trend;
 use crate::{Format, QueueConfig, internal};
 
 /// The access that an operation needs.
@@ -263,6 +264,18 @@ impl<S: Shared> Store for S {
 
     async fn finalize(&self) -> Result<()> {
         change(self, SnapshotStore::finalize).await
+    }
+
+    async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
+        change(self, move |store| store.on(&amendments.namespace, |rules| rules.amend(&amendments))).await
+    }
+
+    async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
+        self.run(Access::Look, move |store| queues.iter().map(|queue| store.handled_count(queue)).collect()).await
+    }
+
+    async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
+        self.run(Access::Look, move |store| store.trends(only, minutes)).await
     }
 
     fn is_parallel(&self) -> bool {

@@ -1,14 +1,17 @@
 //! The interface that every store implements.
 
+mod amend;
 mod claim;
 mod deliver;
 mod enqueue;
+mod failures;
 mod list;
 mod operate;
 pub(crate) mod parts;
 mod query;
 mod record;
 mod report;
+pub(crate) mod scan;
 mod settle;
 mod transfer;
 
@@ -26,11 +29,14 @@ use crate::json::Json;
 use crate::limit::LimitUsage;
 use crate::name::{Label, Namespace};
 use crate::rows::KeyRecord;
+use crate::trend::Trend;
 use crate::{Format, QueueConfig, State, Timestamp};
 
+pub use amend::{Amendment, Amendments};
 pub use claim::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
 pub use deliver::{Deliver, Delivered, Deliveries};
 pub use enqueue::{Dedup, Enqueued, JobBatch, JobSpec};
+pub use failures::{FailurePage, OpenFailure};
 pub use list::{Found, LaneFilter, Overview, Page, QueueFilter};
 pub use operate::{Action, Define, Hold, Operated, Operation};
 pub use parts::{PartReceiver, PartSender, PartWriter};
@@ -305,5 +311,32 @@ pub trait Store: Send + Sync {
     /// Stops admitting releases older than this one. From its return on, they can only finish the jobs that they hold.
     async fn finalize(&self) -> Result<()> {
         Err(Error::unsupported("finalize"))
+    }
+
+    /// Corrects jobs, or marks them as handled or open. Returns one result per job, in order.
+    async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
+        let _ = amendments;
+        Err(Error::unsupported("amend"))
+    }
+
+    /// A page of the open failures in these queues. `after` is the `next` of the previous page.
+    async fn failures(&self, queues: Vec<Namespace>, after: Option<u64>) -> Result<FailurePage> {
+        failures::by_search(self, &queues, after).await
+    }
+
+    /// The number of failures that are marked as handled in each of these queues, in order.
+    async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
+        Ok(vec![0; queues.len()])
+    }
+
+    /// The last `minutes` of one queue or of all, up to one day. The default has no [`Measures`](crate::trend::Measures).
+    async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
+        let Overview { queues, activity, .. } =
+            self.queues(QueueFilter { namespace: only, activity: Some(minutes) }).await?;
+        let trend = |(queue, jobs): (crate::rows::Queue, _)| {
+            let activity = activity.get(&queue.namespace)?;
+            Some(Trend::new(queue.namespace, activity.at, &jobs, &activity.minutes, [].into()))
+        };
+        Ok(queues.into_iter().filter_map(trend).collect())
     }
 }

@@ -1,6 +1,7 @@
 //! Searching for jobs.
 
 use super::JobFilter;
+use super::scan::Scan;
 use crate::{Job, Label, Name, Namespace, State, Timestamp};
 
 /// Which jobs to list or act on. All conditions must hold. Start from `JobQuery::new()`, which matches every job.
@@ -19,6 +20,9 @@ pub struct JobQuery {
     pub oldest_first: bool,
     /// The store need not read payloads and outputs. It may give null and nothing instead.
     pub without_payloads: bool,
+    /// The store need not list jobs that have no exception.
+    pub needs_exception: bool,
+    pub(crate) scan: Scan,
 }
 
 impl JobQuery {
@@ -100,6 +104,7 @@ impl JobQuery {
             label.iter().try_for_each(|label| Label::new(what, label.as_str()).map(drop))?;
         }
         self.name.iter().try_for_each(|name| Name::new("name", name.as_str()).map(drop))?;
+        self.scan.check()?;
         self.filter.check()
     }
 
@@ -120,6 +125,8 @@ impl JobQuery {
             && filter.since.is_none_or(|since| identity.created_at >= since)
             && self.until.is_none_or(|until| identity.created_at < until)
             && filter.after_row.is_none_or(|cursor| if self.oldest_first { *row > cursor } else { *row < cursor })
+            && (!self.needs_exception || job.detail.exception.is_some())
+            && self.scan.matches(job)
     }
 
     /// The number of jobs on a page, from 1 to 1,000.

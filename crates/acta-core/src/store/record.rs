@@ -10,12 +10,16 @@ use crate::{Error, Json, Result, Timestamp};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RecordKind {
+    /// The alerts that a webhook knows of, by its name.
+    Alerts,
     /// Operator actions, by time.
     Audit,
     /// Drains, by id.
     Drain,
     /// Marks a queue whose drain is starting.
     DrainStart,
+    /// How files are read into a queue, by queue.
+    Mapping,
     /// The processes that use the ledger, by a random id.
     Process,
     /// What a claim with an idempotency key has taken.
@@ -38,9 +42,11 @@ impl RecordKind {
     /// The value of [`Record::kind`].
     pub const fn name(self) -> &'static str {
         match self {
+            Self::Alerts => "alerts",
             Self::Audit => "audit",
             Self::Drain => "drain",
             Self::DrainStart => "drain-start",
+            Self::Mapping => "mapping",
             Self::Process => "process",
             Self::Receipt => "claim",
             Self::Request => "request",

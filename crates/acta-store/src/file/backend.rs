@@ -11,6 +11,7 @@ use acta_core::memory::{Common, Contents};
 use acta_core::snapshot::SnapshotBackend;
 use acta_core::stats::Vitals;
 use acta_core::store::Finding;
+use acta_core::trend::MeasuresByMinute;
 use acta_core::{Clock, Error, Family, JobId, Name, Namespace, Result, Timestamp};
 
 use super::backup;
@@ -51,7 +52,7 @@ pub struct Files {
     /// The stamps of watched namespace files at the last poll.
     stamps: BTreeMap<Namespace, Option<Stamp>>,
     /// The statistics last read or written, with their serialised form.
-    vitals: BTreeMap<Namespace, (Vec<u8>, Vitals)>,
+    vitals: BTreeMap<Namespace, (Vec<u8>, stats::Stats)>,
     pub(super) traffic: Traffic,
 }
 
@@ -134,6 +135,16 @@ impl Files {
     /// The name cannot collide with a namespace's file.
     fn vitals_path(&self, namespace: &Namespace) -> PathBuf {
         self.path(namespace).with_file_name(format!(".{}.vitals.json", namespace.name()))
+    }
+
+    /// The current statistics of a queue, if it has any.
+    fn stats(&mut self, namespace: &Namespace) -> Result<Option<&stats::Stats>> {
+        let Some(text) = disk::read(&self.vitals_path(namespace))? else { return Ok(None) };
+        if self.vitals.get(namespace).is_none_or(|(known, _)| *known != text) {
+            let stats = stats::read(&text);
+            self.vitals.insert(namespace.clone(), (text, stats));
+        }
+        Ok(self.vitals.get(namespace).map(|(_, stats)| stats))
     }
 
     /// Whether the namespace's file was replaced since the last poll. Always false on the first poll.
@@ -392,26 +403,28 @@ impl SnapshotBackend for Files {
     }
 
     fn vitals(&mut self, namespace: &Namespace) -> Result<Vitals> {
-        let Some(text) = disk::read(&self.vitals_path(namespace))? else { return Ok(Vitals::default()) };
-        if let Some((same, vitals)) = self.vitals.get(namespace)
-            && *same == text
-        {
-            return Ok(vitals.clone());
-        }
-        let vitals = stats::read(&text);
-        self.vitals.insert(namespace.clone(), (text, vitals.clone()));
-        Ok(vitals)
+        Ok(self.stats(namespace)?.map(|(vitals, _)| vitals.clone()).unwrap_or_default())
+    }
+
+    fn measures(&mut self, namespace: &Namespace) -> Result<MeasuresByMinute> {
+        Ok(self.stats(namespace)?.map(|(_, measures)| measures.clone()).unwrap_or_default())
     }
 
     fn save_vitals(&mut self, namespace: &Namespace, vitals: Vitals) -> Result<()> {
+        let measures = self.measures(namespace)?;
+        self.save_stats(namespace, vitals, measures)
+    }
+
+    fn save_stats(&mut self, namespace: &Namespace, vitals: Vitals, measures: MeasuresByMinute) -> Result<()> {
+        let stats = (vitals, measures);
         let path = self.vitals_path(namespace);
         let before = self.vitals.get(namespace).map(|(text, _)| text.as_slice());
-        let text = stats::write(&vitals, before).map_err(|error| unavailable(&path, error))?;
+        let text = stats::write(&stats, before).map_err(|error| unavailable(&path, error))?;
         match &self.tick {
             Some(tick) => disk::replace_unsynced(&path, &text, tick)?,
             None => return Err(unavailable(&path, "cannot be written without the lock")),
         }
-        self.vitals.insert(namespace.clone(), (text, vitals));
+        self.vitals.insert(namespace.clone(), (text, stats));
         Ok(())
     }
 

@@ -243,6 +243,11 @@ impl Source for PostgresOutbox {
         self.listed(&self.statements.quarantined, which).await?.iter().map(quarantined).collect()
     }
 
+    async fn correct(&self, row: &Row, payload: &acta_core::Json) -> Result<bool> {
+        let params = params![row.id => INT8, row.message => TEXT, payload.as_str() => TEXT];
+        Ok(self.count(&self.statements.correct, params).await? > 0)
+    }
+
     async fn requeue(&self, rows: &[Requeue]) -> Result<u64> {
         let mut done = 0;
         for Requeue { id, message, anew } in rows {

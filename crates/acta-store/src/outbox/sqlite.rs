@@ -375,6 +375,13 @@ impl Source for SqliteOutbox {
         self.listed(|queries| &queries.quarantined, which, quarantined).await
     }
 
+    async fn correct(&self, row: &Row, payload: &acta_core::Json) -> Result<bool> {
+        let (id, message, payload) = (row.id, row.message.clone(), payload.clone());
+        let correct =
+            self.change(move |db, queries| execute(db, &queries.correct, params![id, message, payload.as_str()]));
+        Ok(correct.await? > 0)
+    }
+
     async fn requeue(&self, rows: &[Requeue]) -> Result<u64> {
         let rows = rows.to_vec();
         self.change(move |db, queries| {

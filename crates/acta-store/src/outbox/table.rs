@@ -202,7 +202,7 @@ macro_rules! statements {
 statements! {
     /// The statements that all databases share.
     Statements in "outbox/":
-    source_id, hold, let_go, holder, release, park, unpark, defer, quarantine, standing, quarantined, requeue, keep,
+    source_id, hold, let_go, holder, release, park, unpark, defer, quarantine, standing, quarantined, requeue, keep, correct,
     discard, discarded, sweep,
 }
 

@@ -4,14 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use acta_core::QueueConfig;
+use acta_core::Rules;
 use acta_core::internal::{join_config, split_config, unknown};
 use acta_core::rows::Queue;
-use acta_core::store::{Action, Define, Hold, Operated, Operation};
+use acta_core::store::{Action, Amendment, Amendments, Define, Hold, Operated, Operation};
 use acta_core::{Clock, Error, Format, JobId, Namespace, Result};
 
 use super::PostgresStore;
 use super::codec::{self, get};
 use super::migrate::raise_format;
+use super::rows::PgRows;
 use super::session::{NamespaceNumber, Session, params, statement};
 use super::transaction::{existing, with_rules};
 
@@ -28,10 +30,28 @@ impl Attempts {
 
 impl PostgresStore {
     pub(super) async fn operate_on(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
-        let operation = Arc::new(operation);
+        let restarts = operation.action == Action::Restart;
+        let jobs = Locked { namespace: operation.namespace.clone(), ids: operation.ids.clone(), restarts };
+        self.on_locked(jobs, move |rules| rules.operate(&operation)).await
+    }
+
+    pub(super) async fn amend_jobs(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
+        let restarts = amendments.jobs.iter().any(|(_, amendment)| matches!(amendment, Amendment::Correct { .. }));
+        let ids = amendments.jobs.iter().map(|(id, _)| id.clone()).collect();
+        let jobs = Locked { namespace: amendments.namespace.clone(), ids, restarts };
+        self.on_locked(jobs, move |rules| rules.amend(&amendments)).await
+    }
+
+    async fn on_locked(
+        &self,
+        jobs: Locked,
+        act: impl Fn(&mut Rules<'_, PgRows<'_>>) -> Result<Vec<Result<Operated>>> + Send + Sync + 'static,
+    ) -> Result<Vec<Result<Operated>>> {
+        let work = Arc::new((jobs, act));
         loop {
-            let (operation, clock, given) = (Arc::clone(&operation), self.clock.clone(), self.given_now());
-            if let Some(done) = self.write(move |session| operate(session, clock.as_deref(), given, &operation)).await?
+            let (work, clock, given) = (Arc::clone(&work), self.clock.clone(), self.given_now());
+            if let Some(done) =
+                self.write(move |session| operate(session, clock.as_deref(), given, &work.0, &work.1)).await?
             {
                 return Ok(done);
             }
@@ -71,24 +91,31 @@ impl PostgresStore {
     }
 }
 
+/// The jobs that an operator action locks.
+struct Locked {
+    namespace: Namespace,
+    ids: Vec<JobId>,
+    /// Whether they may take their keys again.
+    restarts: bool,
+}
+
 /// Returns `None` if the transaction only attached pending jobs to the lanes; call again.
 fn operate(
     session: &Session,
     clock: Option<&dyn Clock>,
     given: Option<i64>,
-    operation: &Operation,
+    Locked { namespace, ids, restarts }: &Locked,
+    act: impl FnOnce(&mut Rules<'_, PgRows<'_>>) -> Result<Vec<Result<Operated>>>,
 ) -> Result<Option<Vec<Result<Operated>>>> {
-    let namespace = &operation.namespace;
     existing(namespace, session.namespace(namespace)?)?;
     let path = namespace.to_string();
-    let rows: Vec<Option<i64>> = operation.ids.iter().map(|id| id.row().map(u64::cast_signed)).collect();
-    let ids: Vec<&str> = operation.ids.iter().map(JobId::as_str).collect();
-    let makes = operation.action == Action::Restart;
+    let rows: Vec<Option<i64>> = ids.iter().map(|id| id.row().map(u64::cast_signed)).collect();
+    let ids: Vec<&str> = ids.iter().map(JobId::as_str).collect();
     let locked = session.one(
         statement!("hold_jobs"),
-        params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY, makes => BOOL, given => INT8],
+        params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY, *restarts => BOOL, given => INT8],
     )?;
-    let act = || existing(namespace, with_rules(session, clock, namespace, |rules| rules.operate(operation))?);
+    let act = || existing(namespace, with_rules(session, clock, namespace, act)?);
     let done = get::<bool>(&locked, 0)?.then(act).transpose()?;
     session.all(statement!("let_go"), params![path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY])?;
     Ok(done)

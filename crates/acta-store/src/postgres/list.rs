@@ -9,7 +9,7 @@ use super::codec::{self, NAMESPACE, get};
 use super::connection::Param;
 use super::rows::most;
 use super::session::{Session, params, statement};
-use crate::search::{self, Index, Searchable, Window};
+use crate::search::{self, FailureRow, Index, Searchable, Window};
 
 pub(super) struct Indexes<'s>(pub(super) &'s Session);
 
@@ -45,6 +45,7 @@ impl Searchable for Indexes<'_> {
         let by = |column| statement!("search_column").replace("{column}", column);
         let (sql, list, value) = match index {
             Index::All => (statement!("search_all").into(), None, None),
+            Index::Exception => (statement!("search_exception").into(), None, None),
             Index::Key { queues, key } => (by("key"), Some(queues), Some(*key)),
             Index::Lane { queues, lane } => (by("lane"), Some(queues), Some(*lane)),
             Index::Status { groups, name } => (statement!("search_status").into(), Some(groups), *name),
@@ -52,6 +53,22 @@ impl Searchable for Indexes<'_> {
         let params: &[Param<'_>] =
             params![window.low => INT8, window.high => INT8, window.limit => INT8, list => TEXT, value => TEXT];
         self.0.all(&window.ordered(&sql), params)?.iter().map(|row| get(row, 0)).collect()
+    }
+
+    fn failures(&mut self, queues: &[i64], before: i64, limit: i64) -> Result<Vec<FailureRow>> {
+        let rows = self.0.all(statement!("failures"), params![queues => INT8_ARRAY, before => INT8, limit => INT8])?;
+        let failure = |row| {
+            Ok(FailureRow {
+                row: get(row, 0)?,
+                queue: get::<i32>(row, 1)?.into(),
+                state: get::<i16>(row, 2)?.into(),
+                at: get(row, 3)?,
+                exception: get(row, 4)?,
+                id: get(row, 5)?,
+                key: get(row, 6)?,
+            })
+        };
+        rows.iter().map(failure).collect()
     }
 
     fn load(&mut self, rows: &[i64], without_payloads: bool) -> Result<Vec<(i64, Job)>> {

@@ -60,10 +60,11 @@ use acta_core::memory::Common;
 use acta_core::random::Random;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
-    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Deliveries, Enqueue, Enqueued, ExportChunk, Finding, Found,
-    Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page,
-    PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
+    Amendments, Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Deliveries, Enqueue, Enqueued, ExportChunk,
+    FailurePage, Finding, Found, Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated,
+    Operation, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
 };
+use acta_core::trend::Trend;
 use acta_core::{Clock, Error, Format, JobId, Json, Label, Namespace, Result, Seeded, Store, SystemClock, Timestamp};
 use acta_core::{QueueConfig, internal};
 use async_trait::async_trait;
@@ -494,6 +495,25 @@ impl Store for PostgresStore {
     async fn finalize(&self) -> Result<()> {
         let attempts = admin::Attempts::default();
         self.write(move |session| admin::finalize(session, &attempts)).await
+    }
+
+    async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
+        let namespace = amendments.namespace.clone();
+        let answers = self.amend_jobs(amendments).await?;
+        self.notifier.notify(&namespace);
+        Ok(answers)
+    }
+
+    async fn failures(&self, queues: Vec<Namespace>, after: Option<u64>) -> Result<FailurePage> {
+        self.read_in_order(move |session| crate::search::failures(&mut list::Indexes(session), &queues, after)).await
+    }
+
+    async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
+        self.count_handled(&queues).await
+    }
+
+    async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
+        self.trends_of(only, minutes).await
     }
 
     fn is_parallel(&self) -> bool {

@@ -1,14 +1,16 @@
 //! Read-only queries.
 
 use acta_core::history::Entry;
+use acta_core::rows::Queue;
 use acta_core::store::{Found, Overview, QueueFilter};
+use acta_core::trend::Trend;
 use acta_core::{Error, JobId, Namespace, QueueConfig, Result, Rules, Seeded};
 
 use super::PostgresStore;
 use super::codec::{self, get};
 use super::list::Indexes;
 use super::rows::PgRows;
-use super::session::{Session, params, statement};
+use super::session::{NamespaceNumber, Session, params, statement};
 use super::stats::Figures;
 use super::transaction::{now, with_rules};
 use crate::search::Searchable as _;
@@ -65,11 +67,7 @@ impl PostgresStore {
     pub(super) async fn overview(&self, filter: QueueFilter) -> Result<Overview> {
         let clock = self.clock.clone();
         self.read(move |session| {
-            let queues = match filter.namespace.as_ref().map(|only| session.namespace(only)) {
-                None => session.namespaces()?,
-                Some(Err(Error::CaseDiffers { .. })) => Vec::new(),
-                Some(only) => Vec::from_iter(only?),
-            };
+            let queues = one_or_all(session, filter.namespace.as_ref())?;
             let (now, mut overview) = (now(session, clock.as_deref())?, Overview::default());
             let mut figures = Figures::read(session, &queues, filter.activity, now)?;
             for (ns, queue) in queues {
@@ -80,6 +78,20 @@ impl PostgresStore {
             Ok(overview)
         })
         .await
+    }
+
+    pub(super) async fn trends_of(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
+        let clock = self.clock.clone();
+        self.read(move |session| {
+            super::stats::trends(session, one_or_all(session, only.as_ref())?, minutes, now(session, clock.as_deref())?)
+        })
+        .await
+    }
+
+    pub(super) async fn count_handled(&self, queues: &[Namespace]) -> Result<Vec<u64>> {
+        let paths: Vec<String> = queues.iter().map(ToString::to_string).collect();
+        let rows = self.db.all(None, statement!("handled_counts"), params![paths => TEXT_ARRAY]).await?;
+        rows.iter().map(|row| codec::number(row, 0)).collect()
     }
 
     pub(super) async fn policies_of(&self, queues: &[Namespace]) -> Result<Vec<QueueConfig>> {
@@ -96,5 +108,13 @@ impl PostgresStore {
             rows.iter().filter_map(|row| codec::known_entry(row).transpose()).collect()
         })
         .await
+    }
+}
+
+fn one_or_all(session: &Session, only: Option<&Namespace>) -> Result<Vec<(NamespaceNumber, Queue)>> {
+    match only.map(|only| session.namespace(only)) {
+        None => session.namespaces(),
+        Some(Err(Error::CaseDiffers { .. })) => Ok(Vec::new()),
+        Some(only) => Ok(Vec::from_iter(only?)),
     }
 }

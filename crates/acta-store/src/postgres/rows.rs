@@ -82,6 +82,11 @@ impl<'s> PgRows<'s> {
         Ok(())
     }
 
+    pub(super) fn index_handled(&self, row: u64, is_handled: bool) -> Result<()> {
+        let params = params![row.cast_signed() => INT8, is_handled.then_some(self.ns) => INT4];
+        self.session.execute(statement!("index_handled"), params).map(drop)
+    }
+
     fn standings(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<(u64, JobState)>> {
         self.session.all(sql, params)?.iter().map(|row| codec::row_and_standing(row, 0)).collect()
     }
@@ -235,6 +240,17 @@ impl Rows for PgRows<'_> {
             ],
         )?;
         Ok(())
+    }
+
+    fn save_payload(&mut self, row: u64, payload: &Json) -> Result<()> {
+        let params = params![row.cast_signed() => INT8, payload.as_str() => TEXT];
+        self.session.execute(statement!("save_payload"), params).map(drop)
+    }
+
+    fn save_handled(&mut self, row: u64, mark: Option<&acta_core::Handled>) -> Result<()> {
+        let text = mark.map(|mark| serde_json::json!(mark).to_string());
+        self.session.execute(statement!("save_handled"), params![row.cast_signed() => INT8, text => TEXT])?;
+        self.index_handled(row, mark.is_some())
     }
 
     fn delete(&mut self, row: u64) -> Result<()> {

@@ -7,6 +7,7 @@ use acta_core::job::Tally;
 use acta_core::policy::MAX_WORKERS;
 use acta_core::rows::Queue;
 use acta_core::stats::{Flow, Minute, Presence, Registered, WorkerInfo, first_minute};
+use acta_core::trend::{Measures, Trend};
 use acta_core::{Label, Result, Timestamp};
 use tokio_postgres::Row;
 
@@ -86,6 +87,31 @@ fn minutes(session: &Session, queues: &[NamespaceNumber], from: Timestamp) -> Re
 
 fn workers(session: &Session, queues: &[NamespaceNumber], limit: usize) -> Result<ByQueue<Registered>> {
     ByQueue::read(session, statement!("workers"), params![queues => INT4_ARRAY, most(limit) => INT8], worker)
+}
+
+fn measures(row: &Row) -> Result<(Timestamp, Measures)> {
+    let mut values = [0; 6];
+    for (column, value) in (1..).zip(&mut values) {
+        *value = codec::number(row, column)?;
+    }
+    Ok((Timestamp::from_millis(get::<i64>(row, 0)?.saturating_mul(MINUTE_MS)), Measures::from_array(values)))
+}
+
+pub(super) fn trends(
+    session: &Session,
+    queues: Vec<(NamespaceNumber, Queue)>,
+    count: usize,
+    now: Timestamp,
+) -> Result<Vec<Trend>> {
+    let (all, from): (Vec<_>, _) = (queues.iter().map(|(ns, _)| *ns).collect(), first_minute(now, count));
+    let (mut jobs, mut flows) = (tallies(session, &all)?, minutes(session, &all, from)?);
+    let params = params![all => INT4_ARRAY, from.as_millis() / MINUTE_MS => INT8];
+    let mut extras = ByQueue::read(session, statement!("measures"), params, measures)?;
+    let trend = |(ns, queue): (_, Queue)| {
+        let (jobs, measures) = (jobs.take(ns).into_iter().collect(), extras.take(ns).into_iter().collect());
+        Trend::new(queue.namespace, now, &jobs, &flows.take(ns), measures)
+    };
+    Ok(queues.into_iter().map(trend).collect())
 }
 
 /// What an overview reads of its queues, with one statement for each kind.

@@ -81,6 +81,7 @@ impl Tls {
         })
     }
 
+    #[allow(deprecated, reason = "ring builds wherever a C compiler does")]
     pub(super) fn connector(&self) -> Result<MakeRustlsConnect> {
         let provider = Arc::new(ring::default_provider());
         let versions = if self.needs_tls13 { &[&rustls::version::TLS13] } else { rustls::DEFAULT_VERSIONS };

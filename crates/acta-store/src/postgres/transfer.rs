@@ -183,6 +183,9 @@ fn import_part(
         if job.detail != Detail::default() {
             rows.save_detail(job.row, &job.detail)?;
         }
+        if job.handled().is_some() {
+            rows.index_handled(job.row, true)?;
+        }
         rows.count(None, Some(job.standing.tally()));
         rows.insert(job)?;
     }

@@ -12,7 +12,7 @@ use super::codec;
 use super::connection::statement;
 use super::rows::jobs::detail;
 use super::session::{Session, queue_columns};
-use crate::search::{self, Index, Searchable, Window};
+use crate::search::{self, FailureRow, Index, Searchable, Window};
 
 /// The lane index is divided into blocks of 2^12 rows.
 const BLOCK_BITS: u32 = 12;
@@ -101,6 +101,7 @@ impl Searchable for Indexes<'_, '_> {
         let Window { low, high, limit, .. } = window;
         match index {
             Index::All => self.numbers(&window.ordered(query!("sqlite/search_all")), (low, high, limit)),
+            Index::Exception => self.numbers(&window.ordered(query!("sqlite/search_exception")), (low, high, limit)),
             Index::Key { queues, key } => {
                 self.numbers(&window.ordered(query!("sqlite/search_key")), (low, high, limit, queues, key))
             }
@@ -109,6 +110,24 @@ impl Searchable for Indexes<'_, '_> {
                 self.numbers(&window.ordered(query!("sqlite/search_status")), (low, high, limit, groups, name))
             }
         }
+    }
+
+    fn failures(&mut self, queues: &[i64], before: i64, limit: i64) -> Result<Vec<FailureRow>> {
+        let read = || {
+            let mut statement = self.0.db.raw.prepare_cached(query!("sqlite/failures"))?;
+            let mut rows = statement.query((serde_json::json!(queues).to_string(), before, limit))?;
+            let (mut failures, mut bytes) = (Vec::new(), 0);
+            while bytes < MAX_BYTES_PER_CALL
+                && let Some(found) = rows.next()?
+            {
+                let (row, queue, state, at, exception, id, key) = found.try_into()?;
+                let failure = FailureRow { row, queue, state, at, exception, id, key };
+                bytes += failure.exception.len();
+                failures.push(failure);
+            }
+            Ok(failures)
+        };
+        read().map_err(|error| self.0.db.fault(&error))
     }
 
     fn load(&mut self, rows: &[i64], without_payloads: bool) -> Result<Vec<(i64, Job)>> {

@@ -39,10 +39,11 @@ use acta_core::memory::Common;
 use acta_core::random::Random;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
-    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found, Heartbeats,
-    Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page, PartReceiver,
-    PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
+    Amendments, Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, FailurePage,
+    Finding, Found, Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation,
+    Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
 };
+use acta_core::trend::Trend;
 use acta_core::{
     Changes, Clock, Error, Format, JobId, Json, Label, Namespace, Result, Rules, Seeded, Store, SystemClock,
 };
@@ -505,6 +506,23 @@ impl Store for SqliteStore {
 
     async fn finalize(&self) -> Result<()> {
         self.write(admin::finalize).await
+    }
+
+    async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
+        self.change(amendments.namespace.clone(), move |rules| rules.amend(&amendments)).await
+    }
+
+    async fn failures(&self, queues: Vec<Namespace>, after: Option<u64>) -> Result<FailurePage> {
+        self.reader.run(move |session| crate::search::failures(&mut list::Indexes(session), &queues, after)).await
+    }
+
+    async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
+        self.reader.run(move |session| queues.iter().map(|queue| stats::handled_count(session, queue)).collect()).await
+    }
+
+    async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
+        let now = self.environment.clock.now();
+        self.reader.run(move |session| stats::trends(session, only, minutes, now)).await
     }
 
     fn is_parallel(&self) -> bool {

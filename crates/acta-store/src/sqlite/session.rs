@@ -9,6 +9,7 @@ use acta_core::random::Random;
 use acta_core::rows::Queue;
 use acta_core::stats::Flow;
 use acta_core::store::Openness;
+use acta_core::trend::Measures;
 use acta_core::{
     Clock, Definition, Error, Format, JobId, Name, Namespace, QueueConfig, QueueSettings, Result, Timestamp,
 };
@@ -17,7 +18,7 @@ use rusqlite::Row;
 use super::codec::{self, NamespaceNumber};
 use super::connection::{Db, statement};
 use super::state_cache::StateCache;
-use super::stats::flow_cells;
+use super::stats::{self, flow_cells};
 
 /// Data cached between transactions, until another process commits.
 #[derive(Debug, Default)]
@@ -36,6 +37,7 @@ pub(super) struct Memory {
 struct Pending {
     counts: BTreeMap<(NamespaceNumber, Tally), i64>,
     flows: BTreeMap<(NamespaceNumber, Timestamp), Flow>,
+    measures: BTreeMap<(NamespaceNumber, Timestamp), Measures>,
     last_number: Option<u64>,
 }
 
@@ -141,6 +143,9 @@ impl<'a> Session<'a> {
         }
         for ((ns, minute), flow) in pending.flows {
             self.db.execute(statement!("add_minute"), codec::bind(flow_cells(ns, minute, flow)))?;
+        }
+        for ((ns, minute), measures) in pending.measures {
+            stats::add_measures(self.db, ns, minute, measures)?;
         }
         if let Some(last) = pending.last_number {
             self.db.execute(statement!("save_last_number"), [last.cast_signed()])?;
@@ -317,6 +322,10 @@ impl<'a> Session<'a> {
 
     pub(super) fn count(&mut self, ns: NamespaceNumber, tally: Tally, change: i64) {
         *self.pending.counts.entry((ns, tally)).or_default() += change;
+    }
+
+    pub(super) fn measure(&mut self, ns: NamespaceNumber, minute: Timestamp, measures: Measures) {
+        *self.pending.measures.entry((ns, minute)).or_default() += measures;
     }
 
     pub(super) fn flow(&mut self, ns: NamespaceNumber, minute: Timestamp, flow: Flow) {

@@ -1,8 +1,9 @@
 //! The worker registry and per-minute throughput.
 
-use acta_core::stats::{Flow, Minute, Registered, WorkerInfo};
+use acta_core::stats::{Flow, Minute, Registered, WorkerInfo, first_minute};
 use acta_core::store::{Overview, QueueFilter};
-use acta_core::{Label, Result, Timestamp};
+use acta_core::trend::{Measures, Trend};
+use acta_core::{Label, Namespace, Result, Timestamp};
 use rusqlite::Row;
 
 use super::codec::{self, Cell, NamespaceNumber};
@@ -24,6 +25,42 @@ pub(super) fn overview(session: &mut Session<'_>, filter: &QueueFilter) -> Resul
         }
     }
     Ok(overview)
+}
+
+pub(super) fn trends(
+    session: &mut Session<'_>,
+    only: Option<Namespace>,
+    count: usize,
+    now: Timestamp,
+) -> Result<Vec<Trend>> {
+    let (from, mut trends) = (first_minute(now, count), Vec::new());
+    for (queue, jobs) in overview(session, &QueueFilter { namespace: only, activity: None })?.queues {
+        let Some((ns, _)) = session.namespace(&queue.namespace)? else { continue };
+        let mut measures =
+            session.db.all(statement!("measures"), (ns, from.as_millis() / MINUTE_MS), decode_measures)?;
+        measures.retain(|(_, some)| *some != Measures::default());
+        let flows = minutes(session.db, ns, from)?;
+        trends.push(Trend::new(queue.namespace, now, &jobs, &flows, measures.into_iter().collect()));
+    }
+    Ok(trends)
+}
+
+fn decode_measures(row: &Row<'_>) -> rusqlite::Result<(Timestamp, Measures)> {
+    let mut values = [0; 6];
+    for (column, value) in (1..).zip(&mut values) {
+        *value = codec::number(row, column)?;
+    }
+    Ok((Timestamp::from_millis(row.get::<_, i64>(0)?.saturating_mul(MINUTE_MS)), Measures::from_array(values)))
+}
+
+pub(super) fn add_measures(db: &Db, ns: NamespaceNumber, minute: Timestamp, measures: Measures) -> Result<()> {
+    let values = [ns, minute.as_millis() / MINUTE_MS].into_iter().chain(measures.to_array().map(u64::cast_signed));
+    db.execute(statement!("add_measures"), rusqlite::params_from_iter(values)).map(drop)
+}
+
+pub(super) fn handled_count(session: &mut Session<'_>, queue: &Namespace) -> Result<u64> {
+    let Some((ns, _)) = session.namespace(queue)? else { return Ok(0) };
+    Ok(session.db.first(statement!("handled_count"), [ns], |row| codec::number(row, 0))?.unwrap_or(0))
 }
 
 /// The parameters of `add_minute`.

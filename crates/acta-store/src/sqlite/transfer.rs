@@ -195,6 +195,9 @@ fn import_job(rows: &mut SqlRows<'_, '_>, job: &Job, lanes: &BTreeMap<LaneNumber
     if job.detail != Detail::default() {
         rows.save_detail(job.row, &job.detail)?;
     }
+    if job.handled().is_some() {
+        rows.index_handled(job.row, true)?;
+    }
     rows.count(None, Some(job.standing.tally()));
     let name = match &job.identity.name {
         Some(name) => rows.session.ensure_name(name)?,

@@ -1,6 +1,7 @@
 //! The conformance suite, with one function per rule. A `cNNN_` prefix identifies a known real-world failure case.
 
 pub mod administering;
+pub mod amending;
 pub mod bounding;
 pub mod changes;
 pub mod claiming;
@@ -27,6 +28,14 @@ macro_rules! conformance {
                 a_log_is_bounded_and_pruned_with_its_job,
                 records_are_compared_and_swapped,
                 every_combination_of_filters_pages_through_its_matches,
+            ],
+            amending: [
+                a_correction_keeps_the_job_and_its_old_payload,
+                a_refused_correction_changes_nothing,
+                a_corrected_job_is_limited_by_its_new_payload,
+                a_handled_failure_is_not_open_and_cannot_be_restarted,
+                a_search_finds_any_part_in_any_case,
+                a_trend_has_retries_times_and_the_exact_backlog,
             ],
             extending: [
                 attributes_stay_with_a_job,
@@ -212,6 +221,7 @@ mod tests {
             include_str!("bounding.rs"),
             include_str!("changes.rs"),
             include_str!("claiming.rs"),
+            include_str!("amending.rs"),
             include_str!("extending.rs"),
             include_str!("input.rs"),
             include_str!("keys.rs"),

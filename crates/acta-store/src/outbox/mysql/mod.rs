@@ -328,6 +328,11 @@ impl Source for MysqlOutbox {
         Ok(found)
     }
 
+    async fn correct(&self, row: &Row, payload: &acta_core::Json) -> Result<bool> {
+        let params = [one(row.id), one(row.message.as_str()), one(payload.as_str())];
+        Ok(self.db.attempts(|| self.change_once(&self.statements.correct, &params)).await? > 0)
+    }
+
     async fn requeue(&self, rows: &[Requeue]) -> Result<u64> {
         let mut done = 0;
         for Requeue { id, message, anew } in rows {

@@ -47,6 +47,7 @@ pub(super) fn parse(text: &str) -> Result<(Opts, bool), String> {
     Ok((OptsBuilder::from_opts(opts).ssl_opts(tls).into(), mode.as_deref() == Some("PREFERRED")))
 }
 
+#[allow(deprecated, reason = "ring builds wherever a C compiler does")]
 fn with_roots(tls: SslOpts, root: Option<PathBuf>) -> Result<SslOpts, String> {
     // The driver panics if two providers are linked and neither is the default. An application's own choice stays.
     drop(rustls::crypto::ring::default_provider().install_default());

@@ -90,6 +90,15 @@ pub(super) fn save_detail(rows: &mut SqlRows<'_, '_>, row: u64, detail: &Detail)
     Ok(())
 }
 
+impl SqlRows<'_, '_> {
+    pub(in crate::sqlite) fn index_handled(&self, row: u64, is_handled: bool) -> Result<()> {
+        self.session
+            .db
+            .execute(statement!("index_handled"), (row.cast_signed(), is_handled.then_some(self.ns)))
+            .map(drop)
+    }
+}
+
 /// Deletes jobs with all their data except their keys.
 pub(in crate::sqlite) fn delete(session: &mut Session<'_>, rows: &[u64]) -> Result<()> {
     if rows.is_empty() {

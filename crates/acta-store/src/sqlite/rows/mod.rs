@@ -192,6 +192,16 @@ impl Rows for SqlRows<'_, '_> {
         jobs::save_detail(self, row, detail)
     }
 
+    fn save_payload(&mut self, row: u64, payload: &Json) -> Result<()> {
+        self.session.db.execute(statement!("save_payload"), (row.cast_signed(), payload.as_str())).map(drop)
+    }
+
+    fn save_handled(&mut self, row: u64, mark: Option<&acta_core::Handled>) -> Result<()> {
+        let text = mark.map(|mark| serde_json::json!(mark).to_string());
+        self.session.db.execute(statement!("save_handled"), (row.cast_signed(), text))?;
+        self.index_handled(row, mark.is_some())
+    }
+
     fn delete(&mut self, row: u64) -> Result<()> {
         self.delete_many(&[row])
     }
@@ -222,6 +232,10 @@ impl Rows for SqlRows<'_, '_> {
 
     fn flow(&mut self, minute: Timestamp, flow: Flow) {
         self.session.flow(self.ns, minute, flow);
+    }
+
+    fn measure(&mut self, minute: Timestamp, measures: acta_core::trend::Measures) {
+        self.session.measure(self.ns, minute, measures);
     }
 
     fn minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>> {

@@ -63,6 +63,9 @@ UPDATE {table} {by id}
 SET message = $3, status = 0, refusals = 0, requeued_ms = {now}, quarantined_ms = NULL
 WHERE id = $1 AND message = $2 AND status = 3
 
+-- name: correct
+UPDATE {table} {by id} SET payload = $3 WHERE id = $1 AND message = $2 AND status = 3
+
 -- name: source_id
 SELECT id FROM {table}_source
 

@@ -154,25 +154,34 @@ BEGIN
             claimed := ARRAY(SELECT (SELECT s.job FROM standing s WHERE s.ctid = p) FROM unnest(picked) p);
         END IF;
         RETURN QUERY
-        UPDATE standing s
-        SET state = {CLAIMED}, attempts = s.attempts + 1, fence = s.fence + 1, settled = NULL, settled_run_at = NULL,
-            claimed_by = robot, claimed_at = now_ms, flags = s.flags & ~{FRESH}, limit_key = j.limit_key,
-            lease_expires_at = j.until, due_at = j.until
-        FROM (SELECT p.*, j.*, sum(octet_length(j.payload)) OVER (ROWS UNBOUNDED PRECEDING) - octet_length(j.payload) AS bytes_before
-              FROM unnest(picked, limit_keys) p (at, limit_key) CROSS JOIN LATERAL (
-                  SELECT j.*, least({MAX_TIME}, now_ms + coalesce(lease, j.lease_ms,
-                      ((SELECT jsonb_object_agg(n.name, n.lease_ms) FROM names n WHERE n.lease_ms IS NOT NULL) ->> j.name)::bigint,
-                      default_lease)) AS until
-                  FROM jobs j WHERE j.job = (SELECT o.job FROM standing o WHERE o.ctid = p.at) LIMIT 1) j) j
-        WHERE s.ctid = j.at AND j.bytes_before < {MAX_BYTES}
-        RETURNING s.job, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
-                  s.expires_at, s.lease_expires_at, s.claimed_at, s.retention_ms, j.id, j.name, j.lane, j.key, j.dedup_key,
-                  j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes,
-                  CASE WHEN s.flags & {HAS_DETAILS} <> 0 THEN (
-                      SELECT json_build_array(d.wait, d.progress, d.started_at, d.output, d.exception)::text
-                      FROM details d WHERE d.job = s.job) END;
+        WITH held AS (
+            UPDATE standing s
+            SET state = {CLAIMED}, attempts = s.attempts + 1, fence = s.fence + 1, settled = NULL, settled_run_at = NULL,
+                claimed_by = robot, claimed_at = now_ms, flags = s.flags & ~{FRESH}, limit_key = j.limit_key,
+                lease_expires_at = j.until, due_at = j.until
+            FROM (SELECT p.*, j.*, sum(octet_length(j.payload)) OVER (ROWS UNBOUNDED PRECEDING) - octet_length(j.payload) AS bytes_before
+                  FROM unnest(picked, limit_keys) p (at, limit_key) CROSS JOIN LATERAL (
+                      SELECT j.*, least({MAX_TIME}, now_ms + coalesce(lease, j.lease_ms,
+                          ((SELECT jsonb_object_agg(n.name, n.lease_ms) FROM names n WHERE n.lease_ms IS NOT NULL) ->> j.name)::bigint,
+                          default_lease)) AS until
+                      FROM jobs j WHERE j.job = (SELECT o.job FROM standing o WHERE o.ctid = p.at) LIMIT 1) j) j
+            WHERE s.ctid = j.at AND j.bytes_before < {MAX_BYTES}
+            RETURNING s.job, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
+                      s.expires_at, s.lease_expires_at, s.claimed_at, s.retention_ms, j.id, j.name, j.lane, j.key, j.dedup_key,
+                      j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes,
+                      CASE WHEN s.flags & {HAS_DETAILS} <> 0 THEN (
+                          SELECT json_build_array(d.wait, d.progress, d.started_at, d.output, d.exception)::text
+                          FROM details d WHERE d.job = s.job) END
+        ), counted AS (
+            -- From ready to claimed, with the waits of the jobs that are claimed for the first time.
+            INSERT INTO changes (ns, at, amounts, measures)
+            SELECT space.ns, now_ms, ARRAY[0, -count(*), 0, count(*)],
+                   ARRAY[0, count(*) FILTER (WHERE h.fence = 1),
+                         sum(greatest(now_ms - greatest(h.created_at, h.run_at), 0)) FILTER (WHERE h.fence = 1)::bigint]
+            FROM held h HAVING count(*) > 0
+        )
+        SELECT * FROM held;
         GET DIAGNOSTICS taken = ROW_COUNT;
-        PERFORM _count(space.ns, now_ms, array_fill({READY}, ARRAY[taken]), array_fill({CLAIMED}, ARRAY[taken]));
         IF limit_keys IS NOT NULL THEN
             PERFORM _charge(space.ns, space.policy -> 'limits', limit_keys[1:taken], now_ms);
         END IF;

@@ -14,7 +14,7 @@ BEGIN
     WITH gone AS (
         DELETE FROM acta.changes c
         WHERE c.ctid = ANY (ARRAY(SELECT o.ctid FROM acta.changes o LIMIT most FOR UPDATE SKIP LOCKED))
-        RETURNING c.ns, c.at, c.amounts
+        RETURNING c.ns, c.at, c.amounts, c.measures
     ), each AS (
         SELECT g.ns, (a.nth - 1)::smallint AS counter, a.amount
         FROM gone g CROSS JOIN LATERAL unnest(g.amounts) WITH ORDINALITY a (amount, nth) WHERE a.amount <> 0
@@ -23,17 +23,21 @@ BEGIN
         SELECT e.ns, e.counter, sum(e.amount) FROM each e GROUP BY e.ns, e.counter ORDER BY 1, 2
         ON CONFLICT (ns, counter) DO UPDATE SET value = k.value + excluded.value
     ), flowed AS (
-        INSERT INTO acta.minutes AS m (ns, minute, added, claimed, succeeded, failed, cancelled)
-        SELECT g.ns, g.at / 60000, sum(f.added), sum(f.claimed), sum(f.succeeded), sum(f.failed), sum(f.cancelled)
-        FROM gone g CROSS JOIN LATERAL acta._flow(g.amounts) f
+        INSERT INTO acta.minutes AS m (ns, minute, added, claimed, succeeded, failed, cancelled,
+                                       retried, waits, wait_ms, runs, run_ms, restarted)
+        SELECT g.ns, g.at / 60000, sum(f.added), sum(f.claimed), sum(f.succeeded), sum(f.failed), sum(f.cancelled),
+               sum(e.retried), sum(e.waits), sum(e.wait_ms), sum(e.runs), sum(e.run_ms), sum(e.restarted)
+        FROM gone g CROSS JOIN LATERAL acta._flow(g.amounts) f CROSS JOIN LATERAL acta._measures(g.amounts, g.measures) e
         -- Copied jobs have no timestamp.
         WHERE g.at / 60000 >= acta._first_minute(now_ms)
         GROUP BY g.ns, g.at / 60000
-        HAVING sum(f.added + f.claimed + f.succeeded + f.failed + f.cancelled) > 0
+        HAVING sum(f.added + f.claimed + f.succeeded + f.failed + f.cancelled + e.retried + e.runs + e.restarted) > 0
         ORDER BY 1, 2
         ON CONFLICT (ns, minute) DO UPDATE
         SET added = m.added + excluded.added, claimed = m.claimed + excluded.claimed, succeeded = m.succeeded + excluded.succeeded,
-            failed = m.failed + excluded.failed, cancelled = m.cancelled + excluded.cancelled
+            failed = m.failed + excluded.failed, cancelled = m.cancelled + excluded.cancelled, retried = m.retried + excluded.retried,
+            waits = m.waits + excluded.waits, wait_ms = m.wait_ms + excluded.wait_ms, runs = m.runs + excluded.runs,
+            run_ms = m.run_ms + excluded.run_ms, restarted = m.restarted + excluded.restarted
     )
     SELECT count(*), array_agg(DISTINCT g.ns) INTO folded, spaces FROM gone g;
 END $$;

@@ -10,6 +10,16 @@ LANGUAGE sql IMMUTABLE AS $$
            greatest(amounts[{FAILED} + 1], 0)::bigint + greatest(amounts[{FAILED} + {BUSINESS} + 1], 0), greatest(amounts[{CANCELLED} + 1], 0)::bigint
 $$;
 
+-- Derives the measures from a row of deltas (acta-core: Measures). Only a restart moves jobs from a final state to another.
+CREATE OR REPLACE FUNCTION acta._measures(amounts integer[], measures bigint[])
+RETURNS TABLE (retried bigint, waits bigint, wait_ms bigint, runs bigint, run_ms bigint, restarted bigint)
+LANGUAGE sql IMMUTABLE ROWS 1 AS $$
+    SELECT coalesce(measures[1], 0), coalesce(measures[2], 0), coalesce(measures[3], 0), coalesce(measures[4], 0), coalesce(measures[5], 0),
+           CASE WHEN amounts[{BLOCKED} + 1] > 0 OR amounts[{READY} + 1] > 0
+                THEN -least(amounts[{FAILED} + 1], 0) - least(amounts[{FAILED} + {BUSINESS} + 1], 0) - least(amounts[{CANCELLED} + 1], 0)
+                ELSE 0 END::bigint
+$$;
+
 -- Records the worker, then extends leases like `_heartbeat`. `worker` is its metadata, or `{"gone": <id>}` once it has
 -- stopped.
 CREATE OR REPLACE FUNCTION acta._heartbeat_of(

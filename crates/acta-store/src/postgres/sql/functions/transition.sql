@@ -33,15 +33,18 @@ BEGIN
                     | CASE WHEN m.business THEN {BUSINESS} ELSE 0 END
                     | CASE WHEN coalesce(m.output, m.exception, m.signal) IS NULL THEN 0 ELSE {HAS_DETAILS} END
         FROM unnest(moves) m WHERE s.ctid = m.at
+        RETURNING CASE WHEN m.digest IS NOT NULL AND m.event IS DISTINCT FROM 'released' THEN greatest(now_ms - s.claimed_at, 0) END AS took
     )
     SELECT array_agg(m.from_state) AS sources, array_agg(m.to_state + {BUSINESS} * m.business::integer) AS targets,
            bool_or(coalesce(m.output, m.exception, m.signal) IS NOT NULL) AS details,
            bool_or(m.event IS NOT NULL OR m.digest IS NULL) AS history, min(m.due_at) AS first_due,
            bool_or(m.to_state >= {SUCCEEDED} AND m.lane IS NOT NULL) AS lanes,
            array_agg(m.job) FILTER (WHERE m.to_state >= {SUCCEEDED} AND m.flags & {KEY_WHILE_LIVE} <> 0) AS keys,
-           array_agg(m.job) FILTER (WHERE m.to_state = {SUCCEEDED} AND m.output IS NULL AND m.flags & {HAS_DETAILS} <> 0) AS cleared
+           array_agg(m.job) FILTER (WHERE m.to_state = {SUCCEEDED} AND m.output IS NULL AND m.flags & {HAS_DETAILS} <> 0) AS cleared,
+           count(*) FILTER (WHERE m.event = 'retried' OR (m.digest IS NULL AND m.from_state IN ({CLAIMED}, {RUNNING}) AND m.to_state = {READY}))
+               || (SELECT ARRAY[0, 0, count(d.took), sum(d.took)::bigint] FROM moved d) AS measures
     INTO needs FROM unnest(moves) m;
-    PERFORM acta._count(space.ns, now_ms, needs.sources, needs.targets);
+    PERFORM acta._count(space.ns, now_ms, needs.sources, needs.targets, needs.measures);
     IF needs.first_due < space.due_from THEN
         PERFORM acta._lower_due_from(space.ns, needs.first_due);
     END IF;
@@ -78,7 +81,8 @@ END $$;
 
 -- Records that jobs left the counters in `sources` and entered those in `targets`. A counter is a state, plus the
 -- flag of a business exception.
-CREATE OR REPLACE FUNCTION acta._count(of_ns integer, now_ms bigint, sources integer[], targets integer[]) RETURNS void
+CREATE OR REPLACE FUNCTION acta._count(of_ns integer, now_ms bigint, sources integer[], targets integer[], measured bigint[] DEFAULT NULL)
+RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
     deltas integer[] := array_fill(0, ARRAY[{FAILED} + {BUSINESS} + 1]);
@@ -89,7 +93,7 @@ BEGIN
                                        {CANCELLED}, {FAILED} + {BUSINESS}] LOOP
             deltas[counter + 1] := cardinality(array_positions(targets, counter)) - cardinality(array_positions(sources, counter));
         END LOOP;
-        INSERT INTO acta.changes (ns, at, amounts) VALUES (of_ns, now_ms, deltas);
+        INSERT INTO acta.changes (ns, at, amounts, measures) VALUES (of_ns, now_ms, deltas, measured);
     END IF;
 END $$;
 

@@ -17,6 +17,22 @@ FROM hits WHERE low IS NOT NULL
 -- name: search_all
 SELECT job FROM acta.jobs WHERE job BETWEEN $1 AND $2 ORDER BY job DESC LIMIT $3
 
+-- name: search_exception
+SELECT job FROM acta.details WHERE exception IS NOT NULL AND job BETWEEN $1 AND $2 ORDER BY job DESC LIMIT $3
+
+-- name: failures
+-- acta-core: OpenFailure.
+SELECT f.job, f.ns, f.state, f.at, f.exception, j.id, j.key
+FROM (SELECT d.job, s.ns, s.state, coalesce(s.finished_at, s.claimed_at) AS at, d.exception,
+             sum(octet_length(d.exception)) OVER (ORDER BY d.job DESC ROWS UNBOUNDED PRECEDING) AS total
+      FROM acta.details d, LATERAL (SELECT ns, state, finished_at, claimed_at FROM acta.standing WHERE job = d.job LIMIT 1) s
+      WHERE d.exception IS NOT NULL AND d.job < $2 AND d.handled_in IS NULL
+        AND s.state NOT IN ({WAITING}, {SUCCEEDED}, {CANCELLED}) AND s.ns = ANY ($1)
+      ORDER BY d.job DESC LIMIT $3) f,
+     LATERAL (SELECT id, key FROM acta.jobs WHERE job = f.job LIMIT 1) j
+WHERE f.total - octet_length(f.exception) < {MAX_BYTES}
+ORDER BY f.job DESC
+
 -- name: search_column
 -- By key or lane. The range on the column makes its index the only one that has the order; with an equality the
 -- planner may walk the primary key instead.

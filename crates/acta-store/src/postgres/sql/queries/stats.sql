@@ -17,6 +17,23 @@ GROUP BY t.ns, t.minute
 HAVING sum(t.added + t.claimed + t.succeeded + t.failed + t.cancelled) > 0
 ORDER BY t.minute
 
+-- name: measures
+-- Like `minutes`.
+SELECT t.minute, sum(t.retried)::bigint, sum(t.waits)::bigint, sum(t.wait_ms)::bigint, sum(t.runs)::bigint, sum(t.run_ms)::bigint,
+       sum(t.restarted)::bigint, t.ns
+FROM (SELECT m.ns, m.minute, m.retried, m.waits, m.wait_ms, m.runs, m.run_ms, m.restarted
+      FROM acta.minutes m WHERE m.ns = ANY ($1) AND m.minute >= $2
+      UNION ALL
+      SELECT g.ns, g.at / 60000, e.retried, e.waits, e.wait_ms, e.runs, e.run_ms, e.restarted
+      FROM acta.changes g CROSS JOIN LATERAL acta._measures(g.amounts, g.measures) e
+      WHERE g.ns = ANY ($1) AND g.at >= $2 * 60000) t
+GROUP BY t.ns, t.minute
+HAVING sum(t.retried + t.waits + t.runs + t.restarted) > 0
+
+-- name: handled_counts
+SELECT (SELECT count(*) FROM acta.details d WHERE d.handled_in = (SELECT n.ns FROM acta.namespaces n WHERE n.path = q.path))
+FROM unnest($1::text[]) WITH ORDINALITY q (path, nth) ORDER BY q.nth
+
 -- name: remove_minutes
 DELETE FROM acta.minutes m
 WHERE m.ns = $1 AND m.minute IN (SELECT o.minute FROM acta.minutes o WHERE o.ns = $1 AND o.minute < $2 ORDER BY o.minute LIMIT $3)

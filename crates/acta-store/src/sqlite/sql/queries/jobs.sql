@@ -105,3 +105,13 @@ WHERE (j.job = ?1 AND j.id = ?2) OR (j.is_foreign = 1 AND j.id = ?2)
 
 -- name: steps
 SELECT name, value FROM acta_steps WHERE job = ?1 ORDER BY step
+
+-- name: save_payload
+UPDATE acta_jobs SET payload = ?2 WHERE job = ?1
+
+-- name: save_handled
+-- A null removes the member. Attributes of a later release stay.
+UPDATE acta_jobs SET attributes = nullif(json_patch(coalesce(attributes, '{}'), json_object('handled', json(?2))), '{}') WHERE job = ?1
+
+-- name: index_handled
+UPDATE acta_details SET handled_in = ?2 WHERE job = ?1

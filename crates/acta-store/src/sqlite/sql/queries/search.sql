@@ -17,6 +17,18 @@ FROM hits WHERE low IS NOT NULL
 -- name: search_all
 SELECT job FROM acta_jobs WHERE job BETWEEN ?1 AND ?2 ORDER BY job DESC LIMIT ?3
 
+-- name: search_exception
+SELECT job FROM acta_details INDEXED BY acta_details_failed
+WHERE exception IS NOT NULL AND job BETWEEN ?1 AND ?2 ORDER BY job DESC LIMIT ?3
+
+-- name: failures
+-- acta-core: OpenFailure. The states left out are waiting, succeeded and cancelled.
+SELECT d.job, s.ns, s.state, coalesce(s.finished_at, s.claimed_at), d.exception, j.id, j.key
+FROM acta_details d INDEXED BY acta_details_failed CROSS JOIN acta_standing s ON s.job = d.job CROSS JOIN acta_jobs j ON j.job = d.job
+WHERE d.exception IS NOT NULL AND d.job < ?2 AND d.handled_in IS NULL
+  AND s.state NOT IN (5, 6, 8) AND +s.ns IN (SELECT value FROM json_each(?1))
+ORDER BY d.job DESC LIMIT ?3
+
 -- name: search_key
 SELECT j.job FROM json_each(?4) q CROSS JOIN acta_jobs j
 WHERE j.job IN (SELECT job FROM acta_jobs k INDEXED BY acta_jobs_key

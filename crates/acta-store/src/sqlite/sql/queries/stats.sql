@@ -12,11 +12,25 @@ ON CONFLICT (ns, minute) DO UPDATE
 SET added = added + excluded.added, claimed = claimed + excluded.claimed, succeeded = succeeded + excluded.succeeded,
     failed = failed + excluded.failed, cancelled = cancelled + excluded.cancelled
 
+-- name: add_measures
+INSERT INTO acta_minutes (ns, minute, added, claimed, succeeded, failed, cancelled, retried, waits, wait_ms, runs, run_ms, restarted)
+VALUES (?1, ?2, 0, 0, 0, 0, 0, ?3, ?4, ?5, ?6, ?7, ?8)
+ON CONFLICT (ns, minute) DO UPDATE
+SET retried = retried + excluded.retried, waits = waits + excluded.waits, wait_ms = wait_ms + excluded.wait_ms,
+    runs = runs + excluded.runs, run_ms = run_ms + excluded.run_ms, restarted = restarted + excluded.restarted
+
+-- name: measures
+SELECT minute, retried, waits, wait_ms, runs, run_ms, restarted FROM acta_minutes WHERE ns = ?1 AND minute >= ?2
+
+-- name: handled_count
+SELECT count(*) FROM acta_details WHERE handled_in = ?1
+
 -- name: counts
 SELECT counter, value FROM acta_counters WHERE ns = ?1 AND value > 0
 
 -- name: minutes
-SELECT minute, added, claimed, succeeded, failed, cancelled FROM acta_minutes WHERE ns = ?1 AND minute >= ?2 ORDER BY minute
+SELECT minute, added, claimed, succeeded, failed, cancelled FROM acta_minutes
+WHERE ns = ?1 AND minute >= ?2 AND added + claimed + succeeded + failed + cancelled > 0 ORDER BY minute
 
 -- name: remove_minutes
 DELETE FROM acta_minutes

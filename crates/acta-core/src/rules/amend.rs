@@ -1,0 +1,130 @@
+//! What an operator does about a failure: restart the job, correct it, or mark it as handled.
+
+use super::Rules;
+use super::operate::{check_reason, refused};
+use crate::history::EventKind;
+use crate::job::{Exception, Facts, FailureKind};
+use crate::rows::{KeyRecord, Rows};
+use crate::store::{Amendment, Amendments, Operated};
+use crate::transition::Event;
+use crate::{Detail, Error, Handled, Identity, Job, JobId, JobState, Json, Label, Result, State};
+
+/// Stands in for the exception of a job that a manual edit has failed.
+fn unexplained() -> Exception {
+    Exception { kind: FailureKind::System, message: "failed".into(), code: None, details: None }
+}
+
+impl<R: Rows> Rules<'_, R> {
+    /// Applies each amendment. Returns one result per job, in order.
+    pub fn amend(&mut self, amendments: &Amendments) -> Result<Vec<Result<Operated>>> {
+        check_reason(amendments.reason.as_deref())?;
+        self.on_each(
+            &amendments.jobs,
+            |(id, _)| id,
+            |rules, (id, amendment)| match amendment {
+                Amendment::Correct { payload, fence } => rules.correct(id, payload, *fence, amendments),
+                Amendment::Handle => rules.set_handled(id, true, amendments),
+                Amendment::Reopen => rules.set_handled(id, false, amendments),
+            },
+        )
+    }
+
+    fn correct(&mut self, id: &JobId, payload: &Json, fence: Option<u64>, by: &Amendments) -> Result<Operated> {
+        let (row, mut standing) = self.find(id)?;
+        if standing.state.is_final() && fence.is_some_and(|fence| fence != standing.fence) {
+            return Err(refused(id, &standing, "it has run again since it was read; look at it again"));
+        }
+        let exception = self.rows.detail(row)?.exception.unwrap_or_else(unexplained);
+        let previous = self.restart(id, row, &mut standing, Some(payload))?;
+        self.note(row, EventKind::Restarted, |entry| {
+            (entry.actor, entry.reason) = (by.actor.clone(), by.reason.clone());
+            if let Some(previous) = previous {
+                entry.record_correction(exception, &previous);
+            }
+        })?;
+        Ok(Operated { state: standing.state, changed: true, cancel_requested: false })
+    }
+
+    fn set_handled(&mut self, id: &JobId, is_handled: bool, by: &Amendments) -> Result<Operated> {
+        let (row, standing) = self.find(id)?;
+        if standing.state != State::Failed {
+            return Err(refused(id, &standing, "only a failed job can be marked as handled, or reopened"));
+        }
+        let mut job = Job { row, identity: self.rows.outline(row)?, standing, detail: self.rows.detail(row)? };
+        let changed = job.handled().is_some() != is_handled;
+        if changed {
+            if job.detail.exception.is_none() {
+                self.change_detail(row, &mut job.standing, |detail| detail.exception = Some(unexplained()))?;
+                self.rows.save(row, &job.standing)?;
+            }
+            let at = self.now.max(job.standing.finished_at.unwrap_or(self.now));
+            let mark = is_handled.then(|| Handled { at, actor: by.actor.clone(), note: by.reason.clone() });
+            self.rows.save_handled(row, mark.as_ref())?;
+        }
+        Ok(Operated { state: State::Failed, changed, cancel_requested: false })
+    }
+
+    /// Gives a restarted job its deduplication key back. A live owner prevents the restart; a finished or pruned owner
+    /// keeps the key.
+    fn take_key_again(&mut self, identity: &Identity, key: &Label, state: State) -> Result<()> {
+        if let Some(record) = self.rows.key(key)?
+            && record.id != identity.id
+            && record.expires_at.is_none_or(|expires| expires > self.now)
+        {
+            if record.expires_at.is_none() && !self.find(&record.id)?.1.state.is_final() {
+                let why = format!("its key {:?} is in use by the unfinished job {}", key.as_str(), record.id);
+                return Err(Error::Refused { id: identity.id.clone(), state, why });
+            }
+            return Ok(());
+        }
+        let digest = super::enqueue::digest(&identity.payload);
+        let record = KeyRecord { id: identity.id.clone(), state: State::Ready, digest, expires_at: None };
+        self.rows.save_key(key, &record)
+    }
+
+    /// Restarts a job at the back of its queue and lane, keeping its fence and keys. Returns the payload that
+    /// `payload` has replaced, if the two differ.
+    pub(super) fn restart(
+        &mut self,
+        id: &JobId,
+        row: u64,
+        standing: &mut JobState,
+        payload: Option<&Json>,
+    ) -> Result<Option<Json>> {
+        if !matches!(standing.state, State::Failed | State::Cancelled) {
+            return Err(refused(id, standing, "only a failed or cancelled job can be restarted"));
+        }
+        let job =
+            Job { row, identity: self.rows.identity(row)?, standing: standing.clone(), detail: Detail::default() };
+        if job.handled().is_some() {
+            return Err(refused(id, standing, "it is marked as handled; reopen it first"));
+        }
+        let mut identity = job.identity;
+        let payload = payload.filter(|payload| **payload != identity.payload);
+        let previous = payload.map(|payload| std::mem::replace(&mut identity.payload, payload.clone()));
+        if let Some(key) = &identity.dedup_key {
+            self.take_key_again(&identity, key, standing.state)?;
+        }
+        if let Some(payload) = payload {
+            self.rows.save_payload(row, payload)?;
+        }
+        let place = self.rows.next_number()?;
+        let mut event = Event::RestartNow;
+        if let Some(lane) = &identity.lane {
+            let mut joined = JobState { state: State::Ready, ..standing.clone() };
+            self.join_lane(lane, &mut joined)?;
+            standing.lane = joined.lane;
+            standing.lane_paused = joined.lane_paused;
+            if joined.state == State::Blocked {
+                event = Event::RestartBlocked;
+            }
+        }
+        if standing.has_detail {
+            self.rows.save_detail(row, &Detail::default())?;
+            standing.has_detail = false;
+        }
+        self.rows.forget(row)?;
+        self.advance(row, standing, event, &Facts { place, ..Facts::at(self.now) })?;
+        Ok(previous)
+    }
+}

@@ -1,0 +1,187 @@
+//! From a failure to its fix: trends, search, corrections and handled failures.
+
+use acta_core::history::EventKind;
+use acta_core::job::FailureKind;
+use acta_core::store::{Action, Amendment, Amendments, Dedup, Failure, JobQuery, NewJob, Operated, Outcome};
+use acta_core::{Error, Job, JobId, Json, Result, State};
+
+use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job};
+
+fn failure(kind: FailureKind, message: &str) -> Outcome {
+    Outcome::Failed(Failure { code: Some("erp".into()), ..Failure::new(kind, message) })
+}
+
+async fn reject(fixture: &Fixture, job: NewJob) -> Job {
+    fixture.add_one("q", job).await;
+    let job = fixture.claim_one("q", "r").await;
+    fixture.settle("q", &job, failure(FailureKind::Business, "Vendor unknown")).await.unwrap();
+    job
+}
+
+async fn amend(fixture: &Fixture, id: &JobId, amendment: Amendment) -> Result<Operated> {
+    let mut amendments = Amendments::new(namespace("q"), vec![(id.clone(), amendment)]);
+    (amendments.actor, amendments.reason) = (Some(label("editor")), Some("by \"hand\"".into()));
+    fixture.store.amend(amendments).await.unwrap().remove(0)
+}
+
+fn correct(payload: &str) -> Amendment {
+    Amendment::Correct { payload: json(payload), fence: None }
+}
+
+fn unique(payload: &str, while_live: bool) -> NewJob {
+    NewJob { payload: json(payload), dedup: Some(Dedup { key: label("k"), while_live }), ..in_lane("a") }
+}
+
+/// The job keeps its id and key, and joins the end of its lane. The history has each earlier payload, of any size.
+pub async fn a_correction_keeps_the_job_and_its_old_payload(fixture: Fixture) {
+    let largest = format!("\"{}\"", "x".repeat(Json::MAX_BYTES - 2));
+    let id = reject(&fixture, unique("null", false)).await.identity.id;
+    let next = fixture.add_one("q", in_lane("a")).await;
+    assert_eq!(amend(&fixture, &id, correct(&largest)).await.unwrap().state, State::Blocked);
+    for payload in [r#"{"amount": 1.50}"#, r#"{"amount": 1.50}"#] {
+        fixture.act("q", &id, Action::Cancel { force: false }).await.unwrap();
+        amend(&fixture, &id, correct(payload)).await.unwrap();
+    }
+    let head = fixture.claim_one("q", "r").await;
+    assert_eq!(head.identity.id, next);
+    fixture.done("q", &head).await;
+    let job = fixture.claim_one("q", "r").await;
+    assert_eq!((&job.identity.id, job.identity.payload.as_str()), (&id, r#"{"amount": 1.50}"#));
+
+    let mut restarts = fixture.store.history(id.clone()).await.unwrap();
+    restarts.retain(|entry| entry.event == EventKind::Restarted);
+    let previous: Vec<_> = restarts.iter().map(acta_core::history::Entry::previous_payload).collect();
+    assert!(previous == [Some(json("null")), Some(json(&largest)), None], "an unchanged payload is only a restart");
+    assert_eq!(restarts[0].actor, Some(label("editor")));
+    for (payload, differs) in [(r#"{"amount": 1.50}"#, false), ("null", true)] {
+        let again = fixture.try_add("q", vec![unique(payload, false)]).await.unwrap().remove(0);
+        assert_eq!((&again.id, again.created, again.payload_differs), (&id, false, differs));
+    }
+}
+
+/// A job that succeeded, is running, has run again or has lost its key to another keeps its payload.
+pub async fn a_refused_correction_changes_nothing(fixture: Fixture) {
+    let failed = reject(&fixture, unique("1", true)).await;
+    let stale = Amendment::Correct { payload: json("2"), fence: Some(failed.standing.fence - 1) };
+    assert!(matches!(amend(&fixture, &failed.identity.id, stale).await, Err(Error::Refused { .. })));
+    fixture.add("q", vec![NewJob::new(json("1")), unique("1", true)]).await;
+    let others = fixture.claim("q", "r", 2).await;
+    fixture.done("q", &others[0]).await;
+    let before = fixture.all("q").await;
+    for job in others.iter().chain([&failed]) {
+        assert!(matches!(amend(&fixture, &job.identity.id, correct("2")).await, Err(Error::Refused { .. })));
+    }
+    assert_eq!(fixture.all("q").await, before);
+}
+
+/// No store keeps the partition of the old payload.
+pub async fn a_corrected_job_is_limited_by_its_new_payload(fixture: Fixture) {
+    fixture.configure("q", r#"{"limits": [{"name": "l", "by": "/t", "concurrency": 1}]}"#).await;
+    let of = |tenant: &str| NewJob::new(json(&format!(r#"{{"t":"{tenant}"}}"#)));
+    let id = reject(&fixture, of("a")).await.identity.id;
+    fixture.add_one("q", of("b")).await;
+    let running = fixture.claim_one("q", "r").await;
+    amend(&fixture, &id, correct(r#"{"t":"b"}"#)).await.unwrap();
+    let other = fixture.add_one("q", of("a")).await;
+    assert_eq!(ids(&fixture.claim("q", "r", 5).await), [other]);
+    fixture.done("q", &running).await;
+    assert_eq!(ids(&fixture.claim("q", "r", 5).await), [id]);
+}
+
+/// Open failures are the failed and the retrying jobs. A mark can be repeated and removed, and is pruned with its job.
+pub async fn a_handled_failure_is_not_open_and_cannot_be_restarted(fixture: Fixture) {
+    let id = reject(&fixture, new_job()).await.identity.id;
+    let others = fixture.add("q", vec![new_job(), new_job()]).await;
+    fixture.settle("q", &fixture.claim_one("q", "r").await, failure(FailureKind::System, "down")).await.unwrap();
+    fixture.act("q", &others[1], Action::Cancel { force: false }).await.unwrap();
+    let open = async || {
+        let page = fixture.store.failures(vec![namespace("q")], None).await.unwrap();
+        let handled = fixture.store.handled_counts(vec![namespace("none"), namespace("q")]).await.unwrap();
+        (page.failures.into_iter().map(|failure| failure.id).collect::<Vec<_>>(), handled)
+    };
+    assert_eq!(open().await, (vec![others[0].clone(), id.clone()], vec![0, 0]));
+    assert!(fixture.store.failures(vec![namespace("none")], None).await.unwrap().failures.is_empty());
+
+    for changed in [true, false] {
+        assert_eq!(amend(&fixture, &id, Amendment::Handle).await.unwrap().changed, changed);
+    }
+    assert_eq!(open().await, (vec![others[0].clone()], vec![0, 1]));
+    let mark = fixture.found(&id).await.job.handled().cloned().unwrap();
+    assert_eq!((mark.actor, mark.note.as_deref()), (Some(label("editor")), Some("by \"hand\"")));
+    assert!(matches!(fixture.act("q", &id, Action::Restart).await, Err(Error::Refused { .. })));
+    for (id, amendment) in [(&id, correct("1")), (&others[0], Amendment::Handle), (&others[1], Amendment::Handle)] {
+        assert!(matches!(amend(&fixture, id, amendment).await, Err(Error::Refused { .. })));
+    }
+
+    assert!(amend(&fixture, &id, Amendment::Reopen).await.unwrap().changed);
+    assert_eq!(open().await, (vec![others[0].clone(), id.clone()], vec![0, 0]));
+    assert!(fixture.found(&id).await.job.identity.attributes().is_empty());
+    amend(&fixture, &id, Amendment::Handle).await.unwrap();
+    fixture.pass(31 * 86_400);
+    fixture.store.prune(namespace("q"), 10).await.unwrap();
+    assert_eq!(open().await.1, [0, 0]);
+}
+
+/// A text is found in the key, payload, output and error, however JSON spells it.
+pub async fn a_search_finds_any_part_in_any_case(fixture: Fixture) {
+    let payload = r#"{"Customer": {"name": "M\u00fcller Stra\u00dfe"}, "lines": [{"sku": 42}], "note": "say \"hi\""}"#;
+    let failed = reject(&fixture, NewJob { key: Some(label("INV-7")), ..NewJob::new(json(payload)) }).await.identity.id;
+    fixture.pass(60);
+    let done = fixture.add_one("q", NewJob::new(json(r#"{"sku": 421, "url": "x?a=b"}"#))).await;
+    fixture.settle("q", &fixture.claim_one("q", "r").await, Outcome::Succeeded(Some(json(r#""ΟΔΟΣ""#)))).await.unwrap();
+    let find = async |query: JobQuery| {
+        let jobs = fixture.store.search(query.without_payloads()).await.unwrap().jobs;
+        jobs.into_iter().map(|found| found.job.identity.id).collect::<Vec<_>>()
+    };
+    let (first, second, none) = (&[failed][..], &[done][..], &[][..]);
+    for (text, expected) in [
+        ("inv-", first),
+        ("MÜLLER STRASSE", first),
+        ("say \"HI\"", first),
+        ("vendor UNK", first),
+        ("οδος", second),
+        ("sku=42", first),
+        ("lines.sku = 42", first),
+        ("customer.name=\"müller straße\"", first),
+        ("name=müller", none),
+        ("ku=42", none),
+        ("a=b", second),
+        ("%", none),
+    ] {
+        assert_eq!(find(JobQuery::new().search(text)).await, expected, "{text}");
+    }
+    assert_eq!(find(JobQuery::new().code("erp")).await, first);
+    assert_eq!(find(JobQuery::new().code("erp").state(State::Succeeded)).await, none);
+    assert_eq!(find(JobQuery::new().finished_since(Fixture::at(60))).await, second);
+    assert_eq!(find(JobQuery::new().finished_until(Fixture::at(60))).await, first);
+}
+
+/// Restarts count towards the backlog, lost leases as retries, and only a job's first claim as a wait.
+pub async fn a_trend_has_retries_times_and_the_exact_backlog(fixture: Fixture) {
+    fixture.add("q", vec![new_job(), new_job(), new_job(), new_job()]).await;
+    fixture.pass(60);
+    let jobs = fixture.claim("q", "r", 4).await;
+    fixture.pass(60);
+    fixture.settle("q", &jobs[0], failure(FailureKind::Business, "no")).await.unwrap();
+    fixture.settle("q", &jobs[1], failure(FailureKind::System, "down")).await.unwrap();
+    fixture.settle("q", &jobs[2], Outcome::Release).await.unwrap();
+    fixture.pass(60);
+    fixture.act("q", &jobs[0].identity.id, Action::Restart).await.unwrap();
+    fixture.pass(120);
+    assert_eq!(fixture.claim("q", "r", 4).await.len(), 4);
+    // The second round reads what maintenance has aggregated.
+    for _ in 0..2 {
+        let trend = fixture.store.trends(Some(namespace("q")), 60).await.unwrap().remove(0);
+        let minutes: Vec<_> = trend.minutes.iter().map(|minute| (minute.backlog, minute.measures.to_array())).collect();
+        let expected = [
+            (4, [0, 0, 0, 0, 0, 0]),
+            (4, [0, 4, 240_000, 0, 0, 0]),
+            (3, [1, 0, 0, 2, 120_000, 0]),
+            (4, [0, 0, 0, 0, 0, 1]),
+            (4, [1, 0, 0, 0, 0, 0]),
+        ];
+        assert_eq!((trend.initial_backlog, &minutes[..]), (0, &expected[..]));
+        fixture.store.due_queues().await.unwrap();
+    }
+    assert_eq!(fixture.store.trends(None, 3).await.unwrap()[0].initial_backlog, 3);
+}
