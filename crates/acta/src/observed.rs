@@ -14,10 +14,12 @@ use acta_core::limit::LimitUsage;
 use acta_core::memory::Common;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
-    Beat, Claim, ClaimAnswer, ClaimOutcome, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found,
-    Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Outcome, Overview,
-    Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
+    Amendments, Beat, Claim, ClaimAnswer, ClaimOutcome, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk,
+    FailurePage, Finding, Found, Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated,
+    Operation, Outcome, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report,
+    SettleAnswer, Wave,
 };
+use acta_core::trend::Trend;
 use acta_core::{Error, JobId, Json, Label, Namespace, Result, Store, Timestamp};
 use async_trait::async_trait;
 use tracing::Instrument as _;
@@ -407,6 +409,22 @@ impl Store for Observed {
 
     async fn finalize(&self) -> Result<()> {
         call("finalize", None, self.store.finalize()).await
+    }
+
+    async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
+        call("amend", None, self.store.amend(amendments)).await
+    }
+
+    async fn failures(&self, queues: Vec<Namespace>, after: Option<u64>) -> Result<FailurePage> {
+        call("failures", None, self.store.failures(queues, after)).await
+    }
+
+    async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
+        call("handled_counts", None, self.store.handled_counts(queues)).await
+    }
+
+    async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
+        call("trends", None, self.store.trends(only, minutes)).await
     }
 
     fn is_parallel(&self) -> bool {

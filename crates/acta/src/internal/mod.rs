@@ -5,7 +5,9 @@ pub mod admission;
 pub mod drains;
 pub mod grants;
 pub mod leftovers;
+pub mod notifications;
 pub(crate) mod records;
+pub mod text;
 pub mod tokens;
 
 pub use acta_core::internal::sha256;

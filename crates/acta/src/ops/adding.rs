@@ -19,14 +19,25 @@ const MAX_WARNINGS: usize = 10;
 /// Jobs to add, all or none.
 #[derive(Clone, Debug)]
 pub struct AddRequest {
-    jobs: Vec<JobSpec>,
-    key_and_digest: Option<(String, String)>,
+    pub(super) jobs: Vec<JobSpec>,
+    pub(super) key_and_digest: Option<(String, String)>,
+    /// Set if failed jobs are replaced.
+    pub(super) ids: Option<Vec<Option<JobId>>>,
 }
 
 impl AddRequest {
     /// A request for these jobs.
     pub fn new(jobs: Vec<JobSpec>) -> Self {
-        Self { jobs, key_and_digest: None }
+        Self { jobs, key_and_digest: None, ids: None }
+    }
+
+    /// Makes each job that stands for a failed one correct that one's payload and restart it. A job that stands for any
+    /// other existing job is skipped, and the rest are added.
+    ///
+    /// A job stands for the one with its key, unless `ids` has an id at its index, as a report does. The request takes up
+    /// to 50,000 jobs. It is not atomic, but can be repeated.
+    pub fn replacing_failed(self, ids: Vec<Option<JobId>>) -> Self {
+        Self { ids: Some(ids), ..self }
     }
 
     /// Makes it safe to repeat under `key`. `digest` stands for what was asked: for an hour, another one under the same
@@ -52,11 +63,23 @@ pub struct Added {
     /// The existing item has another payload.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub payload_differs: bool,
+    /// The existing item had failed, and was restarted with this payload.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub replaced: bool,
+    /// Why the existing item was not replaced, if that was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub skipped: Option<String>,
+}
+
+impl Added {
+    pub(super) fn existing(id: JobId, state: Option<State>) -> Self {
+        Self { id, created: false, state, payload_differs: false, replaced: false, skipped: None }
+    }
 }
 
 impl From<Enqueued> for Added {
     fn from(Enqueued { id, created, state, payload_differs }: Enqueued) -> Self {
-        Self { id, created, state: Some(state), payload_differs }
+        Self { created, payload_differs, ..Self::existing(id, Some(state)) }
     }
 }
 
@@ -76,7 +99,11 @@ pub struct AddOutcome {
 
 impl Queue {
     /// Adds jobs, and creates the queue if needed.
-    pub async fn add(&self, AddRequest { mut jobs, key_and_digest }: AddRequest) -> Result<AddOutcome> {
+    pub async fn add(&self, request: AddRequest) -> Result<AddOutcome> {
+        if request.ids.is_some() { Box::pin(self.replace_failed(request)).await } else { self.add_new(request).await }
+    }
+
+    pub(super) async fn add_new(&self, AddRequest { mut jobs, key_and_digest, .. }: AddRequest) -> Result<AddOutcome> {
         let (store, trace) = (self.ledger.store(), self.ledger.traceparent());
         jobs.iter_mut().filter(|job| job.traceparent.is_none()).for_each(|job| job.traceparent.clone_from(&trace));
         let config = store.policy(self.namespace.clone()).await?;
@@ -85,11 +112,7 @@ impl Queue {
             Some((key, digest)) => self.add_once(jobs, &keys, &key, digest).await?,
             None => store.add(JobBatch::new(self.namespace.clone(), jobs)).await?.into_iter().map(Into::into).collect(),
         };
-        let mut warnings = Vec::new();
-        if let keyless @ 1.. = keys.iter().filter(|key| config.unique_keys && key.is_none()).count() {
-            warnings
-                .push(format!("the queue has unique keys, but items without a key are never deduplicated: {keyless}"));
-        }
+        let mut warnings = Vec::from_iter(keyless_warning(&config, keys.iter().filter(|key| key.is_none()).count()));
         // The jobs are added, so a failed check must not fail the call.
         warnings
             .extend(self.key_warnings(&config, &keys, &items).await.unwrap_or_else(|error| vec![error.to_string()]));
@@ -162,10 +185,15 @@ impl Queue {
     }
 }
 
+pub(super) fn keyless_warning(config: &QueueConfig, keyless: usize) -> Option<String> {
+    (config.unique_keys && keyless > 0)
+        .then(|| format!("the queue has unique keys, but items without a key are never deduplicated: {keyless}"))
+}
+
 fn added(delivered: Delivered) -> Result<Added> {
     match delivered {
-        Delivered::Now { id, created, state } => Ok(Added { id, created, state: Some(state), payload_differs: false }),
-        Delivered::Before(id) => Ok(Added { id, created: false, state: None, payload_differs: false }),
+        Delivered::Now { id, created, state } => Ok(Added { created, ..Added::existing(id, Some(state)) }),
+        Delivered::Before(id) => Ok(Added::existing(id, None)),
         Delivered::Closed => Err(Error::conflict("this Idempotency-Key is closed; use a new key")),
     }
 }

@@ -2,9 +2,10 @@
 
 use std::ops::Deref;
 
+use acta_core::history::Entry;
 use acta_core::job::Exception;
 use acta_core::store::Found;
-use acta_core::{Attributes, Item, Job, JobId, Json, Namespace, State};
+use acta_core::{Attributes, Handled, Item, Job, JobId, Json, Namespace, State};
 use serde::{Serialize, Serializer};
 
 /// A job and its queue. It serialises as the HTTP API's item, and dereferences to the stored record.
@@ -44,9 +45,12 @@ impl JobView {
 
     /// Its optional attributes.
     pub fn attributes(&self) -> Attributes {
-        let mut attributes = self.job.identity.attributes().clone();
-        attributes.scheduled_at = self.job.identity.scheduled_at();
-        attributes
+        acta_core::internal::initial_attributes(&self.job.identity)
+    }
+
+    /// The mark on its failure, if that was dealt with.
+    pub fn handled(&self) -> Option<&Handled> {
+        self.job.handled()
     }
 
     /// Its other fields, as the HTTP API names them.
@@ -77,12 +81,36 @@ impl Deref for JobView {
 impl Serialize for JobView {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
-        struct Fields {
+        struct Fields<'a> {
             #[serde(flatten)]
             item: Item,
             #[serde(flatten)]
             attributes: Attributes,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            handled: Option<&'a Handled>,
         }
-        Fields { item: self.item(), attributes: self.attributes() }.serialize(serializer)
+        Fields { item: self.item(), attributes: self.attributes(), handled: self.handled() }.serialize(serializer)
+    }
+}
+
+/// An entry of a job's history, as the HTTP API shows it.
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct HistoryEntry {
+    /// The event.
+    #[serde(flatten)]
+    pub entry: Entry,
+    /// For a restart with a new payload: the payload that the job had before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous_payload: Option<Json>,
+}
+
+impl From<Entry> for HistoryEntry {
+    fn from(mut entry: Entry) -> Self {
+        let previous_payload = entry.previous_payload();
+        entry.exception.take_if(|_| previous_payload.is_some());
+        Self { entry, previous_payload }
     }
 }

@@ -1,10 +1,10 @@
-//! Finding jobs and acting on them.
+//! Finding and reading jobs.
 
 use acta_core::history::Entry;
-use acta_core::store::{Action, JobQuery, Operated, Operation};
-use acta_core::{Error, Family, JobId, Json, Label, Name, Namespace, Result, State};
+use acta_core::store::JobQuery;
+use acta_core::{Error, Family, JobId, Json, Label, Name, Namespace, Result};
 
-use super::{Author, BATCH, JobView};
+use super::{BATCH, JobView, ScanProgress};
 use crate::Ledger;
 
 /// The operations on the jobs of all queues. See [`Ledger::jobs`].
@@ -23,46 +23,8 @@ pub struct JobPage {
     pub next: Option<u64>,
     /// The errors of queue files that cannot be read. The other queues are listed.
     pub unreadable: Vec<Error>,
-}
-
-/// A job to act on.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Target {
-    /// Its queue.
-    pub namespace: Namespace,
-    /// Its id.
-    pub id: JobId,
-    /// Its state when it was selected.
-    pub state: State,
-}
-
-impl From<&JobView> for Target {
-    fn from(job: &JobView) -> Self {
-        Self { namespace: job.namespace.clone(), id: job.id().clone(), state: job.state() }
-    }
-}
-
-/// The jobs that an action would apply to.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Selection {
-    /// Oldest first.
-    pub targets: Vec<Target>,
-    /// The errors of queue files that cannot be read.
-    pub unreadable: Vec<Error>,
-}
-
-/// The result of an action on many jobs.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct BulkOutcome {
-    /// How many jobs changed.
-    pub changed: usize,
-    /// How many refused the action.
-    pub refused: usize,
-    /// The first 100 of those.
-    pub refusals: Vec<(JobId, Error)>,
+    /// How far the search got, if it had to check jobs one by one.
+    pub scanned: Option<ScanProgress>,
 }
 
 /// # Jobs
@@ -114,12 +76,21 @@ impl Jobs {
     }
 
     /// A page of the matching jobs. It may be short without being the last, if they are large.
+    ///
+    /// Conditions that need a scan, such as a text, are checked on at most 100,000 jobs or 64 MiB, for at most half a
+    /// second. The page may then be empty, and its cursor continues the search.
     pub async fn list(&self, query: JobQuery) -> Result<JobPage> {
+        query.check()?;
+        let (query, scan) = query.split();
+        if !scan.is_empty() {
+            return self.scan(query, &scan).await;
+        }
         let page = self.ledger.store().search(query).await?;
         Ok(JobPage {
             jobs: page.jobs.into_iter().map(Into::into).collect(),
             next: page.next,
             unreadable: page.unreadable,
+            scanned: None,
         })
     }
 
@@ -154,82 +125,5 @@ impl Jobs {
     /// Appends to a job's log, which is cut at 16 MiB.
     pub async fn append_log(&self, id: &JobId, text: String) -> Result<()> {
         self.ledger.store().append_log(id.clone(), text).await
-    }
-
-    /// Keeps a job from being claimed.
-    pub async fn pause(&self, id: &JobId) -> Result<Operated> {
-        self.apply(id, &Action::Pause).await
-    }
-
-    /// Lets a paused job be claimed again.
-    pub async fn resume(&self, id: &JobId) -> Result<Operated> {
-        self.apply(id, &Action::Resume).await
-    }
-
-    /// Runs a failed or cancelled job again, from the end of its queue or lane.
-    pub async fn restart(&self, id: &JobId) -> Result<Operated> {
-        self.apply(id, &Action::Restart).await
-    }
-
-    /// Cancels an unclaimed job immediately, or asks a running one to stop.
-    pub async fn cancel(&self, id: &JobId) -> Result<Operated> {
-        self.apply(id, &Action::Cancel { force: false }).await
-    }
-
-    /// Applies any action to a job, and records it in the job's history.
-    pub async fn apply(&self, id: &JobId, action: &Action) -> Result<Operated> {
-        let target = Target::from(&self.outline(id).await?);
-        self.operate(&[target], action).await?.pop().unwrap_or_else(|| Err(Error::not_found("job", id.as_str())))
-    }
-
-    /// The matches whose state allows `action` and that `keep` accepts. It changes nothing, so it is also a dry run.
-    pub async fn select(&self, query: JobQuery, action: &Action, keep: impl Fn(&JobView) -> bool) -> Result<Selection> {
-        let mut targets = Vec::new();
-        let visit = |job: JobView| {
-            targets.extend((action.applies_to(job.state()) && keep(&job)).then(|| Target::from(&job)));
-            Ok(())
-        };
-        let unreadable = self.for_each(query, visit).await?;
-        Ok(Selection { targets, unreadable })
-    }
-
-    /// Applies an action in batches, in order within each queue. A job that refuses it does not stop the others.
-    pub async fn apply_all(&self, targets: Vec<Target>, action: &Action) -> Result<BulkOutcome> {
-        let mut outcome = BulkOutcome::default();
-        let count = |id: &JobId, result: Result<Operated>| {
-            match result {
-                Ok(operated) => outcome.changed += usize::from(operated.changed),
-                Err(error) => {
-                    outcome.refused += 1;
-                    outcome.refusals.extend((outcome.refused <= 100).then(|| (id.clone(), error)));
-                }
-            }
-            Ok::<_, Error>(())
-        };
-        self.apply_each(targets, action, count).await.map(|()| outcome)
-    }
-
-    /// Like [`Jobs::apply_all`], and passes each job's result to `report`, whose error ends the run.
-    pub async fn apply_each<E: From<Error>>(
-        &self,
-        mut targets: Vec<Target>,
-        action: &Action,
-        mut report: impl FnMut(&JobId, Result<Operated>) -> Result<(), E>,
-    ) -> Result<(), E> {
-        targets.sort_by(|one, other| one.namespace.cmp(&other.namespace));
-        let queues = targets.chunk_by(|one, other| one.namespace == other.namespace);
-        let batches: Vec<_> = queues.flat_map(|queue| queue.chunks(BATCH)).collect();
-        for batch in batches {
-            for (target, result) in batch.iter().zip(self.operate(batch, action).await?) {
-                report(&target.id, result)?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn operate(&self, batch: &[Target], action: &Action) -> Result<Vec<Result<Operated>>> {
-        let Author { actor, reason } = self.ledger.author().clone();
-        let (namespace, ids) = (batch[0].namespace.clone(), batch.iter().map(|target| target.id.clone()).collect());
-        self.ledger.store().operate(Operation { namespace, ids, action: action.clone(), actor, reason }).await
     }
 }

@@ -1,12 +1,15 @@
 //! The concurrency and rate limits of a queue.
 
+use acta_core::internal::has_value_at;
 use acta_core::limit::{Limit, LimitUsage, Quota, Rate};
 use acta_core::{Error, Name, Namespace, Result};
 use serde::{Deserialize, Serialize};
 
-use super::Queue;
+use super::{JobQuery, Queue};
+use crate::internal::text::CountExt;
 
 const MAX_PARTITIONS_SHOWN: usize = 100;
+const SAMPLED_JOBS: usize = 20;
 
 /// The operations on a queue's limits. They also apply to jobs that are already queued.
 #[derive(Clone, Debug)]
@@ -47,6 +50,9 @@ pub struct LimitView {
     pub running: usize,
     /// Up to 100 active partitions, those at their limit first.
     pub usage: Vec<LimitUsage>,
+    /// Says that its pointer matches none of the newest jobs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 impl Queue {
@@ -61,16 +67,34 @@ impl Limits {
     pub async fn list(&self) -> Result<Vec<LimitView>> {
         let mut all = self.usage().await?;
         all.sort_by_key(|usage| !usage.is_blocking());
-        let view = |limit: Limit| {
+        let mut views = Vec::new();
+        for limit in self.0.config().await?.limits {
             let own = || all.iter().filter(|usage| usage.limit == limit.name);
-            LimitView {
+            let is_matched = own().any(|usage| !usage.partition.is_empty());
+            views.push(LimitView {
+                warning: if is_matched { None } else { self.check_pointer(&limit).await? },
                 queue: self.0.namespace.clone(),
                 running: own().map(|usage| usage.holders.len()).sum(),
                 usage: own().take(MAX_PARTITIONS_SHOWN).cloned().collect(),
                 limit,
-            }
-        };
-        Ok(self.0.config().await?.limits.into_iter().map(view).collect())
+            });
+        }
+        Ok(views)
+    }
+
+    /// A misspelt pointer puts all jobs into one partition, which is easy to miss.
+    async fn check_pointer(&self, limit: &Limit) -> Result<Option<String>> {
+        let Some(pointer) = &limit.by else { return Ok(None) };
+        let mut query = JobQuery::new().queue(&self.0.namespace).limit(SAMPLED_JOBS);
+        query.name.clone_from(&limit.job);
+        let jobs = self.0.ledger.jobs().list(query).await?.jobs;
+        let is_unmatched = !jobs.is_empty() && !jobs.iter().any(|job| has_value_at(job.payload(), pointer));
+        Ok(is_unmatched.then(|| {
+            format!(
+                "{pointer} matches no value in the newest {}, so they share one partition; check its spelling and case",
+                (jobs.len() as u64).of("job")
+            )
+        }))
     }
 
     /// Every partition that has running jobs or recent starts.

@@ -4,38 +4,54 @@
 //! | Subject | Start from |
 //! | --- | --- |
 //! | Jobs | [`Ledger::jobs`] |
+//! | What needs attention | [`Ledger::alerts`], [`Ledger::failures`], [`Ledger::trends`] |
 //! | Queues | [`Ledger::queues`], [`Ledger::queue`] |
 //! | Lanes, limits, claims | [`Queue::lanes`], [`Queue::limits`], [`Queue::claims`] |
 //! | Schedules | [`Ledger::schedules`], [`Ledger::schedule`] |
 //! | Checks, backups, copies, upgrades | [`Ledger::storage`] |
 //! | Who did what | [`Ledger::acting_as`], [`Ledger::audit_log`] |
 
+mod actions;
 mod adding;
+mod alerts;
 mod audit;
 mod claims;
 mod diagnosis;
+mod failures;
 mod job_view;
 mod jobs;
 mod lanes;
 mod limits;
+mod mapping;
+mod preview;
 mod queue;
 mod receipts;
+mod replacing;
+mod search;
 mod settings;
 mod storage;
 mod summary;
 pub(crate) mod workers;
 
+pub use acta_core::Handled;
 pub use acta_core::explain::{Cause, CauseCode, Diagnosis};
-pub use acta_core::store::{Action, JobQuery, JobSpec};
+pub use acta_core::store::{Action, Amendment, JobQuery, JobSpec};
+pub use acta_core::trend::{Measures, Trend, TrendMinute};
+pub use actions::{BulkOutcome, JobAction, Selection, Target};
 pub use adding::{AddOutcome, AddRequest, Added};
+pub use alerts::{Alert, AlertKind, RecentAttempts};
 pub(crate) use audit::Author;
 pub use audit::{AuditEntry, AuditPage};
 pub use claims::{ClaimRequest, Claims, EmptyDetails, Renewal};
-pub use job_view::JobView;
-pub use jobs::{BulkOutcome, JobPage, Jobs, Selection, Target};
+pub use failures::{FailureExample, FailureGroup, FailureVariant, Failures};
+pub use job_view::{HistoryEntry, JobView};
+pub use jobs::{JobPage, Jobs};
 pub use lanes::{LanePage, LaneSummary, Lanes};
 pub use limits::{LimitRequest, LimitView, Limits};
+pub use mapping::ImportMapping;
+pub use preview::{AddPreview, SkippedRow};
 pub use queue::Queue;
+pub use search::ScanProgress;
 pub use settings::ConfigChange;
 pub use storage::Storage;
 pub use summary::{QueueActivity, QueueList, QueueSummary, Rates, SummaryOptions};

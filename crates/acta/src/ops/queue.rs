@@ -59,6 +59,9 @@ impl Queue {
         static LEFT: Recurring = Recurring::new("maintenance will free the rest of a deleted queue's storage");
         self.ledger.store().delete_queue(self.namespace.clone(), force).await?;
         self.ledger.audit(format!("delete queue {}", self.namespace)).await;
+        self.forget_mapping()
+            .await
+            .unwrap_or_else(|error| tracing::warn!(%error, "a deleted queue keeps its import mapping"));
         while purge_step(&**self.ledger.store()).await.map_err(|error| LEFT.warn(&error)) == Ok(true) {}
         Ok(())
     }

@@ -7,6 +7,7 @@ use acta_core::internal::join_config;
 use acta_core::job::Tally;
 use acta_core::stats::{Activity, Flow, Minute};
 use acta_core::store::{Found, QueueFilter};
+use acta_core::trend::Trend;
 use acta_core::{Error, Namespace, QueueConfig, Result, State, Timestamp};
 use serde::Serialize;
 
@@ -91,6 +92,8 @@ pub struct QueueSummary {
     pub statuses: BTreeMap<&'static str, u64>,
     /// Job counts by state.
     pub states: BTreeMap<&'static str, u64>,
+    /// How many of the failed jobs are marked as handled.
+    pub handled: u64,
     /// Present if it was asked for.
     #[serde(flatten)]
     #[cfg_attr(feature = "openapi", schema(value_type = QueueActivity))]
@@ -107,6 +110,26 @@ impl QueueSummary {
     /// The number of jobs in the states that `wanted` accepts.
     pub fn count(&self, wanted: impl Fn(State) -> bool) -> u64 {
         State::ALL.into_iter().filter(|state| wanted(*state)).filter_map(|state| self.states.get(state.word())).sum()
+    }
+
+    /// The number of failed jobs that are not marked as handled.
+    pub fn open_failures(&self) -> u64 {
+        self.count(|state| state == State::Failed).saturating_sub(self.handled)
+    }
+
+    /// The number of its registered workers that are not lost, if its activity was asked for.
+    pub fn live_workers(&self) -> u64 {
+        self.workers().filter(|worker| !worker.lost).count() as u64
+    }
+
+    /// Whether a job was claimed in this minute or the last. Robots and drains need not be registered workers.
+    pub fn has_claims(&self) -> bool {
+        self.activity.iter().any(|activity| activity.rates.this_minute.claimed + activity.rates.last_minute.claimed > 0)
+    }
+
+    /// [`QueueActivity::oldest_eligible_age_ms`], if its activity was asked for.
+    pub fn oldest_ready_ms(&self) -> Option<i64> {
+        self.activity.as_ref()?.oldest_eligible_age_ms
     }
 
     /// Its workers, if its activity was asked for.
@@ -129,6 +152,11 @@ impl Ledger {
     /// Summarises every queue.
     pub async fn queues(&self, options: SummaryOptions) -> Result<QueueList> {
         self.summaries(None, options).await
+    }
+
+    /// The last `minutes` of every queue, up to one day.
+    pub async fn trends(&self, minutes: usize) -> Result<Vec<Trend>> {
+        self.store().trends(None, minutes.max(1)).await
     }
 
     async fn summaries(&self, only: Option<&Namespace>, options: SummaryOptions) -> Result<QueueList> {
@@ -163,12 +191,24 @@ impl Ledger {
                 settings,
                 statuses,
                 states,
+                handled: 0,
                 activity,
                 pause,
                 has_limits,
             });
         }
+        self.count_handled(&mut queues).await?;
         Ok(QueueList { queues, unreadable: overview.unreadable })
+    }
+
+    async fn count_handled(&self, queues: &mut [QueueSummary]) -> Result<()> {
+        let failing: Vec<_> = queues.iter_mut().filter(|queue| queue.open_failures() > 0).collect();
+        if !failing.is_empty() {
+            let counts =
+                self.store().handled_counts(failing.iter().map(|queue| queue.namespace.clone()).collect()).await?;
+            failing.into_iter().zip(counts).for_each(|(queue, count)| queue.handled = count);
+        }
+        Ok(())
     }
 
     /// Since when the oldest ready job of each queue could have been claimed.
@@ -205,6 +245,12 @@ impl Queue {
         let QueueList { mut queues, mut unreadable } = self.ledger.summaries(Some(&self.namespace), options).await?;
         let missing = || Error::not_found("queue", &self.namespace.to_string());
         queues.pop().ok_or_else(|| unreadable.pop().unwrap_or_else(missing))
+    }
+
+    /// Its last `minutes`, up to one day. Fails if it does not exist.
+    pub async fn trend(&self, minutes: usize) -> Result<Trend> {
+        let mut trends = self.ledger.store().trends(Some(self.namespace.clone()), minutes.max(1)).await?;
+        trends.pop().ok_or_else(|| Error::not_found("queue", &self.namespace.to_string()))
     }
 }
 

@@ -50,6 +50,15 @@ impl Quarantine<'_> {
         Ok(Released { done, arrived })
     }
 
+    /// Gives a row another payload, and requeues it.
+    pub async fn correct(&self, row: &Quarantined, payload: &acta_core::Json) -> Result<Released> {
+        let rows = std::slice::from_ref(row);
+        if self.source.correct(&row.row, payload).await? {
+            self.audit("correct", rows).await;
+        }
+        self.requeue(rows).await
+    }
+
     /// Discards rows, and archives them with the ledger's actor and reason. Their deliveries are closed first, so that a
     /// relay cannot deliver a stale copy.
     pub async fn discard(&self, rows: &[Quarantined]) -> Result<Released> {

@@ -97,6 +97,14 @@ impl Schedule {
         Self { overlap, ..self }
     }
 
+    /// When it fires, in words, such as `At 06:30, on Monday`.
+    pub fn describe(&self) -> Result<String> {
+        Ok(match self.timetable()? {
+            Timetable::Every(interval) => format!("Every {}", acta_core::Span::from_millis(interval)),
+            Timetable::Cron(cron, _) => cron.describe().trim_end_matches('.').into(),
+        })
+    }
+
     pub(super) fn timetable(&self) -> Result<Timetable> {
         Timetable::parse(&self.expression, &self.timezone)
     }

@@ -13,6 +13,8 @@ pub(super) const SCHEDULES: Records<ScheduleStatus> = Records::of(RecordKind::Sc
 pub(super) const REMOVED: Records<bool> = Records::of(RecordKind::ScheduleRemoved);
 /// A tick that is at most this late still fires, so that a restart loses none.
 const GRACE_MS: i64 = 60_000;
+/// A running scheduler fires a tick sooner than this.
+const OVERDUE_MS: i64 = 10_000;
 /// How long a schedule that no scheduler runs stays listed.
 const KEPT_MS: i64 = 90 * 86_400_000;
 /// How often a scheduler confirms that the stored declaration is its own.
@@ -57,6 +59,11 @@ impl ScheduleStatus {
     /// The next `count` ticks.
     pub fn upcoming(&self, count: usize) -> Result<Vec<Timestamp>> {
         Ok(self.schedule.timetable()?.from(self.next_at).take(count).collect())
+    }
+
+    /// How late its next tick is, if that is so late that no scheduler can be running it.
+    pub fn overdue_ms(&self, now: Timestamp) -> Option<i64> {
+        self.next_at.map(|tick| now.since_ms(tick)).filter(|late| *late > OVERDUE_MS && !self.paused)
     }
 
     pub(super) fn new(schedule: &Schedule, now: Timestamp) -> Result<Self> {

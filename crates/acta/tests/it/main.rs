@@ -2,7 +2,9 @@
 
 #[macro_use]
 mod common;
+mod alerting;
 mod enqueuing;
+mod fixing;
 mod footprint;
 mod interruptions;
 mod observed;

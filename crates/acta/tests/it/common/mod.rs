@@ -1,5 +1,6 @@
 //! Ledger fixtures and worker helpers for the library's tests.
 
+pub(crate) mod failing;
 mod outage;
 
 use std::future::Future;

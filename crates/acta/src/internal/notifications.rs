@@ -1,0 +1,228 @@
+//! Turns alerts into one event when a condition starts and one when it ends, however many servers watch.
+//!
+//! The servers share one record for each webhook. A server reads it, evaluates the alerts, and writes the change together
+//! with its events by compare-and-swap, so an evaluation that another has overtaken is dropped. Any server then enqueues
+//! the recorded events under their ids, which is safe to repeat.
+
+use std::collections::BTreeMap;
+
+use acta_core::store::{Dedup, JobSpec, RecordKind};
+use acta_core::{Backoff, Family, Json, Label, Name, Namespace, Result, Span, Timestamp};
+use acta_store::internal::health::Recurring;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::records::Records;
+use super::{random_hex, sha256};
+use crate::Ledger;
+use crate::ops::{AddRequest, Alert, AlertKind};
+
+const WATCHES: Records<Watch> = Records::of(RecordKind::Alerts);
+/// The record of a webhook that no server has any more is removed after this time.
+const KEPT_MS: i64 = 90 * 86_400_000;
+/// How often a lasting condition is written again.
+const CONFIRM_MS: i64 = 60_000;
+/// A condition that no running server can judge, such as that of a removed outbox, ends after this time.
+const ABANDONED_MS: i64 = 10 * CONFIRM_MS;
+/// They must fit one record.
+const MAX_CONDITIONS: usize = 500;
+/// With a back-off from 5 s to an hour, they take about a day.
+const ATTEMPTS: u32 = 34;
+
+/// The queue of the deliveries.
+pub fn queue() -> Namespace {
+    Namespace::new(Family::Plain, Name::trusted("acta-webhooks"))
+}
+
+/// What a webhook wants to hear of.
+#[derive(Clone, Debug)]
+pub struct Subscription {
+    /// Equal on all servers.
+    pub name: Name,
+    /// All kinds, if it is empty.
+    pub kinds: Vec<AlertKind>,
+    /// How long a condition must last before it has started, and be gone before it has ended.
+    pub delay: Span,
+}
+
+impl Subscription {
+    /// The name of its jobs.
+    pub fn job_name(&self) -> Result<Name> {
+        Name::new("webhook name", &format!("webhook-{}", self.name))
+    }
+
+    fn wants(&self, kind: AlertKind) -> bool {
+        self.kinds.is_empty() || self.kinds.contains(&kind)
+    }
+}
+
+/// The payload of a delivery.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delivery {
+    /// The event's id.
+    pub id: String,
+    /// The request's body.
+    pub body: Json,
+    /// Shows that a server wrote the event, and not just a caller who may add jobs.
+    pub seal: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Watch {
+    conditions: BTreeMap<String, Condition>,
+    /// Events that may not be enqueued yet, oldest first.
+    pending: Vec<Event>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Condition {
+    /// As JSON, because a later release may know more kinds.
+    alert: Value,
+    since: Timestamp,
+    seen_at: Timestamp,
+    gone_at: Option<Timestamp>,
+    is_announced: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Event {
+    id: String,
+    condition: String,
+    body: Value,
+}
+
+/// What makes two alerts the same condition. The stuck lanes of a queue are one, because only the longest are listed.
+fn condition_of(alert: &Alert) -> String {
+    let subject = if alert.kind == AlertKind::StuckLane { "" } else { &alert.subject };
+    json!([alert.kind, alert.queue, subject]).to_string()
+}
+
+/// Chat tools would turn `<…>` into a link and `@name` into a mention.
+fn as_chat_text(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('@', "@\u{200b}")
+}
+
+impl Condition {
+    fn event(&self, key: &str, has_ended: bool, now: Timestamp) -> Result<Event> {
+        let [title, subject, detail] =
+            ["title", "subject", "detail"].map(|name| self.alert[name].as_str().unwrap_or_default());
+        let (kind, text) = if has_ended {
+            ("alert.ended", format!("Resolved: {title}, {subject}."))
+        } else {
+            ("alert.started", format!("{title}, {subject}: {detail}"))
+        };
+        let mut data = self.alert.clone();
+        data["since"] = json!(self.since);
+        let body = json!({ "type": kind, "timestamp": now, "text": as_chat_text(&text), "data": data });
+        Ok(Event { id: format!("evt_{}", random_hex::<16>()?), condition: key.into(), body })
+    }
+
+    /// Whether this server would have seen the alert.
+    fn is_judged(&self, subscription: &Subscription, outboxes: &[&str]) -> bool {
+        let is_wanted = AlertKind::deserialize(&self.alert["kind"]).is_ok_and(|kind| subscription.wants(kind));
+        is_wanted && (!self.alert["queue"].is_null() || outboxes.iter().any(|name| self.alert["subject"] == *name))
+    }
+}
+
+impl Watch {
+    fn advance(
+        &mut self,
+        subscription: &Subscription,
+        alerts: &[Alert],
+        outboxes: &[&str],
+        now: Timestamp,
+    ) -> Result<()> {
+        static DROPPED: Recurring = Recurring::new("there are too many alerts at once, and some are not sent");
+        // A failing delivery must not cause more deliveries.
+        let wanted = alerts.iter().filter(|alert| subscription.wants(alert.kind) && alert.queue != Some(queue()));
+        let present: BTreeMap<_, _> = wanted.rev().map(|alert| (condition_of(alert), json!(alert))).collect();
+        for (key, alert) in &present {
+            if self.conditions.len() < MAX_CONDITIONS || self.conditions.contains_key(key) {
+                let new =
+                    Condition { alert: alert.clone(), since: now, seen_at: now, gone_at: None, is_announced: false };
+                self.conditions.entry(key.clone()).or_insert(new);
+            } else {
+                DROPPED.warn(&format!("the limit is {MAX_CONDITIONS} for the webhook {}", subscription.name));
+            }
+        }
+        // A clock that was set back must not postpone an event by as much.
+        let has_lasted = |start: Timestamp, millis| now.since_ms(start).abs() >= millis;
+        let (delay, mut over) = (subscription.delay.as_millis(), Vec::new());
+        for (key, condition) in &mut self.conditions {
+            if let Some(alert) = present.get(key) {
+                let starts = !condition.is_announced && has_lasted(condition.since, delay);
+                if starts || has_lasted(condition.seen_at, CONFIRM_MS) {
+                    (condition.alert, condition.seen_at) = (alert.clone(), now);
+                }
+                (condition.gone_at, condition.is_announced) = (None, condition.is_announced || starts);
+                self.pending.extend(starts.then(|| condition.event(key, false, now)).transpose()?);
+            } else if (condition.is_judged(subscription, outboxes) || has_lasted(condition.seen_at, ABANDONED_MS))
+                && (!condition.is_announced || has_lasted(*condition.gone_at.get_or_insert(now), delay))
+            {
+                self.pending.extend(condition.is_announced.then(|| condition.event(key, true, now)).transpose()?);
+                over.push(key.clone());
+            }
+        }
+        self.conditions.retain(|key, _| !over.contains(key));
+        Ok(())
+    }
+}
+
+/// A webhook's record as it was before an evaluation.
+#[derive(Debug)]
+pub struct Round<'s> {
+    subscription: &'s Subscription,
+    watch: Watch,
+    version: Option<Json>,
+}
+
+impl<'s> Round<'s> {
+    /// Call it before evaluating the alerts.
+    pub async fn begin(ledger: &Ledger, subscription: &'s Subscription) -> Result<Self> {
+        let (watch, version) = match WATCHES.get(ledger, subscription.name.as_str()).await? {
+            Some(stored) => (stored.value, Some(stored.version)),
+            None => (Watch::default(), None),
+        };
+        Ok(Self { subscription, watch, version })
+    }
+
+    /// Records which conditions have started and ended, and enqueues their events. `alerts` includes those of the readable
+    /// `outboxes`. `seal` gets an event's id and body.
+    pub async fn finish(
+        self,
+        ledger: &Ledger,
+        alerts: &[Alert],
+        outboxes: &[&str],
+        seal: impl Fn(&str, &str) -> String,
+    ) -> Result<()> {
+        let Self { subscription, mut watch, version } = self;
+        let (name, now, before) = (subscription.name.as_str(), ledger.clock().now(), watch.clone());
+        // Events that a crash left behind go first, so that the record stays bounded.
+        if watch.pending.is_empty() {
+            watch.advance(subscription, alerts, outboxes, now)?;
+            if watch == before || !WATCHES.put(ledger, name, version, &watch, now.plus_ms(KEPT_MS)).await? {
+                return Ok(());
+            }
+        }
+        let Self { mut watch, version, .. } = Self::begin(ledger, subscription).await?;
+        if !watch.pending.is_empty() {
+            let jobs = watch.pending.drain(..).map(|event| job(subscription, &event, &seal)).collect::<Result<_>>()?;
+            ledger.queue_at(&queue()).add(AddRequest::new(jobs)).await?;
+            WATCHES.put(ledger, name, version, &watch, now.plus_ms(KEPT_MS)).await?;
+        }
+        Ok(())
+    }
+}
+
+fn job(subscription: &Subscription, event: &Event, seal: impl Fn(&str, &str) -> String) -> Result<JobSpec> {
+    let body = event.body.to_string();
+    let payload = format!(r#"{{"id":{},"body":{body},"seal":{}}}"#, json!(event.id), json!(seal(&event.id, &body)));
+    let (mut job, id) = (JobSpec::new(Json::new(payload)?), Label::new("event id", &event.id)?);
+    // The lane keeps a condition's end behind its start.
+    job.lane = Some(Label::trusted(&sha256(format!("{} {}", subscription.name, event.condition))[..16]));
+    (job.key, job.dedup) = (Some(id.clone()), Some(Dedup { key: id, while_live: false }));
+    let backoff = Backoff::Doubling { initial: Span::from_millis(5_000), max: Span::from_millis(3_600_000) };
+    (job.name, job.max_attempts, job.backoff) = (Some(subscription.job_name()?), Some(ATTEMPTS), Some(backoff));
+    Ok(job)
+}

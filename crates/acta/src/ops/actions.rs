@@ -1,0 +1,260 @@
+//! Acting on one job, or on many.
+
+use acta_core::store::{Action, Amendment, Amendments, JobQuery, Operated, Operation};
+use acta_core::{Error, Job, JobId, Json, Namespace, Result, State};
+
+use super::{Author, BATCH, JobView, Jobs};
+use crate::internal::text::CountExt;
+
+/// Releases of earlier formats would restart a handled job.
+const HANDLED_SINCE: u32 = 4;
+/// How many ids an entry of the audit log lists.
+const AUDITED_IDS: usize = 5;
+
+/// Anything that an operator can do to a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum JobAction {
+    /// Cancel, pause, restart and so on.
+    Operate(Action),
+    /// Correct it, or mark it as handled.
+    Amend(Amendment),
+}
+
+impl JobAction {
+    /// Whether a job allows it now. It may still be refused for other reasons.
+    pub fn applies_to(&self, job: &Job) -> bool {
+        let (state, is_handled) = (job.standing.state, job.handled().is_some());
+        match self {
+            Self::Operate(action) => action.applies_to(state) && !is_handled,
+            Self::Amend(amendment) => amendment.applies_to(state) && is_handled == (*amendment == Amendment::Reopen),
+        }
+    }
+}
+
+impl From<&Action> for JobAction {
+    fn from(action: &Action) -> Self {
+        Self::Operate(action.clone())
+    }
+}
+
+impl From<Amendment> for JobAction {
+    fn from(amendment: Amendment) -> Self {
+        Self::Amend(amendment)
+    }
+}
+
+impl From<&Self> for JobAction {
+    fn from(action: &Self) -> Self {
+        action.clone()
+    }
+}
+
+/// A job to act on.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Target {
+    /// Its queue.
+    pub namespace: Namespace,
+    /// Its id.
+    pub id: JobId,
+    /// Its state when it was selected.
+    pub state: State,
+}
+
+impl From<&JobView> for Target {
+    fn from(job: &JobView) -> Self {
+        Self { namespace: job.namespace.clone(), id: job.id().clone(), state: job.state() }
+    }
+}
+
+/// The jobs that an action would apply to.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Selection {
+    /// Oldest first.
+    pub targets: Vec<Target>,
+    /// The errors of queue files that cannot be read.
+    pub unreadable: Vec<Error>,
+}
+
+impl Selection {
+    /// How many of the targets are cancelled. In a job queue, those have the status `failed` too.
+    pub fn cancelled(&self) -> usize {
+        self.targets.iter().filter(|target| target.state == State::Cancelled).count()
+    }
+}
+
+/// The result of an action on many jobs.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct BulkOutcome {
+    /// How many jobs changed.
+    pub changed: usize,
+    /// How many refused the action.
+    pub refused: usize,
+    /// The first 100 of those.
+    pub refusals: Vec<(JobId, Error)>,
+}
+
+/// # Actions
+impl Jobs {
+    /// Keeps a job from being claimed.
+    pub async fn pause(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, &Action::Pause).await
+    }
+
+    /// Lets a paused job be claimed again.
+    pub async fn resume(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, &Action::Resume).await
+    }
+
+    /// Runs a failed or cancelled job again, from the end of its queue or lane.
+    pub async fn restart(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, &Action::Restart).await
+    }
+
+    /// Like [`Jobs::restart`], with another payload. The job keeps its id and keys, and its history the old payload.
+    pub async fn correct(&self, id: &JobId, payload: Json) -> Result<Operated> {
+        self.apply(id, Amendment::Correct { payload, fence: None }).await
+    }
+
+    /// Marks a failed job as dealt with. The note is the reason given to [`Ledger::acting_as`](crate::Ledger::acting_as).
+    pub async fn mark_handled(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, Amendment::Handle).await
+    }
+
+    /// Makes a handled failure an open one again.
+    pub async fn reopen(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, Amendment::Reopen).await
+    }
+
+    /// Cancels an unclaimed job immediately, or asks a running one to stop.
+    pub async fn cancel(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, &Action::Cancel { force: false }).await
+    }
+
+    /// Applies any action to a job, and records who did it.
+    pub async fn apply(&self, id: &JobId, action: impl Into<JobAction>) -> Result<Operated> {
+        let target = Target::from(&self.outline(id).await?);
+        self.operate(&[target], &action.into())
+            .await?
+            .pop()
+            .unwrap_or_else(|| Err(Error::not_found("job", id.as_str())))
+    }
+
+    /// The matches that allow `action` and that `keep` accepts. It changes nothing, so it is also a dry run.
+    pub async fn select(
+        &self,
+        query: JobQuery,
+        action: impl Into<JobAction>,
+        keep: impl Fn(&JobView) -> bool,
+    ) -> Result<Selection> {
+        let (action, mut targets) = (action.into(), Vec::new());
+        let visit = |job: JobView| {
+            targets.extend((action.applies_to(&job.job) && keep(&job)).then(|| Target::from(&job)));
+            Ok(())
+        };
+        let unreadable = self.for_each(query, visit).await?;
+        Ok(Selection { targets, unreadable })
+    }
+
+    /// Like [`Jobs::select`], from a list. Ids that do not exist are left out.
+    pub async fn select_ids(
+        &self,
+        ids: &[JobId],
+        action: impl Into<JobAction>,
+        keep: impl Fn(&JobView) -> bool,
+    ) -> Result<Selection> {
+        let (action, mut targets) = (action.into(), std::collections::BTreeMap::new());
+        for id in ids {
+            match self.outline(id).await {
+                Ok(job) if action.applies_to(&job.job) && keep(&job) => {
+                    targets.insert(job.job.row, Target::from(&job));
+                }
+                Err(error) if !error.is_not_found() => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(Selection { targets: targets.into_values().collect(), unreadable: Vec::new() })
+    }
+
+    /// Applies an action in batches, in order within each queue. A job that refuses it does not stop the others.
+    pub async fn apply_all(&self, targets: Vec<Target>, action: impl Into<JobAction>) -> Result<BulkOutcome> {
+        let mut outcome = BulkOutcome::default();
+        let count = |id: &JobId, result: Result<Operated>| {
+            match result {
+                Ok(operated) => outcome.changed += usize::from(operated.changed),
+                Err(error) => {
+                    outcome.refused += 1;
+                    outcome.refusals.extend((outcome.refused <= 100).then(|| (id.clone(), error)));
+                }
+            }
+            Ok::<_, Error>(())
+        };
+        self.apply_each(targets, action, count).await.map(|()| outcome)
+    }
+
+    /// Like [`Jobs::apply_all`], and passes each job's result to `report`, whose error ends the run.
+    pub async fn apply_each<E: From<Error>>(
+        &self,
+        mut targets: Vec<Target>,
+        action: impl Into<JobAction>,
+        mut report: impl FnMut(&JobId, Result<Operated>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let action = action.into();
+        targets.sort_by(|one, other| one.namespace.cmp(&other.namespace));
+        let queues = targets.chunk_by(|one, other| one.namespace == other.namespace);
+        let batches: Vec<_> = queues.flat_map(|queue| queue.chunks(BATCH)).collect();
+        for batch in batches {
+            for (target, result) in batch.iter().zip(self.operate(batch, &action).await?) {
+                report(&target.id, result)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn operate(&self, batch: &[Target], action: &JobAction) -> Result<Vec<Result<Operated>>> {
+        let (namespace, ids) = (batch[0].namespace.clone(), batch.iter().map(|target| target.id.clone()));
+        let amendment = match action {
+            JobAction::Amend(amendment) => amendment,
+            JobAction::Operate(action) => {
+                let Author { actor, reason } = self.ledger.author().clone();
+                let operation = Operation { namespace, ids: ids.collect(), action: action.clone(), actor, reason };
+                return self.ledger.store().operate(operation).await;
+            }
+        };
+        if *amendment == Amendment::Handle {
+            self.ledger.store().format().await?.require("marking a failure as handled", HANDLED_SINCE)?;
+        }
+        let results = self.amend(&namespace, ids.map(|id| (id, amendment.clone())).collect()).await?;
+        match amendment {
+            Amendment::Handle => self.audit_changed("mark as handled", batch, &results).await,
+            Amendment::Reopen => self.audit_changed("reopen", batch, &results).await,
+            _ => {}
+        }
+        Ok(results)
+    }
+
+    pub(super) async fn amend(
+        &self,
+        queue: &Namespace,
+        jobs: Vec<(JobId, Amendment)>,
+    ) -> Result<Vec<Result<Operated>>> {
+        let mut amendments = Amendments::new(queue.clone(), jobs);
+        Author { actor: amendments.actor, reason: amendments.reason } = self.ledger.author().clone();
+        self.ledger.store().amend(amendments).await
+    }
+
+    /// A job keeps only its current mark, so the audit log has the changes.
+    async fn audit_changed(&self, verb: &str, batch: &[Target], results: &[Result<Operated>]) {
+        let changed = batch.iter().zip(results).filter(|(_, result)| result.as_ref().is_ok_and(|done| done.changed));
+        let ids: Vec<_> = changed.map(|(target, _)| target.id.as_str()).collect();
+        if !ids.is_empty() {
+            let (listed, more) =
+                (ids[..ids.len().min(AUDITED_IDS)].join(", "), if ids.len() > AUDITED_IDS { ", …" } else { "" });
+            let count = (ids.len() as u64).of("job");
+            self.ledger.audit(format!("{verb} {count} of {}: {listed}{more}", batch[0].namespace)).await;
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Alerts about schedules.
+
+use acta_core::store::JobQuery;
+use acta_core::{Result, State};
+
+use super::{Alert, AlertKind, optional};
+use crate::internal::text::{MillisExt, TimeExt};
+use crate::ops::JobView;
+use crate::{Ledger, ScheduleStatus};
+
+/// How many of a schedule's newest jobs are searched for a finished one.
+const SAMPLED_JOBS: usize = 20;
+
+impl Ledger {
+    /// Only the alerts of schedules.
+    pub async fn schedule_alerts(&self) -> Result<Vec<Alert>> {
+        let (mut alerts, now) = (Vec::new(), self.clock().now());
+        for status in self.schedules().await?.iter().filter(|status| !status.paused) {
+            let alert = |kind, detail| Alert {
+                queue: Some(status.schedule.queue.clone()),
+                ..Alert::new(kind, status.schedule.name.as_str(), detail)
+            };
+            if let Some(late) = status.overdue_ms(now) {
+                let detail = format!("It was due {} ago, and no scheduler has fired it.", late.duration());
+                alerts.push(alert(AlertKind::ScheduleOverdue, detail));
+            }
+            let latest = optional(latest_finished(self, status).await)?.flatten();
+            if let Some(job) = latest.filter(|job| job.state() == State::Failed && job.handled().is_none()) {
+                let when = job.job.standing.finished_at.unwrap_or(now).relative(now);
+                let detail =
+                    format!("Its latest finished job failed {}.", if when == "now" { "just now" } else { &when });
+                alerts.push(Alert { job: Some(job.id().clone()), ..alert(AlertKind::ScheduleFailed, detail) });
+            }
+        }
+        Ok(alerts)
+    }
+}
+
+/// While the next job runs, the alert stays, so that a schedule that always fails raises it once.
+async fn latest_finished(ledger: &Ledger, status: &ScheduleStatus) -> Result<Option<JobView>> {
+    let Some(id) = &status.last_job else { return Ok(None) };
+    let last = ledger.jobs().outline(id).await?;
+    if last.state().is_final() {
+        return Ok(Some(last));
+    }
+    let mut query =
+        JobQuery::new().queue(&last.namespace).after(Some(last.job.row)).without_payloads().limit(SAMPLED_JOBS);
+    query.name.clone_from(&last.job.identity.name);
+    let prefix = format!("{}{}:", acta_core::internal::SCHEDULE_PREFIX, status.schedule.name);
+    let is_own =
+        |job: &JobView| job.job.identity.dedup_key.as_ref().is_some_and(|key| key.as_str().starts_with(&prefix));
+    Ok(ledger.jobs().list(query).await?.jobs.into_iter().find(|job| job.state().is_final() && is_own(job)))
+}

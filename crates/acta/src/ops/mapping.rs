@@ -1,0 +1,67 @@
+//! How files are read into a queue, kept so that the next upload reads them alike.
+
+use acta_core::store::RecordKind;
+use acta_core::{Error, Result, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::Queue;
+use crate::internal::records::Records;
+
+const MAPPINGS: Records<ImportMapping> = Records::of(RecordKind::Mapping);
+const MAX_BYTES: usize = 64 << 10;
+
+/// The import options that depend on the columns of a table, rather than on how one file was saved.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct ImportMapping {
+    /// Entries of the form `field=Column`.
+    pub map: Vec<String>,
+    /// Columns that are only payload.
+    pub keep: Vec<String>,
+    /// The form of dates.
+    pub date_format: Option<String>,
+    /// The zone of times that have none.
+    pub timezone: Option<String>,
+    /// The job name of items that have none.
+    pub job_name: Option<String>,
+    /// Skip items whose key is taken.
+    pub unique: bool,
+}
+
+impl ImportMapping {
+    /// The column that sets a field, such as `key`.
+    pub fn column_of(&self, field: &str) -> Option<&str> {
+        let mut entries = self.map.iter().filter_map(|entry| entry.split_once('='));
+        entries.find(|(name, _)| name.trim().eq_ignore_ascii_case(field)).map(|(_, column)| column)
+    }
+}
+
+impl Queue {
+    /// The mapping that was remembered last.
+    pub async fn mapping(&self) -> Result<Option<ImportMapping>> {
+        Ok(MAPPINGS.get(&self.ledger, &self.namespace.path()).await?.map(|stored| stored.value))
+    }
+
+    /// Keeps a mapping for later imports. Of two concurrent calls, one takes effect.
+    pub async fn remember_mapping(&self, mapping: &ImportMapping) -> Result<()> {
+        if serde_json::json!(mapping).to_string().len() > MAX_BYTES {
+            return Err(Error::invalid(
+                "mapping",
+                "",
+                format!("has more than {MAX_BYTES} bytes, and is not remembered"),
+            ));
+        }
+        let key = self.namespace.path();
+        let read = MAPPINGS.get(&self.ledger, &key).await?.map(|stored| stored.version);
+        MAPPINGS.put(&self.ledger, &key, read, mapping, Timestamp::MAX).await.map(drop)
+    }
+
+    pub(super) async fn forget_mapping(&self) -> Result<()> {
+        if let Some(stored) = MAPPINGS.get(&self.ledger, &self.namespace.path()).await? {
+            MAPPINGS.remove(&self.ledger, &stored.key, stored.version).await?;
+        }
+        Ok(())
+    }
+}

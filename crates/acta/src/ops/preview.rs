@@ -1,0 +1,114 @@
+//! What adding jobs would do.
+
+use std::collections::HashSet;
+
+use acta_core::store::{JobQuery, JobSpec};
+use acta_core::{Label, Result};
+use serde::Serialize;
+
+use super::adding::keyless_warning;
+use super::replacing::Fate;
+use super::{AddRequest, BATCH, Queue};
+
+const LISTED_REASONS: usize = 20;
+/// Each check of a key that is not unique is a query.
+const SAMPLED_KEYS: usize = 100;
+
+/// What an [`AddRequest`] would do now.
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct AddPreview {
+    /// How many jobs it would add.
+    pub new: usize,
+    /// How many failed jobs it would correct and restart.
+    pub replaced: usize,
+    /// How many of its jobs it would leave out.
+    pub skipped: usize,
+    /// Up to 20 reasons for those, each with the first job that it applies to.
+    pub skip_reasons: Vec<SkippedRow>,
+    /// Where it would add a job that may already exist.
+    #[serde(skip)]
+    pub warnings: Vec<String>,
+}
+
+/// Why jobs of a request would be left out.
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct SkippedRow {
+    /// The reason.
+    pub reason: String,
+    /// To how many it applies.
+    pub count: usize,
+    /// The index of the first of them in the request.
+    pub index: usize,
+    /// Its key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<Label>,
+}
+
+impl AddPreview {
+    fn skip(&mut self, index: usize, job: &JobSpec, reason: &str) {
+        self.skipped += 1;
+        if let Some(known) = self.skip_reasons.iter_mut().find(|known| known.reason == reason) {
+            known.count += 1;
+        } else if self.skip_reasons.len() < LISTED_REASONS {
+            self.skip_reasons.push(SkippedRow { reason: reason.into(), count: 1, index, key: job.key.clone() });
+        }
+    }
+}
+
+impl Queue {
+    /// Counts the new, replaced and skipped jobs of a request. It changes nothing.
+    pub async fn preview(&self, request: &AddRequest) -> Result<AddPreview> {
+        let (config, exists) = (self.config().await?, self.exists().await?);
+        let (mut preview, mut unique, mut others) = (AddPreview::default(), Vec::new(), Vec::new());
+        for (index, (job, fate)) in request.jobs.iter().zip(self.fates(request).await?).enumerate() {
+            match (fate, &config.complete(job).dedup) {
+                (Fate::Replaces(..), _) => preview.replaced += 1,
+                (Fate::Skipped(item), _) => preview.skip(index, job, &item.skipped.unwrap_or_default()),
+                (Fate::New, Some(dedup)) => unique.push((index, dedup.key.clone())),
+                (Fate::New, None) => others.push(job),
+            }
+        }
+        let (mut seen, now) = (HashSet::new(), self.ledger.clock().now());
+        for some in unique.chunks(BATCH) {
+            let keys = some.iter().map(|(_, key)| key.clone()).collect();
+            let owners = if exists {
+                self.ledger.store().key_records(self.namespace.clone(), keys).await?
+            } else {
+                vec![None; some.len()]
+            };
+            for ((index, key), owner) in some.iter().zip(owners) {
+                if owner.is_some_and(|owner| owner.expires_at.is_none_or(|end| end > now)) {
+                    preview.skip(*index, &request.jobs[*index], "its key is taken");
+                } else if !seen.insert(key) {
+                    preview.skip(*index, &request.jobs[*index], "an earlier row has its key");
+                }
+            }
+        }
+        preview.new = request.jobs.len() - preview.replaced - preview.skipped;
+        preview.warnings.extend(keyless_warning(&config, others.len()));
+        if exists && request.ids.is_none() {
+            preview.warnings.extend(self.repeated_keys_warning(&others).await?);
+        }
+        Ok(preview)
+    }
+
+    async fn repeated_keys_warning(&self, jobs: &[&JobSpec]) -> Result<Option<String>> {
+        let keys: Vec<_> = jobs.iter().filter_map(|job| job.key.as_ref()).take(SAMPLED_KEYS).collect();
+        let mut repeated = 0;
+        for key in &keys {
+            let query = JobQuery::new().queue(&self.namespace).key(key.as_str()).without_payloads().limit(1);
+            repeated += self.ledger.jobs().list(query).await?.jobs.len();
+        }
+        let checked = keys.len();
+        Ok((repeated > 0).then(|| {
+            format!(
+                "the queue already has {repeated} of the first {checked} keys, and those items would be added again"
+            )
+        }))
+    }
+}
