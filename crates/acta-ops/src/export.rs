@@ -11,23 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::import::Format;
+use crate::report::{FIXED, TRUNCATED, TYPES, needs_guard, types_of};
 
-const FIXED: [&str; 14] = [
-    "id",
-    "queue",
-    "key",
-    "lane",
-    "name",
-    "status",
-    "attempts",
-    "exceptionKind",
-    "exceptionCode",
-    "exception",
-    "createdAt",
-    "claimedAt",
-    "finishedAt",
-    "durationMs",
-];
 const MAX_COLUMNS: usize = 2_000;
 /// Spreadsheets round numbers with more digits.
 const MAX_DIGITS: usize = 15;
@@ -61,14 +46,18 @@ pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> R
     // The columns are known only after the last job, so the rows are spooled first.
     let mut spool = BufWriter::new(tempfile::tempfile().map_err(io)?);
     let mut columns: IndexSet<String> = FIXED.into_iter().map(Into::into).collect();
+    let (mut first_types, mut needs_types) = (None, false);
     let mut unreadable = ledger
         .jobs()
         .for_each(query, |found| {
             let line = if format == Format::Jsonl {
                 serde_json::to_string(&found)
             } else {
-                let row = row(&found);
+                let (mut row, types) = (row(&found), types_of(found.payload()));
                 columns.extend(row.keys().skip(FIXED.len()).cloned());
+                needs_types =
+                    needs_types || *first_types.get_or_insert_with(|| all_text(&types)) != Some(types.clone());
+                row.insert(TYPES.into(), Cell { text: types, is_number: false });
                 serde_json::to_string(&row)
             };
             if columns.len() > MAX_COLUMNS {
@@ -88,6 +77,7 @@ pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> R
         return Ok(spool);
     }
     columns.sort_by_key(|column| column.starts_with("output"));
+    columns.extend(needs_types.then(|| TYPES.into()));
     let write = move || {
         let header = columns.iter().map(|column| Cell { text: column.clone(), is_number: false }).collect();
         let rows = std::iter::once(Ok(header)).chain(BufReader::new(spool).lines().map(|line| {
@@ -100,6 +90,12 @@ pub async fn export(ledger: &acta::Ledger, query: JobQuery, format: Format) -> R
         Ok(file)
     };
     tokio::task::spawn_blocking(write).await.map_err(io)?
+}
+
+/// The types, if they are those of an object that has only strings.
+fn all_text(types: &str) -> Option<String> {
+    let members: IndexMap<String, String> = serde_json::from_str(types).ok()?;
+    (!members.is_empty() && members.values().all(|name| name == "text")).then(|| types.into())
 }
 
 fn row(found: &Found) -> Row {
@@ -139,13 +135,7 @@ fn write_csv(file: &mut File, rows: impl Iterator<Item = Result<Vec<Cell>>>) -> 
     // Excel needs the byte order mark to read UTF-8. Quoting keeps a semicolon or a tab from starting a new cell.
     file.write_all("\u{feff}".as_bytes()).map_err(io)?;
     let mut writer = csv::WriterBuilder::new().quote_style(csv::QuoteStyle::NonNumeric).from_writer(file);
-    let defused = |Cell { text, .. }| {
-        let is_amount = text
-            .strip_prefix('-')
-            .is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit() || b".,".contains(&byte)));
-        let is_formula = text.trim_start().starts_with(['=', '+', '-', '@']) || text.starts_with(['\t', '\r']);
-        if is_formula && !is_amount { format!("'{text}") } else { text }
-    };
+    let defused = |Cell { text, .. }| if needs_guard(&text) { format!("'{text}") } else { text };
     for row in rows {
         writer.write_record(row?.into_iter().map(defused)).map_err(io)?;
     }
@@ -154,10 +144,12 @@ fn write_csv(file: &mut File, rows: impl Iterator<Item = Result<Vec<Cell>>>) -> 
 
 /// A workbook cell holds 32,767 UTF-16 units.
 fn fit_cell(text: String) -> String {
+    // A string cell is never a formula, but the import removes a guard, since a CSV report may be saved as a workbook.
+    let text = if text.starts_with('\'') && needs_guard(&text) { format!("'{text}") } else { text };
     if text.encode_utf16().count() <= 32_767 {
         return text;
     }
-    format!("{} [truncated; csv and jsonl have the full text]", &text[..text.floor_char_boundary(32_700)])
+    format!("{}{TRUNCATED}", &text[..text.floor_char_boundary(32_700)])
 }
 
 fn write_xlsx(file: &mut File, rows: impl Iterator<Item = Result<Vec<Cell>>>) -> Result<()> {

@@ -8,6 +8,7 @@ pub mod filter;
 pub mod import;
 pub mod items;
 pub mod outbox;
+mod report;
 pub mod schedules;
 pub mod settlement;
 pub mod text;

@@ -1,6 +1,9 @@
 //! Outboxes and their quarantine as operators see them.
 
-use acta::outbox::{OutboxStats, Quarantined};
+use std::time::Duration;
+
+use acta::ops::Alert;
+use acta::outbox::{OutboxStats, Quarantined, Source};
 use acta_core::Timestamp;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -27,6 +30,20 @@ pub struct OutboxStatus {
 }
 
 impl OutboxStatus {
+    /// Reads an outbox, and waits at most three seconds for it.
+    pub async fn read(name: &str, source: &dyn Source) -> Self {
+        let error = match tokio::time::timeout(Duration::from_secs(3), source.standing()).await {
+            Ok(Ok(stats)) => return Self::of(name, stats),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "the database is not answering".into(),
+        };
+        Self { error: Some(error), ..Self::of(name, OutboxStats::default()) }
+    }
+
+    pub fn alerts(&self) -> Vec<Alert> {
+        Alert::of_outbox(&self.source, self.error.as_deref(), self.lag_ms, self.quarantined)
+    }
+
     pub fn of(source: &str, stats: OutboxStats) -> Self {
         let OutboxStats { pending, parked, deferred, quarantined, oldest, now, relay } = stats;
         let (lag_ms, relay) = (oldest.map_or(0, |oldest| now.since_ms(oldest).max(0)), relay.map(|(relay, _)| relay));

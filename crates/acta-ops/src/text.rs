@@ -28,5 +28,18 @@ pub fn json_error(error: &serde_json::Error, line: &str) -> String {
         Some('\u{a0}') if error.is_syntax() => "; replace the non-breaking space",
         _ => "",
     };
-    format!("{message}{cause}")
+    format!("{}{cause}", in_plain_words(message))
+}
+
+/// Replaces the names of Rust's types in a parser's message.
+pub fn in_plain_words(message: &str) -> String {
+    let Some((start, expected)) = message.rsplit_once("expected ") else { return message.into() };
+    let is_quoted = start.contains("string \"");
+    let plain = match expected {
+        "u8" | "u16" | "u32" | "u64" | "usize" if is_quoted => "a whole number, without quotes",
+        "u8" | "u16" | "u32" | "u64" | "usize" => "a whole number in its range",
+        "a boolean" if is_quoted => "true or false, without quotes",
+        other => other,
+    };
+    format!("{start}expected {plain}")
 }

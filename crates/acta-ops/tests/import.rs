@@ -117,3 +117,43 @@ fn a_workbook_keeps_leading_zeros_from_the_number_format() {
     workbook.add_worksheet().write(0, 0, "key").unwrap().write_with_format(1, 0, 1067, &zeros).unwrap();
     assert_eq!(read(&workbook.save_to_buffer().unwrap(), &Options::default())[0][0], "01067");
 }
+
+#[test]
+fn a_workbook_shows_codes_by_their_masks_and_quantities_plainly() {
+    for (mask, number, expected) in [
+        (r"00000\-0000", 21_341_234, "02134-1234"),
+        (r"[<=99999]00000;00000\-0000", 2_134, "02134"),
+        (r"[<=99999]00000;00000\-0000", 21_341_234, "02134-1234"),
+        (r#""INV-"0000"#, 42, "INV-0042"),
+        (r"000\.000\.000\-00", 123_456_789, "001.234.567-89"),
+        ("[$-407]0000;@", 123_456, "123456"),
+        ("#,##0.00", 1_250, "1250"),
+        (r#"0 "kg""#, 5, "5"),
+        ("0000", -5, "-5"),
+        ("yyyy-mm-dd", 20_310_304, "20310304"),
+    ] {
+        let (mut workbook, format) =
+            (rust_xlsxwriter::Workbook::new(), rust_xlsxwriter::Format::new().set_num_format(mask));
+        workbook.add_worksheet().write(0, 0, "key").unwrap().write_with_format(1, 0, number, &format).unwrap();
+        assert_eq!(read(&workbook.save_to_buffer().unwrap(), &Options::default())[0][0], expected, "{mask}");
+    }
+}
+
+#[test]
+fn a_doubtful_header_gets_a_warning_or_a_refusal() {
+    for (text, expected) in [
+        ("ada@example.com,Ada\nbob@example.com,Bob", "looks like data"),
+        ("2031-03-04,north\n2031-03-05,south", "looks like data"),
+        ("Report,March\n\nReference,Amount\nA-1,4", "looks like a header"),
+        ("Name\nAcme\nBolt\nSmith,Jones\nLee,Park", "line 4: cell 2 has no heading"),
+        ("Customer name\nSmith, Jones\nLee, Park", "could be a title"),
+        ("a, b,c\n1,2,3", "the space at the start"),
+    ] {
+        let options = Options { format: Some(Format::Csv), ..Options::default() };
+        let result = import::read(&mut text.as_bytes(), &options, Family::TransactionQueue, Timestamp::MIN);
+        let messages = result.map_or_else(|error| error.to_string(), |imported| imported.warnings.concat());
+        assert!(messages.contains(expected), "{text:?}: {messages}");
+    }
+    let spaced = read(b"key; note\nA-1; \"x; y\"", &Options::default());
+    assert_eq!(spaced, json!([["A-1", null, { "note": "x; y" }]]));
+}

@@ -121,6 +121,12 @@ impl Columns {
         (heading != "expiresAt" && !is_mapped).then_some(heading)
     }
 
+    /// The headings of payload members that start with a space, which is hard to see.
+    pub(super) fn padded(&self) -> impl Iterator<Item = &str> {
+        let members = self.all.iter().filter(|column| column.in_payload).map(|column| column.heading.as_str());
+        members.filter(|heading| heading.starts_with(' ') && !heading.trim().is_empty())
+    }
+
     pub(super) fn describe(&self) -> String {
         if self.fields.is_empty() {
             return format!("every column is payload; {} makes one a field", self.syntax.with(MAP, "key=COLUMN"));

@@ -29,6 +29,7 @@ pub(super) fn read(start: &[u8], input: impl Read, collector: &mut Collector<'_>
         (None, _) => detect(start, options)?,
     };
     let mut rows = Rows::new(BufReader::new(input), delimiter);
+    rows.skips_spaces = has_spaced_header(start, delimiter, usize::from(declared.is_some()), options);
     rows.decoder = CellDecoder { is_utf8: options.encoding.as_ref().map(|_| true), syntax: options.syntax };
     table::read(&mut rows.by_ref().skip(usize::from(declared.is_some())), collector)?;
     if rows.decoder.is_utf8 == Some(false) {
@@ -38,6 +39,13 @@ pub(super) fn read(start: &[u8], input: impl Read, collector: &mut Collector<'_>
         ));
     }
     Ok(())
+}
+
+/// Whether the file is written as `a, b, "c"`, so that the spaces belong to the delimiter.
+fn has_spaced_header(start: &[u8], delimiter: u8, skipped: usize, options: &Options) -> bool {
+    let rows = Rows::new(start, delimiter).skip(skipped).map_while(Result::ok);
+    let rows: Vec<Row> = rows.filter(|row| table::is_relevant(row, options)).take(table::LOOKAHEAD).collect();
+    rows.get(table::header_index(&rows, options)).is_some_and(Row::is_spaced)
 }
 
 /// Chooses the delimiter under which a header is found and the most rows fit it.
@@ -71,6 +79,7 @@ struct Rows<R> {
     input: R,
     parser: csv_core::Reader,
     delimiter: u8,
+    skips_spaces: bool,
     decoder: CellDecoder,
     line: u64,
     /// The last byte that was counted for `line`.
@@ -86,6 +95,7 @@ impl<R: BufRead> Rows<R> {
             input,
             parser,
             delimiter,
+            skips_spaces: false,
             decoder: CellDecoder::default(),
             line: 1,
             previous: 0,
@@ -121,6 +131,9 @@ impl<R: BufRead> Rows<R> {
     fn read_row(&mut self) -> Result<Option<Row>> {
         let (mut row, mut budget) = (Row { line: 0, cells: Vec::new(), is_sparse: false }, MAX_ROW_BYTES);
         loop {
+            while self.skips_spaces && !row.cells.is_empty() && self.input.fill_buf()?.starts_with(b" ") {
+                self.input.consume(1);
+            }
             let result = self.read_cell(budget)?;
             let mut start = 0;
             if row.cells.is_empty() {

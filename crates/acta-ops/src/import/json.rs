@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Read};
 use serde::Deserializer as _;
 use serde::de::{Error as _, SeqAccess, Visitor};
 
-use super::{Collector, ImportError, MAX_ROW_BYTES, Result, at};
+use super::{Collector, ImportError, MAX_ROW_BYTES, Result, at, report};
 use crate::text::json_error;
 
 const TOO_LONG: &str = "the item is longer than 4 MiB; a payload may have 1 MiB";
@@ -15,6 +15,11 @@ fn describe(error: &serde_json::Error, line: u64, text: &str) -> ImportError {
     let message = json_error(error, text);
     let hint = if message.starts_with("unknown field") { "; business data goes inside \"payload\"" } else { "" };
     ImportError(format!("line {line}, column {}: {message}{hint}", error.column()))
+}
+
+/// Whether the start of a file is that of a report.
+pub(super) fn is_report(start: &[u8]) -> bool {
+    String::from_utf8_lossy(start).trim_start().lines().next().and_then(report::of_json).is_some()
 }
 
 pub(super) fn read_lines(input: impl Read, collector: &mut Collector<'_>) -> Result<()> {
@@ -37,8 +42,15 @@ pub(super) fn read_lines(input: impl Read, collector: &mut Collector<'_>) -> Res
         match text.trim_start().chars().next() {
             None => {}
             Some('{') => {
-                let item = serde_json::from_str(text).map_err(|error| describe(&error, line, text))?;
-                collector.push(item).map_err(|why| at(line, why))?;
+                let pushed = match serde_json::from_str(text) {
+                    Ok(item) => collector.push(item),
+                    Err(error) => collector.push_reported(report::of_json(text).ok_or_else(|| {
+                        // In a report, the first complaint would be about the id.
+                        let syntax_error = serde_json::from_str::<serde::de::IgnoredAny>(text).err();
+                        describe(&syntax_error.unwrap_or(error), line, text)
+                    })?),
+                };
+                pushed.map_err(|why| at(line, why))?;
             }
             Some(_) => {
                 return Err(at(

@@ -5,6 +5,9 @@ mod dates;
 mod delimited;
 mod encoding;
 mod json;
+mod masks;
+mod package;
+mod report;
 mod syntax;
 mod table;
 mod workbook;
@@ -12,9 +15,10 @@ mod workbook;
 use std::fmt::Display;
 use std::io::{Cursor, Read};
 
+use acta::ops::{AddRequest, ImportMapping, Queue};
 use acta_core::policy::MAX_ENQUEUED;
 use acta_core::store::JobSpec;
-use acta_core::{Family, Timestamp};
+use acta_core::{Family, JobId, Timestamp};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -68,6 +72,8 @@ pub struct Options {
     pub delimiter: Option<String>,
     pub encoding: Option<String>,
     pub header_row: Option<u64>,
+    /// The headings of a table that has none.
+    pub columns: Vec<String>,
     /// Entries of the form `field=Column`.
     pub map: Vec<String>,
     pub keep: Vec<String>,
@@ -78,12 +84,73 @@ pub struct Options {
     pub syntax: Syntax,
 }
 
+impl Options {
+    /// The options that a queue can remember.
+    pub fn mapping(&self) -> ImportMapping {
+        let mut mapping = ImportMapping::default();
+        (mapping.map, mapping.keep) = (self.map.clone(), self.keep.clone());
+        (mapping.date_format, mapping.timezone) = (self.date_format.clone(), self.timezone.clone());
+        (mapping.job_name, mapping.unique) = (self.defaults.name.clone(), self.defaults.unique == Some(true));
+        mapping
+    }
+
+    /// Fills the options that are not set from a remembered mapping.
+    pub fn fill_from(&mut self, mapping: ImportMapping) {
+        let field = |entry: &str| columns::normalized(entry.split('=').next().unwrap_or_default());
+        let given: Vec<_> = self.map.iter().map(|entry| field(entry)).collect();
+        self.map.extend(mapping.map.into_iter().filter(|entry| !given.contains(&field(entry))));
+        self.keep.extend(mapping.keep.into_iter().filter(|column| !self.keep.contains(column)).collect::<Vec<_>>());
+        self.date_format = self.date_format.take().or(mapping.date_format);
+        self.timezone = self.timezone.take().or(mapping.timezone);
+        self.defaults.name = self.defaults.name.take().or(mapping.job_name);
+        self.defaults.unique = self.defaults.unique.or(mapping.unique.then_some(true));
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Imported {
     pub jobs: Vec<JobSpec>,
+    /// For a report: the job that each item was exported from. Otherwise empty.
+    pub ids: Vec<Option<JobId>>,
+    /// The headings of a table that is not a report.
+    pub columns: Vec<String>,
     /// Which columns became fields.
     pub notes: Vec<String>,
     pub warnings: Vec<String>,
+}
+
+impl Imported {
+    /// Takes the jobs, as a request to add them or to replace failed ones.
+    pub fn request(&mut self, replaces_failed: bool) -> AddRequest {
+        let request = AddRequest::new(std::mem::take(&mut self.jobs));
+        if replaces_failed { request.replacing_failed(self.ids.clone()) } else { request }
+    }
+
+    /// Keeps the mapping for the queue if the file was a table, and not a report. The items are added by then, so a
+    /// failure is only a warning.
+    pub async fn remember(&self, queue: &Queue, mapping: &ImportMapping) -> Option<String> {
+        if self.columns.is_empty() {
+            return None;
+        }
+        queue.remember_mapping(mapping).await.err().map(|error| format!("the mapping was not remembered: {error}"))
+    }
+
+    /// Warns of what the user probably did not intend. `mapping` is the one that the queue remembers.
+    pub fn check_intent(&mut self, replaces_failed: bool, mapping: Option<&ImportMapping>, syntax: Syntax) {
+        if !self.ids.is_empty() && !replaces_failed {
+            let option = syntax.name(syntax::REPLACE_FAILED);
+            self.warnings
+                .push(format!("the rows of this report become new items; {option} corrects the failed ones instead"));
+        }
+        if let Some(column) = mapping.and_then(|mapping| mapping.column_of("key"))
+            && self.columns.iter().any(|heading| columns::normalized(heading) == columns::normalized(column))
+            && self.jobs.iter().all(|job| job.key.is_none())
+        {
+            let option = syntax.with(MAP, &format!("key={column}"));
+            self.warnings
+                .push(format!("earlier files had their keys in {column:?}, but these items have none; add {option}"));
+        }
+    }
 }
 
 /// The place, the cause and the fix.
@@ -141,6 +208,14 @@ impl Collector<'_> {
         Ok(())
     }
 
+    fn push_reported(&mut self, (item, id): report::Reported) -> std::result::Result<(), String> {
+        if self.imported.ids.is_empty() {
+            self.imported.notes.push("this is a report: each row gives its payload, key, lane and job name".into());
+        }
+        self.imported.ids.resize(self.imported.jobs.len(), None);
+        self.push(item).map(|()| self.imported.ids.push(id))
+    }
+
     fn warn(&mut self, warning: impl Display) {
         match self.imported.warnings.len() {
             ..MAX_WARNINGS => self.imported.warnings.push(warning.to_string()),
@@ -176,9 +251,13 @@ pub fn read(input: &mut dyn Read, options: &Options, family: Family, now: Timest
     let is_json = options.format.map_or(matches!(first, Some(b'{' | b'[')), |format| format == Format::Jsonl);
     if !is_json {
         delimited::read(&start, input, &mut collector)?;
-    } else if !options.map.is_empty() || !options.keep.is_empty() {
-        let [map, keep] = [MAP, KEEP].map(|option| options.syntax.name(option));
-        return Err(ImportError(format!("{map} and {keep} apply to tables; JSON items name their own fields")));
+    } else if [&options.map, &options.keep, &options.columns].iter().any(|list| !list.is_empty())
+        && !json::is_report(&start)
+    {
+        let [map, keep, columns] = [MAP, KEEP, syntax::COLUMNS].map(|option| options.syntax.name(option));
+        return Err(ImportError(format!(
+            "{map}, {keep} and {columns} apply to tables; JSON items name their own fields"
+        )));
     } else if first == Some(&b'[') {
         json::read_array(input, &mut collector)?;
     } else {

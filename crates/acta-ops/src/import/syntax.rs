@@ -14,6 +14,7 @@ pub enum Syntax {
 #[derive(Clone, Copy)]
 pub(super) struct Setting(&'static str, &'static str);
 
+pub(super) const COLUMNS: Setting = Setting("--columns", "columns");
 pub(super) const DATE_FORMAT: Setting = Setting("--date-format", "dateFormat");
 pub(super) const DELIMITER: Setting = Setting("--delimiter", "delimiter");
 pub(super) const ENCODING: Setting = Setting("--encoding", "encoding");
@@ -21,6 +22,7 @@ pub(super) const HEADER_ROW: Setting = Setting("--header-row", "headerRow");
 pub(super) const JOB_NAME: Setting = Setting("--name", "jobName");
 pub(super) const KEEP: Setting = Setting("--keep", "keep");
 pub(super) const MAP: Setting = Setting("--map", "map");
+pub(super) const REPLACE_FAILED: Setting = Setting("--replace-failed", "replaceFailed");
 pub(super) const SHEET: Setting = Setting("--sheet", "sheet");
 pub(super) const TIMEZONE: Setting = Setting("--timezone", "timezone");
 

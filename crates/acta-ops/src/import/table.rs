@@ -1,7 +1,8 @@
 //! The layout of a table, from CSV or a workbook: title, header, blank rows and totals.
 
 use super::columns::{self, Columns};
-use super::syntax::{DELIMITER, HEADER_ROW, KEEP};
+use super::report::Report;
+use super::syntax::{COLUMNS, DELIMITER, HEADER_ROW, KEEP};
 use super::{Collector, Options, Result, at};
 
 /// How many rows are examined to find the header.
@@ -27,6 +28,11 @@ impl Row {
     fn has_number(&self) -> bool {
         self.filled().any(|cell| cell.contains(|character: char| character.is_ascii_digit() || character == '@'))
     }
+
+    /// Whether a space follows every delimiter, as it follows a comma in prose.
+    pub(super) fn is_spaced(&self) -> bool {
+        !self.is_sparse && self.cells.len() > 1 && self.cells[1..].iter().all(|cell| cell.starts_with(' '))
+    }
 }
 
 pub(super) fn is_relevant(row: &Row, options: &Options) -> bool {
@@ -39,7 +45,9 @@ pub(super) fn names_a_field(row: &Row, options: &Options) -> bool {
 
 /// The first row, unless there is evidence that it belongs to a title.
 pub(super) fn header_index(rows: &[Row], options: &Options) -> usize {
-    let Some(first) = rows.first().filter(|first| options.header_row.is_none() && !names_a_field(first, options))
+    let Some(first) = rows
+        .first()
+        .filter(|first| options.header_row.is_none() && options.columns.is_empty() && !names_a_field(first, options))
     else {
         return 0;
     };
@@ -50,10 +58,13 @@ pub(super) fn header_index(rows: &[Row], options: &Options) -> usize {
         let is_under_title = above.iter().all(|title| title.filled().count() == 1) && first.indent() <= row.indent();
         let reads_as_title = first.filled().any(|cell| cell.contains(' ')) || first.cells.len() > 2 || first.is_sparse;
         let reads_as_header = !row.has_number() && (reads_as_title || below.iter().all(Row::has_number));
-        above.iter().all(|title| title.filled().count() < width)
-            && ((names_a_field(row, options) && first.indent() <= row.indent())
-                || is_set_apart
-                || (is_under_title && reads_as_header))
+        // The values of a single column may contain commas.
+        let may_be_value = row.is_spaced() || (!row.is_sparse && index > 1 && !below.iter().any(Row::has_number));
+        let is_wider = above.iter().all(|title| title.filled().count() < width);
+        let is_under_dated_title = first.has_number() && !row.has_number() && below.iter().any(Row::has_number);
+        (is_wider && names_a_field(row, options) && first.indent() <= row.indent())
+            || (is_set_apart && (is_wider || (is_under_dated_title && index == 1)))
+            || (is_wider && is_under_title && reads_as_header && !may_be_value)
     };
     (1..rows.len().min(10)).find(|index| is_header(*index)).unwrap_or(0)
 }
@@ -64,7 +75,9 @@ pub(super) fn read(rows: &mut dyn Iterator<Item = Result<Row>>, collector: &mut 
     let mut first: Vec<Row> = rows.by_ref().take(LOOKAHEAD).collect::<Result<_>>()?;
     let titles = header_index(&first, options);
     let mut first = first.split_off(titles).into_iter();
-    let Some(header) = first.next() else { return Ok(()) };
+    let given =
+        (!options.columns.is_empty()).then(|| Row { line: 1, cells: options.columns.clone(), is_sparse: false });
+    let Some(header) = given.or_else(|| first.next()) else { return Ok(()) };
     if titles > 0 {
         collector.warn(at(
             header.line,
@@ -74,13 +87,19 @@ pub(super) fn read(rows: &mut dyn Iterator<Item = Result<Row>>, collector: &mut 
             ),
         ));
     }
+    if let Some(report) = Report::recognise(&header.cells, first.as_slice()) {
+        return read_report(report, &header, &mut first.map(Ok).chain(rows), collector);
+    }
     check_header(&header, first.as_slice(), collector)?;
+    collector.imported.columns = header.cells.iter().filter(|cell| !cell.trim().is_empty()).cloned().collect();
     let mut columns = Columns::new(&header.cells, options, collector.family).map_err(|why| at(header.line, why))?;
     for row in first.as_slice() {
         columns.adopt_unnamed(&row.cells);
     }
     collector.imported.notes.push(columns.describe());
-    let width = header.cells.iter().rposition(|cell| !cell.trim().is_empty()).map_or(0, |last| last + 1);
+    for heading in columns.padded() {
+        collector.warn(at(header.line, format!("the space at the start of {heading:?} is part of the member's name")));
+    }
     for row in first.map(Ok).chain(rows) {
         let row = row?;
         if row.filled().map(|cell| cell.trim_start_matches('\u{feff}')).eq(header.filled()) {
@@ -91,16 +110,7 @@ pub(super) fn read(rows: &mut dyn Iterator<Item = Result<Row>>, collector: &mut 
         if row.cells == ["\u{1a}"] {
             continue;
         }
-        if !row.is_sparse && row.cells.len() < width {
-            return Err(at(
-                row.line,
-                format!(
-                    "has {} of the header's {width} cells; complete or remove the row, or check {}",
-                    row.cells.len(),
-                    collector.options.syntax.name(DELIMITER)
-                ),
-            ));
-        }
+        check_width(&row, &header, options)?;
         if row.filled().next().is_some_and(|cell| TOTALS.contains(&columns::normalized(cell).as_str())) {
             collector.warn(at(row.line, "looks like a total but is read as an item; remove the row if it is not one"));
         }
@@ -124,12 +134,70 @@ pub(super) fn read(rows: &mut dyn Iterator<Item = Result<Row>>, collector: &mut 
     columns.check_name_clash(options, &collector.imported.jobs).map_err(|why| at(header.line, why))
 }
 
-/// Questions a header that may be a title or a row of data.
-fn check_header(header: &Row, body: &[Row], collector: &mut Collector<'_>) -> Result<()> {
-    if collector.options.header_row.is_some() || names_a_field(header, collector.options) {
+fn read_report(
+    mut report: Report,
+    header: &Row,
+    rows: &mut dyn Iterator<Item = Result<Row>>,
+    collector: &mut Collector<'_>,
+) -> Result<()> {
+    if !report.ignored.is_empty() {
+        let why = format!(
+            "the columns {:?} are not imported; a member of the payload needs the prefix \"payload.\"",
+            report.ignored
+        );
+        collector.warn(at(header.line, why));
+    }
+    for row in rows {
+        let row = row?;
+        check_width(&row, header, collector.options)?;
+        if row.cells.iter().skip(header.cells.len()).any(|cell| !cell.trim().is_empty()) {
+            return Err(at(row.line, "has more cells than the header; quote cells that contain the delimiter"));
+        }
+        report.item(&row.cells).and_then(|item| collector.push_reported(item)).map_err(|why| at(row.line, why))?;
+    }
+    Ok(())
+}
+
+fn check_width(row: &Row, header: &Row, options: &Options) -> Result<()> {
+    let width = header.cells.iter().rposition(|cell| !cell.trim().is_empty()).map_or(0, |last| last + 1);
+    if row.is_sparse || row.cells.len() >= width {
         return Ok(());
     }
-    let is_number = |cell: &str| cell.replace(',', ".").parse().is_ok_and(f64::is_finite);
+    let (count, option) = (row.cells.len(), options.syntax.name(DELIMITER));
+    Err(at(
+        row.line,
+        format!("has {count} of the header's {width} cells; complete or remove the row, or check {option}"),
+    ))
+}
+
+/// A text with each run of digits as `9` and each run of letters as `a`.
+fn shape(cell: &str) -> Vec<char> {
+    let class = |character: char| match character {
+        _ if character.is_ascii_digit() => '9',
+        _ if character.is_alphabetic() => 'a',
+        _ => character,
+    };
+    let mut shape: Vec<_> = cell.trim().chars().map(class).collect();
+    shape.dedup();
+    shape
+}
+
+/// Whether a heading is a number, an address, or a code of the same shape as the one below it.
+fn looks_like_data(header: &Row, body: &[Row]) -> bool {
+    header.cells.iter().enumerate().any(|(column, cell)| {
+        let (own, below) = (shape(cell), body.iter().take(5).filter_map(|row| row.cells.get(column)));
+        cell.trim().replace(',', ".").parse().is_ok_and(f64::is_finite)
+            || (own.contains(&'9') && below.clone().any(|value| shape(value) == own))
+            || (own.contains(&'@') && below.clone().any(|value| value.contains('@')))
+    })
+}
+
+/// Questions a header that may be a title or a row of data.
+fn check_header(header: &Row, body: &[Row], collector: &mut Collector<'_>) -> Result<()> {
+    let options = collector.options;
+    if options.header_row.is_some() || !options.columns.is_empty() || names_a_field(header, options) {
+        return Ok(());
+    }
     let is_split = |row: &Row| row.filled().count() > 1 || row.filled().any(|cell| cell.contains([';', '\t', '|']));
     if header.filled().count() == 1 && header.indent() == Some(0) && !body.is_empty() && body.iter().all(is_split) {
         return Err(at(
@@ -149,8 +217,21 @@ fn check_header(header: &Row, body: &[Row], collector: &mut Collector<'_>) -> Re
             ),
         ));
     }
-    if header.filled().any(is_number) {
-        collector.warn(at(header.line, "is used as the header but looks like data; add a header if the file has none"));
+    if let Some((next, rest @ [_, ..])) = body.split_first()
+        && next.line > header.line + 1
+        && !next.has_number()
+        && rest.iter().all(Row::has_number)
+    {
+        let option = options.syntax.with(HEADER_ROW, &next.line.to_string());
+        collector
+            .warn(at(next.line, format!("is read as an item but looks like a header; if it is one, set {option}")));
+    }
+    if looks_like_data(header, body) {
+        let option = options.syntax.name(COLUMNS);
+        collector.warn(at(
+            header.line,
+            format!("is used as the header but looks like data; if the file has none, name the columns with {option}"),
+        ));
     }
     Ok(())
 }

@@ -1,25 +1,26 @@
 //! `.xlsx` workbooks.
 
 use std::io::{Cursor, Read};
+use std::sync::Arc;
 
 use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx};
 
+use super::package::{self, damaged};
 use super::table::{self, Row};
-use super::{Collector, ImportError, MAX_COLUMNS, MAX_ROW_BYTES, Result, at};
+use super::{Collector, ImportError, MAX_COLUMNS, MAX_ROW_BYTES, Result, at, masks};
 
-const MAX_FILE_BYTES: u64 = 32 << 20;
-const MAX_UNPACKED_BYTES: u64 = 256 << 20;
-
-type Workbook = Xlsx<Cursor<Vec<u8>>>;
-
-fn damaged(error: impl std::fmt::Display) -> ImportError {
-    ImportError(format!("this is not a readable .xlsx workbook ({error}); save it again as .xlsx or CSV"))
-}
+type Workbook = Xlsx<Cursor<Arc<[u8]>>>;
 
 pub(super) fn read(input: impl Read, collector: &mut Collector<'_>) -> Result<()> {
-    let mut workbook = open(input)?;
+    let bytes = package::read(input)?;
+    let mut workbook = Xlsx::new(Cursor::new(Arc::clone(&bytes))).map_err(damaged)?;
     let Some(sheet) = choose_sheet(&mut workbook, collector.options)? else { return Ok(()) };
     check_cells(&mut workbook, &sheet, collector)?;
+    if let Some((first, count)) = package::hidden_rows(&bytes, &sheet)? {
+        let why =
+            format!("rows that are hidden or filtered out are read too: {count}; delete those that are not items");
+        collector.warn(at(first, why));
+    }
     let mut reader = workbook.worksheet_cells_reader(&sheet).map_err(damaged)?;
     let mut next = reader.next_cell_with_style_id().map_err(damaged)?;
     let mut read_row = || {
@@ -71,24 +72,6 @@ fn check_cells(workbook: &mut Workbook, sheet: &str, collector: &mut Collector<'
     Ok(())
 }
 
-fn open(input: impl Read) -> Result<Workbook> {
-    let too_large = || ImportError("a workbook may have 32 MiB, and 256 MiB unpacked; save the sheet as CSV".into());
-    let mut bytes = Vec::new();
-    if input.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
-        return Err(too_large());
-    }
-    // The sizes that an archive declares may be false, so unpack it once to count.
-    let mut archive = zip::ZipArchive::new(Cursor::new(&bytes)).map_err(damaged)?;
-    let mut budget = MAX_UNPACKED_BYTES;
-    for index in 0..archive.len() {
-        let mut part = archive.by_index(index).map_err(damaged)?.take(budget + 1);
-        budget = budget
-            .checked_sub(std::io::copy(&mut part, &mut std::io::sink()).map_err(damaged)?)
-            .ok_or_else(too_large)?;
-    }
-    Xlsx::new(Cursor::new(bytes)).map_err(damaged)
-}
-
 /// The named sheet, or the only visible one that has data.
 fn choose_sheet(workbook: &mut Workbook, options: &super::Options) -> Result<Option<String>> {
     let option = options.syntax.name(super::syntax::SHEET);
@@ -118,15 +101,18 @@ fn choose_sheet(workbook: &mut Workbook, options: &super::Options) -> Result<Opt
     Ok(filled.pop())
 }
 
-/// A cell's value, without its number format except for leading zeros. Dates are written as ISO 8601.
+/// A cell's value, without its number format except for a mask with leading zeros. Dates are written as ISO 8601.
 fn text(value: &DataRef<'_>, format: &str) -> std::result::Result<String, String> {
-    let digits = if format.bytes().all(|byte| byte == b'0') { format.len().min(255) } else { 0 };
+    /// The serial number of 10000-01-01.
+    const END_OF_DATES: f64 = 2_958_466.0;
     Ok(match value {
         DataRef::Empty => String::new(),
         DataRef::String(text) | DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => text.clone(),
         DataRef::SharedString(text) => (*text).into(),
-        DataRef::Int(number) => format!("{number:0digits$}"),
-        DataRef::Float(number) if number.fract() == 0.0 => format!("{number:0digits$}"),
+        DataRef::Int(number) => number.to_string(),
+        DataRef::Float(number) if number.fract() == 0.0 => {
+            masks::apply(*number, format).unwrap_or_else(|| number.to_string())
+        }
         // Spreadsheets show 15 digits: 0.1 + 0.2 is 0.3.
         DataRef::Float(number) => format!("{number:.14e}").parse().unwrap_or(*number).to_string(),
         DataRef::Bool(value) => value.to_string().to_uppercase(),
@@ -140,6 +126,7 @@ fn text(value: &DataRef<'_>, format: &str) -> std::result::Result<String, String
                 seconds % 60.0
             )
         }
+        DataRef::DateTime(time) if time.as_f64() >= END_OF_DATES => time.as_f64().to_string(),
         DataRef::DateTime(time) => match time.to_ymd_hms_milli() {
             (year, month, day, 0, 0, 0, _) => format!("{year:04}-{month:02}-{day:02}"),
             (year, month, day, hour, minute, second, _) => {
