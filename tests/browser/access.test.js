@@ -39,7 +39,7 @@ test("readers see no actions, and bound tokens only their queues", async (t) => 
   await page.getByText("No failed jobs").waitFor();
   for (const path of [...lists, ...details]) {
     const response = await page.request.get(path);
-    assert.equal(response.status(), details.includes(path) || path === "/ui/outbox" ? 403 : 200, path);
+    assert.equal(response.status(), [...details, "/ui/outbox", "/ui/audit"].includes(path) ? 403 : 200, path);
     assert.doesNotMatch(await response.text(), /\/invoices|\/receipts|\/mail|outbox-1/, path);
   }
 });

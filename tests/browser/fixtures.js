@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 
 import { Server } from "./harness.js";
 
-export const PAGES = ["", "/queues", "/jobs", "/failures", "/schedules", "/workers", "/drains", "/outbox"];
+export const PAGES = ["", "/queues", "/jobs", "/failures", "/schedules", "/workers", "/drains", "/outbox", "/audit"];
 
 export const shell = (name, script, more) => ({ name, command: ["sh", "-c", script], ...more });
 

@@ -123,12 +123,12 @@ export async function assertAccessible(page) {
 
 export async function assertFitsPhone(page) {
   const before = page.viewportSize();
-  await page.setViewportSize({ width: 400, height: 800 });
+  await page.setViewportSize({ width: 375, height: 800 });
   const overflowing = await page.evaluate(() =>
     [...document.querySelectorAll("html, dialog[open], .card:not(.scroll)")]
       .filter((box) => box.scrollWidth > box.clientWidth)
       .map((box) => box.outerHTML.slice(0, 120)),
   );
-  assert.equal(overflowing.length, 0, `${page.url()} overflows at 400 pixels\n${overflowing.join("\n")}`);
+  assert.equal(overflowing.length, 0, `${page.url()} overflows at 375 pixels\n${overflowing.join("\n")}`);
   await page.setViewportSize(before);
 }

@@ -19,7 +19,7 @@ test("find a failed job, read the cause, restart it and watch it finish", async 
   await new Queue(server, "jobs/report").add({ name: "report", key: "march" });
 
   await page.goto("/");
-  await page.getByRole("link", { name: "Failures" }).click();
+  await page.getByRole("link", { name: "Failures", exact: true }).click();
   await page.locator("#system").getByRole("link", { name: "march" }).click();
   assert.match(await page.innerText("#exception"), /System exception.*disk is full/s);
   touch("fixed");
@@ -108,6 +108,7 @@ test("restarting a group of failures leaves the others", async (t) => {
   await page.getByText("show all").click();
   await page.waitForURL(/group=/);
   await page.getByRole("link", { name: "oldest" }).waitFor();
+  await page.goBack();
   await button(page.locator("#system"), "Restart group").click();
   await button(page, "Restart 4 jobs").click();
   await page.locator("#system", { hasText: "None." }).waitFor();

@@ -102,7 +102,7 @@ test("trigger, pause and remove a schedule; requeue and discard quarantined rows
   await page.goto("/ui/outbox");
   await button(page, "Discard").nth(1).click();
   await page.keyboard.press("Enter");
-  await page.getByText("Row discarded").waitFor();
+  await page.getByText("Row 2 discarded").waitFor();
   sql(server, "shop.db", "UPDATE acta_outbox SET payload = id");
   await button(page, "Requeue").first().click();
   await page.getByText("Quarantine of").waitFor({ state: "detached" });

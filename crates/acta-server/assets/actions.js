@@ -3,12 +3,15 @@
 //   data-post, data-delete   the route
 //   data-body                the request, as JSON
 //   data-confirm             the consequence to confirm first
-//   data-bulk                the verb of a bulk action, whose matches are counted first
+//   data-note                the confirmation asks for a note instead of a reason
+//   data-bulk                the name of a bulk action, with % for its jobs, which are counted first
+//   data-target              what the jobs of a bulk action have in common
 //   data-done, data-then     the message to show or the page to open afterwards
 
 import { api, parseExactly, root } from "./api.js";
 import { count, find, onClick, toast, whileBusy } from "./dom.js";
 import { refresh } from "./live.js";
+import { clearSelection, selectedIds } from "./selection.js";
 
 /**
  * Resolves to the fields to add to the request, or to null if the user declines.
@@ -20,9 +23,10 @@ async function confirm(button, action = button.innerText) {
   if (!button.dataset.confirm) return {};
   const dialog = find("#confirm", HTMLDialogElement);
   const accept = find(".primary", HTMLElement, dialog);
-  const reason = find("input", HTMLInputElement, dialog);
+  const reason = find("[name=reason]", HTMLInputElement, dialog);
   find("h2", HTMLElement, dialog).textContent = `${action}?`;
   find("p", HTMLElement, dialog).textContent = button.dataset.confirm;
+  find("#confirm-reason", HTMLElement).textContent = `${"note" in button.dataset ? "Note" : "Reason"} (optional)`;
   accept.textContent = action;
   accept.classList.toggle("danger", button.matches(".danger"));
   reason.value = dialog.returnValue = "";
@@ -38,23 +42,49 @@ async function post(button) {
   const confirmed = await confirm(button);
   if (!confirmed) return;
   const result = await api("POST", path, { ...parseExactly(body), ...confirmed });
-  toast(result?.cancelRequested ? "The robot was asked to stop" : done);
+  toast(result?.cancelRequested && path.endsWith("/cancel") ? `${done.replace(/ cancelled$/, "")}: the robot was asked to stop` : done);
   await refresh();
+}
+
+/**
+ * Confirms a bulk action. If only some of the matches were cancelled, the user may leave those out.
+ * @param {HTMLElement} button
+ * @param {{matched: number, cancelled: number}} counts
+ */
+async function confirmBulk(button, { matched, cancelled }) {
+  const option = find("#confirm-cancelled", HTMLElement);
+  const box = find("input", HTMLInputElement, option);
+  const action = () => (button.dataset.bulk ?? "").replace("%", count(matched - (box.checked ? cancelled : 0), "job"));
+  box.checked = false;
+  box.onchange = () => {
+    find("#confirm-title", HTMLElement).textContent = `${action()}?`;
+    find("#confirm .primary", HTMLElement).textContent = action();
+  };
+  const were = `${cancelled.toLocaleString("en")} that ${cancelled === 1 ? "was" : "were"} cancelled`;
+  find("span", HTMLElement, option).textContent = `Leave out the ${were}`;
+  option.hidden = cancelled === 0;
+  const confirmed = await confirm(button, action());
+  option.hidden = true;
+  return confirmed && { confirmed, leavesOutCancelled: box.checked };
 }
 
 /** @param {HTMLElement} button */
 async function postInBulk(button) {
-  const { post: path = "", body = "{}", bulk: verb = "" } = button.dataset;
+  const { post: path = "", body = "{}", target } = button.dataset;
   const request = JSON.parse(body);
-  const { matched, at } = await api("POST", path, { ...request, dryRun: true });
-  if (matched === 0) return toast(`There is no matching job to ${verb.toLowerCase()}`, "warn");
-  const confirmed = await confirm(button, `${verb} ${count(matched, "job")}`);
-  if (!confirmed) return;
+  if (!request.filter) request.ids = selectedIds();
+  const { matched, cancelled, at } = await api("POST", path, { ...request, dryRun: true });
+  if (matched === 0) return toast("There is no matching job that allows this", "warn");
+  const offersChoice = request.filter && request.filter.status !== "cancelled";
+  const answer = await confirmBulk(button, { matched, cancelled: offersChoice ? cancelled : 0 });
+  if (!answer) return;
 
   // Jobs that were added after the count are left alone.
-  if (!request.filter.until || Date.parse(request.filter.until) > Date.parse(at)) request.filter.until = at;
-  const { changed, refused, refusals } = await api("POST", path, { ...request, ...confirmed });
-  const summary = `${count(changed, "job")} changed`;
+  if (request.filter && !(Date.parse(request.filter.until) <= Date.parse(at))) request.filter.until = at;
+  if (answer.leavesOutCancelled) request.filter.cancelled = false;
+  const { changed, refused, refusals } = await api("POST", path, { ...request, ...answer.confirmed });
+  const summary = `${count(changed, "job")} changed${target ? `: ${target}` : ""}`;
+  clearSelection();
   if (refused) toast(`${summary}, ${refused} refused. The first: ${refusals[0].detail}`, "warn");
   else toast(summary);
   await refresh();

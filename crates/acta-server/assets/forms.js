@@ -65,6 +65,7 @@ const senders = {
 
   limit(form, path) {
     const { limit, ...fields } = JSON.parse(toJson(form));
+    form.dataset.done = `${form.dataset.done?.split(":")[0]}: ${limit}`;
     // An empty partition is sent too: it names the jobs without a value.
     return api("PUT", `${path}/limits/${limit}`, { ...fields, partition: new FormData(form).get("partition") });
   },
@@ -78,7 +79,8 @@ const senders = {
   },
 
   async download(form, path) {
-    const response = await request("GET", `${path}&format=${new FormData(form).get("format")}`);
+    const fields = new URLSearchParams([...new FormData(form)].map(([name, value]) => [name, String(value)]));
+    const response = await request("GET", `${path}&${fields}`);
     download(await response.blob(), response.headers.get("Content-Disposition")?.split('"')[1] ?? "jobs");
   },
 };
@@ -91,7 +93,7 @@ function clearError(form) {
 
 /** @param {HTMLFormElement} form */
 async function submit(form) {
-  const { kind = "", path = "", done } = form.dataset;
+  const { kind = "", path = "" } = form.dataset;
   clearError(form);
   try {
     await senders[kind](form, path);
@@ -104,13 +106,14 @@ async function submit(form) {
     if (!form.closest("[open]")) toast(message, "bad");
     if (field instanceof HTMLElement) {
       field.ariaInvalid = "true";
+      field.closest("details")?.setAttribute("open", "");
       field.focus();
     }
     return;
   }
   form.closest("dialog")?.close();
-  if (done) {
-    toast(done);
+  if (form.dataset.done) {
+    toast(form.dataset.done);
     await refresh();
   }
 }
@@ -130,13 +133,8 @@ onClick("[data-open]", (button) => {
     if (values[input.name]) input.value = values[input.name];
   }
   clearError(form);
+  form.dispatchEvent(new Event("opening", { bubbles: true }));
   dialog.showModal();
 });
 
 onClick("[data-close]", (button) => button.closest("dialog")?.close());
-
-// Empty filters stay out of the URL.
-document.querySelector("form.filters")?.addEventListener("formdata", (event) => {
-  const { formData } = /** @type {FormDataEvent} */ (event);
-  for (const [name, value] of [...formData]) if (value === "") formData.delete(name);
-});

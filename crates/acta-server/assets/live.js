@@ -65,7 +65,7 @@ function apply(response, page, isAutomatic) {
 /** Updates the page. After a user's action this happens even while live updates are paused. */
 export async function refresh(isAutomatic = false) {
   const started = performance.now();
-  if (isAutomatic && started < restUntil) return;
+  if (isAutomatic && (started < restUntil || live?.hasAttribute("data-still"))) return;
   const request = ++latestRequest;
   restUntil = Infinity;
   const options = { headers: { Accept: "text/html" }, signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) };

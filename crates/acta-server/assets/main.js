@@ -1,6 +1,8 @@
 // The entry point of every page, and the controls in the sidebar.
 
 import "./actions.js";
+import "./editor.js";
+import "./filters.js";
 import "./forms.js";
 import "./json-view.js";
 import "./log.js";

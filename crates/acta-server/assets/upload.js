@@ -4,7 +4,18 @@ import { api, parseExactly, request } from "./api.js";
 import { count, element, find, messageOf, toast } from "./dom.js";
 import { refresh } from "./live.js";
 
-/** @typedef {{count: number, items: Record<string, any>[], notes: string[], warnings: string[]}} Preview */
+/**
+ * @typedef {object} Preview
+ * @property {number} count
+ * @property {number} new
+ * @property {number} replaced
+ * @property {number} skipped
+ * @property {{reason: string, count: number, index: number, key?: string}[]} skipReasons
+ * @property {Record<string, any>[]} items
+ * @property {string[]} columns
+ * @property {string[]} notes
+ * @property {string[]} warnings
+ */
 
 const TYPING_PAUSE_MS = 300;
 const MAX_COLUMNS = 50;
@@ -19,8 +30,11 @@ const chosenFile = (form) => find("[type=file]", HTMLInputElement, form).files?.
 /** @param {HTMLFormElement} form */
 function options(form) {
   const query = new URLSearchParams();
-  for (const { name, value, type, checked, dataset } of form.querySelectorAll("input")) {
+  const isJson = /\.(jsonl?|ndjson)$/i.test(chosenFile(form)?.name ?? "");
+  for (const { name, value, defaultValue, type, checked, dataset } of form.querySelectorAll("input")) {
     if (!name || !value || (type === "checkbox" && !checked)) continue;
+    // The remembered columns belong to tables.
+    if (isJson && ["map", "keep"].includes(name) && value === defaultValue) continue;
     if (name === "keep") value.split(",").forEach((column) => query.append(name, column.trim()));
     else query.append(name, dataset.field ? `${dataset.field}=${value}` : value);
   }
@@ -53,7 +67,6 @@ function table(items) {
   const payloads = items.map(({ payload }) => (JSON.stringify(payload).startsWith("{") ? payload : { payload }));
   const fields = [...new Set(items.flatMap(Object.keys))].filter((name) => name !== "payload");
   const columns = [...new Set(payloads.flatMap(Object.keys))].slice(0, MAX_COLUMNS);
-  suggest("#columns", columns);
 
   /** @type {(tag: string, values: unknown[]) => HTMLElement} */
   const row = (tag, values) => {
@@ -75,17 +88,24 @@ function table(items) {
  * @param {HTMLFormElement} form
  * @param {Preview} preview
  */
-function show(form, { count: total, items, notes, warnings }) {
+function show(form, { count: total, new: added, replaced, skipped, skipReasons, items, columns, notes, warnings }) {
   const extent = total > items.length ? `the first ${items.length} of ` : "";
+  const outcome = Object.entries({ new: added, replaced, skipped }).map(([name, rows]) => `${rows.toLocaleString("en")} ${name}`);
+  const reasons = skipReasons.map(({ reason, count: rows, index, key }) => {
+    const first = key ?? `item ${index + 1}`;
+    return `skipping ${rows === 1 ? first : `${count(rows, "row")}, such as ${first}`}: ${reason}`;
+  });
+  suggest("#columns", columns);
   find("#preview", HTMLElement).replaceChildren(
     element("h3", {}, `Preview of ${extent}${count(total, "item")}`),
-    ...notes.map((note) => element("p", { class: "muted sentence" }, withLabels(form, note))),
+    element("p", { id: "outcome" }, element("strong", {}, outcome.join(", "))),
+    ...[...notes, ...reasons].map((note) => element("p", { class: "muted sentence" }, withLabels(form, note))),
     ...warnings.map((warning) => element("p", { class: "notice warn sentence" }, withLabels(form, warning))),
     total ? table(items) : "",
   );
   const button = find(".primary", HTMLButtonElement, form);
-  button.textContent = `Add ${count(total, "item")}`;
-  button.disabled = total === 0;
+  button.textContent = replaced ? `Replace ${count(replaced, "item")}${added ? ` and add ${added}` : ""}` : `Add ${count(added, "item")}`;
+  button.disabled = added + replaced === 0;
 }
 
 /** @param {HTMLFormElement} form */
@@ -116,10 +136,16 @@ function invalidate(form) {
  * @param {string} path
  */
 export async function upload(form, path) {
-  /** @type {{items: {created: boolean}[]}} */
-  const { items } = await api("POST", `${path}/items?${options(form)}`, chosenFile(form), { "Idempotency-Key": version });
-  const added = items.filter((item) => item.created).length;
-  toast(`Added ${count(added, "item")}${added < items.length ? `; ${items.length - added} already existed` : ""}`);
+  const url = `${path}/items?${options(form)}&remember=true`;
+  /** @type {{items: {created: boolean, replaced?: boolean}[]}} */
+  const { items } = await api("POST", url, chosenFile(form), { "Idempotency-Key": version });
+  const [added, replaced] = [items.filter((item) => item.created).length, items.filter((item) => item.replaced).length];
+  const rest = items.length - added - replaced;
+  const parts = [replaced && `replaced ${count(replaced, "failed item")}`, (added || !replaced) && `added ${count(added, "item")}`];
+  const summary = `${parts.filter(Boolean).join(" and ")} in ${path.split("/").at(-1)}`;
+  toast(`${summary[0].toUpperCase()}${summary.slice(1)}${rest ? `; ${rest} already existed` : ""}`);
+  // The dialog must be closed, or the refresh leaves it without the remembered options.
+  form.closest("dialog")?.close();
   await refresh();
 }
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
-use acta::ops::{QueueList, SummaryOptions};
-use acta::outbox::{OutboxStats, Source};
+use acta::internal::grants::{Right, Scope};
+use acta::ops::{Alert, QueueList, QueueSummary, RecentAttempts, SummaryOptions, Trend};
+use acta::outbox::Source;
 use acta_core::{Family, Name, Result, Timestamp};
 use acta_ops::outbox::OutboxStatus;
 use axum::extract::State;
@@ -16,7 +17,7 @@ use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::auth::Tokens;
+use crate::auth::{Caller, Tokens};
 use crate::polls::Polls;
 use crate::problem::Problem;
 
@@ -56,6 +57,7 @@ pub(crate) struct App {
     pub(crate) polls: Polls,
     pub(crate) file_tasks: Arc<Semaphore>,
     queues: Cached<QueueList>,
+    trends: Cached<Vec<Trend>>,
     outboxes: Cached<Vec<OutboxStatus>>,
     waiting: Arc<Semaphore>,
 }
@@ -72,6 +74,7 @@ impl App {
             has_seen_tokens: std::sync::OnceLock::new(),
             polls: Polls::default(),
             queues: Cached::default(),
+            trends: Cached::default(),
             outboxes: Cached::default(),
             file_tasks: Arc::new(Semaphore::new(MAX_FILE_TASKS)),
             waiting: Arc::new(Semaphore::new(MAX_WAITING)),
@@ -95,8 +98,30 @@ impl App {
         self.queues.get(max_age, self.ledger.queues(SummaryOptions::default())).await
     }
 
+    /// The last hour of all queues.
+    pub(crate) async fn trends(&self, max_age: Duration) -> Result<Arc<Vec<Trend>>> {
+        self.trends.get(max_age, self.ledger.trends(RecentAttempts::MINUTES)).await
+    }
+
+    /// The alerts that a caller may see, urgent ones first. `queues` are those that the caller sees.
+    pub(crate) async fn alerts(
+        &self,
+        caller: &Caller,
+        queues: &[QueueSummary],
+        trends: &[Trend],
+    ) -> Result<Vec<Alert>> {
+        let mut alerts = self.ledger.alerts_of(queues, trends).await?;
+        alerts.retain(|alert| alert.queue.as_ref().is_some_and(|queue| caller.sees(queue)));
+        if caller.may(Right::Read, Scope::Ledger) {
+            alerts.extend(self.outboxes(SECOND).await?.iter().flat_map(OutboxStatus::alerts));
+        }
+        Alert::sort(&mut alerts);
+        Ok(alerts)
+    }
+
     pub(crate) async fn outboxes(&self, max_age: Duration) -> Result<Arc<Vec<OutboxStatus>>> {
-        let statuses = join_all(self.config.outboxes.iter().map(|(name, source)| outbox_status(name, &**source)));
+        let statuses =
+            join_all(self.config.outboxes.iter().map(|(name, source)| OutboxStatus::read(name.as_str(), &**source)));
         self.outboxes.get(max_age, async { Ok(statuses.await) }).await
     }
 
@@ -109,15 +134,6 @@ impl App {
             )
         })
     }
-}
-
-async fn outbox_status(name: &Name, source: &dyn Source) -> OutboxStatus {
-    let error = match timeout(PROBE_TIMEOUT, source.standing()).await {
-        Ok(Ok(stats)) => return OutboxStatus::of(name.as_str(), stats),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "the database is not answering".into(),
-    };
-    OutboxStatus { error: Some(error), ..OutboxStatus::of(name.as_str(), OutboxStats::default()) }
 }
 
 /// A value that concurrent requests load once. An error is shared too, so that they do not time out one by one.

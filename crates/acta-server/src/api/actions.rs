@@ -1,10 +1,10 @@
 //! Operator actions on one job, or on all that match a filter.
 
 use acta::internal::grants::{Right, Scope};
-use acta::ops::{BulkOutcome, JobView, Selection};
+use acta::ops::{Amendment, BulkOutcome, JobAction, Jobs, Selection};
 use acta_core::store::{Action, Operated};
 use acta_core::{Error, JobId, Name, Timestamp};
-use acta_ops::filter::{Filter, failure_group};
+use acta_ops::filter::Filter;
 use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -13,23 +13,29 @@ use utoipa::ToSchema;
 use super::OPERATOR;
 use super::robots::ItemResult;
 use super::route::{Route, route};
-use crate::app::AppState;
+use crate::app::{App, AppState};
 use crate::auth::{Access, Caller};
 use crate::extract::{Body, Job, Path};
 use crate::problem::{Problem, Reply};
 
 /// How many ids a bulk response lists.
 const LISTED: usize = 100;
+const MAX_IDS: usize = 1_000;
 
 pub(super) fn routes() -> Vec<Route> {
-    const ACTION: &str = "{action:cancel|pause|resume|restart|postpone|reprioritise|signal}";
+    const ACTION: &str = "{action:cancel|pause|resume|restart|postpone|reprioritise|signal|handle|reopen}";
     vec![
         route(&format!("POST /jobs/{{id}}/{ACTION}"), Access::Queue(Right::Signal), one, "Act on a job")
             .body::<ActionRequest>()
             .returns::<ActionResult>(),
-        route(&format!("POST /jobs/bulk/{ACTION}"), OPERATOR, bulk, "Act on every job that matches a filter")
-            .body::<ActionRequest>()
-            .returns::<BulkResult>(),
+        route(
+            &format!("POST /jobs/bulk/{ACTION}"),
+            OPERATOR,
+            bulk,
+            "Act on every job that matches a filter, or on a list of jobs",
+        )
+        .body::<ActionRequest>()
+        .returns::<BulkResult>(),
     ]
 }
 
@@ -41,7 +47,7 @@ struct Named {
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct ActionRequest {
-    /// Recorded in the job's history.
+    /// Recorded in the job's history. For `handle`, it is the note.
     reason: Option<String>,
     /// For `cancel`: end a running job now instead of asking its robot to stop.
     #[serde(default)]
@@ -52,11 +58,16 @@ struct ActionRequest {
     priority: Option<u8>,
     /// For `signal`: its name.
     name: Option<Name>,
-    /// For `signal`.
+    /// For `signal`: its data. For `restart` of one job: its new payload.
     payload: Option<acta_core::Json>,
-    /// Required in bulk, with at least one condition.
+    /// With a new payload: refuse unless the job still has this fence, and so has not run since it was read.
+    fence: Option<u64>,
+    /// In bulk: at least one condition.
     filter: Option<Filter>,
-    /// In bulk: only the failures of this group on the dashboard's failures page.
+    /// In bulk, instead of a filter: up to 1,000 jobs.
+    #[serde(default, deserialize_with = "crate::extract::at_most::<MAX_IDS, _, _>")]
+    ids: Vec<JobId>,
+    /// The earlier name of `filter.group`.
     failure_group: Option<String>,
     /// In bulk: only count the matches.
     #[serde(default)]
@@ -80,13 +91,16 @@ impl ActionRequest {
             ("priority", self.priority.is_some(), "reprioritise"),
             ("name", self.name.is_some(), "signal"),
             ("payload", self.payload.is_some(), "signal"),
+            ("fence", self.fence.is_some(), "restart with a payload"),
         ];
         fields.into_iter().filter(|(_, is_given, of)| *is_given && *of != action).map(|(name, ..)| name).collect()
     }
 
-    fn action(&self, name: &str, now: Timestamp) -> Result<Action, Problem> {
+    fn action(&self, name: &str, now: Timestamp) -> Result<JobAction, Problem> {
         let missing = |field| Problem::invalid(field, format!("{name} needs {field}"));
-        Ok(match name {
+        Ok(JobAction::Operate(match name {
+            "handle" => return Ok(Amendment::Handle.into()),
+            "reopen" => return Ok(Amendment::Reopen.into()),
             "cancel" => Action::Cancel { force: self.force },
             "pause" => Action::Pause,
             "resume" => Action::Resume,
@@ -103,7 +117,23 @@ impl ActionRequest {
                 payload: self.payload.clone().unwrap_or_else(acta_core::Json::null),
             },
             _ => return Err(Error::not_found("action", name).into()),
-        })
+        }))
+    }
+
+    async fn select(&self, app: &App, caller: &Caller, jobs: &Jobs, action: &JobAction) -> Result<Selection, Problem> {
+        let mut filter = self.filter.clone().unwrap_or_default();
+        filter.group = filter.group.or(self.failure_group.clone());
+        match (self.ids.is_empty(), filter.selects()) {
+            (true, true) => {
+                Ok(jobs.select(caller.query(app, &filter, 1)?.without_payloads(), action, |_| true).await?)
+            }
+            (true, false) => Err(Problem::invalid("filter", "give a filter with at least one condition, or ids")),
+            (false, _) if filter != Filter::default() => Err(Problem::invalid("ids", "give a filter or ids, not both")),
+            (false, _) => {
+                let may_operate = |queue: &_| caller.may(Right::Operate, Scope::Queue(queue));
+                Ok(jobs.select_ids(&self.ids, action, |job| may_operate(&job.namespace)).await?)
+            }
+        }
     }
 }
 
@@ -112,15 +142,19 @@ async fn one(
     caller: Caller,
     Job(found): Job,
     Path(named): Path<Named>,
-    Body(request): Body<ActionRequest>,
+    Body(mut request): Body<ActionRequest>,
 ) -> Reply<ActionResult> {
     if named.action != "signal" {
         caller.require(Right::Operate, Scope::Queue(&found.namespace))?;
     }
-    if request.dry_run || request.filter.is_some() || request.failure_group.is_some() {
-        return Err(Problem::invalid("body", "dryRun, filter and failureGroup belong to /jobs/bulk"));
+    if request.dry_run || request.filter.is_some() || request.failure_group.is_some() || !request.ids.is_empty() {
+        return Err(Problem::invalid("body", "dryRun, filter, ids and failureGroup belong to /jobs/bulk"));
     }
-    let (action, ignored) = (request.action(&named.action, app.now())?, request.ignored(&named.action));
+    let action = match request.payload.take_if(|_| named.action == "restart") {
+        Some(payload) => Amendment::Correct { payload, fence: request.fence.take() }.into(),
+        None => request.action(&named.action, app.now())?,
+    };
+    let ignored = request.ignored(&named.action);
     let operated = caller.acting(&app, request.reason.as_deref())?.jobs().apply(found.id(), &action).await?;
     Ok(Json(ActionResult { operated, ignored }))
 }
@@ -129,6 +163,8 @@ async fn one(
 struct BulkResult {
     /// The matching jobs whose state allows the action.
     matched: usize,
+    /// How many of those were cancelled. `filter.cancelled` can leave them out.
+    cancelled: usize,
     changed: usize,
     refused: usize,
     /// The first 100 matches.
@@ -150,16 +186,13 @@ async fn bulk(
 ) -> Reply<BulkResult> {
     let (at, ignored) = (app.now(), request.ignored(&named.action));
     let (action, jobs) = (request.action(&named.action, at)?, caller.acting(&app, request.reason.as_deref())?.jobs());
-    let filter = request.filter.filter(|filter| *filter != Filter::default());
-    let filter = filter.ok_or_else(|| Problem::invalid("filter", "give a filter with at least one condition"))?;
-    let is_in_group = |job: &JobView| request.failure_group.is_none() || request.failure_group == failure_group(job);
-    let Selection { targets, mut unreadable, .. } =
-        jobs.select(caller.query(&app, &filter, 1)?.without_payloads(), &action, is_in_group).await?;
+    let selection = request.select(&app, &caller, &jobs, &action).await?;
+    let (cancelled, Selection { targets, mut unreadable, .. }) = (selection.cancelled(), selection);
     unreadable.pop().map_or(Ok(()), Err)?;
     let ids = targets.iter().take(LISTED).map(|target| target.id.clone()).collect();
     let matched = targets.len();
     let BulkOutcome { changed, refused, refusals, .. } =
         if request.dry_run { BulkOutcome::default() } else { jobs.apply_all(targets, &action).await? };
     let refusals = refusals.into_iter().map(|(id, error)| ItemResult::of(&id, Err(error))).collect();
-    Ok(Json(BulkResult { matched, changed, refused, ids, refusals, at, ignored }))
+    Ok(Json(BulkResult { matched, cancelled, changed, refused, ids, refusals, at, ignored }))
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use acta::internal::grants::Right;
+use acta::internal::grants::{Right, Scope};
 use acta::internal::sha256;
-use acta::ops::{AddOutcome, AddRequest};
-use acta_core::Family;
+use acta::ops::{self, AddOutcome, AddPreview, ImportMapping};
+use acta_core::Namespace;
 use acta_core::policy::MAX_ENQUEUED;
 use acta_ops::import::{self, Format, Imported, Options, Syntax};
 use acta_ops::items::{NewItem, Preview};
@@ -26,13 +26,22 @@ use crate::problem::{Problem, Reply};
 const PREVIEWED: usize = 20;
 
 pub(super) fn routes() -> Vec<Route> {
-    let upload = |route: Route| route.query::<ImportParams>().body::<NewItems>().accepts(&["text/csv", JSONL, XLSX]);
+    let upload = |route: Route| {
+        route.query::<ImportParams>().query::<Intent>().body::<NewItems>().accepts(&["text/csv", JSONL, XLSX])
+    };
     vec![
         upload(route("POST Q/items", Access::Queue(Right::Add), add, "Add items, all or none; creates the queue"))
             .header("Idempotency-Key", "A repeated request with the same key adds nothing and returns the same ids.")
             .returns::<AddOutcome>(),
         upload(route("POST Q/items/preview", Access::Queue(Right::Add), preview, "Show what an upload would add"))
             .returns::<PreviewedItems>(),
+        route(
+            "GET Q/items/mapping",
+            Access::Queue(Right::Add),
+            mapping,
+            "Get the import options that the queue remembers",
+        )
+        .returns::<ImportMapping>(),
     ]
 }
 
@@ -56,6 +65,8 @@ struct ImportParams {
     delimiter: Option<String>,
     encoding: Option<String>,
     header_row: Option<u64>,
+    /// The headings of a table that has none, separated by commas.
+    columns: Option<String>,
     /// `dmy`, `mdy` or a pattern such as `%d.%m.%y`.
     date_format: Option<String>,
     /// The zone of times that have none.
@@ -66,12 +77,38 @@ struct ImportParams {
     job_name: Option<String>,
 }
 
+#[derive(Clone, Copy, Default, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", default)]
+struct Intent {
+    /// Correct and restart the failed items that the rows stand for, and skip the rows of other existing items. It needs the
+    /// right to operate.
+    replace_failed: bool,
+    /// Keep `map`, `keep`, `dateFormat`, `timezone`, `unique` and `jobName` for later files.
+    remember: bool,
+    /// Use those of them that are not given from the last file that was remembered.
+    remembered: bool,
+}
+
+impl Intent {
+    fn take(params: &mut Params, caller: &Caller, queue: &Namespace) -> Result<Self, Problem> {
+        let intent: Self = params.take(&["replaceFailed", "remember", "remembered"])?;
+        if intent.replace_failed {
+            caller.require(Right::Operate, Scope::Queue(queue))?;
+        }
+        Ok(intent)
+    }
+}
+
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 struct PreviewedItems {
     count: usize,
+    #[serde(flatten)]
+    outcome: AddPreview,
     /// The first 20.
     items: Vec<Preview>,
+    /// The headings of a table.
+    columns: Vec<String>,
     /// Which columns became fields.
     notes: Vec<String>,
     warnings: Vec<String>,
@@ -83,35 +120,70 @@ async fn add(
     Queue(namespace): Queue,
     uri: Uri,
     IdempotencyKey(key): IdempotencyKey,
-    params: Params,
+    mut params: Params,
     upload: Upload,
 ) -> Reply<AddOutcome> {
-    let Imported { jobs, warnings, .. } = read(&app, namespace.family(), params, &upload).await?;
-    let mut request = AddRequest::new(jobs);
+    let (queue, intent) =
+        (caller.acting(&app, None)?.queue_at(&namespace), Intent::take(&mut params, &caller, &namespace)?);
+    let (mut imported, mapping) = read(&app, &queue, intent, params, &upload).await?;
+    let mut request = imported.request(intent.replace_failed);
     if let Some(key) = key {
         let digest = sha256(sha256(&upload.bytes) + uri.query().unwrap_or_default());
         request = request.idempotent(&format!("{} {key}", caller.name()), &digest);
     }
-    let mut outcome = app.ledger.queue_at(&namespace).add(request).await?;
-    outcome.warnings.splice(..0, warnings);
+    let mut outcome = queue.add(request).await?;
+    if intent.remember {
+        outcome.warnings.extend(imported.remember(&queue, &mapping).await);
+    }
+    outcome.warnings.splice(..0, imported.warnings);
     Ok(Json(outcome))
 }
 
-async fn preview(State(app): AppState, Queue(queue): Queue, params: Params, upload: Upload) -> Reply<PreviewedItems> {
-    let Imported { jobs, notes, warnings } = read(&app, queue.family(), params, &upload).await?;
-    Ok(Json(PreviewedItems {
-        count: jobs.len(),
-        items: jobs.into_iter().take(PREVIEWED).map(Preview::from).collect(),
-        notes,
-        warnings,
-    }))
+async fn preview(
+    State(app): AppState,
+    caller: Caller,
+    Queue(namespace): Queue,
+    mut params: Params,
+    upload: Upload,
+) -> Reply<PreviewedItems> {
+    let (queue, intent) = (app.ledger.queue_at(&namespace), Intent::take(&mut params, &caller, &namespace)?);
+    let (mut imported, _) = read(&app, &queue, intent, params, &upload).await?;
+    let (count, items) =
+        (imported.jobs.len(), imported.jobs.iter().take(PREVIEWED).cloned().map(Preview::from).collect());
+    let mut outcome = queue.preview(&imported.request(intent.replace_failed)).await?;
+    let Imported { columns, notes, mut warnings, .. } = imported;
+    warnings.append(&mut outcome.warnings);
+    Ok(Json(PreviewedItems { count, outcome, items, columns, notes, warnings }))
 }
 
-async fn read(app: &App, family: Family, mut params: Params, upload: &Upload) -> Result<Imported, Problem> {
+async fn mapping(State(app): AppState, Queue(queue): Queue) -> Reply<ImportMapping> {
+    Ok(Json(app.ledger.queue_at(&queue).mapping().await?.unwrap_or_default()))
+}
+
+/// The items, and the mapping by which they were read.
+async fn read(
+    app: &App,
+    queue: &ops::Queue,
+    intent: Intent,
+    mut params: Params,
+    upload: &Upload,
+) -> Result<(Imported, ImportMapping), Problem> {
+    let family = queue.namespace().family();
     let for_files = params.names().filter(|name| !["unique", "jobName"].contains(name));
     let warnings = for_files.map(|name| format!("ignored {name}: it applies only to files")).collect();
-    let ImportParams { map, keep, sheet, delimiter, encoding, header_row, date_format, timezone, unique, job_name } =
-        ImportParams { map: params.take_all("map"), keep: params.take_all("keep"), ..params.parse()? };
+    let ImportParams {
+        map,
+        keep,
+        sheet,
+        delimiter,
+        encoding,
+        header_row,
+        columns,
+        date_format,
+        timezone,
+        unique,
+        job_name,
+    } = ImportParams { map: params.take_all("map"), keep: params.take_all("keep"), ..params.parse()? };
     let (defaults, now) = (NewItem { unique, name: job_name, ..NewItem::default() }, app.now());
     let format = match upload.media_type.as_str() {
         "application/json" if !upload.bytes.trim_ascii_start().starts_with(b"[") => {
@@ -123,7 +195,10 @@ async fn read(app: &App, family: Family, mut params: Params, upload: &Upload) ->
                 .into_iter()
                 .enumerate()
                 .map(|(index, item)| job(item).map_err(|error| error.at(index)));
-            return Ok(Imported { jobs: jobs.collect::<Result<_, _>>()?, warnings, ..Imported::default() });
+            return Ok((
+                Imported { jobs: jobs.collect::<Result<_, _>>()?, warnings, ..Imported::default() },
+                ImportMapping::default(),
+            ));
         }
         "application/json" | "application/jsonl" | "application/x-jsonlines" | JSONL => Some(Format::Jsonl),
         "text/csv" | "text/tab-separated-values" => Some(Format::Csv),
@@ -136,12 +211,13 @@ async fn read(app: &App, family: Family, mut params: Params, upload: &Upload) ->
             return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail));
         }
     };
-    let options = Options {
+    let mut options = Options {
         format,
         sheet,
         delimiter,
         encoding,
         header_row,
+        columns: columns.iter().flat_map(|list| list.split(',')).map(|name| name.trim().into()).collect(),
         map,
         keep,
         date_format,
@@ -149,7 +225,15 @@ async fn read(app: &App, family: Family, mut params: Params, upload: &Upload) ->
         defaults,
         syntax: Syntax::QueryParameters,
     };
+    let remembered = queue.mapping().await?;
+    if let Some(mapping) = remembered.clone().filter(|_| intent.remembered) {
+        options.fill_from(mapping);
+    }
+    let mapping = options.mapping();
     let (bytes, permit) = (upload.bytes.clone(), Arc::clone(&app.file_tasks).acquire_owned().await);
     let task = tokio::task::spawn_blocking(move || (import::read(&mut &bytes[..], &options, family, now), permit).0);
-    task.await.map_err(Problem::internal)?.map_err(|error| Problem::invalid("body", error.to_string()))
+    let mut imported =
+        task.await.map_err(Problem::internal)?.map_err(|error| Problem::invalid("body", error.to_string()))?;
+    imported.check_intent(intent.replace_failed, remembered.as_ref(), Syntax::QueryParameters);
+    Ok((imported, mapping))
 }

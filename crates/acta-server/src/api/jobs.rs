@@ -1,8 +1,7 @@
 //! Reading jobs.
 
-use acta::ops::{Diagnosis, JobView};
+use acta::ops::{Diagnosis, HistoryEntry, JobView, ScanProgress};
 use acta_core::Item;
-use acta_core::history::Entry;
 use acta_ops::filter::Filter;
 use acta_ops::import::Format;
 use acta_store::internal::health::Recurring;
@@ -31,7 +30,7 @@ pub(super) fn routes() -> Vec<Route> {
             .produces(&["text/csv", XLSX, JSONL]),
         route("GET /jobs/{id}", Access::ReadOwn, show, "Get a job").returns::<Item>(),
         route("GET /jobs/{id}/history", Access::ReadOwn, history, "List a job's failures, waits and operator actions")
-            .lists::<Entry>(),
+            .lists::<HistoryEntry>(),
         route("GET /jobs/{id}/explanation", Access::ReadOwn, explain, "Explain why a job is not running")
             .returns::<Diagnosis>(),
         route("GET /jobs/{id}/steps", Access::ReadOwn, steps, "List a job's saved steps").lists::<Step>(),
@@ -64,12 +63,7 @@ impl Paging {
     }
 
     /// A page of jobs and the cursor of the next. A cursor is valid only with its filter.
-    pub(crate) async fn fetch(
-        &self,
-        app: &App,
-        caller: &Caller,
-        filter: &Filter,
-    ) -> Result<(Vec<JobView>, Option<String>), Problem> {
+    pub(crate) async fn fetch(&self, app: &App, caller: &Caller, filter: &Filter) -> Result<ItemPage, Problem> {
         let mut query = caller.query(app, filter, self.limit()?)?;
         let digest = &acta::internal::sha256(serde_json::json!(filter).to_string())[..8];
         if let Some(cursor) = &self.cursor {
@@ -82,23 +76,25 @@ impl Paging {
             static MISSING: Recurring = Recurring::new("a queue is missing from a job list");
             MISSING.warn(&error);
         }
-        Ok((page.jobs, page.next.map(|row| format!("{digest}{row:x}"))))
+        Ok(ItemPage { items: page.jobs, next: page.next.map(|row| format!("{digest}{row:x}")), scanned: page.scanned })
     }
 }
 
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct ItemPage {
+pub(crate) struct ItemPage {
     #[schema(value_type = Vec<Item>)]
-    items: Vec<JobView>,
-    /// Null on the last page.
-    next: Option<String>,
+    pub(crate) items: Vec<JobView>,
+    /// Null on the last page. A search may have another page after an empty one.
+    pub(crate) next: Option<String>,
+    /// How far the search got, if it had to check jobs one by one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) scanned: Option<ScanProgress>,
 }
 
 async fn page(app: &App, caller: &Caller, queue: Option<String>, mut params: Params) -> Reply<ItemPage> {
     let (paging, filter): (_, Filter) = (Paging::take(&mut params)?, params.parse()?);
-    let (items, next) = paging.fetch(app, caller, &Filter { queue: queue.or(filter.queue), ..filter }).await?;
-    Ok(Json(ItemPage { items, next }))
+    Ok(Json(paging.fetch(app, caller, &Filter { queue: queue.or(filter.queue), ..filter }).await?))
 }
 
 async fn all(State(app): AppState, caller: Caller, params: Params) -> Reply<ItemPage> {
@@ -136,8 +132,8 @@ async fn show(Job(found): Job<true>) -> Json<JobView> {
     Json(found)
 }
 
-async fn history(State(app): AppState, Job(found): Job) -> Reply<List<Entry>> {
-    Ok(list(app.ledger.jobs().history(found.id()).await?))
+async fn history(State(app): AppState, Job(found): Job) -> Reply<List<HistoryEntry>> {
+    Ok(list(app.ledger.jobs().history(found.id()).await?.into_iter().map(Into::into)))
 }
 
 async fn explain(State(app): AppState, Job(found): Job) -> Reply<Diagnosis> {

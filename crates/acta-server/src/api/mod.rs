@@ -3,8 +3,10 @@
 mod actions;
 mod adding;
 mod drains;
+pub(crate) mod failures;
 pub(crate) mod jobs;
 mod limits;
+mod metrics;
 mod monitoring;
 mod outbox;
 mod queues;
@@ -28,12 +30,13 @@ const OPERATOR: Access = Access::Queue(Right::Operate);
 const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 const JSONL: &str = "application/x-ndjson";
 
-fn sections() -> [(&'static str, Vec<Route>); 10] {
+fn sections() -> [(&'static str, Vec<Route>); 11] {
     [
         ("Adding items", adding::routes()),
         ("Robots", robots::routes()),
         ("Jobs", jobs::routes()),
         ("Job actions", actions::routes()),
+        ("Failures and alerts", failures::routes()),
         ("Queues and lanes", queues::routes()),
         ("Limits", limits::routes()),
         ("Drains", drains::routes()),
@@ -65,6 +68,7 @@ pub(crate) static OPENAPI: LazyLock<Value> = LazyLock::new(|| {
     for (name, schema) in json!(acta::Attributes::schema())["properties"].as_object().into_iter().flatten() {
         document["components"]["schemas"]["Item"]["properties"][name] = schema.clone();
     }
+    document["components"]["schemas"]["Item"]["properties"]["handled"] = json!(acta::ops::Handled::schema());
     document
 });
 

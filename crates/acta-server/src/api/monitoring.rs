@@ -1,14 +1,12 @@
-//! Health, metrics, workers and the event stream.
+//! Health, workers, the audit log and the event stream.
 
 use std::convert::Infallible;
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use acta::internal::grants::Right;
 use acta::ops::QueueSummary;
 use acta::ops::{AuditPage, WorkerStatus};
 use acta_core::Namespace;
-use acta_ops::outbox::OutboxStatus;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -41,7 +39,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Stream an event each second: `queues` with the counts if they changed, else `tick`",
         )
         .produces(&["text/event-stream"]),
-        route("GET /metrics", Access::Global(Right::Metrics), metrics, "Get Prometheus metrics")
+        route("GET /metrics", Access::Global(Right::Metrics), super::metrics::render, "Get Prometheus metrics")
             .produces(&["text/plain"]),
         route("GET /healthz", Access::Public, async || "ok\n", "Check that the process is alive")
             .produces(&["text/plain"]),
@@ -96,54 +94,4 @@ async fn events(State(app): AppState, caller: Caller) -> Result<Response, Proble
         Some((Ok::<_, Infallible>(Event::default().event(name).data(data)), (shared, current)))
     });
     Ok(([("x-accel-buffering", "no")], Sse::new(stream)).into_response())
-}
-
-/// Label values are validated names, so they need no escaping.
-async fn metrics(State(app): AppState) -> Result<Response, Problem> {
-    let (queues, outboxes) = (app.queues(SECOND).await?, app.outboxes(SECOND).await?);
-    let is_writable = app.check_writable().await.map_err(hidden).is_ok();
-    let mut text = app.config.metrics.as_ref().map(|render| render()).unwrap_or_default();
-    let mut gauge = |name: &str, help: &str, samples: Vec<(String, u64)>| {
-        let _ = writeln!(text, "# HELP acta_{name} {help}\n# TYPE acta_{name} gauge");
-        for (labels, value) in samples {
-            let _ = writeln!(text, "acta_{name}{{{labels}}} {value}");
-        }
-    };
-    let by_state = queues.queues.iter().flat_map(|queue| {
-        acta_core::State::ALL.map(|state| {
-            (format!("namespace=\"{}\",state=\"{state}\"", queue.namespace), queue.count(|other| other == state))
-        })
-    });
-    let by_queue = |value: fn(&QueueSummary) -> u64| {
-        queues.queues.iter().map(|queue| (format!("namespace=\"{}\"", queue.namespace), value(queue))).collect()
-    };
-    let by_outbox = |value: fn(&OutboxStatus) -> u64| {
-        outboxes.iter().map(|outbox| (format!("outbox=\"{}\"", outbox.source), value(outbox))).collect()
-    };
-    let age = |queue: &QueueSummary| {
-        queue.activity.as_ref().and_then(|activity| activity.oldest_eligible_age_ms).unwrap_or(0).unsigned_abs() / 1_000
-    };
-    gauge("ledger_writable", "1 if the ledger takes writes.", vec![(String::new(), is_writable.into())]);
-    gauge("jobs", "Jobs by state.", by_state.collect());
-    gauge("oldest_eligible_age_seconds", "Age of the oldest job that could be claimed.", by_queue(age));
-    gauge("queue_paused", "1 if the queue is paused.", by_queue(|queue| queue.paused.into()));
-    gauge("workers", "Live workers.", by_queue(|queue| queue.workers().filter(|worker| !worker.lost).count() as u64));
-    gauge(
-        "unreadable_queues",
-        "Queue files that cannot be parsed.",
-        vec![(String::new(), queues.unreadable.len() as u64)],
-    );
-    gauge("outbox_up", "1 if the outbox can be read.", by_outbox(|outbox| outbox.error.is_none().into()));
-    gauge(
-        "outbox_waiting_rows",
-        "Rows not yet delivered.",
-        by_outbox(|outbox| outbox.pending + outbox.parked + outbox.deferred),
-    );
-    gauge("outbox_quarantined_rows", "Rows in quarantine.", by_outbox(|outbox| outbox.quarantined));
-    gauge(
-        "outbox_lag_seconds",
-        "Age of the oldest undelivered row.",
-        by_outbox(|outbox| outbox.lag_ms.unsigned_abs() / 1_000),
-    );
-    Ok(([("content-type", "text/plain; version=0.0.4")], text).into_response())
 }

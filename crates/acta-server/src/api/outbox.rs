@@ -16,7 +16,7 @@ use super::{List, list};
 use crate::app::{App, AppState};
 use crate::auth::{Access, Caller};
 use crate::extract::{Body, Params, Path};
-use crate::problem::Reply;
+use crate::problem::{Problem, Reply};
 
 const MAX_ROWS: usize = 100;
 
@@ -82,6 +82,8 @@ struct RowIds {
     #[serde(deserialize_with = "crate::extract::at_most::<MAX_ROWS, _, _>")]
     ids: Vec<i64>,
     reason: Option<String>,
+    /// To requeue one row with a corrected payload.
+    payload: Option<acta_core::Json>,
 }
 
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -98,11 +100,18 @@ async fn release<const DISCARD: bool>(
     Path(Named { name }): Path<Named>,
     Body(body): Body<RowIds>,
 ) -> Reply<Released> {
+    if body.payload.is_some() && (DISCARD || body.ids.len() != 1) {
+        return Err(Problem::invalid("payload", "a payload belongs to the requeue of one row"));
+    }
     let (source, ledger) = (source(&app, &name)?, caller.acting(&app, body.reason.as_deref())?);
     let rows = source
         .quarantined(&QuarantineFilter { ids: Some(body.ids), limit: MAX_ROWS, ..QuarantineFilter::default() })
         .await?;
     let quarantine = ledger.quarantine(name.as_str(), source);
-    let released = if DISCARD { quarantine.discard(&rows).await? } else { quarantine.requeue(&rows).await? };
+    let released = match (&body.payload, &rows[..]) {
+        (Some(payload), [row]) => quarantine.correct(row, payload).await?,
+        _ if DISCARD => quarantine.discard(&rows).await?,
+        _ => quarantine.requeue(&rows).await?,
+    };
     Ok(Json(Released { done: released.done, arrived: released.arrived }))
 }

@@ -1,6 +1,6 @@
 //! The page of one job.
 
-use acta::ops::{Cause, CauseCode, JobView, SummaryOptions};
+use acta::ops::{Amendment, Cause, CauseCode, JobAction, JobView, SummaryOptions};
 use acta_core::store::{Action, Found};
 use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as LifecycleState, Timestamp};
 use askama::Template;
@@ -8,8 +8,7 @@ use axum::extract::State;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::attention::has_worker;
-use super::format::{JobExt, JsonExt, QueueExt, TimeExt, encode};
+use super::format::{JobExt, JsonExt, QueueExt, TextExt, TimeExt, encode};
 use super::lanes::optional;
 use super::page::{Page, Rendered, render};
 use super::timeline::Timeline;
@@ -35,8 +34,18 @@ struct JobPage {
 }
 
 impl JobPage {
-    fn allows(&self, action: &Action) -> bool {
-        self.page.may_operate() && action.applies_to(self.job.standing.state)
+    fn allows(&self, action: impl Into<JobAction>) -> bool {
+        self.page.may_operate() && action.into().applies_to(&self.job)
+    }
+
+    /// A job that can be restarted is corrected instead. Beside a copy, it could be booked twice.
+    fn offers_copy(&self) -> bool {
+        self.page.may_add() && !JobAction::Operate(Action::Restart).applies_to(&self.job)
+    }
+
+    /// Makes the page replace a card that it otherwise leaves alone.
+    fn version_of(value: &Json) -> i64 {
+        acta_core::rules::digest(value)
     }
 
     fn lane_path(&self) -> Option<String> {
@@ -90,7 +99,7 @@ async fn causes(app: &App, found: &JobView) -> Result<Vec<(Cause, Vec<Job>)>> {
         if matches!(cause.code, CauseCode::NoWorker | CauseCode::NoName) {
             let queue = app.ledger.queue_at(&found.namespace).summary(SummaryOptions::default()).await?;
             // An unregistered robot is at work, and may claim any name.
-            if queue.workers().all(|worker| worker.lost) && has_worker(app, &queue).await? {
+            if queue.workers().all(|worker| worker.lost) && queue.has_worker(&app.ledger).await? {
                 continue;
             }
         }

@@ -1,8 +1,8 @@
-//! The pages that are plain lists: queues, schedules, workers, drains and outboxes.
+//! The pages that are plain lists: queues, schedules, workers, drains, outboxes and the audit log.
 
 use acta::internal::drains::{Drain, DrainState};
 use acta::internal::grants::{Right, Scope};
-use acta::ops::QueueSummary;
+use acta::ops::{AuditPage, QueueSummary};
 use acta::outbox::QuarantineFilter;
 use acta_core::Timestamp;
 use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
@@ -11,7 +11,7 @@ use askama::Template;
 use axum::extract::State;
 use serde::Deserialize;
 
-use super::format::{CountExt, MillisExt, QueueExt, TimeExt};
+use super::format::{CountExt, MillisExt, QueueExt, TextExt, TimeExt};
 use super::page::{Page, Rendered, render};
 use super::summary::{HOUR, SummaryExt, visible};
 use crate::app::{AppState, SECOND};
@@ -20,8 +20,7 @@ use crate::extract::Params;
 
 const MAX_DRAINS: usize = 100;
 const QUARANTINE_PAGE: usize = 25;
-/// A schedule whose tick is later than this has no scheduler.
-const OVERDUE_MS: i64 = 10_000;
+const AUDIT_PAGE: usize = 100;
 
 #[derive(Template)]
 #[template(path = "queues.html")]
@@ -42,12 +41,6 @@ struct SchedulesPage {
     page: Page,
     now: Timestamp,
     schedules: Vec<ScheduleView>,
-}
-
-impl SchedulesPage {
-    fn is_overdue(&self, schedule: &ScheduleView) -> bool {
-        schedule.next.first().is_some_and(|tick| self.now.since_ms(*tick) > OVERDUE_MS)
-    }
 }
 
 pub(super) async fn schedules(State(app): AppState, page: Page, caller: Caller) -> Rendered {
@@ -119,4 +112,22 @@ pub(super) async fn outbox(State(app): AppState, page: Page, caller: Caller, par
         outboxes.push((status.clone(), rows.iter().map(QuarantinedRow::of).collect()));
     }
     render(&OutboxPage { page, now: app.now(), outboxes })
+}
+
+#[derive(Template)]
+#[template(path = "audit.html")]
+struct AuditLogPage {
+    page: Page,
+    log: AuditPage,
+    is_first: bool,
+}
+
+pub(super) async fn audit(State(app): AppState, page: Page, caller: Caller, mut params: Params) -> Rendered {
+    caller.require(Right::Read, Scope::Ledger)?;
+    let cursor = params.take_all("cursor").pop();
+    render(&AuditLogPage {
+        page,
+        log: app.ledger.audit_log(cursor.as_deref(), AUDIT_PAGE).await?,
+        is_first: cursor.is_none(),
+    })
 }

@@ -1,7 +1,6 @@
 //! The dashboard. Pages are rendered here; their actions call the JSON API.
 
 mod assets;
-mod attention;
 mod chart;
 mod failures;
 mod format;
@@ -46,6 +45,7 @@ pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
         .route("/ui/workers", get(lists::workers))
         .route("/ui/drains", get(lists::drains))
         .route("/ui/outbox", get(lists::outbox))
+        .route("/ui/audit", get(lists::audit))
         .route("/ui/api", get(reference::show))
         .route("/ui/{*unknown}", get(async || Problem::new(StatusCode::NOT_FOUND, "there is no such page")))
         .merge(lab::router())

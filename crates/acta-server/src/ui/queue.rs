@@ -2,7 +2,7 @@
 
 use acta::internal::drains::{self, Drain, DrainState};
 use acta::internal::grants::Right;
-use acta::ops::{LanePage, LimitView, QueueSummary, SummaryOptions};
+use acta::ops::{ImportMapping, LanePage, LimitView, QueueSummary, SummaryOptions};
 use acta_core::policy::{MAX_LOST_LEASES, RETENTION, TOMBSTONE};
 use acta_core::{Backoff, Label, Name, Namespace, Span, Timestamp};
 use askama::Template;
@@ -10,7 +10,6 @@ use axum::extract::State;
 use futures_util::future::try_join_all;
 use serde::Deserialize;
 
-use super::attention::needs_worker;
 use super::chart::{Chart, Range, charts};
 use super::format::{CountExt, JobExt, MillisExt, QueueExt, TimeExt};
 use super::lanes::Lane;
@@ -33,7 +32,8 @@ struct QueuePage {
     namespace: Namespace,
     queue: QueueSummary,
     needs_worker: bool,
-    charts: [Chart; 3],
+    charts: Vec<Chart>,
+    mapping: ImportMapping,
     lanes: Vec<Lane>,
     next_lane: Option<Label>,
     limits: Vec<LimitView>,
@@ -99,7 +99,7 @@ pub(super) async fn show(
 ) -> Rendered {
     let query: Query = params.parse()?;
     let handle = app.ledger.queue_at(&namespace);
-    let queue = handle.summary(SummaryOptions::activity(query.range.minutes())).await?;
+    let queue = handle.summary(SummaryOptions::default()).await?;
     let (views, next_lane) = if let Some(lane) = &query.lane {
         (Vec::from_iter(handle.lanes().get(lane.as_str()).await?), None)
     } else {
@@ -112,8 +112,9 @@ pub(super) async fn show(
     drains.truncate(RECENT_DRAINS);
     let page = page.about(&namespace);
     render(&QueuePage {
-        needs_worker: needs_worker(&app, &queue).await?,
-        charts: charts(std::slice::from_ref(&queue), query.range),
+        needs_worker: queue.needs_worker(&app.ledger).await?,
+        charts: charts(&[&handle.trend(query.range.minutes()).await?], query.range),
+        mapping: if page.may_add() { handle.mapping().await?.unwrap_or_default() } else { ImportMapping::default() },
         processors: caller.processors(&app, if page.may_operate() { Right::Operate } else { Right::Add }),
         limits: handle.limits().list().await?,
         now: app.now(),

@@ -32,11 +32,25 @@ pub(super) struct Count {
     pub(super) hint: &'static str,
     pub(super) state: State,
     pub(super) value: u64,
+    /// Whether the list must leave out handled failures.
+    hides_handled: bool,
+}
+
+impl Count {
+    /// The query string that lists the jobs.
+    pub(super) fn query(&self) -> String {
+        format!("status={}{}", self.state, if self.hides_handled { "&handled=false" } else { "" })
+    }
+
+    /// Whether a narrow table shows it.
+    pub(super) fn is_essential(&self) -> bool {
+        matches!(self.state, State::Ready | State::Failed)
+    }
 }
 
 pub(super) fn counts(queues: &[QueueSummary]) -> [Count; 7] {
     let total = |state| queues.iter().map(|queue| queue.count(|other| other == state)).sum();
-    let count = |label, hint, state| Count { label, hint, state, value: total(state) };
+    let count = |label, hint, state| Count { label, hint, state, value: total(state), hides_handled: false };
     let (claimed, running) = (total(State::Claimed), total(State::Running));
     let busiest = if claimed > running { State::Claimed } else { State::Running };
     [
@@ -45,33 +59,21 @@ pub(super) fn counts(queues: &[QueueSummary]) -> [Count; 7] {
         count("Blocked", "behind a lane's head", State::Blocked),
         count("Scheduled", "delayed or retrying", State::Scheduled),
         count("Waiting", "for a signal", State::Waiting),
-        count("Failed", "no more retries", State::Failed),
+        Count {
+            value: queues.iter().map(QueueSummary::open_failures).sum(),
+            hides_handled: queues.iter().any(|queue| queue.handled > 0),
+            ..count("Failed", "no more retries", State::Failed)
+        },
         count("Succeeded", "within retention", State::Succeeded),
     ]
 }
 
 pub(super) trait SummaryExt {
     fn counts(&self) -> [Count; 7];
-    fn live_workers(&self) -> u64;
-    /// Whether something claims jobs. Robots and drains need not be registered workers.
-    fn has_claims(&self) -> bool;
-    fn oldest_ready_ms(&self) -> Option<i64>;
 }
 
 impl SummaryExt for QueueSummary {
     fn counts(&self) -> [Count; 7] {
         counts(std::slice::from_ref(self))
-    }
-
-    fn live_workers(&self) -> u64 {
-        self.workers().filter(|worker| !worker.lost).count() as u64
-    }
-
-    fn has_claims(&self) -> bool {
-        self.activity.iter().any(|activity| activity.rates.this_minute.claimed + activity.rates.last_minute.claimed > 0)
-    }
-
-    fn oldest_ready_ms(&self) -> Option<i64> {
-        self.activity.as_ref()?.oldest_eligible_age_ms
     }
 }

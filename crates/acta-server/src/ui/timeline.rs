@@ -1,8 +1,9 @@
 //! A job's history, merged with the times that only its row records.
 
+use acta::ops::HistoryEntry;
 use acta_core::history::{Entry, EventKind};
 use acta_core::job::Exception;
-use acta_core::{Job, Label, State, Timestamp};
+use acta_core::{Job, Json, Label, State, Timestamp};
 
 use super::format::MillisExt;
 
@@ -21,12 +22,14 @@ pub(super) struct Event {
     pub(super) tone: &'static str,
     pub(super) actor: Option<Label>,
     pub(super) detail: Option<String>,
+    /// For a correction.
+    pub(super) previous_payload: Option<Json>,
     /// The time since the previous event.
     pub(super) gap: Option<String>,
 }
 
 fn event(at: Timestamp, title: &str, tone: &'static str) -> Event {
-    Event { at, title: title.into(), tone, actor: None, detail: None, gap: None }
+    Event { at, title: title.into(), tone, actor: None, detail: None, previous_payload: None, gap: None }
 }
 
 impl Timeline {
@@ -46,6 +49,11 @@ impl Timeline {
         events.extend(
             state.finished_at.filter(|_| state.state == State::Succeeded).map(|at| event(at, "Succeeded", "good")),
         );
+        events.extend(job.handled().map(|mark| Event {
+            actor: mark.actor.clone(),
+            detail: mark.note.clone(),
+            ..event(mark.at, "Marked as handled", "good")
+        }));
         events.sort_by_key(|event| event.at);
         let mut previous = None;
         for event in &mut events {
@@ -57,6 +65,7 @@ impl Timeline {
 
 impl From<Entry> for Event {
     fn from(entry: Entry) -> Self {
+        let HistoryEntry { entry, previous_payload, .. } = entry.into();
         let (title, tone) = match entry.event {
             EventKind::Failed => ("Failed", "bad"),
             EventKind::Retried => ("Attempt failed", "bad"),
@@ -72,6 +81,7 @@ impl From<Entry> for Event {
             EventKind::Resumed => ("Resumed", "accent"),
             EventKind::Reprioritised => ("Priority changed", "neutral"),
             EventKind::Postponed => ("Rescheduled", "neutral"),
+            EventKind::Restarted if previous_payload.is_some() => ("Corrected and restarted", "accent"),
             EventKind::Restarted => ("Restarted", "accent"),
             EventKind::Signalled => ("Signal received", "accent"),
         };
@@ -81,6 +91,6 @@ impl From<Entry> for Event {
         };
         let exception = entry.exception.and_then(|json| serde_json::from_str::<Exception>(json.as_str()).ok());
         let detail = entry.reason.or(exception.map(|exception| exception.message));
-        Self { actor: entry.actor, detail, ..event(entry.at, &title, tone) }
+        Self { actor: entry.actor, detail, previous_payload, ..event(entry.at, &title, tone) }
     }
 }

@@ -7,6 +7,7 @@ mod board;
 mod delivery;
 mod limits;
 mod moves;
+mod relay_steps;
 mod replay;
 mod sandbox;
 mod scan;
@@ -31,7 +32,7 @@ use moves::Move;
 use tours::{Step, TOURS, Topic, Tour};
 
 const MAX_MOVES: usize = 150;
-const ASSETS: Assets = embed!["lab/lab.css", "lab/lab.js", "lab/motion.js"];
+const ASSETS: Assets = embed!["lab/lab.css", "lab/lab.js", "lab/motion.js", "lab/reveal.js"];
 
 /// Routes under `/ui/lab`, open to every caller who may read.
 pub(super) fn router() -> Router<Arc<App>> {

@@ -46,10 +46,19 @@ pub(super) enum WorkerMove {
 
 #[derive(Clone, Copy)]
 pub(super) enum ShopMove {
-    Stage { group: &'static Group, misspelled: bool },
+    Stage {
+        group: &'static Group,
+        misspelled: bool,
+    },
     Commit,
     Rollback,
-    Relay { crashes: bool },
+    Relay {
+        crashes: bool,
+    },
+    /// The three steps of a delivery, one at a time.
+    Claim,
+    Send,
+    Delete,
     Requeue,
 }
 
@@ -81,6 +90,9 @@ impl Move {
             ["rollback"] => shop(ShopMove::Rollback),
             ["relay"] => shop(ShopMove::Relay { crashes: false }),
             ["crash"] => shop(ShopMove::Relay { crashes: true }),
+            ["take"] => shop(ShopMove::Claim),
+            ["send"] => shop(ShopMove::Send),
+            ["delete"] => shop(ShopMove::Delete),
             ["requeue"] => shop(ShopMove::Requeue),
             ["slots", slots] if tour.topic == Topic::Limits => {
                 slots.parse().ok().filter(|slots| (1..=MAX_SLOTS).contains(slots)).map(Self::Slots)

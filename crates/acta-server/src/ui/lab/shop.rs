@@ -9,6 +9,7 @@ use acta_core::{Error, Result};
 use rusqlite::{Connection, params};
 use tempfile::TempDir;
 
+use super::relay_steps::Claimed;
 use super::sandbox::QUEUE;
 use super::tours::Group;
 
@@ -26,6 +27,8 @@ pub(super) struct Shop {
     directory: TempDir,
     /// The orders of the open transaction.
     pub(super) uncommitted: Vec<String>,
+    /// The rows that a relay is delivering step by step.
+    pub(super) claimed: Vec<Claimed>,
     is_retry_due: bool,
 }
 
@@ -37,12 +40,15 @@ pub(super) struct Row {
     pub(super) status: &'static str,
     pub(super) refusals: u32,
     pub(super) error: String,
+    /// What a delivery in progress means for it.
+    pub(super) remark: Option<String>,
 }
 
 impl Row {
     pub(super) fn tone(&self) -> &'static str {
         match self.status {
             "pending" => "ready",
+            "claimed" => "claimed",
             "parked" => "blocked",
             "quarantined" => "bad",
             _ => "warn",
@@ -54,7 +60,7 @@ impl Shop {
     pub(super) fn create() -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("acta-lab-").tempdir().map_err(unavailable)?;
         let db = Connection::open(directory.path().join(FILE)).map_err(unavailable)?;
-        let shop = Self { db, directory, uncommitted: Vec::new(), is_retry_due: false };
+        let shop = Self { db, directory, uncommitted: Vec::new(), claimed: Vec::new(), is_retry_due: false };
         let outbox = Dialect::Sqlite.ddl(&TableName::default());
         shop.execute(&format!("PRAGMA synchronous = OFF; PRAGMA journal_mode = WAL; {outbox} {SCHEMA}"))?;
         Ok(shop)
@@ -94,6 +100,8 @@ impl Shop {
         if self.rows()?.len() > self.uncommitted.len() {
             self.require_write_lock()?;
         }
+        // This relay takes over from one that was in the middle of a delivery.
+        self.claimed.clear();
         if std::mem::take(&mut self.is_retry_due) {
             self.execute("UPDATE acta_outbox SET until_ms = 0 WHERE status = 1")?;
         }
@@ -140,23 +148,26 @@ impl Shop {
             let name = row.get(0)?;
             let status = match row.get(3)? {
                 _ if self.uncommitted.contains(&name) => "uncommitted",
+                _ if self.claimed.iter().any(|claimed| claimed.name == name) => "claimed",
                 0 => "pending",
                 1 => "deferred",
                 2 => "parked",
                 _ => "quarantined",
             };
-            Ok(Row { name, job: row.get(1)?, lane: row.get(2)?, status, refusals: row.get(4)?, error: row.get(5)? })
+            let lane: Option<String> = row.get(2)?;
+            let remark = self.remark(&name, lane.as_deref()).filter(|_| matches!(status, "claimed" | "pending"));
+            Ok(Row { name, job: row.get(1)?, lane, status, refusals: row.get(4)?, error: row.get(5)?, remark })
         })
     }
 
-    fn require_write_lock(&self) -> Result<()> {
+    pub(super) fn require_write_lock(&self) -> Result<()> {
         if self.uncommitted.is_empty() {
             return Ok(());
         }
         Err(Error::conflict("SQLite allows one writer at a time; commit or roll back first"))
     }
 
-    fn source(&self) -> Result<Arc<dyn Source>> {
+    pub(super) fn source(&self) -> Result<Arc<dyn Source>> {
         outbox::open(&format!("sqlite:{}", self.directory.path().join(FILE).display()), &TableName::default())
     }
 

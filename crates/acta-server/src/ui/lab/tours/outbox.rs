@@ -36,10 +36,27 @@ const STEPS: &[Step] = &[
             orders, but the ledger has no jobs yet and no handler has run.",
     },
     Step {
-        title: "The relay delivers in order",
+        title: "The relay claims a row",
+        moves: "take.take",
+        text: "The relay takes the oldest row, A1. The row stays in the table and holds its lane, so A2 cannot \
+            pass it. This relay takes one row at a time; a real one takes a batch, in the same order.",
+    },
+    Step {
+        title: "It commits the job",
+        moves: "send",
+        text: "The ledger saves the job A1 under the row's delivery key. For a moment, A1 is in both databases, \
+            and its row still holds the lane.",
+    },
+    Step {
+        title: "Only then it deletes the row",
+        moves: "delete",
+        text: "The job is safe in the ledger, so the row can go. That frees the lane in the outbox.",
+    },
+    Step {
+        title: "The next row follows",
         moves: "relay",
-        text: "The relay commits both jobs to the ledger and only then deletes their rows. It does not wait for \
-            a handler: A2 is delivered before A1 has started.",
+        text: "A2 takes the same three steps. The relay does not wait for a handler: A2 is delivered before A1 \
+            has started.",
     },
     Step {
         title: "The ledger takes over",
