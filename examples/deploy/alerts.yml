@@ -23,6 +23,37 @@ groups:
         annotations:
           summary: "A job in {{ $labels.namespace }} has waited over 15 minutes; run orchestrator jobs explain"
 
+      - alert: ActaFailureRate
+        expr: >
+          max by (namespace) (acta_recent_attempts{outcome="failed"})
+            >= 0.1 * sum by (namespace) (max by (namespace, outcome) (acta_recent_attempts{outcome=~"failed|succeeded"}))
+          and max by (namespace) (acta_recent_attempts{outcome="failed"}) >= 5
+          and max by (namespace) (acta_open_failures) >= 5
+        for: 1m
+        annotations:
+          summary: "A tenth or more of the recent jobs in {{ $labels.namespace }} failed; run orchestrator jobs failures"
+
+      - alert: ActaRetryStorm
+        expr: >
+          max by (namespace) (acta_recent_attempts{outcome="retried"})
+            >= 0.5 * sum by (namespace) (max by (namespace, outcome) (acta_recent_attempts))
+          and max by (namespace) (acta_recent_attempts{outcome="retried"}) >= 10
+          and max by (namespace) (acta_jobs{state!~"succeeded|failed|cancelled"}) > 0
+        for: 1m
+        annotations:
+          summary: "Half or more of the recent attempts in {{ $labels.namespace }} were retried; run orchestrator jobs failures"
+
+      - alert: ActaScheduleFailed
+        expr: max by (schedule) (acta_schedule_failed) == 1
+        annotations:
+          summary: "The latest job of the schedule {{ $labels.schedule }} failed"
+
+      - alert: ActaScheduleIsOverdue
+        expr: min by (schedule) (acta_schedule_overdue) == 1
+        for: 2m
+        annotations:
+          summary: "No scheduler is firing {{ $labels.schedule }}; start a server that declares it, or remove it"
+
       - alert: ActaLedgerErrors
         expr: sum by (instance) (rate(acta_call_failures_total[5m])) > 0.1
         for: 10m

@@ -76,6 +76,10 @@ impl Jobdef {
                 &error,
                 text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default(),
             );
+            let tracked = serde_path_to_error::deserialize::<_, Self>(&mut serde_json::Deserializer::from_str(&text));
+            let field = tracked.err().map(|error| error.path().to_string());
+            let field = field.filter(|field| error.is_data() && field != "." && !why.contains(field.as_str()));
+            let why = field.map_or(why.clone(), |field| format!("{field}: {why}"));
             let message = format!("{shown}: line {}, column {}: {why}", error.line(), error.column());
             CliError::new(Exit::Usage, message).hint(format!("{consequence}; fix the file and run it again"))
         })?;

@@ -25,6 +25,7 @@ pub(crate) struct Settings {
     root: PathBuf,
     address: Address,
     pub(crate) outboxes: Vec<OutboxSettings>,
+    pub(crate) webhooks: Vec<WebhookSettings>,
     clock: Arc<dyn Clock>,
     origins: Vec<(&'static str, String, Origin)>,
 }
@@ -59,6 +60,22 @@ struct SettingsFile {
     database_url: Option<String>,
     #[serde(default)]
     outbox: Vec<OutboxSettings>,
+    #[serde(default)]
+    webhook: Vec<WebhookSettings>,
+}
+
+/// A URL to which `serve` sends alerts.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WebhookSettings {
+    pub(crate) name: acta::Name,
+    pub(crate) url: String,
+    pub(crate) secret: Option<String>,
+    /// The environment variable that has the secret.
+    pub(crate) secret_env: Option<String>,
+    #[serde(default)]
+    pub(crate) alerts: Vec<acta::ops::AlertKind>,
+    pub(crate) delay: Option<acta_core::Span>,
 }
 
 /// An outbox that `serve` relays.
@@ -133,13 +150,20 @@ impl Settings {
             ("provider", provider, provider_from),
             ("ledger", address.to_string(), ledger_from),
         ];
-        Ok(Self { root, address, clock: Arc::new(SystemClock), origins, outboxes: file.outbox })
+        Ok(Self { root, address, clock: Arc::new(SystemClock), origins, outboxes: file.outbox, webhooks: file.webhook })
     }
 
     /// Settings for a SQLite ledger in `root`, ignoring flags, the environment and the settings file.
     pub(crate) fn temporary(root: PathBuf) -> Self {
         let address = Address::Sqlite(root.join("acta.db"));
-        Self { root, address, outboxes: Vec::new(), clock: Arc::new(SystemClock), origins: Vec::new() }
+        Self {
+            root,
+            address,
+            outboxes: Vec::new(),
+            webhooks: Vec::new(),
+            clock: Arc::new(SystemClock),
+            origins: Vec::new(),
+        }
     }
 
     fn ledger(&self, store: Arc<dyn Store>) -> Ledger {
@@ -181,7 +205,16 @@ impl Settings {
             ""
         };
         printer.complain(&format!("there is no ledger at {}{hint}", self.address));
-        Ok(self.ledger(Arc::new(MemoryStore::new(Arc::clone(&self.clock), Box::new(Seeded::new(0))))))
+        Ok(self.empty())
+    }
+
+    /// Like [`Settings::open`], without the message about a missing ledger.
+    pub(crate) async fn open_quietly(&self) -> acta_core::Result<Ledger> {
+        if self.address.exists().await? { self.open_with_logs(&self.address).await } else { Ok(self.empty()) }
+    }
+
+    fn empty(&self) -> Ledger {
+        self.ledger(Arc::new(MemoryStore::new(Arc::clone(&self.clock), Box::new(Seeded::new(0)))))
     }
 
     /// Opens a ledger together with the log files that release 0.1.0 kept in its data folder.
@@ -230,9 +263,19 @@ fn read_file(path: &Path) -> Result<SettingsFile> {
             .find('"')
             .zip(cause.rfind('"'))
             .map_or(cause.to_owned(), |(start, end)| format!("{}{}", cause[..start].trim_end(), &cause[end + 1..]));
-        let message = format!("{}: line {line}, column {column}: {cause}", path.display());
+        let source = text.lines().nth(line - 1).unwrap_or_default();
+        let name = source.split_once('=').map(|(name, _)| name.trim()).filter(|name| {
+            name.chars().all(|character| character.is_ascii_lowercase() || character == '_') && !cause.contains(name)
+        });
+        let name = name.map(|name| format!("{name}: ")).unwrap_or_default();
+        let cause = match source.chars().find(|character| matches!(character, '\u{a0}' | '“' | '”' | '„' | '‘' | '’')) {
+            Some('\u{a0}') => format!("{cause}; the line has a non-breaking space, so replace that with an ordinary one"),
+            Some(_) => format!("{cause}; the line has typographic quotes, so replace those with straight ones"),
+            None => acta_ops::text::in_plain_words(&cause),
+        };
+        let message = format!("{}: line {line}, column {column}: {name}{cause}", path.display());
         CliError::new(Exit::Usage, message)
-            .hint("the settings are root, provider, database_url and [[outbox]]; put a Windows path in single quotes")
+            .hint("the settings are root, provider, database_url, [[outbox]] and [[webhook]]; put a Windows path in single quotes")
             .into()
     })
 }

@@ -11,10 +11,11 @@ pub(crate) enum BuildoutCommand {
     /// Add items to a queue and print their ids, one per line
     #[command(after_help = "Examples:
   orchestrator buildout add --queue transactions/invoices --payload '{\"amount\": 120}' --key INV-1 --unique
-  orchestrator buildout add --queue transactions/invoices --from invoices.csv --map key=Reference --dry-run")]
+  orchestrator buildout add --queue transactions/invoices --from invoices.csv --map key=Reference --dry-run
+  orchestrator buildout add --queue transactions/invoices --from report.xlsx --replace-failed")]
     Add(Box<AddArgs>),
     /// List the items of a queue, newest first
-    List(ListArgs),
+    List(Box<ListArgs>),
     /// Claim the next items and print them as JSON; exit with code 4 if there are none
     #[command(after_help = "Example:
   orchestrator buildout claim --queue transactions/invoices --robot robot-1 --lease 30m")]
@@ -73,6 +74,13 @@ pub(crate) struct AddArgs {
     /// Show the items without adding them
     #[arg(long)]
     pub(crate) dry_run: bool,
+
+    /// Correct and restart the failed items that have these keys, or the ids in a report; skip other existing items
+    #[arg(long)]
+    pub(crate) replace_failed: bool,
+
+    #[command(flatten)]
+    pub(crate) why: super::WhyArgs,
 
     /// Lane to add the item to; a lane's items run one at a time, in order
     #[arg(long, value_name = "LANE")]

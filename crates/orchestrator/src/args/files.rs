@@ -28,6 +28,10 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "N", requires = "from", help_heading = "Reading files")]
     pub(crate) header_row: Option<u64>,
 
+    /// Headings for a file that has none, such as key,amount
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', requires = "from", help_heading = "Reading files")]
+    pub(crate) columns: Vec<String>,
+
     /// Format of dates that do not start with the year: dmy, mdy or a pattern such as %d.%m.%y
     #[arg(long, value_name = "FORMAT", requires = "from", help_heading = "Reading files")]
     pub(crate) date_format: Option<String>,
@@ -35,6 +39,14 @@ pub(crate) struct ImportArgs {
     /// Time zone for timestamps without an offset, such as Europe/Berlin
     #[arg(long, value_name = "ZONE", requires = "from", help_heading = "Reading files")]
     pub(crate) timezone: Option<String>,
+
+    /// Keep --map, --keep, --date-format, --timezone, --unique and --name for the queue, as the dashboard does
+    #[arg(long, requires = "from", help_heading = "Reading files")]
+    pub(crate) remember: bool,
+
+    /// Use the options that the queue remembers, where none is given
+    #[arg(long, requires = "from", help_heading = "Reading files")]
+    pub(crate) remembered: bool,
 }
 
 #[derive(Debug, clap::Args)]

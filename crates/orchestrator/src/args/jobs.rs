@@ -8,9 +8,12 @@ use super::operators::WhyArgs;
 #[derive(Debug, Subcommand)]
 pub(crate) enum JobsCommand {
     /// List jobs, newest first
-    #[command(after_help = "Example:
-  orchestrator jobs list --queue transactions/invoices --status failed --since 2h")]
+    #[command(after_help = "Examples:
+  orchestrator jobs list --queue transactions/invoices --status failed --since 2h
+  orchestrator jobs list --search customer=acme --columns customer,amount")]
     List(ListArgs),
+    /// Group the open failures and the retrying jobs by cause
+    Failures(QueueArgs),
     /// Write a report of the matching jobs, with payload and output as columns
     #[command(after_help = "Example:
   orchestrator jobs export --queue transactions/invoices --output report.xlsx")]
@@ -31,9 +34,18 @@ pub(crate) enum JobsCommand {
     /// Resume paused jobs
     Resume(ActArgs),
     /// Requeue failed or cancelled jobs at the end of their queue and lane
+    #[command(after_help = "Examples:
+  orchestrator jobs restart --queue transactions/invoices --status failed --yes
+  orchestrator jobs restart \"$ID\" --payload '{\"amount\": 120}' --reason 'wrong sign'")]
+    Restart(RestartArgs),
+    /// End the delay or back-off of scheduled jobs
+    RunNow(ActArgs),
+    /// Mark failed jobs as handled, with --reason as the note; they leave the failures and cannot be restarted
     #[command(after_help = "Example:
-  orchestrator jobs restart --queue transactions/invoices --status failed --yes")]
-    Restart(ActArgs),
+  orchestrator jobs handle \"$ID\" --reason 'booked by hand'")]
+    Handle(ActArgs),
+    /// Make handled failures open ones again
+    Reopen(ActArgs),
     /// Send a signal to jobs; a job that is not waiting for it yet receives it later
     #[command(after_help = "Example:
   orchestrator jobs signal \"$ID\" --name approved --payload '{\"limit\": 500}'")]
@@ -50,7 +62,7 @@ pub(crate) struct IdArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct ActArgs {
     /// Item ids, or job ids assigned by `run`; omit them to select jobs with filters
-    #[arg(value_name = "ID", conflicts_with_all = ["queue", "transactions", "namespace", "status", "lane", "key", "since", "until", "job_name"])]
+    #[arg(value_name = "ID", conflicts_with_all = ["queue", "transactions", "namespace", "status", "lane", "key", "since", "until", "job_name", "search", "finished_since", "finished_until", "code", "group", "handled", "cancelled"])]
     pub(crate) ids: Vec<String>,
 
     #[command(flatten)]
@@ -66,6 +78,16 @@ pub(crate) struct ActArgs {
 
     #[command(flatten)]
     pub(crate) why: WhyArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RestartArgs {
+    #[command(flatten)]
+    pub(crate) act: ActArgs,
+
+    /// A new payload for one job; its history keeps the old one
+    #[arg(long, value_name = "JSON", requires = "ids")]
+    pub(crate) payload: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -100,6 +122,18 @@ pub(crate) struct ListArgs {
     /// Maximum number of jobs to list
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub(crate) limit: u16,
+
+    /// Members of the payload to show as columns, such as customer,amount
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub(crate) columns: Vec<String>,
+
+    /// Continue a search from where it stopped
+    #[arg(long, value_name = "N")]
+    pub(crate) cursor: Option<u64>,
+
+    /// Search to the oldest job instead of stopping after about half a second
+    #[arg(long)]
+    pub(crate) search_all: bool,
 }
 
 /// Job filters.
@@ -120,15 +154,47 @@ pub(crate) struct FilterArgs {
     #[arg(long, value_name = "KEY")]
     pub(crate) key: Option<String>,
 
-    /// Only jobs created since this timestamp (2026-10-03T09:12:00Z) or within this duration (2h)
+    /// Only jobs created since this date (2026-10-03) or timestamp (2026-10-03T09:12:00Z), or within this duration (2h)
     #[arg(long, value_name = "WHEN")]
     pub(crate) since: Option<String>,
 
-    /// Only jobs created before this timestamp, or more than this duration ago
+    /// Only jobs created before this date or timestamp, or more than this duration ago
     #[arg(long, value_name = "WHEN")]
     pub(crate) until: Option<String>,
 
     /// Only jobs with this name
     #[arg(long, value_name = "NAME")]
     pub(crate) job_name: Option<String>,
+
+    /// Only jobs with this text in their key, payload, output or error, in any letter case; or FIELD=VALUE in the payload
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) search: Option<String>,
+
+    /// Like --since, for the time at which a job finished
+    #[arg(long, value_name = "WHEN")]
+    pub(crate) finished_since: Option<String>,
+
+    /// Like --until, for the time at which a job finished
+    #[arg(long, value_name = "WHEN")]
+    pub(crate) finished_until: Option<String>,
+
+    /// Time zone of the dates in filters, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE")]
+    pub(crate) timezone: Option<String>,
+
+    /// Only jobs whose latest exception has this code
+    #[arg(long, value_name = "CODE")]
+    pub(crate) code: Option<String>,
+
+    /// Only jobs in this group or variant from `jobs failures`
+    #[arg(long, value_name = "ID")]
+    pub(crate) group: Option<String>,
+
+    /// Only failures that are marked as handled, or with false only other jobs
+    #[arg(long, value_name = "BOOL")]
+    pub(crate) handled: Option<bool>,
+
+    /// Only cancelled jobs, or with false only others; in a job queue, the status failed includes them
+    #[arg(long, value_name = "BOOL")]
+    pub(crate) cancelled: Option<bool>,
 }

@@ -15,7 +15,7 @@ use clap::{Parser, Subcommand};
 
 pub(crate) use buildout::{AddArgs, BuildoutCommand, ClaimArgs, FailArgs, Format, HeartbeatArgs, HolderArgs};
 pub(crate) use files::{ExportArgs, ImportArgs};
-pub(crate) use jobs::{ActArgs, FilterArgs, JobsCommand, ListArgs};
+pub(crate) use jobs::{ActArgs, FilterArgs, JobsCommand, ListArgs, RestartArgs};
 pub(crate) use limits::LimitsCommand;
 pub(crate) use operators::{
     BackupArgs, ConfigCommand, CopyArgs, LaneArgs, LaneWhyArgs, LanesCommand, LanesListArgs, MigrateArgs, QueueSetArgs,
@@ -103,6 +103,14 @@ pub(crate) enum Command {
     #[command(after_help = "Example:
   orchestrator drain --queue transactions/invoices --processor jobdefs/invoices.json --robots 4")]
     Drain(DrainArgs),
+    /// List what needs attention: failures, retry storms, late schedules, stuck lanes and queues without a worker
+    Alerts,
+    /// List who paused queues, changed settings, created tokens or handled failures, newest first
+    Audit {
+        /// Maximum number of actions to list
+        #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1000))]
+        limit: u16,
+    },
     /// List, trigger, pause and resume schedules
     #[command(subcommand)]
     Schedules(SchedulesCommand),
@@ -114,7 +122,7 @@ pub(crate) enum Command {
     Jobs(JobsCommand),
     /// Add items to a queue, claim them and report their results
     #[command(subcommand)]
-    Buildout(BuildoutCommand),
+    Buildout(Box<BuildoutCommand>),
     /// Inspect and manage lanes: groups of jobs that run one at a time, in order
     #[command(subcommand)]
     Lanes(LanesCommand),

@@ -1,16 +1,15 @@
-//! `jobs cancel`, `pause`, `resume`, `restart` and `signal`, by id or by filter.
+//! The commands that act on jobs, by id or by filter.
 
 use std::io::{BufRead, IsTerminal, Write};
 
 use acta::Ledger;
-use acta::ops::Target;
+use acta::ops::{Amendment, JobAction, JobView, Target};
 use acta_core::store::{Action, Operated};
-use acta_core::{Error, JobId};
-use acta_ops::filter::Filter;
+use acta_core::{Error, JobId, Json, State};
 use anyhow::Result;
 use serde::Serialize;
 
-use crate::args::ActArgs;
+use crate::args::{ActArgs, RestartArgs};
 use crate::exit::{CliError, Exit, exit_of};
 use crate::printer::Printer;
 use crate::settings::Settings;
@@ -22,7 +21,7 @@ struct ActionOutput<'a> {
     operated: Operated,
 }
 
-pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActArgs, action: Action) -> Result<Exit> {
+pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActArgs, action: JobAction) -> Result<Exit> {
     let by_filter = args.ids.is_empty();
     let mut unreadable = Vec::new();
     let (ledger, targets) = if by_filter {
@@ -55,6 +54,20 @@ pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActAr
     Ok(exit)
 }
 
+pub(super) async fn restart(settings: &Settings, printer: &mut Printer, args: &RestartArgs) -> Result<Exit> {
+    let action = match &args.payload {
+        None => JobAction::Operate(Action::Restart),
+        Some(payload) if args.act.ids.len() == 1 => {
+            Amendment::Correct { payload: Json::new(payload)?, fence: None }.into()
+        }
+        Some(_) => {
+            let hint = "to correct many jobs, edit the file from `jobs export`, and pass it to `buildout add --replace-failed`";
+            return Err(CliError::new(Exit::Usage, "--payload belongs to one job").hint(hint).into());
+        }
+    };
+    act(settings, printer, &args.act, action).await
+}
+
 async fn named(settings: &Settings, printer: &Printer, args: &ActArgs) -> Result<(Ledger, Vec<Target>)> {
     args.ids.iter().try_for_each(|text| JobId::new(text).map(drop))?;
     let (ledger, mut targets) = (settings.open(printer).await?, Vec::<Target>::new());
@@ -72,21 +85,30 @@ async fn filtered(
     settings: &Settings,
     printer: &Printer,
     args: &ActArgs,
-    action: &Action,
+    action: &JobAction,
     unreadable: &mut Vec<Error>,
 ) -> Result<(Ledger, Vec<Target>)> {
-    if args.which.conditions()? == Filter::default() {
-        let hint = "pass job ids, or filter with --queue, --status, --lane, --key or --since";
+    if !args.which.conditions()?.selects() {
+        let hint = "pass job ids, or filter with --queue, --status, --lane, --key, --since, --search or --group";
         return Err(CliError::new(Exit::Usage, "no jobs specified").hint(hint).into());
     }
     let query = args.which.filter(settings, 1)?;
     let ledger = settings.open(printer).await?;
-    let selection = ledger.jobs().select(query.without_payloads(), action, |_| true).await?;
+    let is_affected =
+        |job: &JobView| !matches!(action, JobAction::Operate(Action::Postpone(_))) || job.state() == State::Scheduled;
+    let selection = ledger.jobs().select(query.without_payloads(), action, is_affected).await?;
+    if selection.cancelled() > 0 && args.which.status.as_deref() != Some("cancelled") && args.which.cancelled.is_none()
+    {
+        let (cancelled, all) = (selection.cancelled(), selection.targets.len());
+        printer.complain(&format!(
+            "cancelled jobs among the matches: {cancelled} of {all}; --cancelled false leaves them out"
+        ));
+    }
     unreadable.extend(selection.unreadable);
     Ok((ledger, selection.targets))
 }
 
-fn print_dry_run(printer: &Printer, action: &Action, targets: &[Target]) -> Result<Exit> {
+fn print_dry_run(printer: &Printer, action: &JobAction, targets: &[Target]) -> Result<Exit> {
     for Target { id, state, .. } in targets {
         if printer.is_json() {
             printer.json(&serde_json::json!({ "id": id, "state": state }))?;
@@ -103,7 +125,7 @@ fn jobs(count: usize) -> String {
 }
 
 /// Prompts for confirmation. Fails without a terminal.
-fn is_confirmed(printer: &Printer, action: &Action, count: usize) -> Result<bool> {
+fn is_confirmed(printer: &Printer, action: &JobAction, count: usize) -> Result<bool> {
     let question = format!("{} will be {}", jobs(count), past_tense(action));
     if !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
         let hint = "pass --yes to confirm, or --dry-run to list the jobs";
@@ -118,12 +140,12 @@ fn is_confirmed(printer: &Printer, action: &Action, count: usize) -> Result<bool
     Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
-fn print_result(printer: &Printer, action: &Action, id: &JobId, operated: Operated) -> Result<()> {
+fn print_result(printer: &Printer, action: &JobAction, id: &JobId, operated: Operated) -> Result<()> {
     if printer.is_json() {
         return printer.json(&ActionOutput { id, operated });
     }
     let state = operated.state;
-    if operated.cancel_requested && matches!(action, Action::Cancel { .. } | Action::Skip) {
+    if operated.cancel_requested && matches!(action, JobAction::Operate(Action::Cancel { .. } | Action::Skip)) {
         printer.line(&format!("{id}: cancellation requested; the robot is notified at its next heartbeat"))?;
         printer.complain(&format!("hint: `jobs cancel --force {id}` cancels the job without waiting for the robot"));
     } else if operated.changed {
@@ -143,13 +165,19 @@ fn complain(printer: &Printer, error: &Error) -> Exit {
     exit_of(error)
 }
 
-fn past_tense(action: &Action) -> &'static str {
+fn past_tense(action: &JobAction) -> &'static str {
+    let action = match action {
+        JobAction::Operate(action) => action,
+        JobAction::Amend(Amendment::Handle) => return "marked as handled",
+        JobAction::Amend(Amendment::Reopen) => return "reopened",
+        _ => return "corrected and restarted",
+    };
     match action {
         Action::Cancel { .. } | Action::Skip => "cancelled",
         Action::Pause => "paused",
         Action::Resume => "resumed",
         Action::Reprioritise(_) => "reprioritised",
-        Action::Postpone(_) => "postponed",
+        Action::Postpone(_) => "made due",
         Action::Restart => "restarted",
         Action::Signal { .. } => "signalled",
     }
@@ -160,9 +188,9 @@ pub(super) async fn skip(settings: &Settings, printer: &mut Printer, args: &crat
     let namespace = args.lane.queue.the_namespace()?;
     let lanes = args.why.on(&settings.open(printer).await?)?.queue_at(&namespace).lanes();
     if args.dry_run {
-        return print_dry_run(printer, &Action::Skip, &[lanes.head(&args.lane.lane).await?]);
+        return print_dry_run(printer, &JobAction::Operate(Action::Skip), &[lanes.head(&args.lane.lane).await?]);
     }
     let (head, operated) = lanes.skip(&args.lane.lane).await?;
-    print_result(printer, &Action::Skip, &head.id, operated)?;
+    print_result(printer, &JobAction::Operate(Action::Skip), &head.id, operated)?;
     Ok(Exit::Done)
 }

@@ -53,3 +53,20 @@ fn worker(view: &WorkerStatus) -> Vec<String> {
         view.names.as_ref().map_or("any".into(), |names| names.iter().map(Name::as_str).collect::<Vec<_>>().join(",")),
     ]
 }
+
+/// Prints the last hour's retries and mean times, if a job was claimed or settled in it.
+pub(super) fn print_measures(printer: &Printer, trend: &acta::ops::Trend) -> Result<()> {
+    let (_, measures) = trend.total(60);
+    if measures.waits + measures.runs + measures.retried == 0 {
+        return Ok(());
+    }
+    let mean = |millis: Option<u64>| millis.map_or("-".into(), |millis| super::show::seconds(millis.cast_signed()));
+    let row = vec![
+        "last hour".into(),
+        measures.retried.to_string(),
+        mean(measures.mean_wait_ms()),
+        mean(measures.mean_run_ms()),
+    ];
+    printer.line("")?;
+    printer.table(&["PERIOD", "RETRIED", "MEAN WAIT", "MEAN RUN"], &[row])
+}

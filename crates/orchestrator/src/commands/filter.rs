@@ -9,7 +9,23 @@ use crate::settings::Settings;
 
 impl FilterArgs {
     pub(crate) fn conditions(&self) -> Result<Filter> {
-        let Self { queue, status, lane, key, since, until, job_name } = self.clone();
+        let Self {
+            queue,
+            status,
+            lane,
+            key,
+            since,
+            until,
+            job_name,
+            search,
+            finished_since,
+            finished_until,
+            timezone,
+            code,
+            group,
+            handled,
+            cancelled,
+        } = self.clone();
         Ok(Filter {
             queue: queue.namespace()?.map(|queue| queue.to_string()),
             status,
@@ -18,6 +34,14 @@ impl FilterArgs {
             name: job_name,
             since,
             until,
+            q: search,
+            finished_since,
+            finished_until,
+            code,
+            group,
+            handled,
+            cancelled,
+            timezone,
         })
     }
 

@@ -38,6 +38,11 @@ pub(crate) async fn limits(settings: &Settings, printer: &Printer, command: Limi
     for queue in &queues {
         views.extend(ledger.queue_at(queue).limits().list().await?);
     }
+    for view in &views {
+        view.warning
+            .iter()
+            .for_each(|warning| printer.complain(&format!("warning: limit {}: {warning}", view.limit.name)));
+    }
     printer.list(&views, "no limits", &["NAME", "QUEUE", "JOB", "BY", "ALLOWS", "RUNNING"], row)
 }
 

@@ -1,7 +1,9 @@
 //! `jobs list`
 
+use acta::internal::text::TextExt;
 use acta::ops::JobView;
 use acta_core::{Item, Label};
+use acta_ops::filter::payload_cell;
 use anyhow::Result;
 
 use crate::args::ListArgs;
@@ -12,36 +14,50 @@ use crate::settings::Settings;
 pub(crate) async fn list(settings: &Settings, printer: &mut Printer, args: &ListArgs) -> Result<Exit> {
     let limit = usize::from(args.limit);
     let (mut query, jobs) = (args.which.filter(settings, limit)?, settings.open(printer).await?.jobs());
-    query.without_payloads = !printer.is_json();
-    let (mut listed, mut rows) = (0, Vec::new());
+    query.without_payloads = !printer.is_json() && args.columns.is_empty();
+    query = query.after(args.cursor);
+    let (mut listed, mut scanned, mut rows) = (0, 0, Vec::new());
     // Large jobs come in several pages. One job more than the limit shows that the list is cut.
-    let unreadable = loop {
+    let last = loop {
         let page = jobs.list(query.clone().limit(limit + 1 - listed)).await?;
         for found in page.jobs.iter().take(limit - listed) {
             if printer.is_json() {
                 printer.json(found)?;
             } else {
-                rows.push(row(found));
+                let cell =
+                    |column: &String| payload_cell(found.payload(), column).map_or("-".into(), |text| text.excerpt());
+                rows.push(row(found).into_iter().chain(args.columns.iter().map(cell)).collect());
             }
         }
         listed += page.jobs.len();
-        if listed > limit || page.next.is_none() {
-            break page.unreadable;
+        scanned += page.scanned.map_or(0, |scan| scan.jobs);
+        let is_cut_short = page.scanned.is_some_and(|scan| scan.is_cut_short) && !args.search_all;
+        if listed > limit || page.next.is_none() || is_cut_short {
+            break page;
         }
         query = query.after(page.next);
     };
     if !printer.is_json() {
-        print_table(printer, &rows, listed > limit)?;
+        print_table(printer, &args.columns, &rows, listed > limit)?;
     }
-    Ok(super::unreadable(printer, &unreadable))
+    if let (Some(cursor), Some(reached), true) =
+        (last.next, last.scanned.and_then(|scan| scan.reached), listed <= limit)
+    {
+        printer.complain(&format!(
+            "searched {scanned} jobs, back to {reached}; --cursor {cursor} continues, and --search-all goes to the end"
+        ));
+    }
+    Ok(super::unreadable(printer, &last.unreadable))
 }
 
-fn print_table(printer: &Printer, rows: &[Vec<String>], has_more: bool) -> Result<()> {
+fn print_table(printer: &Printer, columns: &[String], rows: &[Vec<String>], has_more: bool) -> Result<()> {
     if rows.is_empty() {
         printer.complain("no matching jobs");
         return Ok(());
     }
-    printer.table(&["ID", "STATUS", "STATE", "ATTEMPTS", "LANE", "KEY", "CLAIMED BY", "CREATED", "DURATION"], rows)?;
+    let mut headings = vec!["ID", "STATUS", "STATE", "ATTEMPTS", "LANE", "KEY", "CLAIMED BY", "CREATED", "DURATION"];
+    headings.extend(columns.iter().map(String::as_str));
+    printer.table(&headings, rows)?;
     if has_more {
         printer.complain(&format!("showing the newest {}; raise --limit or add filters", rows.len()));
     }
@@ -68,7 +84,7 @@ fn row(found: &JobView) -> Vec<String> {
     vec![
         item.id.to_string(),
         item.status.into(),
-        state(&item),
+        if found.handled().is_some() { "handled".into() } else { state(&item) },
         attempts(&item),
         or_none(item.lane),
         or_none(item.key),

@@ -2,6 +2,7 @@
 
 mod act;
 mod activity;
+mod attention;
 mod buildout;
 mod config;
 mod demo;
@@ -26,9 +27,9 @@ mod transfer;
 mod worker;
 
 use acta::Ledger;
-use acta::ops::{JobView, Queue, QueueSummary, SummaryOptions};
+use acta::ops::{Amendment, JobAction, JobView, Queue, QueueSummary, SummaryOptions};
 use acta_core::store::{Action, JobUpdate, Outcome};
-use acta_core::{Error, JobId, Json, Name};
+use acta_core::{Error, JobId, Json, Name, Timestamp};
 use anyhow::Result;
 
 use crate::args::{BuildoutCommand, Command, ConfigCommand, JobsCommand};
@@ -43,10 +44,12 @@ pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Pri
         Command::Serve(args) => serve::serve(settings, printer, &args).await,
         Command::Demo(args) => demo::demo(printer, &args).await,
         Command::Drain(args) => drain::drain(settings, printer, &args).await,
+        Command::Alerts => attention::alerts(settings, printer).await,
+        Command::Audit { limit } => attention::audit(settings, printer, limit.into()).await,
         Command::Tokens(command) => tokens::tokens(settings, printer, command).await,
         Command::Schedules(command) => schedules::schedules(settings, printer, command).await,
         Command::Jobs(command) => jobs(settings, printer, command).await,
-        Command::Buildout(command) => buildout(settings, printer, command).await,
+        Command::Buildout(command) => buildout(settings, printer, *command).await,
         Command::Lanes(command) => lanes::lanes(settings, printer, command).await,
         Command::Queues(command) => queues::queues(settings, printer, command).await,
         Command::Limits(command) => limits::limits(settings, printer, command).await,
@@ -62,22 +65,26 @@ pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Pri
 }
 
 async fn jobs(settings: &Settings, printer: &mut Printer, command: JobsCommand) -> Result<Exit> {
-    match command {
-        JobsCommand::List(args) => list::list(settings, printer, &args).await,
-        JobsCommand::Export(args) => export::export(settings, printer, &args).await,
-        JobsCommand::Show(args) => show::show(settings, printer, &args.id).await,
-        JobsCommand::Logs(args) => logs::logs(settings, printer, &args.id).await,
-        JobsCommand::Explain(args) => explain::explain(settings, printer, &args.id).await,
-        JobsCommand::Cancel(args) => act::act(settings, printer, &args.act, Action::Cancel { force: args.force }).await,
-        JobsCommand::Pause(args) => act::act(settings, printer, &args, Action::Pause).await,
-        JobsCommand::Resume(args) => act::act(settings, printer, &args, Action::Resume).await,
-        JobsCommand::Restart(args) => act::act(settings, printer, &args, Action::Restart).await,
+    let (args, action) = match command {
+        JobsCommand::List(args) => return list::list(settings, printer, &args).await,
+        JobsCommand::Failures(queue) => return attention::failures(settings, printer, &queue).await,
+        JobsCommand::Export(args) => return export::export(settings, printer, &args).await,
+        JobsCommand::Show(args) => return show::show(settings, printer, &args.id).await,
+        JobsCommand::Logs(args) => return logs::logs(settings, printer, &args.id).await,
+        JobsCommand::Explain(args) => return explain::explain(settings, printer, &args.id).await,
+        JobsCommand::Cancel(args) => (args.act, JobAction::Operate(Action::Cancel { force: args.force })),
+        JobsCommand::Pause(args) => (args, JobAction::Operate(Action::Pause)),
+        JobsCommand::Resume(args) => (args, JobAction::Operate(Action::Resume)),
+        JobsCommand::Restart(args) => return act::restart(settings, printer, &args).await,
+        JobsCommand::RunNow(args) => (args, JobAction::Operate(Action::Postpone(Timestamp::MIN))),
+        JobsCommand::Handle(args) => (args, Amendment::Handle.into()),
+        JobsCommand::Reopen(args) => (args, Amendment::Reopen.into()),
         JobsCommand::Signal(args) => {
             let name = Name::new("signal", &args.name)?;
-            let action = Action::Signal { name, payload: Json::new(&args.payload)? };
-            act::act(settings, printer, &args.act, action).await
+            (args.act, JobAction::Operate(Action::Signal { name, payload: Json::new(&args.payload)? }))
         }
-    }
+    };
+    act::act(settings, printer, &args, action).await
 }
 
 async fn buildout(settings: &Settings, printer: &mut Printer, command: BuildoutCommand) -> Result<Exit> {

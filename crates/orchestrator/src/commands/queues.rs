@@ -50,7 +50,12 @@ fn row(queue: &QueueSummary) -> Vec<String> {
 
 async fn show(settings: &Settings, printer: &Printer, args: &QueueArgs) -> Result<Exit> {
     let namespace = args.the_namespace()?;
-    print(printer, &super::summary(&settings.open(printer).await?.queue_at(&namespace)).await?)
+    let queue = settings.open(printer).await?.queue_at(&namespace);
+    print(printer, &super::summary(&queue).await?)?;
+    if !printer.is_json() {
+        activity::print_measures(printer, &queue.trend(60).await?)?;
+    }
+    Ok(Exit::Done)
 }
 
 fn print(printer: &Printer, queue: &QueueSummary) -> Result<Exit> {
@@ -69,6 +74,9 @@ fn print(printer: &Printer, queue: &QueueSummary) -> Result<Exit> {
     }
     for (state, count) in &queue.states {
         line(state, count)?;
+    }
+    if queue.handled > 0 {
+        line("handled", &format!("{} of the failed jobs", queue.handled))?;
     }
     queue.activity.iter().try_for_each(|recent| activity::print(printer, recent))?;
     Ok(Exit::Done)

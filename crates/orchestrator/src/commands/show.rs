@@ -1,6 +1,6 @@
 //! `jobs show`
 
-use acta_core::history::Entry;
+use acta::ops::HistoryEntry;
 use acta_core::{Item, Json, Timestamp};
 use anyhow::Result;
 
@@ -26,8 +26,13 @@ pub(crate) async fn show(settings: &Settings, printer: &mut Printer, id: &str) -
             value.as_str().map_or_else(|| value.to_string(), Into::into)
         ))?;
     }
-    for entry in &history {
-        printer.line(&format!("{:<12} {}", "history", describe_entry(entry)))?;
+    if let Some(mark) = found.handled() {
+        let actor = mark.actor.as_ref().map(|actor| format!(", by {actor}")).unwrap_or_default();
+        let note = mark.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
+        printer.line(&format!("{:<12} {}{actor}{note}", "handled", mark.at))?;
+    }
+    for entry in history {
+        printer.line(&format!("{:<12} {}", "history", describe_entry(&entry.into())))?;
     }
     Ok(Exit::Done)
 }
@@ -102,7 +107,7 @@ fn flags(item: &Item) -> Option<String> {
     (!flags.is_empty()).then(|| flags.join(", "))
 }
 
-fn describe_entry(entry: &Entry) -> String {
+fn describe_entry(HistoryEntry { entry, previous_payload, .. }: &HistoryEntry) -> String {
     let mut text = format!("{} {}", entry.at, words(&format!("{:?}", entry.event)));
     let mut add = |name: &str, value: Option<String>| {
         text.extend(value.map(|value| format!(", {name} {value}")));
@@ -112,6 +117,7 @@ fn describe_entry(entry: &Entry) -> String {
     add("next attempt at", entry.run_at.map(|at| at.to_string()));
     add("because", entry.reason.clone());
     add("exception", entry.exception.as_ref().map(ToString::to_string));
+    add("previous payload", previous_payload.as_ref().map(single_line));
     text
 }
 

@@ -56,7 +56,9 @@ fn the_readme_rust_example_is_a_doctest() {
 
 #[test]
 fn the_guides_run_in_an_empty_folder() {
-    for page in ["GETTING_STARTED", "ROBOTS", "TRANSACTIONS", "LIMITS", "OPERATING", "FILES", "OUTBOX", "UPGRADING"] {
+    for page in
+        ["GETTING_STARTED", "ROBOTS", "TRANSACTIONS", "FAILURES", "LIMITS", "OPERATING", "FILES", "OUTBOX", "UPGRADING"]
+    {
         let folder = tempfile::tempdir().unwrap();
         check_page(&format!("docs/{page}.md"), folder.path(), &[]);
     }

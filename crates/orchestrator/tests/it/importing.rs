@@ -140,12 +140,72 @@ fn a_report_keeps_formulas_leading_zeros_and_long_numbers_as_text() {
         fixture.ok(r#"buildout add --queue q --payload {"f":"=1+1","zip":"007","n":-5,"big":9223372036854775808}"#);
     fixture.ok("buildout claim --queue q --robot r");
     fixture.ok(&format!(r#"buildout complete {} --fence 1 --output {{"ok":true}}"#, id.trim()));
-    for (file, formula) in [("report.csv", "'=1+1"), ("report.xlsx", "=1+1")] {
+    for file in ["report.csv", "report.xlsx"] {
         fixture.ok(&format!("jobs export --status completed --output {file}"));
-        let row = fixture.json(&format!("buildout add --queue q --dry-run --from {file}"))[0]["payload"].take();
-        let cells =
-            ["status", "payload.f", "payload.zip", "payload.n", "payload.big", "output.ok"].map(|column| &row[column]);
-        assert_eq!(cells, ["completed", formula, "007", "-5", "9223372036854775808", "true"]);
+        let payload = fixture.json(&format!("buildout add --queue q --dry-run --from {file}"))[0]["payload"].take();
+        assert_eq!(payload.to_string(), r#"{"f":"=1+1","zip":"007","n":-5,"big":9223372036854775808}"#, "{file}");
     }
+    let report = fixture.ok("jobs export --status completed");
+    assert!(report.contains(",completed,") && report.contains(",'=1+1,007,-5,9223372036854775808,true"), "{report}");
     assert_eq!(fixture.ok("jobs export --format jsonl"), fixture.ok("jobs list --json"));
+}
+
+#[test]
+fn files_that_are_easy_to_misread_give_the_right_items_or_say_why_not() {
+    for (arguments, count, item, message) in [
+        (
+            "corrected-report.csv",
+            1,
+            r#"{"key":"0042","payload":{"Reference":"0042","phone":"+49 30 2","amount":"3"}}"#,
+            "--replace-failed",
+        ),
+        ("filtered-rows.xlsx", 3, "A-2", "line 3: rows that are hidden or filtered out are read too: 1"),
+        ("padded-masks.xlsx", 1, r#"{"zip":"02134-1234","id":"012-34-5678","code":"02134"}"#, ""),
+        ("no-header.csv", 2, "", "looks like data; if the file has none, name the columns with --columns"),
+        ("no-header.csv --columns key", 3, r#"{"key":"INV-1001""#, "3 new"),
+        ("two-cell-title.xlsx", 1, r#"{"Reference":"A-1","Amount":"4"}"#, "line 3: taken as the header"),
+        ("one-column-with-commas.csv", 0, "", "line 4: cell 2 has no heading; add one, quote cells"),
+        ("space-after-comma.csv", 1, r#"{"Reference":"A-1","Note":"hello"}"#, ""),
+        ("date-out-of-range.xlsx", 1, r#""20310304""#, ""),
+        ("zip-time-mismatch.xlsx", 3, "", ""),
+    ] {
+        let ended = add(&Fixture::new(), &format!("{arguments} --dry-run --json"));
+        let is_right = ended.out.lines().count() == count && ended.out.contains(item) && ended.err.contains(message);
+        assert!(is_right && ended.code == Some(if count == 0 { 2 } else { 0 }), "{arguments}: {ended:?}");
+    }
+}
+
+#[test]
+fn a_queue_remembers_its_mapping_until_it_is_deleted() {
+    let fixture = Fixture::new();
+    fixture.write("a.csv", "Reference,Amount\nA-1,4\n");
+    let add = |flags: &str| {
+        fixture.run(&format!("buildout add --transactions t --from a.csv {flags}").split(' ').collect::<Vec<_>>())
+    };
+    assert_eq!(add("--map key=Reference --unique --remember").code, Some(0));
+    assert!(add("--remembered").err.contains("skipped as duplicate keys: 1 of 1"));
+    assert!(add("--dry-run").err.contains("earlier files had their keys in \"Reference\""));
+    assert_eq!(fixture.jobs().len(), 1);
+    fixture.ok("queues delete --transactions t --force");
+    assert!(add("--remembered").err.contains("remembers no import options"));
+}
+
+#[test]
+fn a_mistake_in_a_jobdef_or_the_settings_names_the_field_and_the_cause() {
+    let fixture = Fixture::new();
+    fixture.write("job.json", r#"{"name": "a", "command": ["true"], "maxAttempts": "2"}"#);
+    let error = fixture.run(&["run", "job.json"]).err;
+    assert!(
+        error.contains("maxAttempts: invalid type: string \"2\", expected a whole number, without quotes"),
+        "{error}"
+    );
+    for (text, expected) in [
+        ("root =\u{a0}'a'", "non-breaking space"),
+        ("root = “a”", "typographic"),
+        ("provider = 5", "provider: invalid"),
+    ] {
+        fixture.write("orchestrator.toml", text);
+        let error = fixture.run(&["jobs", "list"]).err;
+        assert!(error.contains(expected), "{error}");
+    }
 }

@@ -1,13 +1,14 @@
 //! `buildout add`
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{IsTerminal, Read};
 use std::path::Path;
 use std::time::Duration;
 
-use acta::ops::{AddRequest, Added, JobSpec};
-use acta_core::{Error, Json};
-use acta_ops::import::{self, Format, Options, Syntax};
+use acta::ops::{AddRequest, Added, ImportMapping, JobSpec};
+use acta_core::{Error, Json, Namespace};
+use acta_ops::import::{self, Format, Imported, Options, Syntax};
 use acta_ops::items::{NewItem, Preview};
 use anyhow::{Context, Result};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -23,28 +24,76 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     if args.unique && args.key.is_none() && args.from.is_none() {
         return Err(CliError::new(Exit::Usage, "--unique requires --key").into());
     }
-    let (jobs, source) = match &args.from {
-        None => (vec![flags.into_job(settings.now())?], None),
-        Some(path) => (read(settings, printer, path, args, flags)?, Some(path.display().to_string())),
+    let remembered = match remembered(settings, &namespace, args).await {
+        Err(error) if args.import.remembered => return Err(error),
+        // It only adds a warning. If the ledger is needed, the error comes again.
+        mapping => mapping.unwrap_or_default(),
     };
-    if jobs.is_empty() {
+    let (mut imported, mapping) = match &args.from {
+        None => {
+            (Imported { jobs: vec![flags.into_job(settings.now())?], ..Imported::default() }, ImportMapping::default())
+        }
+        Some(path) => read(settings, printer, path, args, flags, remembered.as_ref())?,
+    };
+    let (count, source) = (imported.jobs.len(), args.from.as_ref().map(|path| path.display().to_string()));
+    if count == 0 {
         printer.complain("the input has no items; nothing was added");
         return Ok(Exit::Done);
     }
     if args.dry_run {
-        jobs.iter().try_for_each(|job| job.check(namespace.family(), None))?;
-        return preview(printer, jobs);
+        imported.jobs.iter().try_for_each(|job| job.check(namespace.family(), None))?;
+        preview(printer, &imported.jobs)?;
+        match print_outcome(settings, printer, &namespace, &imported.request(args.replace_failed)).await {
+            Err(error) if args.replace_failed => return Err(with_location(error, source.as_deref())),
+            Err(error) => printer.complain(&format!("warning: existing keys were not checked: {error}")),
+            Ok(()) => {}
+        }
+        return Ok(Exit::Done);
     }
-    let queue = settings.open_or_make().await?.queue_at(&namespace);
-    let waiting = spinner(jobs.len());
-    let added = queue.add(AddRequest::new(jobs)).await;
+    let queue = args.why.on(&settings.open_or_make().await?)?.queue_at(&namespace);
+    let waiting = spinner(count);
+    let added = queue.add(imported.request(args.replace_failed)).await;
     waiting.finish_and_clear();
-    let added = added.map_err(|error| with_location(error, source.as_deref()))?;
+    let mut added = added.map_err(|error| with_location(error, source.as_deref()))?;
     print_added(printer, &added.items).context("the items were added, but their ids could not be printed")?;
+    if args.import.remember {
+        added.warnings.extend(imported.remember(&queue, &mapping).await);
+    }
     for warning in added.warnings {
         printer.complain(&format!("warning: {warning}"));
     }
     Ok(Exit::Done)
+}
+
+/// The mapping that the queue remembers, if a file is read.
+async fn remembered(settings: &Settings, queue: &Namespace, args: &AddArgs) -> Result<Option<ImportMapping>> {
+    let mapping =
+        if args.from.is_some() { settings.open_quietly().await?.queue_at(queue).mapping().await? } else { None };
+    if args.import.remembered && mapping.is_none() {
+        let missing = CliError::new(Exit::Usage, format!("{} remembers no import options", queue.path()));
+        return Err(missing.hint("give the options once, with --remember").into());
+    }
+    Ok(mapping)
+}
+
+async fn print_outcome(
+    settings: &Settings,
+    printer: &Printer,
+    queue: &Namespace,
+    request: &AddRequest,
+) -> Result<(), Error> {
+    let outcome = settings.open_quietly().await?.queue_at(queue).preview(request).await?;
+    printer.complain(&format!("{} new, {} replaced, {} skipped", outcome.new, outcome.replaced, outcome.skipped));
+    for skip in outcome.skip_reasons {
+        print_skip(printer, skip.count, skip.index, &skip.reason);
+    }
+    outcome.warnings.iter().for_each(|warning| printer.complain(&format!("warning: {warning}")));
+    Ok(())
+}
+
+fn print_skip(printer: &Printer, count: usize, index: usize, reason: &str) {
+    let more = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
+    printer.complain(&format!("skipped item {}{more}: {reason}", index + 1));
 }
 
 fn flags(args: &AddArgs) -> Result<NewItem> {
@@ -83,7 +132,19 @@ fn print_added(printer: &Printer, added: &[Added]) -> Result<()> {
         differing += usize::from(item.payload_differs);
         printer.result(item, item.id.as_str())?;
     }
-    let duplicates = added.iter().filter(|added| !added.created).count();
+    let mut skips = BTreeMap::new();
+    for (index, reason) in added.iter().enumerate().filter_map(|(index, item)| Some((index, item.skipped.as_ref()?))) {
+        skips.entry(reason).or_insert((0, index)).0 += 1;
+    }
+    let [new, replaced] = [|item: &Added| item.created, |item: &Added| item.replaced]
+        .map(|is| added.iter().filter(|item| is(item)).count());
+    if replaced > 0 || !skips.is_empty() {
+        printer.complain(&format!("{new} new, {replaced} replaced, {} skipped", added.len() - new - replaced));
+    }
+    for (reason, (count, index)) in skips {
+        print_skip(printer, count, index, reason);
+    }
+    let duplicates = added.iter().filter(|item| !item.created && !item.replaced && item.skipped.is_none()).count();
     if duplicates > 0 {
         printer.complain(&format!("skipped as duplicate keys: {duplicates} of {}", added.len()));
     }
@@ -93,17 +154,17 @@ fn print_added(printer: &Printer, added: &[Added]) -> Result<()> {
     Ok(())
 }
 
-fn preview(printer: &Printer, jobs: Vec<JobSpec>) -> Result<Exit> {
+fn preview(printer: &Printer, jobs: &[JobSpec]) -> Result<()> {
     let count = jobs.len();
     let shown: Vec<Preview> =
-        jobs.into_iter().take(if printer.is_json() { count } else { 20 }).map(Into::into).collect();
+        jobs.iter().take(if printer.is_json() { count } else { 20 }).cloned().map(Into::into).collect();
     printer.list(&shown, "", &["KEY", "LANE", "NAME", "RUN AT", "EXPIRES AT", "PAYLOAD"], |item| {
         let fields = serde_json::json!([item.key, item.lane, item.name, item.run_at, item.expires_at]);
         let fields = fields.as_array().into_iter().flatten().map(|field| field.as_str().unwrap_or("-"));
         fields.chain([item.payload.as_str()]).map(Into::into).collect()
     })?;
     printer.complain(&format!("dry run: showing {} of {count} items; nothing was added", shown.len()));
-    Ok(Exit::Done)
+    Ok(())
 }
 
 fn read(
@@ -112,7 +173,8 @@ fn read(
     path: &Path,
     args: &AddArgs,
     defaults: NewItem,
-) -> Result<Vec<JobSpec>> {
+    remembered: Option<&ImportMapping>,
+) -> Result<(Imported, ImportMapping)> {
     let is_stdin = path == Path::new("-");
     let name = if is_stdin { "standard input".into() } else { path.display().to_string() };
     let refused =
@@ -136,13 +198,15 @@ fn read(
         .map(Into::into)
         .or(by_name)
         .ok_or_else(|| refused(&"unknown file type; set --format csv, xlsx or jsonl"))?;
-    let ImportArgs { map, keep, sheet, delimiter, encoding, header_row, date_format, timezone } = args.import.clone();
-    let options = Options {
+    let ImportArgs { map, keep, sheet, delimiter, encoding, header_row, columns, date_format, timezone, .. } =
+        args.import.clone();
+    let mut options = Options {
         format: Some(format),
         sheet,
         delimiter,
         encoding,
         header_row,
+        columns,
         map,
         keep,
         date_format,
@@ -150,15 +214,17 @@ fn read(
         defaults,
         syntax: Syntax::Flags,
     };
+    if let Some(mapping) = remembered.filter(|_| args.import.remembered) {
+        options.fill_from(mapping.clone());
+    }
     let imported =
         import::read(&mut bar.wrap_read(input), &options, args.queue.the_namespace()?.family(), settings.now());
     bar.finish_and_clear();
-    let imported = imported.map_err(|error| refused(&error))?;
-    for line in imported.notes.into_iter().chain(imported.warnings.iter().map(|warning| format!("warning: {warning}")))
-    {
-        printer.complain(&line);
-    }
-    Ok(imported.jobs)
+    let mut imported = imported.map_err(|error| refused(&error))?;
+    imported.check_intent(args.replace_failed, remembered, Syntax::Flags);
+    imported.notes.iter().for_each(|note| printer.complain(note));
+    imported.warnings.iter().for_each(|warning| printer.complain(&format!("warning: {warning}")));
+    Ok((imported, options.mapping()))
 }
 
 /// A terminal spinner, shown only for large batches.

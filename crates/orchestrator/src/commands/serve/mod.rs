@@ -1,4 +1,4 @@
-//! `serve`: the API, the scheduler, local robots, drains, relays and maintenance in one process.
+//! `serve`: the API, the scheduler, local robots, drains, relays, webhooks and maintenance in one process.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,9 +29,11 @@ use crate::robot::{STOPPING, robot_name};
 use crate::settings::OutboxSettings;
 use crate::settings::Settings;
 
+mod alerting;
 mod certificates;
 mod listener;
 mod stalls;
+mod webhook;
 
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 const LATENCY_BUCKETS: [f64; 8] = [0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 5.0, 30.0];
@@ -39,7 +41,8 @@ const LATENCY_BUCKETS: [f64; 8] = [0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 5.0, 30.
 pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeArgs) -> Result<Exit> {
     let has_jobdefs = !args.jobdefs.is_empty() || settings.jobdefs().is_dir();
     let files = if has_jobdefs { jobdefs::all(settings, &args.jobdefs)? } else { Vec::new() };
-    let (outboxes, mut interrupts) = (outboxes(settings, args)?, Interrupts::listen()?);
+    let webhooks = webhook::Webhook::all(&settings.webhooks)?;
+    let (outboxes, mut interrupts) = (outboxes(settings, &args.outbox)?, Interrupts::listen()?);
     if args.migrate {
         tokio::select! {
             applied = settings.address().migrate() => drop(applied?),
@@ -70,6 +73,14 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     }
     if !args.no_scheduler {
         tasks.spawn(scheduler.run(stopped()).err_into());
+    }
+    if !webhooks.is_empty() {
+        tasks.spawn(alerting::deliverer(&ledger, &webhooks)?.grace(grace).run(stopped()).err_into());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(alerting::watch(
+            ledger.clone(),
+            webhooks,
+            outboxes.clone(),
+        )));
     }
     if !args.no_relays && !outboxes.is_empty() {
         tasks.spawn(outboxes.into_values().fold(Relay::new(&ledger), Relay::source).run(stopped()).err_into());
@@ -143,9 +154,9 @@ fn api(
     outboxes.iter().fold(server, |server, (name, source)| server.outbox(name.clone(), Arc::clone(source)))
 }
 
-fn outboxes(settings: &Settings, args: &ServeArgs) -> Result<BTreeMap<Name, Arc<dyn Source>>> {
-    let from_flags =
-        args.outbox.iter().map(|source| OutboxSettings { name: None, source: source.clone(), table: None });
+/// The outboxes of the settings file, and those with these URLs.
+pub(super) fn outboxes(settings: &Settings, urls: &[String]) -> Result<BTreeMap<Name, Arc<dyn Source>>> {
+    let from_flags = urls.iter().map(|source| OutboxSettings { name: None, source: source.clone(), table: None });
     let mut outboxes = BTreeMap::new();
     for OutboxSettings { name, source, table } in settings.outboxes.iter().cloned().chain(from_flags) {
         let name = name.unwrap_or_else(|| Name::trusted(format!("outbox-{}", outboxes.len() + 1)));

@@ -59,8 +59,9 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
             assert_eq!(send(token).status == 403, !allowed.contains(role), "{line} as {role}");
         }
         let answer = send(&stranger);
-        let is_empty_list =
-            answer.text.contains(r#""items":[]"#) || (path == "/jobs/export" && answer.text.lines().count() == 1);
+        let is_empty_list = answer.text.contains(r#""items":[]"#)
+            || answer.text == r#"{"failed":0,"retrying":0,"handled":0,"groups":[]}"#
+            || (path == "/jobs/export" && answer.text.lines().count() == 1);
         assert!(answer.status == 403 || (is_empty_list && !template.contains('{')), "{line}: {answer:?}");
         checked += 1;
     }

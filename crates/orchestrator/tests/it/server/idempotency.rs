@@ -102,7 +102,8 @@ fn fields_that_do_not_apply_are_reported() {
     let failed = json!({ "id": id, "fence": 1, "outcome": "failed", "kind": "business", "output": 1 });
     let settled = server.ok("POST Q/settle", &json!({ "robot": "r", "settlements": [failed] }).to_string());
     assert_eq!(settled["results"][0]["ignored"], json!(["output"]));
-    assert_eq!(server.ok(&format!("POST /jobs/{id}/restart"), r#"{"payload": 2}"#)["ignored"], json!(["payload"]));
+    assert_eq!(server.ok(&format!("POST /jobs/{id}/restart"), r#"{"name": "go"}"#)["ignored"], json!(["name"]));
+    assert_eq!(server.ok(&format!("POST /jobs/{id}/resume"), r#"{"payload": 2}"#)["ignored"], json!(["payload"]));
     assert_eq!(server.ok(&format!("POST /jobs/{id}/signal"), r#"{"name": "go", "payload": 2}"#).get("ignored"), None);
     let bulk = r#"{"filter": {"status": "pending"}, "force": true, "runAt": "1h"}"#;
     assert_eq!(server.ok("POST /jobs/bulk/pause", bulk)["ignored"], json!(["force", "runAt"]));

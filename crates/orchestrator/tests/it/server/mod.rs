@@ -6,6 +6,7 @@ mod blocking;
 mod connections;
 mod drains;
 mod failover;
+mod fixing;
 mod grants;
 mod growth;
 mod health;
@@ -17,6 +18,7 @@ mod schedules;
 mod shortages;
 mod survival;
 mod totals;
+mod webhooks;
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};

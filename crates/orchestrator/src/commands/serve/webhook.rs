@@ -1,0 +1,177 @@
+//! One webhook: its secret, and requests signed as the Standard Webhooks specification describes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use acta::Context;
+use acta::internal::notifications::{Delivery, Subscription};
+use acta_core::Span;
+use acta_core::job::FailureKind;
+use acta_core::store::{Failure, Outcome};
+use anyhow::Result;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use sha2::Sha256;
+use ureq::Agent;
+use ureq::http::Uri;
+use ureq::tls::{Certificate, TlsConfig};
+
+use crate::exit::{CliError, Exit};
+use crate::settings::WebhookSettings;
+
+const TIMEOUT: Duration = Duration::from_secs(15);
+const DELAY_MS: i64 = 30_000;
+const MIN_SECRET_BYTES: usize = 24;
+const MAX_RETRY_AFTER_S: i64 = 3_600;
+
+/// Its URL may be a secret too, so it appears in no message and never in the ledger.
+pub(super) struct Webhook {
+    pub(super) subscription: Subscription,
+    url: Uri,
+    /// Several while the secret is being replaced.
+    keys: Vec<Hmac<Sha256>>,
+    agent: Agent,
+}
+
+impl Webhook {
+    pub(super) fn all(settings: &[WebhookSettings]) -> Result<Vec<Arc<Self>>> {
+        let mut webhooks: Vec<Arc<Self>> = Vec::new();
+        for one in settings {
+            let is_repeated =
+                webhooks.iter().any(|other| other.subscription.name.as_str().eq_ignore_ascii_case(one.name.as_str()));
+            let webhook =
+                if is_repeated { Err("two webhooks have this name; rename one".into()) } else { Self::new(one) };
+            let refused = |why| CliError::new(Exit::Usage, format!("orchestrator.toml: webhook {}: {why}", one.name));
+            webhooks.push(Arc::new(webhook.map_err(refused)?));
+        }
+        Ok(webhooks)
+    }
+
+    fn new(settings: &WebhookSettings) -> Result<Self, String> {
+        let is_complete = |url: &Uri| {
+            matches!(url.scheme_str(), Some("http" | "https")) && url.host().is_some_and(|host| !host.is_empty())
+        };
+        let url = settings.url.parse().ok().filter(is_complete).ok_or("url must be like https://HOST/PATH")?;
+        let secrets = match (&settings.secret, &settings.secret_env) {
+            (Some(secret), None) => secret.clone(),
+            (None, Some(name)) => {
+                std::env::var(name).map_err(|_| format!("the environment variable {name} is not set"))?
+            }
+            _ => return Err("set either secret or secret_env".into()),
+        };
+        let key = |secret: &str| {
+            let bytes = BASE64_STANDARD.decode(secret.strip_prefix("whsec_").unwrap_or(secret)).ok()?;
+            Hmac::new_from_slice(&bytes).ok().filter(|_| bytes.len() >= MIN_SECRET_BYTES)
+        };
+        let keys = secrets.split_whitespace().map(key).collect::<Option<Vec<_>>>().filter(|keys| !keys.is_empty());
+        let keys =
+            keys.ok_or("the secret must be whsec_ and at least 24 bytes in Base64, as from `openssl rand -base64 32`")?;
+        let subscription = Subscription {
+            name: settings.name.clone(),
+            kinds: settings.alerts.clone(),
+            delay: settings.delay.unwrap_or(Span::from_millis(DELAY_MS)),
+        };
+        subscription.job_name().map_err(|error| error.to_string())?;
+        Ok(Self { subscription, agent: agent(&url), url, keys })
+    }
+
+    /// Shows that a server with this secret wrote an event. It is not a valid signature, which starts with the id.
+    pub(super) fn seal(&self, id: &str, body: &str) -> String {
+        sign(&self.keys[0], &sealed(id, body))
+    }
+
+    fn is_sealed(&self, Delivery { id, body, seal }: &Delivery) -> bool {
+        let (seal, text) = (BASE64_STANDARD.decode(seal).unwrap_or_default(), sealed(id, body.as_str()));
+        self.keys.iter().any(|key| key.clone().chain_update(&text).verify_slice(&seal).is_ok())
+    }
+
+    fn signature(&self, id: &str, seconds: i64, body: &str) -> String {
+        let content = format!("{id}.{seconds}.{body}");
+        self.keys.iter().map(|key| format!("v1,{}", sign(key, &content))).collect::<Vec<_>>().join(" ")
+    }
+
+    pub(super) async fn deliver(self: Arc<Self>, context: Context) -> Outcome {
+        let delivery = serde_json::from_str(context.job().identity.payload.as_str())
+            .ok()
+            .filter(|delivery| self.is_sealed(delivery));
+        let Some(delivery) = delivery else {
+            let why = "no server with this webhook's secret wrote this event; if the secret was replaced, list the old one too";
+            return Outcome::Failed(failure(FailureKind::Business, "unsealed", why.into()));
+        };
+        let seconds = context.now().as_millis() / 1_000;
+        match tokio::task::spawn_blocking(move || self.post(&delivery, seconds)).await {
+            Ok(outcome) => outcome,
+            Err(error) => Outcome::Failed(failure(FailureKind::System, "panic", error.to_string())),
+        }
+    }
+
+    fn post(&self, Delivery { id, body, .. }: &Delivery, seconds: i64) -> Outcome {
+        let request = self
+            .agent
+            .post(&self.url)
+            .header("content-type", "application/json")
+            .header("webhook-id", id)
+            .header("webhook-timestamp", seconds)
+            .header("webhook-signature", self.signature(id, seconds, body.as_str()));
+        let failure = match request.send(body.as_str()) {
+            Ok(response) if response.status().is_success() => return Outcome::Succeeded(None),
+            Ok(response) => {
+                let status = response.status();
+                let hint =
+                    if status.is_redirection() { "; redirects are not followed, so correct the URL" } else { "" };
+                // The specification reserves 410 for a receiver that wants no more.
+                let kind = if status == 410 { FailureKind::Business } else { FailureKind::System };
+                let asked =
+                    response.headers().get("retry-after").and_then(|value| value.to_str().ok()?.parse::<i64>().ok());
+                let retry_after = asked.map(|seconds| Span::from_millis(seconds.clamp(1, MAX_RETRY_AFTER_S) * 1_000));
+                Failure {
+                    retry_after,
+                    ..failure(
+                        kind,
+                        &format!("http-{}", status.as_u16()),
+                        format!("the receiver answered {status}{hint}"),
+                    )
+                }
+            }
+            Err(error) => {
+                failure(FailureKind::System, "unreachable", error.to_string().replace(&self.url.to_string(), "the URL"))
+            }
+        };
+        tracing::warn!(webhook = %self.subscription.name, error = failure.message, "an alert was not delivered");
+        Outcome::Failed(failure)
+    }
+}
+
+fn sealed(id: &str, body: &str) -> String {
+    format!("\0seal\0{id}\0{body}")
+}
+
+fn sign(key: &Hmac<Sha256>, text: &str) -> String {
+    BASE64_STANDARD.encode(key.clone().chain_update(text).finalize().into_bytes())
+}
+
+fn failure(kind: FailureKind, code: &str, message: String) -> Failure {
+    Failure { code: Some(code.into()), ..Failure::new(kind, message) }
+}
+
+/// It trusts the system's certificate authorities, and uses the proxy of the environment except for this machine.
+#[allow(deprecated, reason = "ring builds wherever a C compiler does")]
+fn agent(url: &Uri) -> Agent {
+    let roots =
+        if url.scheme_str() == Some("https") { rustls_native_certs::load_native_certs().certs } else { Vec::new() };
+    let tls = TlsConfig::builder()
+        .root_certs(roots.iter().map(|root| Certificate::from_der(root).to_owned()).into())
+        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    let is_local = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback());
+    Agent::config_builder()
+        .tls_config(tls.build())
+        .proxy(ureq::Proxy::try_from_env().filter(|_| !is_local))
+        .max_redirects(0)
+        .http_status_as_error(false)
+        .timeout_global(Some(TIMEOUT))
+        .user_agent(concat!("acta/", env!("CARGO_PKG_VERSION")))
+        .build()
+        .into()
+}
