@@ -151,11 +151,43 @@ class Repeater(Actor):
     def work(self):
         claim = {"robot": self.name, "count": 10, "lease": f"{workload.LEASE_S}s"}
         for item in self.post("claim", claim).get("items", []):
-            result = {"outcome": "failed", "kind": "business"} if workload.is_kept(item) else {"outcome": "succeeded"}
-            settlement = {"id": item["id"], "fence": item["fence"], **result}
+            settlement = {"id": item["id"], "fence": item["fence"], **self.result(item)}
             self.post("settle", {"robot": self.name, "settlements": [settlement]})
+
+    def result(self, item):
+        return {"outcome": "failed", "kind": "business"} if workload.is_kept(item) else {"outcome": "succeeded"}
+
+
+class Corrector(Repeater):
+    """Works its own items and closes their failures. It sends corrections again after their jobs have run."""
+
+    def run(self):
+        for _, items in self.batches("offered"):
+            self.post("items", {"items": items})
+            self.record("offered", items=items)
+            self.close_failures()
+        while self.close_failures() or self.api.unfinished(self.queue) or self.failures():
+            time.sleep(0.1)
+
+    def result(self, item):
+        return {"outcome": "succeeded"} if "corrected" in item["payload"] else {"outcome": "failed", "kind": "business"}
+
+    def failures(self):
+        return self.api.call(f"/queues/{self.queue}/items?status=failed&handled=false")["items"]
+
+    def close_failures(self):
+        self.work()
+        failures = self.failures()
+        if ids := [item["id"] for item in failures if workload.is_kept(item)]:
+            self.api.call("/jobs/bulk/handle", {"ids": ids, "reason": "not ours"})
+        rows = [{"key": item["key"], "payload": workload.corrected(item)} for item in failures]
+        for _ in range(2 if rows else 0):
+            self.post("items?replaceFailed=true", {"items": rows})
+            self.work()
+        return failures
 
 
 if __name__ == "__main__":
-    roles = {"producer": Producer, "application": Application, "http": HttpWorker, "repeater": Repeater}
+    roles = {"producer": Producer, "application": Application, "http": HttpWorker}
+    roles |= {"repeater": Repeater, "corrector": Corrector}
     roles[sys.argv[1]](*sys.argv[1:]).run()

@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from .faults import FAULTS, WORKERS
 from .history import claim_of, grouped, millis
-from .workload import CONCURRENCY, DRAINED, MAX_ATTEMPTS, RATES, SCHEDULES, TICKS, is_kept
+from .workload import CONCURRENCY, DRAINED, MAX_ATTEMPTS, RATES, SCHEDULES, TICKS, corrected, is_kept
 
 CHECKS = []
 
@@ -194,6 +194,25 @@ def pruning_takes_only_successes_and_leaves_their_keys(run):
     for key, answers in grouped(items, lambda item: item["key"]).items():
         if len({answer["id"] for answer in answers}) > 1:
             yield f"{key} was added twice"
+
+
+@check
+def each_failure_is_corrected_or_handled_once(run):
+    jobs, handled = grouped(run.corrected, lambda job: job["key"]), 0
+    for item in {item["key"]: item for event in run.all("offered") for item in event["items"]}.values():
+        handled += is_kept(item)
+        expected = ("successful", corrected(item), [item["payload"]], False)
+        if is_kept(item):
+            expected = ("business-exception", item["payload"], [], True)
+        found = [(job["status"], job["payload"], replaced_payloads(job), "handled" in job) for job in jobs[item["key"]]]
+        if found != [expected]:
+            yield f"{item['key']} should be {expected}, but the ledger has {found}"
+    if run.failures != {"failed": 0, "retrying": 0, "handled": handled, "groups": []}:
+        yield f"{handled} failures were handled and none is open, but the ledger counts {run.failures}"
+
+
+def replaced_payloads(job):
+    return [entry.get("previousPayload") for entry in job["history"] if entry["event"] == "restarted"]
 
 
 @check

@@ -168,6 +168,21 @@ def prune_a_key_with_its_job(run):
     run.all("repeated")[-1]["items"][0]["id"] = "another"
 
 
+@caught_by(checks.each_failure_is_corrected_or_handled_once)
+def correct_by_a_copy(run):
+    run.corrected.append(run.corrected[0])
+
+
+@caught_by(checks.each_failure_is_corrected_or_handled_once)
+def restart_a_corrected_job_again(run):
+    next(job for job in run.corrected if "handled" not in job)["history"].append({"event": "restarted"})
+
+
+@caught_by(checks.each_failure_is_corrected_or_handled_once)
+def miscount_handled_failures(run):
+    run.failures["handled"] += 1
+
+
 @caught_by(checks.everything_finishes)
 def strand_an_outbox_row(run):
     run.outbox_rows = 1

@@ -45,6 +45,8 @@ class Evidence:
     events: list
     jobs: dict  # The ledger's items by id, each with its full `queue` and its `history`.
     unpruned: list  # The keys of the items that are left in the pruned queue.
+    corrected: list  # The items of the corrected queue, in the form of `jobs`.
+    failures: dict  # That queue's failure counts.
     orders: list  # The keys that the application's database has committed.
     outbox_rows: int
     schedules: list  # Their status by name, before and after the faults.

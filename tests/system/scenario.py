@@ -9,7 +9,7 @@ from .actors import STOP
 from .api import SERVERS, wait_for
 from .databases import sql
 from .history import Evidence, read, record
-from .workload import DRAINED, LIMITED, MIXED, PRUNED, QUEUES, flag, name
+from .workload import CORRECTED, DRAINED, LIMITED, MIXED, PRUNED, QUEUES, flag, name
 
 
 def run(cluster, seed, rounds):
@@ -32,7 +32,7 @@ def run(cluster, seed, rounds):
 
     after = stop_schedules(cluster)
     (cluster.folder / STOP).touch()
-    cluster.join(*cluster.named("producer", "application", "repeater"))
+    cluster.join(*cluster.named("producer", "application", "repeater", "corrector"))
     add_last_items(cluster)
     complete(cluster, anchor)
     try:
@@ -47,10 +47,11 @@ def run(cluster, seed, rounds):
 
 
 def configure_queues(cluster):
-    for queue in (*QUEUES, PRUNED):
+    for queue in (*QUEUES, PRUNED, CORRECTED):
         # A slow machine loses leases even without faults, which must not end a job.
         cluster.cli("queues", "set", flag(queue), "--backoff=50ms", "--max-lost-leases=100")
     cluster.cli("queues", "set", flag(PRUNED), "--success-retention=0s")
+    cluster.cli("queues", "set", flag(CORRECTED), "--unique-keys=true")
     for queue, slots in workload.CONCURRENCY.items():
         cluster.cli("limits", "set", "tenants", flag(queue), "--by=/tenant", f"--concurrency={slots}")
     for queue, (rate, burst) in workload.RATES.items():
@@ -80,6 +81,7 @@ def define_processes(cluster, seed):
         actor("producer", queue, "add", "read")
     actor("application", MIXED)
     actor("repeater", PRUNED, "add", "consume", "read")
+    actor("corrector", CORRECTED, "operate")
 
 
 def add_and_claim(cluster, key):
@@ -138,13 +140,16 @@ def export(cluster, queue):
     return list(map(json.loads, cluster.cli("jobs", "export", flag(queue), "--format=jsonl").stdout.splitlines()))
 
 
+def with_history(cluster, queue):
+    for job in export(cluster, queue):
+        yield job | {"queue": queue, "history": cluster.api.call(f"/jobs/{job['id']}/history")["items"]}
+
+
 def collect(cluster, **facts):
     cluster.stop(*cluster.named("library", "relay"), how=signal.SIGTERM)
     cluster.stop(*cluster.named("http"))
-    jobs = {}
-    for queue in QUEUES:
-        for job in export(cluster, queue):
-            jobs[job["id"]] = job | {"queue": queue, "history": cluster.api.call(f"/jobs/{job['id']}/history")["items"]}
+    jobs = {job["id"]: job for queue in QUEUES for job in with_history(cluster, queue)}
+    corrected, failures = list(with_history(cluster, CORRECTED)), cluster.api.call(f"/failures?queue={CORRECTED}")
     cluster.stop(*SERVERS, how=signal.SIGTERM)
     events = read(cluster.folder / "history.jsonl")
     # A library worker prints the ledger's answers to its settles. No check depends on their position.
@@ -155,6 +160,8 @@ def collect(cluster, **facts):
         events=events,
         jobs=jobs,
         unpruned=[job["key"] for job in export(cluster, PRUNED)],
+        corrected=corrected,
+        failures=failures,
         orders=sql(cluster.shop, "SELECT name FROM orders"),
         outbox_rows=outbox_rows(cluster),
         doctor={"code": doctor.returncode, "findings": doctor.stdout},

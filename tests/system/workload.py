@@ -11,6 +11,8 @@ MIXED, LIMITED, DRAINED, TICKS = QUEUES = "plain/mixed", "transactions/limited",
 FED = MIXED, LIMITED, DRAINED
 # It keeps no successes, so it has a client and a check of its own.
 PRUNED = "transactions/pruned"
+# Its items fail until they are corrected. It too has its own client and check.
+CORRECTED = "transactions/corrected"
 
 # Jobs at once for each tenant; and claims a second, with the burst.
 CONCURRENCY = {LIMITED: 2}
@@ -58,6 +60,11 @@ def batch(seed, source, number, queue):
 def is_kept(item):
     """Whether an item of the pruned queue fails."""
     return item["payload"]["tenant"] == "b"
+
+
+def corrected(item):
+    """The payload with which an item of the corrected queue succeeds. Those that `is_kept` are marked as handled."""
+    return item["payload"] | {"corrected": True}
 
 
 def jobdef(job, queue, role, **fields):
