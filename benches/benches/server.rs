@@ -1,7 +1,7 @@
 //! `cargo bench -p benches --bench server`: the `orchestrator` binary on small and large ledgers.
 //!
 //! Run `cargo build --release` first. A full run rewrites its table in `docs/PERFORMANCE.md`. Arguments after `--` select
-//! parts: `small`, `growth`, `queues` or `payloads`.
+//! parts: `small`, `growth`, `failures`, `queues` or `payloads`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -13,7 +13,7 @@ use acta::{Job as _, Json, Ledger, Namespace};
 use acta_core::store::{Enqueue, NewJob};
 use acta_testkit::postgres::{Database, Server, sql};
 use acta_testkit::work::{Meter as _, PostgresMeter};
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use benches::report::{self, Process, median};
 use benches::workload::{self, Kind, Task};
 use serde_json::{Value, json};
@@ -45,14 +45,20 @@ impl Served {
         Ok(serde_json::from_slice(&response.body_mut().with_config().read_to_vec()?).unwrap_or_default())
     }
 
-    /// Claims and settles one wave. Returns false if the queue is empty.
+    /// Claims and completes one wave. Returns false if the queue is empty.
     fn wave(&self, count: usize) -> Result<bool> {
+        self.wave_with(count, |_| json!({ "outcome": "succeeded", "output": 1 }))
+    }
+
+    fn wave_with(&self, count: usize, outcome: fn(&Value) -> Value) -> Result<bool> {
         let claimed = self.post("claim", &json!({ "robot": "r", "count": count }))?;
         let Some(items) = claimed["items"].as_array() else { return Ok(false) };
-        let settlements: Value = items
-            .iter()
-            .map(|item| json!({ "id": item["id"], "fence": item["fence"], "outcome": "succeeded", "output": 1 }))
-            .collect();
+        let settlement = |item: &Value| {
+            let mut settlement = outcome(item);
+            (settlement["id"], settlement["fence"]) = (item["id"].clone(), item["fence"].clone());
+            settlement
+        };
+        let settlements: Value = items.iter().map(settlement).collect();
         self.post("settle", &json!({ "robot": "r", "settlements": settlements })).map(|_| true)
     }
 
@@ -60,6 +66,11 @@ impl Served {
     fn get(&self, page: &str) -> Result<u64> {
         let mut response = self.agent.get(format!("{}{page}", self.url)).call().with_context(|| page.to_owned())?;
         Ok(std::io::copy(&mut response.body_mut().as_reader(), &mut std::io::sink())?)
+    }
+
+    fn json(&self, page: &str) -> Result<Value> {
+        let mut response = self.agent.get(format!("{}{page}", self.url)).call().with_context(|| page.to_owned())?;
+        Ok(serde_json::from_slice(&response.body_mut().read_to_vec()?)?)
     }
 
     fn page_times(&self) -> Result<Vec<f64>> {
@@ -73,6 +84,25 @@ fn median_ms<T>(call: impl Fn() -> Result<T>) -> Result<f64> {
         call().map(|_| start.elapsed().as_secs_f64() * 1e3)
     };
     (0..51).map(time).collect::<Result<_>>().map(median)
+}
+
+fn invoice(number: u32) -> Value {
+    let customer = format!("Customer {} Ltd", number % 5_000);
+    let payload =
+        json!({ "number": number, "customer": customer, "amount": format!("{}.50", number % 977), "currency": "EUR" });
+    json!({ "key": format!("INV-{number}"), "payload": payload })
+}
+
+/// Every tenth invoice fails, for one of three causes, and each message is different.
+fn booking(item: &Value) -> Value {
+    let (number, key) = (item["payload"]["number"].as_u64().unwrap_or(0), &item["key"]);
+    let (code, message) = match number % 100 {
+        0 => (None, format!("the supplier of {key} is unknown")),
+        10 | 20 => (Some("amount"), format!("{key} has the amount {}", item["payload"]["amount"])),
+        rest if rest % 10 == 0 => (Some("erp"), format!("HTTP 502 from the ERP for the request {}", item["id"])),
+        _ => return json!({ "outcome": "succeeded", "output": { "document": format!("D-{number}") } }),
+    };
+    json!({ "outcome": "failed", "kind": "business", "code": code, "message": message })
 }
 
 impl Bench {
@@ -217,6 +247,39 @@ impl Bench {
         )
     }
 
+    fn failures(&mut self) -> Result<()> {
+        const JOBS: u32 = 1_000_000;
+        let server = self.serve()?;
+        for first in (0..JOBS).step_by(5_000) {
+            server.post("items", &json!({ "items": (first..first + 5_000).map(invoice).collect::<Value>() }))?;
+            while server.wave_with(1_000, booking)? {}
+        }
+        drop(server);
+        let (server, start) = (self.serve()?, Instant::now());
+        let failures = server.json("/failures")?;
+        let first_ms = start.elapsed().as_millis();
+        ensure!(failures["failed"] == JOBS / 10, "wrong counts: {failures}");
+        self.record(
+            "`/failures` at 1,000,000 jobs, 100,000 of them failed: first request / median",
+            format!("{first_ms} / {:.0} ms", median_ms(|| server.get("/failures"))?),
+        );
+        let group = failures["groups"][2]["id"].as_str().context("a group is missing")?;
+        for (what, filter) in [
+            ("the smallest failure group", format!("group={group}")),
+            ("a search that one job in 5,000 matches", "q=customer+4321+ltd".into()),
+            ("a search that nothing matches", "q=absent".into()),
+        ] {
+            let page = format!("/jobs?{filter}");
+            let (time, found) = (median_ms(|| server.get(&page))?, server.json(&page)?);
+            let count = found["items"].as_array().map_or(0, Vec::len);
+            self.record(
+                &format!("The first page of {what}"),
+                format!("{time:.0} ms, {count} of {} read", found["scanned"]["jobs"]),
+            );
+        }
+        self.time_command("A search through all 1,000,000 jobs", "jobs list --search absent --search-all")
+    }
+
     async fn idle_queues(&mut self, ledger: &Ledger) -> Result<()> {
         let (server, mut times) = (self.serve()?, Vec::new());
         for queues in [0..10, 10..1_000] {
@@ -271,7 +334,7 @@ async fn add(ledger: &Ledger, queue: &str, payload: &str) -> Result<()> {
 
 async fn measure(server: Option<&Server>, parts: &[String]) -> Result<Vec<(String, String)>> {
     let mut results = Vec::new();
-    for part in ["small", "growth", "queues", "payloads"] {
+    for part in ["small", "growth", "failures", "queues", "payloads"] {
         if !parts.is_empty() && !parts.iter().any(|wanted| wanted == part) {
             continue;
         }
@@ -286,6 +349,7 @@ async fn measure(server: Option<&Server>, parts: &[String]) -> Result<Vec<(Strin
                 bench.imports()?;
             }
             "growth" => bench.growth(&ledger).await?,
+            "failures" => bench.failures()?,
             "queues" => bench.idle_queues(&ledger).await?,
             _ => bench.large_payloads(&ledger).await?,
         }
