@@ -143,10 +143,17 @@ fn a_report_keeps_formulas_leading_zeros_and_long_numbers_as_text() {
     for file in ["report.csv", "report.xlsx"] {
         fixture.ok(&format!("jobs export --status completed --output {file}"));
         let payload = fixture.json(&format!("buildout add --queue q --dry-run --from {file}"))[0]["payload"].take();
-        assert_eq!(payload.to_string(), r#"{"f":"=1+1","zip":"007","n":-5,"big":9223372036854775808}"#, "{file}");
+        assert_eq!(
+            payload,
+            serde_json::json!({"f": "=1+1", "zip": "007", "n": -5, "big": 9_223_372_036_854_775_808_u64}),
+            "{file}"
+        );
     }
     let report = fixture.ok("jobs export --status completed");
-    assert!(report.contains(",completed,") && report.contains(",'=1+1,007,-5,9223372036854775808,true"), "{report}");
+    assert!(
+        report.contains(r#","completed","#) && report.contains(r#","'=1+1",007,-5,9223372036854775808,"true""#),
+        "{report}"
+    );
     assert_eq!(fixture.ok("jobs export --format jsonl"), fixture.ok("jobs list --json"));
 }
 

@@ -47,8 +47,8 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
         let allowed = match (method, path.rsplit('/').next().unwrap()) {
             ("GET", "healthz" | "readyz" | "openapi.json") => continue,
             ("GET", "metrics" | "audit" | "outbox" | "quarantine") => "reader",
+            ("GET", "mapping") | ("POST", "items" | "preview") => "producer",
             ("GET", _) => "reader producer robot",
-            ("POST", "items" | "preview") => "producer",
             ("POST", "claim" | "settle" | "heartbeat" | "start" | "progress" | "steps" | "logs") => "robot",
             _ => "",
         };

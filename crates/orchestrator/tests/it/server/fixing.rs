@@ -117,7 +117,7 @@ fn a_bulk_restart_counts_cancelled_jobs_and_can_leave_them_out() {
     );
     for filter in [json!({"cancelled": false}), json!({"q": " "}), json!({"timezone": "UTC"}), json!({"group": "none"})]
     {
-        assert_eq!(bulk(json!({"filter": filter})).status, 422, "{filter} must not select every job");
+        assert_eq!(bulk(json!({"filter": filter})).status, 400, "{filter} must not select every job");
     }
     assert_eq!(bulk(json!({"ids": [ids[0], ids[0], "unknown"]})).json["changed"], 1);
     let group = &server.ok("GET /failures", "")["groups"][0]["id"];
