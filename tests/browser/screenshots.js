@@ -7,7 +7,7 @@ import { button, csv, PAGES, populate, Queue, shopServer, sql, times } from "./f
 import { launch, Server, target } from "./harness.js";
 
 const VARIANTS = [
-  ["phone", "light", 400],
+  ["phone", "light", 375],
   ["dark", "dark", 1360],
   ["light", "light", 1360],
 ];
@@ -53,11 +53,12 @@ async function addHistory(server) {
   await queue.run(items("succeeded"), { outcome: "succeeded" });
   await server.stop();
   const now = Math.floor(Date.now() / 60_000);
-  const inserts = minutes.map(
-    ({ age, added, succeeded, failed }) =>
-      `INSERT INTO acta_minutes SELECT ns, ${now - age}, ${added}, ${succeeded + failed}, ${succeeded}, ${failed}, 0
-       FROM acta_standing LIMIT 1;`,
-  );
+  const inserts = minutes.map(({ age, added, succeeded, failed }) => {
+    const [ended, retried] = [succeeded + failed, failed * 2];
+    const flow = { minute: now - age, added, claimed: ended + retried, succeeded, failed, cancelled: 0, retried };
+    const row = { ...flow, waits: ended, wait_ms: ended * backlog(age) * 900, runs: ended, run_ms: ended * 1400 + failed * 9000 };
+    return `INSERT INTO acta_minutes (ns, ${Object.keys(row)}) SELECT ns, ${Object.values(row)} FROM acta_standing LIMIT 1;`;
+  });
   sql(server, ".orchestrator/acta.db", `BEGIN; DELETE FROM acta_minutes; ${inserts.join("\n")} COMMIT;`);
   await server.start();
 }
@@ -67,7 +68,7 @@ async function shootFull(server) {
   const details = await populate(server);
   for (const [name, path] of Object.entries(details)) await shoot(`full-${name}`, server.url + path);
   if (wanted.test("readme")) {
-    await page.setViewportSize({ width: 1360, height: 804 });
+    await page.setViewportSize({ width: 1360, height: 965 });
     await page.goto(server.url + details.queue);
     await page.screenshot({ path: join(target, "screenshots", "readme.png") });
   }
@@ -76,9 +77,10 @@ async function shootFull(server) {
     const file = `dialog-${name.toLowerCase().replace(" ", "-")}`;
     await shoot(file, server.url + details.queue, () => button(page, name).first().click());
   }
+  await shoot("full-search", `${server.url}/ui/jobs?q=po-7&status=failed`);
+  await shoot("dialog-correct", server.url + details.failed, () => button(page, "Correct").first().click());
   await shoot("dialog-upload", server.url + details.queue, async () => {
     await button(page, "Upload file").click();
-    await page.getByText("Import options").click();
     await page.getByLabel("Key column").fill("Reference");
     await page.setInputFiles("[type=file]", csv("Reference;lane;Amount\n0071;north;12,50\n0072;east;9,90\nTotal;;22,40"));
     await page.locator("#preview table").waitFor();
