@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::import::Format;
-use crate::report::{FIXED, TRUNCATED, TYPES, needs_guard, types_of};
+use crate::report::{FIXED, TRUNCATED, TYPES, needs_guard, plain_text, types_of};
 
 const MAX_COLUMNS: usize = 2_000;
 /// Spreadsheets round numbers with more digits.
@@ -25,9 +25,9 @@ struct Cell {
 
 impl Cell {
     fn of(json: &str) -> Self {
-        match serde_json::from_str::<Option<String>>(json) {
-            Ok(text) => Self { text: text.unwrap_or_default(), is_number: false },
-            Err(_) => Self {
+        match plain_text(json) {
+            Some(text) => Self { text, is_number: false },
+            None => Self {
                 text: json.into(),
                 is_number: json.len() <= MAX_DIGITS && json.parse().is_ok_and(f64::is_finite),
             },

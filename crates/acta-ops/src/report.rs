@@ -40,13 +40,18 @@ pub(crate) fn types_of(payload: &Json) -> String {
 fn type_of(value: &Json) -> Json {
     let text = value.as_str();
     Json::trusted(match text.as_bytes().first() {
-        Some(b'"') => r#""text""#,
+        Some(b'"') if plain_text(text).is_some() => r#""text""#,
         Some(b't' | b'f') => r#""boolean""#,
         Some(b'n') => r#""null""#,
-        Some(b'{' | b'[') => r#""json""#,
+        Some(b'{' | b'[' | b'"') => r#""json""#,
         _ if text.len() > 15 || text.parse::<f64>().is_ok_and(|number| number.to_string() == text) => r#""number""#,
         _ => text,
     })
+}
+
+/// The text of a JSON string, unless a cell cannot hold it: with NUL or half a surrogate pair, it stays JSON.
+pub(crate) fn plain_text(json: &str) -> Option<String> {
+    serde_json::from_str::<Option<String>>(json).ok().map(Option::unwrap_or_default).filter(|text| !text.contains('\0'))
 }
 
 /// Whether a spreadsheet would take the text for a formula, or [`unguarded`] for a guarded one.

@@ -7,7 +7,7 @@ use acta::Ledger;
 use acta::ops::{AddRequest, JobQuery, JobSpec};
 use acta_core::snapshot::MemoryStore;
 use acta_core::{Family, Json, Label, Seeded, SystemClock, Timestamp};
-use acta_ops::import::{self, Format, Imported, Options};
+use acta_ops::import::{self, Format, Imported, Options, Syntax};
 
 async fn export(payloads: &[&str], format: Format) -> Vec<u8> {
     let clock = Arc::new(SystemClock);
@@ -51,6 +51,7 @@ async fn every_format_restores_every_kind_of_payload() {
         r#""7""#,
         r#""""#,
         "[1,2]",
+        r#"{"nul":"a\u0000b","half":"\ud800"}"#,
     ];
     let texts = [r#"{"a":"1","b":""}"#, r#"{"a":"","b":"null"}"#];
     for format in [Format::Csv, Format::Xlsx, Format::Jsonl] {
@@ -59,7 +60,7 @@ async fn every_format_restores_every_kind_of_payload() {
             assert_eq!(payloads(&imported), original, "{format:?}");
             let first = &imported.jobs[0];
             assert_eq!([&first.key, &first.lane].map(|label| label.as_ref().unwrap().as_str()), ["000", "=north"]);
-            assert!(imported.ids.len() == original.len() && imported.ids.iter().all(Option::is_some));
+            assert!(imported.origins.len() == original.len() && imported.origins.iter().all(Option::is_some));
             assert_eq!(imported.warnings, [""; 0]);
         }
     }
@@ -90,4 +91,26 @@ async fn an_edited_cell_keeps_its_type_or_is_refused() {
     assert!(edited("\"attempts\"", "\"Comment\"").unwrap().warnings[0].contains("[\"Comment\"] are not imported"));
     let long = format!(r#"{{"text":"{}"}}"#, "x".repeat(40_000));
     assert!(read(&export(&[&long], Format::Xlsx).await).unwrap_err().contains("only the start"));
+}
+
+#[tokio::test]
+async fn a_report_is_not_added_to_its_own_queue_unless_the_ids_are_cleared() {
+    let check = |bytes: &[u8], queue: &str| {
+        read(bytes).unwrap().check_intent(&queue.parse().unwrap(), false, None, Syntax::Flags).is_ok()
+    };
+    for format in [Format::Csv, Format::Xlsx, Format::Jsonl] {
+        let report = export(&["1"], format).await;
+        assert!(!check(&report, "transactions/t") && check(&report, "transactions/other"), "{format:?}");
+        if format != Format::Xlsx {
+            let id = read(&report).unwrap().origins.remove(0).unwrap().id;
+            assert!(check(String::from_utf8(report).unwrap().replace(id.as_str(), "").as_bytes(), "transactions/t"));
+        }
+    }
+}
+
+#[test]
+fn a_table_whose_columns_are_mapped_is_not_taken_for_a_trimmed_report() {
+    let options = Options { map: vec!["key=id".into()], ..Options::default() };
+    let imported = import::read(&mut &b"id,payload.x\nINV 1,2"[..], &options, Family::TransactionQueue, Timestamp::MIN);
+    assert_eq!(imported.unwrap().jobs[0].key, Some(Label::trusted("INV 1")));
 }

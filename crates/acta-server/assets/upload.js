@@ -123,6 +123,19 @@ async function preview(form) {
   }
 }
 
+/**
+ * Choosing the first key column skips existing keys, until the user decides otherwise.
+ * @param {HTMLFormElement} form
+ * @param {HTMLInputElement} changed
+ */
+function followKey(form, changed) {
+  const box = form.querySelector("[name=unique]");
+  if (!(box instanceof HTMLInputElement)) return;
+  if (changed === box) box.dataset.chosen = "";
+  const isFirstKey = changed.dataset.field === "key" && !changed.defaultValue;
+  if (isFirstKey && !("chosen" in box.dataset)) box.checked = box.defaultChecked || changed.value !== "";
+}
+
 /** @param {HTMLFormElement} form */
 function invalidate(form) {
   version = crypto.getRandomValues(new Uint32Array(4)).join("-");
@@ -151,7 +164,10 @@ export async function upload(form, path) {
 
 const form = document.querySelector("#upload form");
 if (form instanceof HTMLFormElement) {
-  form.addEventListener("input", () => invalidate(form));
+  form.addEventListener("input", ({ target }) => {
+    if (target instanceof HTMLInputElement) followKey(form, target);
+    invalidate(form);
+  });
   form.addEventListener("reset", () => {
     invalidate(form);
     find("#preview", HTMLElement).replaceChildren();

@@ -209,3 +209,8 @@ impl<const WHOLE: bool> FromRequestParts<Arc<App>> for Job<WHOLE> {
         Ok(Self(found))
     }
 }
+
+/// Distinguishes a null from an absent field.
+pub(crate) fn present<'de, D: Deserializer<'de>>(input: D) -> Result<Option<acta_core::Json>, D::Error> {
+    Deserialize::deserialize(input).map(Some)
+}

@@ -15,10 +15,10 @@ mod workbook;
 use std::fmt::Display;
 use std::io::{Cursor, Read};
 
-use acta::ops::{AddRequest, ImportMapping, Queue};
+use acta::ops::{AddRequest, Exported, ImportMapping, Queue};
 use acta_core::policy::MAX_ENQUEUED;
 use acta_core::store::JobSpec;
-use acta_core::{Family, JobId, Timestamp};
+use acta_core::{Family, Namespace, Timestamp};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -111,7 +111,7 @@ impl Options {
 pub struct Imported {
     pub jobs: Vec<JobSpec>,
     /// For a report: the job that each item was exported from. Otherwise empty.
-    pub ids: Vec<Option<JobId>>,
+    pub origins: Vec<Option<Exported>>,
     /// The headings of a table that is not a report.
     pub columns: Vec<String>,
     /// Which columns became fields.
@@ -123,7 +123,7 @@ impl Imported {
     /// Takes the jobs, as a request to add them or to replace failed ones.
     pub fn request(&mut self, replaces_failed: bool) -> AddRequest {
         let request = AddRequest::new(std::mem::take(&mut self.jobs));
-        if replaces_failed { request.replacing_failed(self.ids.clone()) } else { request }
+        if replaces_failed { request.replacing_failed(self.origins.clone()) } else { request }
     }
 
     /// Keeps the mapping for the queue if the file was a table, and not a report. The items are added by then, so a
@@ -135,10 +135,23 @@ impl Imported {
         queue.remember_mapping(mapping).await.err().map(|error| format!("the mapping was not remembered: {error}"))
     }
 
-    /// Warns of what the user probably did not intend. `mapping` is the one that the queue remembers.
-    pub fn check_intent(&mut self, replaces_failed: bool, mapping: Option<&ImportMapping>, syntax: Syntax) {
-        if !self.ids.is_empty() && !replaces_failed {
-            let option = syntax.name(syntax::REPLACE_FAILED);
+    /// Warns of what the user probably did not intend, and refuses to add a queue's own jobs again. `mapping` is the one
+    /// that the queue remembers.
+    pub fn check_intent(
+        &mut self,
+        queue: &Namespace,
+        replaces_failed: bool,
+        mapping: Option<&ImportMapping>,
+        syntax: Syntax,
+    ) -> Result<()> {
+        if !self.origins.is_empty() && !replaces_failed {
+            let (option, own) = (syntax.name(syntax::REPLACE_FAILED), format!("{}-item-", queue.name()));
+            if self.origins.iter().flatten().any(|origin| origin.id.as_str().starts_with(&own)) {
+                return Err(ImportError(format!(
+                    "this is a report of the same queue, whose items would be added twice; {option} corrects the failed \
+                     ones, or clear the ids to add copies"
+                )));
+            }
             self.warnings
                 .push(format!("the rows of this report become new items; {option} corrects the failed ones instead"));
         }
@@ -150,6 +163,7 @@ impl Imported {
             self.warnings
                 .push(format!("earlier files had their keys in {column:?}, but these items have none; add {option}"));
         }
+        Ok(())
     }
 }
 
@@ -208,12 +222,12 @@ impl Collector<'_> {
         Ok(())
     }
 
-    fn push_reported(&mut self, (item, id): report::Reported) -> std::result::Result<(), String> {
-        if self.imported.ids.is_empty() {
+    fn push_reported(&mut self, (item, origin): report::Reported) -> std::result::Result<(), String> {
+        if self.imported.origins.is_empty() {
             self.imported.notes.push("this is a report: each row gives its payload, key, lane and job name".into());
         }
-        self.imported.ids.resize(self.imported.jobs.len(), None);
-        self.push(item).map(|()| self.imported.ids.push(id))
+        self.imported.origins.resize(self.imported.jobs.len(), None);
+        self.push(item).map(|()| self.imported.origins.push(origin))
     }
 
     fn warn(&mut self, warning: impl Display) {

@@ -2,24 +2,33 @@
 
 use std::collections::HashMap;
 
+use acta::ops::Exported;
 use acta_core::{JobId, Json};
 use indexmap::IndexMap;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use super::Options;
 use super::table::Row;
 use crate::items::NewItem;
 use crate::report::{FIXED, TRUNCATED, TYPES, unguarded};
 
 /// A row of a report: the item, and the job that it was exported from.
-pub(super) type Reported = (NewItem, Option<JobId>);
+pub(super) type Reported = (NewItem, Option<Exported>);
+
+/// A time that a spreadsheet has rewritten is left out.
+fn exported(id: Option<&str>, finished_at: Option<&str>) -> acta_core::Result<Option<Exported>> {
+    let id = id.map(str::trim).filter(|id| !id.is_empty()).map(JobId::new).transpose()?;
+    Ok(id.map(|id| Exported::new(id, finished_at.and_then(|text| text.parse().ok()))))
+}
 
 /// The item of a line of a report in JSON lines, if it is one.
 pub(super) fn of_json(line: &str) -> Option<Reported> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Line {
-        id: JobId,
+        id: Option<String>,
+        finished_at: Option<String>,
         #[serde(rename = "status")]
         _status: IgnoredAny,
         #[serde(rename = "createdAt")]
@@ -30,9 +39,10 @@ pub(super) fn of_json(line: &str) -> Option<Reported> {
         lane: Option<String>,
         name: Option<String>,
     }
-    let Line { id, payload, key, dedup_key, lane, name, .. } = serde_json::from_str(line).ok()?;
+    let Line { id, finished_at, payload, key, dedup_key, lane, name, .. } = serde_json::from_str(line).ok()?;
     let unique = (key.is_some() && key == dedup_key).then_some(true);
-    Some((NewItem { payload: Some(payload), key, unique, lane, name, ..NewItem::default() }, Some(id)))
+    let origin = exported(id.as_deref(), finished_at.as_deref()).ok()?;
+    Some((NewItem { payload: Some(payload), key, unique, lane, name, ..NewItem::default() }, origin))
 }
 
 /// The columns of a report.
@@ -52,7 +62,7 @@ fn is_below(heading: &str, name: &str) -> bool {
 
 impl Report {
     /// Recognises a report even if columns were moved, deleted or added. `first` are some of its rows.
-    pub(super) fn recognise(headings: &[String], first: &[Row]) -> Option<Self> {
+    pub(super) fn recognise(headings: &[String], first: &[Row], options: &Options) -> Option<Self> {
         let has = |wanted: &str| headings.iter().any(|heading| heading == wanted);
         let member = |(index, heading): (usize, &String)| Some((heading.strip_prefix("payload.")?.to_owned(), index));
         let members: Vec<_> = headings.iter().enumerate().filter_map(member).collect();
@@ -61,9 +71,11 @@ impl Report {
         };
         let ignored: Vec<_> =
             headings.iter().filter(|heading| !heading.trim().is_empty() && !is_own(heading)).cloned().collect();
+        let mut mapped = options.map.iter().filter_map(|entry| entry.split_once('='));
+        let is_mapped = mapped.any(|(_, column)| has(column)) || options.keep.iter().any(|column| has(column));
         let is_report = has(TYPES)
             || (has("exceptionKind") && has("createdAt") && (has("payload") || !members.is_empty()))
-            || (!members.is_empty() && ignored.is_empty() && (has("id") || has("key")));
+            || (!members.is_empty() && ignored.is_empty() && !is_mapped && (has("id") || has("key")));
         let mut report = Self { headings: headings.to_vec(), members, known_types: HashMap::new(), ignored };
         for row in first.iter().filter(|_| is_report) {
             // A bad cell is reported when its row is read.
@@ -95,7 +107,7 @@ impl Report {
     pub(super) fn item(&mut self, cells: &[String]) -> Result<Reported, String> {
         let payload = self.payload(cells)?;
         let text = |heading| self.cell(cells, heading).map(String::from);
-        let id = text("id").filter(|id| !id.trim().is_empty()).map(|id| JobId::new(id.trim())).transpose();
+        let origin = exported(self.cell(cells, "id"), self.cell(cells, "finishedAt"));
         let item = NewItem {
             payload: Some(payload),
             key: text("key"),
@@ -103,7 +115,7 @@ impl Report {
             name: text("name"),
             ..NewItem::default()
         };
-        Ok((item, id.map_err(|error| error.to_string())?))
+        Ok((item, origin.map_err(|error| error.to_string())?))
     }
 
     fn payload(&mut self, cells: &[String]) -> Result<Json, String> {

@@ -87,7 +87,7 @@ pub(super) fn read(rows: &mut dyn Iterator<Item = Result<Row>>, collector: &mut 
             ),
         ));
     }
-    if let Some(report) = Report::recognise(&header.cells, first.as_slice()) {
+    if let Some(report) = Report::recognise(&header.cells, first.as_slice(), options) {
         return read_report(report, &header, &mut first.map(Ok).chain(rows), collector);
     }
     check_header(&header, first.as_slice(), collector)?;

@@ -58,7 +58,8 @@ struct ActionRequest {
     priority: Option<u8>,
     /// For `signal`: its name.
     name: Option<Name>,
-    /// For `signal`: its data. For `restart` of one job: its new payload.
+    /// For `signal`: its data. For `restart` of one job: its new payload, which can be null only with `fence`.
+    #[serde(default, deserialize_with = "crate::extract::present")]
     payload: Option<acta_core::Json>,
     /// With a new payload: refuse unless the job still has this fence, and so has not run since it was read.
     fence: Option<u64>,
@@ -90,7 +91,7 @@ impl ActionRequest {
             ("runAt", self.run_at.is_some(), "postpone"),
             ("priority", self.priority.is_some(), "reprioritise"),
             ("name", self.name.is_some(), "signal"),
-            ("payload", self.payload.is_some(), "signal"),
+            ("payload", self.payload.as_ref().is_some_and(|payload| payload.as_str() != "null"), "signal"),
             ("fence", self.fence.is_some(), "restart with a payload"),
         ];
         fields.into_iter().filter(|(_, is_given, of)| *is_given && *of != action).map(|(name, ..)| name).collect()
@@ -150,6 +151,8 @@ async fn one(
     if request.dry_run || request.filter.is_some() || request.failure_group.is_some() || !request.ids.is_empty() {
         return Err(Problem::invalid("body", "dryRun, filter, ids and failureGroup belong to /jobs/bulk"));
     }
+    // Clients write null for a field that they do not use.
+    request.payload.take_if(|payload| payload.as_str() == "null" && request.fence.is_none());
     let action = match request.payload.take_if(|_| named.action == "restart") {
         Some(payload) => Amendment::Correct { payload, fence: request.fence.take() }.into(),
         None => request.action(&named.action, app.now())?,

@@ -83,7 +83,8 @@ struct Intent {
     /// Correct and restart the failed items that the rows stand for, and skip the rows of other existing items. It needs the
     /// right to operate.
     replace_failed: bool,
-    /// Keep `map`, `keep`, `dateFormat`, `timezone`, `unique` and `jobName` for later files.
+    /// Keep `map`, `keep`, `dateFormat`, `timezone`, `unique` and `jobName` for later files. Replacing the ones that the
+    /// queue has needs the right to operate.
     remember: bool,
     /// Use those of them that are not given from the last file that was remembered.
     remembered: bool,
@@ -132,7 +133,7 @@ async fn add(
         request = request.idempotent(&format!("{} {key}", caller.name()), &digest);
     }
     let mut outcome = queue.add(request).await?;
-    if intent.remember {
+    if intent.remember && (caller.may(Right::Operate, Scope::Queue(&namespace)) || is_first_mapping(&queue).await) {
         outcome.warnings.extend(imported.remember(&queue, &mapping).await);
     }
     outcome.warnings.splice(..0, imported.warnings);
@@ -154,6 +155,10 @@ async fn preview(
     let Imported { columns, notes, mut warnings, .. } = imported;
     warnings.append(&mut outcome.warnings);
     Ok(Json(PreviewedItems { count, outcome, items, columns, notes, warnings }))
+}
+
+async fn is_first_mapping(queue: &ops::Queue) -> bool {
+    queue.mapping().await.is_ok_and(|mapping| mapping.is_none())
 }
 
 async fn mapping(State(app): AppState, Queue(queue): Queue) -> Reply<ImportMapping> {
@@ -234,6 +239,8 @@ async fn read(
     let task = tokio::task::spawn_blocking(move || (import::read(&mut &bytes[..], &options, family, now), permit).0);
     let mut imported =
         task.await.map_err(Problem::internal)?.map_err(|error| Problem::invalid("body", error.to_string()))?;
-    imported.check_intent(intent.replace_failed, remembered.as_ref(), Syntax::QueryParameters);
+    imported
+        .check_intent(queue.namespace(), intent.replace_failed, remembered.as_ref(), Syntax::QueryParameters)
+        .map_err(|error| Problem::invalid("body", error.to_string()))?;
     Ok((imported, mapping))
 }

@@ -83,6 +83,7 @@ struct RowIds {
     ids: Vec<i64>,
     reason: Option<String>,
     /// To requeue one row with a corrected payload.
+    #[serde(default, deserialize_with = "crate::extract::present")]
     payload: Option<acta_core::Json>,
 }
 

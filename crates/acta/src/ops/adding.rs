@@ -2,10 +2,10 @@
 
 use acta_core::internal::request_key;
 use acta_core::store::{Delivered, Enqueued, JobBatch, JobQuery, JobSpec, RecordKind};
-use acta_core::{Error, JobId, Label, QueueConfig, Result, State, rules};
+use acta_core::{Error, JobId, Label, QueueConfig, Result, State, Timestamp, rules};
 use serde::Serialize;
 
-use super::Queue;
+use super::{Exported, Queue};
 use crate::internal::records::Records;
 use crate::internal::sha256;
 
@@ -14,7 +14,7 @@ const REQUESTS: Records<String> = Records::of(RecordKind::Request);
 const CHECKED_MS: i64 = 3_600_000;
 /// Each check of a key is a query.
 const MAX_CHECKED: usize = 1_000;
-const MAX_WARNINGS: usize = 10;
+pub(super) const MAX_WARNINGS: usize = 10;
 
 /// Jobs to add, all or none.
 #[derive(Clone, Debug)]
@@ -22,22 +22,22 @@ pub struct AddRequest {
     pub(super) jobs: Vec<JobSpec>,
     pub(super) key_and_digest: Option<(String, String)>,
     /// Set if failed jobs are replaced.
-    pub(super) ids: Option<Vec<Option<JobId>>>,
+    pub(super) origins: Option<Vec<Option<Exported>>>,
 }
 
 impl AddRequest {
     /// A request for these jobs.
     pub fn new(jobs: Vec<JobSpec>) -> Self {
-        Self { jobs, key_and_digest: None, ids: None }
+        Self { jobs, key_and_digest: None, origins: None }
     }
 
     /// Makes each job that stands for a failed one correct that one's payload and restart it. A job that stands for any
     /// other existing job is skipped, and the rest are added.
     ///
-    /// A job stands for the one with its key, unless `ids` has an id at its index, as a report does. The request takes up
-    /// to 50,000 jobs. It is not atomic, but can be repeated.
-    pub fn replacing_failed(self, ids: Vec<Option<JobId>>) -> Self {
-        Self { ids: Some(ids), ..self }
+    /// A job stands for the one with its key, unless `origins` names one at its index, as a report does. The request
+    /// takes up to 50,000 jobs. It is not atomic, but can be repeated.
+    pub fn replacing_failed(self, origins: Vec<Option<Exported>>) -> Self {
+        Self { origins: Some(origins), ..self }
     }
 
     /// Makes it safe to repeat under `key`. `digest` stands for what was asked: for an hour, another one under the same
@@ -100,7 +100,11 @@ pub struct AddOutcome {
 impl Queue {
     /// Adds jobs, and creates the queue if needed.
     pub async fn add(&self, request: AddRequest) -> Result<AddOutcome> {
-        if request.ids.is_some() { Box::pin(self.replace_failed(request)).await } else { self.add_new(request).await }
+        if request.origins.is_some() {
+            Box::pin(self.replace_failed(request)).await
+        } else {
+            self.add_new(request).await
+        }
     }
 
     pub(super) async fn add_new(&self, AddRequest { mut jobs, key_and_digest, .. }: AddRequest) -> Result<AddOutcome> {
@@ -119,6 +123,24 @@ impl Queue {
         Ok(AddOutcome { items, warnings })
     }
 
+    fn request_record(&self, key: &str) -> String {
+        sha256(format!("{} {key}", self.namespace))
+    }
+
+    /// Refuses a key that another request has used. For a repeat, returns when the request was first sent.
+    pub(super) async fn take_request_key(&self, key: &str, digest: &String) -> Result<Option<Timestamp>> {
+        let (ledger, record, now) = (&self.ledger, self.request_record(key), self.ledger.clock().now());
+        if REQUESTS.put(ledger, &record, None, digest, now.plus_ms(CHECKED_MS)).await? {
+            return Ok(None);
+        }
+        match REQUESTS.get(ledger, &record).await? {
+            Some(first) if first.value != *digest => {
+                Err(Error::conflict("this Idempotency-Key was used for a different request; use a new key"))
+            }
+            first => Ok(Some(first.map_or(now, |first| first.expires_at.plus_ms(-CHECKED_MS)))),
+        }
+    }
+
     /// `unique` has the key under which each job is deduplicated, if any.
     async fn add_once(
         &self,
@@ -127,11 +149,8 @@ impl Queue {
         key: &str,
         digest: String,
     ) -> Result<Vec<Added>> {
-        let (ledger, record) = (&self.ledger, sha256(format!("{} {key}", self.namespace)));
-        let is_first = REQUESTS.put(ledger, &record, None, &digest, ledger.clock().now().plus_ms(CHECKED_MS)).await?;
-        if !is_first && REQUESTS.get(ledger, &record).await?.is_some_and(|first| first.value != digest) {
-            return Err(Error::conflict("this Idempotency-Key was used for a different request; use a new key"));
-        }
+        let (ledger, record) = (&self.ledger, self.request_record(key));
+        let is_first = self.take_request_key(key, &digest).await?.is_none();
         let unique: Vec<_> =
             jobs.iter().zip(unique).map(|(job, key)| Some((key.as_ref()?, rules::digest(&job.payload)))).collect();
         let request = sha256(format!("{key} {digest}"));

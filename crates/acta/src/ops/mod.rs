@@ -51,6 +51,7 @@ pub use limits::{LimitRequest, LimitView, Limits};
 pub use mapping::ImportMapping;
 pub use preview::{AddPreview, SkippedRow};
 pub use queue::Queue;
+pub use replacing::Exported;
 pub use search::ScanProgress;
 pub use settings::ConfigChange;
 pub use storage::Storage;

@@ -7,7 +7,7 @@ use acta_core::{Label, Result};
 use serde::Serialize;
 
 use super::adding::keyless_warning;
-use super::replacing::Fate;
+use super::replacing::{self, Fate};
 use super::{AddRequest, BATCH, Queue};
 
 const LISTED_REASONS: usize = 20;
@@ -28,7 +28,7 @@ pub struct AddPreview {
     pub skipped: usize,
     /// Up to 20 reasons for those, each with the first job that it applies to.
     pub skip_reasons: Vec<SkippedRow>,
-    /// Where it would add a job that may already exist.
+    /// Where it would add a job that may already exist, or change a payload in a way that may be an accident.
     #[serde(skip)]
     pub warnings: Vec<String>,
 }
@@ -65,7 +65,9 @@ impl Queue {
     pub async fn preview(&self, request: &AddRequest) -> Result<AddPreview> {
         let (config, exists) = (self.config().await?, self.exists().await?);
         let (mut preview, mut unique, mut others) = (AddPreview::default(), Vec::new(), Vec::new());
-        for (index, (job, fate)) in request.jobs.iter().zip(self.fates(request).await?).enumerate() {
+        let fates = self.fates(request).await?;
+        preview.warnings = replacing::warnings(&fates);
+        for (index, (job, fate)) in request.jobs.iter().zip(fates).enumerate() {
             match (fate, &config.complete(job).dedup) {
                 (Fate::Replaces(..), _) => preview.replaced += 1,
                 (Fate::Skipped(item), _) => preview.skip(index, job, &item.skipped.unwrap_or_default()),
@@ -91,7 +93,7 @@ impl Queue {
         }
         preview.new = request.jobs.len() - preview.replaced - preview.skipped;
         preview.warnings.extend(keyless_warning(&config, others.len()));
-        if exists && request.ids.is_none() {
+        if exists && request.origins.is_none() {
             preview.warnings.extend(self.repeated_keys_warning(&others).await?);
         }
         Ok(preview)

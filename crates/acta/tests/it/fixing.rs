@@ -1,6 +1,6 @@
 //! Finding, grouping and correcting failures through the operations API.
 
-use acta::ops::{Action, AddRequest, JobQuery, JobSpec, LimitRequest};
+use acta::ops::{Action, AddRequest, Exported, JobQuery, JobSpec, LimitRequest};
 use acta::{FailureKind, JobId, Json, Outcome, State};
 
 use crate::common::failing::{Failing, QUEUE, failed, keyed, rejected};
@@ -93,7 +93,7 @@ async fn only_open_failures_are_replaced_and_a_repeat_adds_nothing() {
         ("new", None, None),
     ];
     let request = AddRequest::new(rows.iter().map(|(key, ..)| keyed(key, "2")).collect())
-        .replacing_failed(rows.iter().map(|(_, id, _)| id.clone()).collect());
+        .replacing_failed(rows.iter().map(|(_, id, _)| id.clone().map(|id| Exported::new(id, None))).collect());
     let preview = queue.preview(&request).await.unwrap();
     assert_eq!((preview.new, preview.replaced, preview.skipped), (1, 2, 7));
     for ((key, _, why), item) in rows.iter().zip(queue.add(request.clone()).await.unwrap().items) {
@@ -110,6 +110,84 @@ async fn only_open_failures_are_replaced_and_a_repeat_adds_nothing() {
         AddRequest::new(vec![keyed("failed-2", "3"), JobSpec::new(Json::null())]).replacing_failed(Vec::new());
     assert!(queue.add(keyless).await.unwrap_err().to_string().contains("choose a key column"));
     assert_eq!(fixture.state(&open[2]).await, State::Failed);
+}
+
+/// Why each row was skipped, or whether it was replaced or is new.
+async fn fates(failing: &Failing, request: AddRequest) -> Vec<String> {
+    let items = failing.queue.add(request).await.unwrap().items;
+    let word = |is_replaced| if is_replaced { "replaced" } else { "new" }.to_owned();
+    items.into_iter().map(|item| item.skipped.unwrap_or_else(|| word(item.replaced))).collect()
+}
+
+fn replacing(rows: &[(&str, &str, Option<&JobId>)]) -> AddRequest {
+    AddRequest::new(rows.iter().map(|(key, payload, _)| keyed(key, payload)).collect())
+        .replacing_failed(rows.iter().map(|(.., id)| id.map(|id| Exported::new(id.clone(), None))).collect())
+}
+
+async fn fail_again(Failing { fixture, .. }: &Failing) {
+    fixture.pass(1);
+    let job = fixture.claim_one(QUEUE, "r").await;
+    fixture.settle(QUEUE, &job, rejected(0)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_replacement_books_no_key_twice() {
+    let failing = Failing::new();
+    let copied = failing.run("copied", 1, rejected).await.remove(0);
+    failing.run("copied", 1, |_| Outcome::Succeeded(None)).await;
+    let twins = [failing.run("twin", 1, rejected).await.remove(0), failing.run("twin", 1, rejected).await.remove(0)];
+    failing.fixture.configure(QUEUE, r#"{"uniqueKeys": true, "successRetention": "0s"}"#).await;
+    failing.run("pruned", 1, |_| Outcome::Succeeded(None)).await;
+    failing.fixture.configure(QUEUE, r#"{"successRetention": "0s"}"#).await;
+    assert_eq!(failing.fixture.store.prune(QUEUE.parse().unwrap(), 10).await.unwrap().0, 1);
+    let request = replacing(&[
+        ("copied-0", "2", Some(&copied)),
+        ("twin-0", "2", Some(&twins[0])),
+        ("twin-0", "2", Some(&twins[1])),
+        ("pruned-0", "2", None),
+    ]);
+    let expected = ["another job with its key has succeeded", "replaced", "an earlier row", "was pruned"];
+    for (fate, expected) in fates(&failing, request).await.iter().zip(expected) {
+        assert!(fate.contains(expected), "{fate}");
+    }
+    let repeated = failing.queue.add(replacing(&[("new", "1", None), ("new", "2", None)])).await.unwrap_err();
+    assert!(repeated.to_string().contains("in an earlier row too"), "{repeated}");
+}
+
+#[tokio::test]
+async fn an_old_report_or_a_repeated_request_does_not_restart_a_later_failure() {
+    let failing = Failing::new();
+    let id = failing.run("k", 1, rejected).await.remove(0);
+    let origin = Exported::new(id.clone(), failing.ledger.job(&id).await.unwrap().job.standing.finished_at);
+    let report = AddRequest::new(vec![keyed("k-0", "2")]).replacing_failed(vec![Some(origin)]);
+    for request in [report, replacing(&[("k-0", "3", None)]).idempotent("key", "body")] {
+        assert_eq!(fates(&failing, request.clone()).await, ["replaced"]);
+        fail_again(&failing).await;
+        assert!(fates(&failing, request).await[0].contains("has run again since"));
+    }
+    assert!(failing.queue.add(replacing(&[("k-0", "4", None)]).idempotent("key", "other")).await.is_err());
+    assert_eq!(failing.fixture.state(&id).await, State::Failed);
+}
+
+#[tokio::test]
+async fn accidents_of_a_spreadsheet_are_refused_or_pointed_out() {
+    let failing = Failing::new();
+    failing.queue.add(AddRequest::new(vec![keyed("k", r#"{"n":123456789012,"zip":"007"}"#)])).await.unwrap();
+    fail_again(&failing).await;
+    for (payload, replaced, expected) in [
+        ("null", 0, "none of the job's members"),
+        (r#"{"payload.n":1}"#, 0, "none of the job's members"),
+        (r#"{"n":1.23457E+11,"zip":"007"}"#, 0, "has rounded"),
+        (r#"{"n":1}"#, 1, r#""zip" is removed in 1 item"#),
+        (r#"{"n":"1","zip":"007"}"#, 1, r#""n" becomes text"#),
+        (r#"{"n":1,"zip":"7"}"#, 1, "loses its leading zeros"),
+        (r#"{"n":1,"zip":"008","more":1}"#, 1, ""),
+    ] {
+        let preview = failing.queue.preview(&replacing(&[("k", payload, None)])).await.unwrap();
+        let said: String = preview.skip_reasons.into_iter().map(|skip| skip.reason).chain(preview.warnings).collect();
+        assert_eq!((preview.replaced, said.is_empty()), (replaced, expected.is_empty()), "{payload}");
+        assert!(said.contains(expected), "{said}");
+    }
 }
 
 #[tokio::test]

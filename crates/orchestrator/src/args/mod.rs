@@ -119,7 +119,7 @@ pub(crate) enum Command {
     Tokens(TokensCommand),
     /// Inspect and manage jobs
     #[command(subcommand)]
-    Jobs(JobsCommand),
+    Jobs(Box<JobsCommand>),
     /// Add items to a queue, claim them and report their results
     #[command(subcommand)]
     Buildout(Box<BuildoutCommand>),

@@ -30,7 +30,7 @@ pub(crate) enum QuarantineCommand {
     /// Retry quarantined rows, ahead of other undelivered rows
     #[command(after_help = "Example:
   orchestrator outbox quarantine requeue --source sqlite:shop.db --id 17,18 --yes")]
-    Requeue(DiscardArgs),
+    Requeue(RequeueArgs),
     /// Discard rows permanently; an audit table keeps their contents and the reason
     Discard(DiscardArgs),
 }
@@ -119,6 +119,16 @@ pub(crate) struct QuarantineListArgs {
     /// List discarded rows instead
     #[arg(long)]
     pub(crate) discarded: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RequeueArgs {
+    #[command(flatten)]
+    pub(crate) rows: DiscardArgs,
+
+    /// Corrected payload, if one row matches
+    #[arg(long, value_name = "JSON")]
+    pub(crate) payload: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]

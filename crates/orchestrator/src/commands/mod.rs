@@ -48,7 +48,7 @@ pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Pri
         Command::Audit { limit } => attention::audit(settings, printer, limit.into()).await,
         Command::Tokens(command) => tokens::tokens(settings, printer, command).await,
         Command::Schedules(command) => schedules::schedules(settings, printer, command).await,
-        Command::Jobs(command) => jobs(settings, printer, command).await,
+        Command::Jobs(command) => jobs(settings, printer, *command).await,
         Command::Buildout(command) => buildout(settings, printer, *command).await,
         Command::Lanes(command) => lanes::lanes(settings, printer, command).await,
         Command::Queues(command) => queues::queues(settings, printer, command).await,

@@ -23,8 +23,12 @@ pub(crate) async fn outbox(settings: &Settings, printer: &Printer, command: Outb
         OutboxCommand::Relay(args) => relay(settings, printer, &args).await,
         OutboxCommand::Status(args) => status(printer, &args).await,
         OutboxCommand::Quarantine(QuarantineCommand::List(args)) => list(printer, &args).await,
-        OutboxCommand::Quarantine(QuarantineCommand::Requeue(args)) => release(settings, printer, &args, false).await,
-        OutboxCommand::Quarantine(QuarantineCommand::Discard(args)) => release(settings, printer, &args, true).await,
+        OutboxCommand::Quarantine(QuarantineCommand::Requeue(args)) => {
+            release(settings, printer, &args.rows, args.payload.as_deref(), false).await
+        }
+        OutboxCommand::Quarantine(QuarantineCommand::Discard(args)) => {
+            release(settings, printer, &args, None, true).await
+        }
     }
 }
 
@@ -204,11 +208,16 @@ async fn release(
     settings: &Settings,
     printer: &Printer,
     DiscardArgs { release: args, why }: &DiscardArgs,
+    payload: Option<&str>,
     discards: bool,
 ) -> Result<Exit> {
+    let payload = payload.map(acta_core::Json::new).transpose()?;
     let (source, rows) = find_quarantined(&args.which).await?;
     if rows.is_empty() {
         return Err(CliError::new(Exit::NotFound, "no matching rows in quarantine").into());
+    }
+    if payload.is_some() && rows.len() > 1 {
+        return Err(CliError::new(Exit::Usage, "--payload belongs to one row").hint("choose it with --id").into());
     }
     let what = if discards { "discarded" } else { "requeued" };
     if args.dry_run || !args.yes {
@@ -223,7 +232,11 @@ async fn release(
     }
     let (ledger, name) = (why.on(&settings.open_or_make().await?)?, acta_store::redacted(&args.which.source));
     let quarantine = ledger.quarantine(&name, &*source);
-    let released = if discards { quarantine.discard(&rows).await? } else { quarantine.requeue(&rows).await? };
+    let released = match &payload {
+        Some(payload) => quarantine.correct(&rows[0], payload).await?,
+        None if discards => quarantine.discard(&rows).await?,
+        None => quarantine.requeue(&rows).await?,
+    };
     printer.complain(&format!("{} {what}", released.done));
     if released.arrived > 0 {
         printer.complain(&format!("{} already in the ledger and removed from the outbox", released.arrived));

@@ -142,7 +142,7 @@ fn a_report_keeps_formulas_leading_zeros_and_long_numbers_as_text() {
     fixture.ok(&format!(r#"buildout complete {} --fence 1 --output {{"ok":true}}"#, id.trim()));
     for file in ["report.csv", "report.xlsx"] {
         fixture.ok(&format!("jobs export --status completed --output {file}"));
-        let payload = fixture.json(&format!("buildout add --queue q --dry-run --from {file}"))[0]["payload"].take();
+        let payload = fixture.json(&format!("buildout add --queue copy --dry-run --from {file}"))[0]["payload"].take();
         assert_eq!(
             payload,
             serde_json::json!({"f": "=1+1", "zip": "007", "n": -5, "big": 9_223_372_036_854_775_808_u64}),

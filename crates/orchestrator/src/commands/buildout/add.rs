@@ -24,6 +24,9 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     if args.unique && args.key.is_none() && args.from.is_none() {
         return Err(CliError::new(Exit::Usage, "--unique requires --key").into());
     }
+    if args.replace_failed && args.payload.is_none() && args.from.is_none() {
+        return Err(CliError::new(Exit::Usage, "--replace-failed requires --from or --payload").into());
+    }
     let remembered = match remembered(settings, &namespace, args).await {
         Err(error) if args.import.remembered => return Err(error),
         // It only adds a warning. If the ledger is needed, the error comes again.
@@ -217,11 +220,11 @@ fn read(
     if let Some(mapping) = remembered.filter(|_| args.import.remembered) {
         options.fill_from(mapping.clone());
     }
-    let imported =
-        import::read(&mut bar.wrap_read(input), &options, args.queue.the_namespace()?.family(), settings.now());
+    let queue = args.queue.the_namespace()?;
+    let imported = import::read(&mut bar.wrap_read(input), &options, queue.family(), settings.now());
     bar.finish_and_clear();
     let mut imported = imported.map_err(|error| refused(&error))?;
-    imported.check_intent(args.replace_failed, remembered, Syntax::Flags);
+    imported.check_intent(&queue, args.replace_failed, remembered, Syntax::Flags).map_err(|error| refused(&error))?;
     imported.notes.iter().for_each(|note| printer.complain(note));
     imported.warnings.iter().for_each(|warning| printer.complain(&format!("warning: {warning}")));
     Ok((imported, options.mapping()))

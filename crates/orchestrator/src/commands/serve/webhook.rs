@@ -56,7 +56,11 @@ impl Webhook {
         let secrets = match (&settings.secret, &settings.secret_env) {
             (Some(secret), None) => secret.clone(),
             (None, Some(name)) => {
-                std::env::var(name).map_err(|_| format!("the environment variable {name} is not set"))?
+                // A secret may have been pasted here by mistake.
+                let is_name =
+                    name.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_');
+                let shown = if is_name { name } else { "that secret_env names" };
+                std::env::var(name).map_err(|_| format!("the environment variable {shown} is not set"))?
             }
             _ => return Err("set either secret or secret_env".into()),
         };
@@ -76,14 +80,15 @@ impl Webhook {
         Ok(Self { subscription, agent: agent(&url), url, keys })
     }
 
-    /// Shows that a server with this secret wrote an event. It is not a valid signature, which starts with the id.
+    /// Shows that a server with one of these secrets wrote an event. It is not a valid signature, which starts with the id.
     pub(super) fn seal(&self, id: &str, body: &str) -> String {
-        sign(&self.keys[0], &sealed(id, body))
+        self.keys.iter().map(|key| sign(key, &sealed(id, body))).collect::<Vec<_>>().join(" ")
     }
 
     fn is_sealed(&self, Delivery { id, body, seal }: &Delivery) -> bool {
-        let (seal, text) = (BASE64_STANDARD.decode(seal).unwrap_or_default(), sealed(id, body.as_str()));
-        self.keys.iter().any(|key| key.clone().chain_update(&text).verify_slice(&seal).is_ok())
+        let text = sealed(id, body.as_str());
+        let mut seals = seal.split(' ').filter_map(|seal| BASE64_STANDARD.decode(seal).ok());
+        seals.any(|seal| self.keys.iter().any(|key| key.clone().chain_update(&text).verify_slice(&seal).is_ok()))
     }
 
     fn signature(&self, id: &str, seconds: i64, body: &str) -> String {
@@ -97,6 +102,7 @@ impl Webhook {
             .filter(|delivery| self.is_sealed(delivery));
         let Some(delivery) = delivery else {
             let why = "no server with this webhook's secret wrote this event; if the secret was replaced, list the old one too";
+            tracing::warn!(webhook = %self.subscription.name, error = why, "an alert was not delivered");
             return Outcome::Failed(failure(FailureKind::Business, "unsealed", why.into()));
         };
         let seconds = context.now().as_millis() / 1_000;

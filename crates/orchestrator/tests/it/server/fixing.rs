@@ -47,6 +47,7 @@ fn failures_are_found_corrected_and_handled_on_every_provider() {
 
         let restart = format!("POST /jobs/{}/restart", ids[0]);
         assert_eq!(server.send(&restart, &[], r#"{"payload": 1, "fence": 0}"#).status, 409);
+        assert_eq!(server.send(&restart, &[], r#"{"payload": null, "fence": 0}"#).status, 409);
         assert_eq!(server.ok(&restart, r#"{"payload": {"amount": 1}, "fence": 1}"#)["ignored"], Value::Null);
         let history = server.ok(&format!("GET /jobs/{}/history", ids[0]), "");
         assert_eq!(
@@ -143,12 +144,18 @@ fn a_restricted_token_sees_and_fixes_only_its_own_failures() {
     let line = json!({"id": other[0], "status": "failed", "createdAt": 0, "payload": 9}).to_string();
     let headers = [("authorization", operator.as_str()), ("content-type", "application/x-ndjson")];
     assert!(server.send("POST Q/items?replaceFailed=true", &headers, &line).json["items"][0]["skipped"].is_string());
-    let row = r#"{"items": [{"key": "K-0", "payload": 9}]}"#;
+    let row = r#"{"items": [{"key": "K-0", "payload": {"amount": 9}}]}"#;
     for line in ["POST Q/items?replaceFailed=true", "POST Q/items/preview?replaceFailed=true"] {
         assert_eq!(send(&producer, line, row).status, 403, "{line}");
     }
     assert_eq!(send(&operator, "POST Q/items?replaceFailed=true", row).json["items"][0]["replaced"], true);
     assert_eq!(send(&operator, &format!("GET /jobs/{}/history", own[0]), "").json["items"][1]["actor"], "o");
+    for (token, column, remembered) in [(&producer, "a", "key=a"), (&producer, "b", "key=a"), (&operator, "b", "key=b")]
+    {
+        let headers = [("authorization", token.as_str()), ("content-type", "text/csv")];
+        server.send(&format!("POST Q/items?remember=true&map=key={column}"), &headers, "a,b\n1,2");
+        assert_eq!(send(token, "GET Q/items/mapping", "").json["map"], json!([remembered]));
+    }
 }
 
 #[test]

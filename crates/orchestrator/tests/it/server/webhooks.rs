@@ -128,12 +128,35 @@ fn an_event_that_no_server_wrote_is_not_signed() {
 }
 
 #[test]
+fn an_event_written_while_the_secret_is_replaced_is_sent_under_either_secret() {
+    const NEW: &str = "whsec_AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
+    for remaining in [SECRET, NEW] {
+        let (fixture, (url, requests)) = (Fixture::new(), receiver(&[]));
+        let start = |secrets: &str| {
+            configure(&fixture, &url);
+            fixture.write("orchestrator.toml", &fixture.read("orchestrator.toml").replace(SECRET, secrets));
+            Served::start(&fixture, &[])
+        };
+        let server = start(&format!("{NEW} {SECRET}"));
+        server.ok("PUT /queues/plain/acta-webhooks", "{}");
+        fixture.ok("queues pause --queue plain/acta-webhooks");
+        reject(&server, "Q", 5);
+        until("the event is written", || fixture.json("jobs list --queue plain/acta-webhooks").len() == 1);
+        drop(server);
+        fixture.ok("queues resume --queue plain/acta-webhooks");
+        let _server = start(remaining);
+        until("it is delivered", || requests.lock().unwrap().len() == 1);
+    }
+}
+
+#[test]
 fn a_wrong_webhook_stops_the_server_without_showing_its_secrets() {
     let fixture = Fixture::new();
     for (lines, expected) in [
         (format!("url = 'localhost/hunter2'\nsecret = '{SECRET}'"), "url must be like"),
         ("url = 'http://localhost/hunter2'\nsecret = 'hunter2'".into(), "at least 24 bytes"),
         ("url = 'http://localhost/hunter2'\nsecret_env = 'ACTA_UNSET'".into(), "ACTA_UNSET is not set"),
+        ("url = 'http://localhost/'\nsecret_env = 'whsec_hunter2'".into(), "that secret_env names is not set"),
         ("url = 'http://localhost/hunter2'".into(), "either secret or secret_env"),
         ("url = 'http://localhost/hunter2'\nalerts = ['failures']".into(), "expected one of `failure-rate`"),
     ] {
