@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use acta_core::internal::page_bytes;
 use acta_core::policy::MAX_BYTES_PER_CALL;
 use acta_core::store::{FailurePage, Found, JobQuery, OpenFailure, Page};
-use acta_core::{Error, Job, JobId, Label, Namespace, Result, State, Timestamp};
+use acta_core::{Error, Job, Namespace, Result, State, Timestamp};
 
 /// An index, and what to look up in it. Lists are JSON, which both databases can unnest.
 pub(crate) enum Index<'q> {
@@ -38,6 +38,13 @@ pub(crate) struct Window {
 }
 
 impl Window {
+    fn select(self, rows: &[u64]) -> Vec<i64> {
+        let rows = rows.iter().filter_map(|row| i64::try_from(*row).ok());
+        let rows: std::collections::BTreeSet<_> = rows.filter(|row| (self.low..=self.high).contains(row)).collect();
+        let (rows, limit) = (rows.into_iter(), usize::try_from(self.limit).unwrap_or(0));
+        if self.ascending { rows.take(limit).collect() } else { rows.rev().take(limit).collect() }
+    }
+
     /// Turns a query that is written for descending order into the window's order.
     pub(crate) fn ordered(self, sql: &str) -> String {
         if self.ascending { sql.replace(" DESC", "") } else { sql.to_owned() }
@@ -64,8 +71,6 @@ pub(crate) struct FailureRow {
     pub(crate) state: i64,
     pub(crate) at: Option<i64>,
     pub(crate) exception: String,
-    pub(crate) id: String,
-    pub(crate) key: Option<String>,
 }
 
 pub(crate) fn failures(db: &mut impl Searchable, wanted: &[Namespace], after: Option<u64>) -> Result<FailurePage> {
@@ -78,12 +83,14 @@ pub(crate) fn failures(db: &mut impl Searchable, wanted: &[Namespace], after: Op
     let is_full = rows.len() == PAGE || rows.iter().map(|row| row.exception.len()).sum::<usize>() >= MAX_BYTES_PER_CALL;
     let mut page = FailurePage::default();
     page.next = rows.last().filter(|_| is_full).map(|last| last.row.cast_unsigned());
-    for FailureRow { queue, state, at, exception, id, key, .. } in rows {
+    for FailureRow { row, queue, state, at, exception } in rows {
         let (Some(queue), Some(state)) = (queues.get(&queue), State::from_code(state)) else { continue };
-        let exception = serde_json::from_str(&exception)
-            .map_err(|error| Error::Unreadable { place: format!("the exception of {id}"), why: error.to_string() })?;
-        let (names, at) = ((JobId::new(&id)?, key.map(Label::trusted)), at.map(Timestamp::from_millis));
-        page.failures.push(OpenFailure::new(queue.clone(), names, (state, at), exception));
+        let exception = serde_json::from_str(&exception).map_err(|error| Error::Unreadable {
+            place: format!("the exception of row {row}"),
+            why: error.to_string(),
+        })?;
+        let at = at.map(Timestamp::from_millis);
+        page.failures.push(OpenFailure::new(queue.clone(), row.cast_unsigned(), (state, at), exception));
     }
     Ok(page)
 }
@@ -116,7 +123,7 @@ pub(crate) fn page(db: &mut impl Searchable, query: &JobQuery) -> Result<Page> {
             Some(row) => window.high = window.high.min(row - 1),
             None => {}
         }
-        let rows = db.rows(&indexes[0], window)?;
+        let rows = if query.rows.is_empty() { db.rows(&indexes[0], window)? } else { window.select(&query.rows) };
         let is_full = visit(db, &rows, !query.needs_payloads(), |queue, job| {
             if let Some(namespace) = queues.get(&queue).filter(|namespace| query.matches(namespace, &job)) {
                 bytes += page_bytes(&job);

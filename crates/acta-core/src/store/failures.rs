@@ -2,7 +2,7 @@
 
 use super::{Found, JobQuery, Store};
 use crate::job::Exception;
-use crate::{Error, Job, JobId, Label, Namespace, Result, State, Timestamp};
+use crate::{Error, Job, Namespace, Result, State, Timestamp};
 
 /// A job that has failed and is not handled, or whose last attempt failed and that is being retried.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -10,10 +10,8 @@ use crate::{Error, Job, JobId, Label, Namespace, Result, State, Timestamp};
 pub struct OpenFailure {
     /// Its queue.
     pub namespace: Namespace,
-    /// Its id.
-    pub id: JobId,
-    /// Its business key.
-    pub key: Option<Label>,
+    /// Its row number, for [`JobQuery::rows`]. Reading its id too would take half as long again.
+    pub row: u64,
     /// Its state.
     pub state: State,
     /// When it finished, or else when it was last claimed.
@@ -24,13 +22,8 @@ pub struct OpenFailure {
 
 impl OpenFailure {
     /// For stores.
-    pub fn new(
-        namespace: Namespace,
-        (id, key): (JobId, Option<Label>),
-        (state, at): (State, Option<Timestamp>),
-        exception: Exception,
-    ) -> Self {
-        Self { namespace, id, key, state, at, exception: Exception { details: None, ..exception } }
+    pub fn new(namespace: Namespace, row: u64, (state, at): (State, Option<Timestamp>), exception: Exception) -> Self {
+        Self { namespace, row, state, at, exception: Exception { details: None, ..exception } }
     }
 
     /// A job's exception, if the job is an open failure.
@@ -62,7 +55,7 @@ pub(super) async fn by_search<S: Store + ?Sized>(
     let failure = |Found { namespace, job }| {
         let exception = OpenFailure::exception_of(&job).filter(|_| queues.contains(&namespace))?.clone();
         let at = job.standing.finished_at.or(job.standing.claimed_at);
-        Some(OpenFailure::new(namespace, (job.identity.id, job.identity.key), (job.standing.state, at), exception))
+        Some(OpenFailure::new(namespace, job.row, (job.standing.state, at), exception))
     };
     let failures = page.jobs.into_iter().filter_map(failure).collect();
     Ok(FailurePage { failures, next: page.next, unreadable: page.unreadable })

@@ -22,6 +22,8 @@ pub struct JobQuery {
     pub without_payloads: bool,
     /// The store need not list jobs that have no exception.
     pub needs_exception: bool,
+    /// Only the jobs with these row numbers, unless the list is empty.
+    pub rows: Vec<u64>,
     pub(crate) scan: Scan,
 }
 
@@ -125,6 +127,7 @@ impl JobQuery {
             && filter.since.is_none_or(|since| identity.created_at >= since)
             && self.until.is_none_or(|until| identity.created_at < until)
             && filter.after_row.is_none_or(|cursor| if self.oldest_first { *row > cursor } else { *row < cursor })
+            && (self.rows.is_empty() || self.rows.contains(row))
             && (!self.needs_exception || job.detail.exception.is_some())
             && self.scan.matches(job)
     }

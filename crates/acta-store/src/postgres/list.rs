@@ -64,8 +64,6 @@ impl Searchable for Indexes<'_> {
                 state: get::<i16>(row, 2)?.into(),
                 at: get(row, 3)?,
                 exception: get(row, 4)?,
-                id: get(row, 5)?,
-                key: get(row, 6)?,
             })
         };
         rows.iter().map(failure).collect()

@@ -120,8 +120,8 @@ impl Searchable for Indexes<'_, '_> {
             while bytes < MAX_BYTES_PER_CALL
                 && let Some(found) = rows.next()?
             {
-                let (row, queue, state, at, exception, id, key) = found.try_into()?;
-                let failure = FailureRow { row, queue, state, at, exception, id, key };
+                let (row, queue, state, at, exception) = found.try_into()?;
+                let failure = FailureRow { row, queue, state, at, exception };
                 bytes += failure.exception.len();
                 failures.push(failure);
             }

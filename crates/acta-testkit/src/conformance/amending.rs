@@ -97,7 +97,12 @@ pub async fn a_handled_failure_is_not_open_and_cannot_be_restarted(fixture: Fixt
     let open = async || {
         let page = fixture.store.failures(vec![namespace("q")], None).await.unwrap();
         let handled = fixture.store.handled_counts(vec![namespace("none"), namespace("q")]).await.unwrap();
-        (page.failures.into_iter().map(|failure| failure.id).collect::<Vec<_>>(), handled)
+        let mut query = JobQuery::new();
+        // No job has the row 0.
+        query.rows = page.failures.iter().map(|failure| failure.row).chain([0]).collect();
+        let jobs = fixture.store.search(query).await.unwrap().jobs;
+        assert_eq!(jobs.len(), page.failures.len());
+        (jobs.into_iter().map(|found| found.job.identity.id).collect::<Vec<_>>(), handled)
     };
     assert_eq!(open().await, (vec![others[0].clone(), id.clone()], vec![0, 0]));
     assert!(fixture.store.failures(vec![namespace("none")], None).await.unwrap().failures.is_empty());

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use acta_core::internal::Signature;
 use acta_core::job::FailureKind;
-use acta_core::store::OpenFailure;
+use acta_core::store::{Found, JobQuery, OpenFailure};
 use acta_core::{Error, JobId, Label, Namespace, Result, Timestamp};
 use serde::Serialize;
 
@@ -15,7 +15,7 @@ use crate::Ledger;
 /// The largest groups that are listed, of failed and of retrying jobs each.
 const LISTED_GROUPS: usize = 100;
 const LISTED_VARIANTS: usize = 10;
-const EXAMPLES: usize = 3;
+const EXAMPLES: u64 = 3;
 /// Further groups and variants count only in the totals, which bounds the memory.
 const MAX_TRACKED: usize = 20_000;
 const MAX_MESSAGE_BYTES: usize = 1_000;
@@ -113,7 +113,23 @@ impl Ledger {
             }
         }
         let handled = self.store().handled_counts(queues.to_vec()).await?.iter().sum();
-        Ok(Failures { handled, unreadable: page.unreadable, ..tally.finish() })
+        let rows = std::mem::take(&mut tally.examples);
+        let mut failures = Failures { handled, unreadable: page.unreadable, ..tally.finish() };
+        self.add_examples(&mut failures.groups, &rows).await?;
+        Ok(failures)
+    }
+
+    /// `rows` are those of each group's examples, by its id.
+    async fn add_examples(&self, groups: &mut [FailureGroup], rows: &HashMap<String, Vec<u64>>) -> Result<()> {
+        let mut query = JobQuery::new().without_payloads().limit(usize::MAX);
+        query.rows = groups.iter().flat_map(|group| rows[&group.id].iter().copied()).collect();
+        let jobs = if query.rows.is_empty() { Vec::new() } else { self.store().search(query).await?.jobs };
+        for Found { job, .. } in jobs {
+            if let Some(group) = groups.iter_mut().find(|group| rows[&group.id].contains(&job.row)) {
+                group.examples.push(FailureExample { id: job.identity.id, key: job.identity.key });
+            }
+        }
+        Ok(())
     }
 }
 
@@ -122,10 +138,11 @@ struct Tally {
     totals: Failures,
     groups: HashMap<u64, (FailureGroup, HashMap<u32, Pattern>)>,
     patterns: usize,
+    examples: HashMap<String, Vec<u64>>,
 }
 
 impl Tally {
-    fn add(&mut self, OpenFailure { namespace, id, key, state, at, exception, .. }: OpenFailure) {
+    fn add(&mut self, OpenFailure { namespace, row, state, at, exception, .. }: OpenFailure) {
         *(if state.is_final() { &mut self.totals.failed } else { &mut self.totals.retrying }) += 1;
         let signature = Signature::of(state, &exception);
         if self.groups.len() == MAX_TRACKED && !self.groups.contains_key(&signature.group) {
@@ -147,8 +164,8 @@ impl Tally {
         });
         (group.count, group.latest) = (group.count + 1, group.latest.max(at));
         group.queues.insert(namespace);
-        if group.examples.len() < EXAMPLES {
-            group.examples.push(FailureExample { id, key });
+        if group.count <= EXAMPLES {
+            self.examples.entry(group.id.clone()).or_default().push(row);
         }
         if let Some(pattern) = patterns.get_mut(&signature.variant) {
             pattern.add(&exception.message, &signature.incidentals);

@@ -22,14 +22,13 @@ SELECT job FROM acta.details WHERE exception IS NOT NULL AND job BETWEEN $1 AND 
 
 -- name: failures
 -- acta-core: OpenFailure.
-SELECT f.job, f.ns, f.state, f.at, f.exception, j.id, j.key
+SELECT f.job, f.ns, f.state, f.at, f.exception
 FROM (SELECT d.job, s.ns, s.state, coalesce(s.finished_at, s.claimed_at) AS at, d.exception,
              sum(octet_length(d.exception)) OVER (ORDER BY d.job DESC ROWS UNBOUNDED PRECEDING) AS total
       FROM acta.details d, LATERAL (SELECT ns, state, finished_at, claimed_at FROM acta.standing WHERE job = d.job LIMIT 1) s
       WHERE d.exception IS NOT NULL AND d.job < $2 AND d.handled_in IS NULL
         AND s.state NOT IN ({WAITING}, {SUCCEEDED}, {CANCELLED}) AND s.ns = ANY ($1)
-      ORDER BY d.job DESC LIMIT $3) f,
-     LATERAL (SELECT id, key FROM acta.jobs WHERE job = f.job LIMIT 1) j
+      ORDER BY d.job DESC LIMIT $3) f
 WHERE f.total - octet_length(f.exception) < {MAX_BYTES}
 ORDER BY f.job DESC
 

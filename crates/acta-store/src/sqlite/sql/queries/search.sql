@@ -23,8 +23,8 @@ WHERE exception IS NOT NULL AND job BETWEEN ?1 AND ?2 ORDER BY job DESC LIMIT ?3
 
 -- name: failures
 -- acta-core: OpenFailure. The states left out are waiting, succeeded and cancelled.
-SELECT d.job, s.ns, s.state, coalesce(s.finished_at, s.claimed_at), d.exception, j.id, j.key
-FROM acta_details d INDEXED BY acta_details_failed CROSS JOIN acta_standing s ON s.job = d.job CROSS JOIN acta_jobs j ON j.job = d.job
+SELECT d.job, s.ns, s.state, coalesce(s.finished_at, s.claimed_at), d.exception
+FROM acta_details d INDEXED BY acta_details_failed CROSS JOIN acta_standing s ON s.job = d.job
 WHERE d.exception IS NOT NULL AND d.job < ?2 AND d.handled_in IS NULL
   AND s.state NOT IN (5, 6, 8) AND +s.ns IN (SELECT value FROM json_each(?1))
 ORDER BY d.job DESC LIMIT ?3
