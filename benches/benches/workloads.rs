@@ -22,6 +22,8 @@ enum Setup {
     Plain(Kind),
     Prefetch(Kind),
     Limited,
+    InTurns,
+    NewTenant,
     BehindBacklog,
     /// The jobs per call.
     Enqueue(&'static str),
@@ -31,7 +33,7 @@ enum Setup {
     Effectum,
 }
 
-const OURS: [(&str, Setup); 10] = [
+const OURS: [(&str, Setup); 12] = [
     ("mixed", Setup::Plain(Kind::Mixed)),
     ("empty", Setup::Plain(Kind::Empty)),
     ("output", Setup::Plain(Kind::Output)),
@@ -39,6 +41,8 @@ const OURS: [(&str, Setup); 10] = [
     ("mixed, prefetch 2,000", Setup::Prefetch(Kind::Mixed)),
     ("empty, prefetch 2,000", Setup::Prefetch(Kind::Empty)),
     ("mixed, limit on 1,000 partitions", Setup::Limited),
+    ("mixed, 10,000 tenants in turns", Setup::InTurns),
+    ("a new tenant behind 1,000,000 jobs of another", Setup::NewTenant),
     ("behind 200,000 jobs of another name", Setup::BehindBacklog),
     ("enqueue, 1,000 per call", Setup::Enqueue("1000")),
     ("enqueue, 1 per call from 16 tasks", Setup::Enqueue("1")),
@@ -102,7 +106,7 @@ async fn compare(filters: &[String]) -> Result<()> {
             anyhow::Ok((url, folder, database))
         };
         let (mut rate, mut memory) = (String::new(), String::new());
-        if setup != Setup::BehindBacklog {
+        if !matches!(setup, Setup::BehindBacklog | Setup::NewTenant) {
             let (mut rates, mut peak) = (Vec::new(), 0);
             for _ in 0..RUNS {
                 let storage = storage()?;
@@ -154,8 +158,11 @@ async fn prepare(setup: Setup, url: &str, peers: &Peers) -> Result<Command> {
                     )
                     .await?;
             }
+            if setup == Setup::InTurns {
+                workload::take_turns(&ledger).await?;
+            }
             let kind = if let Setup::Plain(kind) | Setup::Prefetch(kind) = setup { kind } else { Kind::Mixed };
-            workload::fill(&ledger, kind, JOBS.into(), 0..1_000).await?;
+            workload::fill(&ledger, kind, JOBS.into(), 0..if setup == Setup::InTurns { 10_000 } else { 1_000 }).await?;
             command.args(["--drain", url, if matches!(setup, Setup::Prefetch(_)) { "2000" } else { "0" }]);
         }
     }
@@ -172,6 +179,7 @@ async fn start_latency(setup: Setup, url: &str, peers: &Peers) -> Result<String>
             })
             .await
         }
+        Setup::NewTenant => workload::new_tenant(&Ledger::open(url).await?, 1_000_000).await,
         Setup::Node(script @ "graphile.mjs", "plain") => {
             let (statement, _) = report::run(peers.node(script).args(["migrate", url]))?;
             let client = raw::connect(url).await?;

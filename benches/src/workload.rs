@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
-use acta::{Backoff, Context, Job, JobError, Ledger, State, Worker};
-use acta_core::store::QueueFilter;
-use anyhow::{Result, ensure};
+use acta::{Backoff, Context, Job, JobError, Label, Ledger, QueueConfig, State, Worker};
+use acta_core::store::{Claim, ClaimOutcome, QueueFilter};
+use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -107,4 +107,31 @@ pub async fn drain(ledger: &Ledger, total: usize, prefetch: usize) -> Result<f64
         "jobs are left"
     );
     Ok(seconds)
+}
+
+/// Makes the tenants take turns.
+pub async fn take_turns(ledger: &Ledger) -> Result<()> {
+    let change = |config: &mut QueueConfig| {
+        config.fair_by = Some("/tenant".into());
+        Ok(())
+    };
+    Ok(ledger.queue(Task::QUEUE)?.configure(change).await.map(drop)?)
+}
+
+/// Says in which wave, and how long after its enqueue, a tenant's first job is claimed behind another's `backlog`.
+pub async fn new_tenant(ledger: &Ledger, backlog: usize) -> Result<String> {
+    take_turns(ledger).await?;
+    fill(ledger, Kind::Empty, backlog, 0..1).await?;
+    let claim = Claim { count: CONCURRENCY, ..Claim::one(Task::QUEUE.parse()?, Label::new("robot", "bench")?) };
+    ledger.store().claim(claim.clone()).await?;
+    let start = Instant::now();
+    let added = ledger.enqueue(&Task { kind: Kind::Empty, number: 0, tenant: 1, due: None }).await?;
+    for wave in 1..=backlog / CONCURRENCY + 1 {
+        if let ClaimOutcome::Claimed(jobs) = ledger.store().claim(claim.clone()).await?.outcome
+            && jobs.iter().any(|job| job.identity.id == added.id)
+        {
+            return Ok(format!("{} in wave {wave}", start.elapsed().as_millis()));
+        }
+    }
+    bail!("the new tenant's job was never claimed")
 }

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Job, Label, State, Timestamp};
+use crate::policy::check_timeout;
+use crate::{Error, Format, Job, Label, Result, Span, State, Timestamp};
 
 /// Optional values that are set at enqueue. Every provider stores them as one JSON object, so a new one needs no new
 /// column.
@@ -14,10 +15,32 @@ pub struct Attributes {
     /// The time that the job stands for, such as the tick of its schedule. It does not delay the job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scheduled_at: Option<Timestamp>,
+    /// How long an attempt may take, from its claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<Span>,
+    /// What happens if the job's deduplication key is taken.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(inline))]
+    pub on_duplicate: Option<OnDuplicate>,
+    /// With `replace`: how long after it was first added the replaced job is due at the latest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_delay: Option<Span>,
     /// The only one that changes later. See [`Job::handled`].
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) handled: Option<Handled>,
+}
+
+/// What an enqueue does if the deduplication key is taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub enum OnDuplicate {
+    /// Nothing is added. This is the default.
+    Skip,
+    /// A job that has not started gets the new payload, start time and expiry. Otherwise a new job runs after it.
+    Replace,
 }
 
 /// An operator's statement that a failure needs no further action.
@@ -46,7 +69,27 @@ impl Job {
 
 impl Attributes {
     /// Their names in JSON.
-    pub(crate) const NAMES: &[&str] = &["scheduledAt"];
+    pub(crate) const NAMES: &[&str] = &["scheduledAt", "timeout", "onDuplicate", "maxDelay"];
+
+    /// Whether the job replaces the one that has its deduplication key.
+    pub fn replaces(&self) -> bool {
+        self.on_duplicate == Some(OnDuplicate::Replace)
+    }
+
+    pub(crate) fn check(&self, has_dedup_key: bool) -> Result<()> {
+        if self.replaces() && !has_dedup_key {
+            return Err(Error::invalid("onDuplicate", "replace", "requires a deduplication key"));
+        }
+        match self.max_delay.filter(|_| !self.replaces()) {
+            Some(delay) => Err(Error::invalid("maxDelay", &delay.to_string(), "requires onDuplicate: replace")),
+            None => check_timeout(self.timeout),
+        }
+    }
+
+    pub(crate) fn require(&self, format: Format) -> Result<()> {
+        let feature = if self.replaces() { "onDuplicate" } else { "timeout" };
+        if self.replaces() || self.timeout.is_some() { format.require(feature, Format::CONTROLS) } else { Ok(()) }
+    }
 
     /// Whether none is set.
     pub fn is_empty(&self) -> bool {

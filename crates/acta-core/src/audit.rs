@@ -95,9 +95,11 @@ impl Invariants {
             *self.tallies.entry(standing.tally()).or_default() += 1;
             // A job enqueued in an application transaction counts as a lane member only once it is attached to the lane.
             let is_unattached = standing.state == State::Blocked && standing.lane.is_none();
-            if let (Some(lane), false) = (&identity.lane, standing.state.is_final() || is_unattached) {
+            if let (Some(lane), false) =
+                (&identity.lane, (standing.state.is_final() && !standing.holds_lane()) || is_unattached)
+            {
                 let count = self.lanes.entry(lane.clone()).or_default();
-                count.heads += u64::from(standing.state.is_head());
+                count.heads += u64::from(standing.state.is_head() || standing.holds_lane());
                 count.live += 1;
             }
         }

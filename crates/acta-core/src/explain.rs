@@ -75,6 +75,10 @@ pub enum CauseCode {
     NoName,
     /// No live worker runs jobs of this name.
     UnknownName,
+    /// A job that has failed holds up the lane.
+    LaneHeld,
+    /// The queue's tenants take turns.
+    TakingTurns,
 }
 
 /// One thing that keeps a job from starting.
@@ -132,14 +136,14 @@ pub struct Blocker {
 pub struct LaneView {
     /// The lane's name.
     pub name: Label,
-    /// Number of unfinished jobs, including the head.
+    /// Number of unfinished jobs, including the head, which may be a failed job that holds the lane.
     pub live: u64,
     /// Whether the lane is paused, which stops claims and reclaims.
     pub paused: bool,
     /// Details of the pause, if the lane is paused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pause: Option<Pause>,
-    /// The first unfinished job, which the others wait for.
+    /// The job that the others wait for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub head: Option<Blocker>,
 }

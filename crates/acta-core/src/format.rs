@@ -28,10 +28,12 @@ impl Default for Format {
 
 impl Format {
     /// The format of this release.
-    pub const CURRENT: u32 = 4;
+    pub const CURRENT: u32 = 5;
     /// This release's format, and the oldest one that can work beside it. A migration stops admitting older ones.
     #[doc(hidden)]
     pub const RELEASE: Self = Self::of(Self::CURRENT, 3);
+    /// The first format with timeouts, debouncing, held lanes and turns.
+    pub(crate) const CONTROLS: u32 = 5;
     /// Stands for the ledgers of 0.1, which record no format.
     #[doc(hidden)]
     pub const UNRECORDED: Self = Self::of(2, 1);

@@ -103,7 +103,7 @@ pub struct JobState {
     pub run_at: Option<Timestamp>,
     /// The deadline for the first claim, after which the job expires.
     pub expires_at: Option<Timestamp>,
-    /// The deadline of the wait for a signal.
+    /// The deadline of the wait for a signal or, while the job is claimed, [of the attempt](JobState::timeout_at).
     pub wait_until: Option<Timestamp>,
     /// When the current lease expires.
     pub lease_expires_at: Option<Timestamp>,
@@ -237,6 +237,27 @@ impl JobState {
         }
     }
 
+    /// When the current attempt times out, if the job is claimed and has a timeout.
+    pub fn timeout_at(&self) -> Option<Timestamp> {
+        self.wait_until.filter(|_| self.state.is_held())
+    }
+
+    /// The timeout of the current attempt.
+    pub fn timeout(&self) -> Option<Span> {
+        Some(Span::from_millis(self.timeout_at()?.since_ms(self.claimed_at?)))
+    }
+
+    /// Whether a duplicate that asks for it [replaces](crate::OnDuplicate::Replace) the job: it is unfinished, and has
+    /// never been claimed.
+    pub fn is_replaceable(&self) -> bool {
+        self.fence == 0 && !self.state.is_final()
+    }
+
+    /// Whether the job has failed and holds up its lane. Only such a job has no date for pruning.
+    pub fn holds_lane(&self) -> bool {
+        self.state == State::Failed && self.prune_at.is_none()
+    }
+
     /// The expiry time, if the job can still expire.
     pub fn expires_by(&self) -> Option<Timestamp> {
         self.expires_at.filter(|_| self.may_expire())
@@ -309,9 +330,12 @@ impl JobState {
                 self.claimed_by = facts.robot.cloned();
                 self.claimed_at = Some(facts.now);
             }
-            // A renewal never shortens the lease.
-            Effect::TakeLease => self.lease_expires_at = self.lease_expires_at.max(facts.lease_expires_at),
-            Effect::EndLease => self.lease_expires_at = None,
+            // A renewal never shortens the lease, and no lease outlasts the attempt's deadline.
+            Effect::TakeLease => {
+                let until = self.lease_expires_at.max(facts.lease_expires_at);
+                self.lease_expires_at = until.map(|until| until.min(self.timeout_at().unwrap_or(until)));
+            }
+            Effect::EndLease => (self.lease_expires_at, self.wait_until) = (None, None),
             Effect::CountLoss => self.lost_leases = self.lost_leases.saturating_add(1),
             Effect::ForgetLosses => self.lost_leases = 0,
             Effect::SetRunAt => self.run_at = facts.run_at,

@@ -43,7 +43,7 @@ pub mod transition;
 pub mod trend;
 pub mod worker;
 
-pub use attributes::{Attributes, Handled};
+pub use attributes::{Attributes, Handled, OnDuplicate};
 pub use changes::Changes;
 pub use clock::{Clock, ManualClock, SystemClock, Timestamp};
 pub use error::{Error, Result};
@@ -55,7 +55,7 @@ pub use json::Json;
 pub use memory::MemoryQueue;
 pub use name::{Family, Label, Name, Namespace};
 pub use policy::{Backoff, Definition, QueueSettings, Span};
-pub use queue_config::QueueConfig;
+pub use queue_config::{OnLaneFailure, QueueConfig};
 pub use random::{Random, Seeded};
 pub use rows::Rows;
 pub use rules::Rules;

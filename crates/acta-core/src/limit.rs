@@ -204,7 +204,7 @@ impl Limit {
     }
 
     fn check(&self) -> Result<()> {
-        self.by.iter().try_for_each(|by| pointer::check(by))?;
+        self.by.iter().try_for_each(|by| pointer::check("by", by))?;
         for value in self.partitions.keys() {
             if self.by.is_none() || value.chars().count() > pointer::MAX_CHARS || self.partitions.len() > MAX_OVERRIDES
             {
@@ -248,7 +248,7 @@ impl QueueConfig {
     /// Whether both policies give every job the same limit keys. If not, a store must discard the keys that it has saved.
     pub fn is_partitioned_like(&self, other: &Self) -> bool {
         let scope = |limit: &Limit| (limit.name.clone(), limit.job.clone(), limit.by.clone());
-        self.limits.iter().map(scope).eq(other.limits.iter().map(scope))
+        self.fair_by == other.fair_by && self.limits.iter().map(scope).eq(other.limits.iter().map(scope))
     }
 
     pub(crate) fn overall_key(&self) -> Option<String> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::compat::definition::TimeoutSlot;
 use crate::error::Error;
 use crate::state::State;
 
@@ -14,8 +15,14 @@ pub use crate::compat::names::name::*;
 /// The name of a queue, a plain namespace, a job definition or a signal: `[A-Za-z0-9][A-Za-z0-9._-]{0,99}`.
 ///
 /// A store rejects a name that differs from an existing one only by case.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Name(Arc<str>);
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Name(Arc<str>, pub(crate) TimeoutSlot);
+
+impl fmt::Debug for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Name").field(&self.0).finish()
+    }
+}
 
 impl Name {
     /// Validates `text`. `what` names the field in the error.
@@ -24,7 +31,7 @@ impl Name {
         let good =
             (1..=100).contains(&text.len()) && text.bytes().all(legal) && text.as_bytes()[0].is_ascii_alphanumeric();
         if good {
-            return Ok(Self(text.into()));
+            return Ok(Self::trusted(text));
         }
         let why = "must be 1 to 100 letters, digits, dots, underscores or hyphens, starting with a letter or digit";
         Err(Error::invalid(what, text, why))
@@ -32,7 +39,7 @@ impl Name {
 
     /// Wraps previously validated text without checking it.
     pub fn trusted(text: impl Into<Arc<str>>) -> Self {
-        Self(text.into())
+        Self(text.into(), TimeoutSlot::default())
     }
 
     /// The name's text.

@@ -10,13 +10,13 @@ use crate::{Error, Result};
 /// Longer values are cut, so that they fit an index.
 pub(crate) const MAX_CHARS: usize = 200;
 
-pub(crate) fn check(pointer: &str) -> Result<()> {
+pub(crate) fn check(what: &'static str, pointer: &str) -> Result<()> {
     let is_escaped = pointer.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
     if pointer.starts_with('/') && is_escaped && pointer.len() <= MAX_CHARS && !pointer.contains(char::is_control) {
         return Ok(());
     }
     Err(Error::invalid(
-        "by",
+        what,
         pointer,
         "is not a JSON pointer like /tenant or /customer/id; write ~ as ~0 and / in a name as ~1",
     ))

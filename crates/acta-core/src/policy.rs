@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::compat::definition::Whole;
 use crate::error::Error;
 use crate::name::{Family, Label, Name};
 use crate::random::Random;
@@ -71,6 +72,11 @@ pub fn check_lease(lease: Option<Span>) -> Result<(), Error> {
         }
         _ => Ok(()),
     }
+}
+
+pub(crate) fn check_timeout(timeout: Option<Span>) -> Result<(), Error> {
+    let zero = timeout.filter(|timeout| timeout.0 == 0);
+    zero.map_or(Ok(()), |zero| Err(Error::invalid("timeout", &zero.to_string(), "must be greater than zero")))
 }
 
 /// A length of time, at most 1,000 years. Written `90s`, `10m`, `2h`, `7d` or `250ms`.
@@ -180,15 +186,17 @@ impl Backoff {
 
     /// The delay after attempt number `attempts` (from 1) failed, in milliseconds.
     pub fn delay_ms(self, attempts: u32, random: &mut dyn Random) -> i64 {
-        match self {
-            Self::None => 0,
-            Self::Doubling { initial, max } => {
-                let doublings = attempts.saturating_sub(1).min(62);
-                let grown = initial.0.max(1).saturating_mul(1_i64 << doublings);
-                let base = grown.min(max.0.max(1));
-                (base + jitter_ms(base, random)).max(1)
-            }
+        match self.base_delay_ms(attempts) {
+            0 => 0,
+            base => (base + jitter_ms(base, random)).max(1),
         }
+    }
+
+    /// The delay before jitter.
+    pub(crate) fn base_delay_ms(self, attempts: u32) -> i64 {
+        let Self::Doubling { initial, max } = self else { return 0 };
+        let doublings = attempts.saturating_sub(1).min(62);
+        initial.0.max(1).saturating_mul(1_i64 << doublings).min(max.0.max(1))
     }
 }
 
@@ -238,32 +246,26 @@ impl<'de> Deserialize<'de> for Backoff {
     }
 }
 
-/// Defaults for jobs of one name. They apply to the options that an enqueue leaves unset.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+/// Defaults for jobs of one name. They apply to the options that an enqueue leaves unset. See also
+/// [`Definition::timeout`].
+#[derive(Clone, Debug, Eq, Serialize, Deserialize)]
+#[serde(from = "Whole", into = "Whole")]
 pub struct Definition {
     /// Its name, the `name` of its jobs.
     pub name: Name,
     /// The lane of its jobs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lane: Option<Label>,
     /// Their priority; plain namespaces only.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<u8>,
     /// The maximum number of attempts.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_attempts: Option<u32>,
     /// Whether a failed job may be retried.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retryable: Option<bool>,
     /// The delay between attempts.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backoff: Option<Backoff>,
     /// The lease of a claim that does not ask for one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease: Option<Span>,
     /// How long finished jobs are kept.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Span>,
 }
 
@@ -280,6 +282,7 @@ impl Definition {
             lease: None,
             retention: None,
         }
+        .with_timeout(None)
     }
 }
 

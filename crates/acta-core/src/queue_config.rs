@@ -1,13 +1,29 @@
 //! The settings of a queue.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::policy::{MAX_LOST_LEASES, check_budget, check_lease};
+use crate::policy::{MAX_LOST_LEASES, check_budget, check_lease, check_timeout};
 use crate::store::{Dedup, JobSpec};
 use crate::{Backoff, Error, Name, Result, Span};
+
+const MAX_WEIGHTS: usize = 1_000;
+const MAX_WEIGHT: u32 = 1_000;
+
+/// What happens to a lane when an attempt of its head fails for good.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub enum OnLaneFailure {
+    /// The next job runs. This is the default.
+    Continue,
+    /// The lane waits until the job is restarted, skipped or marked as handled.
+    Hold,
+}
 
 /// A queue's settings. A job's own values and those of its definition take precedence.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +59,20 @@ pub struct QueueConfig {
     /// How often in a row a job runs again after its lease expired. With 0 it fails instead.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_lost_leases: Option<u32>,
+    /// How long an attempt may take, from its claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<Span>,
+    /// Whether a job that has failed for good holds up its lane.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(inline))]
+    pub on_lane_failure: Option<OnLaneFailure>,
+    /// A JSON pointer to the tenant in a payload. Tenants with ready jobs then take turns within each priority.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fair_by: Option<String>,
+    /// How many jobs these tenants start in a turn, from 1 to 1,000. The others start one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(nullable))]
+    pub fair_weights: BTreeMap<String, u32>,
     /// Concurrency and rate limits. They also apply to jobs that are already queued.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
@@ -61,13 +91,51 @@ impl QueueConfig {
         "uniqueKeys",
         "jobName",
         "maxLostLeases",
+        "timeout",
+        "onLaneFailure",
+        "fairBy",
+        "fairWeights",
     ];
 
     /// Refuses values that no job could run with.
     pub fn check(&self) -> Result<()> {
         check_lease(self.lease)?;
         check_budget(self.max_attempts)?;
+        check_timeout(self.timeout)?;
+        self.check_fairness()?;
         self.check_limits()
+    }
+
+    fn check_fairness(&self) -> Result<()> {
+        self.fair_by.iter().try_for_each(|pointer| crate::pointer::check("fairBy", pointer))?;
+        crate::rules::check_size("number of fairWeights", self.fair_weights.len(), MAX_WEIGHTS)?;
+        for (tenant, weight) in &self.fair_weights {
+            let why = if self.fair_by.is_none() {
+                "requires fairBy".into()
+            } else if tenant.chars().count() > crate::pointer::MAX_CHARS || tenant.contains('\0') {
+                format!("must have at most {} characters, and no NUL", crate::pointer::MAX_CHARS)
+            } else if !(1..=MAX_WEIGHT).contains(weight) {
+                format!("has the weight {weight}, which is not between 1 and {MAX_WEIGHT}")
+            } else {
+                continue;
+            };
+            return Err(Error::invalid("fairWeights", tenant, why));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn holds_lanes(&self) -> bool {
+        self.on_lane_failure == Some(OnLaneFailure::Hold)
+    }
+
+    /// A setting in use that needs [`Format::CONTROLS`](crate::Format).
+    pub(crate) fn newest_feature(&self) -> Option<&'static str> {
+        let features = [
+            ("timeout", self.timeout.is_some()),
+            ("onLaneFailure", self.holds_lanes()),
+            ("fairBy", self.fair_by.is_some()),
+        ];
+        features.into_iter().find_map(|(name, is_used)| is_used.then_some(name))
     }
 
     /// Sets the settings that `patch` names, and resets those that it gives as null.

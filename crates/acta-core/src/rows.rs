@@ -14,6 +14,7 @@ use crate::name::{Label, Name, Namespace};
 use crate::policy::{Definition, QueueSettings};
 use crate::state::State;
 use crate::stats::{Flow, Minute, Registered};
+use crate::store::{Record, RecordKind};
 use crate::trend::Measures;
 
 /// A stored namespace.
@@ -67,6 +68,10 @@ pub trait Rows {
     fn policy(&mut self) -> Result<QueueConfig> {
         Ok(QueueConfig::default())
     }
+    /// Which releases may use the ledger.
+    fn format(&mut self) -> Result<crate::Format> {
+        Ok(crate::Format::default())
+    }
     /// Pauses or resumes the namespace.
     fn set_queue_paused(&mut self, paused: bool) -> Result<()>;
     /// A job definition that the ledger knows.
@@ -97,7 +102,12 @@ pub trait Rows {
     fn save(&mut self, row: u64, standing: &JobState) -> Result<()>;
     /// Saves the rarely set fields of the job in `row`.
     fn save_detail(&mut self, row: u64, detail: &Detail) -> Result<()>;
-    /// Replaces the payload of the finished job in `row`.
+    /// Puts the job in `row`, which had no lane, into this one.
+    fn save_lane_name(&mut self, row: u64, lane: &Label) -> Result<()> {
+        let _ = (row, lane);
+        Err(crate::Error::unsupported("debouncing"))
+    }
+    /// Replaces the payload of the job in `row`, which is not claimed, and unparks it.
     fn save_payload(&mut self, row: u64, payload: &Json) -> Result<()> {
         let _ = (row, payload);
         Err(crate::Error::unsupported("corrections"))
@@ -193,6 +203,16 @@ pub trait Rows {
     fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>>;
     /// Its first blocked member, by position.
     fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>>;
+    /// The failed job that [holds](JobState::holds_lane) a lane.
+    fn lane_holder(&mut self, lane: &Label) -> Result<Option<(u64, JobState)>> {
+        let _ = lane;
+        Ok(None)
+    }
+    /// Records the row of that job.
+    fn save_lane_holder(&mut self, lane: &Label, row: Option<u64>) -> Result<()> {
+        let _ = (lane, row);
+        Err(crate::Error::unsupported("held lanes"))
+    }
 
     /// The owner of a deduplication key.
     fn key(&mut self, key: &Label) -> Result<Option<KeyRecord>>;
@@ -277,5 +297,38 @@ pub trait Rows {
     /// remain.
     fn unpark(&mut self) -> Result<bool> {
         Ok(false)
+    }
+
+    /// A number for each of these job names, or for each name that has parked jobs. Needed only for turns, like the
+    /// methods below, and the first three only if the store [claims in rounds](Rows::claims_in_rounds).
+    fn parked_lines(&mut self, names: Option<&[Name]>) -> Result<Vec<i64>> {
+        let _ = names;
+        Err(crate::Error::unsupported("turns"))
+    }
+    /// The first key from `from` on under which jobs with this number are parked.
+    fn next_parked_key(&mut self, line: i64, from: &str) -> Result<Option<String>> {
+        let _ = (line, from);
+        Err(crate::Error::unsupported("turns"))
+    }
+    /// The first of the unexpired jobs under `key` that has the priority, and a later position.
+    fn next_parked(
+        &mut self,
+        now: Timestamp,
+        line: i64,
+        key: &str,
+        after: (u8, u64),
+    ) -> Result<Option<(u64, JobState)>> {
+        let _ = (now, line, key, after);
+        Err(crate::Error::unsupported("turns"))
+    }
+    /// One of the ledger's records, unless it has expired.
+    fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {
+        let _ = (kind, key, now);
+        Err(crate::Error::unsupported("turns"))
+    }
+    /// Adds or replaces a record.
+    fn save_shared(&mut self, record: Record) -> Result<()> {
+        let _ = record;
+        Err(crate::Error::unsupported("turns"))
     }
 }

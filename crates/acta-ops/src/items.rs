@@ -1,7 +1,7 @@
 //! Items to add, as people and programs write them.
 
 use acta_core::store::{Dedup, JobSpec};
-use acta_core::{Attributes, Backoff, Error, Json, Label, Name, Result, Span, Timestamp, Traceparent};
+use acta_core::{Attributes, Backoff, Error, Json, Label, Name, OnDuplicate, Result, Span, Timestamp, Traceparent};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -36,6 +36,14 @@ pub struct NewItem {
     pub traceparent: Option<String>,
     /// The time that the job stands for, such as a missed tick. It does not delay the job.
     pub scheduled_at: Option<String>,
+    /// How long an attempt may take, such as `5m`.
+    pub timeout: Option<String>,
+    /// With `replace`, a job that has the deduplication key and has not started gets this payload, `runAt` and `expiresAt`.
+    /// Otherwise this item is added, and runs after it.
+    #[schema(inline)]
+    pub on_duplicate: Option<OnDuplicate>,
+    /// With `replace`: how long after it was first added the replaced job is due at the latest.
+    pub max_delay: Option<String>,
 }
 
 /// Parses RFC 3339, or a duration after `now` (`direction` 1) or before it (-1).
@@ -72,6 +80,9 @@ impl NewItem {
             backoff: self.backoff.or(defaults.backoff),
             traceparent: self.traceparent.or(defaults.traceparent),
             scheduled_at: self.scheduled_at.or(defaults.scheduled_at),
+            timeout: self.timeout.or(defaults.timeout),
+            on_duplicate: self.on_duplicate.or(defaults.on_duplicate),
+            max_delay: self.max_delay.or(defaults.max_delay),
         }
     }
 
@@ -82,20 +93,26 @@ impl NewItem {
             (dedup_key, _) => dedup_key,
         };
         let time = |what, text: Option<String>| text.map(|text| timestamp(what, &text, now, 1)).transpose();
-        let lease = |text: String| {
-            text.parse().map_err(|_| Error::invalid("lease", &text, "is not a duration like 90s or 1h30m"))
+        let span = |what, text: Option<String>| {
+            let parse = |text: String| {
+                text.parse().map_err(|_| Error::invalid(what, &text, "is not a duration like 90s or 1h30m"))
+            };
+            text.map(parse).transpose()
         };
         let mut job = JobSpec::new(self.payload.unwrap_or_else(Json::null));
         job.name = self.name.map(|name| Name::new("name", &name)).transpose()?;
         job.lane = label("lane", self.lane.as_deref())?;
         job.run_at = time("runAt", self.run_at)?;
         job.expires_at = time("expiresAt", self.expires_at)?;
-        job.lease = self.lease.map(lease).transpose()?;
+        job.lease = span("lease", self.lease)?;
         job.dedup = dedup_key.map(|key| Dedup { key, while_live: self.while_live == Some(true) });
         job.traceparent = self.traceparent.as_deref().map(Traceparent::new).transpose()?;
         (job.key, job.priority, job.backoff) = (key, self.priority, self.backoff);
         (job.max_attempts, job.retryable) = (self.max_attempts, self.retryable);
         job.attributes.scheduled_at = time("scheduledAt", self.scheduled_at)?;
+        job.attributes.timeout = span("timeout", self.timeout)?;
+        (job.attributes.on_duplicate, job.attributes.max_delay) =
+            (self.on_duplicate, span("maxDelay", self.max_delay)?);
         Ok(job)
     }
 }

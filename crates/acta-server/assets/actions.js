@@ -63,9 +63,13 @@ async function confirmBulk(button, { matched, cancelled }) {
   const were = `${cancelled.toLocaleString("en")} that ${cancelled === 1 ? "was" : "were"} cancelled`;
   find("span", HTMLElement, option).textContent = `Leave out the ${were}`;
   option.hidden = cancelled === 0;
+  const steps = find("#confirm-steps", HTMLElement);
+  const keepSteps = find("input", HTMLInputElement, steps);
+  keepSteps.checked = button.dataset.post === "/jobs/bulk/restart";
+  steps.hidden = !keepSteps.checked;
   const confirmed = await confirm(button, action());
-  option.hidden = true;
-  return confirmed && { confirmed, leavesOutCancelled: box.checked };
+  option.hidden = steps.hidden = true;
+  return confirmed && { confirmed: { ...confirmed, keepSteps: keepSteps.checked }, leavesOutCancelled: box.checked };
 }
 
 /** @param {HTMLElement} button */

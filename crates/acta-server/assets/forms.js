@@ -25,6 +25,15 @@ function backoff(text) {
   return { initial, max };
 }
 
+/** @param {string} text */
+function weights(text) {
+  try {
+    return JSON.parse(text);
+  } catch {
+    throw new Problem({ field: "fairWeights", detail: 'Write the weights as {"acme": 3, "globex": 2}.' });
+  }
+}
+
 /**
  * The filled fields as a JSON object. A payload is spliced in as text, so its numbers and spacing stay as typed.
  * @param {HTMLFormElement} form
@@ -53,7 +62,9 @@ const senders = {
   upload,
 
   settings(form, path) {
-    const { applyRetention = false, ...settings } = JSON.parse(toJson(form));
+    const { applyRetention = false, holdLanes, ...settings } = JSON.parse(toJson(form));
+    if (holdLanes) settings.onLaneFailure = "hold";
+    settings.fairWeights &&= weights(settings.fairWeights);
     return api("PUT", `${path}?applyRetention=${applyRetention}`, settings);
   },
 

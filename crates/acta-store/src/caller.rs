@@ -1,16 +1,16 @@
-//! Enqueueing inside an application's transaction.
+//! Enqueueing and completing jobs inside an application's transaction.
 
 use std::future::Future;
 
-use acta_core::store::{Enqueued, JobBatch};
-use acta_core::{Definition, Result};
+use acta_core::store::{Enqueued, JobBatch, Settlement};
+use acta_core::{Definition, Namespace, Result};
 
 use crate::Opened;
 
 /// Restricts [`Caller`] to the drivers that this crate supports.
 pub trait Sealed {}
 
-/// An application's database connection with an open transaction, in which jobs can be enqueued.
+/// An application's database connection with an open transaction, in which jobs can be enqueued and completed.
 ///
 /// Implemented for `sqlx::SqliteConnection` (feature `sqlx-sqlite`), `sqlx::PgConnection` (`sqlx-postgres`), and
 /// `tokio_postgres::Client` and `tokio_postgres::Transaction` (`tokio-postgres`). Pass a type that dereferences to one
@@ -26,4 +26,13 @@ pub trait Caller: Sealed + Send {
         enqueue: &JobBatch,
         definition: Option<&Definition>,
     ) -> impl Future<Output = Result<Vec<Enqueued>>> + Send;
+
+    /// Applies a settlement whose outcome is a success.
+    #[doc(hidden)]
+    fn complete(
+        &mut self,
+        ledger: &Opened,
+        queue: &Namespace,
+        success: &Settlement,
+    ) -> impl Future<Output = Result<()>> + Send;
 }

@@ -1,5 +1,6 @@
 //! Model-based testing: runs random operations on the reference model and on stores, and compares results and contents.
 
+mod controls;
 mod generators;
 
 use std::fmt::Write;
@@ -17,7 +18,7 @@ use proptest::test_runner::{Config, TestCaseError, TestRunner};
 use crate::fixture::{Fixture, Provider, block_on, json, label, namespace, reference};
 use crate::invariants::{all_jobs, violations};
 pub use generators::{ClaimShape, ClaimantShape, JobShape, OutcomeShape, Step, steps};
-use generators::{NAMES, PATHS, Pick, backlog_steps};
+use generators::{NAMES, PATHS, Pick, backlog_steps, control_steps};
 
 /// Runs `cases` random sequences of up to `most` steps on the reference model and every provider.
 ///
@@ -32,6 +33,16 @@ pub fn compare(providers: &[Provider], cases: u32, most: usize) {
 /// If a provider differs from the model.
 pub fn compare_waves(providers: &[Provider], cases: u32, size: usize) {
     compare_sequences(providers, cases, &backlog_steps(size));
+}
+
+/// Like [`compare`], with timeouts, debouncing, amendments, held lanes and turns.
+pub fn compare_controls(providers: &[Provider], cases: u32, most: usize) {
+    compare_sequences(providers, cases, &control_steps(most));
+    let in_turns = (backlog_steps(6), any::<u8>()).prop_map(|(mut steps, bits)| {
+        steps.splice(1..1, (0..PATHS.len()).map(|path| Step::Controls(path, bits | 1)));
+        steps
+    });
+    compare_sequences(providers, cases.div_ceil(20), &in_turns);
 }
 
 fn compare_sequences(providers: &[Provider], cases: u32, sequences: &impl Strategy<Value = Vec<Step>>) {
@@ -131,6 +142,9 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
                 store.swap_policy(queue.clone(), store.policy(queue).await.unwrap_or_default(), policy(*bits)).await
             )
         }
+        Step::Controls(path, bits) => controls::configure(store, *path, *bits).await,
+        Step::Add(path, jobs) => controls::add(fixture, *path, jobs).await,
+        Step::Amend(path, pick, number) => controls::amend(store, *path, *pick, *number).await,
         Step::Wave(path, shapes) => claim_and_settle(fixture, *path, shapes).await,
         Step::Claim(path, shape) => format!("{:?}", store.claim(claim(fixture, *path, shape).await).await),
         Step::Settle(path, wave, then) => {
@@ -359,7 +373,7 @@ fn define(what: u8, number: u8) -> Define {
         backoff: number.is_multiple_of(4).then_some(Backoff::None),
         lease: number.is_multiple_of(7).then(|| seconds(number % 9)),
         retention,
-        ..Definition::new(name(what % 4))
+        ..Definition::new(name(what % 4)).with_timeout((what > 224).then(|| seconds(number % 8)))
     })
 }
 
@@ -382,7 +396,11 @@ async fn ledger(store: &dyn Store) -> String {
         let id = &found.job.identity.id;
         let item = serde_json::to_string(&Item::new(&found.namespace, &found.job)).unwrap_or_default();
         let place = (found.job.standing.place, found.job.standing.lane_paused, found.job.standing.settled);
-        let _ = writeln!(text, "{item} {place:?} {:?}", found.job.standing.prune_at);
+        let _ = writeln!(
+            text,
+            "{item} {place:?} {:?}",
+            (found.job.standing.prune_at, found.job.standing.timeout_at(), found.job.handled())
+        );
         // Three more calls for each job of a large ledger would take most of the time.
         if jobs.len() > 150 && index % crate::scaled(16, 1) > 0 {
             continue;

@@ -1,6 +1,6 @@
 //! The context passed to a job handler.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -35,6 +35,8 @@ struct Inner {
     stop_signal: Arc<StopSignal>,
     /// The saved step results, loaded on first use.
     kept: OnceCell<Mutex<BTreeMap<String, Json>>>,
+    /// The names of the steps that have ended in this run.
+    passed: Mutex<BTreeSet<String>>,
     sleeps: AtomicUsize,
     waits: AtomicUsize,
 }
@@ -69,7 +71,17 @@ const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration:
 impl Context {
     pub(crate) fn new(queue: QueueHandle, job: acta_core::Job, stop_signal: Arc<StopSignal>) -> Self {
         let (sleeps, waits) = (AtomicUsize::new(0), AtomicUsize::new(0));
-        Self { inner: Arc::new(Inner { queue, job, stop_signal, kept: OnceCell::new(), sleeps, waits }) }
+        Self {
+            inner: Arc::new(Inner {
+                queue,
+                job,
+                stop_signal,
+                kept: OnceCell::new(),
+                passed: Mutex::default(),
+                sleeps,
+                waits,
+            }),
+        }
     }
 
     /// The job's id.
@@ -93,6 +105,16 @@ impl Context {
         self.inner.job.standing.fence
     }
 
+    /// When this attempt times out, if it has a timeout.
+    pub fn timeout_at(&self) -> Option<Timestamp> {
+        self.inner.job.standing.timeout_at()
+    }
+
+    #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
+    pub(crate) fn parts(&self) -> (&Namespace, &StopSignal) {
+        (&self.inner.queue.namespace, &self.inner.stop_signal)
+    }
+
     /// The job as it was claimed.
     pub fn job(&self) -> &acta_core::Job {
         &self.inner.job
@@ -111,6 +133,7 @@ impl Context {
     }
 
     /// The reason the handler should stop, if any: cancellation, a lost lease or the end of the shutdown grace period.
+    /// A timeout counts as a lost lease.
     pub fn stop_reason(&self) -> Option<StopReason> {
         self.inner.stop_signal.word()
     }
@@ -181,8 +204,8 @@ impl Context {
 
     /// Runs `work` and saves its result in the ledger. Later runs of the handler get the saved result.
     ///
-    /// The name must be unique in the job, 1 to 200 bytes long, and not start with `wait:` or `sleep:`. If the process
-    /// dies before the result is saved, `work` runs again.
+    /// The name must be unique in the job, 1 to 200 bytes long, and not start with `wait:` or `sleep:`. A repeated
+    /// name is logged as a warning. If the process dies before the result is saved, `work` runs again.
     pub async fn step<T, W>(&self, name: &str, work: W) -> Result<T, JobError>
     where
         T: Serialize + DeserializeOwned,
@@ -191,7 +214,14 @@ impl Context {
         if name.starts_with(SLEEP) {
             return Err(Error::invalid("step", name, "starts with the reserved prefix \"sleep:\"").into());
         }
-        self.keep(name, work).await
+        let result = self.keep(name, work).await?;
+        if !self.inner.passed.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned()) {
+            tracing::warn!(
+                step = name,
+                "a step name was used twice, so the first result stands for both; give each its own"
+            );
+        }
+        Ok(result)
     }
 
     /// The current time plus `duration`.

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
-use acta_core::{Definition, Error, Json, Name, Result};
+use acta_core::worker::StopReason;
+use acta_core::{Definition, Error, Json, Name, Result, Span};
 use serde::Serialize;
 use tracing::Instrument as _;
 
@@ -85,13 +86,31 @@ impl Handlers {
                     traceparent = identity.traceparent.as_ref().map(tracing::field::display),
                 );
                 let trace = identity.traceparent.clone();
-                let running = async move { run(Context::new(queue, job, stop)).await };
+                let running = async move {
+                    let context = Context::new(queue, job, Arc::clone(&stop));
+                    let (timeout, running) = (context.job().standing.timeout(), run(context));
+                    match (within(timeout, running, &stop).await, stop.completion()) {
+                        // The same outcome again is a repeat, and also stands in for a transaction that was rolled back.
+                        (Outcome::Succeeded(_), Some(completion)) => completion,
+                        (outcome, _) => outcome,
+                    }
+                };
                 Box::pin(trace_context::within(trace, running.instrument(span)))
             }
             // Not expected: a worker claims only jobs that it has handlers for.
             None => Box::pin(std::future::ready(Outcome::Release)),
         }
     }
+}
+
+/// Drops a handler at its timeout. Its clones of the context learn that the job is no longer theirs.
+async fn within(timeout: Option<Span>, mut running: Running, stop: &StopSignal) -> Outcome {
+    let Some(timeout) = timeout else { return running.await };
+    Box::pin(tokio::time::timeout(timeout.to_std(), &mut running)).await.unwrap_or_else(|_| {
+        tracing::warn!(%timeout, "the handler has timed out");
+        stop.tell(StopReason::Lost);
+        acta_core::internal::timed_out()
+    })
 }
 
 /// Decodes the payload. A retry cannot fix invalid input, so an error is a business failure.

@@ -29,6 +29,8 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     const BACKOFF: Option<Backoff> = None;
     /// How long a claim lasts without a heartbeat. The worker renews the lease while the handler runs.
     const LEASE: Option<Duration> = None;
+    /// How long an attempt may take. The worker then drops the handler's future, and the attempt fails.
+    const TIMEOUT: Option<Duration> = None;
     /// How long a finished job is kept.
     const RETENTION: Option<Duration> = None;
     /// Free the deduplication key when the job ends, rather than when its tombstone expires.
@@ -60,7 +62,7 @@ pub(crate) fn definition_of<J: Job>() -> Result<Definition> {
         backoff: J::BACKOFF,
         lease: J::LEASE.map(Span::of),
         retention: J::RETENTION.map(Span::of),
-        ..Definition::new(name_of::<J>()?)
+        ..Definition::new(name_of::<J>()?).with_timeout(J::TIMEOUT.map(Span::of))
     })
 }
 

@@ -3,8 +3,11 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use acta_core::store::{Action, Define, Enqueued, Found, JobBatch, JobSpec, Operated};
-use acta_core::{Clock, Definition, Error, JobId, Json, Name, Namespace, Result, Store, SystemClock, Traceparent};
+use acta_core::internal::{Feature, feature_of_definition};
+use acta_core::store::{Define, Enqueued, Found, JobBatch, JobSpec, Operated};
+use acta_core::{
+    Clock, Definition, Error, JobId, Json, Label, Name, Namespace, Result, Store, SystemClock, Traceparent,
+};
 use acta_store::internal::batcher::Batcher;
 use serde::Serialize;
 use tokio::sync::OnceCell;
@@ -12,7 +15,7 @@ use tokio::sync::OnceCell;
 use crate::context::QueueHandle;
 use crate::internal::admission::Admission;
 use crate::job::{Job, definition_of, namespace_of};
-use crate::ops::Author;
+use crate::ops::{Author, JobAction};
 use crate::prepare::{Prepared, new_jobs};
 use crate::trace_context::Traces;
 
@@ -179,7 +182,14 @@ impl Ledger {
 
     /// Registers the defaults for jobs of one name that have no Rust type.
     pub async fn register(&self, definition: Definition) -> Result<()> {
+        self.require(feature_of_definition(&definition)).await?;
         self.inner.store.define(Define::Job(definition)).await
+    }
+
+    /// Refuses a feature while the ledger admits releases that would mishandle it.
+    pub(crate) async fn require(&self, feature: Option<Feature>) -> Result<()> {
+        let Some((name, since)) = feature else { return Ok(()) };
+        self.store().format().await?.require(name, since)
     }
 
     pub(crate) async fn send(&self, namespace: Namespace, job: JobSpec) -> Result<Enqueued> {
@@ -225,9 +235,24 @@ impl Ledger {
 
     /// Sends a signal to a job. It is stored until the job waits for it.
     pub async fn signal(&self, id: &JobId, name: &str, payload: &impl Serialize) -> Result<Operated> {
+        self.send_signal(id, name, payload, None).await
+    }
+
+    /// Like [`Ledger::signal`], but safe to repeat: the job gets one signal for each `key`.
+    pub async fn signal_once(&self, id: &JobId, name: &str, payload: &impl Serialize, key: &str) -> Result<Operated> {
+        self.send_signal(id, name, payload, Some(Label::new("idempotency key", key)?)).await
+    }
+
+    async fn send_signal(
+        &self,
+        id: &JobId,
+        name: &str,
+        payload: &impl Serialize,
+        key: Option<Label>,
+    ) -> Result<Operated> {
         let name = Name::new("signal", name)?;
         let text = serde_json::to_string(payload).map_err(|error| unwritable("payload", &error))?;
-        self.jobs().apply(id, &Action::Signal { name, payload: Json::new(text)? }).await
+        self.jobs().apply(id, JobAction::signal(name, Json::new(text)?, key)).await
     }
 
     /// Cancels an unclaimed job immediately, or asks a running handler to stop ([`crate::Context::cancelled`]).

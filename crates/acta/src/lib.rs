@@ -39,7 +39,10 @@ pub use acta_core::job::FailureKind;
 pub use acta_core::limit::{Limit, LimitUsage, Quota, Rate};
 pub use acta_core::store::{Enqueued, Failure, Found, Operated, Outcome};
 pub use acta_core::worker::{Note, StopReason, Ticket};
-pub use acta_core::{Attributes, Item, Job as StoredJob, ManualClock, QueueConfig, QueuePolicy, QueueSettings, store};
+pub use acta_core::{
+    Attributes, Item, Job as StoredJob, ManualClock, OnDuplicate, OnLaneFailure, QueueConfig, QueuePolicy,
+    QueueSettings, store,
+};
 pub use acta_core::{
     Backoff, Clock, Definition, Error, Format, JobId, Json, Label, Name, Namespace, Process, Result, Span, State,
     Store, SystemClock, Timestamp, Traceparent,

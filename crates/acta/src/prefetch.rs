@@ -11,14 +11,16 @@ pub(crate) struct Prefetched {
     concurrency: usize,
     /// In claim order.
     waiting: VecDeque<Job>,
+    has_met_timeouts: bool,
 }
 
 impl Prefetched {
     pub(crate) fn new(concurrency: usize) -> Self {
-        Self { concurrency, waiting: VecDeque::new() }
+        Self { concurrency, waiting: VecDeque::new(), has_met_timeouts: false }
     }
 
     pub(crate) fn push(&mut self, job: Job) {
+        self.has_met_timeouts |= job.standing.timeout_at().is_some();
         self.waiting.push_back(job);
     }
 
@@ -35,6 +37,23 @@ impl Prefetched {
             .position(|job| Ticket::of(job) == *ticket)
             .and_then(|index| self.waiting.remove(index))
             .is_some()
+    }
+
+    /// Removes the jobs that have a timeout, if all handlers are busy. Their time would run while they wait.
+    pub(crate) fn remove_timed(&mut self, running: usize) -> Vec<Ticket> {
+        let mut removed = Vec::new();
+        if self.has_met_timeouts && running >= self.concurrency {
+            self.waiting.retain(|job| {
+                removed.extend(job.standing.timeout_at().map(|_| Ticket::of(job)));
+                job.standing.timeout_at().is_none()
+            });
+        }
+        removed
+    }
+
+    /// How many jobs the worker may hold from now on, if it must stop claiming ahead.
+    pub(crate) fn reduced_slots(&self) -> Option<usize> {
+        self.has_met_timeouts.then_some(self.concurrency)
     }
 
     pub(crate) fn remove_all(&mut self) -> impl Iterator<Item = Ticket> {

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use acta_core::store::{Dedup, Enqueued, JobSpec};
-use acta_core::{Backoff, Json, Label, Result, Span, Timestamp, Traceparent};
+use acta_core::{Backoff, Json, Label, OnDuplicate, Result, Span, Timestamp, Traceparent};
 
 use crate::job::{Job, name_of, namespace_of};
 use crate::ledger::{Ledger, unwritable};
@@ -114,6 +114,30 @@ impl<'l, J: Job> Prepared<'l, J> {
     pub fn lease(self, duration: Duration) -> Self {
         self.with(|job| {
             job.lease = Some(Span::of(duration));
+            Ok(())
+        })
+    }
+
+    /// Sets how long an attempt may take. See [`Job::TIMEOUT`].
+    pub fn timeout(self, duration: Duration) -> Self {
+        self.with(|job| {
+            job.attributes.timeout = Some(Span::of(duration));
+            Ok(())
+        })
+    }
+
+    /// Sets what happens if the deduplication key is taken. [`OnDuplicate::Replace`] with a delay debounces the job.
+    pub fn on_duplicate(self, choice: OnDuplicate) -> Self {
+        self.with(|job| {
+            job.attributes.on_duplicate = Some(choice);
+            Ok(())
+        })
+    }
+
+    /// With [`OnDuplicate::Replace`]: the replaced job is due no later than this long after it was first added.
+    pub fn max_delay(self, duration: Duration) -> Self {
+        self.with(|job| {
+            job.attributes.max_delay = Some(Span::of(duration));
             Ok(())
         })
     }

@@ -2,6 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use acta_core::store::Outcome;
 use acta_core::worker::StopReason;
 use tokio::sync::Notify;
 
@@ -10,6 +11,8 @@ use tokio::sync::Notify;
 pub(crate) struct StopSignal {
     word: Mutex<Option<StopReason>>,
     changed: Notify,
+    /// The success that the handler has written in its own transaction. The end of its lease is then expected.
+    completion: Mutex<Option<Box<Outcome>>>,
 }
 
 impl StopSignal {
@@ -25,6 +28,15 @@ impl StopSignal {
 
     pub(crate) fn word(&self) -> Option<StopReason> {
         *self.lock()
+    }
+
+    #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
+    pub(crate) fn complete(&self, success: Outcome) {
+        *self.completion.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(success));
+    }
+
+    pub(crate) fn completion(&self) -> Option<Outcome> {
+        self.completion.lock().unwrap_or_else(PoisonError::into_inner).as_deref().cloned()
     }
 
     /// Waits for a stop reason that differs from `known`.

@@ -111,6 +111,8 @@ impl Worker {
     ///
     /// A prefetched job is leased: it is heartbeated, counts against limits, and is not available to other workers. A
     /// cancel ends it before it starts, and a shutdown releases it at no cost in attempts.
+    ///
+    /// A timeout counts from the claim, so a worker stops prefetching once it meets a job that has one.
     pub fn prefetch(mut self, jobs: usize) -> Self {
         self.prefetch = jobs;
         self
@@ -191,7 +193,7 @@ impl Worker {
             self.listener,
         )?;
         let shutdown = role.refused_or(shutdown);
-        role.run(worker_loop.run(shutdown)).await
+        role.run(Box::pin(worker_loop.run(shutdown))).await
     }
 
     /// Validates the configuration and returns the handlers and their queue.

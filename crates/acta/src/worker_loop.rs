@@ -148,6 +148,8 @@ impl WorkerLoop {
                 self.act(action, &mut events);
             }
             self.start_handlers();
+            let timed = self.prefetched.remove_timed(self.stop_signal.len());
+            events.extend(timed.into_iter().map(|ticket| Event::Returned(ticket, Outcome::Release)));
             if !events.is_empty() {
                 continue;
             }
@@ -285,6 +287,9 @@ impl WorkerLoop {
             Action::Start(job) => {
                 self.postpone_reason();
                 self.prefetched.push(*job);
+                if let Some(slots) = self.prefetched.reduced_slots() {
+                    self.worker.reduce_slots(slots);
+                }
             }
             Action::Tell(ticket, reason) => {
                 if let Some(stop_signal) = self.stop_signal.get(&ticket) {
@@ -304,6 +309,8 @@ impl WorkerLoop {
                 });
             }
             Action::Note(Note::Failing(error, _)) if error.is_not_admitted() => admission::notice(&self.ledger, &error),
+            Action::Note(Note::Lost(ticket, _))
+                if self.stop_signal.get(&ticket).is_some_and(|signal| signal.completion().is_some()) => {}
             Action::Note(note) => {
                 self.tell(&note);
                 if let Some(listener) = &self.listener {
@@ -332,6 +339,9 @@ impl WorkerLoop {
         match note {
             // Normal completions are counted in metrics but not logged.
             Note::Settled(..) => {}
+            // The ledger has failed the attempt itself, and the job has run again since.
+            Note::Dropped(_, outcome, fault)
+                if fault.is_lease_lost() && *outcome == acta_core::internal::timed_out() => {}
             Note::Lost(ticket, fault) => {
                 tracing::warn!(%namespace, job = %ticket.id, fence = ticket.fence, %fault, "lease lost while running");
             }

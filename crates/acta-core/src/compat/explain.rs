@@ -66,6 +66,8 @@ macro_rules! conversions {
             fn from(Diagnosis { id, state, reason, since, until, blocker, advice, .. }: Diagnosis) -> Self {
                 let reason = match reason {
                     $(CauseCode::$code => Reason::$code,)*
+                    CauseCode::LaneHeld => Reason::BehindHead,
+                    CauseCode::TakingTurns => Reason::BehindOthers,
                     _ if blocker.is_some() => Reason::BehindOthers,
                     _ => Reason::Deferred,
                 };

@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 pub use crate::compat::settings::swap_policy;
 pub use crate::grouping::Signature;
 pub use crate::retention::{SCHEDULE_PREFIX, delivery_record, is_request_key, request_key};
+pub use crate::rules::{TURN_PREFIX, timed_out};
 pub use crate::store::scan::Scan;
 use crate::store::{EmptyClaim, EmptyReason};
 use crate::{Attributes, Identity, Job, Json, QueueConfig, QueueSettings, Timestamp};
@@ -28,6 +29,19 @@ pub fn cut_short(now: Timestamp) -> EmptyClaim {
 /// A job's `<limit>:<partition>`, unless it is only under the overall limit or under none.
 pub fn limit_key(config: &QueueConfig, job: &Identity) -> Option<String> {
     config.limit_key(job)
+}
+
+/// A feature, and the oldest format whose releases handle it.
+pub type Feature = (&'static str, u32);
+
+/// The newest feature that these settings use.
+pub fn feature_of_config(config: &QueueConfig) -> Option<Feature> {
+    config.newest_feature().map(|name| (name, crate::Format::CONTROLS))
+}
+
+/// The newest feature that a definition uses.
+pub fn feature_of_definition(definition: &crate::Definition) -> Option<Feature> {
+    definition.timeout().map(|_| ("timeout", crate::Format::CONTROLS))
 }
 
 /// Whether a payload has a string, number or boolean at a JSON pointer.
@@ -61,7 +75,7 @@ pub fn with_stored_attributes(job: Identity, stored: Option<&str>) -> Identity {
 
 /// The attributes that a job was enqueued with.
 pub fn initial_attributes(job: &Identity) -> Attributes {
-    Attributes { scheduled_at: job.scheduled_at(), handled: None }
+    Attributes { scheduled_at: job.scheduled_at(), handled: None, ..job.attributes().clone() }
 }
 
 /// The two parts in which a configuration is stored: the lease and the retention, and everything else.

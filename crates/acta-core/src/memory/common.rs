@@ -32,6 +32,10 @@ impl Common {
         self.records.values()
     }
 
+    pub(super) fn record(&self, kind: &str, key: &str) -> Option<&Record> {
+        self.records.get(&(kind.into(), key.into()))
+    }
+
     /// Adds or replaces a record.
     pub fn put_record(&mut self, record: Record) {
         Arc::make_mut(&mut self.records).insert((record.kind.clone(), record.key.clone()), record);

@@ -5,7 +5,7 @@ use super::operate::{check_reason, refused};
 use crate::history::EventKind;
 use crate::job::{Exception, Facts, FailureKind};
 use crate::rows::{KeyRecord, Rows};
-use crate::store::{Amendment, Amendments, Operated};
+use crate::store::{Amendment, Amendments, Operated, Restart};
 use crate::transition::Event;
 use crate::{Detail, Error, Handled, Identity, Job, JobId, JobState, Json, Label, Result, State};
 
@@ -22,20 +22,21 @@ impl<R: Rows> Rules<'_, R> {
             &amendments.jobs,
             |(id, _)| id,
             |rules, (id, amendment)| match amendment {
-                Amendment::Correct { payload, fence } => rules.correct(id, payload, *fence, amendments),
+                Amendment::Restart(restart) => rules.restart_as(id, restart, amendments),
+                Amendment::SignalOnce { name, payload, key } => rules.signal_once(id, (name, payload), key, amendments),
                 Amendment::Handle => rules.set_handled(id, true, amendments),
                 Amendment::Reopen => rules.set_handled(id, false, amendments),
             },
         )
     }
 
-    fn correct(&mut self, id: &JobId, payload: &Json, fence: Option<u64>, by: &Amendments) -> Result<Operated> {
+    fn restart_as(&mut self, id: &JobId, restart: &Restart, by: &Amendments) -> Result<Operated> {
         let (row, mut standing) = self.find(id)?;
-        if standing.state.is_final() && fence.is_some_and(|fence| fence != standing.fence) {
+        if standing.state.is_final() && restart.fence.is_some_and(|fence| fence != standing.fence) {
             return Err(refused(id, &standing, "it has run again since it was read; look at it again"));
         }
         let exception = self.rows.detail(row)?.exception.unwrap_or_else(unexplained);
-        let previous = self.restart(id, row, &mut standing, Some(payload))?;
+        let previous = self.restart(id, row, &mut standing, restart)?;
         self.note(row, EventKind::Restarted, |entry| {
             (entry.actor, entry.reason) = (by.actor.clone(), by.reason.clone());
             if let Some(previous) = previous {
@@ -60,6 +61,9 @@ impl<R: Rows> Rules<'_, R> {
             let at = self.now.max(job.standing.finished_at.unwrap_or(self.now));
             let mark = is_handled.then(|| Handled { at, actor: by.actor.clone(), note: by.reason.clone() });
             self.rows.save_handled(row, mark.as_ref())?;
+            if job.standing.holds_lane() {
+                self.release_lane(row, &mut job.standing, (by.actor.clone(), by.reason.clone()))?;
+            }
         }
         Ok(Operated { state: State::Failed, changed, cancel_requested: false })
     }
@@ -82,14 +86,14 @@ impl<R: Rows> Rules<'_, R> {
         self.rows.save_key(key, &record)
     }
 
-    /// Restarts a job at the back of its queue and lane, keeping its fence and keys. Returns the payload that
-    /// `payload` has replaced, if the two differ.
+    /// Restarts a job at the back of its queue and lane, or in its place if it holds its lane. It keeps its fence and
+    /// keys. Returns the payload that a different one has replaced.
     pub(super) fn restart(
         &mut self,
         id: &JobId,
         row: u64,
         standing: &mut JobState,
-        payload: Option<&Json>,
+        Restart { payload, keep_steps, .. }: &Restart,
     ) -> Result<Option<Json>> {
         if !matches!(standing.state, State::Failed | State::Cancelled) {
             return Err(refused(id, standing, "only a failed or cancelled job can be restarted"));
@@ -100,7 +104,7 @@ impl<R: Rows> Rules<'_, R> {
             return Err(refused(id, standing, "it is marked as handled; reopen it first"));
         }
         let mut identity = job.identity;
-        let payload = payload.filter(|payload| **payload != identity.payload);
+        let payload = payload.as_ref().filter(|payload| **payload != identity.payload);
         let previous = payload.map(|payload| std::mem::replace(&mut identity.payload, payload.clone()));
         if let Some(key) = &identity.dedup_key {
             self.take_key_again(&identity, key, standing.state)?;
@@ -108,9 +112,12 @@ impl<R: Rows> Rules<'_, R> {
         if let Some(payload) = payload {
             self.rows.save_payload(row, payload)?;
         }
-        let place = self.rows.next_number()?;
+        let place = if standing.holds_lane() { standing.place } else { self.rows.next_number()? };
         let mut event = Event::RestartNow;
-        if let Some(lane) = &identity.lane {
+        if standing.holds_lane() {
+            let lane = self.end_hold(row)?;
+            (standing.lane, standing.lane_paused) = (Some(lane.number), lane.paused);
+        } else if let Some(lane) = &identity.lane {
             let mut joined = JobState { state: State::Ready, ..standing.clone() };
             self.join_lane(lane, &mut joined)?;
             standing.lane = joined.lane;
@@ -123,7 +130,9 @@ impl<R: Rows> Rules<'_, R> {
             self.rows.save_detail(row, &Detail::default())?;
             standing.has_detail = false;
         }
-        self.rows.forget(row)?;
+        if !keep_steps {
+            self.rows.forget(row)?;
+        }
         self.advance(row, standing, event, &Facts { place, ..Facts::at(self.now) })?;
         Ok(previous)
     }

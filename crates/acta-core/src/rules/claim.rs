@@ -1,6 +1,7 @@
 //! Claiming jobs.
 
 use super::Rules;
+use super::turns::Turns;
 use crate::error::{Error, Result};
 use crate::id::JobId;
 use crate::job::Tally;
@@ -77,8 +78,11 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     fn pick(&mut self, claim: &Claim) -> Result<ClaimOutcome> {
+        let mut turns = Turns::default();
         let (candidates, slots) = if self.rows.queue().paused || self.is_cut_short {
             (Vec::new(), Vec::new())
+        } else if self.policy()?.fair_by.is_some() {
+            self.in_turns(claim, &mut turns)?
         } else if self.policy()?.limits.is_empty() {
             let candidates = self.rows.candidates(self.now, claim.names.as_deref(), claim.count)?;
             (within_budget(candidates.into_iter().map(Ok))?, Vec::new())
@@ -109,6 +113,7 @@ impl<R: Rows> Rules<'_, R> {
             if standing.fence == 0 {
                 self.rows.measure(minute_of(self.now), Measures::of_first_claim(&identity, &standing, self.now));
             }
+            standing.wait_until = self.deadline_of(&identity)?;
             self.advance(row, &mut standing, Event::Claim, &facts)?;
             let detail = if standing.has_detail { self.rows.detail(row)? } else { Detail::default() };
             jobs.push(Job { row, identity, standing, detail });
@@ -116,6 +121,7 @@ impl<R: Rows> Rules<'_, R> {
         if !slots.is_empty() {
             self.charge(&slots)?;
         }
+        self.save_turns(turns)?;
         Ok(ClaimOutcome::Claimed(jobs))
     }
 
@@ -142,6 +148,7 @@ impl<R: Rows> Rules<'_, R> {
         let names = claim.names.as_deref();
         match self.limit_load()? {
             Some(load) => self.has_admitted(&load, names),
+            None if self.policy()?.fair_by.is_some() => self.has_candidates(names),
             None => Ok(!self.rows.upcoming(self.now, names, 1)?.is_empty()),
         }
     }
@@ -159,7 +166,8 @@ impl<R: Rows> Rules<'_, R> {
         if !tallies.iter().any(is_live) {
             return because(EmptyReason::Empty, None);
         }
-        if let Some(names) = names
+        // Without any head, failed jobs hold up all the others.
+        if let Some(names) = names.filter(|_| tallies.keys().any(|tally| tally.0.is_head()))
             && !self.rows.any_head_named(names)?
         {
             return because(EmptyReason::OtherNames, None);

@@ -30,20 +30,28 @@ impl<R: Rows> Rules<'_, R> {
             .filter(|_| job.state == State::Waiting)
             .map(|signal| Cause::new(CauseCode::WaitingForSignal, format!("it is waiting for the signal {signal}")));
         let is_behind = diagnosis.reason == CauseCode::BehindOthers;
+        let (is_held, takes_turns) =
+            (diagnosis.reason == CauseCode::LaneHeld, diagnosis.reason == CauseCode::TakingTurns);
         let causes = [
             when(job.is_expired(self.now), CauseCode::Expired, "it was not claimed before it expired"),
             when(job.paused, CauseCode::Paused, "the job is paused"),
             when(lane.is_some_and(|lane| lane.paused), CauseCode::LanePaused, "its lane is paused"),
             when(self.rows.queue().paused, CauseCode::QueuePaused, "its queue is paused"),
-            when(job.state == State::Blocked, CauseCode::BehindHead, "the head of its lane must finish first")
-                .map(behind),
+            when(is_held, CauseCode::LaneHeld, "a job that has failed holds up its lane").map(behind),
+            when(
+                job.state == State::Blocked && !is_held,
+                CauseCode::BehindHead,
+                "the head of its lane must finish first",
+            )
+            .map(behind),
             wait.map(until(job.wait_until)),
             when(job.run_at > Some(self.now), CauseCode::Deferred, delay).map(until(job.run_at)),
             limited.clone(),
             when(is_behind, CauseCode::BehindOthers, "other eligible jobs are ahead of it").map(behind),
+            when(takes_turns, CauseCode::TakingTurns, &diagnosis.advice),
         ];
         diagnosis.causes = causes.into_iter().flatten().collect();
-        if let Some(cause) = limited.filter(|_| is_behind || diagnosis.reason == CauseCode::Next) {
+        if let Some(cause) = limited.filter(|_| is_behind || takes_turns || diagnosis.reason == CauseCode::Next) {
             let holder = cause.blockers.first().map(|id| self.find(id)).transpose()?;
             diagnosis.blocker = holder.map(|(row, holder)| self.blocker(row, &holder)).transpose()?;
             (diagnosis.reason, diagnosis.until, diagnosis.advice) = (cause.code, cause.until, cause.message);

@@ -1,6 +1,7 @@
 //! Time-driven transitions, shared by claim and recover: schedules, lease expiry and job expiry.
 
 use super::Rules;
+use super::timeouts::ends_in_timeout;
 use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::history::EventKind;
@@ -68,6 +69,7 @@ impl<R: Rows> Rules<'_, R> {
                 self.note(row, EventKind::Expired, |_| {})?;
                 self.end_with(row, standing, event, "expired", message)
             }
+            Event::Lapse | Event::LapseExhausted if ends_in_timeout(standing) => self.time_out(row, standing),
             Event::LapseExhausted => {
                 self.note(row, EventKind::LeaseLost, |entry| lost(entry, standing))?;
                 let message = format!("lease lost {} times", standing.lost_leases + 1);

@@ -42,7 +42,8 @@ impl<R: Rows> Rules<'_, R> {
 
     fn check(&mut self, job: &JobSpec) -> Result<()> {
         let definition = self.definition_of(job)?;
-        job.check(self.rows.queue().namespace.family(), definition.as_ref())
+        job.check(self.rows.queue().namespace.family(), definition.as_ref())?;
+        if job.attributes.is_empty() { Ok(()) } else { job.attributes.require(self.rows.format()?) }
     }
 
     fn definition_of(&mut self, job: &JobSpec) -> Result<Option<Definition>> {
@@ -54,6 +55,9 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Adds a job. Its lane is updated in `lanes`, which the caller saves at the end of the batch.
     pub(super) fn enqueue_one(&mut self, new: &JobSpec, lanes: &mut Lanes) -> Result<Enqueued> {
+        if let Some(dedup) = new.dedup.as_ref().filter(|_| new.attributes.replaces()) {
+            return self.debounce(new, dedup, lanes);
+        }
         if let Some(dedup) = &new.dedup
             && let Some(duplicate) = self.duplicate(dedup, &new.payload)?
         {
@@ -108,11 +112,7 @@ impl<R: Rows> Rules<'_, R> {
             has_detail: false,
         };
         if let Some(name) = &lane {
-            let lane = match lanes.0.entry(name.clone()) {
-                Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(unknown) => unknown.insert(self.lane_to_join(name)?),
-            };
-            join(lane, &mut standing);
+            join(self.joined_lane(name, lanes)?, &mut standing);
         }
         if standing.state == State::Ready && is_ahead(new.run_at, self.now) {
             standing.state = State::Scheduled;
@@ -139,9 +139,19 @@ impl<R: Rows> Rules<'_, R> {
         if standing.may_be_claimed() {
             self.rows.wake();
         }
+        if let Some(pointer) = policy.fair_by.as_ref().filter(|_| standing.is_candidate()) {
+            lanes.turn_keys.insert(row, super::turns::turn_key(pointer, standing.priority, &new.payload));
+        }
         self.rows.insert(Job { row, identity, standing, detail: Detail::default() })?;
         self.count(None, Some(Tally(state, false)));
         Ok(Enqueued { id, created: true, state, payload_differs: false })
+    }
+
+    pub(super) fn joined_lane<'l>(&mut self, name: &Label, lanes: &'l mut Lanes) -> Result<&'l mut Lane> {
+        Ok(match lanes.joined.entry(name.clone()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => unknown.insert(self.lane_to_join(name)?),
+        })
     }
 
     /// Puts a job at the end of a lane.
@@ -158,9 +168,12 @@ impl<R: Rows> Rules<'_, R> {
         }
     }
 
-    /// Saves the lanes that jobs of one call have joined.
+    /// Saves the lanes that jobs of one call have joined, and parks its jobs for their turns.
     pub(super) fn save_lanes(&mut self, lanes: &Lanes) -> Result<()> {
-        lanes.0.values().try_for_each(|lane| self.rows.save_lane(lane))
+        if !lanes.turn_keys.is_empty() {
+            self.rows.park(&Vec::from_iter(lanes.turn_keys.clone()))?;
+        }
+        lanes.joined.values().try_for_each(|lane| self.rows.save_lane(lane))
     }
 
     /// The result for a job whose deduplication key is taken.
@@ -178,9 +191,13 @@ impl<R: Rows> Rules<'_, R> {
     }
 }
 
-/// The lanes that jobs of one call join.
+/// Where the jobs of one call wait.
 #[derive(Debug, Default)]
-pub(super) struct Lanes(BTreeMap<Label, Lane>);
+pub(super) struct Lanes {
+    joined: BTreeMap<Label, Lane>,
+    /// By row. A claim that had to park a large backlog itself would keep every tenant waiting.
+    pub(super) turn_keys: BTreeMap<u64, String>,
+}
 
 /// Adds a job to a lane: as the head if the lane is empty, otherwise blocked.
 fn join(lane: &mut Lane, standing: &mut JobState) {
@@ -211,7 +228,8 @@ impl JobSpec {
             check_priority(family, priority)?;
         }
         check_budget(self.max_attempts)?;
-        check_lease(self.lease)
+        check_lease(self.lease)?;
+        self.attributes.check(self.dedup.is_some())
     }
 }
 

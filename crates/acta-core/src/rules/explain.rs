@@ -2,11 +2,13 @@
 
 use super::Rules;
 use super::due::judge;
+use super::timeouts::ends_in_timeout;
+use super::turns::tenant_of;
 use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::explain::{Blocker, CauseCode, Diagnosis};
 use crate::id::JobId;
-use crate::job::JobState;
+use crate::job::{JobState, Tally};
 use crate::name::{Label, shell_quote};
 use crate::rows::Rows;
 use crate::state::State;
@@ -39,6 +41,10 @@ impl<R: Rows> Rules<'_, R> {
                 explanation.since = standing.finished_at;
                 explanation.advice = "it succeeded; no action is needed".into();
             }
+            State::Failed if standing.holds_lane() => {
+                explanation.since = standing.finished_at;
+                explanation.advice = format!("it holds up its lane; {}", self.ways_out(row)?);
+            }
             State::Failed | State::Cancelled => {
                 explanation.since = standing.finished_at;
                 explanation.advice = format!("`jobs show {id}` shows the outcome; `jobs restart {id}` runs it again");
@@ -55,13 +61,16 @@ impl<R: Rows> Rules<'_, R> {
         explanation.advice = "it runs after the earlier jobs in its lane have finished".into();
         let Some(number) = standing.lane else { return Ok(()) };
         let lane = self.rows.lane_numbered(number)?;
-        if let Some((row, head)) = self.rows.lane_head(number)? {
+        if let Some((row, head)) = self.front_of(&lane)? {
             let blocker = self.blocker(row, &head)?;
             let id = &blocker.id;
             explanation.advice = format!(
                 "the head of its lane is {id}: `jobs explain {id}` shows what that job is waiting for; `jobs cancel {id}` unblocks the lane"
             );
-            if lane.paused {
+            if head.holds_lane() {
+                (explanation.reason, explanation.since) = (CauseCode::LaneHeld, head.finished_at);
+                explanation.advice = format!("{id} has failed and holds up the lane; {}", self.ways_out(row)?);
+            } else if lane.paused {
                 explanation.advice = format!("{}; {id} is its head", self.resume_lane(&lane.name)?.1);
             } else if self.rows.queue().paused {
                 explanation.advice = format!("{}; {id} is the head of its lane", self.resume_queue()?.1);
@@ -70,6 +79,15 @@ impl<R: Rows> Rules<'_, R> {
             explanation.blocker = Some(blocker);
         }
         Ok(())
+    }
+
+    /// How to end the hold of the failed job in `row`.
+    fn ways_out(&mut self, row: u64) -> Result<String> {
+        let (job, flag) = (self.rows.outline(row)?, self.rows.queue().namespace.flag());
+        let (id, lane) = (job.id, shell_quote(job.lane.as_ref().map_or("", Label::as_str)));
+        Ok(format!(
+            "`jobs restart {id}` runs it first; `lanes skip {lane} {flag}` or `jobs handle {id}` releases the lane"
+        ))
     }
 
     fn explain_unclaimed(&mut self, row: u64, standing: &JobState, explanation: &mut Diagnosis) -> Result<()> {
@@ -130,7 +148,15 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     fn explain_candidate(&mut self, row: u64, explanation: &mut Diagnosis) -> Result<()> {
-        if let Some((first, state)) = self.first_ahead(row)? {
+        let fair_by = self.policy()?.fair_by.clone();
+        if let Some(pointer) = &fair_by
+            && self.rows.tallies()?.get(&Tally(State::Ready, false)) > Some(&1)
+        {
+            let tenant = tenant_of(pointer, &self.rows.identity(row)?.payload);
+            explanation.reason = CauseCode::TakingTurns;
+            explanation.advice =
+                format!("the tenants at {pointer} take turns, and it runs after the earlier jobs of {tenant:?}");
+        } else if let Some((first, state)) = fair_by.is_none().then(|| self.first_ahead(row)).transpose()?.flatten() {
             explanation.reason = CauseCode::BehindOthers;
             let blocker = self.blocker(first, &state)?;
             let id = &blocker.id;
@@ -154,6 +180,7 @@ impl<R: Rows> Rules<'_, R> {
             let queue_paused = self.rows.queue().paused;
             let then = match judge(standing, self.now, queue_paused, max_lost) {
                 Some(Event::LapseCancelled) => "the next claim marks the job as cancelled",
+                Some(_) if ends_in_timeout(standing) => "the next claim fails the attempt, which has timed out",
                 Some(Event::LapseExhausted) => {
                     "the next claim marks the job as failed, because it lost too many leases"
                 }
@@ -171,6 +198,7 @@ impl<R: Rows> Rules<'_, R> {
             explanation.reason = CauseCode::Held;
             explanation.advice =
                 format!("{robot:?} is working on it; `jobs cancel {}` asks it to stop", explanation.id);
+            explanation.advice.extend(standing.timeout_at().map(|at| format!("; it times out at {at}")));
         }
     }
 

@@ -16,7 +16,7 @@ impl<R: Rows> Rules<'_, R> {
         };
         let mut views = Vec::with_capacity(lanes.len());
         for lane in lanes {
-            let head = match self.rows.lane_head(lane.number)? {
+            let head = match self.front_of(&lane)? {
                 Some((row, standing)) => Some(self.blocker(row, &standing)?),
                 None => None,
             };

@@ -70,13 +70,17 @@ impl Load {
         starts.min(self.free_slots(key))
     }
 
+    pub(super) fn overall_room(&self) -> usize {
+        self.policy.overall_key().map_or(usize::MAX, |key| self.room(&key))
+    }
+
     /// Whether a job with this limit key may start now.
     pub(super) fn has_room(&self, key: Option<&str>) -> bool {
         self.policy.overall_key().as_deref().into_iter().chain(key).all(|key| self.room(key) > 0)
     }
 
     /// Counts a job against its partition, unless that has no room for it.
-    fn admits(&self, taken: &mut HashMap<String, usize>, key: Option<&String>) -> bool {
+    pub(super) fn admits(&self, taken: &mut HashMap<String, usize>, key: Option<&String>) -> bool {
         let Some(key) = key else { return true };
         let count = taken.entry(key.clone()).or_default();
         let fits = *count < self.room(key);
@@ -128,7 +132,7 @@ impl<R: Rows> Rules<'_, R> {
     /// The candidates that the limits admit, in claim order, and their slots.
     pub(super) fn admitted(&mut self, claim: &Claim) -> Result<(Vec<Candidate>, Vec<Slot>)> {
         let (load, names) = (self.load()?, claim.names.as_deref());
-        let wanted = load.policy.overall_key().map_or(claim.count, |key| load.room(&key).min(claim.count));
+        let wanted = load.overall_room().min(claim.count);
         if wanted == 0 {
             return Ok((Vec::new(), Vec::new()));
         }

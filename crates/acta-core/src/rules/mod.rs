@@ -5,12 +5,14 @@
 
 mod amend;
 mod claim;
+mod debounce;
 mod deliver;
 mod diagnose;
 mod due;
 mod enqueue;
 mod explain;
 mod fencing;
+mod lane_holds;
 mod lanes;
 mod limits;
 mod operate;
@@ -19,10 +21,17 @@ mod pause;
 mod prune;
 mod report;
 mod settle;
+mod signals;
+mod timeouts;
+mod turns;
 
 pub(crate) use enqueue::check_batch_size;
 pub use enqueue::digest;
 pub use fencing::Refusal;
+#[doc(hidden)]
+pub use timeouts::timed_out;
+#[doc(hidden)]
+pub use turns::TURN_PREFIX;
 
 use std::sync::Arc;
 
@@ -133,6 +142,13 @@ impl<'a, R: Rows> Rules<'a, R> {
         let mut ended_lane = None;
         if step.effects.contains(&Effect::Finish) {
             ended_lane = self.finish(row, standing)?;
+            let has_failed_attempt = before.0.is_held() && standing.state == crate::State::Failed;
+            if has_failed_attempt
+                && self.policy()?.holds_lanes()
+                && let Some(lane) = ended_lane.take()
+            {
+                self.begin_hold(row, standing, lane)?;
+            }
         }
         if !standing.state.is_head() {
             standing.lane_paused = false;

@@ -8,7 +8,7 @@ use crate::job::{Exception, Facts, FailureKind, JobState};
 use crate::policy::{MAX_PER_CALL, check_priority};
 use crate::rows::Rows;
 use crate::state::State;
-use crate::store::{Action, Operated, Operation};
+use crate::store::{Action, Operated, Operation, Restart};
 use crate::transition::{Event, transition};
 
 impl Action {
@@ -54,11 +54,14 @@ impl<R: Rows> Rules<'_, R> {
         Ok(answers)
     }
 
-    fn act(&mut self, id: &JobId, operation: &Operation) -> Result<Operated> {
+    pub(super) fn act(&mut self, id: &JobId, operation: &Operation) -> Result<Operated> {
         let (row, mut standing) = self.find(id)?;
         let before = standing.clone();
         match &operation.action {
             Action::Cancel { force } => self.cancel(id, row, &mut standing, *force, operation)?,
+            Action::Skip if standing.holds_lane() => {
+                self.release_lane(row, &mut standing, (operation.actor.clone(), operation.reason.clone()))?;
+            }
             Action::Skip => {
                 let is_head = standing.lane.is_some() && standing.state.is_head();
                 if !is_head {
@@ -87,7 +90,7 @@ impl<R: Rows> Rules<'_, R> {
                 })?;
             }
             Action::Restart => {
-                self.restart(id, row, &mut standing, None)?;
+                self.restart(id, row, &mut standing, &Restart::default())?;
                 self.note(row, EventKind::Restarted, |entry| sign(entry, operation))?;
             }
             Action::Signal { name, payload } => {

@@ -24,7 +24,7 @@ impl<R: Rows> Rules<'_, R> {
     pub fn apply_retention(&mut self, ids: &[JobId]) -> Result<()> {
         self.rows.prefetch(&mut ids.iter())?;
         for id in ids {
-            if let Some((row, standing)) = self.rows.find(id)?.filter(|(_, standing)| standing.state.is_final()) {
+            if let Some((row, standing)) = self.rows.find(id)?.filter(|(_, standing)| standing.prune_at.is_some()) {
                 let identity = self.rows.outline(row)?;
                 let prune_at = self.current_end(&standing, &identity)?;
                 self.rows.save(row, &JobState { prune_at, ..standing })?;

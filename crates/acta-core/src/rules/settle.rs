@@ -3,6 +3,7 @@
 use super::Rules;
 use super::enqueue::digest_text;
 use super::fencing::{Ownership, Refusal, claim_status};
+use super::timeouts::TIMED_OUT_MARK;
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::history::EventKind;
@@ -62,15 +63,24 @@ impl<R: Rows> Rules<'_, R> {
                 Some(settled) if settled.mark == mark => {
                     Ok(SettleAnswer { state: settled.state, run_at: settled.run_at })
                 }
+                Some(settled) if settled.mark == *TIMED_OUT_MARK => Err(Refusal::LeaseLost.of(id, &standing, claimant)),
                 _ => Err(Refusal::OtherOutcome.of(id, &standing, claimant)),
             };
         }
-        self.end_claim(row, &mut standing, outcome, mark)
+        self.end_claim(row, &mut standing, outcome, mark, None)
     }
 
-    fn end_claim(&mut self, row: u64, standing: &mut JobState, outcome: &Outcome, mark: i64) -> Result<SettleAnswer> {
+    /// `delay_ms` replaces the back-off.
+    pub(super) fn end_claim(
+        &mut self,
+        row: u64,
+        standing: &mut JobState,
+        outcome: &Outcome,
+        mark: i64,
+        delay_ms: Option<i64>,
+    ) -> Result<SettleAnswer> {
         let mut facts = Facts::at(self.now);
-        let event = self.judge(row, standing, outcome, &mut facts)?;
+        let event = self.judge(row, standing, outcome, delay_ms, &mut facts)?;
         self.write_outcome(row, standing, outcome, event, facts.run_at)?;
         let run_at = match event {
             Event::RetryLater | Event::SnoozeLater => facts.run_at,
@@ -85,7 +95,14 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Maps an outcome to an event. Only a success under a valid fence overrides a requested cancellation.
-    fn judge(&mut self, row: u64, standing: &JobState, outcome: &Outcome, facts: &mut Facts<'_>) -> Result<Event> {
+    fn judge(
+        &mut self,
+        row: u64,
+        standing: &JobState,
+        outcome: &Outcome,
+        delay_ms: Option<i64>,
+        facts: &mut Facts<'_>,
+    ) -> Result<Event> {
         let later = |at: Option<Timestamp>, now| at.filter(|&at| at > now);
         Ok(match outcome {
             Outcome::Succeeded(_) => Event::Succeed,
@@ -97,7 +114,7 @@ impl<R: Rows> Rules<'_, R> {
                 if is_final || !standing.retryable || standing.attempts >= standing.max_attempts {
                     return Ok(Event::Fail);
                 }
-                let delay = self.delay_ms(row, standing, failure.retry_after)?;
+                let delay = delay_ms.map_or_else(|| self.delay_ms(row, standing, failure.retry_after), Ok)?;
                 facts.run_at = (delay > 0).then(|| self.now.plus_ms(delay));
                 if facts.run_at.is_some() { Event::RetryLater } else { Event::RetryNow }
             }

@@ -32,7 +32,7 @@ use crate::rows::KeyRecord;
 use crate::trend::Trend;
 use crate::{Format, QueueConfig, State, Timestamp};
 
-pub use amend::{Amendment, Amendments};
+pub use amend::{Amendment, Amendments, Restart};
 pub use claim::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
 pub use deliver::{Deliver, Delivered, Deliveries};
 pub use enqueue::{Dedup, Enqueued, JobBatch, JobSpec};

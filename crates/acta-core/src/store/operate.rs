@@ -7,7 +7,7 @@ use crate::error::{Error, Result};
 use crate::id::JobId;
 use crate::json::Json;
 use crate::name::{Label, Name, Namespace};
-use crate::policy::{Definition, MAX_PRIORITY, QueueSettings, check_budget, check_lease};
+use crate::policy::{Definition, MAX_PRIORITY, QueueSettings, check_budget, check_lease, check_timeout};
 use crate::state::State;
 
 /// An operator action on jobs of one namespace.
@@ -100,6 +100,9 @@ impl Define {
         };
         check_lease(lease)?;
         check_budget(max_attempts)?;
+        if let Self::Job(definition) = self {
+            check_timeout(definition.timeout())?;
+        }
         if let Some(priority) = priority.filter(|&priority| priority > MAX_PRIORITY) {
             let why = format!("is not between 0 and {MAX_PRIORITY}");
             return Err(Error::invalid("priority", &priority.to_string(), why));

@@ -34,6 +34,8 @@ pub enum RecordKind {
     Token,
     /// Marks a ledger that has had tokens.
     TokensRequired,
+    /// The tenant whose turn it is, by queue, job names and priority.
+    Turn,
     /// The job names that a worker runs, by queue and worker.
     Worker,
 }
@@ -54,6 +56,7 @@ impl RecordKind {
             Self::ScheduleRemoved => "schedule-removed",
             Self::Token => "token",
             Self::TokensRequired => "tokens-required",
+            Self::Turn => "turn",
             Self::Worker => "worker",
         }
     }

@@ -279,6 +279,11 @@ impl Worker {
             && self.flights.is_empty()
     }
 
+    /// Claims no more than this many jobs at once from now on.
+    pub fn reduce_slots(&mut self, slots: usize) {
+        self.settings.slots = self.settings.slots.min(slots.max(1));
+    }
+
     /// How many handlers run.
     pub fn running(&self) -> usize {
         self.held.len()

@@ -1,9 +1,9 @@
 //! Operator actions on one job, or on all that match a filter.
 
 use acta::internal::grants::{Right, Scope};
-use acta::ops::{Amendment, BulkOutcome, JobAction, Jobs, Selection};
+use acta::ops::{Amendment, BulkOutcome, JobAction, Jobs, Restart, Selection};
 use acta_core::store::{Action, Operated};
-use acta_core::{Error, JobId, Name, Timestamp};
+use acta_core::{Error, JobId, Label, Name, Timestamp};
 use acta_ops::filter::Filter;
 use axum::Json;
 use axum::extract::State;
@@ -15,17 +15,19 @@ use super::robots::ItemResult;
 use super::route::{Route, route};
 use crate::app::{App, AppState};
 use crate::auth::{Access, Caller};
-use crate::extract::{Body, Job, Path};
+use crate::extract::{Body, IdempotencyKey, Job, Path};
 use crate::problem::{Problem, Reply};
 
 /// How many ids a bulk response lists.
 const LISTED: usize = 100;
 const MAX_IDS: usize = 1_000;
+const KEY: &str = "For `signal`: a job gets one signal for each key, however often it is sent.";
 
 pub(super) fn routes() -> Vec<Route> {
-    const ACTION: &str = "{action:cancel|pause|resume|restart|postpone|reprioritise|signal|handle|reopen}";
+    const ACTION: &str = "{action:cancel|pause|resume|restart|postpone|reprioritise|signal|handle|reopen|skip}";
     vec![
         route(&format!("POST /jobs/{{id}}/{ACTION}"), Access::Queue(Right::Signal), one, "Act on a job")
+            .header("Idempotency-Key", KEY)
             .body::<ActionRequest>()
             .returns::<ActionResult>(),
         route(
@@ -34,6 +36,7 @@ pub(super) fn routes() -> Vec<Route> {
             bulk,
             "Act on every job that matches a filter, or on a list of jobs",
         )
+        .header("Idempotency-Key", KEY)
         .body::<ActionRequest>()
         .returns::<BulkResult>(),
     ]
@@ -63,6 +66,9 @@ struct ActionRequest {
     payload: Option<acta_core::Json>,
     /// With a new payload: refuse unless the job still has this fence, and so has not run since it was read.
     fence: Option<u64>,
+    /// For `restart`: keep the saved steps, so that the job resumes at the one that failed.
+    #[serde(default)]
+    keep_steps: bool,
     /// In bulk: at least one condition.
     filter: Option<Filter>,
     /// In bulk, instead of a filter: up to 1,000 jobs.
@@ -92,12 +98,13 @@ impl ActionRequest {
             ("priority", self.priority.is_some(), "reprioritise"),
             ("name", self.name.is_some(), "signal"),
             ("payload", self.payload.as_ref().is_some_and(|payload| payload.as_str() != "null"), "signal"),
+            ("keepSteps", self.keep_steps, "restart"),
             ("fence", self.fence.is_some(), "restart with a payload"),
         ];
         fields.into_iter().filter(|(_, is_given, of)| *is_given && *of != action).map(|(name, ..)| name).collect()
     }
 
-    fn action(&self, name: &str, now: Timestamp) -> Result<JobAction, Problem> {
+    fn action(&self, name: &str, key: Option<Label>, now: Timestamp) -> Result<JobAction, Problem> {
         let missing = |field| Problem::invalid(field, format!("{name} needs {field}"));
         Ok(JobAction::Operate(match name {
             "handle" => return Ok(Amendment::Handle.into()),
@@ -105,7 +112,8 @@ impl ActionRequest {
             "cancel" => Action::Cancel { force: self.force },
             "pause" => Action::Pause,
             "resume" => Action::Resume,
-            "restart" => Action::Restart,
+            "restart" => return Ok(JobAction::restart(Restart::default().keeping_steps(self.keep_steps))),
+            "skip" => Action::Skip,
             "postpone" => Action::Postpone(acta_ops::items::timestamp(
                 "runAt",
                 self.run_at.as_ref().ok_or_else(|| missing("runAt"))?,
@@ -113,10 +121,10 @@ impl ActionRequest {
                 1,
             )?),
             "reprioritise" => Action::Reprioritise(self.priority.ok_or_else(|| missing("priority"))?),
-            "signal" => Action::Signal {
-                name: self.name.clone().ok_or_else(|| missing("name"))?,
-                payload: self.payload.clone().unwrap_or_else(acta_core::Json::null),
-            },
+            "signal" => {
+                let payload = self.payload.clone().unwrap_or_else(acta_core::Json::null);
+                return Ok(JobAction::signal(self.name.clone().ok_or_else(|| missing("name"))?, payload, key));
+            }
             _ => return Err(Error::not_found("action", name).into()),
         }))
     }
@@ -143,6 +151,7 @@ async fn one(
     caller: Caller,
     Job(found): Job,
     Path(named): Path<Named>,
+    IdempotencyKey(key): IdempotencyKey,
     Body(mut request): Body<ActionRequest>,
 ) -> Reply<ActionResult> {
     if named.action != "signal" {
@@ -154,8 +163,10 @@ async fn one(
     // Clients write null for a field that they do not use.
     request.payload.take_if(|payload| payload.as_str() == "null" && request.fence.is_none());
     let action = match request.payload.take_if(|_| named.action == "restart") {
-        Some(payload) => Amendment::Correct { payload, fence: request.fence.take() }.into(),
-        None => request.action(&named.action, app.now())?,
+        Some(payload) => JobAction::restart(
+            Restart::with_payload(payload).at_fence(request.fence.take()).keeping_steps(request.keep_steps),
+        ),
+        None => request.action(&named.action, key, app.now())?,
     };
     let ignored = request.ignored(&named.action);
     let operated = caller.acting(&app, request.reason.as_deref())?.jobs().apply(found.id(), &action).await?;
@@ -185,10 +196,12 @@ async fn bulk(
     State(app): AppState,
     caller: Caller,
     Path(named): Path<Named>,
+    IdempotencyKey(key): IdempotencyKey,
     Body(request): Body<ActionRequest>,
 ) -> Reply<BulkResult> {
     let (at, ignored) = (app.now(), request.ignored(&named.action));
-    let (action, jobs) = (request.action(&named.action, at)?, caller.acting(&app, request.reason.as_deref())?.jobs());
+    let (action, jobs) =
+        (request.action(&named.action, key, at)?, caller.acting(&app, request.reason.as_deref())?.jobs());
     let selection = request.select(&app, &caller, &jobs, &action).await?;
     let (cancelled, Selection { targets, mut unreadable, .. }) = (selection.cancelled(), selection);
     unreadable.pop().map_or(Ok(()), Err)?;

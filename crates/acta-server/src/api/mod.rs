@@ -68,7 +68,11 @@ pub(crate) static OPENAPI: LazyLock<Value> = LazyLock::new(|| {
     for (name, schema) in json!(acta::Attributes::schema())["properties"].as_object().into_iter().flatten() {
         document["components"]["schemas"]["Item"]["properties"][name] = schema.clone();
     }
-    document["components"]["schemas"]["Item"]["properties"]["handled"] = json!(acta::ops::Handled::schema());
+    let item = &mut document["components"]["schemas"]["Item"]["properties"];
+    item["handled"] = json!(acta::ops::Handled::schema());
+    item["timeoutAt"] =
+        json!({ "type": "string", "format": "date-time", "description": "When the current attempt times out." });
+    item["holdsLane"] = json!({ "type": "boolean", "description": "The job has failed and holds up its lane." });
     document
 });
 

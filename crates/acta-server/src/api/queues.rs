@@ -38,7 +38,7 @@ pub(super) fn routes() -> Vec<Route> {
             .returns::<LanePage>(),
         pausing(route("POST Q/lanes/{lane}/pause", OPERATOR, pause::<true>, "Pause a lane")),
         pausing(route("POST Q/lanes/{lane}/resume", OPERATOR, pause::<false>, "Resume a lane")),
-        route("POST Q/lanes/{lane}/skip", OPERATOR, skip, "Cancel a lane's head, so that the next job can run")
+        route("POST Q/lanes/{lane}/skip", OPERATOR, skip, "Cancel a lane's head, or end the hold of a failed one")
             .body::<WithReason>()
             .returns::<Operated>(),
     ]

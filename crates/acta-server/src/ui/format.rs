@@ -63,6 +63,7 @@ impl JobExt for Job {
             (State::Waiting, _, Some(signal)) => format!("for the signal “{signal}”"),
             (_, Some(at), _) if detail.exception.is_some() => format!("retries {}", at.relative(now)),
             (_, Some(at), _) => format!("starts {}", at.relative(now)),
+            _ if standing.holds_lane() => "holds the lane".into(),
             (state, ..) if state.is_final() => "just finished".into(),
             _ => "not claimed yet".into(),
         }

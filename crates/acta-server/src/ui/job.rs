@@ -78,6 +78,7 @@ impl JobPage {
             "priority": self.namespace.family().has_priority().then_some(standing.priority),
             "lease": identity.lease,
             "backoff": identity.backoff,
+            "timeout": identity.attributes().timeout,
             "scheduledAt": identity.scheduled_at(),
         })
     }

@@ -4,11 +4,12 @@ use acta::internal::drains::{self, Drain, DrainState};
 use acta::internal::grants::Right;
 use acta::ops::{ImportMapping, LanePage, LimitView, QueueSummary, SummaryOptions};
 use acta_core::policy::{MAX_LOST_LEASES, RETENTION, TOMBSTONE};
-use acta_core::{Backoff, Label, Name, Namespace, Span, Timestamp};
+use acta_core::{Backoff, Label, Name, Namespace, OnLaneFailure, Span, Timestamp};
 use askama::Template;
 use axum::extract::State;
 use futures_util::future::try_join_all;
 use serde::Deserialize;
+use serde_json::json;
 
 use super::chart::{Chart, Range, charts};
 use super::format::{CountExt, JobExt, MillisExt, QueueExt, TimeExt};
@@ -65,7 +66,7 @@ fn setting(label: &'static str, field: &'static str, value: Option<impl ToString
 }
 
 impl QueuePage {
-    fn settings(&self) -> [Setting; 8] {
+    fn settings(&self) -> [Setting; 11] {
         let (config, family) = (&self.queue.settings, self.namespace.family());
         let number = |setting| Setting { input: "number", ..setting };
         let delays = |backoff| match backoff {
@@ -74,6 +75,7 @@ impl QueuePage {
         };
         [
             setting("Lease", "lease", config.lease, &Span::from_millis(family.lease_ms())),
+            setting("Timeout", "timeout", config.timeout, &"none"),
             number(setting("Max attempts", "maxAttempts", config.max_attempts, &family.max_attempts())),
             setting("Back-off", "backoff", config.backoff.map(delays), &delays(Backoff::default())),
             number(setting("Max lost leases", "maxLostLeases", config.max_lost_leases, &MAX_LOST_LEASES)),
@@ -86,7 +88,18 @@ impl QueuePage {
             ),
             setting("Key retention", "keyRetention", config.key_retention, &TOMBSTONE),
             setting("Job name", "jobName", config.job_name.as_ref(), &"none"),
+            setting("Fair by", "fairBy", config.fair_by.as_ref(), &"none"),
+            setting(
+                "Fair weights",
+                "fairWeights",
+                (!config.fair_weights.is_empty()).then(|| json!(config.fair_weights)),
+                &"1 each",
+            ),
         ]
+    }
+
+    fn holds_lanes(&self) -> bool {
+        self.queue.settings.on_lane_failure == Some(OnLaneFailure::Hold)
     }
 }
 

@@ -78,6 +78,7 @@ impl From<Entry> for Event {
             EventKind::Cancelled => ("Cancelled", "neutral"),
             EventKind::CancelRequested => ("Asked to stop", "neutral"),
             EventKind::Paused => ("Paused", "warn"),
+            EventKind::Resumed if entry.lane.is_some() => ("Lane released", "accent"),
             EventKind::Resumed => ("Resumed", "accent"),
             EventKind::Reprioritised => ("Priority changed", "neutral"),
             EventKind::Postponed => ("Rescheduled", "neutral"),

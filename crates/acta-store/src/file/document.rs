@@ -97,7 +97,7 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
         read.push((job, aside, fields.into_unknown()));
     }
     repairs.extend(reconcile::number(namespace, common, read.iter_mut().map(|(job, aside, _)| (job, &*aside))));
-    let mut jobs = Vec::with_capacity(read.len());
+    let (mut jobs, mut keyless) = (Vec::with_capacity(read.len()), BTreeSet::new());
     for (job, aside, unknown) in read {
         if let Some(row) = rows.get_mut(&job.identity.id) {
             *row = job.row;
@@ -105,6 +105,7 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
         if !unknown.is_empty() {
             contents.foreign.of_jobs.insert(job.row, unknown);
         }
+        keyless.extend(aside.key_passed.then_some(job.row));
         if !aside.signals.is_empty() {
             contents.signals.insert(job.row, aside.signals);
         }
@@ -122,7 +123,7 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
         let Key { item: id, state, digest, expires_at } = record;
         contents.keys.insert(key, KeyRecord { id, state, digest, expires_at });
     }
-    repairs.extend(reconcile::keys(&mut contents, &rows, now));
+    repairs.extend(reconcile::keys(&mut contents, &rows, &keyless, now));
     repairs.extend(reconcile::lanes(&mut contents, &paused_lanes, now));
     Ok(Read { contents, repairs, kept })
 }
@@ -178,6 +179,7 @@ impl Serialize for Document<'_> {
         let mut metadata = BTreeMap::new();
         for job in in_order {
             let mut aside = job_record::aside(queue, job);
+            aside.key_passed = reconcile::has_passed_key(self.0, job);
             aside.signals = signals.get(&job.row).cloned().unwrap_or_default();
             aside.steps = steps.get(&job.row).cloned().unwrap_or_default();
             if aside != JobMetadata::default() {

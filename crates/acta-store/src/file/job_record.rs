@@ -90,7 +90,7 @@ pub(super) fn read(
         lost_leases: fields.read(text, "lostLeases")?.unwrap_or_default(),
         run_at: fields.read(text, "runAt")?,
         expires_at: fields.read(text, "expiresAt")?,
-        wait_until,
+        wait_until: if state.is_held() { aside.timeout_at } else { wait_until },
         lease_expires_at: fields.read(text, "leaseExpiresAt")?,
         claimed_by: fields.read(text, "claimedBy")?,
         claimed_at: fields.read(text, "claimedAt")?,
@@ -106,6 +106,9 @@ pub(super) fn read(
     job.standing.key_hold = aside.key_hold.map_or_else(|| key_hold(&job.identity), Into::into);
     let mut before = job.standing.clone();
     reconcile(queue, &mut job, now);
+    if aside.holds_lane && state == State::Failed && job.identity.lane.is_some() {
+        job.standing.prune_at = None;
+    }
     // `prune_at` is usually derived rather than stored, so filling it in is not a repair.
     before.prune_at = job.standing.prune_at;
     if job.standing != before {
@@ -203,7 +206,7 @@ fn reconcile(queue: &Queue, job: &mut Job, now: Timestamp) {
         standing.lease_expires_at = None;
         standing.cancel_requested = false;
     }
-    if standing.state != State::Waiting {
+    if standing.state != State::Waiting && !standing.state.is_held() {
         standing.wait_until = None;
     }
     match standing.state {
@@ -246,6 +249,8 @@ pub(super) fn aside(queue: &Queue, job: &Job) -> JobMetadata {
         attributes: identity.attributes().clone(),
         retention: standing.retention,
         prune_at: standing.prune_at.filter(|_| standing.prune_at != prune_at(queue, standing)),
+        timeout_at: standing.timeout_at(),
+        holds_lane: standing.holds_lane(),
         key_hold: Some(standing.key_hold).filter(|&hold| hold != key_hold(identity)).map(Into::into),
         settled: standing.settled.filter(|_| standing.settled != settled(standing.state)).map(Into::into),
         wait: detail.wait.clone().filter(|_| standing.state != State::Waiting),

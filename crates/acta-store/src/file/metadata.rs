@@ -26,7 +26,14 @@ pub(super) struct JobMetadata {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) prune_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) timeout_at: Option<Timestamp>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) holds_lane: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) key_hold: Option<Hold>,
+    /// Its key has gone to a successor, so it must not get the key back when that one frees it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) key_passed: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) settled: Option<Mark>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -72,8 +72,13 @@ pub(super) fn number<'a>(
 }
 
 /// Removes the keys of deleted items and adds missing keys. A delivery key becomes a tombstone instead, as if the item
-/// had been pruned, because the outbox may deliver the row again.
-pub(super) fn keys(contents: &mut Contents, rows: &HashMap<JobId, u64>, now: Timestamp) -> Vec<String> {
+/// had been pruned, because the outbox may deliver the row again. The jobs in `passed` have given their keys to successors.
+pub(super) fn keys(
+    contents: &mut Contents,
+    rows: &HashMap<JobId, u64>,
+    passed: &BTreeSet<u64>,
+    now: Timestamp,
+) -> Vec<String> {
     let mut repairs = Vec::new();
     let Contents { jobs, keys, .. } = contents;
     keys.retain(|key, record| {
@@ -90,7 +95,7 @@ pub(super) fn keys(contents: &mut Contents, rows: &HashMap<JobId, u64>, now: Tim
     });
     for job in contents.jobs.values() {
         let Some(key) = &job.identity.dedup_key else { continue };
-        if holds(job) && !contents.keys.contains_key(key) {
+        if holds(job) && !passed.contains(&job.row) && !contents.keys.contains_key(key) {
             repairs.push(format!("{}: acquired the key {:?}", job.identity.id, key.as_str()));
             let record = KeyRecord {
                 id: job.identity.id.clone(),
@@ -117,7 +122,7 @@ fn holds(job: &Job) -> bool {
 pub(super) fn lanes(contents: &mut Contents, paused: &BTreeSet<Label>, now: Timestamp) -> Vec<String> {
     let mut repairs = Vec::new();
     let mut members: BTreeMap<Label, Vec<u64>> = paused.iter().map(|lane| (lane.clone(), Vec::new())).collect();
-    for job in contents.jobs.values_mut().filter(|job| !job.standing.state.is_final()) {
+    for job in contents.jobs.values_mut().filter(|job| !job.standing.state.is_final() || job.standing.holds_lane()) {
         match &job.identity.lane {
             Some(lane) => members.entry(lane.clone()).or_default().push(job.row),
             None if job.standing.state == State::Blocked => {
@@ -131,14 +136,25 @@ pub(super) fn lanes(contents: &mut Contents, paused: &BTreeSet<Label>, now: Time
         let number = LaneNumber(number);
         let is_paused = paused.contains(&name);
         rows.sort_by_key(|row| contents.jobs[row].standing.place);
-        // A job in progress remains the head. Otherwise the first job by position becomes the head.
+        // A job in progress remains the head, and so does a failed one that holds the lane. Otherwise the
+        // first job by position becomes the head.
         let is_in_progress = |row: &&u64| {
             let state = contents.jobs[row].standing.state;
             state.is_held() || state == State::Waiting
         };
-        let head = rows.iter().find(is_in_progress).or(rows.first()).copied();
+        let holds_lane = |row: &&u64| contents.jobs[row].standing.holds_lane();
+        let head = rows.iter().find(is_in_progress).or(rows.iter().find(holds_lane)).or(rows.first()).copied();
+        let mut live = u64::try_from(rows.len()).unwrap_or(u64::MAX);
         for row in &rows {
             let Some(job) = contents.jobs.get_mut(row) else { continue };
+            if job.standing.holds_lane() {
+                if head != Some(*row) {
+                    job.standing.prune_at = Some(job.standing.pruned_from(&contents.queue.settings, now));
+                    repairs.push(format!("{}: no longer holds its lane", job.identity.id));
+                    live -= 1;
+                }
+                continue;
+            }
             job.standing.lane = Some(number);
             job.standing.lane_paused = is_paused && head == Some(*row);
             let before = job.standing.state;
@@ -151,7 +167,6 @@ pub(super) fn lanes(contents: &mut Contents, paused: &BTreeSet<Label>, now: Time
                 repairs.push(format!("{}: updated the order of its lane", job.identity.id));
             }
         }
-        let live = u64::try_from(rows.len()).unwrap_or(u64::MAX);
         contents.lanes.insert(number, Lane { number, name, live, paused: is_paused });
     }
     repairs
@@ -160,4 +175,10 @@ pub(super) fn lanes(contents: &mut Contents, paused: &BTreeSet<Label>, now: Time
 fn unblock(job: &mut Job, now: Timestamp) {
     let later = job.standing.run_at.is_some_and(|at| at > now);
     job.standing.state = if later { State::Scheduled } else { State::Ready };
+}
+
+/// Whether a debounced successor has taken the job's key.
+pub(super) fn has_passed_key(contents: &Contents, job: &Job) -> bool {
+    let is_own = |key| contents.keys.get(key).is_some_and(|record| record.id == job.identity.id);
+    holds(job) && job.identity.dedup_key.as_ref().is_some_and(|key| !is_own(key))
 }

@@ -36,7 +36,7 @@ impl PostgresStore {
     }
 
     pub(super) async fn amend_jobs(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
-        let restarts = amendments.jobs.iter().any(|(_, amendment)| matches!(amendment, Amendment::Correct { .. }));
+        let restarts = amendments.jobs.iter().any(|(_, amendment)| matches!(amendment, Amendment::Restart(_)));
         let ids = amendments.jobs.iter().map(|(id, _)| id.clone()).collect();
         let jobs = Locked { namespace: amendments.namespace.clone(), ids, restarts };
         self.on_locked(jobs, move |rules| rules.amend(&amendments)).await
@@ -134,8 +134,8 @@ pub(super) fn swap_config(
     new: &QueueConfig,
 ) -> Result<bool> {
     let changes_only_quotas = !expected.limits.is_empty() && new.is_partitioned_like(expected);
-    if new.limits != expected.limits && !changes_only_quotas {
-        // A claim in progress has read the old limits.
+    if (new.limits != expected.limits && !changes_only_quotas) || new.fair_by != expected.fair_by {
+        // A write in progress has read the old settings, and may park jobs by them.
         attempts.bound_next(session)?;
         session.all(statement!("lock_out_claims"), &[])?;
     }

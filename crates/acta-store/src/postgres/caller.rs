@@ -1,12 +1,14 @@
-//! Enqueues in the caller's transaction by calling the public SQL function on the caller's connection.
+//! Enqueues and completes jobs in the caller's transaction by calling the SQL functions on the caller's connection.
 
-use acta_core::store::{Enqueued, JobBatch, JobSpec};
+use acta_core::store::{Enqueued, JobBatch, JobSpec, Outcome, Settlement};
 use acta_core::{
-    Attributes, Backoff, Error, Family, JobId, Json, Label, Name, Result, Span, State, Timestamp, Traceparent,
+    Attributes, Backoff, Error, Family, JobId, Json, Label, Name, Namespace, Result, Span, State, Timestamp,
+    Traceparent,
 };
 use serde::Serialize;
 
 use super::PostgresStore;
+use super::claimants::refusal;
 use super::session::statement;
 
 /// The enqueue statement. Its text parameters are the namespace and the jobs as JSON. [`read`] decodes its rows.
@@ -91,6 +93,28 @@ pub(super) fn read((id, created, state, payload_differs): (&str, bool, &str, boo
     })
 }
 
+/// The statement that completes a job. [`Completion`] has its parameters.
+pub(super) const COMPLETE: &str = statement!("complete");
+
+/// The queue, the id, the fence, the outcome's digest and the output.
+pub(super) type Completion<'s> = (String, &'s str, Option<i64>, i64, Option<&'s str>);
+
+pub(super) fn completion<'s>(
+    queue: &Namespace,
+    Settlement { id, claimant, outcome }: &'s Settlement,
+) -> Completion<'s> {
+    let output = if let Outcome::Succeeded(output) = outcome { output.as_ref().map(Json::as_str) } else { None };
+    (queue.to_string(), id.as_str(), claimant.fence.map(u64::cast_signed), outcome.mark(), output)
+}
+
+/// Decodes the row of [`COMPLETE`].
+pub(super) fn completed(
+    Settlement { id, claimant, .. }: &Settlement,
+    (fault, state, fence, holder): (Option<&str>, Option<i16>, Option<i64>, Option<&str>),
+) -> Result<()> {
+    fault.map_or(Ok(()), |fault| Err(refusal(fault, id, claimant, state, fence, holder)))
+}
+
 /// The ledger details needed to enqueue on a caller's connection.
 pub(super) struct CallerContext {
     pub(super) place: String,
@@ -98,8 +122,8 @@ pub(super) struct CallerContext {
 }
 
 impl CallerContext {
-    pub(super) fn new(store: &PostgresStore, enqueue: &JobBatch) -> Self {
+    pub(super) fn new(store: &PostgresStore, queue: &Namespace) -> Self {
         let place = format!("the database of this connection (the ledger is in {})", store.db.place());
-        Self { place, family: Some(enqueue.namespace.family()) }
+        Self { place, family: Some(queue.family()) }
     }
 }

@@ -314,6 +314,7 @@ fn claimed_one(row: &Row, robot: &Label) -> Result<Job> {
         claimed_by: Some(robot.clone()),
         claimed_at: instant(row, CLAIMED_AT)?,
         retention: span(row, 13)?,
+        wait_until: instant(row, 15 + IDENTITY_WIDTH)?,
         ..flagged(State::Claimed, get(row, 4)?)
     };
     let identity = identity(row, 14)?;

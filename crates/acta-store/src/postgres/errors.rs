@@ -115,6 +115,7 @@ fn refused(place: String, family: Option<Family>, refusal: &Refused, message: &s
             };
         }
         "format" => return Error::not_admitted(place, refusal.given.parse().unwrap_or(u32::MAX)),
+        "unfinalized" => Error::conflict(message),
         "invalid" => {
             validation_error(family, refusal).unwrap_or_else(|| Error::invalid("job", &refusal.given, message))
         }

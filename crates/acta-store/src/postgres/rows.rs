@@ -403,6 +403,15 @@ impl Rows for PgRows<'_> {
         self.one_standing(statement!("lane_next"), params![number.0.cast_signed() => INT8])
     }
 
+    fn lane_holder(&mut self, lane: &Label) -> Result<Option<(u64, JobState)>> {
+        self.one_standing(statement!("lane_holder"), params![self.ns => INT4, lane.as_str() => TEXT])
+    }
+
+    fn save_lane_holder(&mut self, lane: &Label, row: Option<u64>) -> Result<()> {
+        let params = params![self.ns => INT4, lane.as_str() => TEXT, row.map(u64::cast_signed) => INT8];
+        self.session.execute(statement!("save_lane_holder"), params).map(drop)
+    }
+
     fn key(&mut self, key: &Label) -> Result<Option<KeyRecord>> {
         let found = self.session.first(statement!("key"), params![self.ns => INT4, key.as_str() => TEXT])?;
         found.map(|row| codec::key_record(&row, 0)).transpose()

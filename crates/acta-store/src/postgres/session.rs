@@ -176,7 +176,7 @@ impl Session {
             lease: span(7)?,
             retention: span(8)?,
         };
-        Ok((name, Some(definition)))
+        Ok((name, Some(definition.with_timeout(span(9)?))))
     }
 
     /// Registers a job name.
@@ -204,6 +204,7 @@ impl Session {
                 backoff => TEXT,
                 millis(definition.lease) => INT8,
                 millis(definition.retention) => INT8,
+                millis(definition.timeout()) => INT8,
             ],
         )?;
         Ok(())

@@ -2,8 +2,8 @@
 
 use acta_core::job::{KeyHold, Settled, Tally};
 use acta_core::rows::KeyRecord;
-use acta_core::{Identity, JobId, JobState, Json, Label, Name, Span, State, Timestamp, Traceparent};
-use rusqlite::types::{ToSqlOutput, Type, ValueRef};
+use acta_core::{Detail, Identity, JobId, JobState, Json, Label, Name, Span, State, Timestamp, Traceparent};
+use rusqlite::types::{FromSql, ToSqlOutput, Type, ValueRef};
 use rusqlite::{Error, Result, Row, ToSql, params_from_iter};
 
 use acta_core::job::LaneNumber;
@@ -16,39 +16,56 @@ pub(super) const STATE_WIDTH: usize = 20;
 /// The number of result columns for a job's immutable fields.
 pub(super) const IDENTITY_WIDTH: usize = 11;
 
+/// A row of a result, from the store's connection or a caller's.
+pub(super) trait Columns {
+    fn get_ref(&self, column: usize) -> Result<ValueRef<'_>>;
+
+    fn get<T: FromSql>(&self, column: usize) -> Result<T> {
+        let value = self.get_ref(column)?;
+        T::column_result(value)
+            .map_err(|error| Error::FromSqlConversionFailure(column, value.data_type(), error.into()))
+    }
+}
+
+impl Columns for Row<'_> {
+    fn get_ref(&self, column: usize) -> Result<ValueRef<'_>> {
+        Row::get_ref(self, column)
+    }
+}
+
 fn unfit(column: usize, why: &str) -> Error {
     Error::FromSqlConversionFailure(column, Type::Text, why.into())
 }
 
-pub(super) fn instant(row: &Row<'_>, column: usize) -> Result<Option<Timestamp>> {
-    Ok(row.get::<_, Option<i64>>(column)?.map(Timestamp::from_millis))
+pub(super) fn instant(row: &impl Columns, column: usize) -> Result<Option<Timestamp>> {
+    Ok(row.get::<Option<i64>>(column)?.map(Timestamp::from_millis))
 }
 
-pub(super) fn state(row: &Row<'_>, column: usize) -> Result<State> {
+pub(super) fn state(row: &impl Columns, column: usize) -> Result<State> {
     State::from_code(row.get(column)?).ok_or_else(|| unfit(column, "is not a valid state code"))
 }
 
-fn label(row: &Row<'_>, column: usize) -> Result<Option<Label>> {
+fn label(row: &impl Columns, column: usize) -> Result<Option<Label>> {
     let text = row.get_ref(column)?.as_str_or_null().map_err(|_| unfit(column, "is not text"))?;
     Ok(text.map(Label::trusted))
 }
 
-pub(super) fn json(row: &Row<'_>, column: usize) -> Result<Json> {
+pub(super) fn json(row: &impl Columns, column: usize) -> Result<Json> {
     let text = row.get_ref(column)?.as_str().map_err(|_| unfit(column, "is not text"))?;
     Ok(Json::trusted(text))
 }
 
-pub(super) fn id(row: &Row<'_>, column: usize) -> Result<JobId> {
+pub(super) fn id(row: &impl Columns, column: usize) -> Result<JobId> {
     let text = row.get_ref(column)?.as_str().map_err(|_| unfit(column, "is not text"))?;
     Ok(JobId::trusted(text))
 }
 
-fn span(row: &Row<'_>, column: usize) -> Result<Option<Span>> {
-    Ok(row.get::<_, Option<i64>>(column)?.map(Span::from_millis))
+fn span(row: &impl Columns, column: usize) -> Result<Option<Span>> {
+    Ok(row.get::<Option<i64>>(column)?.map(Span::from_millis))
 }
 
-pub(super) fn number(row: &Row<'_>, column: usize) -> Result<u64> {
-    row.get::<_, i64>(column).map(i64::cast_unsigned)
+pub(super) fn number(row: &impl Columns, column: usize) -> Result<u64> {
+    row.get::<i64>(column).map(i64::cast_unsigned)
 }
 
 /// The bits of the column `flags`.
@@ -76,7 +93,7 @@ fn flags_of(standing: &JobState) -> i64 {
 }
 
 /// Decodes a job's mutable state, starting at column `from`. Every statement uses the same column order.
-pub(super) fn standing(row: &Row<'_>, from: usize) -> Result<JobState> {
+pub(super) fn standing(row: &impl Columns, from: usize) -> Result<JobState> {
     let at = |offset: usize| from + offset;
     let flags: i64 = row.get(at(4))?;
     let is = |bit: i64| flags & bit != 0;
@@ -84,7 +101,7 @@ pub(super) fn standing(row: &Row<'_>, from: usize) -> Result<JobState> {
     let fence = number(row, at(7))?;
     let was_claimed = fence > 0;
     let instant_of_claim = |column| if was_claimed { instant(row, column) } else { Ok(None) };
-    let settled = match if was_claimed { row.get::<_, Option<i64>>(at(18))? } else { None } {
+    let settled = match if was_claimed { row.get::<Option<i64>>(at(18))? } else { None } {
         Some(packed) => Some(Settled {
             mark: packed >> 4,
             state: State::from_code(packed & 15).ok_or_else(|| unfit(at(18), "has no valid state"))?,
@@ -96,7 +113,7 @@ pub(super) fn standing(row: &Row<'_>, from: usize) -> Result<JobState> {
         state: state(row, at(0))?,
         place: number(row, at(1))?,
         priority: row.get(at(2))?,
-        lane: row.get::<_, Option<i64>>(at(3))?.map(|number| LaneNumber(number.cast_unsigned())),
+        lane: row.get::<Option<i64>>(at(3))?.map(|number| LaneNumber(number.cast_unsigned())),
         lane_paused: is(flag::LANE_PAUSED),
         paused: is(flag::PAUSED),
         cancel_requested: is(flag::CANCEL_REQUESTED),
@@ -143,6 +160,11 @@ pub(super) fn key_cells<'k>(ns: i64, key: &'k Label, record: &'k KeyRecord) -> [
 
 /// Decodes a claim candidate: row number, state and immutable fields.
 pub(super) fn candidate(row: &Row<'_>) -> Result<(u64, JobState, Identity)> {
+    candidate_in(row)
+}
+
+/// The same for a row of any driver.
+pub(super) fn candidate_in(row: &impl Columns) -> Result<(u64, JobState, Identity)> {
     Ok((number(row, 0)?, standing(row, 1)?, identity(row, 1 + STATE_WIDTH)?))
 }
 
@@ -152,7 +174,7 @@ pub(super) fn row_and_state(row: &Row<'_>) -> Result<(u64, JobState)> {
 }
 
 /// Decodes a job's immutable fields, starting at column `from`.
-pub(super) fn identity(row: &Row<'_>, from: usize) -> Result<Identity> {
+pub(super) fn identity(row: &impl Columns, from: usize) -> Result<Identity> {
     let at = |offset: usize| from + offset;
     let backoff: Option<String> = row.get(at(7))?;
     let attributes = row.get_ref(at(10))?.as_str_or_null().map_err(|_| unfit(at(10), "is not text"))?;
@@ -318,5 +340,18 @@ pub(super) fn lane(row: &Row<'_>) -> Result<acta_core::rows::Lane> {
         name: Label::trusted(row.get::<_, String>(1)?),
         live: number(row, 2)?,
         paused: row.get(3)?,
+    })
+}
+
+/// Decodes a job's details. An error names the value that is not valid.
+pub(super) fn detail(row: &impl Columns) -> Result<Detail> {
+    let (wait, exception): (Option<String>, Option<String>) = (row.get(0)?, row.get(4)?);
+    let invalid = |column, error: &dyn std::fmt::Display| unfit(column, &error.to_string());
+    Ok(Detail {
+        wait: wait.map(|name| Name::new("signal", &name)).transpose().map_err(|error| invalid(0, &error))?,
+        progress: row.get(1)?,
+        started_at: instant(row, 2)?,
+        output: row.get::<Option<String>>(3)?.map(Json::trusted),
+        exception: exception.map(|text| serde_json::from_str(&text)).transpose().map_err(|error| invalid(4, &error))?,
     })
 }

@@ -218,8 +218,9 @@ fn change_between<'s>(before: &JobState, after: &'s JobState) -> Change<'s> {
             cells.push(new[index]);
         }
     }
-    // A limit key is valid only while its job is parked or held. The limits may have changed since.
-    if after.is_candidate() && !before.is_candidate() {
+    // A limit key is valid only while its job is parked or held. The limits may have changed since. A turn key also
+    // depends on the priority.
+    if after.is_candidate() && (!before.is_candidate() || after.priority != before.priority) {
         mask |= CLEAR_LIMIT_KEY;
     }
     (mask, cells)

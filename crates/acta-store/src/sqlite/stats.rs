@@ -54,8 +54,12 @@ fn decode_measures(row: &Row<'_>) -> rusqlite::Result<(Timestamp, Measures)> {
 }
 
 pub(super) fn add_measures(db: &Db, ns: NamespaceNumber, minute: Timestamp, measures: Measures) -> Result<()> {
+    db.execute(statement!("add_measures"), codec::bind(measure_cells(ns, minute, measures))).map(drop)
+}
+
+pub(super) fn measure_cells(ns: NamespaceNumber, minute: Timestamp, measures: Measures) -> Vec<Cell<'static>> {
     let values = [ns, minute.as_millis() / MINUTE_MS].into_iter().chain(measures.to_array().map(u64::cast_signed));
-    db.execute(statement!("add_measures"), rusqlite::params_from_iter(values)).map(drop)
+    values.map(Cell::Integer).collect()
 }
 
 pub(super) fn handled_count(session: &mut Session<'_>, queue: &Namespace) -> Result<u64> {

@@ -195,6 +195,9 @@ fn import_job(rows: &mut SqlRows<'_, '_>, job: &Job, lanes: &BTreeMap<LaneNumber
     if job.detail != Detail::default() {
         rows.save_detail(job.row, &job.detail)?;
     }
+    if let Some(lane) = job.identity.lane.as_ref().filter(|_| job.standing.holds_lane()) {
+        rows.save_lane_holder(lane, Some(job.row))?;
+    }
     if job.handled().is_some() {
         rows.index_handled(job.row, true)?;
     }

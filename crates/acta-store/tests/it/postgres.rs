@@ -16,3 +16,8 @@ fn waves_under_limits_match_the_model() {
     acta_testkit::model::compare_waves(&[common::postgres], acta_testkit::scaled(1, 30), 6);
     acta_testkit::model::compare_waves(&[common::postgres], acta_testkit::scaled(1, 10), 200);
 }
+
+#[test]
+fn job_controls_agree_with_the_model() {
+    acta_testkit::model::compare_controls(&[common::postgres], acta_testkit::scaled(30, 300), 60);
+}

@@ -2,7 +2,7 @@
 
 use acta_core::history::EventKind;
 use acta_core::job::FailureKind;
-use acta_core::store::{Action, Amendment, Amendments, Dedup, Failure, JobQuery, NewJob, Operated, Outcome};
+use acta_core::store::{Action, Amendment, Amendments, Dedup, Failure, JobQuery, NewJob, Operated, Outcome, Restart};
 use acta_core::{Error, Job, JobId, Json, Result, State};
 
 use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job};
@@ -18,14 +18,14 @@ async fn reject(fixture: &Fixture, job: NewJob) -> Job {
     job
 }
 
-async fn amend(fixture: &Fixture, id: &JobId, amendment: Amendment) -> Result<Operated> {
+pub(super) async fn amend(fixture: &Fixture, id: &JobId, amendment: Amendment) -> Result<Operated> {
     let mut amendments = Amendments::new(namespace("q"), vec![(id.clone(), amendment)]);
     (amendments.actor, amendments.reason) = (Some(label("editor")), Some("by \"hand\"".into()));
     fixture.store.amend(amendments).await.unwrap().remove(0)
 }
 
 fn correct(payload: &str) -> Amendment {
-    Amendment::Correct { payload: json(payload), fence: None }
+    Amendment::Restart(Restart::with_payload(json(payload)))
 }
 
 fn unique(payload: &str, while_live: bool) -> NewJob {
@@ -62,7 +62,7 @@ pub async fn a_correction_keeps_the_job_and_its_old_payload(fixture: Fixture) {
 /// A job that succeeded, is running, has run again or has lost its key to another keeps its payload.
 pub async fn a_refused_correction_changes_nothing(fixture: Fixture) {
     let failed = reject(&fixture, unique("1", true)).await;
-    let stale = Amendment::Correct { payload: json("2"), fence: Some(failed.standing.fence - 1) };
+    let stale = Amendment::Restart(Restart::with_payload(json("2")).at_fence(Some(failed.standing.fence - 1)));
     assert!(matches!(amend(&fixture, &failed.identity.id, stale).await, Err(Error::Refused { .. })));
     fixture.add("q", vec![NewJob::new(json("1")), unique("1", true)]).await;
     let others = fixture.claim("q", "r", 2).await;

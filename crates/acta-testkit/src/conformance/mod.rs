@@ -5,6 +5,7 @@ pub mod amending;
 pub mod bounding;
 pub mod changes;
 pub mod claiming;
+pub mod controls;
 pub mod delivering;
 pub mod extending;
 pub mod input;
@@ -36,6 +37,18 @@ macro_rules! conformance {
                 a_handled_failure_is_not_open_and_cannot_be_restarted,
                 a_search_finds_any_part_in_any_case,
                 a_trend_has_retries_times_and_the_exact_backlog,
+            ],
+            controls: [
+                a_timeout_bounds_the_lease_and_fails_the_attempt,
+                a_timeout_comes_from_the_job_its_definition_or_its_queue,
+                a_duplicate_replaces_a_job_that_has_not_started,
+                a_started_job_gets_exactly_one_successor,
+                a_restart_can_keep_the_saved_steps,
+                a_signal_arrives_once_for_each_key,
+                a_failed_job_holds_its_lane_and_runs_first_when_restarted,
+                skipping_or_handling_a_failed_job_releases_its_lane,
+                tenants_take_turns_by_their_weights,
+                turns_respect_priorities_lanes_limits_and_pauses,
             ],
             extending: [
                 attributes_stay_with_a_job,
@@ -222,6 +235,7 @@ mod tests {
             include_str!("changes.rs"),
             include_str!("claiming.rs"),
             include_str!("amending.rs"),
+            include_str!("controls.rs"),
             include_str!("extending.rs"),
             include_str!("input.rs"),
             include_str!("keys.rs"),

@@ -14,6 +14,12 @@ pub(super) type Pick = u16;
 pub enum Step {
     /// Replaces a queue's policy, limits included.
     Policy(usize, u8),
+    /// Sets a queue's timeout, lane holds and turns.
+    Controls(usize, u8),
+    /// Adds jobs with a timeout or as replacements.
+    Add(usize, Vec<(JobShape, u8)>),
+    /// Restarts, marks or signals a job.
+    Amend(usize, Pick, u8),
     /// Claims up to 200 jobs and settles them in one wave, with some repeats.
     Wave(usize, Vec<(ClaimantShape, OutcomeShape)>),
     /// Adds jobs.
@@ -147,9 +153,27 @@ fn outcome_shape() -> impl Strategy<Value = OutcomeShape> {
 
 /// Sequences of operations.
 pub fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
-    let path = || 0..PATHS.len();
+    prop::collection::vec(step(0..PATHS.len()), 1..most)
+}
+
+/// Sequences on one queue that uses timeouts, debouncing, held lanes and turns.
+pub(super) fn control_steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
+    (0..PATHS.len(), any::<u8>()).prop_flat_map(move |(path, bits)| {
+        let step = prop_oneof![
+            20 => step(path..path + 1),
+            6 => prop::collection::vec((job_shape(), any::<u8>()), 1..5).prop_map(move |jobs| Step::Add(path, jobs)),
+            5 => (any::<Pick>(), any::<u8>()).prop_map(move |(pick, number)| Step::Amend(path, pick, number)),
+            3 => wave_shape(3).prop_map(move |wave| Step::Wave(path, wave)),
+            1 => any::<u8>().prop_map(move |bits| Step::Controls(path, bits)),
+        ];
+        prop::collection::vec(step, 1..most).prop_map(move |steps| [vec![Step::Controls(path, bits)], steps].concat())
+    })
+}
+
+fn step(paths: std::ops::Range<usize>) -> impl Strategy<Value = Step> {
+    let path = || paths.clone();
     let wave = prop::collection::vec((any::<Pick>(), claimant_shape(), outcome_shape()), 0..4);
-    let step = prop_oneof![
+    prop_oneof![
         6 => (path(), prop::collection::vec(job_shape(), 0..4)).prop_map(|(path, jobs)| Step::Enqueue(path, jobs)),
         3 => (path(), 0..6_u8, prop::collection::vec((0..5_u8, job_shape()), 0..4))
             .prop_map(|(path, what, jobs)| Step::Deliver(path, what, jobs)),
@@ -174,8 +198,7 @@ pub fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
         1 => (path(), 0..4_u8).prop_map(|(path, limit)| Step::Prune(path, limit)),
         1 => (any::<u8>(), any::<u8>()).prop_map(|(what, number)| Step::Define(what, number)),
         5 => prop_oneof![8 => 0..15_000_u32, 1 => any::<u32>()].prop_map(Step::Pass),
-    ];
-    prop::collection::vec(step, 1..most)
+    ]
 }
 
 fn wave_shape(size: usize) -> impl Strategy<Value = Vec<(ClaimantShape, OutcomeShape)>> {

@@ -1,11 +1,13 @@
-//! Transactional enqueue with rusqlite.
+//! Transactional enqueue and completion with rusqlite.
 
 use acta_core::store::{Enqueued, JobSpec};
 use acta_core::{Error, Result};
 use acta_store::Opened;
 use rusqlite::Transaction;
+use serde::Serialize;
 
-use super::{Call, Wake, only};
+use super::{Call, Wake, database_of, only, success_of};
+use crate::context::Context;
 use crate::job::Job;
 use crate::ledger::Ledger;
 use crate::prepare::{Prepared, new_jobs};
@@ -31,6 +33,28 @@ impl Ledger {
         jobs: impl IntoIterator<Item = &'j J>,
     ) -> Result<(Vec<Enqueued>, Wake)> {
         self.blocking_add_in::<J>(transaction, new_jobs(self.traceparent().as_ref(), jobs)?)
+    }
+
+    /// Completes a handler's job in an open transaction on the ledger's SQLite file, so that the job succeeds if and only
+    /// if that commits.
+    ///
+    /// Call it last, commit, and return `Ok` from the handler; the job keeps `output` whatever the handler returns. If
+    /// the commit fails, return the error.
+    ///
+    /// # Errors
+    /// If [the lease was lost](Error::is_lease_lost), another attempt has the job: roll back.
+    pub fn blocking_complete_in(
+        &self,
+        transaction: &Transaction<'_>,
+        context: &Context,
+        output: impl Serialize,
+    ) -> Result<()> {
+        let ((queue, signal), success) = (context.parts(), success_of(context, &output)?);
+        #[allow(irrefutable_let_patterns, reason = "other features add variants")]
+        let Opened::Sqlite(store) = database_of(self)? else { return Err(Opened::is_elsewhere("SQLite")) };
+        store.complete_on(transaction, queue, &success)?;
+        signal.complete(success.outcome);
+        Ok(())
     }
 
     fn blocking_add_in<J: Job>(

@@ -1,16 +1,18 @@
-//! Transactional enqueue: jobs commit or roll back with the application's transaction.
+//! Transactional enqueue and completion: jobs commit or roll back with the application's transaction.
 
 #[cfg(feature = "rusqlite")]
 mod blocking;
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod waiting;
 
-use acta_core::store::{Enqueued, JobBatch, JobSpec};
-use acta_core::{Definition, Error, Namespace, Result};
+use acta_core::store::{Claimant, Enqueued, JobBatch, JobSpec, Outcome, Settlement};
+use acta_core::{Definition, Error, Json, Namespace, Result};
 use acta_store::Opened;
+use serde::Serialize;
 
+use crate::context::Context;
 use crate::job::{Job, definition_of, namespace_of};
-use crate::ledger::Ledger;
+use crate::ledger::{Ledger, unwritable};
 
 /// A notification for idle workers, to be sent after the commit.
 ///
@@ -47,13 +49,7 @@ struct Call<'l> {
 
 impl<'l> Call<'l> {
     fn new<J: Job>(ledger: &'l Ledger, jobs: Vec<JobSpec>) -> Result<Self> {
-        let ledger = ledger.opened()?;
-        #[cfg(feature = "file")]
-        if let Opened::File(_) = ledger {
-            let why = "uses the file provider, which cannot join a database transaction; enqueue after the commit, or \
-                       store the ledger in the database";
-            return Err(Error::invalid("ledger", "file:", why));
-        }
+        let ledger = database_of(ledger)?;
         let (enqueue, definition) = (JobBatch::new(namespace_of::<J>()?, jobs), definition_of::<J>()?);
         // Validate here, because on PostgreSQL a database error would abort the caller's transaction.
         enqueue.check()?;
@@ -66,6 +62,24 @@ impl<'l> Call<'l> {
     fn wake(&self) -> Wake {
         Wake { ledger: self.ledger.clone(), namespace: self.enqueue.namespace.clone() }
     }
+}
+
+fn database_of(ledger: &Ledger) -> Result<&Opened> {
+    let ledger = ledger.opened()?;
+    #[cfg(feature = "file")]
+    if let Opened::File(_) = ledger {
+        let why = "uses the file provider, which cannot join a database transaction; enqueue after the commit, or \
+                   store the ledger in the database";
+        return Err(Error::invalid("ledger", "file:", why));
+    }
+    Ok(ledger)
+}
+
+/// The success of a handler's job.
+fn success_of(context: &Context, output: &impl Serialize) -> Result<Settlement> {
+    let text = serde_json::to_string(output).map_err(|error| unwritable("output", &error))?;
+    let outcome = Outcome::Succeeded((text != "null").then(|| Json::new(text)).transpose()?);
+    Ok(Settlement { id: context.id().clone(), claimant: Claimant::fence(context.fence()), outcome })
 }
 
 /// Extracts the result of a single-job enqueue.

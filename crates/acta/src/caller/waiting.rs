@@ -1,10 +1,12 @@
-//! Transactional enqueue with async drivers.
+//! Transactional enqueue and completion with async drivers.
 
 use acta_core::store::{Enqueued, JobSpec};
 use acta_core::{Error, Result};
 use acta_store::{Caller, Opened};
+use serde::Serialize;
 
-use super::{Call, Wake, only};
+use super::{Call, Wake, database_of, only, success_of};
+use crate::context::Context;
 use crate::job::Job;
 use crate::ledger::Ledger;
 use crate::prepare::{Prepared, new_jobs};
@@ -32,6 +34,25 @@ impl Ledger {
         jobs: impl IntoIterator<Item = &'j J>,
     ) -> Result<(Vec<Enqueued>, Wake)> {
         self.add_in::<J, C>(caller, new_jobs(self.traceparent().as_ref(), jobs)?).await
+    }
+
+    /// Completes a handler's job in the caller's open transaction, so that the job succeeds if and only if that commits.
+    ///
+    /// Call it last, commit, and return `Ok` from the handler; the job keeps `output` whatever the handler returns. If
+    /// the commit fails, return the error. `caller` is as for [`Ledger::enqueue_in`].
+    ///
+    /// # Errors
+    /// If [the lease was lost](Error::is_lease_lost), another attempt has the job: roll back.
+    pub async fn complete_in<C: Caller>(
+        &self,
+        caller: &mut C,
+        context: &Context,
+        output: impl Serialize,
+    ) -> Result<()> {
+        let ((queue, signal), success) = (context.parts(), success_of(context, &output)?);
+        caller.complete(database_of(self)?, queue, &success).await?;
+        signal.complete(success.outcome);
+        Ok(())
     }
 
     async fn add_in<J: Job, C: Caller>(&self, caller: &mut C, jobs: Vec<JobSpec>) -> Result<(Vec<Enqueued>, Wake)> {

@@ -1,7 +1,7 @@
 //! Acting on one job, or on many.
 
-use acta_core::store::{Action, Amendment, Amendments, JobQuery, Operated, Operation};
-use acta_core::{Error, Job, JobId, Json, Namespace, Result, State};
+use acta_core::store::{Action, Amendment, Amendments, JobQuery, Operated, Operation, Restart};
+use acta_core::{Error, Job, JobId, Json, Label, Name, Namespace, Result, State};
 
 use super::{Author, BATCH, JobView, Jobs};
 use crate::internal::text::CountExt;
@@ -17,15 +17,29 @@ const AUDITED_IDS: usize = 5;
 pub enum JobAction {
     /// Cancel, pause, restart and so on.
     Operate(Action),
-    /// Correct it, or mark it as handled.
+    /// Correct it, mark it as handled and so on.
     Amend(Amendment),
 }
 
 impl JobAction {
+    /// A restart. Without options it is an [`Action`], which every store supports.
+    pub fn restart(restart: Restart) -> Self {
+        if restart == Restart::default() { Self::Operate(Action::Restart) } else { Amendment::Restart(restart).into() }
+    }
+
+    /// A signal. With a `key`, it reaches a job once, however often it is sent.
+    pub fn signal(name: Name, payload: Json, key: Option<Label>) -> Self {
+        match key {
+            Some(key) => Amendment::SignalOnce { name, payload, key }.into(),
+            None => Self::Operate(Action::Signal { name, payload }),
+        }
+    }
+
     /// Whether a job allows it now. It may still be refused for other reasons.
     pub fn applies_to(&self, job: &Job) -> bool {
         let (state, is_handled) = (job.standing.state, job.handled().is_some());
         match self {
+            Self::Operate(Action::Skip) if job.standing.holds_lane() => true,
             Self::Operate(action) => action.applies_to(state) && !is_handled,
             Self::Amend(amendment) => amendment.applies_to(state) && is_handled == (*amendment == Amendment::Reopen),
         }
@@ -109,14 +123,19 @@ impl Jobs {
         self.apply(id, &Action::Resume).await
     }
 
-    /// Runs a failed or cancelled job again, from the end of its queue or lane.
+    /// Runs a failed or cancelled job again, from the end of its queue or lane. One that holds its lane runs first.
     pub async fn restart(&self, id: &JobId) -> Result<Operated> {
         self.apply(id, &Action::Restart).await
     }
 
     /// Like [`Jobs::restart`], with another payload. The job keeps its id and keys, and its history the old payload.
     pub async fn correct(&self, id: &JobId, payload: Json) -> Result<Operated> {
-        self.apply(id, Amendment::Correct { payload, fence: None }).await
+        self.apply(id, Amendment::Restart(Restart::with_payload(payload))).await
+    }
+
+    /// Like [`Jobs::restart`], but the job keeps its saved steps, and so resumes at the one that failed.
+    pub async fn restart_keeping_steps(&self, id: &JobId) -> Result<Operated> {
+        self.apply(id, Amendment::Restart(Restart::default().keeping_steps(true))).await
     }
 
     /// Marks a failed job as dealt with. The note is the reason given to [`Ledger::acting_as`](crate::Ledger::acting_as).

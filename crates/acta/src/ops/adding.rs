@@ -63,7 +63,7 @@ pub struct Added {
     /// The existing item has another payload.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub payload_differs: bool,
-    /// The existing item had failed, and was restarted with this payload.
+    /// The existing item got this payload: it had failed and was restarted, or `onDuplicate` is `replace`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replaced: bool,
     /// Why the existing item was not replaced, if that was asked for.
@@ -112,10 +112,14 @@ impl Queue {
         jobs.iter_mut().filter(|job| job.traceparent.is_none()).for_each(|job| job.traceparent.clone_from(&trace));
         let config = store.policy(self.namespace.clone()).await?;
         let keys: Vec<_> = jobs.iter().map(|job| Some(config.complete(job).dedup.as_ref()?.key.clone())).collect();
-        let items = match key_and_digest {
+        let replacing: Vec<_> = jobs.iter().map(|job| job.attributes.replaces()).collect();
+        let mut items: Vec<Added> = match key_and_digest {
             Some((key, digest)) => self.add_once(jobs, &keys, &key, digest).await?,
             None => store.add(JobBatch::new(self.namespace.clone(), jobs)).await?.into_iter().map(Into::into).collect(),
         };
+        for (item, _) in items.iter_mut().zip(replacing).filter(|(_, replaces)| *replaces) {
+            (item.replaced, item.payload_differs) = (!item.created && item.state.is_some(), false);
+        }
         let mut warnings = Vec::from_iter(keyless_warning(&config, keys.iter().filter(|key| key.is_none()).count()));
         // The jobs are added, so a failed check must not fail the call.
         warnings

@@ -5,7 +5,7 @@ use std::ops::Deref;
 use acta_core::history::Entry;
 use acta_core::job::Exception;
 use acta_core::store::Found;
-use acta_core::{Attributes, Handled, Item, Job, JobId, Json, Namespace, State};
+use acta_core::{Attributes, Handled, Item, Job, JobId, Json, Namespace, State, Timestamp};
 use serde::{Serialize, Serializer};
 
 /// A job and its queue. It serialises as the HTTP API's item, and dereferences to the stored record.
@@ -88,8 +88,14 @@ impl Serialize for JobView {
             attributes: Attributes,
             #[serde(skip_serializing_if = "Option::is_none")]
             handled: Option<&'a Handled>,
+            #[serde(rename = "timeoutAt", skip_serializing_if = "Option::is_none")]
+            timeout_at: Option<Timestamp>,
+            #[serde(rename = "holdsLane", skip_serializing_if = "std::ops::Not::not")]
+            holds_lane: bool,
         }
-        Fields { item: self.item(), attributes: self.attributes(), handled: self.handled() }.serialize(serializer)
+        let (timeout_at, holds_lane) = (self.job.standing.timeout_at(), self.job.standing.holds_lane());
+        Fields { item: self.item(), attributes: self.attributes(), handled: self.handled(), timeout_at, holds_lane }
+            .serialize(serializer)
     }
 }
 

@@ -65,14 +65,15 @@ impl Lanes {
         Ok(self.0.ledger.store().lanes(filter).await?.into_iter().map(LaneSummary).collect())
     }
 
-    /// The unfinished jobs of a lane, in the order in which they will run, without their payloads.
+    /// The unfinished jobs of a lane and a failed one that holds it, in order, without their payloads.
     pub async fn members(&self, lane: &str) -> Result<Vec<JobView>> {
         let live = self.get(lane).await?.map_or(0, |lane| lane.live);
         let (mut members, mut query) =
             (Vec::new(), JobQuery::new().queue(&self.0.namespace).lane(lane).without_payloads().limit(BATCH));
         while (members.len() as u64) < live {
             let page = self.0.ledger.jobs().list(query.clone()).await?;
-            members.extend(page.jobs.into_iter().filter(|job| !job.state().is_final()));
+            members
+                .extend(page.jobs.into_iter().filter(|job| !job.state().is_final() || job.job.standing.holds_lane()));
             if page.next.is_none() {
                 break;
             }
@@ -99,7 +100,8 @@ impl Lanes {
         Ok(Target { namespace: self.0.namespace.clone(), id: head.id, state: head.state })
     }
 
-    /// Cancels a lane's head, so that the next job can run. Returns that head and the result.
+    /// Cancels a lane's head, or ends the hold of a failed one, so that the next job can run. Returns that head and the
+    /// result.
     pub async fn skip(&self, lane: &str) -> Result<(Target, Operated)> {
         let head = self.head(lane).await?;
         let operated = self.0.ledger.jobs().apply(&head.id, &Action::Skip).await?;

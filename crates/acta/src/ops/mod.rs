@@ -35,7 +35,7 @@ pub(crate) mod workers;
 
 pub use acta_core::Handled;
 pub use acta_core::explain::{Cause, CauseCode, Diagnosis};
-pub use acta_core::store::{Action, Amendment, JobQuery, JobSpec};
+pub use acta_core::store::{Action, Amendment, JobQuery, JobSpec, Restart};
 pub use acta_core::trend::{Measures, Trend, TrendMinute};
 pub use actions::{BulkOutcome, JobAction, Selection, Target};
 pub use adding::{AddOutcome, AddRequest, Added};

@@ -84,7 +84,10 @@ impl Queue {
                 vec![None; some.len()]
             };
             for ((index, key), owner) in some.iter().zip(owners) {
-                if owner.is_some_and(|owner| owner.expires_at.is_none_or(|end| end > now)) {
+                if request.jobs[*index].attributes.replaces() {
+                    let holder = owner.filter(|owner| owner.expires_at.is_none());
+                    preview.replaced += usize::from(!seen.insert(key) || self.is_unclaimed(holder).await?);
+                } else if owner.is_some_and(|owner| owner.expires_at.is_none_or(|end| end > now)) {
                     preview.skip(*index, &request.jobs[*index], "its key is taken");
                 } else if !seen.insert(key) {
                     preview.skip(*index, &request.jobs[*index], "an earlier row has its key");
@@ -97,6 +100,12 @@ impl Queue {
             preview.warnings.extend(self.repeated_keys_warning(&others).await?);
         }
         Ok(preview)
+    }
+
+    /// Whether a key has a job that an enqueue would replace.
+    async fn is_unclaimed(&self, holder: Option<acta_core::rows::KeyRecord>) -> Result<bool> {
+        let Some(holder) = holder else { return Ok(false) };
+        Ok(self.ledger.jobs().outline(&holder.id).await?.job.standing.is_replaceable())
     }
 
     async fn repeated_keys_warning(&self, jobs: &[&JobSpec]) -> Result<Option<String>> {

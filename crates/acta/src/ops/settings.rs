@@ -46,6 +46,7 @@ impl Queue {
             let mut after = before.clone();
             change(&mut after)?;
             after.check()?;
+            self.ledger.require(acta_core::internal::feature_of_config(&after)).await?;
             let change = ConfigChange { before, after };
             // A raise reaches a finished job only when it is due for pruning, so it must be written down before a cut.
             for state in change.shortened() {

@@ -3,6 +3,7 @@
 #[macro_use]
 mod common;
 mod alerting;
+mod controlling;
 mod enqueuing;
 mod fixing;
 mod footprint;

@@ -1,5 +1,6 @@
 //! Transactional enqueue, with the same scenarios for every driver against real databases.
 
+mod controls;
 mod postgres;
 mod refused;
 mod shop;
@@ -11,6 +12,9 @@ use std::time::Duration;
 use acta::{Context, Job, JobError, JobId, Ledger, State, Worker};
 use acta_core::store::{Enqueue, NewJob, QueueFilter};
 use acta_core::{Name, audit};
+use controls::{
+    job_succeeds_with_the_commit, lost_job_cannot_be_completed, the_last_payload_survives_a_race_with_claims,
+};
 use serde::{Deserialize, Serialize};
 use shop::{Shop, TestDb};
 use tokio::sync::oneshot;
@@ -299,4 +303,7 @@ with_every_driver! {
     jobs_of_a_lane_keep_their_order,
     first_enqueue_registers_the_definition,
     rejected_job_leaves_the_transaction_usable,
+    job_succeeds_with_the_commit,
+    lost_job_cannot_be_completed,
+    the_last_payload_survives_a_race_with_claims,
 }

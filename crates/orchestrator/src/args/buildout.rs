@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use acta_core::OnDuplicate;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Subcommand, ValueEnum};
 
 use super::{ListArgs, QueueArgs};
@@ -119,6 +121,18 @@ pub(crate) struct AddArgs {
     #[arg(long, value_name = "DURATION")]
     pub(crate) lease: Option<String>,
 
+    /// How long an attempt may take, such as 5m
+    #[arg(long, value_name = "DURATION")]
+    pub(crate) timeout: Option<String>,
+
+    /// With --unique: replace gives a job that has not started this payload and start time, or else runs after it
+    #[arg(long, value_name = "ACTION", value_parser = on_duplicate(), conflicts_with = "replace_failed")]
+    pub(crate) on_duplicate: Option<OnDuplicate>,
+
+    /// With --on-duplicate replace: how long after it was first added the job is due at the latest
+    #[arg(long, value_name = "DURATION")]
+    pub(crate) max_delay: Option<String>,
+
     /// Priority from 0 to 100, highest first; only in a plain queue
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=100))]
     pub(crate) priority: Option<u8>,
@@ -126,6 +140,11 @@ pub(crate) struct AddArgs {
     /// Job name; selects the job definition that supplies the item's defaults
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<String>,
+}
+
+fn on_duplicate() -> impl TypedValueParser<Value = OnDuplicate> {
+    PossibleValuesParser::new(["skip", "replace"])
+        .map(|word| if word == "skip" { OnDuplicate::Skip } else { OnDuplicate::Replace })
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

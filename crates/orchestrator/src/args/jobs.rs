@@ -33,7 +33,7 @@ pub(crate) enum JobsCommand {
     Pause(ActArgs),
     /// Resume paused jobs
     Resume(ActArgs),
-    /// Requeue failed or cancelled jobs at the end of their queue and lane
+    /// Requeue failed or cancelled jobs at the end of their queue and lane; one that holds its lane runs first
     #[command(after_help = "Examples:
   orchestrator jobs restart --queue transactions/invoices --status failed --yes
   orchestrator jobs restart \"$ID\" --payload '{\"amount\": 120}' --reason 'wrong sign'")]
@@ -88,6 +88,10 @@ pub(crate) struct RestartArgs {
     /// A new payload for one job; its history keeps the old one
     #[arg(long, value_name = "JSON", requires = "ids")]
     pub(crate) payload: Option<String>,
+
+    /// Keep the saved steps, so that each job resumes at the one that failed
+    #[arg(long)]
+    pub(crate) keep_steps: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -112,6 +116,10 @@ pub(crate) struct SignalArgs {
     /// Data to send with the signal
     #[arg(long, value_name = "JSON", default_value = "null")]
     pub(crate) payload: String,
+
+    /// Make the command safe to repeat: a job gets one signal for each key
+    #[arg(long, value_name = "KEY")]
+    pub(crate) idempotency_key: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use acta_core::{Backoff, Name, Span};
+use acta_core::{Backoff, Name, OnLaneFailure, Span};
 use clap::Subcommand;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use super::QueueArgs;
 
@@ -17,7 +18,7 @@ pub(crate) enum LanesCommand {
     Pause(LaneWhyArgs),
     /// Resume a paused lane
     Resume(LaneWhyArgs),
-    /// Cancel a lane's first item so that the next one can run
+    /// Cancel a lane's first item, or end the hold of a failed one, so that the next can run
     #[command(after_help = "Example:
   orchestrator lanes skip customer-42 --queue transactions/invoices --dry-run")]
     Skip(SkipArgs),
@@ -91,7 +92,7 @@ pub(crate) enum QueuesCommand {
     /// Create a queue or change its settings
     #[command(after_help = "Example:
   orchestrator queues set --queue transactions/invoices --max-attempts 5 --backoff 1s..5m")]
-    Set(QueueSetArgs),
+    Set(Box<QueueSetArgs>),
     /// Delete a queue with its finished jobs, keys and logs
     Delete {
         #[command(flatten)]
@@ -206,9 +207,45 @@ pub(crate) struct QueueSetArgs {
     #[arg(long, value_name = "N")]
     pub(crate) max_lost_leases: Option<u32>,
 
+    /// How long an attempt may take, or none
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| Setting::parse(text, str::parse::<Span>))]
+    pub(crate) timeout: Option<Setting<Span>>,
+
+    /// Whether a job that has failed for good holds up its lane [default: continue]
+    #[arg(long, value_name = "ACTION", value_parser = on_lane_failure())]
+    pub(crate) on_lane_failure: Option<OnLaneFailure>,
+
+    /// Make tenants take turns: a JSON pointer to the tenant in the payload, such as /tenant, or none
+    #[arg(long, value_name = "POINTER", value_parser = |text: &str| Setting::parse(text, str::parse::<String>))]
+    pub(crate) fair_by: Option<Setting<String>>,
+
+    /// How many jobs a tenant starts in its turn, from 1 to 1000; may be repeated [default: 1]
+    #[arg(long, value_name = "TENANT=N", value_parser = weight)]
+    pub(crate) fair_weight: Vec<(String, u32)>,
+
     /// Restore the default of every setting that is not given
     #[arg(long)]
     pub(crate) reset: bool,
+}
+
+/// A new value of a setting, which `none` removes.
+#[derive(Clone, Debug)]
+pub(crate) struct Setting<T>(pub(crate) Option<T>);
+
+impl<T> Setting<T> {
+    fn parse<E>(text: &str, parse: impl Fn(&str) -> Result<T, E>) -> Result<Self, E> {
+        (text != "none").then(|| parse(text)).transpose().map(Self)
+    }
+}
+
+fn on_lane_failure() -> impl TypedValueParser<Value = OnLaneFailure> {
+    PossibleValuesParser::new(["continue", "hold"])
+        .map(|word| if word == "hold" { OnLaneFailure::Hold } else { OnLaneFailure::Continue })
+}
+
+fn weight(text: &str) -> Result<(String, u32), &'static str> {
+    let parts = text.rsplit_once('=').and_then(|(tenant, weight)| Some((tenant.into(), weight.parse().ok()?)));
+    parts.ok_or("write a tenant and a number, such as acme=3")
 }
 
 fn backoff(text: &str) -> acta_core::Result<Backoff> {

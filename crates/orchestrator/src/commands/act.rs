@@ -3,7 +3,7 @@
 use std::io::{BufRead, IsTerminal, Write};
 
 use acta::Ledger;
-use acta::ops::{Amendment, JobAction, JobView, Target};
+use acta::ops::{Amendment, JobAction, JobView, Restart, Target};
 use acta_core::store::{Action, Operated};
 use acta_core::{Error, JobId, Json, State};
 use anyhow::Result;
@@ -55,17 +55,15 @@ pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActAr
 }
 
 pub(super) async fn restart(settings: &Settings, printer: &mut Printer, args: &RestartArgs) -> Result<Exit> {
-    let action = match &args.payload {
-        None => JobAction::Operate(Action::Restart),
-        Some(payload) if args.act.ids.len() == 1 => {
-            Amendment::Correct { payload: Json::new(payload)?, fence: None }.into()
-        }
+    let restart = match &args.payload {
+        None => Restart::default(),
+        Some(payload) if args.act.ids.len() == 1 => Restart::with_payload(Json::new(payload)?),
         Some(_) => {
             let hint = "to correct many jobs, edit the file from `jobs export`, and pass it to `buildout add --replace-failed`";
             return Err(CliError::new(Exit::Usage, "--payload belongs to one job").hint(hint).into());
         }
     };
-    act(settings, printer, &args.act, action).await
+    act(settings, printer, &args.act, JobAction::restart(restart.keeping_steps(args.keep_steps))).await
 }
 
 async fn named(settings: &Settings, printer: &Printer, args: &ActArgs) -> Result<(Ledger, Vec<Target>)> {
@@ -116,7 +114,11 @@ fn print_dry_run(printer: &Printer, action: &JobAction, targets: &[Target]) -> R
             printer.line(&format!("{id}: {state}"))?;
         }
     }
-    printer.complain(&format!("{} would be {}; nothing was changed", jobs(targets.len()), past_tense(action)));
+    let releases =
+        *action == JobAction::Operate(Action::Skip) && targets.iter().any(|head| head.state == State::Failed);
+    let (subject, verb) =
+        if releases { ("the lane".into(), "released") } else { (jobs(targets.len()), past_tense(action)) };
+    printer.complain(&format!("{subject} would be {verb}; nothing was changed"));
     Ok(Exit::Done)
 }
 
@@ -145,7 +147,9 @@ fn print_result(printer: &Printer, action: &JobAction, id: &JobId, operated: Ope
         return printer.json(&ActionOutput { id, operated });
     }
     let state = operated.state;
-    if operated.cancel_requested && matches!(action, JobAction::Operate(Action::Cancel { .. } | Action::Skip)) {
+    if state == State::Failed && *action == JobAction::Operate(Action::Skip) {
+        printer.line(&format!("{id}: no longer holds its lane ({state})"))?;
+    } else if operated.cancel_requested && matches!(action, JobAction::Operate(Action::Cancel { .. } | Action::Skip)) {
         printer.line(&format!("{id}: cancellation requested; the robot is notified at its next heartbeat"))?;
         printer.complain(&format!("hint: `jobs cancel --force {id}` cancels the job without waiting for the robot"));
     } else if operated.changed {
@@ -170,6 +174,8 @@ fn past_tense(action: &JobAction) -> &'static str {
         JobAction::Operate(action) => action,
         JobAction::Amend(Amendment::Handle) => return "marked as handled",
         JobAction::Amend(Amendment::Reopen) => return "reopened",
+        JobAction::Amend(Amendment::SignalOnce { .. }) => return "signalled",
+        JobAction::Amend(Amendment::Restart(Restart { payload: None, .. })) => return "restarted with saved steps",
         _ => return "corrected and restarted",
     };
     match action {
@@ -183,7 +189,7 @@ fn past_tense(action: &JobAction) -> &'static str {
     }
 }
 
-/// `lanes skip`: cancels the head of a lane.
+/// `lanes skip`.
 pub(super) async fn skip(settings: &Settings, printer: &mut Printer, args: &crate::args::SkipArgs) -> Result<Exit> {
     let namespace = args.lane.queue.the_namespace()?;
     let lanes = args.why.on(&settings.open(printer).await?)?.queue_at(&namespace).lanes();

@@ -54,6 +54,8 @@ fn reason(code: CauseCode) -> &'static str {
         CauseCode::LeaseLapsed => "its lease has expired",
         CauseCode::Ended => "it has finished",
         CauseCode::Limited => "a limit holds it back",
+        CauseCode::LaneHeld => "a failed job holds up its lane",
+        CauseCode::TakingTurns => "it waits for its tenant's turn",
         _ => "it cannot start",
     }
 }

@@ -81,7 +81,8 @@ async fn jobs(settings: &Settings, printer: &mut Printer, command: JobsCommand) 
         JobsCommand::Reopen(args) => (args, Amendment::Reopen.into()),
         JobsCommand::Signal(args) => {
             let name = Name::new("signal", &args.name)?;
-            (args.act, JobAction::Operate(Action::Signal { name, payload: Json::new(&args.payload)? }))
+            let key = acta_ops::items::label("idempotency key", args.idempotency_key.as_deref())?;
+            (args.act, JobAction::signal(name, Json::new(&args.payload)?, key))
         }
     };
     act::act(settings, printer, &args, action).await

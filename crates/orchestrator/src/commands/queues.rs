@@ -17,7 +17,7 @@ pub(crate) async fn queues(settings: &Settings, printer: &mut Printer, command: 
         QueuesCommand::Show(args) => show(settings, printer, &args).await,
         QueuesCommand::Pause(args) => set_paused(settings, printer, &args, true).await,
         QueuesCommand::Resume(args) => set_paused(settings, printer, &args, false).await,
-        QueuesCommand::Set(args) => set(settings, printer, args).await,
+        QueuesCommand::Set(args) => set(settings, printer, *args).await,
         QueuesCommand::Delete { target, force } => {
             let namespace = target.queue.the_namespace()?;
             target.why.on(&settings.open(printer).await?)?.queue_at(&namespace).delete(force).await?;
@@ -98,6 +98,14 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Resu
         config.unique_keys = args.unique_keys.unwrap_or(config.unique_keys);
         config.job_name = args.job_name.clone().or(config.job_name.take());
         config.max_lost_leases = args.max_lost_leases.or(config.max_lost_leases);
+        config.timeout = args.timeout.as_ref().map_or(config.timeout, |timeout| timeout.0);
+        config.on_lane_failure = args.on_lane_failure.or(config.on_lane_failure);
+        if let Some(pointer) = &args.fair_by {
+            config.fair_by.clone_from(&pointer.0);
+            config.fair_weights.retain(|_, _| pointer.0.is_some());
+        }
+        config.fair_weights.extend(args.fair_weight.iter().cloned());
+        config.fair_weights.retain(|_, weight| *weight != 1);
         Ok(())
     };
     let change = queue.configure(change).await?;

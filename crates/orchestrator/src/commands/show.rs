@@ -26,6 +26,12 @@ pub(crate) async fn show(settings: &Settings, printer: &mut Printer, id: &str) -
             value.as_str().map_or_else(|| value.to_string(), Into::into)
         ))?;
     }
+    if let Some(at) = found.job.standing.timeout_at() {
+        printer.line(&format!("{:<12} {at}", "times out"))?;
+    }
+    if found.job.standing.holds_lane() {
+        printer.line(&format!("{:<12} until it is restarted, skipped or marked as handled", "holds lane"))?;
+    }
     if let Some(mark) = found.handled() {
         let actor = mark.actor.as_ref().map(|actor| format!(", by {actor}")).unwrap_or_default();
         let note = mark.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();

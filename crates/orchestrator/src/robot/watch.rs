@@ -13,6 +13,8 @@ use super::process::{Line, Next, Process};
 const GRACE: Duration = Duration::from_secs(5);
 /// How long to wait for a killed group to exit.
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long before the ledger's deadline a process is killed, so that it has gone when the job is retried.
+const DEADLINE_MARGIN: Duration = Duration::from_millis(250);
 /// An upper bound on stopping a group and collecting its output.
 pub(crate) const STOPPING: Duration = Duration::from_secs(8);
 
@@ -61,7 +63,10 @@ pub(super) struct Watch<'a, O> {
     /// Receives each line of output.
     pub(super) output: &'a mut (dyn FnMut(&Line) + Send),
     pub(super) orders: &'a mut O,
+    /// The jobdef's timeout, after which the process gets the grace period.
     pub(super) timeout: Option<Span>,
+    /// The ledger's timeout, by which the process must be gone.
+    pub(super) deadline: Option<Span>,
 }
 
 impl<O: Orders> Watch<'_, O> {
@@ -69,6 +74,8 @@ impl<O: Orders> Watch<'_, O> {
     /// and the claim is kept during the grace period.
     pub(super) async fn until_the_end(mut self, process: &mut Process) -> Result<Watched> {
         let limit = self.timeout.map(|limit| (Instant::now() + limit.to_std(), limit));
+        let before = |limit: Duration| Instant::now() + limit.saturating_sub(DEADLINE_MARGIN.min(limit / 10));
+        let mut deadline = self.deadline.map(|limit| (before(limit.to_std()), limit));
         let mut stop: Option<Stop> = None;
         let mut kill_at: Option<Instant> = None;
         let mut last_words = None;
@@ -78,6 +85,10 @@ impl<O: Orders> Watch<'_, O> {
                 biased;
                 order = self.orders.next() => order,
                 limit = expiry(limit), if stop.is_none() => Order::Stop(Stop::TimedOut(limit)),
+                limit = expiry(deadline) => {
+                    deadline = None;
+                    Order::Kill(Stop::TimedOut(limit))
+                }
                 () = at(kill_at) => {
                     kill_at = None;
                     process.kill();
@@ -121,6 +132,7 @@ impl<O: Orders> Watch<'_, O> {
         if stop.is_some() {
             // The leader has exited. The rest of the group gets the remaining grace period.
             let end = kill_at.unwrap_or_else(Instant::now);
+            let end = deadline.map_or(end, |(at, _)| at.min(end));
             while let Some(line) = process.line_of_group(end).await {
                 self.keep(&line, &mut last_words);
             }

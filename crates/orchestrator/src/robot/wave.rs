@@ -63,7 +63,10 @@ async fn run_process(
             first_error.get_or_insert_with(|| format!("; a line was not a settlement: {error}"));
         }
     };
-    let worked = work.watch(&mut process, &scratch, orders, &mut output).await?;
+    // The process may run until the last deadline. The ledger enforces the earlier ones.
+    let deadline =
+        jobs.iter().map(|job| job.standing.timeout()).collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max());
+    let worked = work.watch(&mut process, &scratch, deadline, orders, &mut output).await?;
     let unanswered = |cause: &str| {
         let message =
             format!("the processor did not answer for this item{cause}{}", first_error.as_deref().unwrap_or_default());
@@ -78,6 +81,9 @@ async fn run_process(
     log.finish().await;
     let default = match worked {
         Worked::Stopped(_) => return Ok(ControlFlow::Break(())),
+        Worked::Ended(Outcome::Failed(failure)) if deadline.is_some() && failure.code.as_deref() == Some("timeout") => {
+            Outcome::Failed(failure)
+        }
         Worked::Ended(Outcome::Failed(failure)) => unanswered(&format!(": {}", failure.message)),
         Worked::Ended(_) => unanswered(""),
     };

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use acta_core::store::Outcome;
-use acta_core::{Job, Json, Label, Namespace};
+use acta_core::{Job, Json, Label, Namespace, Span};
 use acta_store::internal::health::Health;
 use anyhow::Context;
 use anyhow::Result;
@@ -98,7 +98,7 @@ impl Work<'_> {
                 printer.live(&line.text);
             }
         };
-        let worked = self.watch(&mut process, &scratch, orders, &mut output).await?;
+        let worked = self.watch(&mut process, &scratch, job.standing.timeout(), orders, &mut output).await?;
         if matches!(worked, Worked::Ended(Outcome::Failed(_))) {
             watch::clear(&mut process).await;
         }
@@ -110,11 +110,12 @@ impl Work<'_> {
         &self,
         process: &mut Process,
         scratch: &Scratch,
+        deadline: Option<Span>,
         orders: &mut impl Orders,
         output: &mut (dyn FnMut(&Line) + Send),
     ) -> Result<Worked> {
         let timeout = self.jobdef.timeout.map(|limit| limit.0);
-        let watched = Watch { output, orders, timeout }.until_the_end(process).await?;
+        let watched = Watch { output, orders, timeout, deadline }.until_the_end(process).await?;
         Ok(match watched.stop {
             Some(Stop::TimedOut(_)) | None => {
                 Worked::Ended(outcome_of(&watched.ending, scratch.read().await, watched.last_words.as_deref()))

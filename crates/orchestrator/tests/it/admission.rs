@@ -170,3 +170,26 @@ fn a_file_ledger_whose_shape_has_changed_asks_for_a_newer_release() {
     });
     assert!(block_on(store.check_writable()).unwrap_err().is_not_admitted());
 }
+
+#[test]
+fn job_controls_wait_until_older_releases_are_shut_out() {
+    for fixture in PROVIDERS.map(Fixture::on) {
+        fixture.put("q", "1");
+        set_format(&fixture, NOW, NOW - 1);
+        let lines = [
+            "queues set --queue q --timeout 1m",
+            "queues set --queue q --on-lane-failure hold",
+            "queues set --queue q --fair-by /tenant",
+            "buildout add --queue q --timeout 1m",
+            "buildout add --queue q --key k --unique --on-duplicate replace",
+        ];
+        for line in lines {
+            let refused = fixture.run(&line.split(' ').collect::<Vec<_>>());
+            assert!(refused.code == Some(5) && refused.err.contains("migrate --finalize"), "{line}: {refused:?}");
+        }
+        fixture.ok("migrate --finalize");
+        for line in lines {
+            fixture.ok(line);
+        }
+    }
+}

@@ -65,6 +65,18 @@ fn the_guides_run_in_an_empty_folder() {
 }
 
 #[test]
+fn the_recipes_for_job_controls_run_on_every_provider() {
+    for fixture in PROVIDERS.map(Fixture::on) {
+        let url = fixture.database_url().unwrap_or_default();
+        check_page(
+            "docs/CONTROLS.md",
+            fixture.path(),
+            &[("TS_QUEUE_PROVIDER", fixture.provider()), ("DATABASE_URL", &url)],
+        );
+    }
+}
+
+#[test]
 fn the_invoice_example_prints_what_its_readme_shows() {
     for fixture in PROVIDERS.map(Fixture::on) {
         let (examples, url) = (fixture.path().join("examples"), fixture.database_url().unwrap_or_default());

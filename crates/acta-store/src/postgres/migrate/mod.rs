@@ -41,6 +41,8 @@ pub(super) static RELEASE: Release = Release {
         query!("postgres/functions/recover"),
         query!("postgres/functions/claim"),
         query!("postgres/functions/limits"),
+        query!("postgres/functions/turns"),
+        query!("postgres/functions/debounce"),
         query!("postgres/functions/settle"),
         query!("postgres/functions/report"),
         query!("postgres/functions/admin"),

@@ -48,9 +48,14 @@
 \set LANE_KEPT_FOR        10000
 \set TURN_INTERVAL        2000
 \set MARK_INTERVAL        10000
+\set CONTROLS_FORMAT      5
 \set LEDGER_LOCK          1633907809
 \set RECORD_LOCK          1633907810
 \set CLAIM_LOCK           1633907811
+
+-- The outcome of an attempt that has passed its deadline, which a held job has in `wait_until` (acta-core: rules::timeouts).
+\set TIMED_OUT            the attempt did not finish within its timeout
+\set TIMED_OUT_MARK       (acta._digest('["failed","system","{TIMED_OUT}","timeout",null,null]') >> 4)
 
 -- Conditions on a row `s` of acta.standing. Those from IS_FRESH on repeat the predicate of an index.
 \set IS_HELD              s.state IN ({CLAIMED}, {RUNNING})

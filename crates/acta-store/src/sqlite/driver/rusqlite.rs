@@ -4,14 +4,14 @@ use std::future::Future;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use acta_core::store::{Enqueued, JobBatch};
-use acta_core::{Definition, Error, Result};
+use acta_core::store::{Enqueued, JobBatch, Settlement};
+use acta_core::{Definition, Error, Namespace, Result};
 use rusqlite::types::ValueRef;
 use rusqlite::{Row, Transaction};
 
 use super::of_caller;
 use crate::SqliteStore;
-use crate::sqlite::caller::{self, SqlExecutor, Value};
+use crate::sqlite::caller::{self, Request, SqlExecutor, Value};
 use crate::sqlite::codec::{self, Cell};
 use crate::sqlite::connection::Statement;
 
@@ -26,11 +26,21 @@ impl SqliteStore {
         enqueue: &JobBatch,
         definition: Option<&Definition>,
     ) -> Result<Vec<Enqueued>> {
+        self.run_on(transaction, Request::Enqueue(enqueue, definition))
+    }
+
+    /// Applies a settlement whose outcome is a success.
+    #[doc(hidden)]
+    pub fn complete_on(&self, transaction: &Transaction<'_>, queue: &Namespace, success: &Settlement) -> Result<()> {
+        self.run_on(transaction, Request::Complete(queue, success)).map(drop)
+    }
+
+    fn run_on(&self, transaction: &Transaction<'_>, request: Request<'_>) -> Result<Vec<Enqueued>> {
         let place = self.path().display().to_string();
         let command = |sql| transaction.execute_batch(sql).map_err(|error| translate(&place, &error));
         command("SAVEPOINT acta_enqueue")?;
         let mut executor = Connection { transaction, place: &place };
-        let added = at_once(caller::enqueue(&mut executor, (self.path(), &self.environment), enqueue, definition));
+        let added = at_once(caller::run(&mut executor, (self.path(), &self.environment), request));
         if added.is_err() && !transaction.is_autocommit() {
             command("ROLLBACK TO acta_enqueue")?;
         }

@@ -2,17 +2,17 @@
 
 use std::future::Future;
 
-use acta_core::store::{Enqueued, JobBatch};
-use acta_core::{Definition, Error, Result};
+use acta_core::store::{Enqueued, JobBatch, Settlement};
+use acta_core::{Definition, Error, Namespace, Result};
 use sqlx::sqlite::{SqliteConnection, SqliteRow};
 use sqlx::{Connection as _, Row as _, TypeInfo as _, ValueRef as _};
 
 use super::of_caller;
+use crate::Opened;
 use crate::caller::{Caller, Sealed};
-use crate::sqlite::caller::{self, SqlExecutor, Value};
+use crate::sqlite::caller::{self, Request, SqlExecutor, Value};
 use crate::sqlite::codec::Cell;
 use crate::sqlite::connection::Statement;
-use crate::{Opened, SqliteStore};
 
 impl Sealed for SqliteConnection {}
 
@@ -23,26 +23,23 @@ impl Caller for SqliteConnection {
         enqueue: &JobBatch,
         definition: Option<&Definition>,
     ) -> Result<Vec<Enqueued>> {
-        match ledger {
-            Opened::Sqlite(store) => enqueue_on(store, self, enqueue, definition).await,
-            #[allow(unreachable_patterns, reason = "with other features there are others")]
-            _ => Err(Opened::is_elsewhere("SQLite")),
-        }
+        run_on(ledger, self, Request::Enqueue(enqueue, definition)).await
+    }
+
+    async fn complete(&mut self, ledger: &Opened, queue: &Namespace, success: &Settlement) -> Result<()> {
+        run_on(ledger, self, Request::Complete(queue, success)).await.map(drop)
     }
 }
 
-async fn enqueue_on(
-    store: &SqliteStore,
-    connection: &mut SqliteConnection,
-    enqueue: &JobBatch,
-    definition: Option<&Definition>,
-) -> Result<Vec<Enqueued>> {
+async fn run_on(ledger: &Opened, connection: &mut SqliteConnection, request: Request<'_>) -> Result<Vec<Enqueued>> {
+    #[allow(irrefutable_let_patterns, reason = "with other features there are others")]
+    let Opened::Sqlite(store) = ledger else { return Err(Opened::is_elsewhere("SQLite")) };
     let place = store.path().display().to_string();
     let to_error = |error: sqlx::Error| translate(&place, &error);
     // A savepoint in the caller's transaction, also rolled back if the future is dropped.
     let mut inner = connection.begin().await.map_err(to_error)?;
     let mut executor = Connection { raw: &mut inner, place: &place };
-    match caller::enqueue(&mut executor, (store.path(), &store.environment), enqueue, definition).await {
+    match caller::run(&mut executor, (store.path(), &store.environment), request).await {
         Ok(added) => inner.commit().await.map(|()| added).map_err(to_error),
         Err(error) => {
             // If the rollback fails too, there is nothing left to undo.

@@ -11,6 +11,11 @@ use crate::sqlite::connection::{Statement, statement};
 
 /// The numbers of the definitions whose candidates are wanted.
 fn names_to_scan(rows: &mut SqlRows<'_, '_>, names: Option<&[Name]>) -> Result<Vec<i64>> {
+    numbers_of(rows, names, statement!("next_ready_name"))
+}
+
+/// The numbers of these names, or of all that `next` steps through.
+fn numbers_of(rows: &mut SqlRows<'_, '_>, names: Option<&[Name]>, next: Statement) -> Result<Vec<i64>> {
     if let Some(names) = names {
         let mut numbers = Vec::with_capacity(names.len());
         for name in names {
@@ -22,11 +27,16 @@ fn names_to_scan(rows: &mut SqlRows<'_, '_>, names: Option<&[Name]>) -> Result<V
     }
     let mut numbers = Vec::new();
     let mut last = -1;
-    while let Some(next) = rows.session.db.first(statement!("next_ready_name"), (rows.ns, last), |row| row.get(0))? {
-        numbers.push(next);
-        last = next;
+    while let Some(number) = rows.session.db.first(next, (rows.ns, last), |row| row.get(0))? {
+        numbers.push(number);
+        last = number;
     }
     Ok(numbers)
+}
+
+pub(super) fn parked_lines(rows: &mut SqlRows<'_, '_>, names: Option<&[Name]>) -> Result<Vec<i64>> {
+    rows.flush()?;
+    numbers_of(rows, names, statement!("next_parked_name"))
 }
 
 fn payload_bytes((_, _, job): &(u64, JobState, Identity)) -> usize {

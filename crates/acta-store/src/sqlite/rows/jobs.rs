@@ -43,25 +43,8 @@ pub(super) fn identity(rows: &mut SqlRows<'_, '_>, statement: Statement, row: u6
 }
 
 pub(in crate::sqlite) fn detail(db: &Db, row: u64, with_output: bool) -> Result<Detail> {
-    let read = |row: &Row<'_>| {
-        Ok((
-            row.get::<_, Option<String>>(0)?,
-            row.get::<_, Option<String>>(1)?,
-            codec::instant(row, 2)?,
-            row.get::<_, Option<String>>(3)?,
-            row.get::<_, Option<String>>(4)?,
-        ))
-    };
-    let found = db.first(statement!("detail"), (row.cast_signed(), with_output), read)?;
-    let Some((wait, progress, started_at, output, exception)) = found else { return Ok(Detail::default()) };
-    let unfit = |error: &dyn std::fmt::Display| db.unreadable(&format!("details of row {row}"), error);
-    Ok(Detail {
-        wait: wait.map(|name| Name::new("signal", &name)).transpose().map_err(|error| unfit(&error))?,
-        progress,
-        started_at,
-        output: output.map(Json::trusted),
-        exception: exception.map(|text| serde_json::from_str(&text)).transpose().map_err(|error| unfit(&error))?,
-    })
+    let found = db.first(statement!("detail"), (row.cast_signed(), with_output), |row| Ok(codec::detail(row)))?;
+    Ok(found.transpose().map_err(|error| db.unreadable(&format!("details of row {row}"), error))?.unwrap_or_default())
 }
 
 pub(super) fn save_detail(rows: &mut SqlRows<'_, '_>, row: u64, detail: &Detail) -> Result<()> {

@@ -26,7 +26,7 @@ fn key_or_derived(
     stored: Option<String>,
     config: &QueueConfig,
 ) -> Result<Option<String>> {
-    if let Some(key) = stored {
+    if let Some(key) = stored.filter(|key| !key.starts_with(internal::TURN_PREFIX)) {
         return Ok((!key.is_empty()).then_some(key));
     }
     let job = if internal::has_partitions(config) { rows.identity(row)? } else { rows.outline(row)? };

@@ -14,6 +14,7 @@ use acta_core::job::{LaneNumber, Tally};
 use acta_core::limit::Throttle;
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use acta_core::stats::{Flow, Minute, Registered};
+use acta_core::store::{Record, RecordKind};
 use acta_core::{
     Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, QueueConfig, Result, Timestamp,
 };
@@ -22,7 +23,7 @@ use rusqlite::Row;
 use crate::sqlite::codec::NamespaceNumber;
 use crate::sqlite::connection::{Statement, statement};
 use crate::sqlite::session::Session;
-use crate::sqlite::{codec, stats};
+use crate::sqlite::{codec, records, stats};
 
 /// One namespace inside one transaction.
 pub(super) struct SqlRows<'s, 'a> {
@@ -116,6 +117,37 @@ impl Rows for SqlRows<'_, '_> {
         limits::unpark(self)
     }
 
+    fn parked_lines(&mut self, names: Option<&[Name]>) -> Result<Vec<i64>> {
+        candidates::parked_lines(self, names)
+    }
+
+    fn next_parked_key(&mut self, line: i64, from: &str) -> Result<Option<String>> {
+        self.session.db.first(statement!("next_parked_key"), (self.ns, line, from), |row| row.get(0))
+    }
+
+    fn next_parked(
+        &mut self,
+        now: Timestamp,
+        line: i64,
+        key: &str,
+        after: (u8, u64),
+    ) -> Result<Option<(u64, JobState)>> {
+        let params = (self.ns, line, key, after.0, after.1.cast_signed(), now.as_millis());
+        self.one_state(statement!("next_parked_job"), params)
+    }
+
+    fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {
+        Ok(records::list(self.session.db, kind.name(), Some(key), now)?.pop())
+    }
+
+    fn save_shared(&mut self, record: Record) -> Result<()> {
+        records::put(self.session.db, &record)
+    }
+
+    fn format(&mut self) -> Result<acta_core::Format> {
+        self.session.memory.format.map_or_else(|| crate::sqlite::migrate::format(self.session.db), Ok)
+    }
+
     fn claims_in_rounds(&self) -> bool {
         true
     }
@@ -193,6 +225,7 @@ impl Rows for SqlRows<'_, '_> {
     }
 
     fn save_payload(&mut self, row: u64, payload: &Json) -> Result<()> {
+        self.session.db.execute(statement!("unpark_job"), [row.cast_signed()])?;
         self.session.db.execute(statement!("save_payload"), (row.cast_signed(), payload.as_str())).map(drop)
     }
 
@@ -337,6 +370,19 @@ impl Rows for SqlRows<'_, '_> {
 
     fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
         self.one_state(statement!("lane_next"), [number.0.cast_signed()])
+    }
+
+    fn lane_holder(&mut self, lane: &Label) -> Result<Option<(u64, JobState)>> {
+        self.one_state(statement!("lane_holder"), (self.ns, lane.as_str()))
+    }
+
+    fn save_lane_holder(&mut self, lane: &Label, row: Option<u64>) -> Result<()> {
+        let params = (self.ns, lane.as_str(), row.map(u64::cast_signed));
+        self.session.db.execute(statement!("save_lane_holder"), params).map(drop)
+    }
+
+    fn save_lane_name(&mut self, row: u64, lane: &Label) -> Result<()> {
+        self.session.db.execute(statement!("save_lane_name"), (row.cast_signed(), lane.as_str())).map(drop)
     }
 
     fn key(&mut self, key: &Label) -> Result<Option<KeyRecord>> {

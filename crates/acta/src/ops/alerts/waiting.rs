@@ -132,6 +132,7 @@ fn obstacle(lane: &LaneView, now: Timestamp) -> Option<String> {
     let head = lane.head.as_ref().filter(|_| lane.live > 1)?;
     Some(match (head.state, head.until) {
         _ if lane.paused => "The lane is paused".into(),
+        (State::Failed, _) => "Its head has failed and holds the lane".into(),
         _ if head.paused => "Its head is paused".into(),
         (State::Waiting, _) => "Its head is waiting for a signal".into(),
         (State::Scheduled, Some(at)) if at.since_ms(now) > SHORT_DELAY_MS => {

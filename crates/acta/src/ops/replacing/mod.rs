@@ -5,7 +5,7 @@ mod changes;
 use std::collections::{BTreeMap, HashSet};
 
 use acta_core::policy::MAX_BYTES_PER_CALL;
-use acta_core::store::{Amendment, JobQuery, JobSpec};
+use acta_core::store::{Amendment, JobQuery, JobSpec, Restart};
 use acta_core::{Error, JobId, Label, Result, State, Timestamp};
 use futures_util::future::try_join_all;
 
@@ -225,7 +225,7 @@ impl Queue {
             let batch;
             (batch, rest) = rest.split_at(fitting.count().max(1));
             let jobs = batch.iter().map(|(_, id, payload, fence)| {
-                (id.clone(), Amendment::Correct { payload: payload.clone(), fence: Some(*fence) })
+                (id.clone(), Amendment::Restart(Restart::with_payload(payload.clone()).at_fence(Some(*fence))))
             });
             for ((index, id, ..), result) in
                 batch.iter().zip(self.ledger.jobs().amend(&self.namespace, jobs.collect()).await?)

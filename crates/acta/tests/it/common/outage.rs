@@ -8,10 +8,11 @@ use std::sync::{Arc, Mutex};
 use acta_core::explain::{Explanation, LaneView};
 use acta_core::history::Entry;
 use acta_core::store::{
-    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found, Heartbeats,
-    Hold, JobFilter, LaneFilter, Mark, Operated, Operation, Overview, Page, QueueFilter, Report, SettleAnswer, Wave,
+    Amendments, Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found,
+    Heartbeats, Hold, JobBatch, JobFilter, LaneFilter, Mark, Operated, Operation, Overview, Page, QueueFilter, Report,
+    SettleAnswer, Wave,
 };
-use acta_core::{Error, JobId, Json, Label, Namespace, Result, Store};
+use acta_core::{Error, Format, JobId, Json, Label, Namespace, Result, Store};
 use async_trait::async_trait;
 use tokio::sync::watch;
 
@@ -80,6 +81,18 @@ impl Outage {
 impl Store for Outage {
     async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>> {
         self.call("enqueue", self.store.enqueue(enqueue)).await
+    }
+
+    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
+        self.call("enqueue", self.store.add(batch)).await
+    }
+
+    async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
+        self.call("amend", self.store.amend(amendments)).await
+    }
+
+    async fn format(&self) -> Result<Format> {
+        self.store.format().await
     }
 
     async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>> {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use acta::{Enqueued, Job, Ledger, Result, State, Wake};
+use acta::{Context, Enqueued, Job, Ledger, Result, State, Wake};
 use acta_core::store::copy;
 use deadpool_postgres::{Manager, Pool};
 use sqlx::postgres::{PgPool, Postgres};
@@ -59,6 +59,14 @@ impl Shop for Sqlx {
     async fn enqueue_many(&mut self, ledger: &Ledger, jobs: &[Ship]) -> Result<(Vec<Enqueued>, Wake)> {
         ledger.enqueue_many_in(&mut **self.transaction(), jobs).await
     }
+
+    async fn debounce(&mut self, ledger: &Ledger, job: &Ship) -> Result<(Enqueued, Wake)> {
+        super::controls::debounced(ledger, job).enqueue_in(&mut **self.transaction()).await
+    }
+
+    async fn complete(&mut self, ledger: &Ledger, context: &Context) -> Result<()> {
+        ledger.complete_in(&mut **self.transaction(), context, "shipped").await
+    }
 }
 
 /// A plain client that manages its transaction with SQL statements.
@@ -112,6 +120,14 @@ impl Shop for Tokio {
 
     async fn enqueue_many(&mut self, ledger: &Ledger, jobs: &[Ship]) -> Result<(Vec<Enqueued>, Wake)> {
         ledger.enqueue_many_in(&mut self.client, jobs).await
+    }
+
+    async fn debounce(&mut self, ledger: &Ledger, job: &Ship) -> Result<(Enqueued, Wake)> {
+        super::controls::debounced(ledger, job).enqueue_in(&mut self.client).await
+    }
+
+    async fn complete(&mut self, ledger: &Ledger, context: &Context) -> Result<()> {
+        ledger.complete_in(&mut self.client, context, "shipped").await
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use acta::{Enqueued, Job, Ledger, Result, Wake};
+use acta::{Context, Enqueued, Job, Ledger, Result, Wake};
 use rusqlite::{Connection, Transaction, TransactionBehavior};
 use sqlx::sqlite::{Sqlite, SqliteConnectOptions, SqlitePool};
 
@@ -58,6 +58,14 @@ impl Shop for Sqlx {
     async fn enqueue_many(&mut self, ledger: &Ledger, jobs: &[Ship]) -> Result<(Vec<Enqueued>, Wake)> {
         ledger.enqueue_many_in(&mut **self.transaction(), jobs).await
     }
+
+    async fn debounce(&mut self, ledger: &Ledger, job: &Ship) -> Result<(Enqueued, Wake)> {
+        super::controls::debounced(ledger, job).enqueue_in(&mut **self.transaction()).await
+    }
+
+    async fn complete(&mut self, ledger: &Ledger, context: &Context) -> Result<()> {
+        ledger.complete_in(&mut **self.transaction(), context, "shipped").await
+    }
 }
 
 pub(crate) struct Rusqlite {
@@ -100,6 +108,14 @@ impl Shop for Rusqlite {
 
     async fn enqueue_many(&mut self, ledger: &Ledger, jobs: &[Ship]) -> Result<(Vec<Enqueued>, Wake)> {
         ledger.blocking_enqueue_many_in(self.open.as_ref().unwrap(), jobs)
+    }
+
+    async fn debounce(&mut self, ledger: &Ledger, job: &Ship) -> Result<(Enqueued, Wake)> {
+        super::controls::debounced(ledger, job).blocking_enqueue_in(self.open.as_ref().unwrap())
+    }
+
+    async fn complete(&mut self, ledger: &Ledger, context: &Context) -> Result<()> {
+        ledger.blocking_complete_in(self.open.as_ref().unwrap(), context, "shipped")
     }
 }
 

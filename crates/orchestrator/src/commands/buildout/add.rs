@@ -113,6 +113,9 @@ fn flags(args: &AddArgs) -> Result<NewItem> {
         priority: args.priority,
         name: args.name.clone(),
         scheduled_at: args.scheduled_at.clone(),
+        timeout: args.timeout.clone(),
+        on_duplicate: args.on_duplicate,
+        max_delay: args.max_delay.clone(),
         ..NewItem::default()
     })
 }

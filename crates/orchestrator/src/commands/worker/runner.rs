@@ -38,14 +38,13 @@ impl Runner {
             lost: job.standing.lost_leases,
             of,
         });
-        let outcome = self.attempt(jobdef, &context).await.unwrap_or_else(|error| {
+        let _returning = Returning { runner: self, ticket: ticket.clone() };
+        self.attempt(jobdef, &context).await.unwrap_or_else(|error| {
             // A local error costs no attempt: the job may succeed on another machine.
             let until = context.after(SNOOZE_DELAY);
             self.emit(Notice::Warning(format!("{}: {error:#}; postponed until {until}", ticket.id)));
             Outcome::Snooze(until)
-        });
-        self.emit(Notice::Returned(ticket));
-        outcome
+        })
     }
 
     async fn attempt(&self, jobdef: &Jobdef, context: &Context) -> Result<Outcome> {
@@ -70,6 +69,18 @@ impl Runner {
     fn emit(&self, news: Notice) {
         // The receiver is gone once the worker has stopped.
         let _ = self.news.send(news);
+    }
+}
+
+/// Reports the end of a handler, also of one that the worker drops at its timeout.
+struct Returning<'a> {
+    runner: &'a Runner,
+    ticket: Ticket,
+}
+
+impl Drop for Returning<'_> {
+    fn drop(&mut self) {
+        self.runner.emit(Notice::Returned(self.ticket.clone()));
     }
 }
 

@@ -4,6 +4,7 @@ mod access;
 mod api;
 mod blocking;
 mod connections;
+mod controls;
 mod drains;
 mod failover;
 mod fixing;

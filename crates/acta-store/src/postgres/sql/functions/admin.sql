@@ -13,9 +13,8 @@ DECLARE
 BEGIN
     PERFORM acta._begin(true);
     space := acta._namespace(queue);
-    SELECT array_agg(j.job), array_agg(DISTINCT j.dedup_key) FILTER (WHERE j.dedup_key IS NOT NULL),
-           array_agg(DISTINCT j.lane) FILTER (WHERE j.lane IS NOT NULL)
-    INTO found_jobs, found_keys, found_lanes
+    SELECT array_agg(j.job), array_agg(DISTINCT j.dedup_key) FILTER (WHERE j.dedup_key IS NOT NULL)
+    INTO found_jobs, found_keys
     FROM unnest(rows, ids) i (job, id), acta._find(space.ns, i.job, i.id) j;
     IF found_keys IS NOT NULL AND makes THEN
         INSERT INTO acta.keys AS k (ns, key, id, digest, state)
@@ -24,6 +23,8 @@ BEGIN
     ELSIF found_keys IS NOT NULL THEN
         PERFORM 1 FROM acta.keys k WHERE k.ns = space.ns AND k.key = ANY (found_keys) ORDER BY k.key FOR UPDATE;
     END IF;
+    -- Only now, because an enqueue that has a job's key may give it a lane.
+    SELECT array_agg(DISTINCT j.lane) INTO found_lanes FROM acta.jobs j WHERE j.job = ANY (found_jobs) AND j.lane IS NOT NULL;
     IF found_lanes IS NOT NULL THEN
         SELECT array_agg(n.name) INTO arrived FROM unnest(found_lanes) n (name),
                LATERAL (SELECT FROM acta.standing s WHERE s.ns = space.ns AND s.arriving = n.name COLLATE "C" LIMIT 1) s;

@@ -2,7 +2,7 @@
 
 -- The attributes of a job, with their types for `_members` (acta-core: Attributes).
 CREATE OR REPLACE FUNCTION acta._attribute_kinds() RETURNS jsonb
-LANGUAGE sql IMMUTABLE AS $$ SELECT '{"scheduledAt": "instant"}'::jsonb $$;
+LANGUAGE sql IMMUTABLE AS $$ SELECT '{"scheduledAt": "instant", "timeout": "span", "onDuplicate": "text", "maxDelay": "span"}'::jsonb $$;
 
 -- The stored form of an attribute of the `nth` job, from the text that `_members` has extracted.
 CREATE OR REPLACE FUNCTION acta._attribute(nth bigint, name text, given text) RETURNS jsonb
@@ -88,21 +88,30 @@ CREATE OR REPLACE FUNCTION acta.enqueue(
     queue text, payload json, name text DEFAULT NULL, lane text DEFAULT NULL, priority integer DEFAULT NULL,
     run_at timestamptz DEFAULT NULL, expires_at timestamptz DEFAULT NULL, lease interval DEFAULT NULL, key text DEFAULT NULL,
     dedup_key text DEFAULT NULL, while_live boolean DEFAULT false, max_attempts integer DEFAULT NULL,
-    retryable boolean DEFAULT NULL, backoff json DEFAULT NULL, traceparent text DEFAULT NULL
+    retryable boolean DEFAULT NULL, backoff json DEFAULT NULL, traceparent text DEFAULT NULL, timeout interval DEFAULT NULL,
+    on_duplicate text DEFAULT NULL, max_delay interval DEFAULT NULL
 ) RETURNS TABLE (id text, created boolean, state text, payload_differs boolean)
 LANGUAGE plpgsql
 SET search_path = acta, pg_temp AS $$
 #variable_conflict use_column
+DECLARE
+    attributes text;
 BEGIN
+    IF num_nonnulls(timeout, on_duplicate, max_delay) > 0 THEN
+        PERFORM _demand('timeout', timeout::text, CASE WHEN _interval_ms(timeout) < 1 THEN 'must be greater than zero' END);
+        PERFORM _demand('maxDelay', max_delay::text, CASE WHEN _interval_ms(max_delay) < 0 THEN 'is negative' END);
+        attributes := jsonb_strip_nulls(jsonb_build_object('timeout', _span_text(_interval_ms(timeout)), 'onDuplicate', on_duplicate,
+                                                           'maxDelay', _span_text(_interval_ms(max_delay))));
+    END IF;
     RETURN QUERY
     SELECT e.id, e.created, e.state, e.payload_differs
     FROM _enqueue_checked(queue, '', ARRAY[_json_text(payload)], ARRAY[name], ARRAY[lane], ARRAY[priority], ARRAY[run_at],
                           ARRAY[expires_at], ARRAY[_interval_ms(lease)], ARRAY[key], ARRAY[dedup_key],
                           ARRAY[CASE WHEN while_live THEN true END], ARRAY[max_attempts], ARRAY[retryable],
-                          ARRAY[nullif(_json_text(backoff), 'null')], ARRAY[traceparent], NULL) e;
+                          ARRAY[nullif(_json_text(backoff), 'null')], ARRAY[traceparent], ARRAY[attributes]) e;
 END $$;
 COMMENT ON FUNCTION acta.enqueue(text, json, text, text, integer, timestamptz, timestamptz, interval, text, text, boolean,
-                                 integer, boolean, json, text)
+                                 integer, boolean, json, text, interval, text, interval)
 IS 'Adds a job in the caller''s transaction. The job becomes visible at commit; workers do not wait for it.';
 
 CREATE OR REPLACE FUNCTION acta.enqueue_many(queue text, jobs json)

@@ -29,8 +29,8 @@ BEGIN
     RETURN QUERY
     SELECT w.id, n.path, _state_name(w.state), w.name, w.lane, w.priority::integer, w.payload::json, w.attempts,
            w.max_attempts, w.flags & {NOT_RETRYABLE} = 0, w.fence, w.lost_leases, w.claimed_by, w.key, w.dedup_key, w.flags & {PAUSED} <> 0,
-           w.flags & {CANCEL_REQUESTED} <> 0, w.progress, w.wait, _instant(w.wait_until), _instant(w.created_at), _instant(w.run_at),
-           _instant(w.expires_at), _instant(w.claimed_at), _instant(w.started_at), _instant(w.lease_expires_at),
+           w.flags & {CANCEL_REQUESTED} <> 0, w.progress, w.wait, _instant(CASE WHEN w.state = {WAITING} THEN w.wait_until END),
+           _instant(w.created_at), _instant(w.run_at), _instant(w.expires_at), _instant(w.claimed_at), _instant(w.started_at), _instant(w.lease_expires_at),
            _instant(w.finished_at), w.output::json, w.exception::json
     FROM whole w JOIN namespaces n ON n.ns = w.ns WHERE w.job = at_row AND n.path >= {FIRST_PATH};
 END $$;

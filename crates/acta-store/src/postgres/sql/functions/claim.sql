@@ -76,23 +76,26 @@ END $$;
 --
 -- With `admits`, pending lane members are attached first. That waits for lanes, so the transaction must hold no row yet.
 -- With `receipt`, the claim is recorded under that key, and takes nothing if it has been recorded before.
-CREATE OR REPLACE FUNCTION acta._claim(queue text, robot text, most integer, lease bigint, names text[], admits boolean, now_ms bigint,
-                                       receipt text DEFAULT NULL, in_rounds boolean DEFAULT true)
+CREATE OR REPLACE FUNCTION acta._take(queue text, robot text, most integer, lease bigint, names text[], admits boolean, now_ms bigint,
+                                      receipt text DEFAULT NULL, in_rounds boolean DEFAULT true)
 RETURNS TABLE (
     job bigint, place bigint, priority smallint, lane_number bigint, flags smallint, attempts integer, max_attempts integer,
     fence bigint, lost_leases integer, run_at bigint, expires_at bigint, lease_expires_at bigint, claimed_at bigint,
     retention_ms bigint, id text, name text, lane text, key text, dedup_key text, payload text, created_at bigint,
-    backoff text, lease_ms bigint, traceparent text, attributes text, detail text)
+    backoff text, lease_ms bigint, traceparent text, attributes text, detail text, timeout_at bigint)
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 #variable_conflict use_column
 DECLARE
     space namespaces := _open(queue, required => false);
     default_lease bigint := coalesce(space.lease_ms, _lease_of(queue));
+    default_timeout bigint;
     -- Concurrent claims may lock some of the first candidates, so read more than are wanted.
     reach bigint := most + most / 4 + 8;
     numbers integer[];
     picked tid[];
     limit_keys text[];
+    turn_keys text[];
+    turn_counts integer[];
     seen bigint;
     claimed bigint[];
     has_many_expired boolean;
@@ -109,7 +112,7 @@ BEGIN
         -- The queue may have been paused during the wait.
         space := _open(queue);
     END IF;
-    IF space.policy ? 'limits' OR space.unparking THEN
+    IF space.policy ?| '{limits,fairBy}' OR space.unparking THEN
         PERFORM pg_advisory_xact_lock({CLAIM_LOCK}, space.ns);
         space := _open(queue);
     END IF;
@@ -133,6 +136,12 @@ BEGIN
     IF has_many_expired OR space.unparking THEN
         -- Jobs that other transactions have locked are no reason to repeat at once.
         is_cut_short := has_many_expired IS TRUE OR unparked > 0;
+    ELSIF space.policy ? 'fairBy' THEN
+        IF _park_for_turns(space, numbers, now_ms, in_rounds) THEN
+            is_cut_short := true;
+        ELSE
+            SELECT * INTO picked, limit_keys, turn_keys, turn_counts FROM _pick_in_turns(space, numbers, _audience(queue, names), most, now_ms);
+        END IF;
     ELSIF space.policy ? 'limits' THEN
         SELECT p.picked, p.limit_keys, is_cut_short OR p.has_stopped INTO picked, limit_keys, is_cut_short
         FROM _pick_within_limits(space.ns, space.policy -> 'limits', numbers, most, now_ms, in_rounds) p;
@@ -153,17 +162,21 @@ BEGIN
         IF receipt IS NOT NULL THEN
             claimed := ARRAY(SELECT (SELECT s.job FROM standing s WHERE s.ctid = p) FROM unnest(picked) p);
         END IF;
+        default_timeout := CASE WHEN space.policy ? 'timeout' THEN _span(space.policy ->> 'timeout') END;
         RETURN QUERY
         WITH held AS (
             UPDATE standing s
             SET state = {CLAIMED}, attempts = s.attempts + 1, fence = s.fence + 1, settled = NULL, settled_run_at = NULL,
                 claimed_by = robot, claimed_at = now_ms, flags = s.flags & ~{FRESH}, limit_key = j.limit_key,
-                lease_expires_at = j.until, due_at = j.until
+                lease_expires_at = least(j.until, j.deadline), due_at = least(j.until, j.deadline), wait_until = j.deadline
             FROM (SELECT p.*, j.*, sum(octet_length(j.payload)) OVER (ROWS UNBOUNDED PRECEDING) - octet_length(j.payload) AS bytes_before
                   FROM unnest(picked, limit_keys) p (at, limit_key) CROSS JOIN LATERAL (
                       SELECT j.*, least({MAX_TIME}, now_ms + coalesce(lease, j.lease_ms,
                           ((SELECT jsonb_object_agg(n.name, n.lease_ms) FROM names n WHERE n.lease_ms IS NOT NULL) ->> j.name)::bigint,
-                          default_lease)) AS until
+                          default_lease)) AS until,
+                          now_ms + coalesce(CASE WHEN strpos(j.attributes, '"timeout"') > 0 THEN _span_of(j.attributes::json ->> 'timeout') END,
+                          ((SELECT jsonb_object_agg(n.name, n.timeout_ms) FROM names n WHERE n.timeout_ms IS NOT NULL) ->> j.name)::bigint,
+                          default_timeout) AS deadline
                       FROM jobs j WHERE j.job = (SELECT o.job FROM standing o WHERE o.ctid = p.at) LIMIT 1) j) j
             WHERE s.ctid = j.at AND j.bytes_before < {MAX_BYTES}
             RETURNING s.job, s.place, s.priority, s.lane, s.flags, s.attempts, s.max_attempts, s.fence, s.lost_leases, s.run_at,
@@ -171,7 +184,7 @@ BEGIN
                       j.payload, j.created_at, j.backoff, j.lease_ms, j.traceparent, j.attributes,
                       CASE WHEN s.flags & {HAS_DETAILS} <> 0 THEN (
                           SELECT json_build_array(d.wait, d.progress, d.started_at, d.output, d.exception)::text
-                          FROM details d WHERE d.job = s.job) END
+                          FROM details d WHERE d.job = s.job) END, s.wait_until
         ), counted AS (
             -- From ready to claimed, with the waits of the jobs that are claimed for the first time.
             INSERT INTO changes (ns, at, amounts, measures)
@@ -184,6 +197,9 @@ BEGIN
         GET DIAGNOSTICS taken = ROW_COUNT;
         IF limit_keys IS NOT NULL THEN
             PERFORM _charge(space.ns, space.policy -> 'limits', limit_keys[1:taken], now_ms);
+        END IF;
+        IF turn_keys IS NOT NULL THEN
+            PERFORM _save_turns(_audience(queue, names), turn_keys[1:taken], turn_counts[1:taken], now_ms);
         END IF;
         IF receipt IS NOT NULL THEN
             PERFORM _keep_receipt(receipt, claimed[1:taken], now_ms);

@@ -27,6 +27,7 @@ LANGUAGE plpgsql AS $$
 BEGIN
     RAISE EXCEPTION USING
         ERRCODE = CASE code WHEN 'missing' THEN 'ACTA2' WHEN 'lost' THEN 'ACTA3' WHEN 'refused' THEN 'ACTA4'
+                            WHEN 'unfinalized' THEN 'ACTA4'
                             WHEN 'closed' THEN 'ACTA5' WHEN 'isolation' THEN 'ACTA6' WHEN 'format' THEN 'ACTA7' ELSE 'ACTA1' END,
         MESSAGE = message,
         DETAIL = json_strip_nulls(json_build_object('code', code, 'what', what, 'given', given, 'existing', existing,

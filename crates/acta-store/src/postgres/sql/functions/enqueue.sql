@@ -118,15 +118,26 @@ BEGIN
         FROM numbered WINDOW w AS (PARTITION BY key ORDER BY nth) ORDER BY nth);
 END $$;
 
+-- Locks these keys, and returns how many of them are new. If that is their number, no job is a duplicate.
+CREATE OR REPLACE FUNCTION acta._lock_keys(of_ns integer, dedup_keys text[], OUT new_keys integer)
+LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO acta.keys AS k (ns, key, id, digest, state)
+    SELECT DISTINCT of_ns, d COLLATE "C", '', 0, 0 FROM unnest(dedup_keys) d WHERE d IS NOT NULL ORDER BY 2
+    ON CONFLICT (ns, key) DO UPDATE SET digest = k.digest WHERE false;
+    GET DIAGNOSTICS new_keys = ROW_COUNT;
+END $$;
+
 -- Adds jobs, all or none, and returns one row each, in order. The arrays are parallel; one that no job uses may be null.
 --
 -- `own`: the transaction ends with this call. Otherwise no lane is locked, and laned jobs stay pending until the next call
 -- on their lane. `are_free`: the caller knows that the deduplication keys are free and stores them itself.
+-- `is_debounced`: the jobs that these replace have been dealt with.
 CREATE OR REPLACE FUNCTION acta._enqueue(
     queue text, own boolean, payloads text[], names text[], lanes text[], priorities smallint[], run_ats bigint[],
     expiries bigint[], leases bigint[], keys text[], dedup_keys text[], while_live boolean[], budgets integer[],
     retryables boolean[], backoffs text[], traceparents text[], attribute_sets text[], now_ms bigint, stems text[],
-    are_free boolean DEFAULT false
+    are_free boolean DEFAULT false, is_debounced boolean DEFAULT false
 ) RETURNS TABLE (id text, created boolean, state smallint, payload_differs boolean)
 LANGUAGE plpgsql {STABLE_PLANS} AS $$
 #variable_conflict use_column
@@ -134,6 +145,7 @@ DECLARE
     has_begun boolean := _begin(own);
     space namespaces := _ensure_namespace(queue);
     default_attempts integer := least(coalesce((space.policy ->> 'maxAttempts')::bigint, _attempts_of(queue)), 2147483647);
+    fair_by text := CASE WHEN own THEN space.policy ->> 'fairBy' END;
     named record;
     new_keys integer;
     duplicates answered[];
@@ -156,13 +168,15 @@ BEGIN
         PERFORM _check_jobs((_family(queue)).has_priority, names, priorities, budgets, leases);
     END IF;
 
+    IF attribute_sets IS NOT NULL AND NOT is_debounced AND _check_attributes(attribute_sets, dedup_keys) THEN
+        RETURN QUERY SELECT * FROM _enqueue_replacing(space, own, payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys,
+                                                      while_live, budgets, retryables, backoffs, traceparents, attribute_sets, now_ms, stems);
+        RETURN;
+    END IF;
+
     -- Lock keys, then names, then lanes.
     IF NOT are_free AND array_remove(dedup_keys, NULL) <> '{}' THEN
-        -- Existing keys are only locked. If the statement writes a row for every key, no job is a duplicate.
-        INSERT INTO keys AS k (ns, key, id, digest, state)
-        SELECT DISTINCT space.ns, d COLLATE "C", '', 0, 0 FROM unnest(dedup_keys) d WHERE d IS NOT NULL ORDER BY 2
-        ON CONFLICT (ns, key) DO UPDATE SET digest = k.digest WHERE false;
-        GET DIAGNOSTICS new_keys = ROW_COUNT;
+        new_keys := _lock_keys(space.ns, dedup_keys);
     END IF;
     IF new_keys < cardinality(array_remove(dedup_keys, NULL)) THEN
         now_ms := _now(now_ms);
@@ -216,14 +230,15 @@ BEGIN
         ORDER BY 2, 3 ON CONFLICT DO NOTHING
     ), added AS (
         INSERT INTO standing (job, place, lane, arriving, run_at, expires_at, due_at, retention_ms, ns, name, max_attempts, state, priority,
-                              generation, flags)
+                              generation, limit_key, flags)
         SELECT job, job, lane_number, CASE WHEN NOT own THEN lane END, run_at, expires_at,
                least(CASE WHEN state = {SCHEDULED} THEN run_at END, expires_at), retention_ms, space.ns, number, max_attempts, state, priority,
-               space.generation, CASE WHEN retryable THEN 0 ELSE {NOT_RETRYABLE} END
+               space.generation, CASE WHEN fair_by IS NOT NULL AND state = {READY} THEN _turn_key(fair_by, priority, payload) END,
+               CASE WHEN retryable THEN 0 ELSE {NOT_RETRYABLE} END
                | CASE WHEN dedup_key IS NULL THEN 0 WHEN is_while_live THEN {KEY_WHILE_LIVE} ELSE {KEY_KEPT} END
                | CASE WHEN lane_paused AND state <> {BLOCKED} THEN {LANE_PAUSED} ELSE 0 END
                -- Logical replication copies watermarks but not sequences, so a new job can be below one.
-               | CASE WHEN own AND state = {READY} AND job >= (SELECT coalesce(max(l.floor), 0) FROM lines l WHERE l.ns = space.ns)
+               | CASE WHEN own AND fair_by IS NULL AND state = {READY} AND job >= (SELECT coalesce(max(l.floor), 0) FROM lines l WHERE l.ns = space.ns)
                       THEN {FRESH} ELSE 0 END
         FROM new
     )

@@ -126,6 +126,21 @@ BEGIN
     RETURN has_stopped;
 END $$;
 
+-- Makes the jobs whose attempt has failed for good hold their lanes (acta-core: rules::lane_holds). Returns the other moves.
+CREATE OR REPLACE FUNCTION acta._hold_lanes(moves acta.transition[]) RETURNS acta.transition[]
+LANGUAGE plpgsql AS $$
+DECLARE
+    holders bigint[] := ARRAY(
+        SELECT m.job FROM unnest(moves) m WHERE m.to_state = {FAILED} AND m.from_state IN ({CLAIMED}, {RUNNING}) AND m.lane IS NOT NULL);
+BEGIN
+    IF holders = '{}' THEN
+        RETURN moves;
+    END IF;
+    UPDATE acta.standing s SET prune_at = NULL WHERE s.job = ANY (holders);
+    UPDATE acta.lanes l SET held_by = m.job FROM unnest(moves) m WHERE l.lane = m.lane AND m.job = ANY (holders);
+    RETURN ARRAY(SELECT m FROM unnest(moves) m WHERE m.job <> ALL (holders));
+END $$;
+
 -- Takes the jobs that ended out of their lanes, and promotes the next member where a head ended. A head's flag says
 -- whether its lane is paused.
 --
@@ -136,6 +151,7 @@ LANGUAGE plpgsql AS $$
 DECLARE
     states smallint[];
     emptied bigint[];
+    fair_by text := space.policy ->> 'fairBy';
 BEGIN
     WITH shrunk AS (
         SELECT e.lane, z.at, z.live - e.ended AS live, n.at AS next, n.place, e.paused,
@@ -160,7 +176,8 @@ BEGIN
         FROM shrunk j WHERE z.ctid = j.at AND NOT j.goes
     ), promoted AS (
         UPDATE acta.standing s
-        SET state = CASE WHEN s.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END, limit_key = NULL, generation = space.generation,
+        SET state = CASE WHEN s.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END, generation = space.generation,
+            limit_key = CASE WHEN fair_by IS NOT NULL AND (s.run_at > now_ms) IS NOT TRUE THEN acta._turn_key_of(fair_by, s.priority, s.job) END,
             due_at = least(CASE WHEN s.run_at > now_ms THEN s.run_at END, s.due_at),
             flags = s.flags | CASE WHEN j.paused THEN {LANE_PAUSED} ELSE 0 END
         FROM shrunk j WHERE s.ctid = j.next

@@ -1,22 +1,28 @@
 -- Concurrency and rate limits, as in acta-core's rules::limits. `limits` is that part of the queue's policy.
 
+-- The string, number or boolean at a JSON pointer; empty if there is none (acta-core: pointer).
+CREATE OR REPLACE FUNCTION acta._value_at(payload text, pointer text) RETURNS text
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    value json;
+BEGIN
+    IF strpos(payload, '\u') > 0 THEN
+        -- The JSON operators fail on NUL and lone surrogates, wherever they are.
+        payload := regexp_replace(payload, '(\\\\|\\ud[89ab]..\\ud[c-f]..)|\\u(?:0000|d[89a-f]..)', '\1', 'gi');
+    END IF;
+    -- A pointer has no control characters, so a tab can separate its parts while they are unescaped.
+    value := payload::json #> (string_to_array(replace(replace(replace(pointer, '/', chr(9)), '~1', '/'), '~0', '~'), chr(9)))[2:];
+    RETURN coalesce(CASE WHEN json_typeof(value) NOT IN ('object', 'array') THEN left(value #>> '{}', 200) END, '');
+END $$;
+
 -- A job's `<limit>:<partition>`; empty if only the overall limit applies, or none.
 CREATE OR REPLACE FUNCTION acta._limit_key(limits jsonb, job_name text, payload text) RETURNS text
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
     own jsonb := jsonb_path_query_first(limits, '$[*] ? (@.job == $name || (!exists(@.job) && exists(@.by)))',
                                         jsonb_build_object('name', job_name));
-    value json;
 BEGIN
-    IF own ->> 'by' IS NULL THEN
-        RETURN coalesce(own ->> 'name' || ':', '');
-    ELSIF strpos(payload, '\u') > 0 THEN
-        -- The JSON operators fail on NUL and lone surrogates, wherever they are.
-        payload := regexp_replace(payload, '(\\\\|\\ud[89ab]..\\ud[c-f]..)|\\u(?:0000|d[89a-f]..)', '\1', 'gi');
-    END IF;
-    -- A pointer has no control characters, so a tab can separate its parts while they are unescaped.
-    value := payload::json #> (string_to_array(replace(replace(replace(own ->> 'by', '/', chr(9)), '~1', '/'), '~0', '~'), chr(9)))[2:];
-    RETURN concat(own ->> 'name' || ':', CASE WHEN json_typeof(value) NOT IN ('object', 'array') THEN left(value #>> '{}', 200) END);
+    RETURN coalesce(own ->> 'name' || ':' || CASE WHEN own ? 'by' THEN acta._value_at(payload, own ->> 'by') ELSE '' END, '');
 END $$;
 
 -- How many jobs of a partition may start now, up to `most`, and its throttle if it has a rate (GCRA).

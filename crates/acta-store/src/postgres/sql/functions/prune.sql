@@ -45,7 +45,7 @@ BEGIN
     -- The new dates may be below the watermark.
     UPDATE namespaces n SET marked_at = 0 WHERE n.ns = space.ns;
     rows := ARRAY(SELECT j.job FROM unnest(rows, ids) i (job, id), _find(space.ns, i.job, i.id) j);
-    PERFORM _redate(space, ARRAY(SELECT s.job FROM standing s WHERE s.job = ANY (rows) AND s.state >= {SUCCEEDED} ORDER BY s.job FOR UPDATE));
+    PERFORM _redate(space, ARRAY(SELECT s.job FROM standing s WHERE s.job = ANY (rows) AND s.prune_at IS NOT NULL ORDER BY s.job FOR UPDATE));
 END $$;
 
 -- Starts the expiry of the keys that these jobs own, and frees those whose retention has passed (acta-core:

@@ -17,7 +17,7 @@ BEGIN
     now_ms := _now(now_ms);
     RETURN QUERY
     WITH judged AS (
-        SELECT i.nth, s.*, least({MAX_TIME}, now_ms + i.lease) AS until,
+        SELECT i.nth, s.*, least({MAX_TIME}, now_ms + i.lease, s.wait_until) AS until,
                coalesce(_fence_fault(s.fence, s.claimed_by, i.fence, i.robot),
                         CASE WHEN NOT {IS_HELD} THEN 'lost' WHEN NOT i.is_locked THEN 'busy' END) AS fault
         FROM unnest(rows, fences, robots, locked, leases) WITH ORDINALITY i (job, fence, robot, is_locked, lease, nth)

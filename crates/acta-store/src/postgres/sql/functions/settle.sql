@@ -16,13 +16,14 @@ DECLARE
     backoffs text[];
     freed_keys text[];
     lane_names text[];
+    had_lanes boolean[];
     moves transition[];
 BEGIN
     -- Lock keys, then lanes, then rows, each in order, as every writer does.
-    SELECT array_agg(j.job), array_agg(j.backoff), array_agg(j.lane) FILTER (WHERE j.lane IS NOT NULL),
+    SELECT array_agg(j.job), array_agg(j.backoff), array_agg(j.lane) FILTER (WHERE j.lane IS NOT NULL), array_agg(j.lane IS NOT NULL),
            array_agg(j.dedup_key) FILTER (
                WHERE j.dedup_key IS NOT NULL AND (SELECT s.flags & {KEY_WHILE_LIVE} <> 0 FROM standing s WHERE s.job = j.job))
-    INTO rows, backoffs, lane_names, freed_keys
+    INTO rows, backoffs, lane_names, had_lanes, freed_keys
     FROM unnest(rows, ids) i (job, id) LEFT JOIN LATERAL _find(space.ns, i.job, i.id) j ON true;
     IF freed_keys IS NOT NULL THEN
         PERFORM FROM (SELECT k COLLATE "C" AS key FROM unnest(freed_keys) k ORDER BY 1) w,
@@ -78,6 +79,8 @@ BEGIN
              WHEN event = 'cancelled' THEN _system_exception('cancelled', 'cancelled; the robot stopped') END,
         CASE WHEN event = 'waited' THEN text END)::transition FROM timed)
     INTO moves;
+    -- A job without a lane may have been given one since, for its successor; see acta._debounce.
+    PERFORM FROM unnest(moves) m, LATERAL (SELECT FROM lanes l WHERE l.lane = m.lane FOR UPDATE) l WHERE m.lane IS NOT NULL AND NOT had_lanes[m.nth];
     PERFORM _apply(space, moves, now_ms);
 
     -- The settlements that changed nothing are repeats or are refused.
@@ -92,7 +95,7 @@ BEGIN
         FROM unnest(rows, fences, robots, digests) WITH ORDINALITY i (job, fence, robot, digest, nth)
         LEFT JOIN LATERAL (SELECT * FROM standing o WHERE o.job = i.job LIMIT 1) s ON true
         CROSS JOIN LATERAL (SELECT coalesce(_fence_fault(s.fence, s.claimed_by, i.fence, i.robot),
-            CASE WHEN s.settled IS NULL THEN 'lost' WHEN s.settled >> 4 <> i.digest THEN 'other' END) AS fault) f
+            CASE WHEN s.settled >> 4 = i.digest THEN NULL WHEN s.settled >> 4 <> {TIMED_OUT_MARK} THEN 'other' ELSE 'lost' END) AS fault) f
         WHERE cardinality(moves) < cardinality(ids) AND i.nth NOT IN (SELECT m.nth FROM unnest(moves) m)) r
     ORDER BY r.nth;
 END $$;
@@ -110,13 +113,22 @@ BEGIN
     RETURN FOUND;
 END $$;
 
+-- The delay after this many attempts, before jitter.
+CREATE OR REPLACE FUNCTION acta._backoff_delay(backoff text, attempts integer) RETURNS bigint
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    policy json := coalesce(backoff, {DEFAULT_BACKOFF});
+BEGIN
+    RETURN CASE WHEN backoff = '"none"' THEN 0 ELSE least(
+        greatest(acta._span(policy ->> 'initial'), 1) * 2::numeric ^ least(greatest(attempts - 1, 0), 62),
+        greatest(acta._span(policy ->> 'max'), 1)) END;
+END $$;
+
 -- When a failed job is retried; null for at once. A delay that was `asked` for is never shortened.
 CREATE OR REPLACE FUNCTION acta._retry_at(now_ms bigint, asked bigint, backoff text, attempts integer, random_bits bigint) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
-    policy json := coalesce(backoff, {DEFAULT_BACKOFF});
-    delay bigint := coalesce(asked, least(greatest(acta._span(policy ->> 'initial'), 1) * 2::numeric ^ least(greatest(attempts - 1, 0), 62),
-                                          greatest(acta._span(policy ->> 'max'), 1)));
+    delay bigint := coalesce(asked, acta._backoff_delay(backoff, attempts));
     jitter bigint := acta._jitter(delay / 10, random_bits);
 BEGIN
     RETURN CASE WHEN delay > 0 THEN least(now_ms + delay + CASE WHEN asked IS NULL THEN jitter ELSE abs(jitter) END, {MAX_TIME}) END;

@@ -74,6 +74,9 @@ BEGIN
             SELECT (SELECT o.ctid FROM acta.keys o WHERE o.ns = space.ns AND o.key = j.dedup_key AND o.id = j.id)
             FROM acta.jobs j WHERE j.job = ANY (needs.keys)));
     END IF;
+    IF needs.lanes AND space.policy ->> 'onLaneFailure' = 'hold' THEN
+        moves := acta._hold_lanes(moves);
+    END IF;
     IF needs.lanes THEN
         PERFORM acta._leave_lanes(space, moves, now_ms);
     END IF;

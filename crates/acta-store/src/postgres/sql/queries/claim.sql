@@ -16,7 +16,7 @@ SELECT s.* FROM acta._candidates($1, $2, $4, $3) c, LATERAL (SELECT {STATE} FROM
 ORDER BY s.priority DESC, s.place
 
 -- name: claim
-SELECT * FROM acta._claim($1, $2, $3, $4, $5, $7, $8, $6)
+SELECT * FROM acta._take($1, $2, $3, $4, $5, $7, $8, $6)
 
 -- name: queue_has_arrivals
 SELECT acta._arrivals((SELECT ns FROM acta.namespaces WHERE path = $1 AND NOT paused)) IS NOT NULL
@@ -40,7 +40,7 @@ WITH s AS (
            array_agg(holder) AS holders, count(*) FILTER (WHERE drew) AS randoms_used
     FROM acta._settle($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12))
 SELECT c.*, r.* FROM s
-LEFT JOIN LATERAL acta._claim($1, $13, $14, $15, $16, s.randoms_used < 0, $11, $17) WITH ORDINALITY c ON true
+LEFT JOIN LATERAL acta._take($1, $13, $14, $15, $16, s.randoms_used < 0, $11, $17) WITH ORDINALITY c ON true
 LEFT JOIN s r ON coalesce(c.ordinality, 1) = 1
 
 -- name: first_due

@@ -174,3 +174,9 @@ WHERE job = $1
 
 -- name: index_handled
 UPDATE acta.details SET handled_in = $2 WHERE job = $1
+
+-- name: complete
+-- In a caller's transaction. A refusal is a result and not an error, so that it does not abort the transaction.
+SELECT fault, state, fence, holder
+FROM acta._settle($1, ARRAY[acta._row_of($2)], ARRAY[$2], ARRAY[$3::bigint], NULL, '{0}', ARRAY[$4::bigint], ARRAY[$5::text], NULL, NULL, NULL,
+                  false)

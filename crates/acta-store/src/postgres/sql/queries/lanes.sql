@@ -43,3 +43,9 @@ SELECT acta._drop_lanes(ARRAY[$1])
 
 -- name: save_lane
 SELECT acta._save_lane($1, $2, $3)
+
+-- name: lane_holder
+SELECT {STATE} FROM acta.standing s WHERE s.job = (SELECT l.held_by FROM acta.lanes l WHERE l.ns = $1 AND l.name = $2)
+
+-- name: save_lane_holder
+UPDATE acta.lanes SET held_by = $3 WHERE ns = $1 AND name = $2

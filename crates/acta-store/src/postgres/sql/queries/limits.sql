@@ -4,7 +4,7 @@
 SELECT (SELECT j.id FROM acta.jobs j WHERE j.job = s.job), nullif(s.limit_key, '') FROM acta.standing s WHERE s.ns = $1 AND {HOLDS_SLOT}
 
 -- name: limit_key
-SELECT nullif(CASE WHEN {HOLDS_SLOT} OR {IS_PARKED} THEN s.limit_key ELSE (
+SELECT nullif(CASE WHEN {HOLDS_SLOT} OR ({IS_PARKED} AND s.limit_key NOT LIKE '~%') THEN s.limit_key ELSE (
     SELECT acta._limit_key($2::jsonb, j.name, j.payload) FROM acta.jobs j WHERE j.job = s.job) END, '')
 FROM acta.standing s WHERE s.job = $1
 
@@ -12,7 +12,10 @@ FROM acta.standing s WHERE s.job = $1
 SELECT name, limit_key FROM acta._parked_groups($1, $2)
 
 -- name: parked
-SELECT s.*, nullif(g.limit_key, '')
+-- A job that is parked for its turn gives its limit key too.
+SELECT s.*, nullif(CASE WHEN g.limit_key NOT LIKE '~%' THEN g.limit_key ELSE (
+    SELECT acta._limit_key((SELECT n.policy -> 'limits' FROM acta.namespaces n WHERE n.ns = $1), j.name, j.payload)
+    FROM acta.jobs j WHERE j.job = p.job) END, '')
 FROM unnest($2, $3, $4) g (name, limit_key, most), acta._parked($1, g.name, g.limit_key, g.most, $5) p,
      LATERAL (SELECT {STATE} FROM acta.standing s WHERE s.ctid = p.at LIMIT 1) s
 

@@ -14,12 +14,12 @@ ORDER BY event DESC
 LIMIT 1
 
 -- name: name
-SELECT name, is_defined, lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms
+SELECT name, is_defined, lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms, timeout_ms
 FROM acta.names
 WHERE lower(name) = lower($1 COLLATE "C")
 
 -- name: names
-SELECT name, is_defined, lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms
+SELECT name, is_defined, lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms, timeout_ms
 FROM acta.names
 ORDER BY number
 
@@ -36,9 +36,9 @@ SELECT acta._numbers($1)
 -- Every worker registers its definitions at startup, so skip the write if nothing changed.
 UPDATE acta.names
 SET is_defined = true, lane = $2, priority = $3, max_attempts = $4, retryable = $5, backoff = $6, lease_ms = $7,
-    retention_ms = $8
-WHERE name = $1 AND (NOT is_defined OR (lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms)
-                                       IS DISTINCT FROM ($2, $3, $4, $5, $6, $7, $8))
+    retention_ms = $8, timeout_ms = $9
+WHERE name = $1 AND (NOT is_defined OR (lane, priority, max_attempts, retryable, backoff, lease_ms, retention_ms, timeout_ms)
+                                       IS DISTINCT FROM ($2, $3, $4, $5, $6, $7, $8, $9))
 
 -- name: save_namespace_paused
 UPDATE acta.namespaces SET paused = $2 WHERE ns = $1

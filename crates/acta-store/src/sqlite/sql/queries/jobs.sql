@@ -100,8 +100,8 @@ FROM acta_standing s
 WHERE s.job = ?1
 
 -- name: state
-SELECT s.state FROM acta_jobs j JOIN acta_standing s ON s.job = j.job
-WHERE (j.job = ?1 AND j.id = ?2) OR (j.is_foreign = 1 AND j.id = ?2)
+SELECT s.state, s.job FROM acta_jobs j CROSS JOIN acta_standing s ON s.job = j.job
+WHERE ((j.job = ?1 AND j.id = ?2) OR (j.is_foreign = 1 AND j.id = ?2)) AND +s.ns = ?3
 
 -- name: steps
 SELECT name, value FROM acta_steps WHERE job = ?1 ORDER BY step
@@ -115,3 +115,14 @@ UPDATE acta_jobs SET attributes = nullif(json_patch(coalesce(attributes, '{}'), 
 
 -- name: index_handled
 UPDATE acta_details SET handled_in = ?2 WHERE job = ?1
+
+-- name: replace_standing
+-- All columns of a job's state. Only a job that is held keeps its limit key.
+UPDATE acta_standing
+SET (state, place, priority, flags, attempts, max_attempts, fence, lost_leases, run_at, expires_at, wait_until, lease_expires_at,
+     claimed_by, claimed_at, finished_at, retention_ms, prune_at, settled, settled_run_at, ready_place, due_at, expires_by, aside,
+     head_of, blocked_in, unsuccessful)
+    = (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14,
+       ?15, ?16, ?17, ?18, ?19, ?20, ?21, ?22, ?23, ?24, ?25, ?26),
+    limit_key = CASE WHEN ?12 IS NOT NULL THEN limit_key END
+WHERE job = ?27

@@ -33,3 +33,12 @@ DELETE FROM acta_lanes WHERE lane = ?1
 
 -- name: save_lane
 UPDATE acta_lanes SET live = ?2, paused = ?3 WHERE lane = ?1
+
+-- name: lane_holder
+SELECT {STATE} FROM acta_lanes l CROSS JOIN acta_standing s ON s.job = l.held_by WHERE l.ns = ?1 AND l.name = ?2
+
+-- name: save_lane_holder
+UPDATE acta_lanes SET held_by = ?3 WHERE ns = ?1 AND name = ?2
+
+-- name: save_lane_name
+UPDATE acta_jobs SET lane = ?2 WHERE job = ?1

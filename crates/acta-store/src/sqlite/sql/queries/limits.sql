@@ -43,3 +43,19 @@ SELECT * FROM (SELECT name, limit_key FROM acta_standing INDEXED BY acta_parked
 SELECT {STATE} FROM acta_standing s INDEXED BY acta_parked
 WHERE ns = ?1 AND ready_place IS NOT NULL AND name = ?2 AND limit_key = ?3 AND (expires_by IS NULL OR expires_by > ?4)
 ORDER BY priority DESC, ready_place LIMIT ?5
+
+-- name: next_parked_name
+SELECT name FROM acta_standing INDEXED BY acta_parked
+WHERE ns = ?1 AND ready_place IS NOT NULL AND name > ?2 AND limit_key IS NOT NULL ORDER BY name LIMIT 1
+
+-- name: next_parked_key
+SELECT limit_key FROM acta_standing INDEXED BY acta_parked
+WHERE ns = ?1 AND ready_place IS NOT NULL AND name = ?2 AND limit_key >= ?3 ORDER BY limit_key LIMIT 1
+
+-- name: next_parked_job
+SELECT {STATE} FROM acta_standing s INDEXED BY acta_parked
+WHERE ns = ?1 AND name = ?2 AND limit_key = ?3 AND priority = ?4 AND ready_place > ?5 AND (expires_by IS NULL OR expires_by > ?6)
+ORDER BY ready_place LIMIT 1
+
+-- name: unpark_job
+UPDATE acta_standing SET limit_key = NULL WHERE job = ?1 AND limit_key IS NOT NULL

@@ -1,0 +1,96 @@
+//! Programs build a [`Definition`] field by field, so it cannot gain one. In memory its timeout is therefore kept in a
+//! private slot of its name, which also carries it through wrappers of a store.
+
+use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
+use std::num::NonZeroI64;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Backoff, Definition, Label, Name, Span};
+
+/// The timeout in milliseconds, plus one. It is no part of the name's value, so all slots are equal.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct TimeoutSlot(Option<NonZeroI64>);
+
+impl PartialEq for TimeoutSlot {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for TimeoutSlot {}
+
+impl PartialOrd for TimeoutSlot {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for TimeoutSlot {
+    fn cmp(&self, _: &Self) -> Ordering {
+        Ordering::Equal
+    }
+}
+
+impl Hash for TimeoutSlot {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Definition {
+    /// How long an attempt of its jobs may take, from the claim.
+    pub fn timeout(&self) -> Option<Span> {
+        self.name.1.0.map(|stored| Span::from_millis(stored.get() - 1))
+    }
+
+    /// Sets the timeout. Call it after setting `name`, because a new name starts without one.
+    #[must_use]
+    pub fn with_timeout(mut self, timeout: Option<Span>) -> Self {
+        self.name.1 = TimeoutSlot(timeout.and_then(|timeout| NonZeroI64::new(timeout.as_millis() + 1)));
+        self
+    }
+}
+
+impl PartialEq for Definition {
+    fn eq(&self, other: &Self) -> bool {
+        Whole::from(self.clone()) == Whole::from(other.clone())
+    }
+}
+
+/// A definition as it is stored.
+#[derive(PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Whole {
+    name: Name,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lane: Option<Label>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    priority: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_attempts: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retryable: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backoff: Option<Backoff>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<Span>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retention: Option<Span>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timeout: Option<Span>,
+}
+
+impl From<Definition> for Whole {
+    fn from(definition: Definition) -> Self {
+        let timeout = definition.timeout();
+        let Definition { name, lane, priority, max_attempts, retryable, backoff, lease, retention } = definition;
+        Self { name, lane, priority, max_attempts, retryable, backoff, lease, retention, timeout }
+    }
+}
+
+impl From<Whole> for Definition {
+    fn from(whole: Whole) -> Self {
+        let Whole { name, lane, priority, max_attempts, retryable, backoff, lease, retention, timeout } = whole;
+        Self { name, lane, priority, max_attempts, retryable, backoff, lease, retention }.with_timeout(timeout)
+    }
+}

@@ -1,0 +1,389 @@
+//! The reads and writes of the rules, by scanning a queue in memory.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::{MemoryQueue, missing};
+use crate::history::Entry;
+use crate::job::{LaneNumber, Tally};
+use crate::limit::Throttle;
+use crate::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
+use crate::stats::{Flow, Minute, Registered};
+use crate::store::{Record, RecordKind};
+use crate::trend::Measures;
+use crate::{
+    Definition, Detail, Error, Identity, Job, JobId, JobState, Json, Label, Name, QueueConfig, Result, State, Timestamp,
+};
+
+fn is_named(job: &Job, names: Option<&[Name]>) -> bool {
+    names.is_none_or(|names| job.identity.name.as_ref().is_some_and(|name| names.contains(name)))
+}
+
+fn row_and_standing(job: &Job) -> (u64, JobState) {
+    (job.row, job.standing.clone())
+}
+
+impl Rows for MemoryQueue {
+    fn holders(&mut self) -> Result<Vec<Identity>> {
+        Ok(self.live().filter(|job| job.standing.state.is_held()).map(|job| job.identity.clone()).collect())
+    }
+
+    fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
+        let mut throttles = self.common.throttles.get(&self.contents.queue.namespace).cloned().unwrap_or_default();
+        throttles.retain(|_, throttle| throttle.until_us > now_us);
+        Ok(throttles)
+    }
+
+    fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
+        let all = self.throttles(now_us)?.into_iter().chain(throttles).collect();
+        self.common.throttles.insert(self.contents.queue.namespace.clone(), all);
+        Ok(())
+    }
+
+    fn policy(&mut self) -> Result<QueueConfig> {
+        Ok(self.common.policies.get(&self.contents.queue.namespace).cloned().unwrap_or_default())
+    }
+
+    fn queue(&self) -> &Queue {
+        &self.contents.queue
+    }
+
+    fn set_queue_paused(&mut self, paused: bool) -> Result<()> {
+        self.changed().queue.paused = paused;
+        Ok(())
+    }
+
+    fn definition(&mut self, name: &Name) -> Result<Option<Definition>> {
+        self.common.check_name(name)?;
+        Ok(self.common.definitions.get(name).cloned())
+    }
+
+    fn next_number(&mut self) -> Result<u64> {
+        let next = self.common.last_number.checked_add(1);
+        self.common.last_number = next.ok_or_else(|| Error::Unreadable {
+            place: "the row counter".into(),
+            why: "has reached its maximum".into(),
+        })?;
+        Ok(self.common.last_number)
+    }
+
+    fn insert(&mut self, job: Job) -> Result<()> {
+        if let Some(name) = &job.identity.name {
+            self.common.add_name(name);
+        }
+        self.ids.insert(job.identity.id.clone(), job.row);
+        self.changed().jobs.insert(job.row, job);
+        Ok(())
+    }
+
+    fn find(&mut self, id: &JobId) -> Result<Option<(u64, JobState)>> {
+        Ok(self.job(id).map(row_and_standing))
+    }
+
+    fn identity(&mut self, row: u64) -> Result<Identity> {
+        Ok(self.at(row)?.identity.clone())
+    }
+
+    fn standing(&mut self, row: u64) -> Result<JobState> {
+        Ok(self.at(row)?.standing.clone())
+    }
+
+    fn detail(&mut self, row: u64) -> Result<Detail> {
+        Ok(self.at(row)?.detail.clone())
+    }
+
+    fn save(&mut self, row: u64, standing: &JobState) -> Result<()> {
+        self.at_mut(row)?.standing = standing.clone();
+        Ok(())
+    }
+
+    fn save_detail(&mut self, row: u64, detail: &Detail) -> Result<()> {
+        self.at_mut(row)?.detail = detail.clone();
+        Ok(())
+    }
+
+    fn save_payload(&mut self, row: u64, payload: &Json) -> Result<()> {
+        self.at_mut(row)?.identity.payload = payload.clone();
+        Ok(())
+    }
+
+    fn save_lane_name(&mut self, row: u64, lane: &Label) -> Result<()> {
+        self.at_mut(row)?.identity.lane = Some(lane.clone());
+        Ok(())
+    }
+
+    fn lane_holder(&mut self, lane: &Label) -> Result<Option<(u64, JobState)>> {
+        let holds = |job: &&Job| job.standing.holds_lane() && job.identity.lane.as_ref() == Some(lane);
+        Ok(self.contents.jobs.values().find(holds).map(row_and_standing))
+    }
+
+    fn save_lane_holder(&mut self, _lane: &Label, _row: Option<u64>) -> Result<()> {
+        Ok(())
+    }
+
+    fn format(&mut self) -> Result<crate::Format> {
+        Ok(self.common.format)
+    }
+
+    fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {
+        Ok(self.common.record(kind.name(), key).filter(|record| record.expires_at > now).cloned())
+    }
+
+    fn save_shared(&mut self, record: Record) -> Result<()> {
+        self.common.put_record(record);
+        Ok(())
+    }
+
+    fn save_handled(&mut self, row: u64, mark: Option<&crate::Handled>) -> Result<()> {
+        let identity = &mut self.at_mut(row)?.identity;
+        let attributes = crate::Attributes { handled: mark.cloned(), ..identity.attributes().clone() };
+        *identity = identity.clone().with_attributes(attributes);
+        Ok(())
+    }
+
+    fn delete(&mut self, row: u64) -> Result<()> {
+        if let Some(job) = self.changed().jobs.remove(&row) {
+            self.ids.remove(&job.identity.id);
+        }
+        self.contents.history.retain(|entry| entry.row != Some(row));
+        self.contents.foreign.of_jobs.remove(&row);
+        self.forget(row)
+    }
+
+    fn wake(&mut self) {
+        self.is_woken = true;
+    }
+
+    fn count(&mut self, _from: Option<Tally>, _to: Option<Tally>) {}
+
+    fn tallies(&mut self) -> Result<Tallies> {
+        let mut tallies = Tallies::new();
+        for job in self.contents.jobs.values() {
+            *tallies.entry(job.standing.tally()).or_default() += 1;
+        }
+        Ok(tallies)
+    }
+
+    fn flow(&mut self, minute: Timestamp, flow: Flow) {
+        *self.changed_of_vitals().minutes.entry(minute).or_default() += flow;
+    }
+
+    fn measure(&mut self, minute: Timestamp, measures: Measures) {
+        *self.measures.entry(minute).or_default() += measures;
+    }
+
+    fn minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>> {
+        Ok(self.stats.vitals.minutes.range(from..).map(|(&at, &flow)| Minute { at, flow }).collect())
+    }
+
+    fn remove_minutes(&mut self, before: Timestamp, limit: usize) -> Result<()> {
+        let old: Vec<Timestamp> = self.stats.vitals.minutes.range(..before).map(|(at, _)| *at).take(limit).collect();
+        for minute in old {
+            self.changed_of_vitals().minutes.remove(&minute);
+        }
+        Ok(())
+    }
+
+    fn worker(&mut self, id: &Label) -> Result<Option<Registered>> {
+        Ok(self.stats.vitals.workers.get(id).cloned())
+    }
+
+    fn workers(&mut self, limit: usize) -> Result<Vec<Registered>> {
+        let mut workers: Vec<Registered> = self.stats.vitals.workers.values().cloned().collect();
+        workers.sort_by_key(|worker| std::cmp::Reverse(worker.seen_at));
+        workers.truncate(limit);
+        Ok(workers)
+    }
+
+    fn save_worker(&mut self, worker: &Registered) -> Result<()> {
+        self.changed_of_vitals().workers.insert(worker.card.id.clone(), worker.clone());
+        Ok(())
+    }
+
+    fn remove_worker(&mut self, id: &Label) -> Result<()> {
+        if self.stats.vitals.workers.contains_key(id) {
+            self.changed_of_vitals().workers.remove(id);
+        }
+        Ok(())
+    }
+
+    fn remove_workers(&mut self, before: Timestamp, limit: usize) -> Result<()> {
+        let is_old = |worker: &&Registered| worker.seen_at < before;
+        let old: Vec<Label> = self
+            .stats
+            .vitals
+            .workers
+            .values()
+            .filter(is_old)
+            .map(|worker| worker.card.id.clone())
+            .take(limit)
+            .collect();
+        for id in old {
+            self.changed_of_vitals().workers.remove(&id);
+        }
+        Ok(())
+    }
+
+    fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, JobState)>> {
+        let is_due = |job: &&Job| {
+            let standing = &job.standing;
+            let is_open = !standing.state.is_held() || standing.cancel_requested || (lapses && !standing.lane_paused);
+            is_open && standing.due_at().is_some_and(|at| at <= now)
+        };
+        let mut due: Vec<&Job> = self.live().filter(is_due).collect();
+        due.sort_by_key(|job| (job.standing.due_at(), job.standing.place));
+        Ok(due.into_iter().take(limit).map(row_and_standing).collect())
+    }
+
+    fn candidates(
+        &mut self,
+        now: Timestamp,
+        names: Option<&[Name]>,
+        limit: usize,
+    ) -> Result<Vec<(u64, JobState, Identity)>> {
+        let is_one = |job: &&Job| job.standing.is_candidate() && !job.standing.is_expired(now);
+        let mut candidates: Vec<&Job> = self.live().filter(is_one).filter(|job| is_named(job, names)).collect();
+        candidates.sort_by_key(|job| (std::cmp::Reverse(job.standing.priority), job.standing.place));
+        let whole = |job: &Job| (job.row, job.standing.clone(), job.identity.clone());
+        Ok(candidates.into_iter().take(limit).map(whole).collect())
+    }
+
+    fn any_head_named(&mut self, names: &[Name]) -> Result<bool> {
+        Ok(self.live().any(|job| job.standing.state.is_head() && is_named(job, Some(names))))
+    }
+
+    fn first_lapse(&mut self, names: Option<&[Name]>) -> Result<Option<Timestamp>> {
+        let counts = |standing: &JobState| {
+            standing.state.is_held() && (standing.cancel_requested || !(standing.paused || standing.lane_paused))
+        };
+        let held = self.live().filter(|job| counts(&job.standing) && is_named(job, names));
+        Ok(held.filter_map(|job| job.standing.lease_expires_at).min())
+    }
+
+    fn first_due(&mut self, names: Option<&[Name]>) -> Result<Option<Timestamp>> {
+        let deferred = self.live().filter(|job| {
+            matches!(job.standing.state, State::Scheduled | State::Waiting)
+                && !job.standing.is_aside()
+                && is_named(job, names)
+        });
+        Ok(deferred.filter_map(|job| job.standing.moves_at()).min())
+    }
+
+    fn heads(&mut self, limit: usize) -> Result<Vec<(u64, JobState)>> {
+        let mut heads: Vec<&Job> = self.live().filter(|job| job.standing.state.is_head()).collect();
+        heads.sort_by_key(|job| job.standing.place);
+        Ok(heads.into_iter().take(limit).map(row_and_standing).collect())
+    }
+
+    fn prunable(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, JobState)>> {
+        let is_over = |job: &&Job| job.standing.prune_at.is_some_and(|at| at <= now);
+        let mut over: Vec<&Job> = self.contents.jobs.values().filter(is_over).collect();
+        over.sort_by_key(|job| (job.standing.prune_at, job.row));
+        Ok(over.into_iter().take(limit).map(row_and_standing).collect())
+    }
+
+    fn last_hold(&mut self, lane: Option<&Label>) -> Result<Option<Entry>> {
+        let is_it = |entry: &&Entry| entry.row.is_none() && entry.lane.as_ref() == lane;
+        Ok(self.contents.history.iter().rev().find(is_it).cloned())
+    }
+
+    fn lanes(&mut self, after: Option<&Label>, limit: usize) -> Result<Vec<Lane>> {
+        let is_behind = |(name, _): &(&Label, &LaneNumber)| after.is_none_or(|after| *name > after);
+        let wanted = self.lane_numbers.iter().filter(is_behind);
+        Ok(wanted.filter_map(|(_, number)| self.contents.lanes.get(number).cloned()).take(limit).collect())
+    }
+
+    fn lane(&mut self, name: &Label) -> Result<Option<Lane>> {
+        Ok(self.lane_numbers.get(name).and_then(|number| self.contents.lanes.get(number)).cloned())
+    }
+
+    fn lane_numbered(&mut self, number: LaneNumber) -> Result<Lane> {
+        self.contents.lanes.get(&number).cloned().ok_or_else(|| missing(number.0))
+    }
+
+    fn add_lane(&mut self, name: &Label) -> Result<Lane> {
+        let last = self.contents.lanes.last_key_value().map_or(0, |(number, _)| number.0);
+        let lane = Lane { number: LaneNumber(last + 1), name: name.clone(), live: 0, paused: false };
+        self.lane_numbers.insert(name.clone(), lane.number);
+        self.changed().lanes.insert(lane.number, lane.clone());
+        Ok(lane)
+    }
+
+    fn save_lane(&mut self, lane: &Lane) -> Result<()> {
+        self.changed().lanes.insert(lane.number, lane.clone());
+        Ok(())
+    }
+
+    fn remove_lane(&mut self, number: LaneNumber) -> Result<()> {
+        if let Some(lane) = self.changed().lanes.remove(&number) {
+            self.lane_numbers.remove(&lane.name);
+        }
+        Ok(())
+    }
+
+    fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
+        let members = self.members(number);
+        Ok(members.into_iter().find(|job| job.standing.state.is_head()).map(row_and_standing))
+    }
+
+    fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
+        let members = self.members(number);
+        Ok(members.into_iter().find(|job| job.standing.state == State::Blocked).map(row_and_standing))
+    }
+
+    fn key(&mut self, key: &Label) -> Result<Option<KeyRecord>> {
+        Ok(self.contents.keys.get(key).cloned())
+    }
+
+    fn save_key(&mut self, key: &Label, record: &KeyRecord) -> Result<()> {
+        self.changed().keys.insert(key.clone(), record.clone());
+        Ok(())
+    }
+
+    fn remove_key(&mut self, key: &Label) -> Result<()> {
+        self.changed().keys.remove(key);
+        Ok(())
+    }
+
+    fn remove_expired_keys(&mut self, now: Timestamp, limit: usize) -> Result<usize> {
+        let expired = |record: &KeyRecord| record.expires_at.filter(|&at| at <= now);
+        let over: BTreeSet<(Timestamp, Label)> =
+            self.contents.keys.iter().filter_map(|(key, record)| Some((expired(record)?, key.clone()))).collect();
+        let gone: Vec<_> = over.into_iter().take(limit).collect();
+        for (_, key) in &gone {
+            self.changed().keys.remove(key);
+        }
+        Ok(gone.len())
+    }
+
+    fn record(&mut self, entry: &Entry) -> Result<()> {
+        self.changed().history.push(entry.clone());
+        Ok(())
+    }
+
+    fn push_signal(&mut self, row: u64, name: &Name, payload: &Json) -> Result<()> {
+        self.changed().signals.entry(row).or_default().push_back((name.clone(), payload.clone()));
+        Ok(())
+    }
+
+    fn pop_signal(&mut self, row: u64, name: &Name) -> Result<Option<Json>> {
+        let oldest = |kept: &VecDeque<(Name, Json)>| kept.iter().position(|(kept, _)| kept == name);
+        let Some(index) = self.contents.signals.get(&row).and_then(oldest) else { return Ok(None) };
+        let kept = self.changed().signals.entry(row).or_default();
+        Ok(kept.remove(index).map(|(_, payload)| payload))
+    }
+
+    fn steps(&mut self, row: u64) -> Result<Vec<(String, Json)>> {
+        Ok(self.contents.steps.get(&row).cloned().unwrap_or_default())
+    }
+
+    fn save_step(&mut self, row: u64, name: &str, value: &Json) -> Result<()> {
+        self.changed().steps.entry(row).or_default().push((name.to_owned(), value.clone()));
+        Ok(())
+    }
+
+    fn forget(&mut self, row: u64) -> Result<()> {
+        self.changed().signals.remove(&row);
+        self.contents.steps.remove(&row);
+        Ok(())
+    }
+}

@@ -1,0 +1,50 @@
+//! Lanes that a failed job holds up. That job still counts as the lane's head, and has no date for pruning.
+
+use super::Rules;
+use crate::history::EventKind;
+use crate::job::LaneNumber;
+use crate::rows::{Lane, Rows};
+use crate::{Error, JobState, Label, Result};
+
+impl<R: Rows> Rules<'_, R> {
+    /// Makes a head that has just failed keep its place.
+    pub(super) fn begin_hold(&mut self, row: u64, standing: &mut JobState, lane: LaneNumber) -> Result<()> {
+        standing.prune_at = None;
+        let name = self.rows.lane_numbered(lane)?.name;
+        self.rows.save_lane_holder(&name, Some(row))
+    }
+
+    /// Returns the lane that the job in `row` held. It still counts that job.
+    pub(super) fn end_hold(&mut self, row: u64) -> Result<Lane> {
+        let identity = self.rows.outline(row)?;
+        let lane = identity.lane.as_ref().map(|name| self.rows.lane(name)).transpose()?.flatten();
+        let why = "holds a lane that does not exist; run `orchestrator doctor`".into();
+        let lane = lane.ok_or_else(|| Error::Unreadable { place: identity.id.to_string(), why })?;
+        self.rows.save_lane_holder(&lane.name, None)?;
+        Ok(lane)
+    }
+
+    /// Lets the lane go on without the failed job, whose retention starts now.
+    pub(super) fn release_lane(
+        &mut self,
+        row: u64,
+        standing: &mut JobState,
+        (actor, reason): (Option<Label>, Option<String>),
+    ) -> Result<()> {
+        let lane = self.end_hold(row)?;
+        standing.prune_at = Some(self.kept_until(self.now, standing.state, standing.retention)?);
+        self.rows.save(row, standing)?;
+        self.note(row, EventKind::Resumed, |entry| {
+            (entry.lane, entry.actor, entry.reason) = (Some(lane.name), actor, reason);
+        })?;
+        self.leave_lane(lane.number, true)
+    }
+
+    /// The job that a lane's other jobs wait for.
+    pub(super) fn front_of(&mut self, lane: &Lane) -> Result<Option<(u64, JobState)>> {
+        match self.rows.lane_head(lane.number)? {
+            None if lane.live > 0 => self.rows.lane_holder(&lane.name),
+            head => Ok(head),
+        }
+    }
+}

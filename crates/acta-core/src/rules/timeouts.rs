@@ -1,0 +1,39 @@
+//! Timeouts. A claim fixes the attempt's deadline, and no lease outlasts it.
+
+use std::sync::LazyLock;
+
+use super::Rules;
+use crate::job::FailureKind;
+use crate::store::{Failure, Outcome};
+use crate::{Identity, JobState, Result, Rows, Timestamp};
+
+/// The outcome of an attempt that has passed its deadline. The worker and the ledger write the same one, so whichever
+/// comes second is a repeat.
+pub fn timed_out() -> Outcome {
+    let failure = Failure::new(FailureKind::System, "the attempt did not finish within its timeout");
+    Outcome::Failed(Failure { code: Some("timeout".into()), ..failure })
+}
+
+pub(super) static TIMED_OUT_MARK: LazyLock<i64> = LazyLock::new(|| timed_out().mark());
+
+/// Whether the lease has reached the deadline, so that its end is a timeout and not a lost lease.
+pub(super) fn ends_in_timeout(job: &JobState) -> bool {
+    job.timeout_at().is_some_and(|deadline| job.lease_expires_at >= Some(deadline))
+}
+
+impl<R: Rows> Rules<'_, R> {
+    /// The deadline of an attempt that starts now, by the timeout of the job, its definition or its queue.
+    pub(super) fn deadline_of(&mut self, job: &Identity) -> Result<Option<Timestamp>> {
+        let mut timeout = job.attributes().timeout;
+        if let (None, Some(name)) = (timeout, &job.name) {
+            timeout = self.rows.definition(name)?.and_then(|definition| definition.timeout());
+        }
+        Ok(timeout.or(self.policy()?.timeout).map(|timeout| self.now.plus_ms(timeout.as_millis())))
+    }
+
+    /// Fails the attempt. Deadlines are as spread out as their claims were, so the back-off needs no jitter.
+    pub(super) fn time_out(&mut self, row: u64, job: &mut JobState) -> Result<()> {
+        let delay_ms = self.rows.outline(row)?.backoff.unwrap_or_default().base_delay_ms(job.attempts);
+        self.end_claim(row, job, &timed_out(), *TIMED_OUT_MARK, Some(delay_ms)).map(drop)
+    }
+}

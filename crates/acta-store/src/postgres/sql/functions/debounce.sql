@@ -1,0 +1,133 @@
+-- Enqueues that replace the job with their deduplication key, as in acta-core's rules::debounce.
+
+-- Refuses invalid attributes (acta-core: Attributes::check), and returns whether a job replaces another.
+CREATE OR REPLACE FUNCTION acta._check_attributes(attribute_sets text[], dedup_keys text[]) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    oldest integer := (SELECT g.oldest_format FROM acta.ledger g WHERE g.one);
+    bad record;
+BEGIN
+    SELECT (i.nth - 1)::integer AS at, f.*, a ->> f.what AS given INTO bad
+    FROM unnest(attribute_sets, dedup_keys) WITH ORDINALITY i (attributes, dedup_key, nth), CAST(i.attributes AS jsonb) a,
+         LATERAL (VALUES ('onDuplicate', 'requires a deduplication key', a ->> 'onDuplicate' = 'replace' AND i.dedup_key IS NULL),
+                         ('onDuplicate', 'is neither skip nor replace', a ->> 'onDuplicate' NOT IN ('skip', 'replace')),
+                         ('maxDelay', 'requires onDuplicate: replace', a ? 'maxDelay' AND a ->> 'onDuplicate' IS DISTINCT FROM 'replace'),
+                         ('timeout', 'must be greater than zero', acta._span_of(a ->> 'timeout') = 0),
+                         ('onDuplicate', NULL, oldest < {CONTROLS_FORMAT} AND a ->> 'onDuplicate' = 'replace'),
+                         ('timeout', NULL, oldest < {CONTROLS_FORMAT} AND a ? 'timeout')) f (what, why, applies)
+    WHERE f.applies ORDER BY i.nth, f.why LIMIT 1;
+    IF bad.why IS NOT NULL THEN
+        PERFORM acta._refuse('invalid', format('%s %L %s', bad.what, bad.given, bad.why), bad.what, bad.given, at_index => bad.at);
+    ELSIF FOUND THEN
+        PERFORM acta._refuse('unfinalized', format('%s cannot be used while the ledger admits format %s; replace the older processes, '
+                             'then run `orchestrator migrate --finalize`', bad.what, oldest), bad.what, at_index => bad.at);
+    END IF;
+    RETURN strpos(array_to_string(attribute_sets, ''), '"replace"') > 0;
+END $$;
+
+-- Changes the key's job if it has never been claimed, and returns its id and state. Otherwise it frees the key, and returns
+-- the lane in which the new job must follow an unfinished one. The caller has locked what this changes.
+CREATE OR REPLACE FUNCTION acta._debounce(space acta.namespaces, own boolean, of_key text, new_payload text, new_run_at bigint,
+                                          new_expiry bigint, max_delay bigint, now_ms bigint,
+                                          OUT replaced text, OUT new_state smallint, OUT behind_in text)
+LANGUAGE plpgsql AS $$
+DECLARE
+    holder record;
+BEGIN
+    SELECT j.job, j.id, j.lane, j.created_at, s.state, s.fence INTO holder
+    FROM acta.keys k, LATERAL (SELECT * FROM acta.jobs o WHERE o.job = k.job LIMIT 1) j,
+         LATERAL (SELECT * FROM acta.standing o WHERE o.job = k.job LIMIT 1) s
+    WHERE k.ns = space.ns AND k.key = of_key AND k.expires_at IS NULL AND s.state < {SUCCEEDED};
+    IF holder.fence = 0 THEN
+        new_run_at := CASE WHEN new_run_at IS NOT NULL THEN least(new_run_at, holder.created_at + max_delay) END;
+        new_state := CASE WHEN holder.state = {BLOCKED} THEN {BLOCKED} WHEN new_run_at > now_ms THEN {SCHEDULED} ELSE {READY} END;
+        UPDATE acta.jobs j SET payload = new_payload WHERE j.job = holder.job;
+        UPDATE acta.standing s
+        SET state = new_state, run_at = new_run_at, expires_at = new_expiry, flags = s.flags & ~{FRESH}, limit_key = NULL,
+            due_at = least(CASE WHEN new_state = {SCHEDULED} THEN new_run_at END, new_expiry), generation = space.generation
+        WHERE s.job = holder.job;
+        UPDATE acta.keys k SET digest = acta._digest(new_payload) WHERE k.ns = space.ns AND k.key = of_key;
+        PERFORM acta._count(space.ns, now_ms, ARRAY[holder.state], ARRAY[new_state]);
+        PERFORM acta._lower_due_from(space.ns, new_expiry) WHERE own AND new_expiry IS NOT NULL;
+        replaced := holder.id;
+        RETURN;
+    END IF;
+    UPDATE acta.keys k SET id = '', job = NULL WHERE k.ns = space.ns AND k.key = of_key;
+    behind_in := coalesce(holder.lane, 'after:' || holder.id);
+    IF holder.fence > 0 AND holder.lane IS NULL THEN
+        UPDATE acta.jobs j SET lane = behind_in WHERE j.job = holder.job;
+        UPDATE acta.standing s SET lane = (SELECT n.numbers[1] FROM acta._join_lanes(space.ns, ARRAY[behind_in], NULL, now_ms) n)
+        WHERE s.job = holder.job;
+    END IF;
+END $$;
+
+-- Locks the jobs that `replaced` keys belong to, where acta._debounce changes them, after their lanes. It returns the lanes that
+-- it has locked. In a caller's transaction, a job that has started and has a lane needs no lock.
+CREATE OR REPLACE FUNCTION acta._lock_replaced(of_ns integer, own boolean, replaced text[], new_lanes text[]) RETURNS text[]
+LANGUAGE plpgsql AS $$
+DECLARE
+    holders bigint[];
+    locked text[];
+BEGIN
+    SELECT array_agg(k.job) FILTER (WHERE s.fence = 0 OR j.lane IS NULL), array_agg(j.lane) FILTER (WHERE own OR s.fence = 0)
+    INTO holders, locked
+    FROM unnest(replaced) r (key), LATERAL (SELECT o.job FROM acta.keys o WHERE o.ns = of_ns AND o.key = r.key AND o.expires_at IS NULL LIMIT 1) k,
+         LATERAL (SELECT o.lane FROM acta.jobs o WHERE o.job = k.job LIMIT 1) j,
+         LATERAL (SELECT o.fence FROM acta.standing o WHERE o.job = k.job AND o.state < {SUCCEEDED} LIMIT 1) s;
+    locked := locked || CASE WHEN own THEN new_lanes END;
+    PERFORM acta._lock_lanes(of_ns, locked);
+    PERFORM FROM acta.standing s WHERE s.job = ANY (holders) ORDER BY s.job FOR UPDATE;
+    RETURN locked;
+END $$;
+
+-- acta._enqueue for checked jobs of which some replace others. They are added one at a time, unless all their keys are new.
+CREATE OR REPLACE FUNCTION acta._enqueue_replacing(
+    space acta.namespaces, own boolean, payloads text[], names text[], lanes text[], priorities smallint[], run_ats bigint[],
+    expiries bigint[], leases bigint[], keys text[], dedup_keys text[], while_live boolean[], budgets integer[],
+    retryables boolean[], backoffs text[], traceparents text[], attribute_sets text[], now_ms bigint, stems text[]
+) RETURNS TABLE (id text, created boolean, state smallint, payload_differs boolean)
+LANGUAGE plpgsql AS $$
+#variable_conflict use_column
+DECLARE
+    unused_stems constant jsonb := to_jsonb(stems);
+    added integer := 0;
+    locked text[];
+    item record;
+    behind_in text;
+BEGIN
+    IF acta._lock_keys(space.ns, dedup_keys) = cardinality(array_remove(dedup_keys, NULL)) THEN
+        RETURN QUERY SELECT * FROM acta._enqueue(space.path, own, payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys,
+                                                 while_live, budgets, retryables, backoffs, traceparents, attribute_sets, now_ms, stems,
+                                                 is_debounced => true);
+        RETURN;
+    END IF;
+    PERFORM acta._ensure_names(names);
+    locked := acta._lock_replaced(
+        space.ns, own, ARRAY(SELECT i.key FROM unnest(dedup_keys, attribute_sets) i (key, attributes) WHERE i.attributes LIKE '%"replace"%'),
+        lanes || ARRAY(SELECT n.lane FROM acta.names n WHERE n.name = ANY (names)));
+    now_ms := acta._now(now_ms);
+    FOR item IN SELECT * FROM unnest(payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys, while_live, budgets,
+                                     retryables, backoffs, traceparents, attribute_sets)
+                     i (payload, name, lane, priority, run_at, expires_at, lease, key, dedup_key, is_while_live, budget, retryable, backoff,
+                        traceparent, attributes)
+    LOOP
+        id := NULL;
+        behind_in := NULL;
+        IF item.attributes LIKE '%"replace"%' THEN
+            SELECT d.replaced, false, d.new_state, false, d.behind_in INTO id, created, state, payload_differs, behind_in
+            FROM acta._debounce(space, own, item.dedup_key, item.payload, item.run_at, item.expires_at,
+                                acta._span_of(item.attributes::json ->> 'maxDelay'), now_ms) d;
+        END IF;
+        IF id IS NULL THEN
+            item.lane := coalesce(behind_in, item.lane);
+            SELECT * INTO id, created, state, payload_differs
+            FROM acta._enqueue(space.path, own, ARRAY[item.payload], ARRAY[item.name], ARRAY[item.lane], ARRAY[item.priority], ARRAY[item.run_at],
+                               ARRAY[item.expires_at], ARRAY[item.lease], ARRAY[item.key], ARRAY[item.dedup_key], ARRAY[item.is_while_live],
+                               ARRAY[item.budget], ARRAY[item.retryable], ARRAY[item.backoff], ARRAY[item.traceparent], ARRAY[item.attributes],
+                               now_ms, CASE WHEN stems IS NOT NULL THEN ARRAY[unused_stems ->> added] END, is_debounced => true);
+            added := added + created::integer;
+        END IF;
+        RETURN NEXT;
+    END LOOP;
+    PERFORM acta._drop_unused_lanes(space.ns, locked);
+END $$;
