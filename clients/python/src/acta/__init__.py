@@ -1,7 +1,16 @@
 """Producers, robots and workers for the Acta job queue."""
 
 from ._client import Client
-from ._errors import ActaError, ApiError, BusinessException, Cancelled, JobFailed, LeaseLost, Unavailable
+from ._errors import (
+    ActaError,
+    ApiError,
+    AttemptTimedOut,
+    BusinessException,
+    Cancelled,
+    JobFailed,
+    LeaseLost,
+    Unavailable,
+)
 from ._item import Item
 from ._job import Added, Failure, ItemOptions, Job, NewItem
 from ._queue import Queue
@@ -15,6 +24,7 @@ __all__ = [
     "ActaError",
     "Added",
     "ApiError",
+    "AttemptTimedOut",
     "BusinessException",
     "Cancelled",
     "Client",

@@ -11,7 +11,7 @@ from ._http import Http
 from ._job import Job
 from ._queue import Queue
 from ._trust import Verify
-from ._wire import FOREVER, Duration, job_path, seconds
+from ._wire import FOREVER, Duration, job_path, seconds, segment
 
 
 class Client:
@@ -79,14 +79,20 @@ class Client:
         """Cancel a job. A running one is asked to stop, or with `force` is taken from its robot."""
         self._act(job_id, "cancel", force=force, reason=reason)
 
-    def restart(self, job_id: str, *, reason: str | None = None) -> None:
-        """Run a failed or cancelled job again."""
-        self._act(job_id, "restart", reason=reason)
+    def restart(self, job_id: str, *, keep_steps: bool = False, reason: str | None = None) -> None:
+        """Run a failed or cancelled job again. With `keep_steps`, it resumes at the step that failed."""
+        self._act(job_id, "restart", reason=reason, **({"keepSteps": True} if keep_steps else {}))
 
-    def signal(self, job_id: str, name: str, payload: Any = None) -> None:
-        """Send a signal for `Item.wait_signal`."""
-        self._act(job_id, "signal", name=name, payload=payload)
+    def signal(self, job_id: str, name: str, payload: Any = None, *, idempotency_key: str | None = None) -> None:
+        """Send a signal for `Item.wait_signal`. A job gets one for each `idempotency_key`, which also turns on retries."""
+        if idempotency_key is None:
+            self._act(job_id, "signal", name=name, payload=payload)
+        else:
+            headers = {"Idempotency-Key": segment("key", idempotency_key)}
+            self._http.request(
+                "POST", f"{job_path(job_id)}/signal", {"name": name, "payload": payload}, headers=headers
+            )
 
     def _act(self, job_id: str, action: str, **body: Any) -> None:
-        # Actions have no idempotency key, so a retry could apply one twice.
+        # Without an idempotency key, a retry could apply the action twice.
         self._http.request("POST", f"{job_path(job_id)}/{action}", body, retry_while=lambda: False)

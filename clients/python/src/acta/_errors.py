@@ -42,6 +42,10 @@ class Cancelled(ActaError):
     """An operator cancelled the item, or the worker's grace period has ended."""
 
 
+class AttemptTimedOut(Cancelled):
+    """The attempt has passed its timeout, and counts as failed."""
+
+
 class JobFailed(ActaError):
     """The job whose result was awaited failed or was cancelled."""
 

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from typing_extensions import Self
 
 from . import _wire
-from ._errors import ActaError, ApiError, BusinessException, Cancelled, LeaseLost
+from ._errors import ActaError, ApiError, AttemptTimedOut, BusinessException, Cancelled, LeaseLost
 from ._http import logger
 from ._job import Job
-from ._outcome import RELEASE, Outcome, Suspend, failure, from_exception, success
+from ._outcome import RELEASE, TIMED_OUT, Outcome, Suspend, failure, from_exception, success
 from ._wire import Duration
 
 if TYPE_CHECKING:
@@ -35,6 +35,7 @@ class Item(Job):
     def __init__(self, session: Session, raw: dict[str, Any], age: float = 0.0) -> None:
         super().__init__(raw)
         self.fence: int = raw["fence"]
+        self.timeout_at = _wire.parse_time(raw["timeoutAt"]) if "timeoutAt" in raw else None
         self.lost = False
         self.cancel_requested = False
         self._session = session
@@ -47,6 +48,7 @@ class Item(Job):
         self._outcome: Outcome | None = None
         self._sleeps = self._waits = 0
         self._saved_steps: dict[str, Any] | None = None
+        self._passed_steps: set[str] = set()
 
     def __enter__(self) -> Self:
         self._session.owner.require(self.id)
@@ -66,11 +68,13 @@ class Item(Job):
         return isinstance(error, Exception | Suspend)
 
     def check(self) -> None:
-        """Raise LeaseLost or Cancelled if work should stop.
+        """Raise LeaseLost or Cancelled if work should stop. AttemptTimedOut is a kind of Cancelled.
 
         Makes no request, unless heartbeats have failed for a whole lease. Then it waits for the server's answer.
         """
         self._session.owner.require(self.id)
+        if self._time_left() == 0:
+            raise AttemptTimedOut(f"{self.id} has timed out")
         if not self.lost and time.monotonic() - self._renewed >= self._lease and not self._session.aborting:
             self._session.renew([self])
         self._require_lease()
@@ -98,7 +102,11 @@ class Item(Job):
             raise ValueError(f"invalid step name {name!r}: use 1 to {_MAX_STEP_NAME_BYTES} bytes of printable text")
         if name.startswith(("sleep:", "wait:")):
             raise ValueError(f"invalid step name {name!r}: the prefixes sleep: and wait: are reserved")
-        return self._step(name, work)
+        result = self._step(name, work)
+        if name in self._passed_steps:
+            logger.warning("%s used the step name %r twice, so the first result stands for both", self.id, name)
+        self._passed_steps.add(name)
+        return result
 
     def sleep(self, duration: Duration) -> None:
         """Give the item back for `duration`. Its code then runs again from the top and passes this call."""
@@ -160,6 +168,9 @@ class Item(Job):
                 self._conclude(ActaError(f"the output is not JSON: {invalid}"))
         elif isinstance(error, Suspend):
             self._outcome = error.outcome
+        elif isinstance(error, AttemptTimedOut):
+            self._outcome = TIMED_OUT
+            logger.warning("%s failed: %s", self.id, TIMED_OUT["message"])
         elif isinstance(error, Cancelled):
             self._outcome = RELEASE if self._session.aborting else {"outcome": "cancelled"}
         elif isinstance(error, KeyboardInterrupt) or (self.lost and isinstance(error, LeaseLost)):
@@ -226,6 +237,10 @@ class Item(Job):
     def _now(self) -> datetime:
         """The server's time, whatever this machine's clock says."""
         return self._leased_at + timedelta(seconds=time.monotonic() - self._received)
+
+    def _time_left(self) -> float | None:
+        """The seconds until the attempt times out."""
+        return max((self.timeout_at - self._now()).total_seconds(), 0) if self.timeout_at else None
 
     def _after(self, name: str, duration: Duration) -> str:
         return _wire.timestamp(name, self._now() + timedelta(seconds=_wire.seconds(name, duration)))

@@ -30,6 +30,9 @@ class ItemOptions(TypedDict, total=False):
     expires_at: datetime | Duration | None
     scheduled_at: datetime | None
     lease: Duration
+    timeout: Duration | None
+    on_duplicate: Literal["skip", "replace"]
+    max_delay: Duration | None
     max_attempts: int
     retryable: bool
     backoff: Literal["none"] | dict[Literal["initial", "max"], str]
@@ -47,11 +50,13 @@ class Added:
     """`created` is false for a duplicate, and when a retry found that its first request had arrived.
 
     `payload_differs` is true for a duplicate whose payload is not that of the existing item, which is kept.
+    `replaced` is true if, with `on_duplicate="replace"`, the existing item got this payload.
     """
 
     id: str
     created: bool
     payload_differs: bool = field(default=False, compare=False)
+    replaced: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True)

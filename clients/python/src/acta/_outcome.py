@@ -45,6 +45,10 @@ def failure(
     }
 
 
+# The ledger writes the same failure, so whichever comes second is a repeat.
+TIMED_OUT = failure("the attempt did not finish within its timeout", code="timeout")
+
+
 def traceback_details(error: BaseException) -> dict[str, str]:
     return {"traceback": text("".join(traceback.format_exception(error)))[-_MAX_TEXT:]}
 

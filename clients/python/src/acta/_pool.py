@@ -102,11 +102,19 @@ class Pool:
             self._occupied += len(items) - freed
             if len(items) < freed:
                 self._changed.notify()
-        for item in items:
-            if self._stopping():
+            # A timeout counts from the claim, so such items must not wait for a handler.
+            if self._slots > self._concurrency and any(item.timeout_at for item in items):
+                self._slots = self._concurrency
+            starting = len(items) - (self._occupied - self._slots)
+        for index, item in enumerate(items):
+            if self._stopping() or (index >= starting and item.timeout_at):
                 self._release(item)
             else:
                 self._ready.put(item)
+
+    def _room_after(self, freed: int) -> int:
+        with self._changed:
+            return max(freed - max(self._occupied - self._slots, 0), 0)
 
     def _poll(self, intake: Intake) -> None:
         try:
@@ -154,7 +162,7 @@ class Pool:
                     wave.append(item)
             claimed = []
             try:
-                claimed = self._session.settle(wave, 0 if self._stopping() else len(wave))
+                claimed = self._session.settle(wave, 0 if self._stopping() else self._room_after(len(wave)))
             except Exception as error:
                 self._fail(error)
             self._refill(len(wave), claimed)

@@ -13,6 +13,7 @@ from ._http import Http
 from ._intake import Intake
 from ._item import Item
 from ._job import Added, ItemOptions, Job, NewItem
+from ._outcome import RELEASE
 from ._process import PerProcess
 from ._remainder import Remainder
 from ._session import Session
@@ -57,7 +58,10 @@ class Queue:
         reply = self._http.request(
             "POST", f"{self._path}/items", {"items": batch}, headers=headers, timeout=_ENQUEUE_TIMEOUT
         )
-        return [Added(added["id"], added["created"], added.get("payloadDiffers", False)) for added in reply["items"]]
+        return [
+            Added(added["id"], added["created"], added.get("payloadDiffers", False), added.get("replaced", False))
+            for added in reply["items"]
+        ]
 
     def find(
         self,
@@ -97,6 +101,12 @@ class Queue:
         with Shutdown() as shutdown, closing(Session(self._http, self._path, robot, lease, names)) as session:
             intake = Intake(self, session, wait, wait_for_limits)
             while items := intake.claim(wave, lambda: shutdown.requested):
+                # A timeout counts from the claim, so such an item must not wait for the others of its wave.
+                if timed := [item for item in items[1:] if item.timeout_at]:
+                    wave, items = 1, [item for item in items if item not in timed]
+                    for item in timed:
+                        item._outcome = RELEASE
+                    session.settle(timed)
                 for item in items:
                     if not shutdown.requested and item._begin():
                         yield item

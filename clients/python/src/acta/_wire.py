@@ -65,7 +65,7 @@ def fields(options: Mapping[str, Any]) -> dict[str, Any]:
             continue
         if name == "scheduled_at" and not isinstance(value, datetime):
             raise ValueError(f"scheduled_at must be a datetime, not {value!r}; to delay an item, use run_at")
-        if name in ("lease", "retry_after", "wait"):
+        if name in ("lease", "retry_after", "wait", "timeout", "max_delay"):
             value = duration(name, value)
         elif name in ("run_at", "expires_at", "scheduled_at", "since", "until"):
             value = timestamp(name, value)

@@ -2,9 +2,10 @@
 
 import asyncio
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar, overload
 
+from ._errors import AttemptTimedOut
 from ._intake import Intake
 from ._item import Item
 from ._pool import Pool
@@ -87,6 +88,15 @@ class Worker:
     def _call(self, item: Item) -> None:
         output = (self._handlers.get(item.name) or self._handlers[None])(item)
         if inspect.iscoroutine(output):
-            output = asyncio.run(output)
+            output = asyncio.run(_within_timeout(item, output) if item.timeout_at else output)
         if output is not None:
             item.output = output
+
+
+async def _within_timeout(item: Item, handler: Coroutine[Any, Any, Any]) -> Any:
+    """`asyncio.run` cancels the handler once this has raised."""
+    task = asyncio.create_task(handler)
+    await asyncio.wait([task], timeout=item._time_left())
+    if not task.done():
+        raise AttemptTimedOut(f"{item.id} has timed out")
+    return task.result()
