@@ -63,6 +63,26 @@ async function addHistory(server) {
   await server.start();
 }
 
+async function shootControls(server) {
+  const queue = new Queue(server, "transactions/orders");
+  await server.api("PUT", queue.path, { timeout: "5m", onLaneFailure: "hold", fairBy: "/tenant", fairWeights: { acme: 3 } });
+  const [holder, held] = await queue.add(...times(3, (n) => ({ key: `ORD-${n}`, lane: "north" })));
+  const [job] = await queue.claim();
+  await queue.report(job, "steps", { name: "charge", value: "ch_1" });
+  await queue.settle([job], { kind: "business", message: "The address is unknown" });
+  const [timed, , inTurn] = await queue.add(...times(3, () => ({ payload: { tenant: "acme" } })));
+  await queue.claim();
+  for (const [name, id] of Object.entries({ holder, held, timed, inTurn })) {
+    await shoot(`controls-${name}`, `${server.url}/ui/jobs/${id}`);
+  }
+  await shoot("controls-queue", server.url + queue.page);
+  await shoot("controls-settings", server.url + queue.page, () => button(page, "Edit settings").click());
+  await shoot("controls-restart", `${server.url}/ui/failures?queue=transactions/orders`, async () => {
+    await page.locator("[data-post='/jobs/bulk/restart']").first().click();
+    await page.getByRole("dialog").waitFor();
+  });
+}
+
 async function shootFull(server) {
   await addHistory(server);
   const details = await populate(server);
@@ -91,6 +111,7 @@ const [empty, full] = [new Server(), shopServer()];
 try {
   await shootEmpty(await empty.start());
   await shootFull(await full.start());
+  await shootControls(full);
 } finally {
   await browser.close();
   await Promise.all([empty.dispose(), full.dispose()]);

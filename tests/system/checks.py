@@ -216,6 +216,49 @@ def replaced_payloads(job):
 
 
 @check
+def no_lease_outlasts_its_timeout(run):
+    histories = {job["id"]: job["history"] for job in run.controlled}
+    for hung in run.all("hung"):
+        endings = [entry for entry in histories[hung["id"]] if entry.get("fence") == hung["fence"]]
+        if hung["result"].get("leaseExpiresAt", hung["timeoutAt"]) != hung["timeoutAt"]:
+            yield f"{hung} was renewed past its timeout"
+        if [(entry["event"], entry.get("exception", {}).get("code")) for entry in endings] != [("retried", "timeout")]:
+            yield f"{hung} ended in {endings}"
+
+
+@check
+def a_held_lane_resumes_in_order_with_its_steps(run):
+    for earlier, later in pairwise(run.with_role("hangs", "fails", "follows")):
+        if earlier["status"] != "succeeded" or millis(later["claimedAt"]) < millis(earlier["finishedAt"]):
+            yield f"{later['key']} did not wait for the success of {earlier['key']}"
+    for job in run.with_role("fails"):
+        if len(replaced_payloads(job)) > 1:
+            yield f"{job['key']} lost its step in a restart"
+
+
+@check
+def the_last_debounced_payload_runs_last(run):
+    jobs = run.with_role("debounced")
+    batches = [job.get("output", {}).get("batch", -1) for job in jobs]
+    if batches != sorted(set(batches)) or batches[-1] != run.all("controlled")[-1]["number"]:
+        yield f"the debounced jobs ran with the batches {batches}"
+    for earlier, later in pairwise(jobs):
+        if millis(later["claimedAt"]) < millis(earlier["finishedAt"]):
+            yield f"{later['key']} overlapped {earlier['key']}"
+
+
+@check
+def a_small_tenant_does_not_wait_for_a_large_one(run):
+    """A job has only the time of its last claim, so the small tenant's counts only if that was its first."""
+    large = grouped(run.with_role("large"), lambda job: job["payload"]["batch"])
+    for small in run.with_role("small"):
+        if small["fence"] == 1 and millis(small["claimedAt"]) > millis(
+            large[small["payload"]["batch"]][2]["claimedAt"]
+        ):
+            yield f"{small['key']} waited for more than two jobs of the large tenant"
+
+
+@check
 def everything_finishes(run):
     accepted = run.accepted()
     for job in run.jobs.values():

@@ -183,6 +183,31 @@ def miscount_handled_failures(run):
     run.failures["handled"] += 1
 
 
+@caught_by(checks.no_lease_outlasts_its_timeout)
+def renew_past_the_timeout(run):
+    run.all("hung")[0]["result"]["leaseExpiresAt"] = "2100-01-01T00:00:00Z"
+
+
+@caught_by(checks.a_held_lane_resumes_in_order_with_its_steps)
+def pass_a_failed_head(run):
+    run.with_role("follows")[0]["claimedAt"] = run.with_role("fails")[0]["createdAt"]
+
+
+@caught_by(checks.a_held_lane_resumes_in_order_with_its_steps)
+def forget_a_step(run):
+    run.with_role("fails")[0]["history"] += [{"event": "restarted"}] * 2
+
+
+@caught_by(checks.the_last_debounced_payload_runs_last)
+def lose_the_last_payload(run):
+    run.with_role("debounced")[-1]["output"]["batch"] -= 1
+
+
+@caught_by(checks.a_small_tenant_does_not_wait_for_a_large_one)
+def serve_the_large_tenant_first(run):
+    run.with_role("small")[0].update(fence=1, claimedAt="2100-01-01T00:00:00Z")
+
+
 @caught_by(checks.everything_finishes)
 def strand_an_outbox_row(run):
     run.outbox_rows = 1

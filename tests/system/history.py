@@ -47,6 +47,7 @@ class Evidence:
     unpruned: list  # The keys of the items that are left in the pruned queue.
     corrected: list  # The items of the corrected queue, in the form of `jobs`.
     failures: dict  # That queue's failure counts.
+    controlled: list  # The items of the controlled queue, oldest first.
     orders: list  # The keys that the application's database has committed.
     outbox_rows: int
     schedules: list  # Their status by name, before and after the faults.
@@ -58,6 +59,9 @@ class Evidence:
 
     def jobs_in(self, queue):
         return [job for job in self.jobs.values() if job["queue"] == queue]
+
+    def with_role(self, *roles):
+        return [job for job in self.controlled if job["payload"]["role"] in roles]
 
     def positions(self, kind):
         return {claim_of(event): index for index, event in enumerate(self.events) if event["event"] == kind}

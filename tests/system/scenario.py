@@ -9,7 +9,7 @@ from .actors import STOP
 from .api import SERVERS, wait_for
 from .databases import sql
 from .history import Evidence, read, record
-from .workload import CORRECTED, DRAINED, LIMITED, MIXED, PRUNED, QUEUES, flag, name
+from .workload import CONTROLLED, CORRECTED, DRAINED, LIMITED, MIXED, PRUNED, QUEUES, flag, name
 
 
 def run(cluster, seed, rounds):
@@ -32,7 +32,7 @@ def run(cluster, seed, rounds):
 
     after = stop_schedules(cluster)
     (cluster.folder / STOP).touch()
-    cluster.join(*cluster.named("producer", "application", "repeater", "corrector"))
+    cluster.join(*cluster.named("producer", "application", "repeater", "corrector", "controller"))
     add_last_items(cluster)
     complete(cluster, anchor)
     try:
@@ -47,11 +47,14 @@ def run(cluster, seed, rounds):
 
 
 def configure_queues(cluster):
-    for queue in (*QUEUES, PRUNED, CORRECTED):
+    for queue in (*QUEUES, PRUNED, CORRECTED, CONTROLLED):
         # A slow machine loses leases even without faults, which must not end a job.
         cluster.cli("queues", "set", flag(queue), "--backoff=50ms", "--max-lost-leases=100")
     cluster.cli("queues", "set", flag(PRUNED), "--success-retention=0s")
     cluster.cli("queues", "set", flag(CORRECTED), "--unique-keys=true")
+    controls = f"--timeout={workload.TIMEOUT_S}s", "--on-lane-failure=hold", "--fair-by=/tenant", "--max-attempts=100"
+    cluster.cli("queues", "set", flag(CONTROLLED), *controls)
+    cluster.cli("limits", "set", "tenants", flag(CONTROLLED), "--by=/tenant", "--concurrency=3")
     for queue, slots in workload.CONCURRENCY.items():
         cluster.cli("limits", "set", "tenants", flag(queue), "--by=/tenant", f"--concurrency={slots}")
     for queue, (rate, burst) in workload.RATES.items():
@@ -65,10 +68,10 @@ def define_processes(cluster, seed):
     def orchestrator(process, *arguments):
         cluster.commands[process] = [cluster.binary, *arguments]
 
-    def actor(role, queue, *rights):
+    def actor(role, queue, *rights, module="actors"):
         process = f"{role}-{name(queue)}"
         access = cluster.token(process, *(f"--grant={right}={queue}" for right in rights)) if rights else cluster.shop
-        cluster.commands[process] = [sys.executable, "-m", "system.actors", role, process, seed, queue, access]
+        cluster.commands[process] = [sys.executable, "-m", f"system.{module}", role, process, seed, queue, access]
 
     for server in SERVERS:
         orchestrator(server, "serve", "--listen=127.0.0.1:0", "--jobdefs=server", "--robots=2", "--json")
@@ -82,6 +85,7 @@ def define_processes(cluster, seed):
     actor("application", MIXED)
     actor("repeater", PRUNED, "add", "consume", "read")
     actor("corrector", CORRECTED, "operate")
+    actor("controller", CONTROLLED, "operate", module="controller")
 
 
 def add_and_claim(cluster, key):
@@ -150,6 +154,7 @@ def collect(cluster, **facts):
     cluster.stop(*cluster.named("http"))
     jobs = {job["id"]: job for queue in QUEUES for job in with_history(cluster, queue)}
     corrected, failures = list(with_history(cluster, CORRECTED)), cluster.api.call(f"/failures?queue={CORRECTED}")
+    controlled = list(with_history(cluster, CONTROLLED))
     cluster.stop(*SERVERS, how=signal.SIGTERM)
     events = read(cluster.folder / "history.jsonl")
     # A library worker prints the ledger's answers to its settles. No check depends on their position.
@@ -162,6 +167,7 @@ def collect(cluster, **facts):
         unpruned=[job["key"] for job in export(cluster, PRUNED)],
         corrected=corrected,
         failures=failures,
+        controlled=controlled,
         orders=sql(cluster.shop, "SELECT name FROM orders"),
         outbox_rows=outbox_rows(cluster),
         doctor={"code": doctor.returncode, "findings": doctor.stdout},

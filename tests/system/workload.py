@@ -14,6 +14,10 @@ PRUNED = "transactions/pruned"
 # Its items fail until they are corrected. It too has its own client and check.
 CORRECTED = "transactions/corrected"
 
+# It has a timeout, held lanes, turns and a limit, and likewise its own client and checks.
+CONTROLLED = "plain/controlled"
+TIMEOUT_S = 1
+
 # Jobs at once for each tenant; and claims a second, with the burst.
 CONCURRENCY = {LIMITED: 2}
 RATES = {LIMITED: (10, 3), DRAINED: (20, 1)}
@@ -55,6 +59,18 @@ def batch(seed, source, number, queue):
             item["priority"] = rng.choice([10, 50, 90])
         items.append(item)
     return items
+
+
+def controlled(number):
+    """The nth batch of the controlled queue: a large and a small tenant, a lane with troubles, and a debounced job."""
+
+    def item(role, index, tenant, **fields):
+        payload = {"role": role, "tenant": f"{tenant}-{number}", "batch": number}
+        return {"key": f"{role}-{number}-{index}", "payload": payload, **fields}
+
+    items = [item("large", index, "large") for index in range(4)] + [item("small", 0, "small")]
+    items += [item(role, 0, "lane", lane="ordered") for role in ("hangs", "fails", "follows")]
+    return [*items, item("debounced", 0, "debounced", dedupKey="latest", onDuplicate="replace")]
 
 
 def is_kept(item):

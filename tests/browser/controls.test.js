@@ -1,0 +1,61 @@
+// Held lanes, resuming from a step, and the settings for timeouts and turns.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { button, Queue } from "./fixtures.js";
+import { assertAccessible, assertFitsPhone, Server, useBrowser } from "./harness.js";
+
+const open = await useBrowser();
+
+test("a failed job holds its lane, resumes from its step, and is released", async (t) => {
+  const server = new Server();
+  const { page } = await open(t, server);
+  const queue = new Queue(server, "transactions/orders");
+  const [first, second] = await queue.add({ key: "A", lane: "north" }, { key: "B", lane: "north" });
+  const settings = { timeout: "5m", onLaneFailure: "hold", fairBy: "/tenant", fairWeights: { acme: 3 } };
+  await page.goto(queue.page);
+  await button(page, "Edit settings").click();
+  await page.locator("#edit-settings [name=timeout]").fill("5m");
+  await page.getByLabel("Fair by").fill("/tenant");
+  await page.getByLabel("Fair weights").fill('{"acme": 3}');
+  await page.getByLabel("Hold a lane").check();
+  // The second save shows that the form keeps what it was given.
+  for (const isLast of [false, true]) {
+    await button(page.getByRole("dialog"), "Save").click();
+    await page.getByRole("dialog").waitFor({ state: "hidden" });
+    assert.deepEqual((await server.api("GET", queue.path)).settings, settings);
+    await page.reload();
+    if (!isLast) await button(page, "Edit settings").click();
+  }
+
+  const fail = async () => {
+    const [job] = await queue.claim({ wait: "30s" });
+    assert.equal(job.id, first);
+    const { items: steps } = await server.api("GET", `/jobs/${first}/steps`);
+    await queue.report(job, "steps", { name: "charge", value: 1 });
+    await queue.settle([job], { kind: "business", message: "The address is unknown" });
+    return steps.length;
+  };
+  await fail();
+  await page.goto(`/ui/jobs/${first}`);
+  await page.locator("#hold").waitFor();
+  await assertAccessible(page);
+  await assertFitsPhone(page);
+  await button(page, "Resume from failed step").click();
+  assert.equal(await fail(), 1);
+  await page.goto("/ui/failures");
+  await page.locator("[data-post='/jobs/bulk/restart']").first().click();
+  await button(page.getByRole("dialog"), "Restart 1 job").click();
+  assert.equal(await fail(), 1);
+  await page.goto(`/ui/jobs/${first}`);
+  await button(page, "Start over").click();
+  await button(page.getByRole("dialog"), "Start over").click();
+  assert.equal(await fail(), 0);
+
+  await page.goto(`/ui/jobs/${second}`);
+  await button(page.locator("#causes"), "Release lane").click();
+  await button(page.getByRole("dialog"), "Release lane").click();
+  assert.equal((await queue.claim({ wait: "30s" }))[0].id, second);
+  await page.locator("#holder", { hasText: "This attempt times out" }).waitFor();
+});
