@@ -192,6 +192,24 @@ fn c110_locked_ledger_key_blocks_only_its_queue() {
     assert_eq!(arrived, std::iter::once(0).chain(2..=1_400).collect::<Vec<_>>(), "order 1 should be deduplicated");
 }
 
+#[test]
+fn a_quarantined_row_is_requeued_with_a_new_payload() {
+    for kind in KINDS {
+        let fixture = Fixture::on("sqlite");
+        let shop = Shop::new(&fixture, kind);
+        shop.stage(", lane", "'{order: 7}', 'a'");
+        let _relay = Relay::start(&fixture, &shop);
+        until("the row is quarantined", || shop.count("status = 3") == 1);
+        let url = shop.url();
+        let requeue = ["outbox", "quarantine", "requeue", "--source", &url, "--id", "1", "--yes", "--payload"];
+        for (payload, code) in [("{order: 8}", 2), (r#"{"order": 7}"#, 0)] {
+            assert_eq!(fixture.run(&[&requeue[..], &[payload]].concat()).code, Some(code));
+        }
+        until("the corrected row is delivered", || shop.left() == 0);
+        assert_eq!(arrived(&fixture), [(7, "a".into())]);
+    }
+}
+
 /// A malformed row is quarantined with a reason and does not block its lane. An operator can requeue or discard it.
 #[test]
 fn c105_malformed_row_is_quarantined_then_requeued_or_discarded() {
