@@ -78,7 +78,11 @@ impl Attributes {
 
     pub(crate) fn check(&self, has_dedup_key: bool) -> Result<()> {
         if self.replaces() && !has_dedup_key {
-            return Err(Error::invalid("onDuplicate", "replace", "requires a deduplication key"));
+            return Err(Error::invalid(
+                "onDuplicate",
+                "replace",
+                "requires a deduplication key; set dedupKey, or a key and unique",
+            ));
         }
         match self.max_delay.filter(|_| !self.replaces()) {
             Some(delay) => Err(Error::invalid("maxDelay", &delay.to_string(), "requires onDuplicate: replace")),

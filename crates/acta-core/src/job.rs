@@ -247,7 +247,7 @@ impl JobState {
         Some(Span::from_millis(self.timeout_at()?.since_ms(self.claimed_at?)))
     }
 
-    /// Whether a duplicate that asks for it [replaces](crate::OnDuplicate::Replace) the job: it is unfinished, and has
+    /// Whether a duplicate of the same name that asks for it [replaces](crate::OnDuplicate::Replace) the job: it is unfinished, and has
     /// never been claimed.
     pub fn is_replaceable(&self) -> bool {
         self.fence == 0 && !self.state.is_final()

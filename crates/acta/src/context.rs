@@ -115,6 +115,10 @@ impl Context {
         (&self.inner.queue.namespace, &self.inner.stop_signal)
     }
 
+    pub(crate) fn queue(&self) -> &QueueHandle {
+        &self.inner.queue
+    }
+
     /// The job as it was claimed.
     pub fn job(&self) -> &acta_core::Job {
         &self.inner.job

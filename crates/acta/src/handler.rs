@@ -8,7 +8,7 @@ use std::sync::Arc;
 use acta_core::job::FailureKind;
 use acta_core::store::{Failure, Outcome};
 use acta_core::worker::StopReason;
-use acta_core::{Definition, Error, Json, Name, Result, Span};
+use acta_core::{Definition, Error, Json, Name, Result, Span, State};
 use serde::Serialize;
 use tracing::Instrument as _;
 
@@ -88,11 +88,10 @@ impl Handlers {
                 let trace = identity.traceparent.clone();
                 let running = async move {
                     let context = Context::new(queue, job, Arc::clone(&stop));
-                    let (timeout, running) = (context.job().standing.timeout(), run(context));
-                    match (within(timeout, running, &stop).await, stop.completion()) {
-                        // The same outcome again is a repeat, and also stands in for a transaction that was rolled back.
-                        (Outcome::Succeeded(_), Some(completion)) => completion,
-                        (outcome, _) => outcome,
+                    let outcome = within(context.job().standing.timeout(), run(context.clone()), &stop).await;
+                    match stop.completion() {
+                        Some(success) => Box::pin(after_completion(&context, success, outcome)).await,
+                        None => outcome,
                     }
                 };
                 Box::pin(trace_context::within(trace, running.instrument(span)))
@@ -111,6 +110,20 @@ async fn within(timeout: Option<Span>, mut running: Running, stop: &StopSignal) 
         stop.tell(StopReason::Lost);
         acta_core::internal::timed_out()
     })
+}
+
+/// The outcome of a handler that has written `success` in its own transaction. The worker may only repeat that success,
+/// so a job whose transaction did not commit fails. If the job cannot be read, the ledger refuses a wrong failure.
+async fn after_completion(context: &Context, success: Outcome, returned: Outcome) -> Outcome {
+    let found = context.queue().store.job(context.id().clone()).await;
+    match returned {
+        _ if found.is_ok_and(|found| found.job.standing.state == State::Succeeded) => success,
+        Outcome::Succeeded(_) => {
+            let message = "the handler completed the job in a transaction, but did not commit it";
+            Outcome::Failed(Failure { code: Some("uncommitted".into()), ..Failure::new(FailureKind::System, message) })
+        }
+        other => other,
+    }
 }
 
 /// Decodes the payload. A retry cannot fix invalid input, so an error is a business failure.

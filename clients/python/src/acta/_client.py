@@ -84,7 +84,7 @@ class Client:
         self._act(job_id, "restart", reason=reason, **({"keepSteps": True} if keep_steps else {}))
 
     def signal(self, job_id: str, name: str, payload: Any = None, *, idempotency_key: str | None = None) -> None:
-        """Send a signal for `Item.wait_signal`. A job gets one for each `idempotency_key`, which also turns on retries."""
+        """Send a signal for `Item.wait_signal`. A job gets one for each `idempotency_key`, so those are retried."""
         if idempotency_key is None:
             self._act(job_id, "signal", name=name, payload=payload)
         else:

@@ -102,11 +102,11 @@ class Queue:
             intake = Intake(self, session, wait, wait_for_limits)
             while items := intake.claim(wave, lambda: shutdown.requested):
                 # A timeout counts from the claim, so such an item must not wait for the others of its wave.
-                if timed := [item for item in items[1:] if item.timeout_at]:
-                    wave, items = 1, [item for item in items if item not in timed]
-                    for item in timed:
+                if any(item.timeout_at for item in items[1:]):
+                    for item in items[1:]:
                         item._outcome = RELEASE
-                    session.settle(timed)
+                    session.settle(items[1:])
+                    wave, items = 1, items[:1]
                 for item in items:
                     if not shutdown.requested and item._begin():
                         yield item

@@ -7,7 +7,7 @@ use crate::job::{Exception, Facts, FailureKind};
 use crate::rows::{KeyRecord, Rows};
 use crate::store::{Amendment, Amendments, Operated, Restart};
 use crate::transition::Event;
-use crate::{Detail, Error, Handled, Identity, Job, JobId, JobState, Json, Label, Result, State};
+use crate::{Detail, Handled, Identity, Job, JobId, JobState, Json, Label, Result, State};
 
 /// Stands in for the exception of a job that a manual edit has failed.
 fn unexplained() -> Exception {
@@ -69,17 +69,29 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Gives a restarted job its deduplication key back. A live owner prevents the restart; a finished or pruned owner
-    /// keeps the key.
-    fn take_key_again(&mut self, identity: &Identity, key: &Label, state: State) -> Result<()> {
+    /// keeps the key. A debounced job may run before its successor, but not after it, which would undo the newer payload.
+    fn take_key_again(&mut self, identity: &Identity, key: &Label, job: &JobState) -> Result<()> {
         if let Some(record) = self.rows.key(key)?
             && record.id != identity.id
             && record.expires_at.is_none_or(|expires| expires > self.now)
         {
-            if record.expires_at.is_none() && !self.find(&record.id)?.1.state.is_final() {
-                let why = format!("its key {:?} is in use by the unfinished job {}", key.as_str(), record.id);
-                return Err(Error::Refused { id: identity.id.clone(), state, why });
+            let (mut is_debounced, mut is_live) = (identity.attributes().replaces(), false);
+            if record.expires_at.is_none() {
+                let (row, standing) = self.find(&record.id)?;
+                let owner = self.rows.outline(row)?;
+                if job.holds_lane() && owner.lane == identity.lane && standing.fence == 0 {
+                    return Ok(());
+                }
+                (is_debounced, is_live) = (is_debounced || owner.attributes().replaces(), !standing.state.is_final());
             }
-            return Ok(());
+            let why = if is_debounced {
+                format!("the later job {} has replaced it; mark it as handled, or add its payload again", record.id)
+            } else if is_live {
+                format!("its key {:?} is in use by the unfinished job {}", key.as_str(), record.id)
+            } else {
+                return Ok(());
+            };
+            return Err(refused(&identity.id, job, &why));
         }
         let digest = super::enqueue::digest(&identity.payload);
         let record = KeyRecord { id: identity.id.clone(), state: State::Ready, digest, expires_at: None };
@@ -107,7 +119,7 @@ impl<R: Rows> Rules<'_, R> {
         let payload = payload.as_ref().filter(|payload| **payload != identity.payload);
         let previous = payload.map(|payload| std::mem::replace(&mut identity.payload, payload.clone()));
         if let Some(key) = &identity.dedup_key {
-            self.take_key_again(&identity, key, standing.state)?;
+            self.take_key_again(&identity, key, standing)?;
         }
         if let Some(payload) = payload {
             self.rows.save_payload(row, payload)?;

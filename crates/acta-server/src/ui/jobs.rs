@@ -70,7 +70,7 @@ const BULK_ACTIONS: [BulkAction; 7] = [
     BulkAction {
         route: "restart",
         label: "Restart %",
-        consequence: "They run again, from the end of their queue or lane.",
+        consequence: "They run again, from the end of their queue or lane. One that holds its lane runs first.",
         applies: |state| Action::Restart.applies_to(state),
     },
     BulkAction {

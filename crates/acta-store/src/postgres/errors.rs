@@ -85,7 +85,7 @@ pub(super) fn of_database(place: &str, family: Option<Family>, server_error: &Se
         }
         // Authentication, an unknown database, privileges and schema mismatches.
         _ if matches!(class, "28" | "3D" | "42") => Error::misconfigured(place, message),
-        SqlState::LOCK_NOT_AVAILABLE => {
+        SqlState::LOCK_NOT_AVAILABLE | SqlState::T_R_DEADLOCK_DETECTED => {
             Error::Busy { place, why: format!("an open transaction holds a lock; see pg_stat_activity ({message})") }
         }
         // Constraints repeat the rules, so a violation means inconsistent data.

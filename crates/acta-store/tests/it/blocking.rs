@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueue, Enqueued, Heartbeats, NewJob};
-use acta_core::{QueuePolicy, Result, Store};
+use acta_core::{QueuePolicy, Result, Span, Store};
 use acta_store::{FileStore, PostgresStore, SqliteStore, file, postgres, sqlite};
 use acta_testkit::fixture::{label, namespace, new_job, with_key};
 use acta_testkit::postgres::Database;
@@ -145,4 +145,23 @@ async fn lock_waits_do_not_add_up_on_sqlite_and_files() {
     let lock = std::fs::File::create(folder.path().join(".lock")).unwrap();
     lock.lock().unwrap();
     tokio::join!(queued_writes_give_up_together(&database, transaction), queued_writes_give_up_together(&files, lock));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_replacement_holds_up_only_its_own_lane() {
+    let fixture = Fixture::new().await;
+    let replace = "SELECT acta.enqueue('c', '1', lane => 'busy', dedup_key => 'k', on_duplicate => 'replace', max_delay => '1 minute')";
+    fixture.application.run(replace).await;
+    fixture.application.run("SELECT acta.enqueue('c', '2', lane => 'other', timeout => '90 seconds')").await;
+    fixture.application.run(&format!("BEGIN; {}", replace.replace("'1'", "'3'"))).await;
+    let claim = async || {
+        let claimed = fixture.store.claim(Claim { count: 5, ..Claim::one(namespace("c"), label("r")) }).await.unwrap();
+        let ClaimOutcome::Claimed(jobs) = claimed.outcome else { panic!("{claimed:?}") };
+        jobs.iter()
+            .map(|job| format!("{} {:?}", job.identity.payload, job.standing.timeout().map(Span::as_millis)))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(claim().await, ["2 Some(90000)"]);
+    fixture.application.run("COMMIT").await;
+    assert_eq!(claim().await, ["3 None"]);
 }

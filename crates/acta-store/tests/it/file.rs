@@ -18,6 +18,6 @@ fn waves_under_limits_match_the_model() {
 }
 
 #[test]
-fn job_controls_agree_with_the_model() {
+fn random_operations_with_job_controls_agree_with_the_model() {
     acta_testkit::model::compare_controls(&[common::files], acta_testkit::scaled(30, 300), 60);
 }

@@ -135,6 +135,40 @@ pub async fn a_started_job_gets_exactly_one_successor(fixture: Fixture) {
     assert_eq!(violations(fixture.store.as_ref()).await.unwrap(), [""; 0]);
 }
 
+/// Nor does a cancelled successor let the next one overtake the first job.
+pub async fn a_job_of_another_name_is_followed_and_not_replaced(fixture: Fixture) {
+    let named = |payload| {
+        let mut job = debounced(payload, 3_600);
+        job.name = Some(name("other"));
+        job
+    };
+    let added = add(&fixture, vec![debounced("1", 0), named("2")]).await.unwrap();
+    fixture.act("q", &added[1].id, Action::Cancel { force: false }).await.unwrap();
+    let last = add(&fixture, vec![named("3")]).await.unwrap().remove(0);
+    assert_eq!((last.created, last.state), (true, State::Blocked));
+    fixture.pass(25);
+    for payload in ["1", "3"] {
+        let job = fixture.claim_one("q", "r").await;
+        assert_eq!(job.identity.payload.as_str(), payload);
+        fixture.done("q", &job).await;
+    }
+}
+
+/// An old payload never runs after a newer one.
+pub async fn a_replaced_job_restarts_only_while_it_holds_its_lane(fixture: Fixture) {
+    fixture.configure("q", r#"{"onLaneFailure": "hold"}"#).await;
+    add(&fixture, vec![debounced("1", 0)]).await.unwrap();
+    let first = fixture.claim_one("q", "r").await;
+    add(&fixture, vec![debounced("2", 0)]).await.unwrap();
+    fixture.settle("q", &first, rejected()).await.unwrap();
+    let id = &first.identity.id;
+    assert_eq!(fixture.act("q", id, Action::Restart).await.unwrap().state, State::Ready);
+    fixture.settle("q", &fixture.claim_one("q", "r").await, rejected()).await.unwrap();
+    fixture.act("q", id, Action::Skip).await.unwrap();
+    fixture.done("q", &fixture.claim_one("q", "r").await).await;
+    assert!(fixture.act("q", id, Action::Restart).await.unwrap_err().to_string().contains("has replaced it"));
+}
+
 /// Only on request.
 pub async fn a_restart_can_keep_the_saved_steps(fixture: Fixture) {
     let id = fixture.add_one("q", new_job()).await;

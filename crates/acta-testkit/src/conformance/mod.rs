@@ -43,6 +43,8 @@ macro_rules! conformance {
                 a_timeout_comes_from_the_job_its_definition_or_its_queue,
                 a_duplicate_replaces_a_job_that_has_not_started,
                 a_started_job_gets_exactly_one_successor,
+                a_job_of_another_name_is_followed_and_not_replaced,
+                a_replaced_job_restarts_only_while_it_holds_its_lane,
                 a_restart_can_keep_the_saved_steps,
                 a_signal_arrives_once_for_each_key,
                 a_failed_job_holds_its_lane_and_runs_first_when_restarted,

@@ -38,8 +38,8 @@ impl Ledger {
     /// Completes a handler's job in an open transaction on the ledger's SQLite file, so that the job succeeds if and only
     /// if that commits.
     ///
-    /// Call it last, commit, and return `Ok` from the handler; the job keeps `output` whatever the handler returns. If
-    /// the commit fails, return the error.
+    /// Call it last, commit, and return `Ok` from the handler; the job keeps `output` whatever the handler returns.
+    /// Without the commit, the attempt fails.
     ///
     /// # Errors
     /// If [the lease was lost](Error::is_lease_lost), another attempt has the job: roll back.

@@ -86,7 +86,9 @@ impl Queue {
             for ((index, key), owner) in some.iter().zip(owners) {
                 if request.jobs[*index].attributes.replaces() {
                     let holder = owner.filter(|owner| owner.expires_at.is_none());
-                    preview.replaced += usize::from(!seen.insert(key) || self.is_unclaimed(holder).await?);
+                    preview.replaced += usize::from(
+                        !seen.insert(key) || self.is_replaced(holder, &config.complete(&request.jobs[*index])).await?,
+                    );
                 } else if owner.is_some_and(|owner| owner.expires_at.is_none_or(|end| end > now)) {
                     preview.skip(*index, &request.jobs[*index], "its key is taken");
                 } else if !seen.insert(key) {
@@ -103,9 +105,10 @@ impl Queue {
     }
 
     /// Whether a key has a job that an enqueue would replace.
-    async fn is_unclaimed(&self, holder: Option<acta_core::rows::KeyRecord>) -> Result<bool> {
+    async fn is_replaced(&self, holder: Option<acta_core::rows::KeyRecord>, new: &JobSpec) -> Result<bool> {
         let Some(holder) = holder else { return Ok(false) };
-        Ok(self.ledger.jobs().outline(&holder.id).await?.job.standing.is_replaceable())
+        let job = self.ledger.jobs().outline(&holder.id).await?.into_stored().job;
+        Ok(job.standing.is_replaceable() && job.identity.name == new.name)
     }
 
     async fn repeated_keys_warning(&self, jobs: &[&JobSpec]) -> Result<Option<String>> {

@@ -62,7 +62,8 @@ pub(crate) struct AddArgs {
     ///
     /// Each JSON line is an object with `payload` and any of lane, key, unique, maxAttempts, retryable, runAt,
     /// expiresAt, lease, priority, name and scheduledAt. Columns with these names set the same fields, except that
-    /// scheduledAt needs --map; the other columns form the payload. Flags supply defaults for fields that a row omits.
+    /// scheduledAt needs --map; the other columns form the payload. JSON lines may also have timeout, onDuplicate and
+    /// maxDelay. Flags supply defaults for fields that a row omits.
     #[arg(long, value_name = "FILE")]
     pub(crate) from: Option<PathBuf>,
 

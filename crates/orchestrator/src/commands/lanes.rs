@@ -49,11 +49,16 @@ fn or_none<T: ToString>(value: Option<&T>) -> String {
     value.map_or_else(|| "-".into(), ToString::to_string)
 }
 
+/// A failed job that holds the lane is one of its members too.
+fn unfinished(view: &LaneSummary) -> u64 {
+    view.live - u64::from(view.head.as_ref().is_some_and(|head| head.state.is_final()))
+}
+
 fn row(view: &LaneSummary) -> Vec<String> {
     let head = view.head.as_ref();
     vec![
         view.name.to_string(),
-        view.live.to_string(),
+        unfinished(view).to_string(),
         if view.paused { "yes" } else { "-" }.into(),
         or_none(head.map(|head| &head.id)),
         or_none(head.map(|head| &head.state)),
@@ -82,7 +87,7 @@ async fn show(settings: &Settings, printer: &Printer, args: &LaneArgs) -> Result
         return Ok(Exit::Done);
     }
     let paused = view.pause.as_ref().map(|pause| format!(", {pause}")).unwrap_or_default();
-    printer.complain(&format!("unfinished items: {}{paused}", view.live));
+    printer.complain(&format!("unfinished items: {}{paused}", unfinished(&view)));
     let row = |found: &JobView| {
         let standing = &found.job.standing;
         let holder = standing.claimed_by.as_ref().filter(|_| standing.state.is_held());

@@ -52,6 +52,8 @@
 \set LEDGER_LOCK          1633907809
 \set RECORD_LOCK          1633907810
 \set CLAIM_LOCK           1633907811
+\set REPLACING_LOCK       1633907821
+\set REPLACED_LANE_LOCK   1633907822
 
 -- The outcome of an attempt that has passed its deadline, which a held job has in `wait_until` (acta-core: rules::timeouts).
 \set TIMED_OUT            the attempt did not finish within its timeout

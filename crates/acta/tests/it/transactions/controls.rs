@@ -50,7 +50,7 @@ pub(super) async fn job_succeeds_with_the_commit<S: Shop>(db: TestDb) {
                 // A heartbeat finds that the lease has ended.
                 context.cancelled().await;
             }
-            finish.send(if commits { Ok(()) } else { Err(JobError::system("the commit failed")) }).unwrap();
+            finish.send(Ok(())).unwrap();
         }
     })
     .await;

@@ -59,7 +59,9 @@ fn why(namespace: &Namespace, nothing: Option<EmptyClaim>) -> String {
         EmptyReason::OtherNames => "all eligible jobs have other job names".into(),
         EmptyReason::Leased => "all eligible jobs are already claimed".into(),
         EmptyReason::Deferred => "all eligible jobs are scheduled for later".into(),
-        EmptyReason::Held => "all eligible jobs are paused or waiting for a signal".into(),
+        EmptyReason::Held => {
+            "all eligible jobs are paused, waiting for a signal or behind a failed job that holds their lane".into()
+        }
     };
     match next_at {
         Some(at) => format!("{reason}; the next job may be ready at {at}"),

@@ -9,7 +9,7 @@ DECLARE
 BEGIN
     SELECT (i.nth - 1)::integer AS at, f.*, a ->> f.what AS given INTO bad
     FROM unnest(attribute_sets, dedup_keys) WITH ORDINALITY i (attributes, dedup_key, nth), CAST(i.attributes AS jsonb) a,
-         LATERAL (VALUES ('onDuplicate', 'requires a deduplication key', a ->> 'onDuplicate' = 'replace' AND i.dedup_key IS NULL),
+         LATERAL (VALUES ('onDuplicate', 'requires a deduplication key; set dedupKey, or a key and unique', a ->> 'onDuplicate' = 'replace' AND i.dedup_key IS NULL),
                          ('onDuplicate', 'is neither skip nor replace', a ->> 'onDuplicate' NOT IN ('skip', 'replace')),
                          ('maxDelay', 'requires onDuplicate: replace', a ? 'maxDelay' AND a ->> 'onDuplicate' IS DISTINCT FROM 'replace'),
                          ('timeout', 'must be greater than zero', acta._span_of(a ->> 'timeout') = 0),
@@ -25,20 +25,21 @@ BEGIN
     RETURN strpos(array_to_string(attribute_sets, ''), '"replace"') > 0;
 END $$;
 
--- Changes the key's job if it has never been claimed, and returns its id and state. Otherwise it frees the key, and returns
--- the lane in which the new job must follow an unfinished one. The caller has locked what this changes.
-CREATE OR REPLACE FUNCTION acta._debounce(space acta.namespaces, own boolean, of_key text, new_payload text, new_run_at bigint,
+-- Changes the key's job if it has never been claimed and has the same name, and returns its id and state. Otherwise it frees
+-- the key, and returns the lane in which the new job must follow an unfinished one. The caller has locked what this changes.
+CREATE OR REPLACE FUNCTION acta._debounce(space acta.namespaces, own boolean, of_key text, new_name text, new_payload text, new_run_at bigint,
                                           new_expiry bigint, max_delay bigint, now_ms bigint,
                                           OUT replaced text, OUT new_state smallint, OUT behind_in text)
 LANGUAGE plpgsql AS $$
 DECLARE
     holder record;
 BEGIN
-    SELECT j.job, j.id, j.lane, j.created_at, s.state, s.fence INTO holder
+    SELECT j.job, j.id, j.name, j.lane, j.created_at, s.state, s.fence INTO holder
     FROM acta.keys k, LATERAL (SELECT * FROM acta.jobs o WHERE o.job = k.job LIMIT 1) j,
          LATERAL (SELECT * FROM acta.standing o WHERE o.job = k.job LIMIT 1) s
-    WHERE k.ns = space.ns AND k.key = of_key AND k.expires_at IS NULL AND s.state < {SUCCEEDED};
-    IF holder.fence = 0 THEN
+    WHERE k.ns = space.ns AND k.key = of_key AND k.expires_at IS NULL
+      AND (s.state < {SUCCEEDED} OR (s.fence = 0 AND j.lane LIKE 'after:%'));
+    IF holder.fence = 0 AND holder.state < {SUCCEEDED} AND holder.name IS NOT DISTINCT FROM new_name THEN
         new_run_at := CASE WHEN new_run_at IS NOT NULL THEN least(new_run_at, holder.created_at + max_delay) END;
         new_state := CASE WHEN holder.state = {BLOCKED} THEN {BLOCKED} WHEN new_run_at > now_ms THEN {SCHEDULED} ELSE {READY} END;
         UPDATE acta.jobs j SET payload = new_payload WHERE j.job = holder.job;
@@ -54,7 +55,7 @@ BEGIN
     END IF;
     UPDATE acta.keys k SET id = '', job = NULL WHERE k.ns = space.ns AND k.key = of_key;
     behind_in := coalesce(holder.lane, 'after:' || holder.id);
-    IF holder.fence > 0 AND holder.lane IS NULL THEN
+    IF holder.job IS NOT NULL AND holder.lane IS NULL THEN
         UPDATE acta.jobs j SET lane = behind_in WHERE j.job = holder.job;
         UPDATE acta.standing s SET lane = (SELECT n.numbers[1] FROM acta._join_lanes(space.ns, ARRAY[behind_in], NULL, now_ms) n)
         WHERE s.job = holder.job;
@@ -73,8 +74,14 @@ BEGIN
     INTO holders, locked
     FROM unnest(replaced) r (key), LATERAL (SELECT o.job FROM acta.keys o WHERE o.ns = of_ns AND o.key = r.key AND o.expires_at IS NULL LIMIT 1) k,
          LATERAL (SELECT o.lane FROM acta.jobs o WHERE o.job = k.job LIMIT 1) j,
-         LATERAL (SELECT o.fence FROM acta.standing o WHERE o.job = k.job AND o.state < {SUCCEEDED} LIMIT 1) s;
+         LATERAL (SELECT o.fence FROM acta.standing o WHERE o.job = k.job AND (o.state < {SUCCEEDED} OR o.fence = 0) LIMIT 1) s;
     locked := locked || CASE WHEN own THEN new_lanes END;
+    IF NOT own AND array_remove(locked, NULL) <> '{}' THEN
+        -- See acta._admissible. The number of locks that a server has room for is limited.
+        PERFORM pg_advisory_xact_lock_shared({REPLACING_LOCK}, of_ns);
+        PERFORM pg_advisory_xact_lock({REPLACED_LANE_LOCK}, l.number)
+        FROM (SELECT DISTINCT hashtext(of_ns || ' ' || n) AS number FROM unnest(locked) n WHERE n IS NOT NULL ORDER BY 1 LIMIT 50) l;
+    END IF;
     PERFORM acta._lock_lanes(of_ns, locked);
     PERFORM FROM acta.standing s WHERE s.job = ANY (holders) ORDER BY s.job FOR UPDATE;
     RETURN locked;
@@ -95,6 +102,8 @@ DECLARE
     item record;
     behind_in text;
 BEGIN
+    run_ats := ARRAY(SELECT CASE WHEN i.run_at IS NOT NULL THEN least(i.run_at, acta._now(now_ms) + acta._span_of(i.attributes::json ->> 'maxDelay')) END
+                     FROM unnest(run_ats, attribute_sets) i (run_at, attributes));
     IF acta._lock_keys(space.ns, dedup_keys) = cardinality(array_remove(dedup_keys, NULL)) THEN
         RETURN QUERY SELECT * FROM acta._enqueue(space.path, own, payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys,
                                                  while_live, budgets, retryables, backoffs, traceparents, attribute_sets, now_ms, stems,
@@ -115,7 +124,7 @@ BEGIN
         behind_in := NULL;
         IF item.attributes LIKE '%"replace"%' THEN
             SELECT d.replaced, false, d.new_state, false, d.behind_in INTO id, created, state, payload_differs, behind_in
-            FROM acta._debounce(space, own, item.dedup_key, item.payload, item.run_at, item.expires_at,
+            FROM acta._debounce(space, own, item.dedup_key, item.name, item.payload, item.run_at, item.expires_at,
                                 acta._span_of(item.attributes::json ->> 'maxDelay'), now_ms) d;
         END IF;
         IF id IS NULL THEN

@@ -101,11 +101,32 @@ BEGIN
     RETURN cardinality(states) = most;
 END $$;
 
+-- Whether an advisory lock could be taken now. The error rolls the block back, which releases the lock.
+CREATE OR REPLACE FUNCTION acta._is_free(class integer, number integer, is_shared boolean, OUT is_free boolean)
+LANGUAGE plpgsql AS $$
+BEGIN
+    is_free := CASE WHEN is_shared THEN pg_try_advisory_xact_lock_shared(class, number) ELSE pg_try_advisory_xact_lock(class, number) END;
+    RAISE no_data_found;
+EXCEPTION WHEN no_data_found THEN
+    RETURN;
+END $$;
+
+-- Those of these lanes in which no application's transaction is replacing a job. It keeps that lane locked until its
+-- commit, and the queue's claims must not wait for it.
+CREATE OR REPLACE FUNCTION acta._admissible(of_ns integer, names text[]) RETURNS text[]
+LANGUAGE plpgsql STRICT AS $$
+BEGIN
+    IF acta._is_free({REPLACING_LOCK}, of_ns, false) THEN
+        RETURN names;
+    END IF;
+    RETURN (SELECT array_agg(n) FROM unnest(names) n WHERE acta._is_free({REPLACED_LANE_LOCK}, hashtext(of_ns || ' ' || n), true));
+END $$;
+
 -- The lanes of up to 1,000 pending jobs.
 CREATE OR REPLACE FUNCTION acta._arrivals(of_ns integer) RETURNS text[]
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN (SELECT array_agg(DISTINCT a.arriving)
+    RETURN (SELECT acta._admissible(of_ns, array_agg(DISTINCT a.arriving))
             FROM (SELECT s.arriving FROM acta.standing s WHERE s.ns = of_ns AND s.arriving IS NOT NULL
                   ORDER BY s.arriving LIMIT {MAX_ADMITTED}) a);
 END $$;
