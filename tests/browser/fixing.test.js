@@ -105,7 +105,8 @@ test("300 rows with three causes of failure end with no open failure, and every 
   const [report] = await Promise.all([page.waitForEvent("download"), button(page, "Download").click()]);
   const corrected = readFileSync(await report.path(), "utf8").replaceAll(" (old)", "").replaceAll(",-", ",").replaceAll("XEU", "EUR");
   await upload(csv(corrected));
-  await page.locator("#preview .warn", { hasText: "“Replace failed items” corrects the failed ones" }).waitFor();
+  await page.locator("#preview .bad", { hasText: "“Replace failed items” corrects the failed ones" }).waitFor();
+  assert.ok(await button(page, "Add items").isDisabled());
   await page.getByLabel("Replace failed items").check();
   await page.locator("#outcome", { hasText: "0 new, 65 replaced, 0 skipped" }).waitFor();
   const ended = hook.next("alert.ended");

@@ -24,7 +24,8 @@ test("create a queue, upload a CSV, drain it and export the report", async (t) =
   await page.getByLabel("Date format").fill("dmy");
   await page.getByLabel("Time zone").fill("UTC");
   await page.getByLabel("Key column").fill("Ref");
-  await page.locator("#preview .field", { hasText: "007" }).waitFor();
+  await page.locator("#preview th.field", { hasText: "dedupKey" }).waitFor();
+  assert.equal(await page.locator("#preview .field", { hasText: "007" }).count(), 2);
   assert.match(await page.innerText("#preview"), /2020-02-01/);
   assert.deepEqual(await new Queue(server, "transactions/invoices").list(), []);
   await button(page, "Add 3 items").click();
