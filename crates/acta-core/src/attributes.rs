@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::policy::check_timeout;
-use crate::{Error, Format, Job, Label, Result, Span, State, Timestamp};
+use crate::{Error, Format, Job, JobId, Label, Name, Result, Span, State, Timestamp};
 
 /// Optional values that are set at enqueue. Every provider stores them as one JSON object, so a new one needs no new
 /// column.
@@ -25,6 +25,24 @@ pub struct Attributes {
     /// With `replace`: how long after it was first added the replaced job is due at the latest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_delay: Option<Span>,
+    /// The jobs that must finish first: their ids, or the `ref` of earlier items of the same call.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub after: Vec<JobId>,
+    /// With `after`: run even if one of them has not succeeded. Otherwise the job is then cancelled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(required = false))]
+    pub always: bool,
+    /// The name by which later items of the same call list this one in `after`.
+    #[serde(rename = "ref", skip_serializing_if = "Option::is_none")]
+    pub reference: Option<Name>,
+    /// See [`Identity::parent`](crate::Identity::parent).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub(crate) parent: Option<JobId>,
+    /// The number of ancestors that await the job. A detached one has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub(crate) depth: Option<u32>,
     /// The only one that changes later. See [`Job::handled`].
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
@@ -68,8 +86,8 @@ impl Job {
 }
 
 impl Attributes {
-    /// Their names in JSON.
-    pub(crate) const NAMES: &[&str] = &["scheduledAt", "timeout", "onDuplicate", "maxDelay"];
+    /// The names in JSON of those that an outbox row can have.
+    pub(crate) const NAMES: &[&str] = &["scheduledAt", "timeout", "onDuplicate", "maxDelay", "after", "always"];
 
     /// Whether the job replaces the one that has its deduplication key.
     pub fn replaces(&self) -> bool {
@@ -93,6 +111,11 @@ impl Attributes {
     pub(crate) fn require(&self, format: Format) -> Result<()> {
         let feature = if self.replaces() { "onDuplicate" } else { "timeout" };
         if self.replaces() || self.timeout.is_some() { format.require(feature, Format::CONTROLS) } else { Ok(()) }
+    }
+
+    /// Whether they relate the job to others.
+    pub(crate) fn are_linked(&self) -> bool {
+        !self.after.is_empty() || self.always || self.reference.is_some() || self.parent.is_some()
     }
 
     /// Whether none is set.

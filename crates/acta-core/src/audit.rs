@@ -1,5 +1,7 @@
 //! Invariant checks and operator warnings for a namespace.
 
+mod waiters;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -22,12 +24,14 @@ const MAX_REPORTED: usize = 20;
 /// Runs all checks on every queue, and calls `progress` with the number of jobs in each part that it reads.
 pub async fn check_queues(store: &dyn Store, now: Timestamp, progress: &(dyn Fn(u64) + Sync)) -> Result<Vec<Finding>> {
     let (mut findings, mut uniqueness) = (Vec::new(), UniquenessCheck::default());
+    let mut waiters = waiters::Waiters::default();
     for (queue, counters) in store.queues(QueueFilter::default()).await?.queues {
         let (mut invariants, mut warnings) = (Invariants::default(), Warnings::default());
         parts::read(store, &queue.namespace, None, |part| {
             findings.extend(uniqueness.add(part));
             invariants.add(part);
             warnings.add(part, now);
+            waiters.add(part);
             progress(part.jobs.len() as u64);
         })
         .await?;
@@ -37,6 +41,7 @@ pub async fn check_queues(store: &dyn Store, now: Timestamp, progress: &(dyn Fn(
         findings.extend(invariants.finish(&queue.namespace, (!is_stale).then_some(&counters)));
         findings.extend(warnings.finish(&queue));
     }
+    findings.extend(waiters.finish(store).await?);
     Ok(findings)
 }
 

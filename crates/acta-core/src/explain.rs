@@ -79,6 +79,10 @@ pub enum CauseCode {
     LaneHeld,
     /// The queue's tenants take turns.
     TakingTurns,
+    /// The jobs in its `after` must finish first.
+    WaitingForDependencies,
+    /// It waits for its children to finish.
+    WaitingForChildren,
 }
 
 /// One thing that keeps a job from starting.

@@ -28,12 +28,14 @@ impl Default for Format {
 
 impl Format {
     /// The format of this release.
-    pub const CURRENT: u32 = 5;
+    pub const CURRENT: u32 = 6;
     /// This release's format, and the oldest one that can work beside it. A migration stops admitting older ones.
     #[doc(hidden)]
     pub const RELEASE: Self = Self::of(Self::CURRENT, 3);
     /// The first format with timeouts, debouncing, held lanes and turns.
     pub(crate) const CONTROLS: u32 = 5;
+    /// The first format with dependencies and children.
+    pub(crate) const WORKFLOWS: u32 = 6;
     /// Stands for the ledgers of 0.1, which record no format.
     #[doc(hidden)]
     pub const UNRECORDED: Self = Self::of(2, 1);

@@ -42,6 +42,7 @@ pub mod traceparent;
 pub mod transition;
 pub mod trend;
 pub mod worker;
+pub mod workflow;
 
 pub use attributes::{Attributes, Handled, OnDuplicate};
 pub use changes::Changes;

@@ -1,9 +1,11 @@
 //! One namespace held in memory, with no I/O.
 
 mod common;
+mod links;
 mod rows;
 
 pub use common::Common;
+pub(crate) use links::Edges;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -28,6 +30,7 @@ pub struct MemoryQueue {
     stats: LoadedStats,
     /// What operations have added.
     measures: MeasuresByMinute,
+    surroundings: links::Surroundings,
 }
 
 /// The worker registry and throughput buckets loaded into or added by this queue.
@@ -104,8 +107,8 @@ impl MemoryQueue {
     pub fn open(contents: Contents, common: Common) -> Self {
         let ids = contents.jobs.values().map(|job| (job.identity.id.clone(), job.row)).collect();
         let lane_numbers = contents.lanes.values().map(|lane| (lane.name.clone(), lane.number)).collect();
-        let (stats, measures) = Default::default();
-        Self { contents, common, ids, lane_numbers, is_changed: false, is_woken: false, stats, measures }
+        let (stats, measures, surroundings) = Default::default();
+        Self { contents, common, ids, lane_numbers, is_changed: false, is_woken: false, stats, measures, surroundings }
     }
 
     /// The data to store.

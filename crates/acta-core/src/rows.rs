@@ -237,7 +237,7 @@ pub trait Rows {
     fn steps(&mut self, row: u64) -> Result<Vec<(String, Json)>>;
     /// Saves a step's result.
     fn save_step(&mut self, row: u64, name: &str, value: &Json) -> Result<()>;
-    /// Removes the job's steps and signals.
+    /// Removes the job's steps and signals, and so its links to its children.
     fn forget(&mut self, row: u64) -> Result<()>;
 
     /// The claimed and running jobs. Needed only for limits, like the methods below.
@@ -325,6 +325,11 @@ pub trait Rows {
     fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {
         let _ = (kind, key, now);
         Err(crate::Error::unsupported("turns"))
+    }
+    /// The index of dependencies and children, if the store supports them.
+    #[doc(hidden)]
+    fn links(&mut self) -> Option<&mut dyn crate::internal::links::Links> {
+        None
     }
     /// Adds or replaces a record.
     fn save_shared(&mut self, record: Record) -> Result<()> {

@@ -19,7 +19,7 @@ pub enum State {
     Claimed,
     /// Leased to a worker that has reported starting.
     Running,
-    /// Waiting durably for a signal or a deadline, without a worker or lease.
+    /// Waiting durably for a signal, a deadline or other jobs, without a worker or lease.
     Waiting,
     /// Finished successfully. Cannot be restarted.
     Succeeded,

@@ -8,9 +8,9 @@ use crate::state::State;
 /// An input to the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// The job becomes the head of its lane and is due.
+    /// The job becomes the head of its lane, or its dependencies have finished, and it is due.
     PromoteNow,
-    /// The job becomes the head of its lane, but its `runAt` is in the future.
+    /// The same, but its `runAt` is in the future.
     PromoteLater,
     /// `runAt` or the wait deadline has been reached.
     Due,
@@ -28,7 +28,7 @@ pub enum Event {
     RetryNow,
     /// The attempt failed and will be retried after the back-off.
     RetryLater,
-    /// The job starts waiting for a signal.
+    /// The job starts waiting for a signal or its children. One that is not claimed starts waiting for its dependencies.
     Wait,
     /// The job waits for a signal that has already arrived.
     WaitMet,
@@ -70,7 +70,8 @@ pub enum Event {
     SignalKept,
     /// An operator restarts the job, and no other job precedes it in its lane.
     RestartNow,
-    /// An operator restarts the job behind another job in its lane.
+    /// An operator restarts the job behind another job in its lane. A head that waits for its dependencies steps back
+    /// in the same way when an earlier job is restarted.
     RestartBlocked,
 }
 
@@ -184,6 +185,7 @@ fn blocked(event: Event) -> Option<Step> {
     match event {
         Event::PromoteNow => to(State::Ready, &[]),
         Event::PromoteLater => to(State::Scheduled, &[]),
+        Event::Wait => to(State::Waiting, &[]),
         Event::Cancel | Event::ForceCancel => to(State::Cancelled, &[Finish]),
         Event::Expire => to(State::Failed, &[Finish]),
         Event::PostponeNow | Event::PostponeLater => to(State::Blocked, &[SetRunAt]),
@@ -195,6 +197,7 @@ fn unclaimed(from: State, event: Event) -> Option<Step> {
     use Effect::{CountAttempt, Finish, PromoteNext, RaiseFence, SetRunAt, StampClaim, TakeLease};
     match event {
         Event::Due if from == State::Scheduled => to(State::Ready, &[]),
+        Event::Wait if from == State::Ready => to(State::Waiting, &[]),
         Event::Claim if from == State::Ready => to(State::Claimed, &[CountAttempt, RaiseFence, StampClaim, TakeLease]),
         Event::Cancel | Event::ForceCancel => to(State::Cancelled, &[Finish, PromoteNext]),
         Event::Expire => to(State::Failed, &[Finish, PromoteNext]),
@@ -235,6 +238,10 @@ fn waiting(event: Event) -> Option<Step> {
     match event {
         Event::Due | Event::SignalAwaited => to(State::Ready, &[EndWait]),
         Event::Cancel | Event::ForceCancel => to(State::Cancelled, &[EndWait, Finish, PromoteNext]),
+        Event::PromoteNow => to(State::Ready, &[]),
+        Event::PromoteLater => to(State::Scheduled, &[]),
+        Event::RestartBlocked => to(State::Blocked, &[]),
+        Event::Expire => to(State::Failed, &[Finish, PromoteNext]),
         other => in_place(State::Waiting, other),
     }
 }

@@ -32,17 +32,18 @@ pub struct Measures {
 
 impl Measures {
     /// What an event adds, other than a claim.
-    pub(crate) fn of_event(event: Event, job: &JobState, now: Timestamp) -> Self {
+    pub(crate) fn of_event(from: crate::State, event: Event, job: &JobState, now: Timestamp) -> Self {
         use Event::{Fail, Lapse, RetryLater, RetryNow, SnoozeLater, SnoozeNow, Succeed, Wait, WaitMet, Withdraw};
-        let has_run = matches!(
-            event,
-            Succeed | Fail | RetryNow | RetryLater | Wait | WaitMet | SnoozeNow | SnoozeLater | Withdraw
-        );
+        let has_run = from.is_held()
+            && matches!(
+                event,
+                Succeed | Fail | RetryNow | RetryLater | Wait | WaitMet | SnoozeNow | SnoozeLater | Withdraw
+            );
         Self {
             retried: matches!(event, RetryNow | RetryLater | Lapse).into(),
             runs: has_run.into(),
             run_ms: job.claimed_at.filter(|_| has_run).map_or(0, |at| elapsed_ms(at, now)),
-            restarted: matches!(event, Event::RestartNow | Event::RestartBlocked).into(),
+            restarted: from.is_final().into(),
             ..Self::default()
         }
     }

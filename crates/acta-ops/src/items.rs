@@ -1,7 +1,9 @@
 //! Items to add, as people and programs write them.
 
 use acta_core::store::{Dedup, JobSpec};
-use acta_core::{Attributes, Backoff, Error, Json, Label, Name, OnDuplicate, Result, Span, Timestamp, Traceparent};
+use acta_core::{
+    Attributes, Backoff, Error, JobId, Json, Label, Name, OnDuplicate, Result, Span, Timestamp, Traceparent,
+};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -44,6 +46,13 @@ pub struct NewItem {
     pub on_duplicate: Option<OnDuplicate>,
     /// With `replace`: how long after it was first added the replaced job is due at the latest.
     pub max_delay: Option<String>,
+    /// The jobs that must finish first: their ids, or the `ref` of earlier items of the same request.
+    pub after: Option<Vec<String>>,
+    /// With `after`: run even if one of them has not succeeded. Otherwise the item is then cancelled.
+    pub always: Option<bool>,
+    /// The name by which later items of the same request list this one in `after`.
+    #[serde(rename = "ref")]
+    pub reference: Option<String>,
 }
 
 /// Parses RFC 3339, or a duration after `now` (`direction` 1) or before it (-1).
@@ -83,6 +92,9 @@ impl NewItem {
             timeout: self.timeout.or(defaults.timeout),
             on_duplicate: self.on_duplicate.or(defaults.on_duplicate),
             max_delay: self.max_delay.or(defaults.max_delay),
+            after: self.after.or(defaults.after),
+            always: self.always.or(defaults.always),
+            reference: self.reference,
         }
     }
 
@@ -113,6 +125,11 @@ impl NewItem {
         job.attributes.timeout = span("timeout", self.timeout)?;
         (job.attributes.on_duplicate, job.attributes.max_delay) =
             (self.on_duplicate, span("maxDelay", self.max_delay)?);
+        let id =
+            |text: &String| JobId::new(text).map_err(|_| Error::invalid("after", text, "is neither an id nor a ref"));
+        job.attributes.after = self.after.iter().flatten().map(id).collect::<Result<_>>()?;
+        job.attributes.always = self.always == Some(true);
+        job.attributes.reference = self.reference.map(|name| Name::new("ref", &name)).transpose()?;
         Ok(job)
     }
 }

@@ -42,7 +42,9 @@ async function post(button) {
   const confirmed = await confirm(button);
   if (!confirmed) return;
   const result = await api("POST", path, { ...parseExactly(body), ...confirmed });
-  toast(result?.cancelRequested && path.endsWith("/cancel") ? `${done.replace(/ cancelled$/, "")}: the robot was asked to stop` : done);
+  if (result?.cancelRequested && path.endsWith("/cancel")) toast(`${done.replace(/ cancelled$/, "")}: the robot was asked to stop`);
+  else if (path.endsWith("/retry")) toast(`${done}: ${count(result.changed, "job")} restarted${result.refused ? `, ${result.refused} refused` : ""}`);
+  else toast(done);
   await refresh();
 }
 

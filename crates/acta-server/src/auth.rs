@@ -168,9 +168,13 @@ impl Caller {
         self.require_for_route(Scope::Queue(queue))
     }
 
+    /// Whether the job's latest claim was made with this token.
+    pub(crate) fn has_claimed(&self, found: &Found) -> bool {
+        found.job.standing.claimed_by.as_ref().and_then(|robot| robot.as_str().split('/').next()) == Some(self.name())
+    }
+
     pub(crate) fn require_job(&self, found: &Found) -> Result<(), Problem> {
-        let holder = found.job.standing.claimed_by.as_ref().and_then(|robot| robot.as_str().split('/').next());
-        if holder == Some(self.name()) {
+        if self.has_claimed(found) {
             return self.require_queue(&found.namespace);
         }
         self.require(self.access.right(), Scope::Queue(&found.namespace))

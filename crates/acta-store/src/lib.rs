@@ -22,6 +22,8 @@ pub mod filesystem;
 #[doc(hidden)]
 pub mod internal;
 #[cfg(any(feature = "sqlite", feature = "postgres"))]
+mod links;
+#[cfg(any(feature = "sqlite", feature = "postgres"))]
 mod log_files;
 mod migration;
 #[cfg(any(feature = "sqlite", feature = "postgres", feature = "mysql"))]

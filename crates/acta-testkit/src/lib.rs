@@ -15,6 +15,7 @@ pub mod model;
 pub mod postgres;
 pub mod proxy;
 pub mod work;
+pub mod workflows;
 
 pub use fixture::{Fixture, block_on};
 

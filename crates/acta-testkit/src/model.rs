@@ -2,6 +2,7 @@
 
 mod controls;
 mod generators;
+mod workflows;
 
 use std::fmt::Write;
 
@@ -18,7 +19,8 @@ use proptest::test_runner::{Config, TestCaseError, TestRunner};
 use crate::fixture::{Fixture, Provider, block_on, json, label, namespace, reference};
 use crate::invariants::{all_jobs, violations};
 pub use generators::{ClaimShape, ClaimantShape, JobShape, OutcomeShape, Step, steps};
-use generators::{NAMES, PATHS, Pick, backlog_steps, control_steps};
+use generators::{NAMES, PATHS, Pick, backlog_steps, control_steps, workflow_steps};
+pub use workflows::LinkedShape;
 
 /// Runs `cases` random sequences of up to `most` steps on the reference model and every provider.
 ///
@@ -43,6 +45,11 @@ pub fn compare_controls(providers: &[Provider], cases: u32, most: usize) {
         steps
     });
     compare_sequences(providers, cases.div_ceil(20), &in_turns);
+}
+
+/// Like [`compare`], with dependencies and children across queues. Every graph must come to an end.
+pub fn compare_workflows(providers: &[Provider], cases: u32, most: usize) {
+    compare_sequences(providers, cases, &workflow_steps(most));
 }
 
 fn compare_sequences(providers: &[Provider], cases: u32, sequences: &impl Strategy<Value = Vec<Step>>) {
@@ -88,6 +95,9 @@ async fn run(providers: &[Provider], steps: &[Step]) -> Result<(), String> {
             if !wrong.is_empty() {
                 return Err(format!("after step {index} {step:?}, provider {number}: {wrong:?}"));
             }
+        }
+        if answer == workflows::STRANDED {
+            return Err(format!("jobs are left that can never run:\n{whole}"));
         }
         if is_refusal(&answer) && !matches!(step, Step::Pass(_)) && whole != before {
             return Err(format!("step {index} {step:?} was refused with {answer}, and yet changed something"));
@@ -145,6 +155,10 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
         Step::Controls(path, bits) => controls::configure(store, *path, *bits).await,
         Step::Add(path, jobs) => controls::add(fixture, *path, jobs).await,
         Step::Amend(path, pick, number) => controls::amend(store, *path, *pick, *number).await,
+        Step::Link(path, shapes) => workflows::add(fixture, *path, shapes).await,
+        Step::Spawn(from, to, shapes, bits) => workflows::spawn(fixture, (*from, *to), shapes, *bits).await,
+        Step::Delete(path) => format!("{:?}", store.delete_queue(namespace(PATHS[*path]), true).await),
+        Step::Finish => workflows::finish(fixture).await,
         Step::Wave(path, shapes) => claim_and_settle(fixture, *path, shapes).await,
         Step::Claim(path, shape) => format!("{:?}", store.claim(claim(fixture, *path, shape).await).await),
         Step::Settle(path, wave, then) => {
@@ -392,6 +406,7 @@ fn picked(ids: &[JobId], pick: Pick) -> JobId {
 async fn ledger(store: &dyn Store) -> String {
     let mut text = String::new();
     let jobs = all_jobs(store).await.unwrap_or_else(|error| panic!("{error}"));
+    let has_links = jobs.iter().any(|found| found.job.identity.attributes().reference.is_some());
     for (index, found) in jobs.iter().enumerate() {
         let id = &found.job.identity.id;
         let item = serde_json::to_string(&Item::new(&found.namespace, &found.job)).unwrap_or_default();
@@ -408,6 +423,9 @@ async fn ledger(store: &dyn Store) -> String {
         let _ = writeln!(text, "  {:?}", store.history(id.clone()).await);
         let _ = writeln!(text, "  {:?}", store.steps(id.clone()).await);
         let _ = writeln!(text, "  {:?}", store.explain(id.clone()).await);
+        if has_links {
+            let _ = writeln!(text, "  {:?} {}", found.job.identity.attributes(), workflows::describe(store, id).await);
+        }
     }
     let _ = writeln!(text, "{:?}", store.queues(QueueFilter { namespace: None, activity: Some(1_440) }).await);
     for path in PATHS {

@@ -1,5 +1,9 @@
 //! The context passed to a job handler.
 
+mod children;
+
+pub use children::Children;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,7 +24,7 @@ use crate::stop_signal::StopSignal;
 
 /// Gives a handler access to its job, cancellation, durable steps and waits. Cheap to clone.
 ///
-/// A handler that waits ([`Context::sleep`], [`Context::wait_signal`]) returns and later runs again *from the
+/// A handler that waits ([`Context::sleep`], [`Context::wait_signal`], [`Context::wait_for_children`]) returns and later runs again *from the
 /// beginning*, possibly in another process. Wrap work in [`Context::step`] to avoid repeating it. Sleeps and waits are
 /// identified by their order, which must be the same on every run.
 #[derive(Clone, Debug)]
@@ -39,11 +43,13 @@ struct Inner {
     passed: Mutex<BTreeSet<String>>,
     sleeps: AtomicUsize,
     waits: AtomicUsize,
+    child_waits: AtomicUsize,
 }
 
 /// A queue's store, namespace and clock.
 #[derive(Clone)]
 pub(crate) struct QueueHandle {
+    pub(crate) ledger: crate::Ledger,
     pub(crate) store: Arc<dyn Store>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) namespace: Namespace,
@@ -80,6 +86,7 @@ impl Context {
                 passed: Mutex::default(),
                 sleeps,
                 waits,
+                child_waits: AtomicUsize::new(0),
             }),
         }
     }
@@ -208,7 +215,7 @@ impl Context {
 
     /// Runs `work` and saves its result in the ledger. Later runs of the handler get the saved result.
     ///
-    /// The name must be unique in the job, 1 to 200 bytes long, and not start with `wait:` or `sleep:`. A repeated
+    /// The name must be unique in the job, 1 to 200 bytes long, and not start with `wait:`, `sleep:` or `acta.`. A repeated
     /// name is logged as a warning. If the process dies before the result is saved, `work` runs again.
     pub async fn step<T, W>(&self, name: &str, work: W) -> Result<T, JobError>
     where
@@ -219,13 +226,17 @@ impl Context {
             return Err(Error::invalid("step", name, "starts with the reserved prefix \"sleep:\"").into());
         }
         let result = self.keep(name, work).await?;
+        self.note_passed(name);
+        Ok(result)
+    }
+
+    fn note_passed(&self, name: &str) {
         if !self.inner.passed.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned()) {
             tracing::warn!(
                 step = name,
                 "a step name was used twice, so the first result stands for both; give each its own"
             );
         }
-        Ok(result)
     }
 
     /// The current time plus `duration`.
@@ -244,10 +255,14 @@ impl Context {
         let result = work().await?;
         let value = Json::new(serde_json::to_string(&result)?)?;
         self.report(JobUpdate::Step { name: name.to_owned(), value: value.clone() }).await?;
+        self.remember(name, value);
+        Ok(result)
+    }
+
+    fn remember(&self, name: &str, value: Json) {
         if let Some(kept) = self.inner.kept.get() {
             kept.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), value);
         }
-        Ok(result)
     }
 
     /// The step result saved under `name` by this run or an earlier one.

@@ -15,6 +15,7 @@ use tokio::sync::OnceCell;
 use crate::context::QueueHandle;
 use crate::internal::admission::Admission;
 use crate::job::{Job, definition_of, namespace_of};
+use crate::job_set::JobSet;
 use crate::ops::{Author, JobAction};
 use crate::prepare::{Prepared, new_jobs};
 use crate::trace_context::Traces;
@@ -148,6 +149,14 @@ impl Ledger {
         self.inner.store.add(JobBatch::new(namespace_of::<J>()?, jobs)).await
     }
 
+    /// Enqueues jobs of several types atomically; one result each, in order. They may run [after](Prepared::after) earlier ones.
+    pub async fn enqueue_set(&self, jobs: JobSet) -> Result<Vec<Enqueued>> {
+        match jobs.into_batch(self).await? {
+            Some(batch) => self.inner.store.add(batch).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
     /// Returns a builder for setting a job's options before enqueuing it.
     pub fn prepare<J: Job>(&self, job: &J) -> Prepared<'_, J> {
         Prepared::new(self, job)
@@ -156,8 +165,11 @@ impl Ledger {
     /// Registers the definition given by the type's constants, once per process. Enqueues and workers call this
     /// automatically.
     pub async fn define<J: Job>(&self) -> Result<()> {
-        let cell = self.defined_cell(J::NAME);
-        cell.get_or_try_init(|| async { self.register(definition_of::<J>()?).await }).await.copied()
+        self.define_once(J::NAME, definition_of::<J>).await
+    }
+
+    pub(crate) async fn define_once(&self, name: &'static str, definition: fn() -> Result<Definition>) -> Result<()> {
+        self.defined_cell(name).get_or_try_init(|| async { self.register(definition()?).await }).await.copied()
     }
 
     fn defined_cell(&self, name: &'static str) -> Arc<OnceCell<()>> {
@@ -193,6 +205,10 @@ impl Ledger {
     }
 
     pub(crate) async fn send(&self, namespace: Namespace, job: JobSpec) -> Result<Enqueued> {
+        // In a shared call, its `ref` would be visible to other callers.
+        if job.attributes.reference.is_some() {
+            return enqueue_each(Arc::clone(self.store()), namespace, vec![job]).await.remove(0);
+        }
         let (store, bytes) = (Arc::clone(self.store()), job.payload.as_str().len());
         self.inner
             .enqueues
@@ -203,7 +219,12 @@ impl Ledger {
     }
 
     pub(crate) fn queue_handle(&self, namespace: Namespace) -> QueueHandle {
-        QueueHandle { store: Arc::clone(&self.inner.store), clock: Arc::clone(&self.inner.clock), namespace }
+        QueueHandle {
+            ledger: self.clone(),
+            store: Arc::clone(&self.inner.store),
+            clock: Arc::clone(&self.inner.clock),
+            namespace,
+        }
     }
 
     /// Loads a job and its current state.

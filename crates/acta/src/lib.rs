@@ -15,6 +15,7 @@ mod handler;
 #[doc(hidden)]
 pub mod internal;
 mod job;
+mod job_set;
 mod ledger;
 mod maintenance;
 mod observed;
@@ -51,9 +52,10 @@ pub use acta_core::{
 pub use acta_store::Caller;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 pub use caller::Wake;
-pub use context::Context;
+pub use context::{Children, Context};
 pub use error::JobError;
 pub use job::Job;
+pub use job_set::JobSet;
 pub use ledger::Ledger;
 pub use observed::Observed;
 pub use prepare::Prepared;

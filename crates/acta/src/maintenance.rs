@@ -107,6 +107,7 @@ impl Ledger {
     ///
     /// Workers do this for their own queue. Call it every few seconds for queues that have no [`Worker`](crate::Worker).
     pub async fn maintain(&self) -> Result<()> {
-        pass(&**self.store(), None, true).await
+        let passed = pass(&**self.store(), None, true).await;
+        passed.and(self.follow_links().await)
     }
 }

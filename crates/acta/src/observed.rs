@@ -20,6 +20,7 @@ use acta_core::store::{
     SettleAnswer, Wave,
 };
 use acta_core::trend::Trend;
+use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
 use acta_core::{Error, JobId, Json, Label, Namespace, Result, Store, Timestamp};
 use async_trait::async_trait;
 use tracing::Instrument as _;
@@ -425,6 +426,22 @@ impl Store for Observed {
 
     async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
         call("trends", None, self.store.trends(only, minutes)).await
+    }
+
+    async fn spawn(&self, spawn: Spawn) -> Result<Spawned> {
+        call("spawn", None, self.store.spawn(spawn)).await
+    }
+
+    async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
+        call("links", None, self.store.links(query)).await
+    }
+
+    async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
+        call("child_counts", None, self.store.child_counts(id, first)).await
+    }
+
+    async fn notified_queues(&self) -> Result<Vec<Namespace>> {
+        call("notified_queues", None, self.store.notified_queues()).await
     }
 
     fn is_parallel(&self) -> bool {

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use acta_core::store::{Dedup, Enqueued, JobSpec};
-use acta_core::{Backoff, Json, Label, OnDuplicate, Result, Span, Timestamp, Traceparent};
+use acta_core::{Backoff, JobId, Json, Label, Name, OnDuplicate, Result, Span, Timestamp, Traceparent};
 
 use crate::job::{Job, name_of, namespace_of};
 use crate::ledger::{Ledger, unwritable};
@@ -54,7 +54,7 @@ impl<'l, J: Job> Prepared<'l, J> {
         self
     }
 
-    fn after(&mut self, duration: Duration) -> Timestamp {
+    fn time_after(&mut self, duration: Duration) -> Timestamp {
         self.now.get_or_insert_with(|| self.ledger.clock().now()).plus_ms(Span::of(duration).as_millis())
     }
 
@@ -92,7 +92,7 @@ impl<'l, J: Job> Prepared<'l, J> {
 
     /// Delays the job by `duration`.
     pub fn delay(mut self, duration: Duration) -> Self {
-        let instant = self.after(duration);
+        let instant = self.time_after(duration);
         self.run_at(instant)
     }
 
@@ -106,7 +106,7 @@ impl<'l, J: Job> Prepared<'l, J> {
 
     /// Fails the job if it has not been claimed within `duration`.
     pub fn expires_in(mut self, duration: Duration) -> Self {
-        let instant = self.after(duration);
+        let instant = self.time_after(duration);
         self.expires_at(instant)
     }
 
@@ -172,7 +172,28 @@ impl<'l, J: Job> Prepared<'l, J> {
         self.with(|job| Traceparent::new(header).map(|parent| job.traceparent = Some(parent)))
     }
 
-    #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
+    /// Runs the job only after these have succeeded: ids of existing jobs, or [references](Prepared::reference) to earlier
+    /// jobs of the same [`JobSet`](crate::JobSet). If one fails or is cancelled, the job is cancelled.
+    pub fn after(self, jobs: impl IntoIterator<Item = impl ToString>) -> Self {
+        self.with(|job| {
+            let ids = jobs.into_iter().map(|id| JobId::new(&id.to_string())).collect::<Result<Vec<_>>>();
+            ids.map(|ids| job.attributes.after.extend(ids))
+        })
+    }
+
+    /// With [`Prepared::after`]: runs the job once they have finished, whatever their outcome.
+    pub fn always(self) -> Self {
+        self.with(|job| {
+            job.attributes.always = true;
+            Ok(())
+        })
+    }
+
+    /// Names the job for later ones of the same [`JobSet`](crate::JobSet).
+    pub fn reference(self, name: &str) -> Self {
+        self.with(|job| Name::new("ref", name).map(|name| job.attributes.reference = Some(name)))
+    }
+
     pub(crate) fn into_parts(self) -> (&'l Ledger, Result<JobSpec>) {
         (self.ledger, self.job)
     }

@@ -90,6 +90,25 @@ impl TestLedger {
         }
     }
 
+    /// Like [`TestLedger::run`], for a workflow that spans queues: the workers take turns until none has a job left.
+    ///
+    /// # Panics
+    /// If jobs remain after 10,000 have run.
+    pub async fn run_all(&self, workers: &[&Worker]) -> Result<Vec<(JobId, Outcome)>> {
+        let mut ran = Vec::new();
+        loop {
+            let before = ran.len();
+            self.ledger.follow_links().await?;
+            for worker in workers {
+                ran.extend(self.run(worker).await?);
+            }
+            if ran.len() == before && self.ledger.store().notified_queues().await?.is_empty() {
+                return Ok(ran);
+            }
+            assert!(ran.len() <= MAX_JOBS, "{MAX_JOBS} jobs have run, and there are more");
+        }
+    }
+
     /// All unfinished jobs of type `J`, in enqueue order.
     ///
     /// # Panics

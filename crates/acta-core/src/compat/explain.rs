@@ -68,6 +68,7 @@ macro_rules! conversions {
                     $(CauseCode::$code => Reason::$code,)*
                     CauseCode::LaneHeld => Reason::BehindHead,
                     CauseCode::TakingTurns => Reason::BehindOthers,
+                    CauseCode::WaitingForDependencies | CauseCode::WaitingForChildren => Reason::WaitingForSignal,
                     _ if blocker.is_some() => Reason::BehindOthers,
                     _ => Reason::Deferred,
                 };

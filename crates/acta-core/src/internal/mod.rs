@@ -1,5 +1,6 @@
 //! Plumbing that the other Acta crates share. It is not offered to applications, and may change in any release.
 
+pub mod links;
 pub mod log;
 pub mod receipt;
 pub mod unknown;
@@ -75,7 +76,13 @@ pub fn with_stored_attributes(job: Identity, stored: Option<&str>) -> Identity {
 
 /// The attributes that a job was enqueued with.
 pub fn initial_attributes(job: &Identity) -> Attributes {
-    Attributes { scheduled_at: job.scheduled_at(), handled: None, ..job.attributes().clone() }
+    Attributes {
+        scheduled_at: job.scheduled_at(),
+        handled: None,
+        parent: None,
+        depth: None,
+        ..job.attributes().clone()
+    }
 }
 
 /// The two parts in which a configuration is stored: the lease and the retention, and everything else.

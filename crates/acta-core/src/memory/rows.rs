@@ -23,6 +23,10 @@ fn row_and_standing(job: &Job) -> (u64, JobState) {
 }
 
 impl Rows for MemoryQueue {
+    fn links(&mut self) -> Option<&mut dyn crate::internal::links::Links> {
+        Some(self)
+    }
+
     fn holders(&mut self) -> Result<Vec<Identity>> {
         Ok(self.live().filter(|job| job.standing.state.is_held()).map(|job| job.identity.clone()).collect())
     }
@@ -384,6 +388,7 @@ impl Rows for MemoryQueue {
     fn forget(&mut self, row: u64) -> Result<()> {
         self.changed().signals.remove(&row);
         self.contents.steps.remove(&row);
+        self.surroundings.own = None;
         Ok(())
     }
 }

@@ -82,6 +82,13 @@ impl Staged {
     /// Converts a job to a row. Rejects an invalid job now, while the application can still handle the error.
     pub fn new(namespace: &Namespace, job: &JobSpec) -> Result<Self> {
         job.check(namespace.family(), None)?;
+        if let Some(name) = &job.attributes.reference {
+            return Err(Error::invalid(
+                "ref",
+                name.as_str(),
+                "cannot be used in an outbox, whose rows arrive separately",
+            ));
+        }
         let options = Options {
             priority: job.priority,
             run_at: job.run_at,

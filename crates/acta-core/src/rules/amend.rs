@@ -98,14 +98,14 @@ impl<R: Rows> Rules<'_, R> {
         self.rows.save_key(key, &record)
     }
 
-    /// Restarts a job at the back of its queue and lane, or in its place if it holds its lane. It keeps its fence and
-    /// keys. Returns the payload that a different one has replaced.
+    /// Restarts a job at the back of its queue and lane, or in its place if it holds its lane or is linked to others.
+    /// It keeps its fence and keys. Returns the payload that a different one has replaced.
     pub(super) fn restart(
         &mut self,
         id: &JobId,
         row: u64,
         standing: &mut JobState,
-        Restart { payload, keep_steps, .. }: &Restart,
+        Restart { payload, keep_steps, run_at, .. }: &Restart,
     ) -> Result<Option<Json>> {
         if !matches!(standing.state, State::Failed | State::Cancelled) {
             return Err(refused(id, standing, "only a failed or cancelled job can be restarted"));
@@ -116,6 +116,7 @@ impl<R: Rows> Rules<'_, R> {
             return Err(refused(id, standing, "it is marked as handled; reopen it first"));
         }
         let mut identity = job.identity;
+        self.check_restart(row, standing, &identity)?;
         let payload = payload.as_ref().filter(|payload| **payload != identity.payload);
         let previous = payload.map(|payload| std::mem::replace(&mut identity.payload, payload.clone()));
         if let Some(key) = &identity.dedup_key {
@@ -124,7 +125,10 @@ impl<R: Rows> Rules<'_, R> {
         if let Some(payload) = payload {
             self.rows.save_payload(row, payload)?;
         }
-        let place = if standing.holds_lane() { standing.place } else { self.rows.next_number()? };
+        let is_linked = self.rows.links().map_or(Ok(false), |links| links.is_linked(row))?;
+        // The holder of a lane runs first, because a dependency may have been restarted behind it.
+        let waits = !identity.attributes().after.is_empty() && !standing.holds_lane();
+        let place = if standing.holds_lane() || is_linked { standing.place } else { self.rows.next_number()? };
         let mut event = Event::RestartNow;
         if standing.holds_lane() {
             let lane = self.end_hold(row)?;
@@ -146,6 +150,16 @@ impl<R: Rows> Rules<'_, R> {
             self.rows.forget(row)?;
         }
         self.advance(row, standing, event, &Facts { place, ..Facts::at(self.now) })?;
+        if waits {
+            self.await_dependencies(row, standing)?;
+        }
+        if run_at.is_some() {
+            self.reschedule(row, standing, *run_at)?;
+        }
+        if let Some(lane) = standing.lane.filter(|_| is_linked && event == Event::RestartBlocked) {
+            self.overtake_waiter(lane, place)?;
+            *standing = self.rows.standing(row)?;
+        }
         Ok(previous)
     }
 }

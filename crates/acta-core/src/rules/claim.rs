@@ -51,8 +51,11 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     pub(super) fn claim_checked(&mut self, claim: &Claim) -> Result<ClaimAnswer> {
-        let brought_in = self.recover()?;
-        self.is_cut_short = !self.rows.queue().paused && self.clear_backlog(brought_in.len())?;
+        let mut brought_in = self.move_due()?;
+        let due = brought_in.len();
+        // The remaining notices may cancel jobs that this claim would take.
+        let has_notices = self.follow(&mut brought_in)? && self.rows.claims_in_rounds();
+        self.is_cut_short = !self.rows.queue().paused && (has_notices || self.clear_backlog(due)?);
         let brought_in = if claim.trace { self.states(&brought_in)? } else { Vec::new() };
         let outcome = self.pick(claim)?;
         let trace = if claim.trace { Some(self.trace(brought_in, claim, &outcome)?) } else { None };

@@ -2,10 +2,8 @@
 
 use super::Rules;
 use super::enqueue::{Lanes, digest};
-use crate::job::Facts;
 use crate::rows::{KeyRecord, Rows};
 use crate::store::{Dedup, Enqueued, JobSpec};
-use crate::transition::Event;
 use crate::{Identity, JobState, Label, Result, Timestamp};
 
 /// The lane that a successor shares with a job that had none is this and that job's id.
@@ -35,11 +33,10 @@ impl<R: Rows> Rules<'_, R> {
             return self.insert(&added, Some(dedup), lanes);
         }
         let run_at = due_by(identity.created_at);
-        let event = if run_at > Some(self.now) { Event::PostponeLater } else { Event::PostponeNow };
         holder.expires_at = new.expires_at;
         lanes.turn_keys.remove(&row);
         self.rows.save_payload(row, &new.payload)?;
-        self.advance(row, &mut holder, event, &Facts { run_at, ..Facts::at(self.now) })?;
+        self.reschedule(row, &mut holder, run_at)?;
         let id = record.id.clone();
         self.rows.save_key(&dedup.key, &KeyRecord { digest: digest(&new.payload), ..record })?;
         Ok(Enqueued { id, created: false, state: holder.state, payload_differs: false })

@@ -93,7 +93,7 @@ impl<R: Rows> Rules<'_, R> {
                 new.push((index, job));
             }
         }
-        self.check_all(new.into_iter())?;
+        self.check_all(new.into_iter(), None)?;
         let mut lanes = Lanes::default();
         let mut answers = Vec::with_capacity(arrivals.len());
         for (key, job) in arrivals {
@@ -114,7 +114,7 @@ impl<R: Rows> Rules<'_, R> {
     /// key, so its delivery gets a separate record.
     fn take(&mut self, key: &Label, job: &JobSpec, lanes: &mut Lanes) -> Result<Delivered> {
         let job = &*self.policy()?.complete(job);
-        if job.dedup.is_some() || is_request_key(key) {
+        if job.dedup.is_some() || job.attributes.reference.is_some() || is_request_key(key) {
             let answer = Delivered::now(self.enqueue_one(job, lanes)?);
             self.keep(key, &answer)?;
             return Ok(answer);

@@ -25,10 +25,11 @@ impl<R: Rows> Rules<'_, R> {
             Some(_) => "it is backing off before its next attempt",
             None => "it is scheduled for later",
         };
-        let wait = detail
-            .wait
-            .filter(|_| job.state == State::Waiting)
-            .map(|signal| Cause::new(CauseCode::WaitingForSignal, format!("it is waiting for the signal {signal}")));
+        let signal = detail.wait.filter(|_| job.state == State::Waiting);
+        let wait = self.awaiting_cause(row, job)?.or_else(|| {
+            signal
+                .map(|signal| Cause::new(CauseCode::WaitingForSignal, format!("it is waiting for the signal {signal}")))
+        });
         let is_behind = diagnosis.reason == CauseCode::BehindOthers;
         let (is_held, takes_turns) =
             (diagnosis.reason == CauseCode::LaneHeld, diagnosis.reason == CauseCode::TakingTurns);

@@ -43,8 +43,14 @@ pub(super) fn judge(standing: &JobState, now: Timestamp, queue_paused: bool, max
 }
 
 impl<R: Rows> Rules<'_, R> {
-    /// Processes up to 1,000 due jobs, by due time and then position. Returns the changed rows.
+    /// Processes up to 1,000 due jobs, by due time and then position, and as many notices. Returns the changed rows.
     pub fn recover(&mut self) -> Result<Vec<u64>> {
+        let mut changed = self.move_due()?;
+        self.follow(&mut changed)?;
+        Ok(changed)
+    }
+
+    pub(super) fn move_due(&mut self) -> Result<Vec<u64>> {
         let paused = self.rows.queue().paused;
         let mut changed = Vec::new();
         for (row, _) in self.rows.due(self.now, !paused, MAX_DUE)? {
@@ -99,7 +105,9 @@ impl<R: Rows> Rules<'_, R> {
     pub(super) fn end_wait(&mut self, row: u64, standing: &mut JobState, payload: Option<&Json>) -> Result<()> {
         let signal = if standing.has_detail { self.rows.detail(row)?.wait } else { None };
         let Some(signal) = signal else { return Ok(()) };
-        self.keep_wait(row, signal.as_str(), payload)?;
+        if signal.as_str() != crate::workflow::CHILDREN_SIGNAL {
+            self.keep_wait(row, signal.as_str(), payload)?;
+        }
         self.change_detail(row, standing, |detail| detail.wait = None)
     }
 

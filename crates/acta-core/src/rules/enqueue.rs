@@ -1,11 +1,13 @@
 //! Adding jobs.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use sha2::{Digest, Sha256};
 
-use super::Rules;
+use super::dependencies::References;
+use super::{Lineage, Rules};
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::id::JobId;
@@ -17,27 +19,39 @@ use crate::policy::{DEFAULT_PRIORITY, Definition, MAX_ENQUEUED, check_budget, ch
 use crate::rows::{KeyRecord, Lane, Rows};
 use crate::state::State;
 use crate::store::{Dedup, Enqueued, JobBatch, JobSpec};
+use crate::workflow::DEPENDENCIES_SIGNAL;
 
 impl<R: Rows> Rules<'_, R> {
     /// Adds jobs, atomically.
     pub fn add(&mut self, jobs: &[JobSpec]) -> Result<Vec<Enqueued>> {
         check_batch_size(jobs.len())?;
-        self.check_all(jobs.iter().enumerate())?;
-        let mut lanes = Lanes::default();
+        self.check_all(jobs.iter().enumerate(), None)?;
         let policy = self.policy()?;
-        let added = jobs.iter().map(|job| self.enqueue_one(&policy.complete(job), &mut lanes)).collect();
+        self.enqueue_all(jobs.iter().map(|job| policy.complete(job)))
+    }
+
+    pub(super) fn enqueue_all<'j>(&mut self, jobs: impl Iterator<Item = Cow<'j, JobSpec>>) -> Result<Vec<Enqueued>> {
+        let mut lanes = Lanes::default();
+        let added = jobs.enumerate().map(|(index, job)| {
+            self.enqueue_one(&job, &mut lanes).map_err(|error| if error.is_invalid() { error.at(index) } else { error })
+        });
+        let added = added.collect();
         self.save_lanes(&lanes)?;
         added
     }
 
     /// Validates every job before any is written, so that a rejected batch changes nothing.
-    pub(super) fn check_all<'j>(&mut self, jobs: impl Iterator<Item = (usize, &'j JobSpec)>) -> Result<()> {
-        let mut names = BTreeMap::new();
-        for (index, job) in jobs {
+    pub(super) fn check_all<'j>(
+        &mut self,
+        jobs: impl Iterator<Item = (usize, &'j JobSpec)>,
+        lineage: Option<&Lineage>,
+    ) -> Result<()> {
+        let (jobs, mut names) = (jobs.collect::<Vec<_>>(), BTreeMap::new());
+        for &(index, job) in &jobs {
             let job = &*self.policy()?.complete(job);
             self.check(job).and_then(|()| check_case(job, &mut names)).map_err(|error| error.at(index))?;
         }
-        Ok(())
+        self.check_links(&jobs, lineage)
     }
 
     fn check(&mut self, job: &JobSpec) -> Result<()> {
@@ -46,7 +60,7 @@ impl<R: Rows> Rules<'_, R> {
         if job.attributes.is_empty() { Ok(()) } else { job.attributes.require(self.rows.format()?) }
     }
 
-    fn definition_of(&mut self, job: &JobSpec) -> Result<Option<Definition>> {
+    pub(super) fn definition_of(&mut self, job: &JobSpec) -> Result<Option<Definition>> {
         match &job.name {
             Some(name) => self.rows.definition(name),
             None => Ok(None),
@@ -55,6 +69,12 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Adds a job. Its lane is updated in `lanes`, which the caller saves at the end of the batch.
     pub(super) fn enqueue_one(&mut self, new: &JobSpec, lanes: &mut Lanes) -> Result<Enqueued> {
+        let added = self.insert_unless_known(new, lanes)?;
+        lanes.references.extend(new.attributes.reference.as_ref().map(|name| (name.to_string(), added.clone())));
+        Ok(added)
+    }
+
+    fn insert_unless_known(&mut self, new: &JobSpec, lanes: &mut Lanes) -> Result<Enqueued> {
         if let Some(dedup) = new.dedup.as_ref().filter(|_| new.attributes.replaces()) {
             return self.debounce(new, dedup, lanes);
         }
@@ -68,6 +88,7 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Adds a job whose deduplication key, if any, is free.
     pub(super) fn insert(&mut self, new: &JobSpec, dedup: Option<&Dedup>, lanes: &mut Lanes) -> Result<Enqueued> {
+        let new = &*self.resolved(new, &lanes.references)?;
         let definition = self.definition_of(new)?;
         let definition = definition.as_ref();
         let policy = self.policy()?;
@@ -109,12 +130,14 @@ impl<R: Rows> Rules<'_, R> {
                 Some(Dedup { while_live: false, .. }) => KeyHold::Kept,
                 Some(Dedup { while_live: true, .. }) => KeyHold::WhileLive,
             },
-            has_detail: false,
+            has_detail: !new.attributes.after.is_empty(),
         };
         if let Some(name) = &lane {
             join(self.joined_lane(name, lanes)?, &mut standing);
         }
-        if standing.state == State::Ready && is_ahead(new.run_at, self.now) {
+        if standing.state == State::Ready && standing.has_detail {
+            standing.state = State::Waiting;
+        } else if standing.state == State::Ready && is_ahead(new.run_at, self.now) {
             standing.state = State::Scheduled;
         }
         if let Some(dedup) = dedup {
@@ -143,6 +166,11 @@ impl<R: Rows> Rules<'_, R> {
             lanes.turn_keys.insert(row, super::turns::turn_key(pointer, standing.priority, &new.payload));
         }
         self.rows.insert(Job { row, identity, standing, detail: Detail::default() })?;
+        if !new.attributes.after.is_empty() {
+            self.rows
+                .save_detail(row, &Detail { wait: Some(Name::trusted(DEPENDENCIES_SIGNAL)), ..Detail::default() })?;
+            lanes.waiters = Some(lanes.waiters.as_ref().map_or(row, |rows| *rows.start())..=row);
+        }
         self.count(None, Some(Tally(state, false)));
         Ok(Enqueued { id, created: true, state, payload_differs: false })
     }
@@ -168,8 +196,11 @@ impl<R: Rows> Rules<'_, R> {
         }
     }
 
-    /// Saves the lanes that jobs of one call have joined, and parks its jobs for their turns.
+    /// Saves the lanes that jobs of one call have joined, indexes their dependencies, and parks them for their turns.
     pub(super) fn save_lanes(&mut self, lanes: &Lanes) -> Result<()> {
+        if let Some(rows) = &lanes.waiters {
+            self.links()?.index(rows.clone(), None)?;
+        }
         if !lanes.turn_keys.is_empty() {
             self.rows.park(&Vec::from_iter(lanes.turn_keys.clone()))?;
         }
@@ -197,6 +228,9 @@ pub(super) struct Lanes {
     joined: BTreeMap<Label, Lane>,
     /// By row. A claim that had to park a large backlog itself would keep every tenant waiting.
     pub(super) turn_keys: BTreeMap<u64, String>,
+    references: References,
+    /// The first and the last row of those that have dependencies.
+    waiters: Option<std::ops::RangeInclusive<u64>>,
 }
 
 /// Adds a job to a lane: as the head if the lane is empty, otherwise blocked.

@@ -106,6 +106,9 @@ impl<R: Rows> Rules<'_, R> {
         } else if self.rows.queue().paused {
             explanation.reason = CauseCode::QueuePaused;
             (explanation.since, explanation.advice) = self.resume_queue()?;
+        } else if let Some(cause) = self.awaiting_cause(row, standing)? {
+            (explanation.reason, explanation.until) = (cause.code, standing.wait_until);
+            explanation.advice = format!("{}; `jobs graph {id}` shows its workflow", cause.message);
         } else if standing.state == State::Waiting && standing.wait_until.is_none_or(|at| at > self.now) {
             let signal = self.rows.detail(row)?.wait;
             explanation.reason = CauseCode::WaitingForSignal;

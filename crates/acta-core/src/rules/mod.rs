@@ -7,11 +7,13 @@ mod amend;
 mod claim;
 mod debounce;
 mod deliver;
+mod dependencies;
 mod diagnose;
 mod due;
 mod enqueue;
 mod explain;
 mod fencing;
+mod follow;
 mod lane_holds;
 mod lanes;
 mod limits;
@@ -22,12 +24,14 @@ mod prune;
 mod report;
 mod settle;
 mod signals;
+mod spawn;
 mod timeouts;
 mod turns;
 
 pub(crate) use enqueue::check_batch_size;
 pub use enqueue::digest;
 pub use fencing::Refusal;
+pub(crate) use spawn::Lineage;
 #[doc(hidden)]
 pub use timeouts::timed_out;
 #[doc(hidden)]
@@ -45,7 +49,7 @@ use crate::job::{LaneNumber, Tally};
 use crate::json::Json;
 use crate::name::Label;
 use crate::random::Random;
-use crate::rows::{KeyRecord, Rows};
+use crate::rows::{KeyRecord, Lane, Rows};
 use crate::stats::{Flow, minute_of};
 use crate::transition::{Effect, Event, transition};
 use crate::trend::Measures;
@@ -154,12 +158,17 @@ impl<'a, R: Rows> Rules<'a, R> {
             standing.lane_paused = false;
         }
         self.rows.save(row, standing)?;
+        if (before.0.is_final() || standing.state.is_final())
+            && let Some(links) = self.rows.links()
+        {
+            links.announce(row)?;
+        }
         let frees_slot = before.0.is_held() && !standing.state.is_held() && !self.policy()?.limits.is_empty();
         if standing.may_be_claimed() || frees_slot {
             self.rows.wake();
         }
         self.count(Some(before), Some(standing.tally()));
-        let measures = Measures::of_event(event, standing, self.now);
+        let measures = Measures::of_event(before.0, event, standing, self.now);
         if measures != Measures::default() {
             self.rows.measure(minute_of(self.now), measures);
         }
@@ -200,13 +209,19 @@ impl<'a, R: Rows> Rules<'a, R> {
             return self.rows.remove_lane(number);
         }
         self.rows.save_lane(&lane)?;
-        if promote && let Some((row, mut next)) = self.rows.lane_next(number)? {
-            next.lane_paused = lane.paused;
-            let later = next.run_at.is_some_and(|at| at > self.now);
-            let event = if later { Event::PromoteLater } else { Event::PromoteNow };
-            self.advance(row, &mut next, event, &Facts::at(self.now))?;
-        }
-        Ok(())
+        if promote { self.promote_next(&lane) } else { Ok(()) }
+    }
+
+    /// Gives a lane that has no head its first blocked member as one.
+    fn promote_next(&mut self, lane: &Lane) -> Result<()> {
+        let Some((row, mut next)) = self.rows.lane_next(lane.number)? else { return Ok(()) };
+        next.lane_paused = lane.paused;
+        let event = if self.awaits_dependencies(row, &next)? { Event::Wait } else { self.promotion(&next) };
+        self.advance(row, &mut next, event, &Facts::at(self.now))
+    }
+
+    fn promotion(&self, job: &JobState) -> Event {
+        if job.run_at > Some(self.now) { Event::PromoteLater } else { Event::PromoteNow }
     }
 
     /// Changes a job's detail. The caller must save `standing` afterwards.
@@ -224,7 +239,7 @@ impl<'a, R: Rows> Rules<'a, R> {
     /// Fails a job for a reason that the ledger detected itself.
     fn end_with(&mut self, row: u64, standing: &mut JobState, event: Event, code: &str, message: String) -> Result<()> {
         let exception = Exception { kind: FailureKind::System, message, code: Some(code.into()), details: None };
-        self.change_detail(row, standing, |detail| detail.exception = Some(exception))?;
+        self.change_detail(row, standing, |detail| (detail.exception, detail.wait) = (Some(exception), None))?;
         standing.business = false;
         let facts = Facts::at(self.now);
         self.advance(row, standing, event, &facts)

@@ -10,6 +10,7 @@ use crate::rows::Rows;
 use crate::state::State;
 use crate::store::{Action, Operated, Operation, Restart};
 use crate::transition::{Event, transition};
+use crate::workflow::{CHILDREN_SIGNAL, DEPENDENCIES_SIGNAL};
 
 impl Action {
     /// Whether the action applies to a job in this state. It may still be rejected for other reasons.
@@ -71,7 +72,12 @@ impl<R: Rows> Rules<'_, R> {
             }
             Action::Pause if standing.paused => {}
             Action::Pause => self.mark(id, row, &mut standing, Event::Pause, EventKind::Paused, operation)?,
-            Action::Resume if !standing.paused && !standing.state.is_final() => {}
+            Action::Resume if !standing.paused && !standing.state.is_final() => {
+                // This repairs a stranded waiter.
+                if self.awaiting_cause(row, &standing)?.is_some() {
+                    self.links()?.index(row..=row, None)?;
+                }
+            }
             Action::Resume => self.mark(id, row, &mut standing, Event::Resume, EventKind::Resumed, operation)?,
             Action::Reprioritise(priority) => {
                 check_priority(self.rows.queue().namespace.family(), *priority)?;
@@ -81,9 +87,9 @@ impl<R: Rows> Rules<'_, R> {
             }
             Action::Postpone(until) => {
                 let run_at = Some(*until).filter(|&at| at > self.now);
-                let event = if run_at.is_some() { Event::PostponeLater } else { Event::PostponeNow };
-                let facts = Facts { run_at, ..Facts::at(self.now) };
-                self.try_advance(id, row, &mut standing, event, &facts)?;
+                if !self.reschedule(row, &mut standing, run_at)? {
+                    return Err(impossible(id, &standing));
+                }
                 self.note(row, EventKind::Postponed, |entry| {
                     sign(entry, operation);
                     entry.run_at = run_at;
@@ -92,6 +98,9 @@ impl<R: Rows> Rules<'_, R> {
             Action::Restart => {
                 self.restart(id, row, &mut standing, &Restart::default())?;
                 self.note(row, EventKind::Restarted, |entry| sign(entry, operation))?;
+            }
+            Action::Signal { name, .. } if [CHILDREN_SIGNAL, DEPENDENCIES_SIGNAL].contains(&name.as_str()) => {
+                return Err(Error::invalid("signal", name.as_str(), "is reserved for the ledger"));
             }
             Action::Signal { name, payload } => {
                 let waits_for = if standing.state == State::Waiting { self.rows.detail(row)?.wait } else { None };
@@ -178,16 +187,20 @@ impl<R: Rows> Rules<'_, R> {
         facts: &Facts<'_>,
     ) -> Result<()> {
         if crate::transition::transition(standing.state, event).is_none() {
-            let why = match standing.state {
-                State::Claimed | State::Running => "a robot has claimed it; cancel it, or wait",
-                State::Waiting => "it is waiting for a signal; signal or cancel it",
-                State::Succeeded | State::Failed | State::Cancelled => "it has already finished",
-                State::Blocked | State::Ready | State::Scheduled => "the action is not allowed in this state",
-            };
-            return Err(refused(id, standing, why));
+            return Err(impossible(id, standing));
         }
         self.advance(row, standing, event, facts)
     }
+}
+
+fn impossible(id: &JobId, standing: &JobState) -> Error {
+    let why = match standing.state {
+        State::Claimed | State::Running => "a robot has claimed it; cancel it, or wait",
+        State::Waiting => "it is waiting for a signal or its children; end the wait, or cancel it",
+        State::Succeeded | State::Failed | State::Cancelled => "it has already finished",
+        State::Blocked | State::Ready | State::Scheduled => "the action is not allowed in this state",
+    };
+    refused(id, standing, why)
 }
 
 /// Validates the reason given for an operator action.

@@ -1,5 +1,7 @@
 //! Deleting data whose retention has passed.
 
+use std::collections::BTreeMap;
+
 use super::Rules;
 use crate::error::Result;
 use crate::policy::{MINUTES_KEPT, WORKER_KEPT};
@@ -9,6 +11,8 @@ use crate::{Identity, JobId, JobState, Span, State, Timestamp};
 
 /// How many batches one call reads while it finds only jobs whose retention was raised.
 const MAX_ROUNDS: usize = 10;
+/// The shortest and the longest time for which a job is kept because its workflow is unfinished.
+const RECHECK_MS: (i64, i64) = (60_000, 86_400_000);
 
 pub(crate) type Finished = (u64, JobState, Identity);
 
@@ -53,9 +57,10 @@ impl<R: Rows> Rules<'_, R> {
         for _ in 0..MAX_ROUNDS {
             let due = self.rows.prunable(self.now, limit)?;
             let is_last = due.len() < limit;
+            let needed = self.needed_until(&due)?;
             for (row, standing) in due {
                 let identity = self.rows.outline(row)?;
-                let prune_at = self.current_end(&standing, &identity)?;
+                let prune_at = self.current_end(&standing, &identity)?.max(needed.get(&row).copied());
                 if prune_at > Some(self.now) {
                     self.rows.save(row, &JobState { prune_at, ..standing })?;
                 } else {
@@ -67,6 +72,20 @@ impl<R: Rows> Rules<'_, R> {
             }
         }
         Ok(ended)
+    }
+
+    /// Until when their workflows need these jobs. One that is needed by unfinished jobs is looked at ever less often.
+    fn needed_until(&mut self, jobs: &[(u64, JobState)]) -> Result<BTreeMap<u64, Timestamp>> {
+        let (mut until, Some(links)) = (BTreeMap::new(), self.rows.links().filter(|_| !jobs.is_empty())) else {
+            return Ok(BTreeMap::new());
+        };
+        let ends: BTreeMap<_, _> = jobs.iter().map(|(row, job)| (*row, job.finished_at.unwrap_or(self.now))).collect();
+        for (row, date) in links.needs(&ends.keys().copied().collect::<Vec<_>>())? {
+            let age = ends.get(&row).map_or(0, |end| self.now.since_ms(*end));
+            let date = date.unwrap_or_else(|| self.now.plus_ms(age.clamp(RECHECK_MS.0, RECHECK_MS.1)));
+            until.entry(row).and_modify(|latest| *latest = date.max(*latest)).or_insert(date);
+        }
+        Ok(until)
     }
 
     /// The second half of [`Rules::prune`].

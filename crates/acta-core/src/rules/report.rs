@@ -91,7 +91,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Loads the job if the claimant holds it and has not settled it.
-    fn held(&mut self, id: &JobId, claimant: &Claimant) -> Result<(u64, JobState)> {
+    pub(super) fn held(&mut self, id: &JobId, claimant: &Claimant) -> Result<(u64, JobState)> {
         let (row, standing) = self.find(id)?;
         match claim_status(id, &standing, claimant)? {
             Ownership::Holds => Ok((row, standing)),
@@ -112,8 +112,9 @@ impl JobUpdate {
                 }
             }
             Self::Step { name, .. } => {
-                if name.is_empty() || name.len() > 200 || name.contains('\0') || name.starts_with("wait:") {
-                    let why = "must be 1 to 200 bytes and must not start with the reserved prefix \"wait:\"";
+                let is_reserved = name.starts_with("wait:") || name.starts_with(crate::workflow::SPAWN_PREFIX);
+                if name.is_empty() || name.len() > 200 || name.contains('\0') || is_reserved {
+                    let why = "must be 1 to 200 bytes and must not start with \"wait:\" or \"acta.spawn:\", which are reserved";
                     return Err(Error::invalid("step", name, why));
                 }
             }

@@ -13,6 +13,7 @@ use crate::policy::{MAX_PER_CALL, Span, asked_delay_ms};
 use crate::rows::Rows;
 use crate::store::{Claim, ClaimAnswer, Failure, Outcome, SettleAnswer, Settlement, Wave};
 use crate::transition::Event;
+use crate::workflow::{CHILDREN_SIGNAL, DEPENDENCIES_SIGNAL};
 
 /// The maximum length of a failure message, in bytes. Longer ones are truncated, because rejecting them would lose the
 /// failure.
@@ -188,6 +189,9 @@ impl<R: Rows> Rules<'_, R> {
             (Event::Wait, Outcome::Wait { signal: Some(signal), .. }) => {
                 event_kind = Some(EventKind::Waited);
                 self.change_detail(row, standing, |detail| detail.wait = Some(signal.clone()))?;
+                if signal.as_str() == CHILDREN_SIGNAL {
+                    self.links()?.notify(row)?;
+                }
             }
             (Event::SnoozeNow | Event::SnoozeLater, _) => event_kind = Some(EventKind::Snoozed),
             (Event::Release, _) => event_kind = Some(EventKind::Released),
@@ -236,6 +240,9 @@ impl Outcome {
         match self {
             Self::Wait { until: None, signal: None } => {
                 Err(Error::invalid("wait", "", "requires a deadline or a signal"))
+            }
+            Self::Wait { signal: Some(signal), .. } if signal.as_str() == DEPENDENCIES_SIGNAL => {
+                Err(Error::invalid("signal", DEPENDENCIES_SIGNAL, "is reserved for the ledger"))
             }
             _ => Ok(()),
         }

@@ -6,6 +6,7 @@ mod receipts;
 mod shared;
 mod stats;
 mod transfer;
+mod workflows;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -192,9 +193,11 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         let namespace = loaded.contents().queue.namespace.clone();
         let (vitals, measures) = (loaded.changed_vitals(), loaded.take_measures());
         if loaded.is_changed() || is_new || self.keeper.wants_saving(&namespace) {
-            let is_woken = loaded.is_woken();
+            let (is_woken, has_announced) = (loaded.is_woken(), loaded.has_announced());
             self.keeper.save(loaded.into_contents())?;
-            if is_woken {
+            if has_announced {
+                self.changes.note_all();
+            } else if is_woken {
                 self.changes.note(&namespace);
             }
             // The jobs are already saved, so a failure to save statistics must not fail the call.
@@ -246,7 +249,10 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     pub fn claim(&mut self, claim: &Claim) -> Result<ClaimAnswer> {
         match self.find(&claim.namespace)? {
             None => Ok(ClaimAnswer::no_such_queue(claim)),
-            Some(loaded) => self.run(loaded, false, |rules| rules.claim(claim)),
+            Some(mut loaded) => {
+                self.introduce(&mut loaded, false)?;
+                self.run(loaded, false, |rules| rules.claim(claim))
+            }
         }
     }
 
@@ -260,7 +266,10 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         crate::internal::receipt::check_same_queue(wave, claim)?;
         match self.find(&wave.namespace)? {
             None => Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim))),
-            Some(loaded) => self.run(loaded, false, |rules| rules.exchange(&wave.settlements, claim)),
+            Some(mut loaded) => {
+                self.introduce(&mut loaded, awaits_children(wave))?;
+                self.run(loaded, false, |rules| rules.exchange(&wave.settlements, claim))
+            }
         }
     }
 
@@ -280,7 +289,9 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// [`crate::Store::operate`].
     pub fn operate(&mut self, operation: &Operation) -> Result<Vec<Result<Operated>>> {
-        self.on(&operation.namespace, |rules| rules.operate(operation))
+        self.on_linked(&operation.namespace, (false, operation.action == crate::store::Action::Restart), |rules| {
+            rules.operate(operation)
+        })
     }
 
     /// [`crate::Store::hold`].
@@ -290,7 +301,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// [`crate::Store::recover`].
     pub fn recover(&mut self, namespace: &Namespace) -> Result<usize> {
-        self.on(namespace, |rules| Ok(rules.recover()?.len()))
+        self.on_linked(namespace, (false, false), |rules| Ok(rules.recover()?.len()))
     }
 
     /// [`crate::Store::prune`].
@@ -299,6 +310,8 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         loaded.common().openness.check(self.keeper.place())?;
         // Logs go first, so that a crash leaves none without a job.
         let now = self.clock.now();
+        let has_due = !loaded.prunable(now, 1)?.is_empty();
+        self.introduce(&mut loaded, has_due)?;
         let ended = Rules::new(&mut loaded, now, self.random.as_mut()).past_retention(limit)?;
         for (_, _, job) in &ended {
             self.keeper.remove_log(&job.id)?;
@@ -417,8 +430,13 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// [`crate::Store::explain`].
     pub fn explain(&mut self, id: &JobId) -> Result<Explanation> {
-        let loaded = self.locate(id)?;
-        self.look(loaded, |rules| rules.explain(id))
+        self.diagnose(id).map(Into::into)
+    }
+
+    fn diagnose(&mut self, id: &JobId) -> Result<crate::explain::Diagnosis> {
+        let mut loaded = self.locate(id)?;
+        self.introduce(&mut loaded, false)?;
+        self.look(loaded, |rules| rules.diagnose(id))
     }
 
     /// [`crate::Store::lanes`].
@@ -447,4 +465,12 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         overview.queues.sort_by_key(|(queue, _)| queue.namespace.to_string().to_ascii_lowercase());
         Ok(overview)
     }
+}
+
+/// Whether a job of the wave starts to wait for its children.
+fn awaits_children(wave: &Wave) -> bool {
+    let is_for_children = |signal: &crate::Name| signal.as_str() == crate::workflow::CHILDREN_SIGNAL;
+    wave.settlements.iter().any(|settlement| {
+        matches!(&settlement.outcome, crate::store::Outcome::Wait { signal: Some(signal), .. } if is_for_children(signal))
+    })
 }

@@ -19,6 +19,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         let Some(mut loaded) = self.find(&wave.namespace)? else {
             return Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim)));
         };
+        self.introduce(&mut loaded, super::awaits_children(wave))?;
         let (before, now) = (loaded.common().clone(), self.clock.now());
         before.openness.check(self.keeper.place())?;
         let mut rules = Rules::new(&mut loaded, now, self.random.as_mut());

@@ -20,6 +20,7 @@ use crate::store::{
     QueueFilter, Record, Report, SettleAnswer, Store, Wave,
 };
 use crate::trend::Trend;
+use crate::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
 use crate::{Format, QueueConfig, internal};
 
 /// The access that an operation needs.
@@ -169,19 +170,18 @@ impl<S: Shared> Store for S {
     }
 
     async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
-        change(self, move |store| store.on_new(&batch.namespace, |rules| rules.add(&batch.jobs))).await
+        let has_links = batch.jobs.iter().any(|job| !job.attributes.after.is_empty());
+        change(self, move |store| store.on_linked(&batch.namespace, (true, has_links), |rules| rules.add(&batch.jobs)))
+            .await
     }
 
     async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
-        change(self, move |store| store.on_new(&namespace, |rules| rules.add_once(&jobs))).await
+        let has_links = jobs.iter().any(|(_, job)| !job.attributes.after.is_empty());
+        change(self, move |store| store.on_linked(&namespace, (true, has_links), |rules| rules.add_once(&jobs))).await
     }
 
     async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
-        self.run(Access::Look, move |store| {
-            let queue = store.locate(&id)?;
-            store.look(queue, |rules| rules.diagnose(&id))
-        })
-        .await
+        self.run(Access::Look, move |store| store.diagnose(&id)).await
     }
 
     async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {
@@ -267,7 +267,10 @@ impl<S: Shared> Store for S {
     }
 
     async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
-        change(self, move |store| store.on(&amendments.namespace, |rules| rules.amend(&amendments))).await
+        change(self, move |store| {
+            store.on_linked(&amendments.namespace, (false, true), |rules| rules.amend(&amendments))
+        })
+        .await
     }
 
     async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
@@ -276,6 +279,22 @@ impl<S: Shared> Store for S {
 
     async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
         self.run(Access::Look, move |store| store.trends(only, minutes)).await
+    }
+
+    async fn spawn(&self, spawn: Spawn) -> Result<Spawned> {
+        change(self, move |store| store.spawn(&spawn)).await
+    }
+
+    async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
+        self.run(Access::Look, move |store| store.links(&query)).await
+    }
+
+    async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
+        self.run(Access::Look, move |store| store.child_counts(&id, first)).await
+    }
+
+    async fn notified_queues(&self) -> Result<Vec<Namespace>> {
+        self.run(Access::Look, SnapshotStore::notified_queues).await
     }
 
     fn is_parallel(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Operator actions on failures: correcting a job, resuming it, and marking it as handled. Also repeatable signals.
 
-use crate::{JobId, Json, Label, Name, Namespace, State};
+use crate::{JobId, Json, Label, Name, Namespace, State, Timestamp};
 
 /// How to restart a job. The default changes nothing, and starts from the beginning.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,6 +12,8 @@ pub struct Restart {
     pub fence: Option<u64>,
     /// Keep the saved steps, waits and signals, so that the job resumes at the step that failed.
     pub keep_steps: bool,
+    /// The job is not claimed before this time.
+    pub run_at: Option<Timestamp>,
 }
 
 impl Restart {

@@ -30,6 +30,7 @@ use crate::limit::LimitUsage;
 use crate::name::{Label, Namespace};
 use crate::rows::KeyRecord;
 use crate::trend::Trend;
+use crate::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
 use crate::{Format, QueueConfig, State, Timestamp};
 
 pub use amend::{Amendment, Amendments, Restart};
@@ -76,7 +77,7 @@ pub trait Store: Send + Sync {
     async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>>;
     /// Pauses or resumes a namespace or a lane.
     async fn hold(&self, hold: Hold) -> Result<()>;
-    /// Processes due jobs and expired leases without claiming. Returns the number of jobs changed.
+    /// Processes due jobs, expired leases and the ends of related jobs, without claiming. Returns the number of jobs changed.
     async fn recover(&self, namespace: Namespace) -> Result<usize>;
     /// Deletes up to `limit` finished jobs past their retention and up to `limit` expired tombstones, and returns the
     /// numbers of jobs and of freed keys. Also prunes throughput buckets and workers older than a day.
@@ -327,6 +328,29 @@ pub trait Store: Send + Sync {
     /// The number of failures that are marked as handled in each of these queues, in order.
     async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
         Ok(vec![0; queues.len()])
+    }
+
+    /// Adds children of a claimed job and saves their ids as its step, atomically.
+    async fn spawn(&self, spawn: Spawn) -> Result<Spawned> {
+        let _ = spawn;
+        Err(Error::unsupported("spawn"))
+    }
+
+    /// A page of a job's dependencies, children or dependents.
+    async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
+        let _ = query;
+        Ok(LinkPage::default())
+    }
+
+    /// Counts a job's children, or only the `first` ones.
+    async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
+        let _ = (id, first);
+        Ok(ChildCounts::default())
+    }
+
+    /// The queues in which [`Store::recover`] has jobs to look at because a related job has changed.
+    async fn notified_queues(&self) -> Result<Vec<Namespace>> {
+        Ok(Vec::new())
     }
 
     /// The last `minutes` of one queue or of all, up to one day. The default has no [`Measures`](crate::trend::Measures).

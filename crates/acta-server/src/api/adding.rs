@@ -127,6 +127,7 @@ async fn add(
     let (queue, intent) =
         (caller.acting(&app, None)?.queue_at(&namespace), Intent::take(&mut params, &caller, &namespace)?);
     let (mut imported, mapping) = read(&app, &queue, intent, params, &upload).await?;
+    super::workflows::check_dependencies(&app, &caller, &namespace, &imported.jobs).await?;
     let mut request = imported.request(intent.replace_failed);
     if let Some(key) = key {
         let digest = sha256(sha256(&upload.bytes) + uri.query().unwrap_or_default());

@@ -13,6 +13,7 @@ mod queues;
 mod robots;
 pub(crate) mod route;
 mod schedules;
+mod workflows;
 
 use std::sync::{Arc, LazyLock};
 
@@ -30,12 +31,13 @@ const OPERATOR: Access = Access::Queue(Right::Operate);
 const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 const JSONL: &str = "application/x-ndjson";
 
-fn sections() -> [(&'static str, Vec<Route>); 11] {
+fn sections() -> [(&'static str, Vec<Route>); 12] {
     [
         ("Adding items", adding::routes()),
         ("Robots", robots::routes()),
         ("Jobs", jobs::routes()),
         ("Job actions", actions::routes()),
+        ("Workflows", workflows::routes()),
         ("Failures and alerts", failures::routes()),
         ("Queues and lanes", queues::routes()),
         ("Limits", limits::routes()),
@@ -73,6 +75,8 @@ pub(crate) static OPENAPI: LazyLock<Value> = LazyLock::new(|| {
     item["timeoutAt"] =
         json!({ "type": "string", "format": "date-time", "description": "When the current attempt times out." });
     item["holdsLane"] = json!({ "type": "boolean", "description": "The job has failed and holds up its lane." });
+    item["parent"] = json!({ "type": "string", "description": "The job that spawned it." });
+    item["detached"] = json!({ "type": "boolean", "description": "Its parent does not await it." });
     document
 });
 

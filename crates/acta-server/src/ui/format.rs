@@ -60,6 +60,8 @@ impl JobExt for Job {
             (State::Claimed, ..) => format!("by {holder}"),
             _ if standing.paused => "until the job is resumed".into(),
             _ if standing.lane_paused => "until the lane is resumed".into(),
+            (State::Waiting, ..) if detail.awaits_dependencies() => "for its dependencies".into(),
+            (State::Waiting, ..) if detail.awaits_children() => "for its children".into(),
             (State::Waiting, _, Some(signal)) => format!("for the signal “{signal}”"),
             (_, Some(at), _) if detail.exception.is_some() => format!("retries {}", at.relative(now)),
             (_, Some(at), _) => format!("starts {}", at.relative(now)),

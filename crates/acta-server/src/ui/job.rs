@@ -8,10 +8,12 @@ use axum::extract::State;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::format::{JobExt, JsonExt, QueueExt, TextExt, TimeExt, encode};
+use super::children::ChildList;
+use super::format::{CountExt, JobExt, JsonExt, QueueExt, TextExt, TimeExt, encode, job_title};
 use super::lanes::optional;
 use super::page::{Page, Rendered, render};
 use super::timeline::Timeline;
+use super::workflow::{Drawing, JobBox, WIDTH};
 use crate::app::{App, AppState};
 use crate::extract;
 
@@ -31,6 +33,8 @@ struct JobPage {
     causes: Vec<(Cause, Vec<Job>)>,
     timeline: Timeline,
     steps: Vec<(String, Json)>,
+    workflow: Option<Drawing>,
+    children: Option<ChildList>,
 }
 
 impl JobPage {
@@ -84,17 +88,39 @@ impl JobPage {
     }
 }
 
-pub(super) async fn show(State(app): AppState, page: Page, extract::Job(found): extract::Job<true>) -> Rendered {
-    let causes = causes(&app, &found).await?;
+pub(super) async fn show(
+    State(app): AppState,
+    page: Page,
+    extract::Job(found): extract::Job<true>,
+    params: extract::Params,
+) -> Rendered {
+    let causes = causes(&app, &page, &found).await?;
     let Found { namespace, job } = found.into_stored();
     let id = &job.identity.id;
     let timeline = Timeline::new(&job, app.ledger.jobs().history(id).await?);
     let steps = app.ledger.jobs().steps(id).await?;
     let path = format!("/jobs/{}", encode(id.as_str()));
-    render(&JobPage { page: page.about(&namespace), now: app.now(), path, namespace, job, causes, timeline, steps })
+    let graph = app.ledger.jobs().graph(id, |queue| page.sees(queue)).await?;
+    let children = match graph.nodes.iter().find(|node| node.id == *id).and_then(|node| node.children) {
+        Some(counts) => Some(ChildList::read(&app, &page, id, counts, params.parse()?).await?),
+        None => None,
+    };
+    let workflow = Drawing::new(graph, id);
+    render(&JobPage {
+        page: page.about(&namespace),
+        now: app.now(),
+        path,
+        namespace,
+        job,
+        causes,
+        timeline,
+        steps,
+        workflow,
+        children,
+    })
 }
 
-async fn causes(app: &App, found: &JobView) -> Result<Vec<(Cause, Vec<Job>)>> {
+async fn causes(app: &App, page: &Page, found: &JobView) -> Result<Vec<(Cause, Vec<Job>)>> {
     let mut causes = Vec::new();
     for mut cause in app.ledger.jobs().explain(found.id()).await?.causes {
         if matches!(cause.code, CauseCode::NoWorker | CauseCode::NoName) {
@@ -111,7 +137,9 @@ async fn causes(app: &App, found: &JobView) -> Result<Vec<(Cause, Vec<Job>)>> {
         cause.blockers.dedup();
         let mut blockers = Vec::new();
         for id in cause.blockers.iter().take(MAX_BLOCKERS) {
-            blockers.extend(optional(app.ledger.job(id).await)?.map(|found| found.job));
+            blockers.extend(
+                optional(app.ledger.job(id).await)?.filter(|found| page.sees(&found.namespace)).map(|found| found.job),
+            );
         }
         causes.push((cause, blockers));
     }

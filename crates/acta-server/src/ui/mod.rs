@@ -2,6 +2,7 @@
 
 mod assets;
 mod chart;
+mod children;
 mod failures;
 mod format;
 mod job;
@@ -17,6 +18,7 @@ mod reference;
 mod session;
 mod summary;
 mod timeline;
+mod workflow;
 
 use std::sync::Arc;
 

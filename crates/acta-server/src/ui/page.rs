@@ -55,6 +55,10 @@ impl Page {
         Self { queue: Some(queue.clone()), ..self }
     }
 
+    pub(super) fn sees(&self, queue: &Namespace) -> bool {
+        self.may(Right::Read, Some(queue))
+    }
+
     fn may(&self, right: Right, queue: Option<&Namespace>) -> bool {
         self.caller.as_ref().is_some_and(|caller| caller.may(right, queue.map_or(Scope::SomeQueue, Scope::Queue)))
     }

@@ -71,7 +71,7 @@ impl From<Entry> for Event {
             EventKind::Retried => ("Attempt failed", "bad"),
             EventKind::LeaseLost => ("Lease lost", "bad"),
             EventKind::Expired => ("Expired", "bad"),
-            EventKind::Waited => ("Began waiting for a signal", "warn"),
+            EventKind::Waited => ("Began waiting", "warn"),
             EventKind::WaitTimedOut => ("Wait timed out", "warn"),
             EventKind::Snoozed => ("Snoozed", "warn"),
             EventKind::Released => ("Released", "neutral"),

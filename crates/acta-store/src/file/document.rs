@@ -97,7 +97,7 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
         read.push((job, aside, fields.into_unknown()));
     }
     repairs.extend(reconcile::number(namespace, common, read.iter_mut().map(|(job, aside, _)| (job, &*aside))));
-    let (mut jobs, mut keyless) = (Vec::with_capacity(read.len()), BTreeSet::new());
+    let (mut jobs, mut keyless, mut leaders) = (Vec::with_capacity(read.len()), BTreeSet::new(), BTreeSet::new());
     for (job, aside, unknown) in read {
         if let Some(row) = rows.get_mut(&job.identity.id) {
             *row = job.row;
@@ -106,6 +106,7 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
             contents.foreign.of_jobs.insert(job.row, unknown);
         }
         keyless.extend(aside.key_passed.then_some(job.row));
+        leaders.extend(aside.leads_lane.then_some(job.row));
         if !aside.signals.is_empty() {
             contents.signals.insert(job.row, aside.signals);
         }
@@ -124,7 +125,7 @@ pub(super) fn read(namespace: &Namespace, common: &mut Common, now: Timestamp, t
         contents.keys.insert(key, KeyRecord { id, state, digest, expires_at });
     }
     repairs.extend(reconcile::keys(&mut contents, &rows, &keyless, now));
-    repairs.extend(reconcile::lanes(&mut contents, &paused_lanes, now));
+    repairs.extend(reconcile::lanes(&mut contents, &paused_lanes, &leaders, now));
     Ok(Read { contents, repairs, kept })
 }
 
@@ -176,9 +177,11 @@ impl Serialize for Document<'_> {
         if !paused.is_empty() {
             map.serialize_entry("pausedLanes", &paused)?;
         }
-        let mut metadata = BTreeMap::new();
+        let (mut metadata, mut begun_lanes) = (BTreeMap::new(), BTreeSet::new());
         for job in in_order {
             let mut aside = job_record::aside(queue, job);
+            aside.leads_lane =
+                job.standing.lane.is_some_and(|lane| !begun_lanes.insert(lane)) && job.standing.state.is_head();
             aside.key_passed = reconcile::has_passed_key(self.0, job);
             aside.signals = signals.get(&job.row).cloned().unwrap_or_default();
             aside.steps = steps.get(&job.row).cloned().unwrap_or_default();

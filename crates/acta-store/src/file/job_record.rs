@@ -192,8 +192,7 @@ fn reconcile(queue: &Queue, job: &mut Job, now: Timestamp) {
         || standing.claimed_at.is_some()
         || standing.lost_leases > 0
         || standing.state.is_held()
-        || standing.state == State::Waiting
-        || detail.wait.is_some()
+        || ((standing.state == State::Waiting || detail.wait.is_some()) && !detail.awaits_dependencies())
         || standing.settled.is_some();
     standing.fence = standing.fence.max(u64::from(standing.attempts)).max(u64::from(was_claimed));
     if standing.state.is_held() {
@@ -209,7 +208,12 @@ fn reconcile(queue: &Queue, job: &mut Job, now: Timestamp) {
     if standing.state != State::Waiting && !standing.state.is_held() {
         standing.wait_until = None;
     }
+    if standing.state.is_final() && detail.awaits_dependencies() {
+        detail.wait = None;
+        standing.has_detail = *detail != Detail::default();
+    }
     match standing.state {
+        State::Ready | State::Scheduled if detail.awaits_dependencies() => standing.state = State::Waiting,
         State::Scheduled if standing.run_at.is_none() => standing.state = State::Ready,
         State::Ready if standing.run_at.is_some_and(|at| at > now) => standing.state = State::Scheduled,
         _ => {}

@@ -29,6 +29,9 @@ pub(super) struct JobMetadata {
     pub(super) timeout_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) holds_lane: bool,
+    /// It heads its lane although a job with an earlier position has been restarted behind it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) leads_lane: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) key_hold: Option<Hold>,
     /// Its key has gone to a successor, so it must not get the key back when that one frees it.

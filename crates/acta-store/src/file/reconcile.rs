@@ -8,7 +8,7 @@ use acta_core::policy::TOMBSTONE;
 use acta_core::relay::is_delivery_key;
 use acta_core::rows::{KeyRecord, Lane};
 use acta_core::rules::digest;
-use acta_core::{Job, JobId, Label, Namespace, State, Timestamp};
+use acta_core::{Job, JobId, JobState, Label, Namespace, State, Timestamp};
 
 use super::metadata::JobMetadata;
 
@@ -118,8 +118,13 @@ fn holds(job: &Job) -> bool {
     }
 }
 
-/// Rebuilds the lanes, so that each has one head and its other unfinished jobs are blocked.
-pub(super) fn lanes(contents: &mut Contents, paused: &BTreeSet<Label>, now: Timestamp) -> Vec<String> {
+/// Rebuilds the lanes, so that each has one head and its other unfinished jobs are blocked. The jobs in `leaders` stay heads.
+pub(super) fn lanes(
+    contents: &mut Contents,
+    paused: &BTreeSet<Label>,
+    leaders: &BTreeSet<u64>,
+    now: Timestamp,
+) -> Vec<String> {
     let mut repairs = Vec::new();
     let mut members: BTreeMap<Label, Vec<u64>> = paused.iter().map(|lane| (lane.clone(), Vec::new())).collect();
     for job in contents.jobs.values_mut().filter(|job| !job.standing.state.is_final() || job.standing.holds_lane()) {
@@ -139,8 +144,10 @@ pub(super) fn lanes(contents: &mut Contents, paused: &BTreeSet<Label>, now: Time
         // A job in progress remains the head, and so does a failed one that holds the lane. Otherwise the
         // first job by position becomes the head.
         let is_in_progress = |row: &&u64| {
-            let state = contents.jobs[row].standing.state;
-            state.is_held() || state == State::Waiting
+            let Job { standing: JobState { state, .. }, detail, .. } = &contents.jobs[row];
+            state.is_held()
+                || (*state == State::Waiting && !detail.awaits_dependencies())
+                || (state.is_head() && leaders.contains(row))
         };
         let holds_lane = |row: &&u64| contents.jobs[row].standing.holds_lane();
         let head = rows.iter().find(is_in_progress).or(rows.iter().find(holds_lane)).or(rows.first()).copied();
@@ -161,6 +168,9 @@ pub(super) fn lanes(contents: &mut Contents, paused: &BTreeSet<Label>, now: Time
             match before {
                 State::Blocked if head == Some(*row) => unblock(job, now),
                 State::Ready | State::Scheduled if head != Some(*row) => job.standing.state = State::Blocked,
+                State::Waiting if head != Some(*row) && job.detail.awaits_dependencies() => {
+                    job.standing.state = State::Blocked;
+                }
                 _ => {}
             }
             if job.standing.state != before {
@@ -174,7 +184,8 @@ pub(super) fn lanes(contents: &mut Contents, paused: &BTreeSet<Label>, now: Time
 
 fn unblock(job: &mut Job, now: Timestamp) {
     let later = job.standing.run_at.is_some_and(|at| at > now);
-    job.standing.state = if later { State::Scheduled } else { State::Ready };
+    let due = if later { State::Scheduled } else { State::Ready };
+    job.standing.state = if job.detail.awaits_dependencies() { State::Waiting } else { due };
 }
 
 /// Whether a debounced successor has taken the job's key.

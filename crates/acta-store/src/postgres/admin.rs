@@ -184,5 +184,6 @@ pub(super) fn delete_queue(session: &Session, attempts: &Attempts, namespace: &N
     session.all(statement!("begin"), &[])?;
     let (ns, _) = session.namespace(namespace)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))?;
     with_rules(session, None, namespace, |rules| rules.check_deletion(force))?;
+    session.all(statement!("unlink_queue"), params![ns => INT4])?;
     session.execute(statement!("mark_deleted"), params![ns => INT4]).map(drop)
 }

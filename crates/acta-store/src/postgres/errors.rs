@@ -22,6 +22,20 @@ struct Refused {
 /// The SQLSTATE prefix of the ledger's own errors. The last digit gives the kind, for callers that ignore the detail.
 const REFUSED: &str = "ACTA";
 
+/// What `acta._refuse_link` can refuse.
+const LINK_FIELDS: [&str; 10] = [
+    "after",
+    "always",
+    "ref",
+    "parent",
+    "lane",
+    "onDuplicate",
+    "depth",
+    "number of dependencies",
+    "number of children",
+    "number of steps",
+];
+
 /// A server error, independent of the driver.
 pub(super) struct ServerError<'e> {
     /// The SQLSTATE.
@@ -116,6 +130,10 @@ fn refused(place: String, family: Option<Family>, refusal: &Refused, message: &s
         }
         "format" => return Error::not_admitted(place, refusal.given.parse().unwrap_or(u32::MAX)),
         "unfinalized" => Error::conflict(message),
+        "link" => {
+            let what = LINK_FIELDS.into_iter().find(|field| *field == refusal.what);
+            Error::invalid(what.unwrap_or("job"), &refusal.given, &refusal.existing)
+        }
         "invalid" => {
             validation_error(family, refusal).unwrap_or_else(|| Error::invalid("job", &refusal.given, message))
         }

@@ -22,6 +22,7 @@ mod enqueue;
 mod errors;
 mod examine;
 mod limits;
+mod links;
 mod list;
 mod listener;
 mod logs;
@@ -65,6 +66,7 @@ use acta_core::store::{
     Operation, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
 };
 use acta_core::trend::Trend;
+use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
 use acta_core::{Clock, Error, Format, JobId, Json, Label, Namespace, Result, Seeded, Store, SystemClock, Timestamp};
 use acta_core::{QueueConfig, internal};
 use async_trait::async_trait;
@@ -514,6 +516,22 @@ impl Store for PostgresStore {
 
     async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
         self.trends_of(only, minutes).await
+    }
+
+    async fn spawn(&self, spawn: Spawn) -> Result<Spawned> {
+        self.spawn_children(spawn).await
+    }
+
+    async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
+        self.link_page(query).await
+    }
+
+    async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
+        self.count_children(id, first).await
+    }
+
+    async fn notified_queues(&self) -> Result<Vec<Namespace>> {
+        self.list_notified_queues().await
     }
 
     fn is_parallel(&self) -> bool {

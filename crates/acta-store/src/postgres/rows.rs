@@ -16,6 +16,7 @@ use super::cells::{Cells, millis};
 use super::codec::{self, get};
 use super::connection::Param;
 use super::limits;
+use super::links::Announcements;
 use super::session::{NamespaceNumber, Session, params, statement, written};
 use super::stats::Figures;
 
@@ -26,6 +27,7 @@ pub(super) struct PgRows<'s> {
     queue: Queue,
     now: Timestamp,
     counts: BTreeMap<Tally, i64>,
+    pub(super) announcements: Announcements,
     /// What an overview has read ahead.
     pub(super) figures: Option<&'s mut Figures>,
 }
@@ -36,11 +38,20 @@ pub(super) fn most(limit: usize) -> i64 {
 
 impl<'s> PgRows<'s> {
     pub(super) fn new(session: &'s Session, ns: NamespaceNumber, queue: Queue, now: Timestamp) -> Self {
-        Self { session, ns, queue, now, counts: BTreeMap::new(), figures: None }
+        Self {
+            session,
+            ns,
+            queue,
+            now,
+            counts: BTreeMap::new(),
+            announcements: Announcements::default(),
+            figures: None,
+        }
     }
 
-    /// Writes the count deltas. Call it last.
+    /// Writes the count deltas and the notices. Call it last.
     pub(super) fn finish(&mut self) -> Result<()> {
+        self.flush_links()?;
         let counts = std::mem::take(&mut self.counts);
         if counts.values().all(|change| *change == 0) {
             return Ok(());
@@ -138,6 +149,10 @@ impl<'s> PgRows<'s> {
 }
 
 impl Rows for PgRows<'_> {
+    fn links(&mut self) -> Option<&mut dyn acta_core::internal::links::Links> {
+        Some(self)
+    }
+
     fn slots(&mut self, _config: &QueueConfig) -> Result<Vec<(JobId, Option<String>)>> {
         limits::slots(self)
     }
@@ -494,6 +509,7 @@ impl Rows for PgRows<'_> {
 
     fn forget(&mut self, row: u64) -> Result<()> {
         self.session.execute(statement!("delete_signals"), params![row.cast_signed() => INT8])?;
+        self.session.execute(statement!("delete_child_links"), params![row.cast_signed() => INT8])?;
         self.session.execute(statement!("delete_steps"), params![row.cast_signed() => INT8])?;
         Ok(())
     }

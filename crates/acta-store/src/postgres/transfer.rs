@@ -112,6 +112,8 @@ pub(super) fn mark(session: &Session, mark: &Mark, clock: Option<&dyn Clock>) ->
     if after != before {
         if matches!(mark, Mark::Leaving { .. }) {
             admit_all(session, now)?;
+        } else if *mark == Mark::Arrived {
+            session.all(statement!("index_all_links"), &[])?;
         }
         let text =
             serde_json::to_string(&after).map_err(|error| session.unreadable("the ledger's write mode", error))?;

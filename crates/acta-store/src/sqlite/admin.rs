@@ -46,6 +46,7 @@ pub(super) fn delete_queue(session: &mut Session<'_>, namespace: &Namespace, for
     session.rules(namespace, |rules| rules.check_deletion(force))?;
     // Earlier operations of this transaction may have counts for the queue that are not written yet.
     session.finish()?;
+    session.unlink_queue(ns)?;
     session.db.execute(statement!("mark_deleted"), [ns])?;
     *session.memory = Memory::default();
     Ok(())

@@ -42,7 +42,7 @@ pub(super) fn purge(session: &mut Session<'_>) -> Result<bool> {
 }
 
 /// The statements for the tables in which a queue has few rows.
-pub(super) fn last_deletions() -> [String; 5] {
-    ["foreign", "counters", "minutes", "workers", "namespaces"]
+pub(super) fn last_deletions() -> [String; 6] {
+    ["foreign", "notices", "counters", "minutes", "workers", "namespaces"]
         .map(|table| format!("DELETE FROM acta_{table} WHERE ns = ?1"))
 }

@@ -9,6 +9,7 @@ mod connection;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite"))]
 mod driver;
 mod errors;
+mod links;
 mod list;
 mod logs;
 mod maintenance;
@@ -44,6 +45,7 @@ use acta_core::store::{
     Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
 };
 use acta_core::trend::Trend;
+use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
 use acta_core::{
     Changes, Clock, Error, Format, JobId, Json, Label, Namespace, Result, Rules, Seeded, Store, SystemClock,
 };
@@ -523,6 +525,22 @@ impl Store for SqliteStore {
     async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
         let now = self.environment.clock.now();
         self.reader.run(move |session| stats::trends(session, only, minutes, now)).await
+    }
+
+    async fn spawn(&self, spawn: Spawn) -> Result<Spawned> {
+        self.write(move |session| links::spawn(session, &spawn)).await
+    }
+
+    async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
+        self.reader.run(move |session| links::page(session, &query)).await
+    }
+
+    async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
+        self.reader.run(move |session| links::child_counts(session, &id, first)).await
+    }
+
+    async fn notified_queues(&self) -> Result<Vec<Namespace>> {
+        self.reader.run(links::notified_queues).await
     }
 
     fn is_parallel(&self) -> bool {

@@ -61,6 +61,10 @@ const MAY_SCAN: &[&str] = &[
     "export_signals",
     "export_steps",
     "export_foreign",
+    "has_links",          // the first rows, if there are any
+    "notify_of_deletion", // once, when a queue is deleted
+    "unlink_sources",
+    "unlink_waiters",
     "delete_queue, acta_foreign", // has rows only after a copy from edited files
 ];
 
@@ -74,6 +78,9 @@ const MAY_READ_A_QUEUE: &[&str] = &[
     "due_queues", // its workers
     "heads",
     "unpark",
+    "take_notices",
+    "notified_queues",
+    "delete_queue, acta_notices",
     "purge_rows",
     "purge_keys",
     "purge_lanes",

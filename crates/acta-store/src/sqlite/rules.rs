@@ -30,7 +30,7 @@ impl<'a> Session<'a> {
         let mut random = environment.random.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         let mut rows = SqlRows::new(self, ns, queue);
         let answer = verb(&mut Rules::new(&mut rows, environment.clock.now(), random.as_mut()))?;
-        rows.flush()?;
+        rows.flush_links()?;
         Ok(answer)
     }
 }

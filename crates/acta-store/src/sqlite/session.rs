@@ -29,6 +29,7 @@ pub(super) struct Memory {
     data_version: i64,
     pub(super) openness: Option<Openness>,
     pub(super) format: Option<Format>,
+    pub(super) has_links: Option<bool>,
     pub(super) states: StateCache,
 }
 

@@ -118,6 +118,10 @@ pub(super) fn mark(session: &mut Session<'_>, mark: &Mark, now: Timestamp) -> Re
     if after != before {
         let text = serde_json::to_string(&after).map_err(|error| db.unreadable("acta_ledger", error))?;
         db.execute(statement!("save_openness"), [text])?;
+        if *mark == Mark::Arrived {
+            session.index_links(0..=i64::MAX, None)?;
+            session.memory.has_links = None;
+        }
     }
     session.memory.openness = Some(after);
     Ok(())

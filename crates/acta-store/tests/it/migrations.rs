@@ -109,7 +109,8 @@ fn migration_preserves_a_sqlite_ledger() {
         DROP INDEX acta_due_named; ALTER TABLE acta_namespaces DROP COLUMN unparking;
         ALTER TABLE acta_ledger DROP COLUMN format; ALTER TABLE acta_ledger DROP COLUMN oldest_format;
         DROP INDEX acta_details_handled; DROP INDEX acta_details_failed; ALTER TABLE acta_details DROP COLUMN handled_in;
-        ALTER TABLE acta_lanes DROP COLUMN held_by; DELETE FROM acta_migrations WHERE version > 1;
+        ALTER TABLE acta_lanes DROP COLUMN held_by; DROP TABLE acta_links; DROP TABLE acta_notices;
+        DELETE FROM acta_migrations WHERE version > 1;
         CREATE VIEW payloads AS SELECT payload FROM acta_jobs;
         CREATE TABLE orders (job INTEGER REFERENCES acta_jobs ON DELETE CASCADE);
         INSERT INTO orders SELECT job FROM acta_jobs";

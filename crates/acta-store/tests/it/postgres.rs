@@ -21,3 +21,8 @@ fn waves_under_limits_match_the_model() {
 fn random_operations_with_job_controls_agree_with_the_model() {
     acta_testkit::model::compare_controls(&[common::postgres], acta_testkit::scaled(30, 300), 60);
 }
+
+#[test]
+fn random_operations_on_workflows_agree_with_the_model_and_end() {
+    acta_testkit::model::compare_workflows(&[common::postgres], acta_testkit::scaled(12, 300), 40);
+}

@@ -21,3 +21,8 @@ fn waves_under_limits_match_the_model() {
 fn random_operations_with_job_controls_agree_with_the_model() {
     acta_testkit::model::compare_controls(&[common::sqlite], acta_testkit::scaled(100, 1000), 60);
 }
+
+#[test]
+fn random_operations_on_workflows_agree_with_the_model_and_end() {
+    acta_testkit::model::compare_workflows(&[common::sqlite], acta_testkit::scaled(60, 3_000), 40);
+}

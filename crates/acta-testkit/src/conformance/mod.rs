@@ -7,6 +7,7 @@ pub mod changes;
 pub mod claiming;
 pub mod controls;
 pub mod delivering;
+pub mod depending;
 pub mod extending;
 pub mod input;
 pub mod keys;
@@ -16,6 +17,7 @@ pub mod ordering;
 pub mod reasons;
 pub mod retaining;
 pub mod settling;
+pub mod spawning;
 pub mod watching;
 
 /// Generates one test per rule for a provider: `conformance!(my_provider);`
@@ -29,6 +31,28 @@ macro_rules! conformance {
                 a_log_is_bounded_and_pruned_with_its_job,
                 records_are_compared_and_swapped,
                 every_combination_of_filters_pages_through_its_matches,
+            ],
+            depending: [
+                a_job_keeps_its_lane_position_until_its_dependencies_succeed,
+                a_failure_cancels_what_follows_unless_it_runs_always,
+                a_long_chain_is_cancelled_to_its_end,
+                bad_dependencies_are_refused_with_their_place,
+                a_reference_to_a_duplicate_stands_for_the_existing_job,
+                a_waiter_can_expire_be_postponed_and_be_replaced,
+                a_restarted_job_never_lands_behind_its_waiter,
+                the_holder_of_a_lane_runs_first_even_if_its_dependency_is_behind_it,
+                a_dependency_is_pruned_only_when_it_is_no_longer_needed,
+                a_deleted_queue_strands_no_job_of_another,
+            ],
+            spawning: [
+                a_spawn_is_fenced_and_a_replay_gets_the_same_ids,
+                a_parent_wakes_once_however_its_children_end,
+                a_parent_is_not_woken_while_it_is_adding_children,
+                cancelling_a_parent_cancels_all_but_its_detached_children,
+                a_child_cannot_wait_for_its_parent,
+                a_held_lane_of_children_keeps_the_parent_waiting_until_it_is_resolved,
+                generations_are_limited,
+                children_stay_while_their_parent_can_run_again,
             ],
             amending: [
                 a_correction_keeps_the_job_and_its_old_payload,
@@ -238,6 +262,8 @@ mod tests {
             include_str!("claiming.rs"),
             include_str!("amending.rs"),
             include_str!("controls.rs"),
+            include_str!("depending.rs"),
+            include_str!("spawning.rs"),
             include_str!("extending.rs"),
             include_str!("input.rs"),
             include_str!("keys.rs"),

@@ -2,6 +2,8 @@
 
 use proptest::prelude::*;
 
+use super::LinkedShape;
+
 /// One namespace of each kind.
 pub(super) const PATHS: [&str; 3] = ["queues/a", "transactions/a", "plain"];
 pub(super) const NAMES: [&str; 3] = ["report", "import", "export"];
@@ -20,6 +22,14 @@ pub enum Step {
     Add(usize, Vec<(JobShape, u8)>),
     /// Restarts, marks or signals a job.
     Amend(usize, Pick, u8),
+    /// Adds jobs that have dependencies.
+    Link(usize, Vec<LinkedShape>),
+    /// A job of the first queue spawns children in the second.
+    Spawn(usize, usize, Vec<LinkedShape>, u8),
+    /// Deletes a queue.
+    Delete(usize),
+    /// Runs all that can run.
+    Finish,
     /// Claims up to 200 jobs and settles them in one wave, with some repeats.
     Wave(usize, Vec<(ClaimantShape, OutcomeShape)>),
     /// Adds jobs.
@@ -168,6 +178,26 @@ pub(super) fn control_steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
         ];
         prop::collection::vec(step, 1..most).prop_map(move |steps| [vec![Step::Controls(path, bits)], steps].concat())
     })
+}
+
+pub(super) fn workflow_steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
+    let path = || 1..PATHS.len();
+    let shape = || (job_shape(), prop::collection::vec(any::<Pick>(), 0..3), prop::bool::weighted(0.4));
+    let shapes = || prop::collection::vec(shape(), 1..4);
+    let step = prop_oneof![
+        30 => step(path()),
+        16 => (path(), shapes()).prop_map(|(path, shapes)| Step::Link(path, shapes)),
+        12 => (path(), path(), shapes(), any::<u8>()).prop_map(|(from, to, shapes, bits)| Step::Spawn(from, to, shapes, bits)),
+        16 => (path(), wave_shape(2)).prop_map(|(path, wave)| Step::Wave(path, wave)),
+        // Cancels and restarts.
+        16 => (path(), prop::collection::vec(any::<Pick>(), 1..5), prop::sample::select(&[0, 1, 8, 8, 8][..]))
+            .prop_map(|(path, picks, action)| Step::Operate(path, picks, action, 0)),
+        5 => (path(), any::<Pick>(), any::<u8>()).prop_map(|(path, pick, number)| Step::Amend(path, pick, number)),
+        2 => (path(), prop::collection::vec((job_shape(), any::<u8>()), 1..3)).prop_map(|(path, jobs)| Step::Add(path, jobs)),
+        2 => (path(), any::<u8>()).prop_map(|(path, bits)| Step::Controls(path, bits)),
+        1 => path().prop_map(Step::Delete),
+    ];
+    prop::collection::vec(step, 1..most).prop_map(|steps| [steps, vec![Step::Finish]].concat())
 }
 
 fn step(paths: std::ops::Range<usize>) -> impl Strategy<Value = Step> {

@@ -2,6 +2,7 @@
 
 use acta_core::store::{Action, Amendment, Amendments, JobQuery, Operated, Operation, Restart};
 use acta_core::{Error, Job, JobId, Json, Label, Name, Namespace, Result, State};
+use acta_store::internal::health::Recurring;
 
 use super::{Author, BATCH, JobView, Jobs};
 use crate::internal::text::CountExt;
@@ -111,6 +112,18 @@ pub struct BulkOutcome {
     pub refusals: Vec<(JobId, Error)>,
 }
 
+impl BulkOutcome {
+    pub(super) fn count(&mut self, id: &JobId, result: Result<Operated>) {
+        match result {
+            Ok(operated) => self.changed += usize::from(operated.changed),
+            Err(error) => {
+                self.refused += 1;
+                self.refusals.extend((self.refused <= 100).then(|| (id.clone(), error)));
+            }
+        }
+    }
+}
+
 /// # Actions
 impl Jobs {
     /// Keeps a job from being claimed.
@@ -123,7 +136,8 @@ impl Jobs {
         self.apply(id, &Action::Resume).await
     }
 
-    /// Runs a failed or cancelled job again, from the end of its queue or lane. One that holds its lane runs first.
+    /// Runs a failed or cancelled job again, from the end of its queue or lane. One that holds its lane runs first, and
+    /// one in a workflow keeps its position.
     pub async fn restart(&self, id: &JobId) -> Result<Operated> {
         self.apply(id, &Action::Restart).await
     }
@@ -156,10 +170,22 @@ impl Jobs {
     /// Applies any action to a job, and records who did it.
     pub async fn apply(&self, id: &JobId, action: impl Into<JobAction>) -> Result<Operated> {
         let target = Target::from(&self.outline(id).await?);
-        self.operate(&[target], &action.into())
-            .await?
-            .pop()
-            .unwrap_or_else(|| Err(Error::not_found("job", id.as_str())))
+        let action = action.into();
+        let result = self.operate(&[target], &action).await?.pop();
+        self.pass_on(&action).await;
+        result.unwrap_or_else(|| Err(Error::not_found("job", id.as_str())))
+    }
+
+    /// Shows the effect of an action on linked jobs at once. The action is saved, so a failure here is not its own.
+    async fn pass_on(&self, action: &JobAction) {
+        static DELAYED: Recurring = Recurring::new("linked jobs will learn of an action only at their next claim");
+        if matches!(
+            action,
+            JobAction::Operate(Action::Cancel { .. } | Action::Skip | Action::Restart | Action::Resume)
+                | JobAction::Amend(Amendment::Restart(_))
+        ) {
+            self.ledger.follow_links().await.unwrap_or_else(|error| DELAYED.warn(&error));
+        }
     }
 
     /// The matches that allow `action` and that `keep` accepts. It changes nothing, so it is also a dry run.
@@ -201,14 +227,8 @@ impl Jobs {
     /// Applies an action in batches, in order within each queue. A job that refuses it does not stop the others.
     pub async fn apply_all(&self, targets: Vec<Target>, action: impl Into<JobAction>) -> Result<BulkOutcome> {
         let mut outcome = BulkOutcome::default();
-        let count = |id: &JobId, result: Result<Operated>| {
-            match result {
-                Ok(operated) => outcome.changed += usize::from(operated.changed),
-                Err(error) => {
-                    outcome.refused += 1;
-                    outcome.refusals.extend((outcome.refused <= 100).then(|| (id.clone(), error)));
-                }
-            }
+        let count = |id: &JobId, result| {
+            outcome.count(id, result);
             Ok::<_, Error>(())
         };
         self.apply_each(targets, action, count).await.map(|()| outcome)
@@ -230,6 +250,7 @@ impl Jobs {
                 report(&target.id, result)?;
             }
         }
+        self.pass_on(&action).await;
         Ok(())
     }
 

@@ -7,6 +7,7 @@ use acta_core::store::{
     Beat, Claim, ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Heartbeats, JobUpdate, Outcome, Report, SettleAnswer,
     Settlement, Wave,
 };
+use acta_core::workflow::{Spawn, Spawned};
 use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span};
 use acta_store::internal::health::Recurring;
 
@@ -166,6 +167,17 @@ impl Claims {
     pub async fn report(&self, id: &JobId, claimant: Claimant, update: JobUpdate) -> Result<()> {
         let report = Report { namespace: self.0.namespace.clone(), id: id.clone(), claimant, news: update };
         self.0.ledger.store().report(report).await
+    }
+
+    /// Adds children of a job of this queue, once for each step. They join the parent's trace unless they have their own.
+    pub async fn spawn(&self, mut spawn: Spawn) -> Result<Spawned> {
+        spawn.namespace.clone_from(&self.0.namespace);
+        if spawn.children.jobs.iter().any(|job| job.traceparent.is_none()) {
+            let trace = self.0.ledger.jobs().outline(&spawn.id).await?.into_stored().job.identity.traceparent;
+            let untraced = spawn.children.jobs.iter_mut().filter(|job| job.traceparent.is_none());
+            untraced.for_each(|job| job.traceparent.clone_from(&trace));
+        }
+        self.0.ledger.store().spawn(spawn).await
     }
 
     /// Appends to a job's log under its latest claim, which may already have settled.

@@ -92,10 +92,24 @@ impl Serialize for JobView {
             timeout_at: Option<Timestamp>,
             #[serde(rename = "holdsLane", skip_serializing_if = "std::ops::Not::not")]
             holds_lane: bool,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            parent: Option<&'a JobId>,
+            #[serde(skip_serializing_if = "std::ops::Not::not")]
+            detached: bool,
         }
         let (timeout_at, holds_lane) = (self.job.standing.timeout_at(), self.job.standing.holds_lane());
-        Fields { item: self.item(), attributes: self.attributes(), handled: self.handled(), timeout_at, holds_lane }
-            .serialize(serializer)
+        let parent = self.job.identity.parent();
+        let detached = parent.is_some() && self.job.identity.awaiting_parent().is_none();
+        Fields {
+            parent,
+            detached,
+            item: self.item(),
+            attributes: self.attributes(),
+            handled: self.handled(),
+            timeout_at,
+            holds_lane,
+        }
+        .serialize(serializer)
     }
 }
 

@@ -4,6 +4,7 @@
 //! | Subject | Start from |
 //! | --- | --- |
 //! | Jobs | [`Ledger::jobs`] |
+//! | Workflows | [`Jobs::graph`], [`Jobs::children`], [`Jobs::retry`], [`Claims::spawn`] |
 //! | What needs attention | [`Ledger::alerts`], [`Ledger::failures`], [`Ledger::trends`] |
 //! | Queues | [`Ledger::queues`], [`Ledger::queue`] |
 //! | Lanes, limits, claims | [`Queue::lanes`], [`Queue::limits`], [`Queue::claims`] |
@@ -18,6 +19,7 @@ mod audit;
 mod claims;
 mod diagnosis;
 mod failures;
+mod graph;
 mod job_view;
 mod jobs;
 mod lanes;
@@ -26,7 +28,9 @@ mod mapping;
 mod preview;
 mod queue;
 mod receipts;
+mod related;
 mod replacing;
+mod retry;
 mod search;
 mod settings;
 mod storage;
@@ -37,6 +41,7 @@ pub use acta_core::Handled;
 pub use acta_core::explain::{Cause, CauseCode, Diagnosis};
 pub use acta_core::store::{Action, Amendment, JobQuery, JobSpec, Restart};
 pub use acta_core::trend::{Measures, Trend, TrendMinute};
+pub use acta_core::workflow::{ChildCounts, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
 pub use actions::{BulkOutcome, JobAction, Selection, Target};
 pub use adding::{AddOutcome, AddRequest, Added};
 pub use alerts::{Alert, AlertKind, RecentAttempts};
@@ -44,6 +49,7 @@ pub(crate) use audit::Author;
 pub use audit::{AuditEntry, AuditPage};
 pub use claims::{ClaimRequest, Claims, EmptyDetails, Renewal};
 pub use failures::{FailureExample, FailureGroup, FailureVariant, Failures};
+pub use graph::{Graph, GraphEdge, GraphNode};
 pub use job_view::{HistoryEntry, JobView};
 pub use jobs::{JobPage, Jobs};
 pub use lanes::{LanePage, LaneSummary, Lanes};
@@ -51,6 +57,7 @@ pub use limits::{LimitRequest, LimitView, Limits};
 pub use mapping::ImportMapping;
 pub use preview::{AddPreview, SkippedRow};
 pub use queue::Queue;
+pub use related::{JobResult, JobResults};
 pub use replacing::Exported;
 pub use search::ScanProgress;
 pub use settings::ConfigChange;

@@ -62,7 +62,7 @@ pub(crate) struct AddArgs {
     ///
     /// Each JSON line is an object with `payload` and any of lane, key, unique, maxAttempts, retryable, runAt,
     /// expiresAt, lease, priority, name and scheduledAt. Columns with these names set the same fields, except that
-    /// scheduledAt needs --map; the other columns form the payload. JSON lines may also have timeout, onDuplicate and
+    /// scheduledAt needs --map; the other columns form the payload. JSON lines may also have ref, after, always, timeout, onDuplicate and
     /// maxDelay. Flags supply defaults for fields that a row omits.
     #[arg(long, value_name = "FILE")]
     pub(crate) from: Option<PathBuf>,
@@ -133,6 +133,14 @@ pub(crate) struct AddArgs {
     /// With --on-duplicate replace: how long after it was first added the job is due at the latest
     #[arg(long, value_name = "DURATION")]
     pub(crate) max_delay: Option<String>,
+
+    /// Run only after this job has succeeded; may be repeated
+    #[arg(long, value_name = "ID", conflicts_with = "replace_failed")]
+    pub(crate) after: Vec<String>,
+
+    /// With --after: run once those jobs have finished, whatever their outcome
+    #[arg(long)]
+    pub(crate) always: bool,
 
     /// Priority from 0 to 100, highest first; only in a plain queue
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=100))]

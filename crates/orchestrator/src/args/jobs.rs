@@ -24,6 +24,12 @@ pub(crate) enum JobsCommand {
     Logs(IdArgs),
     /// Explain a job's state and what it is waiting for
     Explain(IdArgs),
+    /// Show the workflow around a job: its dependencies, children and dependents
+    Graph(IdArgs),
+    /// List the children that a job awaits
+    Children(ChildrenArgs),
+    /// Restart the failed jobs of a job's workflow and those that they cancelled; successes and saved steps stay
+    Retry(RetryArgs),
     /// Cancel jobs; for a running job, ask its robot to stop
     #[command(after_help = "Examples:
   orchestrator jobs cancel \"$ID\" --reason 'duplicate order'
@@ -33,7 +39,7 @@ pub(crate) enum JobsCommand {
     Pause(ActArgs),
     /// Resume paused jobs
     Resume(ActArgs),
-    /// Requeue failed or cancelled jobs at the end of their queue and lane; one that holds its lane runs first
+    /// Requeue failed or cancelled jobs at the end of their queue and lane; one that holds its lane or is in a workflow keeps its position
     #[command(after_help = "Examples:
   orchestrator jobs restart --queue transactions/invoices --status failed --yes
   orchestrator jobs restart \"$ID\" --payload '{\"amount\": 120}' --reason 'wrong sign'")]
@@ -56,6 +62,25 @@ pub(crate) enum JobsCommand {
 pub(crate) struct IdArgs {
     /// Item id, or the job id assigned by `run`
     pub(crate) id: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ChildrenArgs {
+    #[command(flatten)]
+    pub(crate) job: IdArgs,
+
+    /// Only children with this status
+    #[arg(long, value_parser = ["unfinished", "succeeded", "failed", "cancelled", "missing"])]
+    pub(crate) status: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RetryArgs {
+    #[command(flatten)]
+    pub(crate) job: IdArgs,
+
+    #[command(flatten)]
+    pub(crate) why: WhyArgs,
 }
 
 /// Selects jobs by id or by filter.

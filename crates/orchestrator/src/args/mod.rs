@@ -15,7 +15,7 @@ use clap::{Parser, Subcommand};
 
 pub(crate) use buildout::{AddArgs, BuildoutCommand, ClaimArgs, FailArgs, Format, HeartbeatArgs, HolderArgs};
 pub(crate) use files::{ExportArgs, ImportArgs};
-pub(crate) use jobs::{ActArgs, FilterArgs, JobsCommand, ListArgs, RestartArgs};
+pub(crate) use jobs::{ActArgs, ChildrenArgs, FilterArgs, JobsCommand, ListArgs, RestartArgs, RetryArgs};
 pub(crate) use limits::LimitsCommand;
 pub(crate) use operators::{
     BackupArgs, ConfigCommand, CopyArgs, LaneArgs, LaneWhyArgs, LanesCommand, LanesListArgs, MigrateArgs, QueueSetArgs,

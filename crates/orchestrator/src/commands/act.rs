@@ -161,7 +161,7 @@ fn print_result(printer: &Printer, action: &JobAction, id: &JobId, operated: Ope
     Ok(())
 }
 
-fn complain(printer: &Printer, error: &Error) -> Exit {
+pub(super) fn complain(printer: &Printer, error: &Error) -> Exit {
     printer.complain(&format!("error: {error}"));
     if let Some(hint) = error.hint() {
         printer.complain(&format!("hint: {hint}"));

@@ -35,6 +35,14 @@ pub(crate) async fn explain(settings: &Settings, printer: &mut Printer, id: &str
     for cause in diagnosis.causes.iter().filter(|_| diagnosis.causes.len() > 1) {
         printer.line(&format!("cause    {}", cause.message))?;
     }
+    for cause in diagnosis.causes.iter().filter(|cause| cause.blockers.len() > 1) {
+        if matches!(cause.code, CauseCode::WaitingForDependencies | CauseCode::WaitingForChildren) {
+            printer.line(&format!(
+                "awaits   {}",
+                cause.blockers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+            ))?;
+        }
+    }
     printer.line(&format!("advice   {}", diagnosis.advice))?;
     Ok(Exit::Done)
 }
@@ -56,6 +64,8 @@ fn reason(code: CauseCode) -> &'static str {
         CauseCode::Limited => "a limit holds it back",
         CauseCode::LaneHeld => "a failed job holds up its lane",
         CauseCode::TakingTurns => "it waits for its tenant's turn",
+        CauseCode::WaitingForDependencies => "its dependencies must finish first",
+        CauseCode::WaitingForChildren => "its children must finish first",
         _ => "it cannot start",
     }
 }

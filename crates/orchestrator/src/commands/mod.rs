@@ -25,6 +25,7 @@ mod show;
 mod tokens;
 mod transfer;
 mod worker;
+mod workflow;
 
 use acta::Ledger;
 use acta::ops::{Amendment, JobAction, JobView, Queue, QueueSummary, SummaryOptions};
@@ -72,6 +73,9 @@ async fn jobs(settings: &Settings, printer: &mut Printer, command: JobsCommand) 
         JobsCommand::Show(args) => return show::show(settings, printer, &args.id).await,
         JobsCommand::Logs(args) => return logs::logs(settings, printer, &args.id).await,
         JobsCommand::Explain(args) => return explain::explain(settings, printer, &args.id).await,
+        JobsCommand::Graph(args) => return workflow::graph(settings, printer, &args.id).await,
+        JobsCommand::Children(args) => return workflow::children(settings, printer, &args).await,
+        JobsCommand::Retry(args) => return workflow::retry(settings, printer, &args).await,
         JobsCommand::Cancel(args) => (args.act, JobAction::Operate(Action::Cancel { force: args.force })),
         JobsCommand::Pause(args) => (args, JobAction::Operate(Action::Pause)),
         JobsCommand::Resume(args) => (args, JobAction::Operate(Action::Resume)),

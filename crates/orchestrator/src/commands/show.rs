@@ -26,6 +26,10 @@ pub(crate) async fn show(settings: &Settings, printer: &mut Printer, id: &str) -
             value.as_str().map_or_else(|| value.to_string(), Into::into)
         ))?;
     }
+    if let Some(parent) = found.job.identity.parent() {
+        let kind = if found.job.identity.awaiting_parent().is_some() { "" } else { " (detached)" };
+        printer.line(&format!("{:<12} {parent}{kind}", "parent"))?;
+    }
     if let Some(at) = found.job.standing.timeout_at() {
         printer.line(&format!("{:<12} {at}", "times out"))?;
     }

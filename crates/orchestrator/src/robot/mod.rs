@@ -8,6 +8,7 @@ mod process;
 mod watch;
 mod wave;
 mod work;
+mod workflow;
 
 use acta_core::Label;
 use anyhow::Result;

@@ -16,6 +16,7 @@ use super::log::JobLog;
 use super::outcome::{AttemptResult, outcome_of};
 use super::process::{Line, Process, Start};
 use super::watch::{self, Orders, Stop, Watch};
+use super::workflow::Phase;
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
 
@@ -68,6 +69,9 @@ impl Work<'_> {
         orders: &mut impl Orders,
         show: Option<&Printer>,
     ) -> Result<Worked> {
+        let Some(phase) = Phase::begin(self.ledger, job).await? else {
+            return Ok(Worked::Ended(acta_core::workflow::wait_for_children()));
+        };
         let JobInput { job_id, input } = JobInput::of(&job.identity);
         let variables = [
             ("ACTA_JOB_ID", job_id),
@@ -79,8 +83,8 @@ impl Work<'_> {
         let trace = job.identity.traceparent.as_ref().map(|parent| ("TRACEPARENT", parent.to_string()));
         let key = job.identity.key.as_ref().map(|key| ("ACTA_KEY", key.to_string()));
         let tick = job.identity.scheduled_at().map(|tick| ("ACTA_SCHEDULED_AT", tick.to_string()));
-        let mut process = match self.start(variables.into_iter().chain(trace).chain(key).chain(tick), input.to_string())
-        {
+        let variables = variables.into_iter().chain(trace).chain(key).chain(tick).chain(phase.variables());
+        let mut process = match self.start(variables, input.to_string()) {
             Ok(process) => process,
             Err(error) if super::is_shortage(&error) => return Err(error),
             Err(error) => {
@@ -103,7 +107,12 @@ impl Work<'_> {
             watch::clear(&mut process).await;
         }
         log.finish().await;
-        Ok(worked)
+        Ok(match worked {
+            Worked::Ended(success @ Outcome::Succeeded(_)) => {
+                Worked::Ended(phase.end(self.ledger, self.namespace, job, success).await)
+            }
+            other => other,
+        })
     }
 
     pub(super) async fn watch(

@@ -67,7 +67,7 @@ impl Board {
         let mut tracks: Vec<Track> = tour.groups.iter().map(|group| Track { group, jobs: Vec::new() }).collect();
         let (mut finished, mut charges) = (Vec::new(), Vec::new());
         for job in &sandbox.jobs {
-            let card = JobCard::new(&sandbox, job).await?;
+            let card = JobCard::new(tour, &sandbox, job).await?;
             if let Some(&calls) = sandbox.charges.get(&card.name) {
                 let steps = sandbox.store().steps(job.identity.id.clone()).await?;
                 let is_saved = steps.iter().any(|(name, _)| name == "charge");
@@ -92,10 +92,11 @@ impl Board {
 }
 
 impl JobCard {
-    async fn new(sandbox: &Sandbox, job: &Job) -> Result<Self> {
+    async fn new(tour: &Tour, sandbox: &Sandbox, job: &Job) -> Result<Self> {
         let status = &job.standing;
         let mut buttons = match status.state {
             _ if status.paused => vec![("Resume", "resume")],
+            _ if tour.topic == Topic::Workflows => vec![("+ After", "then"), ("+ Always", "always")],
             State::Ready | State::Scheduled => vec![("Pause", "pause"), ("Delay", "delay")],
             State::Waiting => vec![("Signal", "signal")],
             _ => Vec::new(),
@@ -124,6 +125,7 @@ impl WorkerCard {
                 let buttons = match tour.topic {
                     Topic::Worker => vec![("Run next line", "run"), fail, ("Reject", "reject"), freeze],
                     Topic::Limits => vec![finish, fail, ("Wait", "wait")],
+                    Topic::Workflows => vec![finish, ("Reject", "reject"), ("Spawn", "spawn")],
                     Topic::Peers => vec![finish, fail, freeze],
                     Topic::Claiming | Topic::Outbox => vec![finish, fail, ("Reject", "reject"), ("Wait", "wait")],
                 };
@@ -163,6 +165,7 @@ pub(super) fn hint(verb: &str) -> &'static str {
         "fail" => "Report a system error, which is retried",
         "reject" => "Report a business error, which is final",
         "wait" => "Give the job back until it gets a signal",
+        "spawn" => "Add two children, and wait for them",
         "stop" => "Report the job as cancelled",
         "freeze" => "Stall the process, with its heartbeats",
         "kill" => "End the process without a report",
@@ -187,7 +190,12 @@ pub(super) async fn reason(sandbox: &Sandbox, job: &Job) -> Result<String> {
     }
     let seconds = sandbox.seconds_until(explanation.until);
     let holder = job.standing.claimed_by.as_ref().map_or("", Label::as_str);
+    let awaited =
+        explanation.causes.iter().filter(|cause| cause.code == explanation.reason).flat_map(|cause| &cause.blockers);
+    let awaited = awaited.filter_map(|id| sandbox.job(id).ok()).map(name_of).collect::<Vec<_>>().join(", ");
     Ok(match (explanation.reason, explanation.blocker) {
+        (CauseCode::WaitingForDependencies, _) => format!("after {awaited}"),
+        (CauseCode::WaitingForChildren, _) => format!("awaits {awaited}"),
         (CauseCode::Next, _) => "next to be claimed".into(),
         (CauseCode::BehindOthers, _) => "eligible".into(),
         (CauseCode::BehindHead, Some(head)) => format!("behind {}", name_of(sandbox.job(&head.id)?)),

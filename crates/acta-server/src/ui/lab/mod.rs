@@ -5,6 +5,7 @@
 
 mod board;
 mod delivery;
+mod flows;
 mod limits;
 mod moves;
 mod relay_steps;

@@ -3,6 +3,7 @@
 use acta_core::store::Action;
 use acta_core::{Error, Json, Name, Result};
 
+use super::flows::FlowMove;
 use super::limits::MAX_SLOTS;
 use super::tours::{Group, Topic, Tour};
 
@@ -20,6 +21,7 @@ pub(super) enum Move {
     /// By the worker with this index.
     Worker(usize, WorkerMove),
     Shop(ShopMove),
+    Flow(FlowMove),
     /// Sets the concurrency per tenant.
     Slots(u32),
 }
@@ -74,6 +76,10 @@ impl Move {
         let group = |letter| tour.groups.iter().find(|group| group.letter == letter);
         let shop = |action| (tour.topic == Topic::Outbox).then_some(Self::Shop(action));
         let operate = |job: &str, verb, action| Some(Self::Job(job.into(), JobMove::Operate(verb, action)));
+        let flow = |action| (tour.topic == Topic::Workflows).then_some(Self::Flow(action));
+        let after =
+            |letter, job: &str, always| flow(FlowMove::After { group: group(letter)?, job: job.into(), always });
+        let worker = |number: &str| number.parse::<usize>().ok().filter(|number| (1..=tour.workers).contains(number));
         match code.splitn(4, '-').collect::<Vec<_>>()[..] {
             ["add", letter, priority] => Some(Self::Enqueue(group(letter)?, priority.parse().ok()?)),
             ["tick", seconds] => seconds.parse().ok().filter(|&seconds| seconds <= MAX_TICK_SECONDS).map(Self::Tick),
@@ -84,6 +90,11 @@ impl Move {
                 operate(job, "signal", Action::Signal { name: Name::trusted(SIGNAL), payload: Json::null() })
             }
             ["delay", job] => Some(Self::Job(job.into(), JobMove::Delay)),
+            ["then", job] => after("U", job, false),
+            ["always", job] => after("U", job, true),
+            ["lane", job] => after("A", job, false),
+            ["retry", job] => flow(FlowMove::Retry(job.into())),
+            ["spawn", number] => flow(FlowMove::Spawn(worker(number)? - 1, group("C")?)),
             ["stage", letter] => shop(ShopMove::Stage { group: group(letter)?, misspelled: false }),
             ["misspell", letter] => shop(ShopMove::Stage { group: group(letter)?, misspelled: true }),
             ["commit"] => shop(ShopMove::Commit),
@@ -97,10 +108,7 @@ impl Move {
             ["slots", slots] if tour.topic == Topic::Limits => {
                 slots.parse().ok().filter(|slots| (1..=MAX_SLOTS).contains(slots)).map(Self::Slots)
             }
-            [verb, number] => {
-                let number = number.parse().ok().filter(|number| (1..=tour.workers).contains(number))?;
-                Some(Self::Worker(number - 1, WorkerMove::parse(verb)?))
-            }
+            [verb, number] => Some(Self::Worker(worker(number)? - 1, WorkerMove::parse(verb)?)),
             _ => None,
         }
     }

@@ -94,10 +94,11 @@ impl Sandbox {
         for next in moves {
             match self.apply(next).await {
                 Err(error) if error.is_unavailable() => return Err(error),
-                Err(error) => self.record(self.refusal(&error), true),
+                Err(error) => self.record(self.with_names(format!("Refused: {error}.")), true),
                 Ok(()) => {}
             }
             self.refresh().await?;
+            self.follow_links().await?;
         }
         Ok(())
     }
@@ -115,6 +116,7 @@ impl Sandbox {
                 self.log(format!("You set the slots per tenant to {slots}."));
                 self.set_limits(*slots).await
             }
+            Move::Flow(action) => self.change_workflow(action).await,
             Move::Shop(action) => self.use_shop(*action).await,
         }
     }
@@ -135,8 +137,7 @@ impl Sandbox {
     }
 
     async fn operate(&mut self, name: &str, verb: &str, action: Action) -> Result<()> {
-        let job = self.jobs.iter().find(|job| name_of(job) == name).ok_or_else(|| Error::not_found("job", name))?;
-        let ids = vec![job.identity.id.clone()];
+        let ids = vec![self.named(name)?.identity.id.clone()];
         let operation = Operation { namespace: self.queue.clone(), ids, action, actor: None, reason: None };
         for result in self.store().operate(operation).await? {
             let request = if result?.cancel_requested { " Its worker will be asked to stop." } else { "" };
@@ -175,6 +176,10 @@ impl Sandbox {
         &**self.ledger.store()
     }
 
+    pub(super) fn named(&self, name: &str) -> Result<&Job> {
+        self.jobs.iter().find(|job| name_of(job) == name).ok_or_else(|| Error::not_found("job", name))
+    }
+
     pub(super) fn job(&self, id: &JobId) -> Result<&Job> {
         self.jobs.iter().find(|job| job.identity.id == *id).ok_or_else(|| Error::not_found("job", id.as_str()))
     }
@@ -199,8 +204,7 @@ impl Sandbox {
     }
 
     /// The engine's message, with the names on the board in place of ids.
-    fn refusal(&self, error: &Error) -> String {
-        let text = format!("Refused: {error}.");
+    pub(super) fn with_names(&self, text: String) -> String {
         self.jobs.iter().fold(text, |text, job| text.replace(job.identity.id.as_str(), name_of(job)))
     }
 }

@@ -43,6 +43,9 @@ pub(super) static RELEASE: Release = Release {
         query!("postgres/functions/limits"),
         query!("postgres/functions/turns"),
         query!("postgres/functions/debounce"),
+        query!("postgres/functions/links"),
+        query!("postgres/functions/dependencies"),
+        query!("postgres/functions/spawn"),
         query!("postgres/functions/settle"),
         query!("postgres/functions/report"),
         query!("postgres/functions/admin"),
@@ -54,6 +57,7 @@ pub(super) static RELEASE: Release = Release {
         query!("postgres/functions/api_enqueue"),
         query!("postgres/functions/api_claim"),
         query!("postgres/functions/api_settle"),
+        query!("postgres/functions/api_workflows"),
         query!("postgres/functions/grants"),
     ],
 };

@@ -49,11 +49,30 @@
 \set TURN_INTERVAL        2000
 \set MARK_INTERVAL        10000
 \set CONTROLS_FORMAT      5
+\set WORKFLOWS_FORMAT     6
+\set MAX_DEPENDENCIES     1000
+\set MAX_EDGES            100000
+\set MAX_SPAWNED          5000
+\set MAX_CHILDREN         1000000
+\set MAX_DEPTH            16
 \set LEDGER_LOCK          1633907809
 \set RECORD_LOCK          1633907810
 \set CLAIM_LOCK           1633907811
 \set REPLACING_LOCK       1633907821
 \set REPLACED_LANE_LOCK   1633907822
+\set LINK_LOCK            1633907831
+\set SPAWN_LOCK           1633907832
+
+-- Workflows (acta-core: workflow). LINK_STATUS is that of a link to the row `s` of acta.standing.
+\set UNFINISHED           0
+\set MISSING              9
+\set LINK_STATUS          (CASE WHEN s.state >= {SUCCEEDED} THEN s.state WHEN s.state IS NULL THEN {MISSING} ELSE {UNFINISHED} END)::smallint
+\set FOR_DEPENDENCIES     'acta.dependencies'
+\set FOR_CHILDREN         'acta.children'
+\set AWAITS_DEPENDENCIES  (CASE WHEN s.flags & {HAS_DETAILS} <> 0 THEN acta._awaits_dependencies(s.job) ELSE false END)
+
+-- Matches the stored attributes of a job that replaces its duplicate.
+\set REPLACES             '"onDuplicate": ?"replace"'
 
 -- The outcome of an attempt that has passed its deadline, which a held job has in `wait_until` (acta-core: rules::timeouts).
 \set TIMED_OUT            the attempt did not finish within its timeout

@@ -23,6 +23,8 @@ pub(super) struct Snapshot {
     pub(super) names: BTreeMap<Name, i64>,
     /// The definition to register.
     pub(super) definition: Option<Definition>,
+    /// The existing jobs that new ones may run after.
+    pub(super) dependencies: Vec<JobId>,
 }
 
 impl Snapshot {
@@ -36,7 +38,17 @@ impl Snapshot {
         let row = one(executor, statement!("policy"), &[Cell::Text(&queue.to_string())]).await?;
         let policy: QueueConfig = serde_json::from_str(text(&row, 0)?).map_err(|error| unreadable("policy", error))?;
         common.policies.insert(queue.clone(), policy.clone());
-        Ok((Self { contents: Contents::new(stored), common, ns, names: BTreeMap::new(), definition: None }, policy))
+        Ok((
+            Self {
+                contents: Contents::new(stored),
+                common,
+                ns,
+                names: BTreeMap::new(),
+                definition: None,
+                dependencies: Vec::new(),
+            },
+            policy,
+        ))
     }
 
     pub(super) async fn for_enqueue(
@@ -73,6 +85,15 @@ impl Snapshot {
         let replaced = distinct(&jobs, |job| Some(&job.dedup.as_ref().filter(|_| job.attributes.replaces())?.key));
         for key in distinct(&jobs, |job| job.dedup.as_ref().map(|dedup| &dedup.key)) {
             snapshot.load_key(executor, key, replaced.contains(key)).await?;
+        }
+        // A `ref` may stand for the owner of a key.
+        let owners =
+            snapshot.contents.keys.values().filter(|_| jobs.iter().any(|job| job.attributes.reference.is_some()));
+        let named = jobs.iter().flat_map(|job| &job.attributes.after).chain(owners.map(|owner| &owner.id));
+        for id in named.collect::<BTreeSet<_>>() {
+            let row = id.row().map_or(Cell::Null, |row| Cell::Integer(row.cast_signed()));
+            let found = first(executor, statement!("peer"), &[row, Cell::Text(id.as_str())]).await?;
+            snapshot.dependencies.extend(found.map(|_| id.clone()));
         }
         definitions.into_values().try_for_each(|definition| snapshot.common.define(definition))?;
         Ok(snapshot)

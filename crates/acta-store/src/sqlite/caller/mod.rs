@@ -38,6 +38,7 @@ pub(super) async fn run(
         Request::Complete(queue, settlement) => Snapshot::for_success(executor, path, queue, &settlement.id).await?,
     };
     let mut memory = MemoryQueue::open(snapshot.contents.clone(), snapshot.common.clone());
+    snapshot.dependencies.iter().for_each(|id| memory.assume_exists(id.clone()));
     let answers = {
         // Ignore poisoning: a random number generator is valid in any state.
         let mut random = environment.random.lock().unwrap_or_else(PoisonError::into_inner);

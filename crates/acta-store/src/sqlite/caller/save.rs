@@ -11,6 +11,7 @@ use super::load::{Snapshot, lane};
 use super::values::{SqlExecutor, number, one, unreadable};
 use crate::sqlite::codec::{self, Cell};
 use crate::sqlite::connection::statement;
+use crate::sqlite::links::sources;
 use crate::sqlite::state_cache::Added;
 use crate::sqlite::stats::{flow_cells, measure_cells};
 
@@ -107,9 +108,16 @@ impl Snapshot {
 
 async fn insert(executor: &mut impl SqlExecutor, job: Job, ns: i64, names: &BTreeMap<Name, i64>) -> Result<()> {
     let name = job.identity.name.as_ref().and_then(|name| names.get(name)).copied().unwrap_or_default();
-    let added = Added::new(job, ns, name);
+    let (row, after) = (Cell::Integer(job.row.cast_signed()), job.identity.attributes().after.clone());
+    let (added, detail) = (Added::new(job.clone(), ns, name), job.detail);
     executor.ask(statement!("insert_job"), &added.identity_cells()).await?;
     executor.ask(statement!("insert_standing"), &added.state_cells()).await?;
+    if !after.is_empty() {
+        save_detail(executor, row, &detail).await?;
+        let [ns, is_child, position] = [ns, 0, 1].map(Cell::Integer);
+        executor.ask(statement!("save_links"), &[row, ns, is_child, position, Cell::Text(&sources(&after))]).await?;
+        executor.ask(statement!("notify"), &[row]).await?;
+    }
     Ok(())
 }
 
@@ -124,9 +132,16 @@ async fn update(executor: &mut impl SqlExecutor, before: &Job, job: &Job) -> Res
     if let Some(lane) = identity.lane.as_ref().filter(|_| before.identity.lane.is_none()) {
         executor.ask(statement!("save_lane_name"), &[row, Cell::Text(lane.as_str())]).await?;
     }
-    if *detail == before.detail {
-        return Ok(());
-    } else if *detail == Detail::default() {
+    if standing.state.is_final() && !before.standing.state.is_final() {
+        let rows = format!("[{}]", job.row);
+        executor.ask(statement!("update_links"), &[Cell::Text(&rows)]).await?;
+        executor.ask(statement!("notify_linked"), &[Cell::Text(&rows)]).await?;
+    }
+    if *detail == before.detail { Ok(()) } else { save_detail(executor, row, detail).await }
+}
+
+async fn save_detail(executor: &mut impl SqlExecutor, row: Cell<'_>, detail: &Detail) -> Result<()> {
+    if *detail == Detail::default() {
         return executor.ask(statement!("delete_detail"), &[row]).await.map(drop);
     }
     let exception = detail.exception.as_ref().map(serde_json::to_string).transpose();

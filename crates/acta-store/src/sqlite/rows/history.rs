@@ -55,6 +55,7 @@ pub(super) fn save_step(rows: &mut SqlRows<'_, '_>, row: u64, name: &str, value:
 
 pub(super) fn forget(rows: &mut SqlRows<'_, '_>, row: u64) -> Result<()> {
     rows.session.db.execute(statement!("delete_signals"), [row.cast_signed()])?;
+    rows.session.db.execute(statement!("delete_child_links"), [row.cast_signed()])?;
     rows.session.db.execute(statement!("delete_steps"), [row.cast_signed()])?;
     Ok(())
 }

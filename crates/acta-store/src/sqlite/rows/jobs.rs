@@ -91,6 +91,10 @@ pub(in crate::sqlite) fn delete(session: &mut Session<'_>, rows: &[u64]) -> Resu
         session.memory.states.forget(*row);
     }
     let listed = serde_json::Value::from(rows).to_string();
+    if session.has_links()? {
+        session.db.execute(statement!("prune_links"), [&listed])?;
+        session.db.execute(statement!("prune_sources"), [&listed])?;
+    }
     let tables = [
         statement!("prune_standing"),
         statement!("prune_jobs"),

@@ -31,6 +31,8 @@ pub(super) struct SqlRows<'s, 'a> {
     pub(super) ns: NamespaceNumber,
     pub(super) queue: Queue,
     keys: Vec<(Label, KeyRecord)>,
+    /// The jobs that have ended or were restarted, until their links are updated.
+    pub(super) announced: Vec<u64>,
 }
 
 fn millis(instant: Option<Timestamp>) -> Option<i64> {
@@ -44,7 +46,7 @@ fn count_of(limit: usize) -> i64 {
 impl<'s, 'a> SqlRows<'s, 'a> {
     pub(super) fn new(session: &'s mut Session<'a>, ns: NamespaceNumber, queue: Queue) -> Self {
         session.memory.states.select_namespace(ns);
-        Self { session, ns, queue, keys: Vec::new() }
+        Self { session, ns, queue, keys: Vec::new(), announced: Vec::new() }
     }
 
     pub(super) fn missing(&self, row: u64) -> acta_core::Error {
@@ -146,6 +148,10 @@ impl Rows for SqlRows<'_, '_> {
 
     fn format(&mut self) -> Result<acta_core::Format> {
         self.session.memory.format.map_or_else(|| crate::sqlite::migrate::format(self.session.db), Ok)
+    }
+
+    fn links(&mut self) -> Option<&mut dyn acta_core::internal::links::Links> {
+        Some(self)
     }
 
     fn claims_in_rounds(&self) -> bool {

@@ -116,6 +116,8 @@ fn flags(args: &AddArgs) -> Result<NewItem> {
         timeout: args.timeout.clone(),
         on_duplicate: args.on_duplicate,
         max_delay: args.max_delay.clone(),
+        after: Some(args.after.clone()),
+        always: args.always.then_some(true),
         ..NewItem::default()
     })
 }

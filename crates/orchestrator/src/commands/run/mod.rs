@@ -93,6 +93,10 @@ impl Run<'_> {
                     let is_done = matches!(outcome, Outcome::Succeeded(_));
                     return self.print_result(&id, if is_done { Exit::Done } else { Exit::Failed }).await;
                 }
+                Attempt::Settled(Outcome::Wait { .. }, _) if !self.is_interrupted => {
+                    self.printer.complain(&format!("{id}: waiting for its children, which need a worker or a drain"));
+                    self.waits = true;
+                }
                 Attempt::Settled(outcome, settled) => {
                     self.print_retry(&outcome, settled);
                     if self.is_interrupted || self.wait_until(settled.run_at).await {

@@ -5,8 +5,10 @@ mod limits;
 mod outbox;
 mod peers;
 mod worker;
+mod workflows;
 
-pub(super) static TOURS: &[Tour] = &[claiming::TOUR, outbox::TOUR, worker::TOUR, limits::TOUR, peers::TOUR];
+pub(super) static TOURS: &[Tour] =
+    &[claiming::TOUR, outbox::TOUR, worker::TOUR, limits::TOUR, workflows::TOUR, peers::TOUR];
 
 pub(super) struct Tour {
     pub(super) topic: Topic,
@@ -29,6 +31,7 @@ pub(super) enum Topic {
     Outbox,
     Worker,
     Limits,
+    Workflows,
     Peers,
 }
 

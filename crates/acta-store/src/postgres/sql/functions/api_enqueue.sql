@@ -2,7 +2,8 @@
 
 -- The attributes of a job, with their types for `_members` (acta-core: Attributes).
 CREATE OR REPLACE FUNCTION acta._attribute_kinds() RETURNS jsonb
-LANGUAGE sql IMMUTABLE AS $$ SELECT '{"scheduledAt": "instant", "timeout": "span", "onDuplicate": "text", "maxDelay": "span"}'::jsonb $$;
+LANGUAGE sql IMMUTABLE AS $$ SELECT '{"scheduledAt": "instant", "timeout": "span", "onDuplicate": "text", "maxDelay": "span",
+                                      "after": "ids", "always": "flag", "ref": "name"}'::jsonb $$;
 
 -- The stored form of an attribute of the `nth` job, from the text that `_members` has extracted.
 CREATE OR REPLACE FUNCTION acta._attribute(nth bigint, name text, given text) RETURNS jsonb
@@ -14,7 +15,7 @@ BEGIN
         PERFORM acta._demand(format('jobs[%s].%s', nth - 1, name), given, acta._instant_fault(acta._instant_of(given)));
         given := acta._instant_text(acta._instant_of(given));
     END IF;
-    RETURN CASE WHEN kind IN ('instant', 'span', 'text') THEN to_jsonb(given) ELSE given::jsonb END;
+    RETURN CASE WHEN kind IN ('instant', 'span', 'text', 'name') THEN to_jsonb(given) ELSE given::jsonb END;
 END $$;
 
 -- Validates jobs and adds them in the caller's transaction. The arrays are parallel. `prefix` precedes an argument's
@@ -22,7 +23,7 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._enqueue_checked(
     queue text, prefix text, payloads text[], names text[], lanes text[], priorities integer[], run_ats timestamptz[],
     expiries timestamptz[], leases bigint[], keys text[], dedup_keys text[], while_live boolean[], budgets integer[],
-    retryables boolean[], backoffs text[], traceparents text[], attribute_sets text[]
+    retryables boolean[], backoffs text[], traceparents text[], attribute_sets text[], lineage jsonb DEFAULT NULL
 ) RETURNS TABLE (id text, created boolean, state text, payload_differs boolean)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -81,7 +82,8 @@ BEGIN
                             THEN ARRAY(SELECT acta._backoff_text(b) FROM unnest(backoffs) WITH ORDINALITY u (b, nth)
                                        ORDER BY nth) END,
                        CASE WHEN cardinality(array_remove(traceparents, NULL)) > 0 THEN traceparents END,
-                       CASE WHEN cardinality(array_remove(attribute_sets, NULL)) > 0 THEN attribute_sets END, NULL, NULL) e;
+                       CASE WHEN cardinality(array_remove(attribute_sets, NULL)) > 0 THEN attribute_sets END, NULL, NULL,
+                       lineage => lineage) e;
 END $$;
 
 CREATE OR REPLACE FUNCTION acta.enqueue(
@@ -89,7 +91,7 @@ CREATE OR REPLACE FUNCTION acta.enqueue(
     run_at timestamptz DEFAULT NULL, expires_at timestamptz DEFAULT NULL, lease interval DEFAULT NULL, key text DEFAULT NULL,
     dedup_key text DEFAULT NULL, while_live boolean DEFAULT false, max_attempts integer DEFAULT NULL,
     retryable boolean DEFAULT NULL, backoff json DEFAULT NULL, traceparent text DEFAULT NULL, timeout interval DEFAULT NULL,
-    on_duplicate text DEFAULT NULL, max_delay interval DEFAULT NULL
+    on_duplicate text DEFAULT NULL, max_delay interval DEFAULT NULL, after text[] DEFAULT NULL, always boolean DEFAULT false
 ) RETURNS TABLE (id text, created boolean, state text, payload_differs boolean)
 LANGUAGE plpgsql
 SET search_path = acta, pg_temp AS $$
@@ -97,11 +99,13 @@ SET search_path = acta, pg_temp AS $$
 DECLARE
     attributes text;
 BEGIN
-    IF num_nonnulls(timeout, on_duplicate, max_delay) > 0 THEN
+    IF num_nonnulls(timeout, on_duplicate, max_delay, after) > 0 OR always THEN
+        PERFORM _demand('after', a, _id_fault(a)) FROM unnest(after) a;
         PERFORM _demand('timeout', timeout::text, CASE WHEN _interval_ms(timeout) < 1 THEN 'must be greater than zero' END);
         PERFORM _demand('maxDelay', max_delay::text, CASE WHEN _interval_ms(max_delay) < 0 THEN 'is negative' END);
         attributes := jsonb_strip_nulls(jsonb_build_object('timeout', _span_text(_interval_ms(timeout)), 'onDuplicate', on_duplicate,
-                                                           'maxDelay', _span_text(_interval_ms(max_delay))));
+                                                           'maxDelay', _span_text(_interval_ms(max_delay)), 'after', after,
+                                                           'always', nullif(always, false)));
     END IF;
     RETURN QUERY
     SELECT e.id, e.created, e.state, e.payload_differs
@@ -111,16 +115,17 @@ BEGIN
                           ARRAY[nullif(_json_text(backoff), 'null')], ARRAY[traceparent], ARRAY[attributes]) e;
 END $$;
 COMMENT ON FUNCTION acta.enqueue(text, json, text, text, integer, timestamptz, timestamptz, interval, text, text, boolean,
-                                 integer, boolean, json, text, interval, text, interval)
+                                 integer, boolean, json, text, interval, text, interval, text[], boolean)
 IS 'Adds a job in the caller''s transaction. The job becomes visible at commit; workers do not wait for it.';
 
-CREATE OR REPLACE FUNCTION acta.enqueue_many(queue text, jobs json)
+-- Adds a JSON array of up to `most` jobs. `lineage` is as for acta._enqueue.
+CREATE OR REPLACE FUNCTION acta._enqueue_json(queue text, jobs json, most integer, lineage jsonb)
 RETURNS TABLE (id text, created boolean, state text, payload_differs boolean)
 LANGUAGE plpgsql
 SET search_path = acta, pg_temp AS $$
 #variable_conflict use_column
 DECLARE
-    supplied record := _members('jobs', jobs, 250000, _attribute_kinds() || '{"payload": "json", "name": "text", "lane": "text", "priority": "number",
+    supplied record := _members('jobs', jobs, most, _attribute_kinds() || '{"payload": "json", "name": "text", "lane": "text", "priority": "number",
         "runAt": "instant", "expiresAt": "instant", "lease": "span", "key": "text", "dedupKey": "text", "whileLive": "flag",
         "maxAttempts": "number", "retryable": "flag", "backoff": "backoff", "traceparent": "text"}');
     a record;
@@ -160,8 +165,16 @@ BEGIN
     RETURN QUERY
     SELECT e.id, e.created, e.state, e.payload_differs
     FROM _enqueue_checked(queue, 'jobs[%s].', a.payloads, a.names, a.lanes, a.priorities, a.run_ats, a.expiries, a.leases,
-                          a.keys, a.dedup_keys, a.while_live, a.budgets, a.retryables, a.backoffs, a.traceparents, a.attribute_sets) e;
+                          a.keys, a.dedup_keys, a.while_live, a.budgets, a.retryables, a.backoffs, a.traceparents, a.attribute_sets,
+                          lineage) e;
 END $$;
+
+CREATE OR REPLACE FUNCTION acta.enqueue_many(queue text, jobs json)
+RETURNS TABLE (id text, created boolean, state text, payload_differs boolean)
+LANGUAGE sql
+SET search_path = acta, pg_temp AS $$
+    SELECT * FROM _enqueue_json(queue, jobs, 250000, NULL)
+$$;
 COMMENT ON FUNCTION acta.enqueue_many(text, json)
 IS 'Adds a JSON array of jobs atomically in the caller''s transaction. Returns one row per job, in order.';
 

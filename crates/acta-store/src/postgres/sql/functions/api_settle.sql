@@ -74,7 +74,7 @@ BEGIN
     ELSIF word = 'wait' THEN
         fault_of := CASE WHEN signal IS NULL THEN 'until' ELSE 'signal' END;
         fault := CASE WHEN signal IS NULL AND until IS NULL THEN 'is missing; a wait requires a deadline or a signal'
-                      ELSE acta._name_fault(signal) END;
+                      WHEN signal = {FOR_DEPENDENCIES} THEN 'is reserved for the ledger' ELSE acta._name_fault(signal) END;
         outcome := {WAIT};
         supplied := signal;
         instant := acta._ms(until);
@@ -98,6 +98,23 @@ BEGIN
     mark := acta._digest(written) >> 4;
 END $$;
 
+-- Raises the error for the `fault` of a claim, if it has one.
+CREATE OR REPLACE FUNCTION acta._refuse_claim(queue text, id text, fence bigint, fault text, state smallint, latest_fence bigint, holder text)
+RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF fault = 'missing' THEN
+        PERFORM acta._refuse('missing', format('there is no job %s in queue %s', id, queue), 'job', id);
+    ELSIF fault = 'lost' THEN
+        PERFORM acta._refuse('lost', format('lease lost: job %s is no longer held under fence %s; it is %s, claim %s by %L', id,
+                                            fence, acta._state_name(state), latest_fence, holder), 'job', id,
+                             hint => 'the job was reclaimed or has finished: roll back, then claim another job');
+    ELSIF fault IS NOT NULL THEN
+        PERFORM acta._refuse('refused', format('job %s is %s: %s', id, acta._state_name(state), CASE fault
+            WHEN 'never' THEN 'it was never claimed' ELSE 'this claim was already settled with a different outcome' END), 'job', id);
+    END IF;
+END $$;
+
 -- Settles one claim. A rejection raises an error, which aborts the caller's transaction.
 CREATE OR REPLACE FUNCTION acta._settle_single(
     queue text, id text, fence bigint, word text, output text, kind text, message text, code text, details text,
@@ -117,16 +134,7 @@ BEGIN
                          o.fault);
     SELECT s.* INTO a FROM acta._settle(queue, ARRAY[acta._row_of(id)], ARRAY[id], ARRAY[fence], NULL, ARRAY[o.outcome],
                                         ARRAY[o.mark], ARRAY[o.supplied], ARRAY[o.instant], NULL, NULL, false) s;
-    IF a.fault = 'missing' THEN
-        PERFORM acta._refuse('missing', format('there is no job %s in queue %s', id, queue), 'job', id);
-    ELSIF a.fault = 'lost' THEN
-        PERFORM acta._refuse('lost', format('lease lost: job %s is no longer held under fence %s; it is %s, claim %s by %L', id,
-                                            fence, acta._state_name(a.state), a.fence, a.holder), 'job', id,
-                             hint => 'the job was reclaimed or has finished: roll back, then claim another job');
-    ELSIF a.fault IS NOT NULL THEN
-        PERFORM acta._refuse('refused', format('job %s is %s: %s', id, acta._state_name(a.state), CASE a.fault
-            WHEN 'never' THEN 'it was never claimed' ELSE 'this claim was already settled with a different outcome' END), 'job', id);
-    END IF;
+    PERFORM acta._refuse_claim(queue, id, fence, a.fault, a.state, a.fence, a.holder) WHERE a.fault IS NOT NULL;
     state := acta._state_name(a.state);
     run_at := acta._instant(a.run_at);
 END $$;

@@ -98,6 +98,8 @@ DECLARE
     turn_counts integer[];
     seen bigint;
     claimed bigint[];
+    has_due boolean;
+    has_notices boolean;
     has_many_expired boolean;
     unparked integer;
     taken integer;
@@ -120,7 +122,10 @@ BEGIN
         RETURN;
     END IF;
     now_ms := _now(now_ms);
-    IF EXISTS (SELECT FROM standing s WHERE s.ns = space.ns AND s.due_at BETWEEN space.due_from AND now_ms) THEN
+    SELECT EXISTS (SELECT FROM standing s WHERE s.ns = space.ns AND s.due_at BETWEEN space.due_from AND now_ms),
+           EXISTS (SELECT FROM notices n WHERE n.ns = space.ns)
+    INTO has_due, has_notices;
+    IF has_due THEN
         IF cardinality(_recover(space, space.due_from, now_ms)) = {MAX_DUE} AND in_rounds THEN
             -- Expired jobs stay in the claim indexes until they are ended.
             SELECT count(*) FILTER (WHERE {IS_EXPIRED}) > {MAX_SKIPPED} INTO has_many_expired
@@ -128,12 +133,18 @@ BEGIN
                   ORDER BY o.due_at, o.place LIMIT {MAX_DUE} + {MAX_SKIPPED}) s;
         END IF;
     END IF;
+    IF has_notices OR has_due THEN
+        has_notices := (_follow(space, now_ms, in_rounds)).has_more;
+    END IF;
     IF space.paused THEN
         RETURN;
     ELSIF space.unparking THEN
         SELECT u.has_more, u.moved INTO space.unparking, unparked FROM _unpark(space.ns, CASE WHEN in_rounds THEN {MAX_PARKED} END) u;
     END IF;
-    IF has_many_expired OR space.unparking THEN
+    IF has_notices THEN
+        -- The remaining ones may cancel jobs that this claim would take.
+        is_cut_short := true;
+    ELSIF has_many_expired OR space.unparking THEN
         -- Jobs that other transactions have locked are no reason to repeat at once.
         is_cut_short := has_many_expired IS TRUE OR unparked > 0;
     ELSIF space.policy ? 'fairBy' THEN

@@ -22,7 +22,7 @@ BEGIN
         PERFORM acta._refuse('unfinalized', format('%s cannot be used while the ledger admits format %s; replace the older processes, '
                              'then run `orchestrator migrate --finalize`', bad.what, oldest), bad.what, at_index => bad.at);
     END IF;
-    RETURN strpos(array_to_string(attribute_sets, ''), '"replace"') > 0;
+    RETURN array_to_string(attribute_sets, '') ~ {REPLACES};
 END $$;
 
 -- Changes the key's job if it has never been claimed and has the same name, and returns its id and state. Otherwise it frees
@@ -41,7 +41,7 @@ BEGIN
       AND (s.state < {SUCCEEDED} OR (s.fence = 0 AND j.lane LIKE 'after:%'));
     IF holder.fence = 0 AND holder.state < {SUCCEEDED} AND holder.name IS NOT DISTINCT FROM new_name THEN
         new_run_at := CASE WHEN new_run_at IS NOT NULL THEN least(new_run_at, holder.created_at + max_delay) END;
-        new_state := CASE WHEN holder.state = {BLOCKED} THEN {BLOCKED} WHEN new_run_at > now_ms THEN {SCHEDULED} ELSE {READY} END;
+        new_state := CASE WHEN holder.state IN ({BLOCKED}, {WAITING}) THEN holder.state WHEN new_run_at > now_ms THEN {SCHEDULED} ELSE {READY} END;
         UPDATE acta.jobs j SET payload = new_payload WHERE j.job = holder.job;
         UPDATE acta.standing s
         SET state = new_state, run_at = new_run_at, expires_at = new_expiry, flags = s.flags & ~{FRESH}, limit_key = NULL,
@@ -112,7 +112,7 @@ BEGIN
     END IF;
     PERFORM acta._ensure_names(names);
     locked := acta._lock_replaced(
-        space.ns, own, ARRAY(SELECT i.key FROM unnest(dedup_keys, attribute_sets) i (key, attributes) WHERE i.attributes LIKE '%"replace"%'),
+        space.ns, own, ARRAY(SELECT i.key FROM unnest(dedup_keys, attribute_sets) i (key, attributes) WHERE i.attributes ~ {REPLACES}),
         lanes || ARRAY(SELECT n.lane FROM acta.names n WHERE n.name = ANY (names)));
     now_ms := acta._now(now_ms);
     FOR item IN SELECT * FROM unnest(payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys, while_live, budgets,
@@ -122,7 +122,7 @@ BEGIN
     LOOP
         id := NULL;
         behind_in := NULL;
-        IF item.attributes LIKE '%"replace"%' THEN
+        IF item.attributes ~ {REPLACES} THEN
             SELECT d.replaced, false, d.new_state, false, d.behind_in INTO id, created, state, payload_differs, behind_in
             FROM acta._debounce(space, own, item.dedup_key, item.name, item.payload, item.run_at, item.expires_at,
                                 acta._span_of(item.attributes::json ->> 'maxDelay'), now_ms) d;

@@ -132,12 +132,12 @@ END $$;
 --
 -- `own`: the transaction ends with this call. Otherwise no lane is locked, and laned jobs stay pending until the next call
 -- on their lane. `are_free`: the caller knows that the deduplication keys are free and stores them itself.
--- `is_debounced`: the jobs that these replace have been dealt with.
+-- `is_debounced`: the jobs that these replace have been dealt with, and so have their links. `lineage`: they are children.
 CREATE OR REPLACE FUNCTION acta._enqueue(
     queue text, own boolean, payloads text[], names text[], lanes text[], priorities smallint[], run_ats bigint[],
     expiries bigint[], leases bigint[], keys text[], dedup_keys text[], while_live boolean[], budgets integer[],
     retryables boolean[], backoffs text[], traceparents text[], attribute_sets text[], now_ms bigint, stems text[],
-    are_free boolean DEFAULT false, is_debounced boolean DEFAULT false
+    are_free boolean DEFAULT false, is_debounced boolean DEFAULT false, lineage jsonb DEFAULT NULL
 ) RETURNS TABLE (id text, created boolean, state smallint, payload_differs boolean)
 LANGUAGE plpgsql {STABLE_PLANS} AS $$
 #variable_conflict use_column
@@ -147,6 +147,7 @@ DECLARE
     default_attempts integer := least(coalesce((space.policy ->> 'maxAttempts')::bigint, _attempts_of(queue)), 2147483647);
     fair_by text := CASE WHEN own THEN space.policy ->> 'fairBy' END;
     named record;
+    replaces boolean := false;
     new_keys integer;
     duplicates answered[];
     numbers bigint[];
@@ -168,7 +169,14 @@ BEGIN
         PERFORM _check_jobs((_family(queue)).has_priority, names, priorities, budgets, leases);
     END IF;
 
-    IF attribute_sets IS NOT NULL AND NOT is_debounced AND _check_attributes(attribute_sets, dedup_keys) THEN
+    IF attribute_sets IS NOT NULL AND NOT is_debounced THEN
+        replaces := _check_attributes(attribute_sets, dedup_keys);
+    END IF;
+    IF lineage IS NOT NULL OR (NOT is_debounced AND array_to_string(attribute_sets, '') ~ '"(after|always|ref|parent)":') THEN
+        RETURN QUERY SELECT * FROM _enqueue_linked(space, own, payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys, while_live,
+                                                   budgets, retryables, backoffs, traceparents, attribute_sets, now_ms, stems, replaces, lineage);
+        RETURN;
+    ELSIF replaces THEN
         RETURN QUERY SELECT * FROM _enqueue_replacing(space, own, payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys,
                                                       while_live, budgets, retryables, backoffs, traceparents, attribute_sets, now_ms, stems);
         RETURN;

@@ -160,9 +160,11 @@ BEGIN
             WHEN kinds ->> i.key = 'large' THEN CASE WHEN i.val !~ '^[0-9]{1,18}$' THEN 'is not an integer' END
             WHEN kinds ->> i.key = 'flag' THEN CASE WHEN i.val NOT IN ('true', 'false') THEN 'is neither true nor false' END
             WHEN kinds ->> i.key = 'backoff' THEN acta._backoff_fault(i.val)
+            WHEN kinds ->> i.key = 'ids' THEN CASE WHEN i.val !~ '^\[\s*("[A-Za-z0-9._-]+"\s*,?\s*)*\]$' THEN 'is not a list of ids' END
             WHEN i.val NOT LIKE '"%' THEN 'is not a string'
             WHEN kinds ->> i.key = 'instant' AND acta._instant_of(i.val::json #>> '{}') IS NULL
                 THEN 'is not RFC 3339 with a zone, like 2026-10-03T09:12:00.000Z'
+            WHEN kinds ->> i.key = 'name' THEN acta._name_fault(i.val::json #>> '{}')
             WHEN kinds ->> i.key = 'span' AND acta._span_of(i.val::json #>> '{}') IS NULL
                 THEN 'is not a number with a unit, like 90s, 10m, 2h, 7d or 250ms, of at most 1000 years'
             END AS why

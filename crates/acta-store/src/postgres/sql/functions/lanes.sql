@@ -78,19 +78,22 @@ DECLARE
     places bigint[];
     states smallint[];
 BEGIN
-    SELECT array_agg(a.job) AS jobs, array_agg(a.name) AS names, array_agg(a.run_at) AS run_ats INTO arrived
+    IF (SELECT true FROM acta.links l ORDER BY l.job DESC LIMIT 1) THEN
+        PERFORM acta._detach_newer_waiters(of_ns, names, now_ms);
+    END IF;
+    SELECT array_agg(a.job) AS jobs, array_agg(a.run_at) AS run_ats, array_agg(a.waits) AS waits, array_agg(a.name) AS names INTO arrived
     FROM (SELECT * FROM (
               SELECT n.name, s.*
               FROM (SELECT DISTINCT u COLLATE "C" AS name FROM unnest(names) u ORDER BY 1) n,
-                   LATERAL (SELECT o.job, o.run_at FROM acta.standing o WHERE o.ns = of_ns AND o.arriving = n.name
-                            ORDER BY o.job LIMIT most) s
+                   LATERAL (SELECT s.job, s.run_at, {AWAITS_DEPENDENCIES} AS waits FROM acta.standing s
+                            WHERE s.ns = of_ns AND s.arriving = n.name ORDER BY s.job LIMIT most) s
               LIMIT most) first ORDER BY name, job) a;
     IF arrived.jobs IS NULL THEN
         RETURN false;
     END IF;
     joined := acta._join_lanes(of_ns, arrived.names, arrived.run_ats, now_ms);
     places := ARRAY(SELECT nextval('acta.numbers') FROM unnest(arrived.jobs));
-    states := joined.states;
+    states := ARRAY(SELECT CASE WHEN i.waits AND i.state <> {BLOCKED} THEN {WAITING} ELSE i.state END FROM unnest(joined.states, arrived.waits) i (state, waits));
     UPDATE acta.standing s
     SET place = p.place, lane = p.lane, arriving = NULL, state = p.state, generation = (SELECT n.generation FROM acta.namespaces n WHERE n.ns = of_ns),
         due_at = least(CASE WHEN p.state = {SCHEDULED} THEN s.run_at END, s.expires_at),
@@ -175,19 +178,19 @@ DECLARE
     fair_by text := space.policy ->> 'fairBy';
 BEGIN
     WITH shrunk AS (
-        SELECT e.lane, z.at, z.live - e.ended AS live, n.at AS next, n.place, e.paused,
+        SELECT e.lane, z.at, z.live - e.ended AS live, n.at AS next, n.place, n.waits, e.paused,
                z.live = e.ended AND NOT e.paused AND hashint8(e.lane) & 3 <> 0 AS goes
         FROM (SELECT m.lane, count(*) AS ended, bool_or(m.from_state <> {BLOCKED}) AS lost_head,
                      bool_or(m.flags & {LANE_PAUSED} <> 0) AS paused
               FROM unnest(moves) m WHERE m.to_state >= {SUCCEEDED} AND m.lane IS NOT NULL GROUP BY m.lane) e
         CROSS JOIN LATERAL acta._lane_size(e.lane) z
         LEFT JOIN LATERAL (
-            SELECT * FROM (
-                (SELECT o.ctid AS at, o.place FROM acta.standing o WHERE o.lane = e.lane AND o.state = {BLOCKED} AND o.place >= z.floor
+            SELECT s.at, s.place, {AWAITS_DEPENDENCIES} AS waits FROM (
+                (SELECT o.ctid AS at, o.place, o.job, o.flags FROM acta.standing o WHERE o.lane = e.lane AND o.state = {BLOCKED} AND o.place >= z.floor
                  ORDER BY o.place LIMIT 1)
                 UNION ALL
                 -- Logical replication does not copy sequences, so a later member can have an earlier place.
-                (SELECT o.ctid, o.place FROM acta.standing o WHERE o.lane = e.lane AND o.state = {BLOCKED} ORDER BY o.place LIMIT 1)) first
+                (SELECT o.ctid, o.place, o.job, o.flags FROM acta.standing o WHERE o.lane = e.lane AND o.state = {BLOCKED} ORDER BY o.place LIMIT 1)) s
             WHERE e.lost_head AND z.live > e.ended LIMIT 1) n ON true
     ), saved AS (
         UPDATE acta.lane_sizes z
@@ -197,9 +200,9 @@ BEGIN
         FROM shrunk j WHERE z.ctid = j.at AND NOT j.goes
     ), promoted AS (
         UPDATE acta.standing s
-        SET state = CASE WHEN s.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END, generation = space.generation,
-            limit_key = CASE WHEN fair_by IS NOT NULL AND (s.run_at > now_ms) IS NOT TRUE THEN acta._turn_key_of(fair_by, s.priority, s.job) END,
-            due_at = least(CASE WHEN s.run_at > now_ms THEN s.run_at END, s.due_at),
+        SET state = CASE WHEN j.waits THEN {WAITING} WHEN s.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END, generation = space.generation,
+            limit_key = CASE WHEN fair_by IS NOT NULL AND NOT j.waits AND (s.run_at > now_ms) IS NOT TRUE THEN acta._turn_key_of(fair_by, s.priority, s.job) END,
+            due_at = least(CASE WHEN s.run_at > now_ms AND NOT j.waits THEN s.run_at END, s.due_at),
             flags = s.flags | CASE WHEN j.paused THEN {LANE_PAUSED} ELSE 0 END
         FROM shrunk j WHERE s.ctid = j.next
         RETURNING s.state

@@ -78,6 +78,7 @@ BEGIN
         (SELECT true FROM standing s WHERE s.ns = space.ns AND s.due_at BETWEEN due AND now_ms AND {MAY_RECOVER} ORDER BY s.due_at LIMIT 1),
         (SELECT true FROM standing s WHERE s.ns = space.ns AND s.arriving IS NOT NULL ORDER BY s.arriving LIMIT 1),
         (SELECT true FROM standing s WHERE s.ns = space.ns AND s.prune_at BETWEEN kept AND now_ms ORDER BY s.prune_at LIMIT 1),
+        (SELECT true FROM notices n WHERE n.ns = space.ns ORDER BY n.job LIMIT 1),
         (SELECT true FROM keys k WHERE k.ns = space.ns AND k.expires_at BETWEEN kept AND now_ms ORDER BY k.expires_at LIMIT 1),
         (SELECT true FROM minutes m WHERE m.ns = space.ns AND m.minute < (now_ms - stale_ms) / 60000 LIMIT 1),
         (SELECT true FROM workers w WHERE w.ns = space.ns AND w.seen_at < now_ms - stale_ms LIMIT 1), false)

@@ -8,6 +8,7 @@ BEGIN
         DELETE FROM acta.standing s WHERE s.ctid = ANY (locked);
     END IF;
     DELETE FROM acta.jobs j WHERE j.job = ANY (of_jobs);
+    PERFORM acta._unlink_jobs(of_jobs);
     DELETE FROM acta.details d WHERE d.job = ANY (of_jobs);
     DELETE FROM acta.events e WHERE e.job = ANY (of_jobs);
     DELETE FROM acta.signals g WHERE g.job = ANY (of_jobs);
@@ -75,7 +76,7 @@ BEGIN
 END $$;
 
 -- Deletes a limited number of jobs past their retention and of expired keys, and returns how many. A job whose retention was
--- raised after it finished gets its new date instead. Locked rows are skipped until a later call, so the order of the locks
+-- raised after it finished, or that its workflow needs, gets a new date instead. Locked rows are skipped until a later call, so the order of the locks
 -- does not matter.
 CREATE OR REPLACE FUNCTION acta._prune(queue text, most bigint, now_ms bigint, OUT pruned integer, OUT freed integer)
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
@@ -87,11 +88,21 @@ DECLARE
     tombstones record;
     expired integer;
     since bigint;
+    free bigint[];
+    -- An open transaction that has added dependents keeps their dependencies locked; see acta._hold_dependencies.
+    is_alone constant boolean := pg_try_advisory_xact_lock({LINK_LOCK}, space.ns);
+    has_links constant boolean := NOT is_alone OR (SELECT true FROM links l ORDER BY l.job DESC LIMIT 1) IS TRUE;
 BEGIN
     now_ms := _now(now_ms);
     since := _since(space.prune_from, space.marked_at, now_ms);
     FOR round IN 1 .. 10 LOOP
-        SELECT array_agg(s.job) FILTER (WHERE k.until > now_ms) AS kept,
+        -- In a statement of its own, so that the next one sees the links of a transaction that has just committed.
+        IF NOT is_alone THEN
+            free := ARRAY(SELECT j.job FROM (SELECT o.job FROM standing o WHERE o.ns = space.ns AND o.prune_at BETWEEN since AND now_ms
+                                             ORDER BY o.prune_at, o.job) s,
+                                            LATERAL (SELECT o.job FROM jobs o WHERE o.job = s.job FOR UPDATE SKIP LOCKED) j LIMIT most);
+        END IF;
+        SELECT array_agg(s.job) FILTER (WHERE k.until > now_ms) AS kept, array_agg(k.until) FILTER (WHERE k.until > now_ms) AS dates,
                array_agg(s.job) FILTER (WHERE k.until <= now_ms) AS jobs,
                array_agg(s.at) FILTER (WHERE k.until <= now_ms) AS locked,
                array_agg(s.state + (s.flags & {BUSINESS})) FILTER (WHERE k.until <= now_ms) AS counters,
@@ -100,11 +111,12 @@ BEGIN
                array_agg(s.finished_at) FILTER (WHERE s.has_key AND k.until <= now_ms) AS ends
         INTO due
         FROM (SELECT o.ctid AS at, o.job, o.state, o.flags, o.name, o.finished_at, o.flags & ({KEY_KEPT} | {KEY_WHILE_LIVE}) <> 0 AS has_key
-              FROM standing o WHERE o.ns = space.ns AND o.prune_at BETWEEN since AND now_ms
+              FROM standing o WHERE o.ns = space.ns AND o.prune_at BETWEEN since AND now_ms AND (is_alone OR o.job = ANY (free))
               ORDER BY o.prune_at, o.job LIMIT most FOR UPDATE SKIP LOCKED) s,
-             LATERAL (SELECT * FROM _kept_until(s.finished_at, s.state, s.name, success_ms, other_ms) LIMIT 1) k;
+             LATERAL (SELECT greatest(r.until, CASE WHEN has_links THEN _needed_until(s.job, s.finished_at, now_ms) END) AS until
+                      FROM _kept_until(s.finished_at, s.state, s.name, success_ms, other_ms) r LIMIT 1) k;
         EXIT WHEN due.kept IS NULL;
-        PERFORM _redate(space, due.kept);
+        UPDATE standing s SET prune_at = k.until FROM unnest(due.kept, due.dates) k (job, until) WHERE s.job = k.job;
         EXIT WHEN due.jobs IS NOT NULL;
     END LOOP;
     freed := 0;
@@ -159,6 +171,7 @@ BEGIN
         -- Maintenance locks these rows in another order.
         PERFORM pg_advisory_xact_lock({LEDGER_LOCK}, 3);
         DELETE FROM foreign_members WHERE ns = gone;
+        DELETE FROM notices WHERE ns = gone;
         DELETE FROM lines WHERE ns = gone;
         DELETE FROM changes WHERE ns = gone;
         DELETE FROM counts WHERE ns = gone;

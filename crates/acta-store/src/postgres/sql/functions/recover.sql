@@ -14,7 +14,7 @@ BEGIN
                         WHEN e.code = 'cancelled' THEN {CANCELLED} ELSE {FAILED} END,
                    false, CASE WHEN r.delay > 0 THEN least(now_ms + r.delay, {MAX_TIME}) END, false,
                    CASE WHEN e.code = 'timeout' THEN {TIMED_OUT_MARK} END, s.fence, s.claimed_by,
-                   CASE WHEN s.state = {WAITING} THEN 'wait-timed-out' WHEN r.delay IS NOT NULL THEN 'retried'
+                   CASE WHEN s.state = {WAITING} AND e.code IS NULL THEN 'wait-timed-out' WHEN r.delay IS NOT NULL THEN 'retried'
                         WHEN e.code = 'timeout' THEN 'failed' ELSE nullif(e.code, 'lease-lost') END, NULL,
                    acta._system_exception(e.code, CASE e.code WHEN 'expired' THEN 'not claimed before it expired'
                                                               WHEN 'cancelled' THEN 'cancelled; the lease expired'
@@ -39,7 +39,7 @@ BEGIN
     PERFORM acta._apply(space, moves, now_ms);
     timed_out := ARRAY(SELECT m.job FROM unnest(moves) m WHERE m.from_state = {WAITING});
     IF timed_out <> '{}' THEN
-        PERFORM acta._keep_wait(d.job, d.wait, NULL) FROM acta.details d WHERE d.job = ANY (timed_out) AND d.wait IS NOT NULL;
+        PERFORM acta._keep_wait(d.job, d.wait, NULL) FROM acta.details d WHERE d.job = ANY (timed_out) AND d.wait <> {FOR_CHILDREN};
         UPDATE acta.details d SET wait = NULL WHERE d.job = ANY (timed_out);
         PERFORM acta._drop_empty_details(timed_out);
     END IF;
@@ -68,8 +68,10 @@ CREATE OR REPLACE FUNCTION acta._recover_queue(queue text, admits boolean, now_m
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
     space namespaces := _open(queue);
+    changed bigint[];
 BEGIN
     PERFORM _admit(space.ns, now_ms) WHERE admits;
     now_ms := _now(now_ms);
-    RETURN _recover(space, _since(space.due_from, space.marked_at, now_ms), now_ms);
+    changed := _recover(space, _since(space.due_from, space.marked_at, now_ms), now_ms);
+    RETURN changed || (_follow(space, now_ms, true)).changed;
 END $$;

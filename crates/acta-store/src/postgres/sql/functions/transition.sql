@@ -6,7 +6,7 @@ LANGUAGE sql IMMUTABLE AS $$
     SELECT coalesce(CASE WHEN has_succeeded THEN acta._span(space.policy ->> 'successRetention') END, space.retention_ms, {RETENTION})
 $$;
 
--- Applies transitions, with their details, history, counters, retention, keys and lanes. The caller has locked the rows,
+-- Applies transitions, with their details, history, counters, retention, keys, links and lanes. The caller has locked the rows,
 -- and the lanes and keys of the jobs that end.
 CREATE OR REPLACE FUNCTION acta._apply(space acta.namespaces, moves acta.transition[], now_ms bigint) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -41,6 +41,9 @@ BEGIN
            bool_or(m.to_state >= {SUCCEEDED} AND m.lane IS NOT NULL) AS lanes,
            array_agg(m.job) FILTER (WHERE m.to_state >= {SUCCEEDED} AND m.flags & {KEY_WHILE_LIVE} <> 0) AS keys,
            array_agg(m.job) FILTER (WHERE m.to_state = {SUCCEEDED} AND m.output IS NULL AND m.flags & {HAS_DETAILS} <> 0) AS cleared,
+           array_agg(m.job) FILTER (WHERE m.to_state = {CANCELLED} OR (m.to_state >= {SUCCEEDED} AND (
+               SELECT true FROM acta.links l WHERE l.source = m.job LIMIT 1))) AS linked,
+           array_agg(m.job) FILTER (WHERE m.signal = {FOR_CHILDREN}) AS parents,
            count(*) FILTER (WHERE m.event = 'retried' OR (m.digest IS NULL AND m.from_state IN ({CLAIMED}, {RUNNING}) AND m.to_state = {READY}))
                || (SELECT ARRAY[0, 0, count(d.took), sum(d.took)::bigint] FROM moved d) AS measures
     INTO needs FROM unnest(moves) m;
@@ -68,6 +71,9 @@ BEGIN
             UNION ALL
             SELECT m.event, NULL, NULL, NULL, NULL WHERE m.digest IS NULL) e
         WHERE e.event IS NOT NULL;
+    END IF;
+    IF needs.linked IS NOT NULL OR needs.parents IS NOT NULL THEN
+        PERFORM acta._announce(needs.linked, needs.parents);
     END IF;
     IF needs.keys IS NOT NULL THEN
         DELETE FROM acta.keys k WHERE k.ctid = ANY (ARRAY(

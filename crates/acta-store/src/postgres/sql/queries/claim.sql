@@ -19,7 +19,9 @@ ORDER BY s.priority DESC, s.place
 SELECT * FROM acta._take($1, $2, $3, $4, $5, $7, $8, $6)
 
 -- name: queue_has_arrivals
-SELECT acta._arrivals((SELECT ns FROM acta.namespaces WHERE path = $1 AND NOT paused)) IS NOT NULL
+-- Notices count too: a claim passes over those whose jobs are locked.
+SELECT acta._arrivals(q.ns) IS NOT NULL OR (SELECT true FROM acta.notices n WHERE n.ns = q.ns ORDER BY n.job LIMIT 1) IS TRUE
+FROM (SELECT (SELECT ns FROM acta.namespaces WHERE path = $1 AND NOT paused)) q
 
 -- name: lock_claims
 SELECT pg_advisory_xact_lock({CLAIM_LOCK}, $1)

@@ -9,6 +9,7 @@ WHERE {IS_PRESENT} AND (
     OR EXISTS (SELECT 1 FROM acta_standing INDEXED BY acta_leases
                WHERE ns = n.ns AND lease_expires_at <= ?1 AND (flags & 4 OR NOT (n.paused OR flags & 2)))
     OR EXISTS (SELECT 1 FROM acta_standing INDEXED BY acta_prune WHERE ns = n.ns AND prune_at <= ?1)
+    OR EXISTS (SELECT 1 FROM acta_notices WHERE ns = n.ns)
     OR EXISTS (SELECT 1 FROM acta_keys INDEXED BY acta_keys_expired WHERE ns = n.ns AND expires_at <= ?1)
     OR EXISTS (SELECT 1 FROM acta_minutes WHERE ns = n.ns AND minute < ?2 / 60000)
     OR EXISTS (SELECT 1 FROM acta_workers WHERE ns = n.ns AND seen_at < ?2))

@@ -1,0 +1,55 @@
+//! The reads and writes that workflows need. Unlike other rows, they reach beyond one queue.
+
+use std::ops::RangeInclusive;
+
+use crate::workflow::LinkStatus;
+use crate::{JobId, Json, Result, Timestamp};
+
+/// What is known of a job in any queue.
+#[derive(Clone, Debug, Default)]
+pub struct Peer {
+    /// The parent that awaits it.
+    pub parent: Option<JobId>,
+}
+
+impl Peer {
+    /// From a job's stored attributes.
+    pub fn of_attributes(stored: Option<&str>) -> Self {
+        let attributes: crate::Attributes = stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        Self { parent: attributes.depth.and(attributes.parent) }
+    }
+}
+
+/// An index of the links that jobs' attributes and steps describe, each with the status of the job that it leads to.
+///
+/// A *notice* marks a job that [`Rules::recover`](crate::Rules::recover) must look at again. A store may report more jobs
+/// than it has notices for.
+pub trait Links {
+    /// The job with this id, in any queue.
+    fn peer(&mut self, id: &JobId) -> Result<Option<Peer>>;
+    /// Indexes or refreshes the links of this queue's jobs in `rows`, or only those of one step, and notifies the jobs.
+    fn index(&mut self, rows: RangeInclusive<u64>, step: Option<&str>) -> Result<()>;
+    /// The job in `row` has finished or was restarted. Notifies those that wait for it and, if it was cancelled, its children.
+    fn announce(&mut self, row: u64) -> Result<()>;
+    /// Notifies the job in `row`.
+    fn notify(&mut self, row: u64) -> Result<()>;
+    /// Removes up to `limit` notices of this queue, and returns their jobs' rows in ascending order.
+    fn take_notices(&mut self, limit: usize) -> Result<Vec<u64>>;
+
+    /// The job's dependencies, in order.
+    fn dependencies(&mut self, row: u64) -> Result<Vec<(JobId, LinkStatus)>>;
+    /// The job's first unfinished children.
+    fn unfinished_children(&mut self, row: u64, limit: usize) -> Result<Vec<JobId>>;
+    /// How many children the job awaits.
+    fn child_count(&mut self, row: u64) -> Result<u64>;
+    /// The parent that awaits the job, if that is cancelled.
+    fn cancelled_parent(&mut self, row: u64) -> Result<Option<JobId>>;
+    /// Whether a link leads to or from the job.
+    fn is_linked(&mut self, row: u64) -> Result<bool>;
+    /// Why these finished jobs are still needed. A job that waited for one of them and has not succeeded gives its own date
+    /// for pruning, if it has one. An unfinished job that one of them waited for gives `None`.
+    fn needs(&mut self, rows: &[u64]) -> Result<Vec<(u64, Option<Timestamp>)>>;
+
+    /// The job's number of steps, and the value of one.
+    fn step(&mut self, row: u64, name: &str) -> Result<(usize, Option<Json>)>;
+}

@@ -1,0 +1,151 @@
+//! Jobs that run after others: adding and restarting them.
+//!
+//! Nothing may wait for a job that is behind it in a lane. A dependency is older than its waiter, and a linked job keeps its
+//! position when it is restarted, so every wait leads to an earlier position.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::operate::refused;
+use super::{Lineage, Rules};
+use crate::internal::links::Links;
+use crate::job::{Facts, LaneNumber};
+use crate::store::{Enqueued, JobSpec};
+use crate::transition::Event;
+use crate::workflow::{DEPENDENCIES_SIGNAL, LANE_PREFIX, MAX_DEPENDENCIES, MAX_EDGES};
+use crate::{Error, Format, Identity, JobId, JobState, Name, Result, Rows, State, Timestamp};
+
+/// The jobs that earlier items of a call stand for, by their `ref`.
+pub(super) type References = BTreeMap<String, Enqueued>;
+
+impl<R: Rows> Rules<'_, R> {
+    pub(super) fn links(&mut self) -> Result<&mut dyn Links> {
+        self.rows.links().ok_or_else(|| Error::unsupported("workflows"))
+    }
+
+    pub(super) fn awaits_dependencies(&mut self, row: u64, job: &JobState) -> Result<bool> {
+        Ok(job.has_detail && self.rows.detail(row)?.awaits_dependencies())
+    }
+
+    /// Validates how the jobs of one call refer to others.
+    pub(super) fn check_links(&mut self, jobs: &[(usize, &JobSpec)], lineage: Option<&Lineage>) -> Result<()> {
+        if !jobs.iter().any(|(_, job)| job.attributes.are_linked() || lineage.is_some()) {
+            return Ok(());
+        }
+        self.rows.format()?.require("a workflow", Format::WORKFLOWS)?;
+        super::check_size(
+            "number of dependencies",
+            jobs.iter().map(|(_, job)| job.attributes.after.len()).sum(),
+            MAX_EDGES,
+        )?;
+        let (parent, mut references) = (lineage.and_then(Lineage::awaiting_parent), BTreeSet::new());
+        for (index, job) in jobs {
+            let name = job.attributes.reference.as_ref().map(Name::as_str);
+            check_attributes(job, parent.is_some()).map_err(|error| error.at(*index))?;
+            if let Some(name) = name.filter(|name| !references.insert(*name)) {
+                return Err(Error::invalid("ref", name, "is used by an earlier item; give each its own").at(*index));
+            }
+        }
+        references.clear();
+        for (index, job) in jobs {
+            for id in job.attributes.after.iter().filter(|id| !references.contains(id.as_str())) {
+                self.check_dependency(id, parent).map_err(|error| error.at(*index))?;
+            }
+            references.extend(job.attributes.reference.as_ref().map(Name::as_str));
+        }
+        Ok(())
+    }
+
+    fn check_dependency(&mut self, id: &JobId, parent: Option<&JobId>) -> Result<()> {
+        let why = match self.links()?.peer(id)? {
+            None => "is neither the id of an existing job nor the ref of an earlier item",
+            Some(peer) if parent.is_some() && peer.parent.as_ref() != parent => {
+                "is not a child of the same parent; spawn the job detached to run it after others"
+            }
+            Some(_) => return Ok(()),
+        };
+        Err(Error::invalid("after", id.as_str(), why))
+    }
+
+    /// The job with ids in place of references. A reference to a duplicate stands for the existing job.
+    pub(super) fn resolved<'j>(&mut self, job: &'j JobSpec, references: &References) -> Result<Cow<'j, JobSpec>> {
+        let mut resolved = Cow::Borrowed(job);
+        for (index, name) in job.attributes.after.iter().enumerate() {
+            let Some(earlier) = references.get(name.as_str()) else { continue };
+            if !earlier.created {
+                self.check_dependency(&earlier.id, job.attributes.depth.and(job.attributes.parent.as_ref()))?;
+            }
+            resolved.to_mut().attributes.after[index] = earlier.id.clone();
+        }
+        Ok(resolved)
+    }
+
+    /// Refuses to restart a job that would be cancelled again at once.
+    pub(super) fn check_restart(&mut self, row: u64, job: &JobState, identity: &Identity) -> Result<()> {
+        if !identity.attributes().are_linked() {
+            return Ok(());
+        }
+        let id = &identity.id;
+        match self.obstacle(row, identity, !job.holds_lane())? {
+            Some((_, why)) => {
+                Err(refused(id, job, &format!("{why}; if that job can be restarted, `jobs retry` on it restarts both")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Makes a job that was just restarted wait for its dependencies again.
+    pub(super) fn await_dependencies(&mut self, row: u64, job: &mut JobState) -> Result<()> {
+        self.change_detail(row, job, |detail| detail.wait = Some(Name::trusted(DEPENDENCIES_SIGNAL)))?;
+        if job.state == State::Ready {
+            self.advance(row, job, Event::Wait, &Facts::at(self.now))?;
+        } else {
+            self.rows.save(row, job)?;
+        }
+        self.links()?.notify(row)
+    }
+
+    /// A head that waits for its dependencies gives way to a job that was restarted at an earlier position.
+    pub(super) fn overtake_waiter(&mut self, lane: LaneNumber, place: u64) -> Result<()> {
+        if let Some((row, mut head)) = self.rows.lane_head(lane)?.filter(|(_, head)| head.place > place)
+            && self.awaits_dependencies(row, &head)?
+        {
+            self.advance(row, &mut head, Event::RestartBlocked, &Facts::at(self.now))?;
+            let lane = self.rows.lane_numbered(lane)?;
+            self.promote_next(&lane)?;
+        }
+        Ok(())
+    }
+
+    /// Changes a job's `runAt`, and returns whether its state allows that.
+    pub(super) fn reschedule(&mut self, row: u64, job: &mut JobState, run_at: Option<Timestamp>) -> Result<bool> {
+        if job.state == State::Waiting && self.awaits_dependencies(row, job)? {
+            job.run_at = run_at;
+            return self.rows.save(row, job).map(|()| true);
+        }
+        let event = if run_at > Some(self.now) { Event::PostponeLater } else { Event::PostponeNow };
+        if crate::transition::transition(job.state, event).is_none() {
+            return Ok(false);
+        }
+        self.advance(row, job, event, &Facts { run_at, ..Facts::at(self.now) }).map(|()| true)
+    }
+}
+
+fn check_attributes(job: &JobSpec, is_awaited: bool) -> Result<()> {
+    let (attributes, count) = (&job.attributes, job.attributes.after.len());
+    let private = job.lane.as_ref().filter(|lane| count > 0 && !is_awaited && lane.as_str().starts_with(LANE_PREFIX));
+    if let Some(parent) = &attributes.parent {
+        Err(Error::invalid("parent", parent.as_str(), "is set only by a spawn"))
+    } else if count > MAX_DEPENDENCIES {
+        let why = format!("jobs are more than the {MAX_DEPENDENCIES} allowed; spawn them as children instead");
+        Err(Error::invalid("after", &count.to_string(), why))
+    } else if attributes.always && count == 0 {
+        Err(Error::invalid("always", "true", "requires after"))
+    } else if attributes.replaces() && (count > 0 || is_awaited) {
+        Err(Error::invalid("onDuplicate", "replace", "cannot be used with after, or for an awaited child"))
+    } else if let Some(lane) = private {
+        Err(Error::invalid("lane", lane.as_str(), "belongs to the children of a job, so it cannot be used with after"))
+    } else {
+        Ok(())
+    }
+}

@@ -1,0 +1,151 @@
+//! What the end of a job means for the jobs that are linked to it.
+//!
+//! A job that ends changes no other job. It leaves notices, and each notified job's own queue then decides from the current
+//! states. A notice that is repeated or comes late therefore does no harm.
+
+use super::Rules;
+use crate::explain::{Cause, CauseCode};
+use crate::history::EventKind;
+use crate::job::Facts;
+use crate::policy::MAX_DUE;
+use crate::transition::Event;
+use crate::workflow::{DEPENDENCY_FAILED, LinkStatus, PARENT_CANCELLED};
+use crate::{Identity, JobId, JobState, Result, Rows, State};
+
+/// How many hops a cancellation takes in one transaction.
+const MAX_ROUNDS: usize = 100;
+/// How many jobs an explanation names.
+const MAX_NAMED: usize = 10;
+
+enum Verdict {
+    /// With the exception's code, and the cause.
+    Cancel(&'static str, String),
+    /// Its dependencies no longer keep it from starting.
+    Release,
+    /// Its children have finished.
+    Wake,
+}
+
+impl<R: Rows> Rules<'_, R> {
+    /// Acts on the queue's notices, and adds the jobs that change to `changed`. Returns whether more may remain.
+    pub(super) fn follow(&mut self, changed: &mut Vec<u64>) -> Result<bool> {
+        let mut budget = if self.rows.claims_in_rounds() { MAX_DUE } else { usize::MAX };
+        for _ in 0..MAX_ROUNDS {
+            let Some(links) = self.rows.links() else { return Ok(false) };
+            let (notified, before) = (links.take_notices(budget)?, changed.len());
+            budget = budget.saturating_sub(notified.len());
+            // All are judged before any changes, as in one SQL statement.
+            let mut verdicts = Vec::new();
+            for row in notified {
+                let job = self.rows.standing(row)?;
+                verdicts.extend(self.verdict(row, &job)?.map(|verdict| (row, verdict)));
+            }
+            for (row, verdict) in verdicts {
+                let mut job = self.rows.standing(row)?;
+                self.carry_out(row, &mut job, verdict)?;
+                changed.push(row);
+            }
+            if budget == 0 || changed.len() == before {
+                return Ok(budget == 0);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether [`Rules::follow`] would change a job, for a store that keeps no notices.
+    pub(crate) fn is_notified(&mut self) -> Result<bool> {
+        for row in self.links()?.take_notices(usize::MAX)? {
+            let job = self.rows.standing(row)?;
+            if self.verdict(row, &job)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn verdict(&mut self, row: u64, job: &JobState) -> Result<Option<Verdict>> {
+        if job.state.is_final() || job.cancel_requested {
+            return Ok(None);
+        }
+        let (identity, detail) = (self.rows.outline(row)?, self.rows.detail(row)?);
+        if let Some((code, cause)) = self.obstacle(row, &identity, detail.awaits_dependencies())? {
+            return Ok(Some(Verdict::Cancel(code, cause)));
+        }
+        let verdict = if detail.awaits_dependencies() { Verdict::Release } else { Verdict::Wake };
+        Ok(self.awaited(row, job, 1)?.filter(|(_, jobs)| jobs.is_empty()).map(|_| verdict))
+    }
+
+    /// Why the job must not run: an exception code and the cause.
+    pub(super) fn obstacle(
+        &mut self,
+        row: u64,
+        job: &Identity,
+        needs_dependencies: bool,
+    ) -> Result<Option<(&'static str, String)>> {
+        if job.awaiting_parent().is_some()
+            && let Some(parent) = self.links()?.cancelled_parent(row)?
+        {
+            return Ok(Some((PARENT_CANCELLED, format!("its parent {parent} was cancelled"))));
+        }
+        if !needs_dependencies || job.attributes().always {
+            return Ok(None);
+        }
+        Ok(self.links()?.dependencies(row)?.into_iter().find_map(|(id, status)| {
+            let what = match status {
+                LinkStatus::Unfinished | LinkStatus::Succeeded => return None,
+                LinkStatus::Failed => "failed",
+                LinkStatus::Cancelled => "was cancelled",
+                LinkStatus::Missing => "no longer exists",
+            };
+            Some((DEPENDENCY_FAILED, format!("its dependency {id} {what}")))
+        }))
+    }
+
+    /// If the job waits for others: which kind, and the first ones that are unfinished.
+    fn awaited(&mut self, row: u64, job: &JobState, limit: usize) -> Result<Option<(CauseCode, Vec<JobId>)>> {
+        if !job.has_detail {
+            return Ok(None);
+        }
+        let detail = self.rows.detail(row)?;
+        if detail.awaits_dependencies() {
+            let all = self.links()?.dependencies(row)?.into_iter();
+            let unfinished = all.filter(|(_, status)| *status == LinkStatus::Unfinished).map(|(id, _)| id);
+            Ok(Some((CauseCode::WaitingForDependencies, unfinished.take(limit).collect())))
+        } else if detail.awaits_children() && job.state == State::Waiting {
+            Ok(Some((CauseCode::WaitingForChildren, self.links()?.unfinished_children(row, limit)?)))
+        } else {
+            Ok(None)
+        }
+    }
+
+    fn carry_out(&mut self, row: u64, job: &mut JobState, verdict: Verdict) -> Result<()> {
+        let facts = Facts::at(self.now);
+        let event = match verdict {
+            Verdict::Cancel(..) if job.state.is_held() => {
+                self.note(row, EventKind::CancelRequested, |entry| entry.fence = Some(job.fence))?;
+                return self.advance(row, job, Event::RequestCancel, &facts);
+            }
+            Verdict::Cancel(code, cause) => {
+                self.note(row, EventKind::Cancelled, |_| {})?;
+                return self.end_with(row, job, Event::Cancel, code, format!("cancelled: {cause}"));
+            }
+            Verdict::Release => self.promotion(job),
+            Verdict::Wake => Event::SignalAwaited,
+        };
+        self.change_detail(row, job, |detail| detail.wait = None)?;
+        if job.state == State::Blocked { self.rows.save(row, job) } else { self.advance(row, job, event, &facts) }
+    }
+
+    /// The cause of a job that waits for others.
+    pub(super) fn awaiting_cause(&mut self, row: u64, job: &JobState) -> Result<Option<Cause>> {
+        let Some((code, blockers)) = self.awaited(row, job, MAX_NAMED)? else { return Ok(None) };
+        let whom = if code == CauseCode::WaitingForChildren { "children" } else { "dependencies" };
+        let message = match (self.verdict(row, job)?, blockers.as_slice()) {
+            (Some(Verdict::Cancel(_, cause)), _) => format!("{cause}; the next claim in its queue cancels it"),
+            (_, []) => format!("its {whom} have finished; the next claim in its queue ends the wait"),
+            (_, [only]) => format!("it is waiting for the last of its {whom}, {only}"),
+            (_, [first, ..]) => format!("it is waiting for its {whom}, starting with {first}"),
+        };
+        Ok(Some(Cause { blockers, ..Cause::new(code, message) }))
+    }
+}

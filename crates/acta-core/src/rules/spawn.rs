@@ -1,0 +1,80 @@
+//! Adding the children of a claimed job. A store runs the three parts in one transaction: the first and the last in the
+//! parent's queue, and the second in that of the children.
+
+use std::borrow::Cow;
+
+use super::Rules;
+use crate::policy::MAX_PER_CALL;
+use crate::store::JobSpec;
+use crate::workflow::{LANE_PREFIX, MAX_CHILDREN, MAX_DEPTH, Spawn, Spawned};
+use crate::{Error, Format, JobId, Json, Label, Result, Rows};
+
+/// What new children inherit.
+#[derive(Clone, Debug)]
+pub struct Lineage {
+    parent: JobId,
+    /// `None` for detached children.
+    depth: Option<u32>,
+    earlier: u64,
+}
+
+impl Lineage {
+    pub(super) fn awaiting_parent(&self) -> Option<&JobId> {
+        self.depth.and(Some(&self.parent))
+    }
+}
+
+#[doc(hidden)]
+impl<R: Rows> Rules<'_, R> {
+    /// Checks the parent's claim and limits. For a repeat, the inner error is the saved result.
+    pub fn begin_spawn(&mut self, spawn: &Spawn) -> Result<Result<Lineage, Spawned>> {
+        spawn.check()?;
+        self.rows.format()?.require("a workflow", Format::WORKFLOWS)?;
+        let (row, _) = self.held(&spawn.id, &spawn.claimant)?;
+        let (steps, saved) = self.links()?.step(row, &spawn.step_name())?;
+        if let Some(saved) = saved {
+            return Spawned::from_step(&saved).map(Err);
+        }
+        super::check_size("number of steps", steps + 1, MAX_PER_CALL)?;
+        let depth = (!spawn.detached).then_some(self.rows.outline(row)?.attributes().depth.unwrap_or(0) + 1);
+        let earlier = self.links()?.child_count(row)?;
+        if depth > Some(MAX_DEPTH) {
+            let why = format!("is more than the {MAX_DEPTH} allowed; spawn the jobs detached");
+            return Err(Error::invalid("depth", &(MAX_DEPTH + 1).to_string(), why));
+        }
+        let total = earlier + spawn.children.jobs.len() as u64;
+        if depth.is_some() && total > MAX_CHILDREN {
+            let why = format!("is more than the {MAX_CHILDREN} allowed; let children spawn the rest");
+            return Err(Error::invalid("number of children", &total.to_string(), why));
+        }
+        Ok(Ok(Lineage { parent: JobId::trusted(spawn.id.as_str()), depth, earlier }))
+    }
+
+    /// Adds the children.
+    pub fn add_children(&mut self, jobs: &[JobSpec], lineage: &Lineage) -> Result<Spawned> {
+        self.check_all(jobs.iter().enumerate(), Some(lineage))?;
+        let policy = self.policy()?;
+        let adopt = |(index, job)| self.adopt(policy.complete(job), lineage).map_err(|error| error.at(index));
+        let children = jobs.iter().enumerate().map(adopt).collect::<Result<Vec<_>>>()?;
+        let added = self.enqueue_all(children.iter().map(Cow::Borrowed))?;
+        Ok(Spawned::new(added, lineage.depth.is_none(), lineage.earlier))
+    }
+
+    /// An awaited child's lane is private to its parent, so that it cannot be behind a job that waits for the parent.
+    fn adopt(&mut self, job: Cow<'_, JobSpec>, lineage: &Lineage) -> Result<JobSpec> {
+        let mut job = job.into_owned();
+        (job.attributes.parent, job.attributes.depth) = (Some(lineage.parent.clone()), lineage.depth);
+        if let Some(parent) = lineage.awaiting_parent() {
+            let lane = job.lane.take().or(self.definition_of(&job)?.and_then(|definition| definition.lane));
+            job.lane = lane.map(|lane| Label::new("lane", &format!("{LANE_PREFIX}{parent}:{lane}"))).transpose()?;
+        }
+        Ok(job)
+    }
+
+    /// Saves the result as the parent's step.
+    pub fn end_spawn(&mut self, spawn: &Spawn, spawned: &Spawned) -> Result<()> {
+        let ((row, _), name) = (self.find(&spawn.id)?, spawn.step_name());
+        self.rows.save_step(row, &name, &Json::trusted(serde_json::to_string(spawned).unwrap_or_default()))?;
+        self.links()?.index(row..=row, Some(&name))
+    }
+}

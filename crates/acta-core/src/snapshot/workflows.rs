@@ -1,0 +1,192 @@
+//! Workflows for stores that load whole queues. An operation that follows links reads the other queues too.
+
+use std::collections::HashMap;
+
+use super::{SnapshotBackend, SnapshotStore};
+use crate::memory::{Contents, Edges};
+use crate::store::{Found, Record};
+use crate::workflow::{ChildCounts, LinkPage, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
+use crate::{Error, JobId, Json, MemoryQueue, Namespace, Result, Rules, Timestamp};
+
+/// The kind of the record that lets a repeat finish a spawn which a crash has interrupted.
+const INTENT: &str = "spawn";
+
+impl<K: SnapshotBackend> SnapshotStore<K> {
+    /// Tells a loaded queue about the others, if the operation needs that or the queue has unfinished linked jobs.
+    pub(super) fn introduce(&mut self, loaded: &mut MemoryQueue, is_needed: bool) -> Result<()> {
+        if !is_needed && loaded.linked_rows().next().is_none() {
+            return Ok(());
+        }
+        let own = loaded.contents().queue.namespace.clone();
+        for namespace in self.keeper.namespaces()?.into_iter().filter(|namespace| *namespace != own) {
+            match self.keeper.load(&namespace) {
+                Ok(None) => {}
+                Ok(Some(other)) => {
+                    loaded.meet(Some(&other));
+                    self.keeper.put_back(other);
+                }
+                Err(error @ Error::Unavailable { .. }) => return Err(error),
+                Err(_) => loaded.meet(None),
+            }
+        }
+        // Loading a file that was edited may have numbered its jobs.
+        loaded.common_mut().last_number = self.keeper.common()?.last_number;
+        Ok(())
+    }
+
+    /// Like `on` or, with `creates`, `on_new`, for an operation that may follow links.
+    pub(super) fn on_linked<T>(
+        &mut self,
+        namespace: &Namespace,
+        (creates, needs_others): (bool, bool),
+        operation: impl FnOnce(&mut Rules<'_, MemoryQueue>) -> Result<T>,
+    ) -> Result<T> {
+        let (mut loaded, is_new) = if creates { self.find_or_new(namespace)? } else { (self.load(namespace)?, false) };
+        self.introduce(&mut loaded, needs_others)?;
+        self.run(loaded, is_new, operation)
+    }
+
+    /// Two queues cannot be saved together. The result is therefore recorded first, then the children are saved, and last
+    /// the parent's step. A repeat that finds the record and the children only saves the step.
+    pub(super) fn spawn(&mut self, spawn: &Spawn) -> Result<Spawned> {
+        let key = format!("{} {}", spawn.id, spawn.step);
+        let spawned = match self.on(&spawn.namespace, |rules| rules.begin_spawn(spawn))? {
+            Err(saved) => saved,
+            Ok(lineage) if spawn.namespace == spawn.children.namespace => {
+                return self.on_linked(&spawn.namespace, (false, true), |rules| {
+                    let spawned = rules.add_children(&spawn.children.jobs, &lineage)?;
+                    rules.end_spawn(spawn, &spawned).map(|()| spawned)
+                });
+            }
+            Ok(lineage) => {
+                let (mut children, is_new) = self.find_or_new(&spawn.children.namespace)?;
+                let intent = self.record(INTENT, &key)?.map(|record| record.decode::<Spawned>()).transpose()?;
+                let is_saved = |intent: &Spawned| intent.created().any(|id| children.job(id).is_some());
+                let spawned = if let Some(intent) = intent.filter(is_saved) {
+                    intent
+                } else {
+                    self.introduce(&mut children, true)?;
+                    let before = children.common().clone();
+                    let spawned = Rules::new(&mut children, self.clock.now(), self.random.as_mut())
+                        .add_children(&spawn.children.jobs, &lineage)?;
+                    children.common_mut().put_record(Record::new(INTENT, &key, &spawned)?);
+                    self.save(children, &before, is_new)?;
+                    spawned
+                };
+                self.on(&spawn.namespace, |rules| rules.end_spawn(spawn, &spawned))?;
+                spawned
+            }
+        };
+        if let Some(intent) = self.record(INTENT, &key)? {
+            self.swap_record(Some(&intent.value), intent.clone().expiring(Timestamp::MIN))?;
+        }
+        Ok(spawned)
+    }
+
+    /// Runs `read` on all queues. It fails if a job that it needs may be in one that cannot be read.
+    fn read_all<T>(&mut self, id: &JobId, read: impl FnOnce(&Graph<'_>) -> T) -> Result<T> {
+        let namespaces = self.keeper.namespaces()?;
+        let (mut queues, mut unreadable) = (Vec::new(), None);
+        for namespace in &namespaces {
+            match self.keeper.load(namespace) {
+                Ok(loaded) => queues.extend(loaded),
+                Err(error) => unreadable = Some(error),
+            }
+        }
+        let graph = Graph::of(&queues);
+        let mut awaited =
+            [&graph.edges.children, &graph.edges.dependencies].into_iter().filter_map(|of| of.get(id)).flatten();
+        let result = match unreadable {
+            Some(error) if !graph.jobs.contains_key(id) || awaited.any(|id| !graph.jobs.contains_key(id)) => Err(error),
+            _ if graph.jobs.contains_key(id) => Ok(read(&graph)),
+            _ => Err(Error::not_found("job", id.as_str())),
+        };
+        for queue in queues {
+            self.keeper.put_back(queue);
+        }
+        result
+    }
+
+    pub(super) fn links(&mut self, query: &LinkQuery) -> Result<LinkPage> {
+        self.read_all(&query.id, |graph| {
+            let mut page = LinkPage::default();
+            for (position, id) in graph.related(&query.id, query.relation, query.first) {
+                let status = graph.status(id);
+                if position <= query.after || query.status.is_some_and(|wanted| wanted != status) {
+                    continue;
+                }
+                let mut found =
+                    graph.jobs.get(id).map(|&(queue, job)| Found { namespace: queue.clone(), job: job.clone() });
+                if let Some(Found { job, .. }) = found.as_mut().filter(|_| query.without_payloads) {
+                    (job.identity.payload, job.detail.output) = (Json::null(), None);
+                }
+                let has_any = graph.edges.dependents.contains_key(id) || graph.edges.children.contains_key(id);
+                if page.push(query, (position, id.clone(), status, has_any && found.is_some()), found) {
+                    break;
+                }
+            }
+            page
+        })
+    }
+
+    pub(super) fn child_counts(&mut self, id: &JobId, first: Option<u64>) -> Result<ChildCounts> {
+        self.read_all(id, |graph| {
+            graph
+                .related(id, Relation::Children, first)
+                .into_iter()
+                .map(|(_, child)| (graph.status(child), 1))
+                .collect()
+        })
+    }
+
+    pub(super) fn notified_queues(&mut self) -> Result<Vec<Namespace>> {
+        let mut notified = Vec::new();
+        for namespace in self.keeper.namespaces()? {
+            // Other calls report a queue that cannot be read.
+            let Ok(Some(mut loaded)) = self.find(&namespace) else { continue };
+            self.introduce(&mut loaded, false)?;
+            #[expect(
+                clippy::redundant_closure_for_method_calls,
+                reason = "the method is not general enough in its lifetimes"
+            )]
+            notified.extend(self.look(loaded, |rules| rules.is_notified())?.then_some(namespace));
+        }
+        Ok(notified)
+    }
+}
+
+/// All jobs and their links.
+struct Graph<'q> {
+    edges: Edges,
+    jobs: HashMap<&'q JobId, (&'q Namespace, &'q crate::Job)>,
+}
+
+impl<'q> Graph<'q> {
+    fn of(queues: &'q [Contents]) -> Self {
+        let mut graph = Self { edges: Edges::default(), jobs: HashMap::new() };
+        for queue in queues {
+            graph.edges.add(queue);
+            graph.jobs.extend(queue.jobs.values().map(|job| (&job.identity.id, (&queue.queue.namespace, job))));
+        }
+        graph
+    }
+
+    fn status(&self, id: &JobId) -> LinkStatus {
+        self.jobs.get(id).map_or(LinkStatus::Missing, |(_, job)| LinkStatus::of(job.standing.state))
+    }
+
+    /// The related jobs by position. That of a dependent is its row.
+    fn related(&self, id: &JobId, relation: Relation, first: Option<u64>) -> Vec<(u64, &JobId)> {
+        let lists = match relation {
+            Relation::Dependencies => &self.edges.dependencies,
+            Relation::Children => &self.edges.children,
+            Relation::Dependents => &self.edges.dependents,
+        };
+        let listed = lists.get(id).into_iter().flatten();
+        if relation != Relation::Dependents {
+            return (1..=first.unwrap_or(u64::MAX)).zip(listed).collect();
+        }
+        let rows = listed.filter_map(|id| Some((self.jobs.get(id)?.1.row, id)));
+        rows.collect::<std::collections::BTreeMap<_, _>>().into_iter().collect()
+    }
+}

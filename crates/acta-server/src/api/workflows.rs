@@ -1,0 +1,198 @@
+//! Spawning children, reading related jobs, and retrying a workflow.
+
+use std::collections::BTreeSet;
+
+use acta::internal::grants::{Right, Scope};
+use acta::ops::{ChildCounts, Graph, JobResult, JobSpec, JobView, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
+use acta_core::store::JobBatch;
+use acta_core::workflow::MAX_SPAWNED;
+use acta_core::{Label, Namespace};
+use acta_ops::items::NewItem;
+use axum::Json;
+use axum::extract::State;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::jobs::Paging;
+use super::robots::ItemResult;
+use super::route::{Route, route};
+use super::{OPERATOR, WithReason};
+use crate::app::{App, AppState};
+use crate::auth::{Access, Caller, claimant};
+use crate::extract::{Body, Job, Params};
+use crate::problem::{Problem, Reply};
+
+pub(super) fn routes() -> Vec<Route> {
+    let listing = |route: Route| route.query::<Selection>().query::<Paging>().returns::<ResultPage>();
+    vec![
+        route(
+            "POST /jobs/{id}/children",
+            Access::Queue(Right::Consume),
+            spawn,
+            "Add children of a claimed job, once for each step",
+        )
+        .body::<SpawnRequest>()
+        .returns::<Spawned>(),
+        listing(route(
+            "GET /jobs/{id}/children",
+            Access::ReadOwn,
+            children,
+            "List the children that a job awaits, in order",
+        )),
+        route("GET /jobs/{id}/children/counts", Access::ReadOwn, counts, "Count a job's children by status")
+            .query::<First>()
+            .returns::<ChildCounts>(),
+        listing(route(
+            "GET /jobs/{id}/dependencies",
+            Access::ReadOwn,
+            dependencies,
+            "List the jobs that a job runs after",
+        )),
+        route("GET /jobs/{id}/graph", Access::READ, graph, "Get the workflow around a job").returns::<Graph>(),
+        route(
+            "POST /jobs/{id}/retry",
+            OPERATOR,
+            retry,
+            "Restart the failed jobs of a workflow, and those that they cancelled",
+        )
+        .body::<WithReason>()
+        .returns::<Retried>(),
+    ]
+}
+
+/// A job can read its dependencies' outputs. A token that could run the job must therefore be allowed to read them too.
+pub(super) async fn check_dependencies(
+    app: &App,
+    caller: &Caller,
+    queue: &Namespace,
+    jobs: &[JobSpec],
+) -> Result<(), Problem> {
+    if caller.may(Right::Read, Scope::AllQueues) {
+        return Ok(());
+    }
+    let (mut references, mut ids) = (BTreeSet::new(), BTreeSet::new());
+    for job in jobs {
+        ids.extend(job.attributes.after.iter().filter(|id| !references.contains(id.as_str())));
+        references.extend(job.attributes.reference.as_ref().map(acta_core::Name::as_str));
+    }
+    for id in ids {
+        let of = app.ledger.jobs().outline(id).await;
+        // The ledger refuses an unknown id, and says which item has it.
+        let of = match of {
+            Err(error) if error.is_not_found() => continue,
+            of => of?,
+        };
+        if caller.may(Right::Consume, Scope::Queue(queue)) || !caller.may(Right::Add, Scope::Queue(&of.namespace)) {
+            caller.require(Right::Read, Scope::Queue(&of.namespace))?;
+        }
+    }
+    Ok(())
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct SpawnRequest {
+    robot: Label,
+    fence: u64,
+    /// A name that is unique among the job's spawns. Repeating it adds nothing, and gives the first result.
+    step: String,
+    /// The children's queue, such as `transactions/invoices`, on which the token needs the right to add. The parent's by default.
+    queue: Option<String>,
+    /// The children are not awaited, not cancelled with the parent, and keep their own lanes.
+    #[serde(default)]
+    detached: bool,
+    #[serde(deserialize_with = "crate::extract::at_most::<MAX_SPAWNED, _, _>")]
+    items: Vec<NewItem>,
+}
+
+async fn spawn(
+    State(app): AppState,
+    caller: Caller,
+    Job(found): Job,
+    Body(body): Body<SpawnRequest>,
+) -> Reply<Spawned> {
+    let queue = body.queue.map_or_else(|| Ok(found.namespace.clone()), |queue| queue.parse())?;
+    caller.require(Right::Add, Scope::Queue(&queue))?;
+    let job = |(index, item): (_, NewItem)| item.into_job(app.now()).map_err(|error| error.at(index));
+    let jobs: Vec<_> = body.items.into_iter().enumerate().map(job).collect::<Result<_, _>>()?;
+    // The ledger lets awaited children depend only on each other.
+    if body.detached {
+        check_dependencies(&app, &caller, &queue, &jobs).await?;
+    }
+    let claimant = claimant(&caller.robot(body.robot)?, body.fence);
+    let mut spawn =
+        Spawn::new(found.namespace.clone(), found.id().clone(), claimant, &body.step, JobBatch::new(queue, jobs));
+    spawn.detached = body.detached;
+    Ok(Json(app.ledger.queue_at(&found.namespace).claims().spawn(spawn).await?))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct First {
+    /// Only this many of the first children, such as the `children` of a spawn's result.
+    first: Option<u64>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Selection {
+    /// Only jobs with this status.
+    status: Option<LinkStatus>,
+    /// Only among this many of the first ones.
+    first: Option<u64>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ResultPage {
+    /// A job in a queue that the token may not read has only its id and status, unless the token holds the claim.
+    items: Vec<JobResult>,
+    /// Null on the last page.
+    next: Option<String>,
+}
+
+async fn page(app: &App, caller: &Caller, of: &JobView, relation: Relation, mut params: Params) -> Reply<ResultPage> {
+    let (paging, Selection { status, first }) = (Paging::take(&mut params)?, params.parse()?);
+    let after = paging.cursor.as_deref().map_or(Ok(0), str::parse);
+    let after = after.map_err(|_| Problem::invalid("cursor", "use the `next` of the previous page"))?;
+    let query =
+        LinkQuery::new(of.id().clone(), relation).status(status).first(first).after(after).limit(paging.limit()?);
+    let (results, next) = app.ledger.jobs().related_page(query).await?;
+    let is_running_it = of.state().is_held() && caller.has_claimed(of);
+    let shown = |job: JobResult| {
+        if is_running_it || job.queue.iter().all(|queue| caller.sees(queue)) { job } else { job.concealed() }
+    };
+    Ok(Json(ResultPage { items: results.into_iter().map(shown).collect(), next: next.map(|next| next.to_string()) }))
+}
+
+async fn children(State(app): AppState, caller: Caller, Job(found): Job, params: Params) -> Reply<ResultPage> {
+    page(&app, &caller, &found, Relation::Children, params).await
+}
+
+async fn dependencies(State(app): AppState, caller: Caller, Job(found): Job, params: Params) -> Reply<ResultPage> {
+    page(&app, &caller, &found, Relation::Dependencies, params).await
+}
+
+async fn counts(State(app): AppState, Job(found): Job, params: Params) -> Reply<ChildCounts> {
+    Ok(Json(app.ledger.jobs().child_counts(found.id(), params.parse::<First>()?.first).await?))
+}
+
+async fn graph(State(app): AppState, caller: Caller, Job(found): Job) -> Reply<Graph> {
+    Ok(Json(app.ledger.jobs().graph(found.id(), |queue| caller.sees(queue)).await?))
+}
+
+#[derive(Serialize, ToSchema)]
+struct Retried {
+    /// How many jobs were restarted.
+    changed: usize,
+    /// How many could not be.
+    refused: usize,
+    /// The first 100 of those.
+    refusals: Vec<ItemResult>,
+}
+
+async fn retry(State(app): AppState, caller: Caller, Job(found): Job, Body(body): Body<WithReason>) -> Reply<Retried> {
+    let jobs = caller.acting(&app, body.reason.as_deref())?.jobs();
+    let done = jobs.retry_within(found.id(), |queue| caller.may(Right::Operate, Scope::Queue(queue))).await?;
+    let refusals = done.refusals.into_iter().map(|(id, error)| ItemResult::of(&id, Err(error))).collect();
+    Ok(Json(Retried { changed: done.changed, refused: done.refused, refusals }))
+}

@@ -1,0 +1,128 @@
+//! The drawing of a workflow on a job's page: dependencies and parents on the left, and what follows them on the right.
+
+use std::collections::HashMap;
+
+use acta::ops::{ChildCounts, Graph, GraphNode};
+use acta_core::{JobId, State};
+
+use super::format::job_title;
+
+pub(super) const WIDTH: u64 = 184;
+const HEIGHT: u64 = 52;
+/// The height that the counts of a parent's children add.
+const BAR_HEIGHT: u64 = 34;
+const GAP: (u64, u64) = (48, 12);
+const MARGIN: u64 = 4;
+const BAR_WIDTH: u64 = WIDTH - 24;
+/// How many characters fit on a line.
+const MAX_CHARS: usize = 22;
+
+pub(super) struct Drawing {
+    pub(super) width: u64,
+    pub(super) height: u64,
+    pub(super) boxes: Vec<JobBox>,
+    /// Each path, and whether it leads to a child.
+    pub(super) lines: Vec<(String, bool)>,
+    pub(super) is_truncated: bool,
+    /// Whether a retry could restart something.
+    pub(super) has_failures: bool,
+}
+
+pub(super) struct JobBox {
+    pub(super) node: GraphNode,
+    pub(super) x: u64,
+    pub(super) y: u64,
+    pub(super) height: u64,
+    /// What it runs after, in words.
+    pub(super) origins: String,
+}
+
+impl Drawing {
+    /// `None` for a job that is in no workflow.
+    pub(super) fn new(Graph { nodes, edges, truncated, .. }: Graph, focus: &JobId) -> Option<Self> {
+        if edges.is_empty() && nodes.iter().all(|node| node.children.is_none()) {
+            return None;
+        }
+        let is_failure = |node: &GraphNode| {
+            node.state == Some(State::Failed)
+                || node.children.is_some_and(|children| children.failed > 0)
+                || (node.state == Some(State::Cancelled) && node.id == *focus)
+        };
+        let has_failures = nodes.iter().any(is_failure);
+        let (mut boxes, mut bottoms) = (Vec::<JobBox>::new(), HashMap::<u64, u64>::new());
+        // Every edge leads to a later node, so a node's predecessors are already placed.
+        for node in nodes {
+            let before = edges.iter().filter(|edge| edge.to == node.id);
+            let before: Vec<_> = before
+                .filter_map(|edge| Some((boxes.iter().find(|of| of.node.id == edge.from)?, edge.child)))
+                .collect();
+            let x = before.iter().map(|(of, _)| of.x + WIDTH + GAP.0).max().unwrap_or(MARGIN);
+            let bottom = bottoms.entry(x).or_insert(MARGIN);
+            let y = before.iter().map(|(of, _)| of.y).min().unwrap_or(0).max(*bottom);
+            let height = HEIGHT + if node.children.is_some() { BAR_HEIGHT } else { 0 };
+            *bottom = y + height + GAP.1;
+            let words = |(of, is_child): &(&JobBox, bool)| {
+                format!(", {} {}", if *is_child { "child of" } else { "after" }, of.title())
+            };
+            let origins = before.iter().map(words).collect();
+            boxes.push(JobBox { node, x, y, height, origins });
+        }
+        let find = |id: &JobId| boxes.iter().find(|of| of.node.id == *id);
+        let line = |from: &JobBox, to: &JobBox| {
+            let (start, y, end, to_y) = (from.x + WIDTH, from.y + HEIGHT / 2, to.x, to.y + HEIGHT / 2);
+            let bend = end.saturating_sub(GAP.0);
+            format!("M{start} {y}H{bend}C{0} {y} {0} {to_y} {end} {to_y}", bend + GAP.0 / 2)
+        };
+        let lines =
+            edges.iter().filter_map(|edge| Some((line(find(&edge.from)?, find(&edge.to)?), edge.child))).collect();
+        let width = boxes.iter().map(|of| of.x + WIDTH + MARGIN).max()?;
+        let height = boxes.iter().map(|of| of.y + of.height + MARGIN).max()?;
+        Some(Self { width, height, boxes, lines, is_truncated: truncated, has_failures })
+    }
+}
+
+impl JobBox {
+    pub(super) fn title(&self) -> String {
+        let GraphNode { id, name, label, .. } = &self.node;
+        label.clone().or_else(|| name.as_ref().map(ToString::to_string)).unwrap_or_else(|| job_title(id, None))
+    }
+
+    pub(super) fn state(&self) -> &'static str {
+        self.node.state.map_or("not available", State::word)
+    }
+
+    pub(super) fn tone(&self) -> &'static str {
+        self.node.state.map_or("neutral", State::word)
+    }
+
+    /// The name of its queue, as far as it fits beside the state.
+    pub(super) fn queue(&self) -> String {
+        let name =
+            self.node.queue.as_ref().map(|queue| clipped(queue.name().as_str(), MAX_CHARS + 1 - self.state().len()));
+        name.map(|name| format!(" · {name}")).unwrap_or_default()
+    }
+
+    pub(super) fn short_title(&self) -> String {
+        clipped(&self.title(), MAX_CHARS)
+    }
+
+    /// The parts of the progress bar: each with its tone, start and width. Even one failure among many is visible.
+    pub(super) fn segments(counts: &ChildCounts) -> Vec<(&'static str, u64, u64)> {
+        let parts = [
+            ("failed", counts.failed),
+            ("cancelled", counts.cancelled + counts.missing),
+            ("succeeded", counts.succeeded),
+        ];
+        let (mut start, mut done) = (0, 0);
+        let segment = |(tone, count): (&'static str, u64)| {
+            done += count;
+            let end = (done * BAR_WIDTH / counts.total()).max(start + 3).min(BAR_WIDTH);
+            (tone, start, end - std::mem::replace(&mut start, end))
+        };
+        parts.into_iter().filter(|(_, count)| *count > 0).map(segment).collect()
+    }
+}
+
+fn clipped(text: &str, most: usize) -> String {
+    if text.chars().count() <= most { text.into() } else { text.chars().take(most - 1).chain(['…']).collect() }
+}

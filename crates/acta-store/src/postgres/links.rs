@@ -1,0 +1,190 @@
+//! Spawns, and the index of dependencies and children. `sql/functions/links.sql` acts on the notices.
+
+use std::ops::RangeInclusive;
+
+use acta_core::internal::links::{Links, Peer};
+use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
+use acta_core::{Error, JobId, Json, Label, Namespace, Result, Timestamp};
+use tokio_postgres::Row;
+
+use super::PostgresStore;
+use super::claimants::refusal;
+use super::codec::{self, get};
+use super::enqueue::Columns;
+use super::list::Indexes;
+use super::query::locate;
+use super::rows::{PgRows, most};
+use super::session::{Session, params, statement};
+use crate::links;
+
+impl PostgresStore {
+    pub(super) async fn spawn_children(&self, spawn: Spawn) -> Result<Spawned> {
+        if let Err(error) = spawn.check() {
+            return self.refuse(&spawn.namespace, error).await;
+        }
+        let (mut randoms, queue, now) = (self.randoms().await, spawn.children.namespace.clone(), self.given_now());
+        let stems = self.stems(&mut randoms, &queue, spawn.children.jobs.len());
+        let (spawned, is_new) = self.write(move |session| add_children(session, &spawn, stems.clone(), now)).await?;
+        if is_new {
+            randoms.take(spawned.created().count());
+            self.wake(&queue).await;
+        }
+        Ok(spawned)
+    }
+
+    pub(super) async fn link_page(&self, query: LinkQuery) -> Result<LinkPage> {
+        self.read_in_order(move |session| {
+            let ((_, job), (after, last, status, limit)) = (locate(session, &query.id)?, links::bounds(&query));
+            let rows = if query.relation == Relation::Dependents {
+                session
+                    .all(statement!("dependents"), params![job => INT8, after => INT8, status => INT2, limit => INT8])?
+            } else {
+                let is_child = query.relation == Relation::Children;
+                let params =
+                    params![job => INT8, after => INT8, last => INT8, status => INT2, limit => INT8, is_child => BOOL];
+                session.all(statement!("awaited_jobs"), params)?
+            };
+            let read = |row| Ok((get(row, 0)?, get(row, 1)?, get(row, 2)?, get(row, 3)?, get(row, 4)?));
+            links::page(&mut Indexes(session), &query, rows.iter().map(read).collect::<Result<_>>()?)
+        })
+        .await
+    }
+
+    pub(super) async fn count_children(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
+        self.read_rows(move |session| {
+            let ((_, job), last) = (locate(session, &id)?, links::last_position(first));
+            let rows = session.all(statement!("child_counts"), params![job => INT8, last => INT8])?;
+            rows.iter().map(|row| Ok((LinkStatus::from_code(get(row, 0)?), codec::number(row, 1)?))).collect()
+        })
+        .await
+    }
+
+    pub(super) async fn list_notified_queues(&self) -> Result<Vec<Namespace>> {
+        let rows = self.db.all(None, statement!("notified_queues"), &[]).await?;
+        rows.iter()
+            .map(|row| get::<&str>(row, 0)?.parse().map_err(|error| self.db.unreadable("namespaces", error)))
+            .collect()
+    }
+}
+
+/// Also returns whether the spawn is a new one.
+fn add_children(session: &Session, spawn: &Spawn, stems: Vec<String>, now: Option<i64>) -> Result<(Spawned, bool)> {
+    let Spawn { id, claimant, children, detached, .. } = spawn;
+    let parent = |locks: bool| {
+        let (fence, robot) = (claimant.fence.map(u64::cast_signed), claimant.robot.as_ref().map(Label::as_str));
+        let params = params![spawn.namespace.to_string() => TEXT, id.as_str() => TEXT, fence => INT8, robot => TEXT, locks => BOOL];
+        let row = session.one(statement!("parent_claim"), params)?;
+        match get(&row, 0)? {
+            Some(fault) => Err(refusal(fault, id, claimant, get(&row, 1)?, get(&row, 2)?, get(&row, 3)?)),
+            None => get::<i64>(&row, 4),
+        }
+    };
+    let decode = |text: &str| Spawned::from_step(&Json::trusted(text));
+    let (job, step, count) =
+        (parent(false)?, spawn.step_name(), i32::try_from(children.jobs.len()).unwrap_or(i32::MAX));
+    let begun =
+        session.one(statement!("begin_spawn"), params![job => INT8, step => TEXT, count => INT4, *detached => BOOL])?;
+    if let Some(saved) = get(&begun, 0)? {
+        return Ok((decode(saved)?, false));
+    }
+    let (columns, lineage) = (Columns::of(children, stems, now), get::<&str>(&begun, 1)?);
+    let params = [&columns.params(), params![lineage => TEXT].as_slice()].concat();
+    let added = session.all_in(Some(children.namespace.family()), statement!("add_children"), &params)?;
+    // The query aggregates, so there is always a row.
+    let (ids, are_new): (Option<Vec<&str>>, Option<Vec<bool>>) = (get(&added[0], 0)?, get(&added[0], 1)?);
+    let params =
+        params![parent(true)? => INT8, step => TEXT, ids => TEXT_ARRAY, are_new => BOOL_ARRAY, *detached => BOOL];
+    Ok((decode(get(&session.one(statement!("end_spawn"), params)?, 0)?)?, true))
+}
+
+/// The jobs whose links an operation has yet to update.
+#[derive(Default)]
+pub(super) struct Announcements {
+    changed: Vec<i64>,
+    waiters: Vec<i64>,
+}
+
+impl PgRows<'_> {
+    pub(super) fn flush_links(&mut self) -> Result<()> {
+        let Announcements { changed, waiters } = std::mem::take(&mut self.announcements);
+        if !changed.is_empty() || !waiters.is_empty() {
+            self.session.all(statement!("announce"), params![changed => INT8_ARRAY, waiters => INT8_ARRAY])?;
+        }
+        Ok(())
+    }
+
+    fn of_job(&mut self, sql: &str, row: u64) -> Result<Vec<Row>> {
+        self.session.all(sql, params![row.cast_signed() => INT8])
+    }
+}
+
+fn id_in(row: &Row) -> Result<JobId> {
+    get::<&str>(row, 0).map(JobId::trusted)
+}
+
+/// For what only the SQL functions do.
+fn in_sql<T>() -> Result<T> {
+    Err(Error::conflict("the rules cannot do this on PostgreSQL, where a SQL function does it"))
+}
+
+impl Links for PgRows<'_> {
+    fn peer(&mut self, id: &JobId) -> Result<Option<Peer>> {
+        let found = self
+            .session
+            .first(statement!("peer"), params![id.row().map(u64::cast_signed) => INT8, id.as_str() => TEXT])?;
+        found.map(|row| get(&row, 0).map(Peer::of_attributes)).transpose()
+    }
+
+    fn index(&mut self, rows: RangeInclusive<u64>, step: Option<&str>) -> Result<()> {
+        let (first, last) = (rows.start().cast_signed(), rows.end().cast_signed());
+        self.session
+            .all(statement!("index_links"), params![first => INT8, last => INT8, step => TEXT, self.ns => INT4])
+            .map(drop)
+    }
+
+    fn announce(&mut self, row: u64) -> Result<()> {
+        self.announcements.changed.push(row.cast_signed());
+        Ok(())
+    }
+
+    fn notify(&mut self, row: u64) -> Result<()> {
+        self.announcements.waiters.push(row.cast_signed());
+        Ok(())
+    }
+
+    fn take_notices(&mut self, _limit: usize) -> Result<Vec<u64>> {
+        in_sql()
+    }
+
+    fn dependencies(&mut self, row: u64) -> Result<Vec<(JobId, LinkStatus)>> {
+        self.flush_links()?;
+        let rows = self.of_job(statement!("dependencies"), row)?;
+        rows.iter().map(|row| Ok((id_in(row)?, LinkStatus::from_code(get(row, 1)?)))).collect()
+    }
+
+    fn unfinished_children(&mut self, row: u64, limit: usize) -> Result<Vec<JobId>> {
+        self.flush_links()?;
+        let params = params![row.cast_signed() => INT8, most(limit) => INT8];
+        self.session.all(statement!("unfinished_children"), params)?.iter().map(id_in).collect()
+    }
+
+    fn child_count(&mut self, _row: u64) -> Result<u64> {
+        in_sql()
+    }
+
+    fn cancelled_parent(&mut self, row: u64) -> Result<Option<JobId>> {
+        self.of_job(statement!("cancelled_parent"), row)?.first().map(id_in).transpose()
+    }
+
+    fn is_linked(&mut self, row: u64) -> Result<bool> {
+        self.of_job(statement!("is_linked"), row)?.first().map_or(Ok(false), |row| get(row, 0))
+    }
+
+    fn needs(&mut self, _rows: &[u64]) -> Result<Vec<(u64, Option<Timestamp>)>> {
+        in_sql()
+    }
+
+    fn step(&mut self, _row: u64, _name: &str) -> Result<(usize, Option<Json>)> {
+        in_sql()
+    }
+}

@@ -1,0 +1,68 @@
+-- Dependencies and children (acta-core: internal::links).
+
+-- name: peer
+SELECT attributes FROM acta._peer($2, $1)
+
+-- name: index_links
+SELECT acta._index_links(ARRAY(SELECT job FROM acta.standing WHERE job BETWEEN $1 AND $2 AND ns = $4), $3, false),
+       acta._announce(NULL, ARRAY[$1])
+
+-- name: index_all_links
+SELECT acta._index_all_links()
+
+-- name: announce
+SELECT acta._announce($1, $2)
+
+-- name: unlink_queue
+SELECT acta._unlink_queue($1)
+
+-- name: notified_queues
+SELECT q.path FROM acta.namespaces q
+WHERE q.path >= {FIRST_PATH} AND (SELECT true FROM acta.notices n WHERE n.ns = q.ns ORDER BY n.job LIMIT 1) ORDER BY q.path
+
+-- name: dependencies
+SELECT source_id, status FROM acta.links WHERE job = $1 AND NOT is_child ORDER BY position
+
+-- name: unfinished_children
+SELECT source_id FROM acta.links WHERE job = $1 AND is_child AND status = {UNFINISHED} ORDER BY position LIMIT $2
+
+-- name: child_counts
+SELECT status, count(*) FROM acta.links WHERE job = $1 AND is_child AND position <= $2 GROUP BY status
+
+-- name: cancelled_parent
+SELECT (SELECT j.id FROM acta.jobs j WHERE j.job = l.job) FROM acta.links l
+WHERE l.source = $1 AND l.is_child AND (SELECT s.state FROM acta.standing s WHERE s.job = l.job) = {CANCELLED}
+
+-- name: is_linked
+SELECT EXISTS (SELECT FROM acta.links WHERE source = $1) OR EXISTS (SELECT FROM acta.links WHERE job = $1)
+
+-- name: awaited_jobs
+SELECT l.position::bigint, l.source_id, l.status, l.source,
+       coalesce((SELECT true FROM acta.links o WHERE o.source = l.source AND NOT o.is_child ORDER BY o.job LIMIT 1),
+                (SELECT true FROM acta.links o WHERE o.job = l.source AND o.is_child ORDER BY o.position LIMIT 1), false)
+FROM acta.links l WHERE l.job = $1 AND l.is_child = $6 AND l.position > $2 AND l.position <= $3 AND ($4 IS NULL OR l.status = $4)
+ORDER BY l.position LIMIT $5
+
+-- name: dependents
+SELECT l.job, (SELECT j.id FROM acta.jobs j WHERE j.job = l.job), {LINK_STATUS}, l.job,
+       coalesce((SELECT true FROM acta.links o WHERE o.source = l.job AND NOT o.is_child ORDER BY o.job LIMIT 1),
+                (SELECT true FROM acta.links o WHERE o.job = l.job AND o.is_child ORDER BY o.position LIMIT 1), false)
+FROM (SELECT DISTINCT o.job FROM acta.links o WHERE o.source = $1 AND NOT o.is_child AND o.job > $2 ORDER BY o.job) l,
+     LATERAL (SELECT o.state FROM acta.standing o WHERE o.job = l.job LIMIT 1) s
+WHERE $3 IS NULL OR {LINK_STATUS} = $3 ORDER BY l.job LIMIT $4
+
+-- name: delete_child_links
+DELETE FROM acta.links WHERE job = $1 AND is_child
+
+-- name: parent_claim
+SELECT * FROM acta._parent_claim($1, $2, $3, $4, $5)
+
+-- name: begin_spawn
+SELECT saved, lineage::text FROM acta._begin_spawn($1, $2, $3, $4)
+
+-- name: add_children
+SELECT array_agg(e.id), array_agg(e.created)
+FROM acta._enqueue($1, true, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, false, $20::jsonb) e
+
+-- name: end_spawn
+SELECT acta._end_spawn($1, $2, $3, $4, $5)

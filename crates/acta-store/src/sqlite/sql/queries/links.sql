@@ -1,0 +1,113 @@
+-- Dependencies and children (acta-core: internal::links).
+
+-- name: has_links
+SELECT EXISTS (SELECT 1 FROM acta_links) OR EXISTS (SELECT 1 FROM acta_notices)
+
+-- name: peer
+SELECT j.attributes FROM (SELECT ?1 AS number, ?2 AS id) w {JOIN_SOURCE} WHERE j.job IS NOT NULL
+
+-- name: waiters
+SELECT job, ns, attributes FROM acta_jobs WHERE job BETWEEN ?1 AND ?2 AND attributes LIKE '%"after"%'
+
+-- name: spawns
+SELECT t.job, s.ns, t.value FROM acta_steps t CROSS JOIN acta_standing s ON s.job = t.job
+WHERE t.job BETWEEN ?1 AND ?2 AND t.name GLOB 'acta.spawn:*' AND (?3 IS NULL OR t.name = ?3)
+
+-- name: save_links
+-- ?5 lists the jobs from the position ?4 on, each as a pair of the row number that its id carries and the id.
+INSERT OR REPLACE INTO acta_links (job, ns, is_child, position, source, source_ns, status, source_id)
+SELECT ?1, ?2, ?3, ?4 + w.key, j.job, j.ns, {LINK_STATUS}, w.id
+FROM (SELECT key, value ->> 0 AS number, value ->> 1 AS id FROM json_each(?5)) w {JOIN_SOURCE}
+
+-- name: notify
+INSERT OR IGNORE INTO acta_notices (ns, job) SELECT ns, job FROM acta_standing WHERE job = ?1 AND state < 6
+
+-- name: update_links
+UPDATE acta_links AS l SET status = (SELECT {LINK_STATUS} FROM acta_standing s WHERE s.job = l.source)
+WHERE source IN (SELECT value FROM json_each(?1))
+
+-- name: notify_linked
+-- The jobs that run after these, the parents whose last children they were, and the children of the cancelled ones.
+INSERT OR IGNORE INTO acta_notices (ns, job)
+SELECT w.ns, w.job
+FROM (SELECT DISTINCT l.ns, l.job, l.is_child FROM json_each(?1) e CROSS JOIN acta_links l ON l.source = e.value) w
+WHERE NOT w.is_child
+   OR NOT EXISTS (SELECT 1 FROM acta_links o INDEXED BY acta_links_open WHERE o.job = w.job AND o.is_child = 1 AND o.status = 0)
+UNION ALL
+SELECT l.source_ns, l.source
+FROM json_each(?1) e CROSS JOIN acta_standing s ON s.job = e.value AND s.state = 8
+CROSS JOIN acta_links l INDEXED BY acta_links_open ON l.job = s.job AND l.is_child = 1 AND l.status = 0
+RETURNING ns
+
+-- name: path_of
+SELECT path FROM acta_namespaces n WHERE ns = ?1 AND {IS_PRESENT}
+
+-- name: take_notices
+DELETE FROM acta_notices WHERE ns = ?1 AND job IN (SELECT job FROM acta_notices WHERE ns = ?1 ORDER BY job LIMIT ?2)
+RETURNING job, EXISTS (SELECT 1 FROM acta_standing s WHERE s.job = acta_notices.job)
+
+-- name: notified_queues
+SELECT n.path FROM acta_namespaces n WHERE {IS_PRESENT} AND EXISTS (SELECT 1 FROM acta_notices WHERE ns = n.ns) ORDER BY n.path
+
+-- name: dependencies
+SELECT source_id, status FROM acta_links WHERE job = ?1 AND is_child = 0 ORDER BY position
+
+-- name: unfinished_children
+SELECT source_id FROM acta_links INDEXED BY acta_links_open WHERE job = ?1 AND is_child = 1 AND status = 0 ORDER BY position LIMIT ?2
+
+-- name: child_count
+SELECT position FROM acta_links WHERE job = ?1 AND is_child = 1 ORDER BY position DESC LIMIT 1
+
+-- name: child_counts
+SELECT status, count(*) FROM acta_links WHERE job = ?1 AND is_child = 1 AND position <= ?2 GROUP BY status
+
+-- name: cancelled_parent
+SELECT j.id FROM acta_links l CROSS JOIN acta_standing s ON s.job = l.job CROSS JOIN acta_jobs j ON j.job = l.job
+WHERE l.source = ?1 AND l.is_child = 1 AND s.state = 8
+
+-- name: is_linked
+SELECT EXISTS (SELECT 1 FROM acta_links WHERE source = ?1) OR EXISTS (SELECT 1 FROM acta_links WHERE job = ?1)
+
+-- name: needs
+SELECT DISTINCT l.source, s.prune_at
+FROM json_each(?1) e CROSS JOIN acta_links l ON l.source = e.value CROSS JOIN acta_standing s ON s.job = l.job WHERE s.state <> 6
+UNION ALL
+SELECT e.value, NULL FROM json_each(?1) e
+WHERE EXISTS (SELECT 1 FROM acta_links l INDEXED BY acta_links_open WHERE l.job = e.value AND l.status = 0)
+
+-- name: step
+SELECT (SELECT count(*) FROM acta_steps WHERE job = ?1), (SELECT value FROM acta_steps WHERE job = ?1 AND name = ?2)
+
+-- name: awaited_jobs
+SELECT l.position, l.source_id, l.status, l.source,
+       EXISTS (SELECT 1 FROM acta_links o WHERE o.source = l.source AND o.is_child = 0)
+       OR EXISTS (SELECT 1 FROM acta_links o WHERE o.job = l.source AND o.is_child = 1)
+FROM acta_links l WHERE l.job = ?1 AND l.is_child = ?6 AND l.position > ?2 AND l.position <= ?3 AND (?4 IS NULL OR l.status = ?4)
+ORDER BY l.position LIMIT ?5
+
+-- name: dependents
+SELECT l.job, j.id, {LINK_STATUS}, l.job,
+       EXISTS (SELECT 1 FROM acta_links o WHERE o.source = l.job AND o.is_child = 0)
+       OR EXISTS (SELECT 1 FROM acta_links o WHERE o.job = l.job AND o.is_child = 1)
+FROM acta_links l INDEXED BY acta_links_source CROSS JOIN acta_standing s ON s.job = l.job CROSS JOIN acta_jobs j ON j.job = l.job
+WHERE l.source = ?1 AND l.is_child = 0 AND l.job > ?2 AND (?3 IS NULL OR {LINK_STATUS} = ?3)
+GROUP BY l.job ORDER BY l.job LIMIT ?4
+
+-- name: delete_child_links
+DELETE FROM acta_links WHERE job = ?1 AND is_child = 1
+
+-- name: prune_links
+DELETE FROM acta_links WHERE job IN (SELECT value FROM json_each(?1))
+
+-- name: prune_sources
+UPDATE acta_links SET source = NULL, source_ns = NULL, status = 9 WHERE source IN (SELECT value FROM json_each(?1))
+
+-- name: notify_of_deletion
+INSERT OR IGNORE INTO acta_notices (ns, job) SELECT ns, job FROM acta_links WHERE source_ns = ?1 AND ns <> ?1
+RETURNING ns
+
+-- name: unlink_sources
+UPDATE acta_links SET source = NULL, source_ns = NULL, status = 9 WHERE source_ns = ?1 AND ns <> ?1
+
+-- name: unlink_waiters
+DELETE FROM acta_links WHERE ns = ?1 AND source_ns <> ?1

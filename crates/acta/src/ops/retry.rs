@@ -1,0 +1,114 @@
+//! Restarting what has failed in a workflow.
+
+use std::collections::{BTreeMap, HashSet};
+
+use acta_core::store::{Action, Amendment, Found, Restart};
+use acta_core::workflow::{DEPENDENCY_FAILED, LinkQuery, PARENT_CANCELLED, Relation};
+use acta_core::{Error, JobId, Namespace, Result, State, Timestamp};
+
+use super::{BATCH, BulkOutcome, Jobs, Target};
+
+/// A retry keeps the id of each job of the workflow in memory.
+const MAX_JOBS: usize = 2_000_000;
+/// A parent must not run before its children are restarted. It is delayed this long, and this much more for each job, in case
+/// the retry is interrupted.
+const PARENT_DELAY_MS: (i64, i64) = (60_000, 20);
+
+/// A job that has failed or was cancelled.
+struct Ended {
+    target: Target,
+    parent: Option<JobId>,
+    /// It has failed, or the ledger has cancelled it because of another job.
+    is_due: bool,
+}
+
+impl Jobs {
+    /// Restarts the failed jobs that are connected to this one, and those that they cancelled, in their original order and
+    /// with their saved steps. If the job itself was cancelled, it is restarted too. Successes and handled failures stay.
+    ///
+    /// It is not atomic, but can be repeated.
+    pub async fn retry(&self, id: &JobId) -> Result<BulkOutcome> {
+        self.retry_within(id, |_| true).await
+    }
+
+    /// Like [`Jobs::retry`]. Jobs in queues that `may_restart` refuses count as refused.
+    pub async fn retry_within(&self, id: &JobId, may_restart: impl Fn(&Namespace) -> bool) -> Result<BulkOutcome> {
+        self.ledger.follow_links().await?;
+        let (mut outcome, mut chosen, mut cancelled) = (BulkOutcome::default(), Vec::new(), HashSet::new());
+        for job in self.ended_around(id).await?.into_values() {
+            let Target { id: own, namespace, state } = &job.target;
+            if !(job.is_due || own == id || job.parent.as_ref().is_some_and(|parent| cancelled.contains(parent))) {
+                continue;
+            }
+            if !may_restart(namespace) {
+                outcome.count(own, Err(Error::conflict(format!("job {own} is in a queue that you may not operate"))));
+                continue;
+            }
+            cancelled.extend((*state == State::Cancelled).then(|| own.clone()));
+            chosen.push(job);
+        }
+        let parents: HashSet<_> = chosen.iter().filter_map(|job| job.parent.clone()).collect();
+        let delay = PARENT_DELAY_MS.0 + PARENT_DELAY_MS.1 * i64::try_from(chosen.len()).unwrap_or_default();
+        let (until, mut delayed) = (self.ledger.clock().now().plus_ms(delay), Vec::new());
+        let runs = chosen.chunk_by(|one, next| one.target.namespace == next.target.namespace);
+        for batch in runs.flat_map(|run| run.chunks(BATCH)).collect::<Vec<_>>() {
+            let restart = |job: &Ended| {
+                let mut restart = Restart::default().keeping_steps(true);
+                restart.run_at = parents.contains(&job.target.id).then_some(until);
+                (job.target.id.clone(), Amendment::Restart(restart))
+            };
+            let results = self.amend(&batch[0].target.namespace, batch.iter().map(restart).collect()).await?;
+            for (Ended { target, .. }, result) in batch.iter().zip(results) {
+                delayed.extend((result.is_ok() && parents.contains(&target.id)).then(|| target.clone()));
+                outcome.count(&target.id, result);
+            }
+        }
+        self.apply_all(delayed, &Action::Postpone(Timestamp::MIN)).await?;
+        self.ledger.follow_links().await.map(|()| outcome)
+    }
+
+    /// The unsuccessful jobs of the workflow, by row.
+    async fn ended_around(&self, id: &JobId) -> Result<BTreeMap<u64, Ended>> {
+        let (mut seen, mut ended) = (HashSet::from([id.clone()]), BTreeMap::new());
+        let mut pending = Vec::from_iter(visit(&self.outline(id).await?.into_stored(), true, &mut ended));
+        while let Some(Lead { id, parent, relations }) = pending.pop() {
+            if let Some(parent) = parent.filter(|parent| seen.insert(parent.clone())) {
+                pending.extend(self.find_parent(&parent).await?.and_then(|found| visit(&found, true, &mut ended)));
+            }
+            for relation in relations {
+                let mut related = self.related(LinkQuery::new(id.clone(), relation).without_payloads());
+                while let Some(link) = related.next_link().await? {
+                    let Some(found) = link.found.filter(|_| seen.insert(link.id)) else { continue };
+                    let lead = visit(&found, link.leads_on, &mut ended);
+                    pending.extend(lead.filter(|lead| !lead.relations.is_empty() || lead.parent.as_ref() != Some(&id)));
+                    if seen.len() > MAX_JOBS {
+                        return Err(Error::conflict(format!(
+                            "the workflow has more than {MAX_JOBS} jobs; restart its failed jobs by filter instead"
+                        )));
+                    }
+                }
+            }
+        }
+        Ok(ended)
+    }
+}
+
+/// Where the workflow may continue from a job.
+struct Lead {
+    id: JobId,
+    parent: Option<JobId>,
+    relations: Vec<Relation>,
+}
+
+fn visit(Found { namespace, job }: &Found, leads_on: bool, ended: &mut BTreeMap<u64, Ended>) -> Option<Lead> {
+    let (id, state, parent) = (job.identity.id.clone(), job.standing.state, job.identity.awaiting_parent().cloned());
+    if matches!(state, State::Failed | State::Cancelled) && job.handled().is_none() {
+        let code = job.detail.exception.as_ref().and_then(|exception| exception.code.as_deref());
+        let is_due = state == State::Failed || matches!(code, Some(DEPENDENCY_FAILED | PARENT_CANCELLED));
+        let target = Target { namespace: namespace.clone(), id: id.clone(), state };
+        ended.insert(job.row, Ended { target, parent: parent.clone(), is_due });
+    }
+    let mut relations = Vec::from_iter((!job.identity.attributes().after.is_empty()).then_some(Relation::Dependencies));
+    relations.extend([Relation::Children, Relation::Dependents].into_iter().filter(|_| leads_on));
+    (parent.is_some() || !relations.is_empty()).then_some(Lead { id, parent, relations })
+}
