@@ -1,57 +1,13 @@
-# Reads invoices as CSV and totals them by customer. Rows are numbered as a spreadsheet shows them.
-
-function reject(why) {
-    print "row " row ": " why | "cat >&2"
-    close("cat >&2")
-    rejected = 1
-    exit 65
-}
-
-# Splits a record into trimmed cells and returns their number. Reads further lines while a quoted cell is open.
-function split_record(rest, cells,    count, text, line) {
-    split("", cells)
-    while (1) {
-        if (sub(/^[ \t]*"/, "", rest)) {
-            while (rest ~ /^([^"]|"")*$/) {
-                if ((getline line) <= 0) reject("a quote is never closed")
-                sub(/\r$/, "", rest)
-                rest = rest " " line
-            }
-            match(rest, /^([^"]|"")*"/)
-            text = substr(rest, 1, RLENGTH - 1)
-            rest = substr(rest, RLENGTH + 1)
-            gsub(/""/, "\"", text)
-            sub(/^[ \t\r]+/, "", rest)
-        } else {
-            text = substr(rest, 1, index(rest ",", ",") - 1)
-            rest = substr(rest, length(text) + 1)
-        }
-        gsub(NO_BREAK_SPACE, " ", text)
-        gsub(/^[ \t]+|[ \t\r]+$/, "", text)
-        cells[++count] = text
-        if (rest == "") return count
-        if (!sub(/^,/, "", rest)) reject("text follows a closing quote; write a quote inside a cell as \"\"")
-    }
-}
+# Totals invoices by customer. Needs money.awk and csv.awk.
 
 function amount(name, text) {
     if (!is_amount(text)) reject(name " \"" text "\" is not an amount like 12.40")
     return to_cents(text)
 }
 
-BEGIN {
-    HEADER = "number,customer,date,net,vat"
-    BOM = "\357\273\277"
-    NO_BREAK_SPACE = "\302\240"
-}
+BEGIN { HEADER = "number,customer,date,net,vat" }
 
-{
-    row++
-    width = split_record(index($0, BOM) == 1 ? substr($0, length(BOM) + 1) : $0, cells)
-    while (width > 0 && cells[width] == "") width--
-    if (width == 0) next
-    number = cells[1]; customer = cells[2]; date = cells[3]; net = cells[4]; vat = cells[5]
-}
+{ number = cells[1]; customer = cells[2]; date = cells[3]; net = cells[4]; vat = cells[5] }
 
 !has_header {
     has_header = width == 5 && tolower(number "," customer "," date "," net "," vat) == HEADER

@@ -14,4 +14,4 @@ echo "reading $csv"
 
 # The C locale makes every awk read bytes, whatever the file's encoding.
 here=$(dirname "$0")
-LC_ALL=C awk -f "$here/money.awk" -f "$here/total.awk" <"$csv"
+LC_ALL=C awk -f "$here/money.awk" -f "$here/csv.awk" -f "$here/total.awk" <"$csv"
