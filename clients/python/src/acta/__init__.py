@@ -1,5 +1,6 @@
 """Producers, robots and workers for the Acta job queue."""
 
+from ._children import Children
 from ._client import Client
 from ._errors import (
     ActaError,
@@ -18,6 +19,7 @@ from ._remainder import Remainder
 from ._version import __version__
 from ._wire import FOREVER
 from ._worker import Worker
+from ._workflow import ChildCounts, Graph, GraphEdge, GraphNode, JobResult, LinkStatus, Retried, Spawned
 
 __all__ = [
     "FOREVER",
@@ -27,16 +29,25 @@ __all__ = [
     "AttemptTimedOut",
     "BusinessException",
     "Cancelled",
+    "ChildCounts",
+    "Children",
     "Client",
     "Failure",
+    "Graph",
+    "GraphEdge",
+    "GraphNode",
     "Item",
     "ItemOptions",
     "Job",
     "JobFailed",
+    "JobResult",
     "LeaseLost",
+    "LinkStatus",
     "NewItem",
     "Queue",
     "Remainder",
+    "Retried",
+    "Spawned",
     "Unavailable",
     "Worker",
     "__version__",

@@ -2,16 +2,19 @@
 
 import os
 import time
+from collections.abc import Iterator
 from typing import Any
 
 from typing_extensions import Self
 
+from ._batch import BATCH_TIMEOUT
 from ._errors import JobFailed
 from ._http import Http
 from ._job import Job
 from ._queue import Queue
 from ._trust import Verify
 from ._wire import FOREVER, Duration, job_path, seconds, segment
+from ._workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried, read_results
 
 
 class Client:
@@ -92,6 +95,31 @@ class Client:
             self._http.request(
                 "POST", f"{job_path(job_id)}/signal", {"name": name, "payload": payload}, headers=headers
             )
+
+    def children(self, job_id: str, status: LinkStatus | None = None) -> Iterator[JobResult]:
+        """List the children that a job awaits, in the order in which it spawned them."""
+        return self._related(f"{job_path(job_id)}/children", status)
+
+    def child_counts(self, job_id: str) -> ChildCounts:
+        """Count those children by status."""
+        return ChildCounts._parse(self._http.request("GET", f"{job_path(job_id)}/children/counts"))
+
+    def dependencies(self, job_id: str, status: LinkStatus | None = None) -> Iterator[JobResult]:
+        """List the jobs that a job runs after, in the order of its `after`."""
+        return self._related(f"{job_path(job_id)}/dependencies", status)
+
+    def graph(self, job_id: str) -> Graph:
+        """Read the workflow around a job."""
+        return Graph._parse(self._http.request("GET", f"{job_path(job_id)}/graph"))
+
+    def retry(self, job_id: str, *, reason: str | None = None) -> Retried:
+        """Restart the failed jobs of a job's workflow, and those that they cancelled. They keep their steps."""
+        # A repeat could restart a job that has failed again, so that is left to the caller.
+        path, body = f"{job_path(job_id)}/retry", {"reason": reason}
+        return Retried._parse(self._http.request("POST", path, body, timeout=BATCH_TIMEOUT, retry_while=lambda: False))
+
+    def _related(self, path: str, status: LinkStatus | None) -> Iterator[JobResult]:
+        return read_results(lambda params: self._http.request("GET", path, params=params), status=status)
 
     def _act(self, job_id: str, action: str, **body: Any) -> None:
         # Without an idempotency key, a retry could apply the action twice.

@@ -3,26 +3,30 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from typing_extensions import Self
 
-from . import _wire
+from . import _children, _wire
 from ._errors import ActaError, ApiError, AttemptTimedOut, BusinessException, Cancelled, LeaseLost
 from ._http import logger
-from ._job import Job
+from ._job import Job, NewItem
 from ._outcome import RELEASE, TIMED_OUT, Outcome, Suspend, failure, from_exception, success
 from ._wire import Duration
+from ._workflow import JobResult, LinkStatus, Spawned
 
 if TYPE_CHECKING:
+    from ._queue import Queue
     from ._session import Session
 
 T = TypeVar("T")
 
 _MAX_PROGRESS_BYTES = 4096
 _MAX_STEP_NAME_BYTES = 200
+_RESERVED_STEPS = ("sleep:", "wait:", _children.SPAWN_PREFIX, _children.WAIT_PREFIX)
 _MIN_ESTIMATED_LEASE = 0.3
 
 
@@ -46,7 +50,7 @@ class Item(Job):
         self._leased_at = claimed_at + timedelta(seconds=age)
         self._received = self._renewed = time.monotonic()
         self._outcome: Outcome | None = None
-        self._sleeps = self._waits = 0
+        self._sleeps = self._waits = self._child_waits = 0
         self._saved_steps: dict[str, Any] | None = None
         self._passed_steps: set[str] = set()
 
@@ -98,14 +102,9 @@ class Item(Job):
 
     def step(self, name: str, work: Callable[[], T]) -> T:
         """Call `work` and save its JSON result, or return the result that was saved under `name` before."""
-        if not 0 < len(name.encode()) <= _MAX_STEP_NAME_BYTES or not name.isprintable():
-            raise ValueError(f"invalid step name {name!r}: use 1 to {_MAX_STEP_NAME_BYTES} bytes of printable text")
-        if name.startswith(("sleep:", "wait:")):
-            raise ValueError(f"invalid step name {name!r}: the prefixes sleep: and wait: are reserved")
+        _check_step_name(name)
         result = self._step(name, work)
-        if name in self._passed_steps:
-            logger.warning("%s used the step name %r twice, so the first result stands for both", self.id, name)
-        self._passed_steps.add(name)
+        self._note_passed(name)
         return result
 
     def sleep(self, duration: Duration) -> None:
@@ -118,6 +117,8 @@ class Item(Job):
     def wait_signal(self, name: str, timeout: Duration = _wire.FOREVER) -> Any:
         """Like `sleep`, until a signal arrives. Returns its payload or raises TimeoutError."""
         self._session.owner.require(self.id)
+        if name in _children.RESERVED_SIGNALS:
+            raise ValueError(f"the signal {name!r} is reserved; use wait_for_children, or the option `after`")
         self._waits += 1
         saved = self._steps.get(f"wait:{self._waits}")
         if saved is None:
@@ -128,6 +129,25 @@ class Item(Job):
         if saved.get("timedOut"):
             raise TimeoutError(f"the signal {name!r} did not arrive")
         return saved["payload"]
+
+    def spawn(
+        self, step: str, items: Iterable[NewItem], *, queue: str | Queue | None = None, detached: bool = False
+    ) -> Spawned:
+        """Add up to 5,000 children, all or none. A later run gets the ids saved under `step`, without reading `items`.
+
+        `queue` is this job's by default. `detached` children are not awaited, and not cancelled with this job.
+        """
+        _check_step_name(step)
+        return _children.spawn(self, step, items, queue, detached)
+
+    def wait_for_children(self) -> _children.Children:
+        """Like `sleep`, until all children spawned so far have finished in any way. Returns at once if they have."""
+        self._child_waits += 1
+        return _children.wait(self, self._child_waits)
+
+    def dependencies(self, status: LinkStatus | None = None) -> Iterator[JobResult]:
+        """List the jobs that this one ran after, with their outputs, in the order of its `after`."""
+        return _children.related(self, "dependencies", status=status)
 
     def succeed(self, output: Any = None) -> None:
         """Settle as a success now. Raises LeaseLost if the item is no longer this robot's."""
@@ -200,6 +220,20 @@ class Item(Job):
         if self.lost:
             raise LeaseLost(f"{self.id} no longer belongs to this robot")
 
+    def _confirm_lease(self) -> None:
+        self._session.renew([self])
+        self._require_lease()
+
+    @contextmanager
+    def _explaining_refusals(self) -> Iterator[None]:
+        """A token that only consumes cannot read a job that another token has claimed since. That is a lost lease."""
+        try:
+            yield
+        except ApiError as error:
+            if error.code in ("forbidden", "not-found"):
+                self._confirm_lease()
+            raise
+
     def _report(self, kind: str, **body: Any) -> None:
         self._session.owner.require(self.id)
         try:
@@ -215,14 +249,8 @@ class Item(Job):
     def _steps(self) -> dict[str, Any]:
         # Before Python 3.12, `cached_property` holds one lock for all instances, which a fork can copy.
         if self._saved_steps is None:
-            try:
+            with self._explaining_refusals():
                 saved = [] if self.fence == 1 else self._session.get(f"{_wire.job_path(self.id)}/steps")["items"]
-            except ApiError as error:
-                if error.code in ("forbidden", "not-found"):
-                    # A token that only consumes cannot read a job that another token has claimed since.
-                    self._session.renew([self])
-                    self._require_lease()
-                raise
             self._saved_steps = {step["name"]: step["value"] for step in saved}
         return self._saved_steps
 
@@ -234,6 +262,11 @@ class Item(Job):
             self._steps[name] = value
         return cast(T, self._steps[name])
 
+    def _note_passed(self, name: str) -> None:
+        if name in self._passed_steps:
+            logger.warning("%s used the step name %r twice, so the first result stands for both", self.id, name)
+        self._passed_steps.add(name)
+
     def _now(self) -> datetime:
         """The server's time, whatever this machine's clock says."""
         return self._leased_at + timedelta(seconds=time.monotonic() - self._received)
@@ -244,3 +277,10 @@ class Item(Job):
 
     def _after(self, name: str, duration: Duration) -> str:
         return _wire.timestamp(name, self._now() + timedelta(seconds=_wire.seconds(name, duration)))
+
+
+def _check_step_name(name: str) -> None:
+    if not isinstance(name, str) or not 0 < len(name.encode()) <= _MAX_STEP_NAME_BYTES or not name.isprintable():
+        raise ValueError(f"invalid step name {name!r}: use 1 to {_MAX_STEP_NAME_BYTES} bytes of printable text")
+    if name.startswith(_RESERVED_STEPS):
+        raise ValueError(f"invalid step name {name!r}: the prefixes {', '.join(_RESERVED_STEPS)} are reserved")

@@ -1,5 +1,6 @@
 """The data that requests and responses carry."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Literal, TypedDict
@@ -37,6 +38,9 @@ class ItemOptions(TypedDict, total=False):
     retryable: bool
     backoff: Literal["none"] | dict[Literal["initial", "max"], str]
     traceparent: str | None
+    after: "str | Added | Job | Iterable[str | Added | Job] | None"
+    always: bool
+    ref: str | None
 
 
 class NewItem(ItemOptions, total=False):
@@ -69,6 +73,11 @@ class Failure:
     details: Any
 
 
+def parse_failure(job: dict[str, Any]) -> Failure | None:
+    raw = job.get("exception")
+    return Failure(raw["kind"], raw["message"], raw.get("code"), raw.get("details")) if raw else None
+
+
 class Job:
     """A job at the time it was read. `raw` has every field that the server sent."""
 
@@ -83,6 +92,11 @@ class Job:
         self.key: str | None = raw.get("key")
         self.lane: str | None = raw.get("lane")
         self.output: Any = raw.get("output")
+        self.after: list[str] = raw.get("after", [])
+        self.always: bool = raw.get("always", False)
+        self.ref: str | None = raw.get("ref")
+        self.parent: str | None = raw.get("parent")
+        self.detached: bool = raw.get("detached", False)
 
     @property
     def queue(self) -> str:
@@ -96,8 +110,7 @@ class Job:
 
     @property
     def failure(self) -> Failure | None:
-        raw = self.raw.get("exception")
-        return Failure(raw["kind"], raw["message"], raw.get("code"), raw.get("details")) if raw else None
+        return parse_failure(self.raw)
 
     @property
     def scheduled_at(self) -> datetime | None:

@@ -8,6 +8,7 @@ from typing import Any
 
 from typing_extensions import Unpack
 
+from ._batch import BATCH_TIMEOUT, encode_items
 from ._errors import ActaError
 from ._http import Http
 from ._intake import Intake
@@ -19,9 +20,6 @@ from ._remainder import Remainder
 from ._session import Session
 from ._shutdown import Shutdown
 from ._wire import Duration, fields, seconds, segment, split_queue
-
-# Longer than the server's own limit, so that a large batch is not sent again while it is being written.
-_ENQUEUE_TIMEOUT = 130.0
 
 
 class Queue:
@@ -45,18 +43,12 @@ class Queue:
 
     def enqueue_many(self, items: Iterable[NewItem], *, idempotency_key: str | None = None) -> list[Added]:
         """Add all items or none. Pass an `idempotency_key` to make repeating the whole call safe too."""
-        batch = []
-        for index, item in enumerate(items):
-            if not isinstance(item, dict):
-                raise TypeError(f"items[{index}] must be a dict such as {{'payload': ...}}")
-            if unknown := item.keys() - NewItem.__optional_keys__:
-                raise TypeError(f"items[{index}] has the unknown option {min(unknown)!r}; data belongs in 'payload'")
-            batch.append(fields(item))
+        batch = encode_items(items)
         if not batch:
             return []
         headers = {"Idempotency-Key": segment("key", idempotency_key or uuid.uuid4().hex)}
         reply = self._http.request(
-            "POST", f"{self._path}/items", {"items": batch}, headers=headers, timeout=_ENQUEUE_TIMEOUT
+            "POST", f"{self._path}/items", {"items": batch}, headers=headers, timeout=BATCH_TIMEOUT
         )
         return [
             Added(added["id"], added["created"], added.get("payloadDiffers", False), added.get("replaced", False))

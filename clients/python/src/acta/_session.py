@@ -70,8 +70,8 @@ class Session:
         """If the latest empty claim found no queue: the queues of other kinds that have its name."""
         return tuple(self.empty_claim.get_list("acta-other-queues", split_commas=True))
 
-    def get(self, path: str) -> Any:
-        return self._http.request("GET", path, retry_while=lambda: not self._closed)
+    def get(self, path: str, params: dict[str, Any] | None = None) -> Any:
+        return self._http.request("GET", path, params=params, retry_while=lambda: not self._closed)
 
     def post(self, path: str, body: dict[str, Any], **options: Any) -> httpx.Response:
         """By default, retry until the session closes: an outage must not fail an item or discard its result."""

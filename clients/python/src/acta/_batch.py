@@ -1,0 +1,35 @@
+"""New items, in the form that an enqueue and a spawn send."""
+
+from collections.abc import Iterable
+from typing import Any
+
+from ._job import Added, Job, NewItem
+from ._wire import fields
+
+# Longer than the server's own limit, so that a large batch is not sent again while it is being written.
+BATCH_TIMEOUT = 130.0
+
+
+def encode_items(items: Iterable[NewItem]) -> list[dict[str, Any]]:
+    batch = []
+    for index, item in enumerate(items):
+        if not isinstance(item, dict):
+            raise TypeError(f"items[{index}] must be a dict such as {{'payload': ...}}")
+        if unknown := item.keys() - NewItem.__optional_keys__:
+            raise TypeError(f"items[{index}] has the unknown option {min(unknown)!r}; data belongs in 'payload'")
+        encoded = fields(item)
+        if "after" in encoded:
+            encoded["after"] = _dependency_names(index, encoded["after"])
+        batch.append(encoded)
+    return batch
+
+
+def _dependency_names(index: int, after: object) -> list[str]:
+    if isinstance(after, str | bytes | dict) or not isinstance(after, Iterable):
+        after = [after]
+    names = []
+    for dependency in after:
+        if not isinstance(dependency, str | Added | Job):
+            raise TypeError(f"items[{index}] has {dependency!r} in 'after'; use ids, refs, jobs or results of enqueue")
+        names.append(dependency if isinstance(dependency, str) else dependency.id)
+    return names
