@@ -17,7 +17,7 @@ export const csv = (text) => ({ name: "invoices.csv", mimeType: "text/csv", buff
 /** A producer and a robot on one queue. */
 export class Queue {
   constructor(server, name, robot = "robot-1") {
-    Object.assign(this, { server, robot, path: `/queues/${name}`, page: `/ui/queues/${name}` });
+    Object.assign(this, { server, name, robot, path: `/queues/${name}`, page: `/ui/queues/${name}` });
   }
 
   post(route, body) {
@@ -44,6 +44,16 @@ export class Queue {
   settle(claimed, settlement) {
     const settlements = claimed.map(({ id, fence }) => ({ id, fence, outcome: "failed", ...settlement }));
     return this.post("settle", { robot: this.robot, settlements });
+  }
+
+  /** Adds a job that spawns `items` in the queue `children` and waits for them. Returns its id and theirs. */
+  async fanOut(parent, children, items) {
+    await this.add(parent);
+    const [job] = await this.claim();
+    const body = { step: "spawn", queue: children.name, items: items.map((item) => ({ payload: {}, maxAttempts: 1, ...item })) };
+    const { ids } = await this.report(job, "children", body);
+    await this.settle([job], { outcome: "wait", signal: "acta.children" });
+    return [job.id, ...ids];
   }
 
   /** Adds items, claims them and settles them, by default as failed. */

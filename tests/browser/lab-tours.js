@@ -70,6 +70,21 @@ const limits = [
   ["X2 ready, X4 claimed", { "#limits": /Tenant X X1 X3 X4 Tenant/ }],
 ];
 
+const workflows = [
+  ["A1 waiting, A2 blocked, U1 ready", { "[data-job=A1]": /after U1/, "[data-job=A2]": /behind A1/ }],
+  ["A1 ready, U1 succeeded", { "#latest": /wait of A1 is over/ }],
+  ["A1 claimed, U2 waiting, U3 waiting", { "#worker-1": /A1/, "#latest": /U3 .* after A1, whatever its outcome/ }],
+  ["A1 failed, A2 ready, U2 cancelled, U3 ready", { "#latest": /U2 is cancelled: its dependency A1 failed/ }],
+  ["A1 ready, A2 succeeded, U2 waiting, U3 succeeded", { "#latest": /Jobs restarted: 2/, "[data-job=U2]": /after A1/ }],
+  ["A1 waiting, C1 ready, C2 ready", { "[data-job=A1]": /awaits C1, C2/, "#worker-1": /idle/ }],
+  ["C1 succeeded, C2 claimed", { "[data-job=A1]": /awaits C2/, "#worker-2": /C2/ }],
+  ["A1 ready, C2 failed", { "#latest": /wait of A1 is over/ }],
+  [
+    "A1 cancelled, C3 cancelled, C4 cancelled, U2 cancelled",
+    { "#latest": /U2 is cancelled: its dependency A1 was cancelled.*C4 is cancelled: its parent A1 was cancelled/ },
+  ],
+];
+
 const peers = [
   ["A1 claimed, A2 blocked, B1 claimed, B2 blocked, U1 ready", { [eligible]: /U1 P50 enqueued later/ }],
   ["U1 claimed"],
@@ -86,5 +101,6 @@ export const tours = {
   "/ui/lab/outbox": outbox,
   "/ui/lab/worker": worker,
   "/ui/lab/limits": limits,
+  "/ui/lab/workflows": workflows,
   "/ui/lab/peers": peers,
 };

@@ -34,6 +34,7 @@ async function shootEmpty(server) {
   await shoot("not-found", `${server.url}/ui/jobs/unknown`);
   await shoot("api", `${server.url}/ui/api`, () => page.locator("summary").nth(2).click());
   await shoot("lab", `${server.url}/ui/lab`);
+  for (const step of [4, 6, 9]) await shoot(`lab-workflows-${step}`, `${server.url}/ui/lab/workflows?step=${step}`);
   server.cli("tokens", "create", "ops", "--role", "operator");
   await shoot("sign-in", `${server.url}/ui`, () => page.getByLabel("Token").waitFor());
 }
@@ -83,6 +84,30 @@ async function shootControls(server) {
   });
 }
 
+async function shootWorkflows(server) {
+  const releases = new Queue(server, "jobs/releases");
+  const stage = (key, ...after) => ({ key, ref: key, after, maxAttempts: 1 });
+  const checks = ["lint", "unit-tests", "browser-tests"];
+  const plan = [stage("build"), ...checks.map((key) => stage(key, "build")), stage("publish", ...checks)];
+  const ids = await releases.add(...plan, { ...stage("clean-up", "build", "publish"), always: true });
+  await releases.settle(await releases.claim(), { outcome: "succeeded" });
+  const [lint, tests] = await releases.claim({ count: 3 });
+  await releases.settle([lint], { outcome: "succeeded" });
+  await shoot("workflow-running", `${server.url}/ui/jobs/${ids[4]}`);
+  await releases.settle([tests], { message: "2 of 418 tests failed" });
+  await releases.claim();
+  await shoot("workflow-failed", `${server.url}/ui/jobs/${ids[4]}`);
+
+  const [sheets, approvals] = [new Queue(server, "jobs/sheets"), new Queue(server, "transactions/approvals")];
+  const [parent] = await sheets.fanOut({ key: "October sheet" }, approvals, times(200, (n) => ({ key: `INV-${3001 + n}` })));
+  const claimed = await approvals.claim({ count: 130 });
+  const refused = claimed.filter((_, index) => index % 45 === 2);
+  await approvals.settle(refused, { kind: "business", message: "The order number is missing" });
+  await approvals.settle(claimed.filter((job) => !refused.includes(job)), { outcome: "succeeded" });
+  await shoot("workflow-children", `${server.url}/ui/jobs/${parent}`);
+  await shoot("workflow-child", `${server.url}/ui/jobs/${claimed[0].id}`);
+}
+
 async function shootFull(server) {
   await addHistory(server);
   const details = await populate(server);
@@ -112,6 +137,7 @@ try {
   await shootEmpty(await empty.start());
   await shootFull(await full.start());
   await shootControls(full);
+  await shootWorkflows(full);
 } finally {
   await browser.close();
   await Promise.all([empty.dispose(), full.dispose()]);
