@@ -21,11 +21,15 @@ def wait_for(what, condition, interval_s=0.05):
     return value
 
 
+class Conflict(Exception):
+    """A request was refused with the code that its caller expected."""
+
+
 class Api:
     def __init__(self, folder, token):
         self.folder, self.token, self.servers = folder, token, itertools.cycle(SERVERS)
 
-    def call(self, path, body=None, key=None):
+    def call(self, path, body=None, key=None, conflict=None):
         deadline = time.monotonic() + DEADLINE_S
         # Impatient at first, so that a frozen server wakes up to requests that were since repeated elsewhere.
         timeout_s = 0.7
@@ -39,6 +43,8 @@ class Api:
             else:
                 if status < 300:
                     return answer
+                if conflict and answer.get("code") == conflict:
+                    raise Conflict(answer)
                 if status not in (408, 429, 503):
                     record(self.folder, "error", what=f"{path}: {answer}")
             time.sleep(0.05)

@@ -11,7 +11,7 @@ from .workload import LEASE_S
 
 WORKERS = "http", "library", "server"
 FAULTS = [
-    *(("kill", role) for role in (*WORKERS, "relay", "producer")),
+    *(("kill", role) for role in (*WORKERS, "relay", "producer", "flow")),
     *(("freeze", role) for role in (*WORKERS, "relay")),
     ("crash", "library"),
 ]

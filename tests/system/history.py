@@ -48,6 +48,7 @@ class Evidence:
     corrected: list  # The items of the corrected queue, in the form of `jobs`.
     failures: dict  # That queue's failure counts.
     controlled: list  # The items of the controlled queue, oldest first.
+    flows: dict  # The jobs of workflows, in the form of `jobs`.
     orders: list  # The keys that the application's database has committed.
     outbox_rows: int
     schedules: list  # Their status by name, before and after the faults.

@@ -9,7 +9,7 @@ from .actors import STOP
 from .api import SERVERS, wait_for
 from .databases import sql
 from .history import Evidence, read, record
-from .workload import CONTROLLED, CORRECTED, DRAINED, LIMITED, MIXED, PRUNED, QUEUES, flag, name
+from .workload import CONTROLLED, CORRECTED, DRAINED, FLOWS, LIMITED, MIXED, PRUNED, QUEUES, flag, name
 
 
 def run(cluster, seed, rounds):
@@ -32,7 +32,7 @@ def run(cluster, seed, rounds):
 
     after = stop_schedules(cluster)
     (cluster.folder / STOP).touch()
-    cluster.join(*cluster.named("producer", "application", "repeater", "corrector", "controller"))
+    cluster.join(*cluster.named("producer", "application", "repeater", "corrector", "controller", "planner"))
     add_last_items(cluster)
     complete(cluster, anchor)
     try:
@@ -47,7 +47,7 @@ def run(cluster, seed, rounds):
 
 
 def configure_queues(cluster):
-    for queue in (*QUEUES, PRUNED, CORRECTED, CONTROLLED):
+    for queue in (*QUEUES, PRUNED, CORRECTED, CONTROLLED, *FLOWS):
         # A slow machine loses leases even without faults, which must not end a job.
         cluster.cli("queues", "set", flag(queue), "--backoff=50ms", "--max-lost-leases=100")
     cluster.cli("queues", "set", flag(PRUNED), "--success-retention=0s")
@@ -68,9 +68,10 @@ def define_processes(cluster, seed):
     def orchestrator(process, *arguments):
         cluster.commands[process] = [cluster.binary, *arguments]
 
-    def actor(role, queue, *rights, module="actors"):
+    def actor(role, queue, *rights, module="actors", also=()):
         process = f"{role}-{name(queue)}"
-        access = cluster.token(process, *(f"--grant={right}={queue}" for right in rights)) if rights else cluster.shop
+        grants = [*(f"{right}={queue}" for right in rights), *also]
+        access = cluster.token(process, *(f"--grant={grant}" for grant in grants)) if grants else cluster.shop
         cluster.commands[process] = [sys.executable, "-m", f"system.{module}", role, process, seed, queue, access]
 
     for server in SERVERS:
@@ -86,6 +87,9 @@ def define_processes(cluster, seed):
     actor("repeater", PRUNED, "add", "consume", "read")
     actor("corrector", CORRECTED, "operate")
     actor("controller", CONTROLLED, "operate", module="controller")
+    for queue in FLOWS:
+        actor("planner", queue, module="flows.actors", also=[f"operate={other}" for other in FLOWS])
+        actor("flow", queue, "consume", module="flows.actors", also=[f"add={other}" for other in FLOWS])
 
 
 def add_and_claim(cluster, key):
@@ -134,9 +138,10 @@ def wait_until_idle(cluster):
     """The deadline applies to each step of progress, so a slow machine may take as long as it needs."""
 
     def unfinished():
-        return sum(map(cluster.api.unfinished, QUEUES))
+        return sum(map(cluster.api.unfinished, (*QUEUES, *FLOWS)))
 
-    while left := unfinished():
+    # The queues are read one after the other, so a single pass could miss a new child.
+    while left := unfinished() or unfinished():
         wait_for(f"one of the last {left} jobs to finish", lambda: unfinished() < left, 0.2)
 
 
@@ -151,10 +156,11 @@ def with_history(cluster, queue):
 
 def collect(cluster, **facts):
     cluster.stop(*cluster.named("library", "relay"), how=signal.SIGTERM)
-    cluster.stop(*cluster.named("http"))
+    cluster.stop(*cluster.named("http", "flow"))
     jobs = {job["id"]: job for queue in QUEUES for job in with_history(cluster, queue)}
     corrected, failures = list(with_history(cluster, CORRECTED)), cluster.api.call(f"/failures?queue={CORRECTED}")
     controlled = list(with_history(cluster, CONTROLLED))
+    flows = {job["id"]: job for queue in FLOWS for job in with_history(cluster, queue)}
     cluster.stop(*SERVERS, how=signal.SIGTERM)
     events = read(cluster.folder / "history.jsonl")
     # A library worker prints the ledger's answers to its settles. No check depends on their position.
@@ -168,6 +174,7 @@ def collect(cluster, **facts):
         corrected=corrected,
         failures=failures,
         controlled=controlled,
+        flows=flows,
         orders=sql(cluster.shop, "SELECT name FROM orders"),
         outbox_rows=outbox_rows(cluster),
         doctor={"code": doctor.returncode, "findings": doctor.stdout},

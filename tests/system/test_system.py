@@ -4,6 +4,7 @@ import pytest
 
 from .checks import CHECKS
 from .corruptions import CORRUPTIONS
+from .flows import corruptions  # noqa: F401 (registers the checks and corruptions of workflows)
 
 
 @pytest.mark.parametrize("check", CHECKS)

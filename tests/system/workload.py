@@ -18,6 +18,9 @@ CORRECTED = "transactions/corrected"
 CONTROLLED = "plain/controlled"
 TIMEOUT_S = 1
 
+# Workflows span these two. Their clients and checks are in `flows`.
+FLOWS = "plain/flows", "transactions/subflows"
+
 # Jobs at once for each tenant; and claims a second, with the burst.
 CONCURRENCY = {LIMITED: 2}
 RATES = {LIMITED: (10, 3), DRAINED: (20, 1)}
