@@ -5,9 +5,10 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-const NODE_FILES: [&str; 7] = [
+const NODE_FILES: [&str; 8] = [
     "package.json",
     "package-lock.json",
+    "flows.mjs",
     "graphile.mjs",
     "pg-boss.mjs",
     "sustained/protocol.mjs",

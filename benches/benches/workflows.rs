@@ -1,0 +1,101 @@
+//! `cargo bench -p benches --bench workflows`: fan-out, fan-in and chains, beside ordinary jobs and another product's flows.
+//!
+//! A full run rewrites its table in `docs/PERFORMANCE.md`. Arguments after `--` select cells by their row and provider.
+
+use std::path::Path;
+use std::process::Command;
+
+use acta::Ledger;
+use acta_testkit::postgres::{Database, Server};
+use anyhow::Result;
+use benches::latency::{self, Ping};
+use benches::peers::Peers;
+use benches::{flows, report};
+
+const RUNS: usize = 3;
+const FLOW: usize = 10_000;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Row {
+    Ordinary,
+    Children(usize),
+    Flow,
+    BullMq,
+    Start,
+    Hop { alternates: bool },
+}
+
+const ROWS: [(&str, Row); 8] = [
+    ("Drain 100,000 ordinary jobs, jobs/s", Row::Ordinary),
+    ("Drain 100,000 children, jobs/s", Row::Children(100_000)),
+    ("Drain 25,000 children, jobs/s", Row::Children(25_000)),
+    ("Fan-out and fan-in, children/s", Row::Flow),
+    ("The same as a BullMQ flow, children/s", Row::BullMq),
+    ("Start in an idle worker, ms", Row::Start),
+    ("Hop of a chain, ms", Row::Hop { alternates: false }),
+    ("Hop to another queue's worker, ms", Row::Hop { alternates: true }),
+];
+
+#[tokio::main(worker_threads = 2)]
+async fn main() -> Result<()> {
+    let filters: Vec<String> = std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
+    if let [flag, url] = &filters[..]
+        && flag == "--starts"
+    {
+        return latency::print_starts(&Ledger::open(url).await?).await;
+    }
+    let peers = Peers::install(Path::new(env!("CARGO_TARGET_TMPDIR")).join("peers"), "effectum")?;
+    let server = Server::start(&["shared_buffers=1GB", "max_wal_size=8GB", "max_connections=200"]);
+    let mut lines = vec!["| Workload | PostgreSQL | SQLite |\n| --- | ---: | ---: |".to_owned()];
+    for (label, row) in ROWS {
+        let mut cells = vec![label.to_owned()];
+        for provider in ["PostgreSQL", "SQLite"] {
+            let is_selected =
+                filters.is_empty() || filters.iter().any(|filter| format!("{provider}: {label}").contains(filter));
+            if !is_selected || (row, provider) == (Row::BullMq, "SQLite") {
+                cells.push(String::new());
+                continue;
+            }
+            let mut values = Vec::new();
+            for _ in 0..RUNS {
+                let (folder, database) = (tempfile::tempdir()?, Database::new(&server.url("postgres"), None));
+                let url = if provider == "SQLite" {
+                    format!("sqlite:{}/bench.db", folder.path().display())
+                } else {
+                    database.url()
+                };
+                values.push(measure(row, &url, &peers).await?);
+            }
+            let value = report::median(values);
+            cells.push(if label.ends_with("ms") {
+                format!("{value:.1}")
+            } else {
+                ((value / 10.0).round() * 10.0).to_string()
+            });
+        }
+        let line = format!("| {} |", cells.join(" | "));
+        println!("{line}");
+        lines.push(line);
+    }
+    if filters.is_empty() {
+        report::write_table("workflows", &lines)?;
+    }
+    Ok(())
+}
+
+async fn measure(row: Row, url: &str, peers: &Peers) -> Result<f64> {
+    Ok(match row {
+        Row::Ordinary => flows::ordinary(&Ledger::open(url).await?, 100_000).await?,
+        Row::Children(count) => flows::fan_out(&Ledger::open(url).await?, count).await?.drain,
+        Row::Flow => flows::fan_out(&Ledger::open(url).await?, FLOW).await?.whole,
+        Row::BullMq => report::run(peers.node("flows.mjs").args([url, &FLOW.to_string()]))?.0.parse()?,
+        Row::Hop { alternates } => flows::hop(url, alternates).await?,
+        Row::Start => {
+            let (ledger, mut worker) = (Ledger::open(url).await?, Command::new(std::env::current_exe()?));
+            let cell =
+                latency::measure(worker.args(["--starts", url]), async || Ok(ledger.enqueue(&Ping).await.map(drop)?))
+                    .await?;
+            cell.split(' ').next().unwrap_or_default().parse()?
+        }
+    })
+}
