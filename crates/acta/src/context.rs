@@ -13,6 +13,7 @@ use std::time::Duration;
 use acta_core::job::FailureKind;
 use acta_core::store::{Claimant, Failure, JobUpdate, Outcome, Report};
 use acta_core::worker::{StopReason, Ticket};
+use acta_core::workflow::{CHILDREN_SIGNAL, WAIT_PREFIX};
 use acta_core::{Clock, Error, JobId, Json, Name, Namespace, Result, Span, Store, Timestamp, Traceparent};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -199,6 +200,9 @@ impl Context {
         until: Option<Timestamp>,
     ) -> Result<Option<T>, JobError> {
         let number = self.inner.waits.fetch_add(1, Ordering::SeqCst) + 1;
+        if name == CHILDREN_SIGNAL {
+            return Err(Error::invalid("signal", name, "is reserved for the ledger; use wait_for_children").into());
+        }
         let signal = Name::new("signal", name)?;
         let Some(kept) = self.kept(&format!("wait:{number}")).await? else {
             return Err(JobError::wait(Outcome::Wait { until, signal: Some(signal) }));
@@ -222,8 +226,8 @@ impl Context {
         T: Serialize + DeserializeOwned,
         W: AsyncFnOnce() -> Result<T, JobError>,
     {
-        if name.starts_with(SLEEP) {
-            return Err(Error::invalid("step", name, "starts with the reserved prefix \"sleep:\"").into());
+        if let Some(prefix) = [SLEEP, WAIT_PREFIX].into_iter().find(|prefix| name.starts_with(prefix)) {
+            return Err(Error::invalid("step", name, format!("starts with the reserved prefix {prefix:?}")).into());
         }
         let result = self.keep(name, work).await?;
         self.note_passed(name);

@@ -5,6 +5,9 @@ use std::ops::RangeInclusive;
 use crate::workflow::LinkStatus;
 use crate::{JobId, Json, Result, Timestamp};
 
+/// Why a name in `after` is refused.
+pub const UNKNOWN_DEPENDENCY: &str = "is neither the id of an existing job nor the ref of an earlier item";
+
 /// What is known of a job in any queue.
 #[derive(Clone, Debug, Default)]
 pub struct Peer {
@@ -36,10 +39,10 @@ pub trait Links {
     /// Removes up to `limit` notices of this queue, and returns their jobs' rows in ascending order.
     fn take_notices(&mut self, limit: usize) -> Result<Vec<u64>>;
 
-    /// The job's dependencies, in order.
-    fn dependencies(&mut self, row: u64) -> Result<Vec<(JobId, LinkStatus)>>;
-    /// The job's first unfinished children.
-    fn unfinished_children(&mut self, row: u64, limit: usize) -> Result<Vec<JobId>>;
+    /// The job's first dependency that has ended without success.
+    fn failed_dependency(&mut self, row: u64) -> Result<Option<(JobId, LinkStatus)>>;
+    /// The job's first unfinished children, or dependencies.
+    fn unfinished(&mut self, row: u64, are_children: bool, limit: usize) -> Result<Vec<JobId>>;
     /// How many children the job awaits.
     fn child_count(&mut self, row: u64) -> Result<u64>;
     /// The parent that awaits the job, if that is cancelled.

@@ -164,13 +164,14 @@ impl Links for MemoryQueue {
         Ok(self.linked_rows().collect())
     }
 
-    fn dependencies(&mut self, row: u64) -> Result<Vec<(JobId, LinkStatus)>> {
-        Ok(self.at(row)?.identity.attributes().after.iter().map(|id| (id.clone(), self.status(id))).collect())
+    fn failed_dependency(&mut self, row: u64) -> Result<Option<(JobId, LinkStatus)>> {
+        let mut all = self.at(row)?.identity.attributes().after.iter().map(|id| (id.clone(), self.status(id)));
+        Ok(all.find(|(_, status)| !matches!(status, LinkStatus::Unfinished | LinkStatus::Succeeded)))
     }
 
-    fn unfinished_children(&mut self, row: u64, limit: usize) -> Result<Vec<JobId>> {
-        let children = self.children(row)?.into_iter();
-        Ok(children.filter(|id| self.status(id) == LinkStatus::Unfinished).take(limit).collect())
+    fn unfinished(&mut self, row: u64, are_children: bool, limit: usize) -> Result<Vec<JobId>> {
+        let all = if are_children { self.children(row)? } else { self.at(row)?.identity.attributes().after.clone() };
+        Ok(all.into_iter().filter(|id| self.status(id) == LinkStatus::Unfinished).take(limit).collect())
     }
 
     fn child_count(&mut self, row: u64) -> Result<u64> {

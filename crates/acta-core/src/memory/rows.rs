@@ -389,6 +389,9 @@ impl Rows for MemoryQueue {
         self.changed().signals.remove(&row);
         self.contents.steps.remove(&row);
         self.surroundings.own = None;
+        if let Some(job) = self.contents.jobs.get(&row) {
+            self.common.remove_records(crate::snapshot::SPAWN_INTENT, &format!("{} ", job.identity.id));
+        }
         Ok(())
     }
 }

@@ -39,6 +39,7 @@ impl<R: Rows> Rules<'_, R> {
         let previous = self.restart(id, row, &mut standing, restart)?;
         self.note(row, EventKind::Restarted, |entry| {
             (entry.actor, entry.reason) = (by.actor.clone(), by.reason.clone());
+            entry.run_at = restart.run_at;
             if let Some(previous) = previous {
                 entry.record_correction(exception, &previous);
             }

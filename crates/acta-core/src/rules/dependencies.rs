@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::operate::refused;
 use super::{Lineage, Rules};
-use crate::internal::links::Links;
+use crate::internal::links::{Links, UNKNOWN_DEPENDENCY};
 use crate::job::{Facts, LaneNumber};
 use crate::store::{Enqueued, JobSpec};
 use crate::transition::Event;
@@ -58,7 +58,7 @@ impl<R: Rows> Rules<'_, R> {
 
     fn check_dependency(&mut self, id: &JobId, parent: Option<&JobId>) -> Result<()> {
         let why = match self.links()?.peer(id)? {
-            None => "is neither the id of an existing job nor the ref of an earlier item",
+            None => UNKNOWN_DEPENDENCY,
             Some(peer) if parent.is_some() && peer.parent.as_ref() != parent => {
                 "is not a child of the same parent; spawn the job detached to run it after others"
             }

@@ -90,14 +90,13 @@ impl<R: Rows> Rules<'_, R> {
         if !needs_dependencies || job.attributes().always {
             return Ok(None);
         }
-        Ok(self.links()?.dependencies(row)?.into_iter().find_map(|(id, status)| {
+        Ok(self.links()?.failed_dependency(row)?.map(|(id, status)| {
             let what = match status {
-                LinkStatus::Unfinished | LinkStatus::Succeeded => return None,
                 LinkStatus::Failed => "failed",
                 LinkStatus::Cancelled => "was cancelled",
-                LinkStatus::Missing => "no longer exists",
+                _ => "no longer exists",
             };
-            Some((DEPENDENCY_FAILED, format!("its dependency {id} {what}")))
+            (DEPENDENCY_FAILED, format!("its dependency {id} {what}"))
         }))
     }
 
@@ -108,11 +107,9 @@ impl<R: Rows> Rules<'_, R> {
         }
         let detail = self.rows.detail(row)?;
         if detail.awaits_dependencies() {
-            let all = self.links()?.dependencies(row)?.into_iter();
-            let unfinished = all.filter(|(_, status)| *status == LinkStatus::Unfinished).map(|(id, _)| id);
-            Ok(Some((CauseCode::WaitingForDependencies, unfinished.take(limit).collect())))
+            Ok(Some((CauseCode::WaitingForDependencies, self.links()?.unfinished(row, false, limit)?)))
         } else if detail.awaits_children() && job.state == State::Waiting {
-            Ok(Some((CauseCode::WaitingForChildren, self.links()?.unfinished_children(row, limit)?)))
+            Ok(Some((CauseCode::WaitingForChildren, self.links()?.unfinished(row, true, limit)?)))
         } else {
             Ok(None)
         }

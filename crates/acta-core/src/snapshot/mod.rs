@@ -8,6 +8,8 @@ mod stats;
 mod transfer;
 mod workflows;
 
+pub(crate) use workflows::SPAWN_INTENT;
+
 use std::path::Path;
 use std::sync::Arc;
 

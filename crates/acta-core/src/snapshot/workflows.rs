@@ -8,8 +8,9 @@ use crate::store::{Found, Record};
 use crate::workflow::{ChildCounts, LinkPage, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
 use crate::{Error, JobId, Json, MemoryQueue, Namespace, Result, Rules, Timestamp};
 
-/// The kind of the record that lets a repeat finish a spawn which a crash has interrupted.
-const INTENT: &str = "spawn";
+/// The kind of the record that lets a repeat finish a spawn which a crash has interrupted. Its key is the parent's id, a space
+/// and the step.
+pub(crate) const SPAWN_INTENT: &str = "spawn";
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
     /// Tells a loaded queue about the others, if the operation needs that or the queue has unfinished linked jobs.
@@ -60,7 +61,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
             }
             Ok(lineage) => {
                 let (mut children, is_new) = self.find_or_new(&spawn.children.namespace)?;
-                let intent = self.record(INTENT, &key)?.map(|record| record.decode::<Spawned>()).transpose()?;
+                let intent = self.record(SPAWN_INTENT, &key)?.map(|record| record.decode::<Spawned>()).transpose()?;
                 let is_saved = |intent: &Spawned| intent.created().any(|id| children.job(id).is_some());
                 let spawned = if let Some(intent) = intent.filter(is_saved) {
                     intent
@@ -69,7 +70,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
                     let before = children.common().clone();
                     let spawned = Rules::new(&mut children, self.clock.now(), self.random.as_mut())
                         .add_children(&spawn.children.jobs, &lineage)?;
-                    children.common_mut().put_record(Record::new(INTENT, &key, &spawned)?);
+                    children.common_mut().put_record(Record::new(SPAWN_INTENT, &key, &spawned)?);
                     self.save(children, &before, is_new)?;
                     spawned
                 };
@@ -77,7 +78,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
                 spawned
             }
         };
-        if let Some(intent) = self.record(INTENT, &key)? {
+        if let Some(intent) = self.record(SPAWN_INTENT, &key)? {
             self.swap_record(Some(&intent.value), intent.clone().expiring(Timestamp::MIN))?;
         }
         Ok(spawned)

@@ -150,6 +150,7 @@ async fn preview(
 ) -> Reply<PreviewedItems> {
     let (queue, intent) = (app.ledger.queue_at(&namespace), Intent::take(&mut params, &caller, &namespace)?);
     let (mut imported, _) = read(&app, &queue, intent, params, &upload).await?;
+    super::workflows::check_dependencies(&app, &caller, &namespace, &imported.jobs).await?;
     let (count, items) =
         (imported.jobs.len(), imported.jobs.iter().take(PREVIEWED).cloned().map(Preview::from).collect());
     let mut outcome = queue.preview(&imported.request(intent.replace_failed)).await?;

@@ -1,6 +1,6 @@
 //! Spawning children, reading related jobs, and retrying a workflow.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use acta::internal::grants::{Right, Scope};
 use acta::ops::{ChildCounts, Graph, JobResult, JobSpec, JobView, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
@@ -70,10 +70,24 @@ pub(super) async fn check_dependencies(
     if caller.may(Right::Read, Scope::AllQueues) {
         return Ok(());
     }
-    let (mut references, mut ids) = (BTreeSet::new(), BTreeSet::new());
+    let (mut references, mut ids, mut config) = (BTreeMap::<_, &JobSpec>::new(), BTreeSet::new(), None);
+    let may_claim = caller.may(Right::Consume, Scope::Queue(queue));
     for job in jobs {
-        ids.extend(job.attributes.after.iter().filter(|id| !references.contains(id.as_str())));
-        references.extend(job.attributes.reference.as_ref().map(acta_core::Name::as_str));
+        for id in &job.attributes.after {
+            let item = references.get(id.as_str());
+            // A `ref` stands for an existing job if its item is a duplicate.
+            if let Some(item) = item.filter(|_| may_claim && !caller.may(Right::Read, Scope::Queue(queue))) {
+                let config = match &config {
+                    Some(config) => config,
+                    None => config.insert(app.ledger.queue_at(queue).config().await?),
+                };
+                if config.complete(item).dedup.is_some() {
+                    caller.require(Right::Read, Scope::Queue(queue))?;
+                }
+            }
+            ids.extend((item.is_none() || id.row().is_some()).then_some(id));
+        }
+        references.extend(job.attributes.reference.as_ref().map(|name| (name.as_str(), job)));
     }
     for id in ids {
         let of = app.ledger.jobs().outline(id).await;
@@ -82,7 +96,7 @@ pub(super) async fn check_dependencies(
             Err(error) if error.is_not_found() => continue,
             of => of?,
         };
-        if caller.may(Right::Consume, Scope::Queue(queue)) || !caller.may(Right::Add, Scope::Queue(&of.namespace)) {
+        if may_claim || !caller.may(Right::Add, Scope::Queue(&of.namespace)) {
             caller.require(Right::Read, Scope::Queue(&of.namespace))?;
         }
     }
@@ -192,7 +206,10 @@ struct Retried {
 
 async fn retry(State(app): AppState, caller: Caller, Job(found): Job, Body(body): Body<WithReason>) -> Reply<Retried> {
     let jobs = caller.acting(&app, body.reason.as_deref())?.jobs();
-    let done = jobs.retry_within(found.id(), |queue| caller.may(Right::Operate, Scope::Queue(queue))).await?;
+    // In a task of its own, so that it goes on if the client disconnects.
+    let retrying =
+        async move { jobs.retry_within(found.id(), |queue| caller.may(Right::Operate, Scope::Queue(queue))).await };
+    let done = tokio::spawn(retrying).await.map_err(Problem::internal)??;
     let refusals = done.refusals.into_iter().map(|(id, error)| ItemResult::of(&id, Err(error))).collect();
     Ok(Json(Retried { changed: done.changed, refused: done.refused, refusals }))
 }

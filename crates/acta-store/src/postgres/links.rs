@@ -156,16 +156,16 @@ impl Links for PgRows<'_> {
         in_sql()
     }
 
-    fn dependencies(&mut self, row: u64) -> Result<Vec<(JobId, LinkStatus)>> {
+    fn failed_dependency(&mut self, row: u64) -> Result<Option<(JobId, LinkStatus)>> {
         self.flush_links()?;
-        let rows = self.of_job(statement!("dependencies"), row)?;
-        rows.iter().map(|row| Ok((id_in(row)?, LinkStatus::from_code(get(row, 1)?)))).collect()
+        let rows = self.of_job(statement!("failed_dependency"), row)?;
+        rows.first().map(|row| Ok((id_in(row)?, LinkStatus::from_code(get(row, 1)?)))).transpose()
     }
 
-    fn unfinished_children(&mut self, row: u64, limit: usize) -> Result<Vec<JobId>> {
+    fn unfinished(&mut self, row: u64, are_children: bool, limit: usize) -> Result<Vec<JobId>> {
         self.flush_links()?;
-        let params = params![row.cast_signed() => INT8, most(limit) => INT8];
-        self.session.all(statement!("unfinished_children"), params)?.iter().map(id_in).collect()
+        let params = params![row.cast_signed() => INT8, are_children => BOOL, most(limit) => INT8];
+        self.session.all(statement!("unfinished"), params)?.iter().map(id_in).collect()
     }
 
     fn child_count(&mut self, _row: u64) -> Result<u64> {

@@ -104,8 +104,12 @@ pub(super) fn page(session: &mut Session<'_>, query: &LinkQuery) -> Result<LinkP
 
 pub(super) fn child_counts(session: &mut Session<'_>, id: &JobId, first: Option<u64>) -> Result<ChildCounts> {
     let (_, job) = session.locate(id)?;
-    let read = |row: &Row<'_>| Ok((LinkStatus::from_code(row.get(0)?), codec::number(row, 1)?));
-    Ok(session.db.all(statement!("child_counts"), (job, links::last_position(first)), read)?.into_iter().collect())
+    let read = |row: &Row<'_>| {
+        use LinkStatus::{Cancelled, Failed, Missing, Succeeded, Unfinished};
+        let columns = [Unfinished, Succeeded, Failed, Cancelled, Missing].into_iter().enumerate();
+        columns.map(|(column, status)| Ok((status, codec::number(row, column)?))).collect()
+    };
+    Ok(session.db.all(statement!("child_counts"), (job, links::last_position(first)), read)?.pop().unwrap_or_default())
 }
 
 pub(super) fn notified_queues(session: &mut Session<'_>) -> Result<Vec<Namespace>> {
@@ -174,14 +178,14 @@ impl Links for SqlRows<'_, '_> {
         Ok(Vec::from_iter(taken.into_iter().flatten().collect::<BTreeSet<_>>()))
     }
 
-    fn dependencies(&mut self, row: u64) -> Result<Vec<(JobId, LinkStatus)>> {
+    fn failed_dependency(&mut self, row: u64) -> Result<Option<(JobId, LinkStatus)>> {
         let read = |row: &Row<'_>| Ok((codec::id(row, 0)?, LinkStatus::from_code(row.get(1)?)));
-        self.linked(statement!("dependencies"), [row.cast_signed()], read)
+        Ok(self.linked(statement!("failed_dependency"), [row.cast_signed()], read)?.pop())
     }
 
-    fn unfinished_children(&mut self, row: u64, limit: usize) -> Result<Vec<JobId>> {
-        let params = (row.cast_signed(), i64::try_from(limit).unwrap_or(i64::MAX));
-        self.linked(statement!("unfinished_children"), params, |row| codec::id(row, 0))
+    fn unfinished(&mut self, row: u64, are_children: bool, limit: usize) -> Result<Vec<JobId>> {
+        let params = (row.cast_signed(), are_children, i64::try_from(limit).unwrap_or(i64::MAX));
+        self.linked(statement!("unfinished"), params, |row| codec::id(row, 0))
     }
 
     fn child_count(&mut self, row: u64) -> Result<u64> {

@@ -90,12 +90,21 @@ const MAY_READ_A_QUEUE: &[&str] = &[
 ];
 
 /// Statements that sort what they have found: a bounded number of heads, the steps of one job, the workers of
-/// a queue.
-const MAY_SORT: [&str; 5] = ["search_key", "search_status", "heads", "steps", "workers"];
+/// a queue, the links of one batch.
+const MAY_SORT: [&str; 7] = ["needs", "notify_linked", "search_key", "search_status", "heads", "steps", "workers"];
 
 /// Plan lines that do not scan a ledger table.
-const SMALL: [&str; 7] =
-    ["SCAN blocks", "SCAN hits", "SCAN g", "SCAN q ", "SCAN json_each", "SCAN CONSTANT ROW", "SCAN (subquery"];
+const SMALL: [&str; 9] = [
+    "SCAN e VIRTUAL",
+    "SCAN w",
+    "SCAN blocks",
+    "SCAN hits",
+    "SCAN g",
+    "SCAN q ",
+    "SCAN json_each",
+    "SCAN CONSTANT ROW",
+    "SCAN (subquery",
+];
 
 /// Statistics of a ledger whose jobs are all alike.
 const ANALYZE: &str = "

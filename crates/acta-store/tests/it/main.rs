@@ -29,3 +29,4 @@ mod sqlite;
 mod transfer;
 mod wal;
 mod work;
+mod workflows;

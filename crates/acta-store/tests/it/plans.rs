@@ -11,12 +11,28 @@ use workload::Stage;
 
 /// Tables that grow with jobs, lanes or time. The others have one row per queue or definition, or are emptied by
 /// maintenance (`changes`).
-const LARGE: [&str; 10] =
-    ["standing", "jobs", "details", "keys", "lanes", "lane_sizes", "events", "signals", "steps", "foreign_members"];
+const LARGE: [&str; 12] = [
+    "standing",
+    "jobs",
+    "details",
+    "keys",
+    "lanes",
+    "lane_sizes",
+    "events",
+    "signals",
+    "steps",
+    "foreign_members",
+    "links",
+    "notices",
+];
 
 /// Indexes, with the columns that a scan must constrain to avoid reading a whole queue. The other indexes are small or
 /// used for single-row lookups.
-const NARROWED_BY: [(&str, &[&str]); 8] = [
+const NARROWED_BY: [(&str, &[&str]); 12] = [
+    ("links_failed", &["job"]),
+    ("links_pkey", &["job"]),
+    ("links_open", &["job"]),
+    ("links_source", &["source"]),
     ("standing_fresh", &["ns", "name", "priority", "place"]),
     ("standing_due", &["ns", "due_at"]),
     ("standing_prune", &["ns", "prune_at"]),
@@ -52,6 +68,12 @@ fn scans(plan: &Plan) -> Vec<String> {
                 if index == Some("standing_due") && FIRST_MATCH.iter().any(|start| plan.query().starts_with(start)) =>
             {
                 !condition.is_some_and(|condition| mentions(condition, "ns"))
+            }
+            // Whether the ledger has any link.
+            "Index Only Scan"
+                if index == Some("links_pkey") && plan.query().contains("links l ORDER BY l.job DESC LIMIT 1") =>
+            {
+                false
             }
             // Whether a generation has any job left.
             "Index Scan" if index == Some("standing_late") && plan.query().starts_with("WITH judged") => {

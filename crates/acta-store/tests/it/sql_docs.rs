@@ -84,7 +84,9 @@ fn the_examples_in_sql_do_what_the_page_says() {
     assert!(printed[1].1.is_empty(), "{printed:?}");
     assert!(printed[2].0.ends_with("\nt\nsucceeded\n"), "{printed:?}");
     assert_eq!(printed[2].1, "ERROR:  ACTA3\n");
-    assert_eq!(shipped(&database), ["2", "1001"], "a worker that lost its lease must not ship");
+    let workflow = "waiting\nt\nt\nwaiting\nsucceeded\nsucceeded\n1|succeeded|1\n2|succeeded|2\n";
+    assert_eq!(printed[3], (workflow.into(), String::new()));
+    assert_eq!(shipped(&database), ["4", "1001"], "a worker that lost its lease must not ship");
 }
 
 #[test]

@@ -65,6 +65,7 @@ impl Queue {
     pub async fn preview(&self, request: &AddRequest) -> Result<AddPreview> {
         let (config, exists) = (self.config().await?, self.exists().await?);
         let (mut preview, mut unique, mut others) = (AddPreview::default(), Vec::new(), Vec::new());
+        self.ledger.check_dependencies(&request.jobs).await?;
         let fates = self.fates(request).await?;
         preview.warnings = replacing::warnings(&fates);
         for (index, (job, fate)) in request.jobs.iter().zip(fates).enumerate() {

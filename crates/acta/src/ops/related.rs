@@ -1,11 +1,13 @@
 //! Reading the children and the dependencies of a job, and passing on what the end of a job means for them.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
+use acta_core::internal::links::UNKNOWN_DEPENDENCY;
 use acta_core::job::Exception;
+use acta_core::store::JobSpec;
 use acta_core::workflow::{ChildCounts, Link, LinkQuery, LinkStatus, Relation};
-use acta_core::{Error, JobId, Json, Label, Namespace, Result};
+use acta_core::{Error, JobId, Json, Label, Name, Namespace, Result};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
@@ -145,6 +147,24 @@ impl Jobs {
 }
 
 impl Ledger {
+    /// Refuses unknown dependencies, for an operation that takes several writes or none.
+    #[doc(hidden)]
+    pub async fn check_dependencies(&self, jobs: &[JobSpec]) -> Result<()> {
+        let mut known = HashSet::new();
+        for (index, job) in jobs.iter().enumerate() {
+            for id in &job.attributes.after {
+                if known.insert(id.as_str())
+                    && let Err(error) = self.jobs().outline(id).await
+                {
+                    let unknown = || Error::invalid("after", id.as_str(), UNKNOWN_DEPENDENCY).at(index);
+                    return Err(if error.is_not_found() { unknown() } else { error });
+                }
+            }
+            known.extend(job.attributes.reference.as_ref().map(Name::as_str));
+        }
+        Ok(())
+    }
+
     /// Lets each queue act on the ends of jobs that its own are linked to, as its next claim would.
     pub(crate) async fn follow_links(&self) -> Result<()> {
         let start = Instant::now();

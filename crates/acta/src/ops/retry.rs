@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use acta_core::history::EventKind;
 use acta_core::store::{Action, Amendment, Found, Restart};
 use acta_core::workflow::{DEPENDENCY_FAILED, LinkQuery, PARENT_CANCELLED, Relation};
 use acta_core::{Error, JobId, Namespace, Result, State, Timestamp};
@@ -20,6 +21,16 @@ struct Ended {
     parent: Option<JobId>,
     /// It has failed, or the ledger has cancelled it because of another job.
     is_due: bool,
+    /// The start time of a job that has never run.
+    run_at: Option<Timestamp>,
+}
+
+#[derive(Default)]
+struct Survey {
+    /// The unsuccessful jobs of a workflow, by row.
+    ended: BTreeMap<u64, Ended>,
+    /// The jobs that an interrupted retry may have left delayed, and until when.
+    deferred: Vec<(Target, Timestamp)>,
 }
 
 impl Jobs {
@@ -35,7 +46,8 @@ impl Jobs {
     pub async fn retry_within(&self, id: &JobId, may_restart: impl Fn(&Namespace) -> bool) -> Result<BulkOutcome> {
         self.ledger.follow_links().await?;
         let (mut outcome, mut chosen, mut cancelled) = (BulkOutcome::default(), Vec::new(), HashSet::new());
-        for job in self.ended_around(id).await?.into_values() {
+        let Survey { ended, deferred } = self.survey(id).await?;
+        for job in ended.into_values() {
             let Target { id: own, namespace, state } = &job.target;
             if !(job.is_due || own == id || job.parent.as_ref().is_some_and(|parent| cancelled.contains(parent))) {
                 continue;
@@ -49,12 +61,19 @@ impl Jobs {
         }
         let parents: HashSet<_> = chosen.iter().filter_map(|job| job.parent.clone()).collect();
         let delay = PARENT_DELAY_MS.0 + PARENT_DELAY_MS.1 * i64::try_from(chosen.len()).unwrap_or_default();
-        let (until, mut delayed) = (self.ledger.clock().now().plus_ms(delay), Vec::new());
+        let now = self.ledger.clock().now();
+        let (until, mut delayed) = (now.plus_ms(delay), Vec::new());
+        for (parent, run_at) in deferred.into_iter().filter(|(parent, at)| *at > now && may_restart(&parent.namespace))
+        {
+            let history = self.history(&parent.id).await?;
+            let restart = history.iter().rfind(|entry| entry.event == EventKind::Restarted);
+            delayed.extend(restart.is_some_and(|restart| restart.run_at == Some(run_at)).then_some(parent));
+        }
         let runs = chosen.chunk_by(|one, next| one.target.namespace == next.target.namespace);
         for batch in runs.flat_map(|run| run.chunks(BATCH)).collect::<Vec<_>>() {
             let restart = |job: &Ended| {
                 let mut restart = Restart::default().keeping_steps(true);
-                restart.run_at = parents.contains(&job.target.id).then_some(until);
+                restart.run_at = parents.contains(&job.target.id).then_some(until).or(job.run_at);
                 (job.target.id.clone(), Amendment::Restart(restart))
             };
             let results = self.amend(&batch[0].target.namespace, batch.iter().map(restart).collect()).await?;
@@ -67,19 +86,18 @@ impl Jobs {
         self.ledger.follow_links().await.map(|()| outcome)
     }
 
-    /// The unsuccessful jobs of the workflow, by row.
-    async fn ended_around(&self, id: &JobId) -> Result<BTreeMap<u64, Ended>> {
-        let (mut seen, mut ended) = (HashSet::from([id.clone()]), BTreeMap::new());
-        let mut pending = Vec::from_iter(visit(&self.outline(id).await?.into_stored(), true, &mut ended));
+    async fn survey(&self, id: &JobId) -> Result<Survey> {
+        let (mut seen, mut survey) = (HashSet::from([id.clone()]), Survey::default());
+        let mut pending = Vec::from_iter(visit(&self.outline(id).await?.into_stored(), true, &mut survey));
         while let Some(Lead { id, parent, relations }) = pending.pop() {
             if let Some(parent) = parent.filter(|parent| seen.insert(parent.clone())) {
-                pending.extend(self.find_parent(&parent).await?.and_then(|found| visit(&found, true, &mut ended)));
+                pending.extend(self.find_parent(&parent).await?.and_then(|found| visit(&found, true, &mut survey)));
             }
             for relation in relations {
                 let mut related = self.related(LinkQuery::new(id.clone(), relation).without_payloads());
                 while let Some(link) = related.next_link().await? {
                     let Some(found) = link.found.filter(|_| seen.insert(link.id)) else { continue };
-                    let lead = visit(&found, link.leads_on, &mut ended);
+                    let lead = visit(&found, link.leads_on, &mut survey);
                     pending.extend(lead.filter(|lead| !lead.relations.is_empty() || lead.parent.as_ref() != Some(&id)));
                     if seen.len() > MAX_JOBS {
                         return Err(Error::conflict(format!(
@@ -89,7 +107,7 @@ impl Jobs {
                 }
             }
         }
-        Ok(ended)
+        Ok(survey)
     }
 }
 
@@ -100,13 +118,17 @@ struct Lead {
     relations: Vec<Relation>,
 }
 
-fn visit(Found { namespace, job }: &Found, leads_on: bool, ended: &mut BTreeMap<u64, Ended>) -> Option<Lead> {
+fn visit(Found { namespace, job }: &Found, leads_on: bool, survey: &mut Survey) -> Option<Lead> {
     let (id, state, parent) = (job.identity.id.clone(), job.standing.state, job.identity.awaiting_parent().cloned());
     if matches!(state, State::Failed | State::Cancelled) && job.handled().is_none() {
         let code = job.detail.exception.as_ref().and_then(|exception| exception.code.as_deref());
         let is_due = state == State::Failed || matches!(code, Some(DEPENDENCY_FAILED | PARENT_CANCELLED));
         let target = Target { namespace: namespace.clone(), id: id.clone(), state };
-        ended.insert(job.row, Ended { target, parent: parent.clone(), is_due });
+        let run_at = job.standing.run_at.filter(|_| job.standing.fence == 0);
+        survey.ended.insert(job.row, Ended { target, parent: parent.clone(), is_due, run_at });
+    } else if leads_on && !state.is_final() && job.standing.fence > 0 && job.standing.attempts == 0 {
+        let target = Target { namespace: namespace.clone(), id: id.clone(), state };
+        survey.deferred.extend(job.standing.run_at.map(|run_at| (target, run_at)));
     }
     let mut relations = Vec::from_iter((!job.identity.attributes().after.is_empty()).then_some(Relation::Dependencies));
     relations.extend([Relation::Children, Relation::Dependents].into_iter().filter(|_| leads_on));

@@ -29,4 +29,5 @@ mod test_ledger;
 #[cfg(all(feature = "rusqlite", feature = "sqlx-postgres", feature = "sqlx-sqlite", feature = "tokio-postgres"))]
 mod transactions;
 mod waiting;
+mod workflows;
 mod working;

@@ -13,7 +13,8 @@ use acta::{Context, Job, JobError, JobId, Ledger, State, Worker};
 use acta_core::store::{Enqueue, NewJob, QueueFilter};
 use acta_core::{Name, audit};
 use controls::{
-    job_succeeds_with_the_commit, lost_job_cannot_be_completed, the_last_payload_survives_a_race_with_claims,
+    a_chain_is_added_and_completed_in_transactions, job_succeeds_with_the_commit, lost_job_cannot_be_completed,
+    the_last_payload_survives_a_race_with_claims,
 };
 use serde::{Deserialize, Serialize};
 use shop::{Shop, TestDb};
@@ -305,5 +306,6 @@ with_every_driver! {
     rejected_job_leaves_the_transaction_usable,
     job_succeeds_with_the_commit,
     lost_job_cannot_be_completed,
+    a_chain_is_added_and_completed_in_transactions,
     the_last_payload_survives_a_race_with_claims,
 }

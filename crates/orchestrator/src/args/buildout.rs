@@ -50,6 +50,7 @@ pub(crate) enum BuildoutCommand {
 }
 
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 pub(crate) struct AddArgs {
     #[command(flatten)]
     pub(crate) queue: QueueArgs,

@@ -5,6 +5,7 @@ mod input;
 mod log;
 mod outcome;
 mod process;
+mod spawn_file;
 mod watch;
 mod wave;
 mod work;

@@ -2,23 +2,19 @@
 //!
 //! A run that spawns awaited children ends a *phase*. The program runs again, in the next phase, when they have finished.
 
-use std::collections::{BTreeMap, HashMap};
-use std::io::{BufRead as _, BufReader, BufWriter, Read as _, Write as _};
-use std::path::Path;
+use std::collections::HashMap;
+use std::io::{BufWriter, Write as _};
 
 use acta::Ledger;
-use acta::ops::{JobResults, JobSpec, Spawn};
+use acta::ops::{JobResults, Spawn};
 use acta_core::job::FailureKind;
-use acta_core::store::{Claimant, Failure, JobBatch, JobUpdate, Outcome};
-use acta_core::workflow::{MAX_SPAWNED, WAIT_PREFIX, wait_for_children};
-use acta_core::{Job, JobId, Json, Namespace, Timestamp};
-use acta_ops::items::NewItem;
-use anyhow::{Context as _, Result, bail};
-use serde_json::value::RawValue;
+use acta_core::store::{Claimant, Failure, JobUpdate, Outcome};
+use acta_core::workflow::{SPAWN_PREFIX, WAIT_PREFIX, wait_for_children};
+use acta_core::{Job, JobId, Json, Namespace};
+use anyhow::{Context as _, Result, bail, ensure};
 use tempfile::{NamedTempFile, TempPath};
 
-/// The spawn file is checked as a whole before anything is added, so it must fit in memory.
-const MAX_SPAWN_FILE_BYTES: u64 = 256 << 20;
+use super::spawn_file::{self, Group};
 
 /// One run of a program within its workflow.
 pub(super) struct Phase {
@@ -28,6 +24,8 @@ pub(super) struct Phase {
     /// The variables that name them, and the files that the program can read.
     inputs: Vec<(&'static str, TempPath)>,
     counts: Option<String>,
+    /// The steps of the spawns that earlier runs of this phase have made.
+    spawned: Vec<String>,
 }
 
 impl Phase {
@@ -41,7 +39,9 @@ impl Phase {
             .filter_map(|(_, count)| count.as_str().parse().ok())
             .collect();
         let spawn_file = NamedTempFile::new().context("cannot create a spawn file")?.into_temp_path();
-        let mut phase = Self { number: waits.len() + 1, spawn_file, inputs: Vec::new(), counts: None };
+        let (number, names) = (waits.len() + 1, steps.iter().filter_map(|(name, _)| name.strip_prefix(SPAWN_PREFIX)));
+        let spawned = names.filter(|name| name.starts_with(&format!("{number}."))).map(String::from).collect();
+        let mut phase = Self { number, spawn_file, inputs: Vec::new(), counts: None, spawned };
         if let Some(covered) = waits.into_iter().max() {
             let counts = jobs.child_counts(id, Some(covered)).await?;
             if counts.unfinished > 0 {
@@ -67,7 +67,7 @@ impl Phase {
 
     /// The job's outcome after its program has succeeded.
     pub(super) async fn end(&self, ledger: &Ledger, queue: &Namespace, job: &Job, success: Outcome) -> Outcome {
-        let spawned = match read_groups(&self.spawn_file, queue, ledger.clock().now()) {
+        let spawned = match spawn_file::read(&self.spawn_file, ledger, queue).await {
             Ok(groups) => self.spawn(ledger, queue, job, groups).await,
             Err(error) => Err(error),
         };
@@ -89,18 +89,18 @@ impl Phase {
         let (claims, id, claimant) =
             (ledger.queue_at(queue).claims(), &job.identity.id, Claimant::fence(job.standing.fence));
         let (mut references, mut covered) = (HashMap::<String, JobId>::new(), None);
-        for (index, Group { mut batch, detached, lines }) in groups.into_iter().enumerate() {
+        let step = |(index, group): (u32, &Group)| format!("{}.{index}.{}", self.number, &group.digest[..8]);
+        let steps: Vec<_> = (1..).zip(&groups).map(step).collect();
+        ensure!(
+            self.spawned.iter().all(|step| steps.contains(step)),
+            "an earlier run has spawned other lines; write the same ones, or start again with `orchestrator jobs restart {id}`"
+        );
+        for (step, Group { mut batch, detached, lines, .. }) in steps.iter().zip(groups) {
             for name in batch.jobs.iter_mut().flat_map(|job| &mut job.attributes.after) {
                 *name = references.get(name.as_str()).unwrap_or(name).clone();
             }
             let names: Vec<_> = batch.jobs.iter().map(|job| job.attributes.reference.clone()).collect();
-            let mut spawn = Spawn::new(
-                queue.clone(),
-                id.clone(),
-                claimant.clone(),
-                &format!("{}.{}", self.number, index + 1),
-                batch,
-            );
+            let mut spawn = Spawn::new(queue.clone(), id.clone(), claimant.clone(), step, batch);
             spawn.detached = detached;
             let spawned = match patiently(|| claims.spawn(spawn.clone())).await {
                 Err(acta_core::Error::At { index, source }) => bail!("line {}: {source}", lines[index]),
@@ -141,51 +141,4 @@ async fn write_lines(mut results: JobResults) -> Result<TempPath> {
         writeln!(file, "{}", serde_json::to_string(&result)?.replace(['\n', '\r'], " ")).context(FAILED)?;
     }
     file.flush().context(FAILED).map(|()| path)
-}
-
-/// Consecutive lines that one spawn can add.
-struct Group {
-    batch: JobBatch,
-    detached: bool,
-    lines: Vec<usize>,
-}
-
-fn read_groups(path: &Path, own: &Namespace, now: Timestamp) -> Result<Vec<Group>> {
-    let mut groups: Vec<Group> = Vec::new();
-    match std::fs::metadata(path).map_or(0, |file| file.len()) {
-        0 => return Ok(groups),
-        bytes if bytes > MAX_SPAWN_FILE_BYTES => bail!("it is larger than 256 MiB; let children spawn a part each"),
-        _ => {}
-    }
-    for (number, line) in (1..).zip(BufReader::new(std::fs::File::open(path)?.take(MAX_SPAWN_FILE_BYTES)).lines()) {
-        let line = line.with_context(|| format!("line {number}"))?;
-        let line = line.trim_start_matches('\u{feff}').trim();
-        if line.is_empty() {
-            continue;
-        }
-        let (queue, detached, job) = read_line(line, own, now).with_context(|| format!("line {number}"))?;
-        let fits = |group: &&mut Group| {
-            (&group.batch.namespace, group.detached) == (&queue, detached) && group.lines.len() < MAX_SPAWNED
-        };
-        if let Some(group) = groups.last_mut().filter(fits) {
-            group.batch.jobs.push(job);
-            group.lines.push(number);
-        } else {
-            groups.push(Group { batch: JobBatch::new(queue, vec![job]), detached, lines: vec![number] });
-        }
-    }
-    Ok(groups)
-}
-
-fn read_line(line: &str, own: &Namespace, now: Timestamp) -> Result<(Namespace, bool, JobSpec)> {
-    let mut members: BTreeMap<String, &RawValue> =
-        serde_json::from_str(line).context("expected an object with a payload")?;
-    let queue = match members.remove("queue") {
-        Some(queue) => serde_json::from_str::<String>(queue.get()).context("queue is not a string")?.parse()?,
-        None => own.clone(),
-    };
-    let detached = members.remove("detached").map_or(Ok(false), |flag| serde_json::from_str(flag.get()));
-    let job = serde_json::from_str::<NewItem>(&serde_json::to_string(&members)?)?.into_job(now)?;
-    job.check(queue.family(), None)?;
-    Ok((queue, detached.context("detached is neither true nor false")?, job))
 }

@@ -172,11 +172,12 @@ fn a_file_ledger_whose_shape_has_changed_asks_for_a_newer_release() {
 }
 
 #[test]
-fn job_controls_wait_until_older_releases_are_shut_out() {
+fn job_controls_and_workflows_wait_until_older_releases_are_shut_out() {
     for fixture in PROVIDERS.map(Fixture::on) {
-        fixture.put("q", "1");
-        set_format(&fixture, NOW, NOW - 1);
+        let after = format!("buildout add --queue q --after {}", fixture.put("q", "1"));
+        set_format(&fixture, NOW, 4);
         let lines = [
+            after.as_str(),
             "queues set --queue q --timeout 1m",
             "queues set --queue q --on-lane-failure hold",
             "queues set --queue q --fair-by /tenant",

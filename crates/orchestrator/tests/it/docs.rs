@@ -66,13 +66,18 @@ fn the_guides_run_in_an_empty_folder() {
 
 #[test]
 fn the_recipes_for_job_controls_run_on_every_provider() {
+    check_on_every_provider("docs/CONTROLS.md");
+}
+
+#[test]
+fn the_recipes_for_workflows_run_on_every_provider() {
+    check_on_every_provider("docs/WORKFLOWS.md");
+}
+
+fn check_on_every_provider(page: &str) {
     for fixture in PROVIDERS.map(Fixture::on) {
         let url = fixture.database_url().unwrap_or_default();
-        check_page(
-            "docs/CONTROLS.md",
-            fixture.path(),
-            &[("TS_QUEUE_PROVIDER", fixture.provider()), ("DATABASE_URL", &url)],
-        );
+        check_page(page, fixture.path(), &[("TS_QUEUE_PROVIDER", fixture.provider()), ("DATABASE_URL", &url)]);
     }
 }
 

@@ -4,14 +4,16 @@ use std::sync::{Arc, OnceLock};
 
 use acta_core::job::FailureKind;
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Dedup, Enqueue, Failure, Heartbeats, Hold, JobUpdate, NewJob, Operation,
-    Outcome, Report, Settlement, Wave,
+    Action, Claim, ClaimOutcome, Claimant, Dedup, Enqueue, Failure, Heartbeats, Hold, JobBatch, JobUpdate, NewJob,
+    Operation, Outcome, Report, Settlement, Wave,
 };
+use acta_core::workflow::{LinkQuery, Relation, Spawn, wait_for_children};
 use acta_core::{
     Clock, Job, Json, Label, ManualClock, Name, Namespace, QueuePolicy, Seeded, Span, Store, SystemClock, Timestamp,
 };
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::postgres::{Database, Server, sql};
+use acta_testkit::workflows;
 use tokio_postgres::NoTls;
 
 use super::capture::{self, Verb};
@@ -254,7 +256,49 @@ impl Stage {
         self.clock.advance_ms(100 * 86_400_000);
         self.store.prune(queue(), 1_000).await.unwrap();
         record_plans("prune, keys as well");
+        self.workflow().await;
+        record_plans("a workflow, from its enqueue to its pruning");
         verbs
+    }
+
+    /// The statistics are those of a ledger that has no links yet.
+    async fn workflow(&self) {
+        let (store, flows) = (&self.store, "flows".parse::<Namespace>().unwrap());
+        let claim = async |count| match store
+            .claim(Claim { namespace: flows.clone(), ..Self::asks(count) })
+            .await
+            .unwrap()
+            .outcome
+        {
+            ClaimOutcome::Claimed(jobs) => jobs,
+            other => panic!("{other:?}"),
+        };
+        let settle = async |jobs: &[Job], outcome: Outcome| {
+            let wave = Wave { namespace: flows.clone(), ..Self::wave(jobs, |_| outcome.clone()) };
+            assert!(store.settle(wave).await.unwrap().iter().all(Result::is_ok));
+        };
+        let add = async |job| store.add(JobBatch::new(flows.clone(), vec![job])).await.unwrap().remove(0).id;
+        let id = add(workflows::plain()).await;
+        add(workflows::after(&[&id])).await;
+        let parent = claim(1).await;
+        let children = JobBatch::new(flows.clone(), vec![workflows::plain(); 20]);
+        store.spawn(Spawn::new(flows.clone(), id.clone(), Claimant::fence(1), "all", children)).await.unwrap();
+        settle(&parent, wait_for_children()).await;
+        settle(&claim(10).await, Outcome::Succeeded(None)).await;
+        store.explain(id.clone()).await.unwrap();
+        store.child_counts(id.clone(), None).await.unwrap();
+        for relation in [Relation::Children, Relation::Dependencies, Relation::Dependents] {
+            store.links(LinkQuery::new(id.clone(), relation)).await.unwrap();
+        }
+        for action in [Action::Cancel { force: false }, Action::Restart, Action::Cancel { force: false }] {
+            let operation =
+                Operation { namespace: flows.clone(), ids: vec![id.clone()], action, actor: None, reason: None };
+            store.operate(operation).await.unwrap().remove(0).unwrap();
+            store.notified_queues().await.unwrap();
+            store.recover(flows.clone()).await.unwrap();
+        }
+        self.clock.advance_ms(100 * 86_400_000);
+        assert!(store.prune(flows, 100).await.unwrap().0 > 0);
     }
 
     async fn read_and_operate(&self, held: &Job, finished: &Job) {

@@ -2,7 +2,7 @@
 
 mod changes;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use acta_core::policy::MAX_BYTES_PER_CALL;
 use acta_core::store::{Amendment, JobQuery, JobSpec, Restart};
@@ -197,6 +197,7 @@ impl Queue {
 
     /// The corrections go first, so that they come before the new jobs in their lanes.
     pub(super) async fn replace_failed(&self, request: AddRequest) -> Result<AddOutcome> {
+        self.ledger.check_dependencies(&request.jobs).await?;
         let fates = self.fates(&request).await?;
         let first_sent = match &request.key_and_digest {
             Some((key, digest)) => self.take_request_key(key, digest).await?,
@@ -204,7 +205,17 @@ impl Queue {
         };
         let (mut items, mut new, mut corrections, mut warnings) =
             (Vec::new(), Vec::new(), Vec::new(), warnings(&fates));
-        for (index, (job, fate)) in request.jobs.into_iter().zip(fates).enumerate() {
+        let mut existing = HashMap::<String, JobId>::new();
+        for (index, (mut job, fate)) in request.jobs.into_iter().zip(fates).enumerate() {
+            // The `ref` of a row that is not added stands for its job.
+            for name in &mut job.attributes.after {
+                *name = existing.get(name.as_str()).unwrap_or(name).clone();
+            }
+            if let (Some(name), Fate::Replaces(Target { id, .. }) | Fate::Skipped(Added { id, .. })) =
+                (&job.attributes.reference, &fate)
+            {
+                existing.insert(name.to_string(), id.clone());
+            }
             match fate {
                 Fate::New => new.push((index, job)),
                 Fate::Replaces(Target { id, failed_at, .. }) if first_sent.is_some_and(|at| failed_at > Some(at)) => {
@@ -238,8 +249,11 @@ impl Queue {
         }
         if !new.is_empty() {
             let (indexes, jobs): (Vec<_>, _) = new.into_iter().unzip();
-            let added =
-                self.add_new(AddRequest { jobs, origins: None, key_and_digest: request.key_and_digest }).await?;
+            let added = self.add_new(AddRequest { jobs, origins: None, key_and_digest: request.key_and_digest }).await;
+            let added = added.map_err(|error| match error {
+                Error::At { index, source } => source.at(indexes[index]),
+                error => error,
+            })?;
             items.extend(indexes.into_iter().zip(added.items));
             warnings.extend(added.warnings);
         }

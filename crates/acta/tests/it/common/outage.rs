@@ -12,6 +12,7 @@ use acta_core::store::{
     Heartbeats, Hold, JobBatch, JobFilter, LaneFilter, Mark, Operated, Operation, Overview, Page, QueueFilter, Report,
     SettleAnswer, Wave,
 };
+use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
 use acta_core::{Error, Format, JobId, Json, Label, Namespace, Result, Store};
 use async_trait::async_trait;
 use tokio::sync::watch;
@@ -89,6 +90,22 @@ impl Store for Outage {
 
     async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
         self.call("amend", self.store.amend(amendments)).await
+    }
+
+    async fn spawn(&self, spawn: Spawn) -> Result<Spawned> {
+        self.call("spawn", self.store.spawn(spawn)).await
+    }
+
+    async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
+        self.call("links", self.store.links(query)).await
+    }
+
+    async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
+        self.call("child_counts", self.store.child_counts(id, first)).await
+    }
+
+    async fn notified_queues(&self) -> Result<Vec<Namespace>> {
+        self.store.notified_queues().await
     }
 
     async fn format(&self) -> Result<Format> {

@@ -1,4 +1,4 @@
-//! Completing and debouncing jobs in the application's transaction.
+//! Completing, linking and debouncing jobs in the application's transaction.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use acta::store::Action;
 use acta::{Context, JobError, Ledger, Note, OnDuplicate, Prepared, State, Worker};
+use acta_core::audit;
 use tokio::sync::{mpsc, oneshot};
 
 use super::shop::{Shop, TestDb};
@@ -77,8 +78,39 @@ pub(super) async fn lost_job_cannot_be_completed<S: Shop>(db: TestDb) {
     assert_eq!(ledger.wait_for(&id).await.unwrap().output, None);
 }
 
+pub(super) async fn a_chain_is_added_and_completed_in_transactions<S: Shop>(db: TestDb) {
+    let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
+    let first = ledger.enqueue(&ship("ada", 1)).await.unwrap().id;
+    shop.begin().await;
+    let second = shop.enqueue_prepared(ledger.prepare(&ship("bob", 2)).after([&first])).await.unwrap().0.id;
+    let third = shop.enqueue_prepared(ledger.prepare(&ship("ada", 3)).after([&second])).await.unwrap().0.id;
+    shop.commit().await;
+    shop.begin().await;
+    let refused = shop.enqueue_prepared(ledger.prepare(&ship("eve", 4)).after(["unknown"])).await.unwrap_err();
+    assert!(refused.to_string().contains("neither the id of an existing job"), "{refused}");
+    shop.rollback().await;
+    let notes = as_handlers(&ledger, async |handed| {
+        for (id, waiting) in [(&first, Some(&second)), (&second, Some(&third)), (&third, None)] {
+            let (context, finish) = handed.recv().await.unwrap();
+            assert_eq!(context.id(), id);
+            shop.begin().await;
+            shop.complete(&ledger, &context).await.unwrap();
+            if let Some(waiting) = waiting {
+                assert_eq!(state(&ledger, waiting).await, State::Waiting);
+            }
+            shop.commit().await;
+            finish.send(Ok(())).unwrap();
+        }
+    })
+    .await;
+    assert_eq!(
+        (notes, audit::check_queues(&**ledger.store(), ledger.clock().now(), &|_| {}).await.unwrap()),
+        (vec![], vec![])
+    );
+}
+
 /// Debounced by its customer.
-pub(super) fn debounced<'l>(ledger: &'l Ledger, job: &Ship) -> Prepared<'l, Ship> {
+fn debounced<'l>(ledger: &'l Ledger, job: &Ship) -> Prepared<'l, Ship> {
     ledger.prepare(job).dedup_key(&job.customer).on_duplicate(OnDuplicate::Replace)
 }
 
@@ -105,7 +137,7 @@ pub(super) async fn the_last_payload_survives_a_race_with_claims<S: Shop>(db: Te
     let mut last = Vec::new();
     for order in 1..=LAST {
         shop.begin().await;
-        last = vec![shop.debounce(&ledger, &ship("ada", order)).await.unwrap().0.id];
+        last = vec![shop.enqueue_prepared(debounced(&ledger, &ship("ada", order))).await.unwrap().0.id];
         shop.commit().await;
     }
     last.push(direct.await.unwrap());

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use acta::{Context, Enqueued, Job, Ledger, Result, State, Wake};
+use acta::{Context, Enqueued, Job, Ledger, Prepared, Result, State, Wake};
 use acta_core::store::copy;
 use deadpool_postgres::{Manager, Pool};
 use sqlx::postgres::{PgPool, Postgres};
@@ -60,8 +60,8 @@ impl Shop for Sqlx {
         ledger.enqueue_many_in(&mut **self.transaction(), jobs).await
     }
 
-    async fn debounce(&mut self, ledger: &Ledger, job: &Ship) -> Result<(Enqueued, Wake)> {
-        super::controls::debounced(ledger, job).enqueue_in(&mut **self.transaction()).await
+    async fn enqueue_prepared(&mut self, job: Prepared<'_, Ship>) -> Result<(Enqueued, Wake)> {
+        job.enqueue_in(&mut **self.transaction()).await
     }
 
     async fn complete(&mut self, ledger: &Ledger, context: &Context) -> Result<()> {
@@ -122,8 +122,8 @@ impl Shop for Tokio {
         ledger.enqueue_many_in(&mut self.client, jobs).await
     }
 
-    async fn debounce(&mut self, ledger: &Ledger, job: &Ship) -> Result<(Enqueued, Wake)> {
-        super::controls::debounced(ledger, job).enqueue_in(&mut self.client).await
+    async fn enqueue_prepared(&mut self, job: Prepared<'_, Ship>) -> Result<(Enqueued, Wake)> {
+        job.enqueue_in(&mut self.client).await
     }
 
     async fn complete(&mut self, ledger: &Ledger, context: &Context) -> Result<()> {

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::path::PathBuf;
 
-use acta::{Context, Enqueued, Job, Ledger, Result, Wake};
+use acta::{Context, Enqueued, Job, Ledger, Prepared, Result, Wake};
 use acta_testkit::postgres::{Database, Server};
 use tempfile::TempDir;
 
@@ -51,7 +51,7 @@ pub(crate) trait Shop: Sized {
     async fn orders(&mut self) -> i64;
     async fn enqueue<J: Job>(&mut self, ledger: &Ledger, job: &J) -> Result<(Enqueued, Wake)>;
     async fn enqueue_many(&mut self, ledger: &Ledger, jobs: &[Ship]) -> Result<(Vec<Enqueued>, Wake)>;
-    async fn debounce(&mut self, ledger: &Ledger, job: &Ship) -> Result<(Enqueued, Wake)>;
+    async fn enqueue_prepared(&mut self, job: Prepared<'_, Ship>) -> Result<(Enqueued, Wake)>;
     async fn complete(&mut self, ledger: &Ledger, context: &Context) -> Result<()>;
 }
 

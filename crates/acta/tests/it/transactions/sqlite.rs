@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use acta::{Context, Enqueued, Job, Ledger, Result, Wake};
+use acta::{Context, Enqueued, Job, Ledger, Prepared, Result, Wake};
 use rusqlite::{Connection, Transaction, TransactionBehavior};
 use sqlx::sqlite::{Sqlite, SqliteConnectOptions, SqlitePool};
 
@@ -59,8 +59,8 @@ impl Shop for Sqlx {
         ledger.enqueue_many_in(&mut **self.transaction(), jobs).await
     }
 
-    async fn debounce(&mut self, ledger: &Ledger, job: &Ship) -> Result<(Enqueued, Wake)> {
-        super::controls::debounced(ledger, job).enqueue_in(&mut **self.transaction()).await
+    async fn enqueue_prepared(&mut self, job: Prepared<'_, Ship>) -> Result<(Enqueued, Wake)> {
+        job.enqueue_in(&mut **self.transaction()).await
     }
 
     async fn complete(&mut self, ledger: &Ledger, context: &Context) -> Result<()> {
@@ -110,8 +110,8 @@ impl Shop for Rusqlite {
         ledger.blocking_enqueue_many_in(self.open.as_ref().unwrap(), jobs)
     }
 
-    async fn debounce(&mut self, ledger: &Ledger, job: &Ship) -> Result<(Enqueued, Wake)> {
-        super::controls::debounced(ledger, job).blocking_enqueue_in(self.open.as_ref().unwrap())
+    async fn enqueue_prepared(&mut self, job: Prepared<'_, Ship>) -> Result<(Enqueued, Wake)> {
+        job.blocking_enqueue_in(self.open.as_ref().unwrap())
     }
 
     async fn complete(&mut self, ledger: &Ledger, context: &Context) -> Result<()> {

@@ -49,7 +49,9 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
             ("GET", "metrics" | "audit" | "outbox" | "quarantine") => "reader",
             ("GET", "mapping") | ("POST", "items" | "preview") => "producer",
             ("GET", _) => "reader producer robot",
-            ("POST", "claim" | "settle" | "heartbeat" | "start" | "progress" | "steps" | "logs") => "robot",
+            ("POST", "claim" | "settle" | "heartbeat" | "start" | "progress" | "steps" | "logs" | "children") => {
+                "robot"
+            }
             _ => "",
         };
         let body = if path.contains("bulk") { r#"{"filter": {"queue": "transactions/t"}}"# } else { "" };

@@ -19,7 +19,7 @@ fn each_right_opens_only_its_routes_and_shows_no_payload() {
         ("metrics", "GET metrics"),
         (
             "consume=transactions/t",
-            "GET t, POST claim, POST heartbeat, POST logs, POST progress, POST settle, POST start, POST steps",
+            "GET t, POST children, POST claim, POST heartbeat, POST logs, POST progress, POST settle, POST start, POST steps",
         ),
         ("add=jobs/t --grant consume=plain/t --grant signal=transactions/other", ""),
     ];

@@ -20,6 +20,7 @@ mod shortages;
 mod survival;
 mod totals;
 mod webhooks;
+mod workflows;
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};

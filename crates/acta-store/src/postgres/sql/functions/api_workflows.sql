@@ -24,6 +24,9 @@ BEGIN
     IF saved IS NULL THEN
         SELECT array_agg(e.id) AS ids, array_agg(e.created) AS are_new INTO added
         FROM _enqueue_json(coalesce(child_queue, queue), jobs, {MAX_SPAWNED}, begun.lineage) e;
+        -- A settle in this transaction needs the parent's key and lane, which are locked before its row.
+        PERFORM FROM keys k WHERE (k.ns, k.key) = (SELECT j.ns, j.dedup_key FROM jobs j WHERE j.job = claim.job) FOR UPDATE;
+        PERFORM FROM lanes l WHERE l.lane = (SELECT s.lane FROM standing s WHERE s.job = claim.job) FOR UPDATE;
         claim := _parent_claim(queue, id, fence, NULL, locks => true);
         PERFORM _refuse_claim(queue, id, fence, claim.fault, claim.state, claim.fence, claim.holder);
         saved := _end_spawn(claim.job, 'acta.spawn:' || step, added.ids, added.are_new, detached);

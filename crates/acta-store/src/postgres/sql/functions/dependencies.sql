@@ -138,8 +138,8 @@ END $$;
 
 -- Pending jobs are attached after their transaction commits, which can be after newer jobs have joined their lanes. A newer job
 -- that has dependencies must not stay ahead of them, or two lanes could wait for each other. This makes it pending again, with all
--- behind it, so that they are attached in the order of their enqueues. The caller has locked the lanes.
-CREATE OR REPLACE FUNCTION acta._detach_newer_waiters(of_ns integer, names text[], now_ms bigint) RETURNS void
+-- behind it, so that they are attached in the order of their enqueues. The caller has locked the lanes. Returns whether there was one.
+CREATE OR REPLACE FUNCTION acta._detach_newer_waiters(of_ns integer, names text[], now_ms bigint) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
     found_lane record;
@@ -168,4 +168,28 @@ BEGIN
         PERFORM acta._save_lane(found_lane.lane, z.live - cardinality(states), found_lane.paused) FROM acta._lane_size(found_lane.lane) z;
         PERFORM acta._count(of_ns, now_ms, states, array_fill({BLOCKED}, ARRAY[cardinality(states)]));
     END LOOP;
+    RETURN FOUND;
+END $$;
+
+-- New positions for pending jobs, which are sorted by lane and age. Ended jobs among them that have dependencies move too, because
+-- a restart puts them back at their positions.
+CREATE OR REPLACE FUNCTION acta._places_among_waiters(of_ns integer, names text[], of_jobs bigint[], OUT places bigint[])
+LANGUAGE plpgsql AS $$
+BEGIN
+    WITH pending AS (
+        SELECT i.name COLLATE "C" AS name, i.job FROM unnest(names, of_jobs) i (name, job)
+    ), ended AS (
+        SELECT b.name, j.job FROM (SELECT p.name, min(p.job) AS first, max(p.job) AS last FROM pending p GROUP BY p.name) b, LATERAL (
+            SELECT o.job FROM acta.jobs o
+            WHERE o.ns = of_ns AND o.lane = b.name AND o.job > b.first AND o.job < coalesce(
+                      (SELECT s.job FROM acta.standing s WHERE s.ns = of_ns AND s.arriving = b.name AND s.job > b.last ORDER BY s.job LIMIT 1),
+                      9223372036854775807)
+              AND o.attributes LIKE '%"after"%' AND (SELECT s.state FROM acta.standing s WHERE s.job = o.job) > {SUCCEEDED} OFFSET 0) j
+    ), numbered AS (
+        SELECT a.job, a.has_ended, nextval('acta.numbers') AS place
+        FROM (SELECT *, false AS has_ended FROM pending UNION ALL SELECT *, true FROM ended ORDER BY 1, 2) a
+    ), moved AS (
+        UPDATE acta.standing s SET place = n.place FROM numbered n WHERE n.has_ended AND s.job = n.job
+    )
+    SELECT array_agg(n.place ORDER BY n.place) INTO places FROM numbered n WHERE NOT n.has_ended;
 END $$;

@@ -77,22 +77,30 @@ DECLARE
     joined record;
     places bigint[];
     states smallint[];
+    has_newer_waiters boolean;
 BEGIN
-    IF (SELECT true FROM acta.links l ORDER BY l.job DESC LIMIT 1) THEN
-        PERFORM acta._detach_newer_waiters(of_ns, names, now_ms);
-    END IF;
-    SELECT array_agg(a.job) AS jobs, array_agg(a.run_at) AS run_ats, array_agg(a.waits) AS waits, array_agg(a.name) AS names INTO arrived
-    FROM (SELECT * FROM (
-              SELECT n.name, s.*
-              FROM (SELECT DISTINCT u COLLATE "C" AS name FROM unnest(names) u ORDER BY 1) n,
-                   LATERAL (SELECT s.job, s.run_at, {AWAITS_DEPENDENCIES} AS waits FROM acta.standing s
-                            WHERE s.ns = of_ns AND s.arriving = n.name ORDER BY s.job LIMIT most) s
-              LIMIT most) first ORDER BY name, job) a;
-    IF arrived.jobs IS NULL THEN
-        RETURN false;
-    END IF;
+    LOOP
+        SELECT array_agg(a.job) AS jobs, array_agg(a.run_at) AS run_ats, array_agg(a.waits) AS waits, array_agg(a.name) AS names, min(a.job) AS oldest
+        INTO arrived
+        FROM (SELECT * FROM (
+                  SELECT n.name, s.*
+                  FROM (SELECT DISTINCT u COLLATE "C" AS name FROM unnest(names) u ORDER BY 1) n,
+                       LATERAL (SELECT s.job, s.run_at, {AWAITS_DEPENDENCIES} AS waits FROM acta.standing s
+                                WHERE s.ns = of_ns AND s.arriving = n.name ORDER BY s.job LIMIT most) s
+                  LIMIT most) first ORDER BY name, job) a;
+        IF arrived.jobs IS NULL THEN
+            RETURN false;
+        END IF;
+        has_newer_waiters := (SELECT true FROM acta.links l WHERE l.job > arrived.oldest AND NOT l.is_child AND l.ns = of_ns ORDER BY l.job LIMIT 1);
+        EXIT WHEN has_newer_waiters IS NULL;
+        EXIT WHEN NOT acta._detach_newer_waiters(of_ns, arrived.names, now_ms);
+    END LOOP;
     joined := acta._join_lanes(of_ns, arrived.names, arrived.run_ats, now_ms);
-    places := ARRAY(SELECT nextval('acta.numbers') FROM unnest(arrived.jobs));
+    IF has_newer_waiters THEN
+        places := acta._places_among_waiters(of_ns, arrived.names, arrived.jobs);
+    ELSE
+        places := ARRAY(SELECT nextval('acta.numbers') FROM unnest(arrived.jobs));
+    END IF;
     states := ARRAY(SELECT CASE WHEN i.waits AND i.state <> {BLOCKED} THEN {WAITING} ELSE i.state END FROM unnest(joined.states, arrived.waits) i (state, waits));
     UPDATE acta.standing s
     SET place = p.place, lane = p.lane, arriving = NULL, state = p.state, generation = (SELECT n.generation FROM acta.namespaces n WHERE n.ns = of_ns),

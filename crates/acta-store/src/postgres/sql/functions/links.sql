@@ -79,10 +79,10 @@ LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
     spaces integer[];
 BEGIN
-    WITH ended AS MATERIALIZED (
-        SELECT i.job, {LINK_STATUS} AS status FROM unnest(changed) i (job), LATERAL (SELECT o.state FROM standing o WHERE o.job = i.job LIMIT 1) s
-    ), updated AS (
-        UPDATE links l SET status = e.status FROM ended e WHERE l.source = e.job AND l.status <> e.status
+    WITH updated AS (
+        -- A join could be planned as a scan of all links, and the plan kept while they grow.
+        UPDATE links l SET status = (SELECT {LINK_STATUS} FROM standing s WHERE s.job = l.source)
+        WHERE l.source = ANY (changed) AND l.status <> (SELECT {LINK_STATUS} FROM standing s WHERE s.job = l.source)
         RETURNING l.ns, l.job, l.is_child
     ), notified AS (
         -- A parent whose last child has yet to start gets its notice, but its workers need not wake for it.
@@ -92,9 +92,9 @@ BEGIN
             IS NOT TRUE AS wakes
         FROM (SELECT DISTINCT * FROM updated) u
         UNION ALL
-        SELECT l.source_ns, l.source, true FROM ended e,
-               LATERAL (SELECT * FROM links o WHERE o.job = e.job AND o.is_child AND o.status = {UNFINISHED} OFFSET 0) l
-        WHERE e.status = {CANCELLED}
+        SELECT l.source_ns, l.source, true FROM unnest(changed) i (job),
+               LATERAL (SELECT * FROM links o WHERE o.job = i.job AND o.is_child AND o.status = {UNFINISHED}
+                          AND (SELECT s.state FROM standing s WHERE s.job = i.job) = {CANCELLED} OFFSET 0) l
         UNION ALL
         SELECT s.ns, s.job, false FROM standing s WHERE s.job = ANY (waiters)
     ), saved AS (
@@ -104,11 +104,11 @@ BEGIN
     PERFORM _wake(spaces) WHERE spaces IS NOT NULL;
 END $$;
 
--- Locks a notified job with its key and lane, and the source to read, if that needs no waiting.
+-- Locks a notified job with its key and lane, if that needs no waiting.
 --
 -- The job stays locked even if it does not change. Of two transactions that end its last two sources, one therefore either sees
 -- the other's commit or leaves its notice.
-CREATE OR REPLACE FUNCTION acta._try_lock_notified(of_job bigint, of_source bigint) RETURNS boolean
+CREATE OR REPLACE FUNCTION acta._try_lock_notified(of_job bigint) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
     seen acta.standing;
@@ -120,9 +120,13 @@ BEGIN
         RETURN false;
     END IF;
     PERFORM FROM acta.standing s WHERE s.job = of_job AND s.lane IS NOT DISTINCT FROM seen.lane AND s.arriving IS NULL FOR UPDATE SKIP LOCKED;
-    IF NOT FOUND OR of_source IS NULL THEN
-        RETURN FOUND;
-    END IF;
+    RETURN FOUND;
+END $$;
+
+-- Keeps a job's state from changing, unless another transaction is changing it now.
+CREATE OR REPLACE FUNCTION acta._try_lock_source(of_source bigint) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
     PERFORM FROM acta.standing s WHERE s.job = of_source FOR KEY SHARE SKIP LOCKED;
     RETURN FOUND OR NOT EXISTS (SELECT FROM acta.standing s WHERE s.job = of_source);
 END $$;
@@ -192,25 +196,44 @@ DECLARE
     notified bigint[];
     sources bigint[];
     decided bigint[];
+    busy bigint[] := '{}';
+    newly_busy bigint[];
+    examined integer;
+    stale record;
 BEGIN
     changed := '{}';
     LOOP
-        WITH taken AS (
+        WITH seen AS MATERIALIZED (
+            SELECT o.ctid AS at, o.job, o.source FROM acta.notices o WHERE o.ns = space.ns AND (o.source = ANY (busy)) IS NOT TRUE
+            ORDER BY o.job LIMIT budget FOR UPDATE SKIP LOCKED
+        ), unreadable AS MATERIALIZED (
+            SELECT d.source FROM (SELECT DISTINCT e.source FROM seen e WHERE e.source IS NOT NULL OFFSET 0) d WHERE NOT acta._try_lock_source(d.source)
+        ), taken AS (
             DELETE FROM acta.notices n WHERE n.ctid = ANY (ARRAY(
-                SELECT o.ctid FROM acta.notices o WHERE o.ns = space.ns AND acta._try_lock_notified(o.job, o.source)
-                ORDER BY o.job LIMIT budget FOR UPDATE SKIP LOCKED))
+                SELECT unnest(g.rows)
+                FROM (SELECT e.job, array_agg(e.at) AS rows FROM seen e WHERE (e.source IN (TABLE unreadable)) IS NOT TRUE GROUP BY e.job OFFSET 0) g
+                WHERE acta._try_lock_notified(g.job)))
             RETURNING n.job, n.source)
-        SELECT array_agg(t.job), array_agg(t.source) INTO notified, sources FROM taken t;
+        SELECT array_agg(t.job), array_agg(t.source), (SELECT count(*) FROM seen), ARRAY(TABLE unreadable)
+        INTO notified, sources, examined, newly_busy FROM taken t;
+        busy := busy || newly_busy;
+        CONTINUE WHEN notified IS NULL AND examined = budget AND newly_busy <> '{}';
         has_more := notified IS NOT NULL;
         EXIT WHEN NOT has_more;
         IF array_remove(sources, NULL) <> '{}' THEN
-            UPDATE acta.links l SET status = {LINK_STATUS}
-            FROM unnest(notified, sources) i (job, source) LEFT JOIN LATERAL (SELECT o.state FROM acta.standing o WHERE o.job = i.source LIMIT 1) s ON true
-            WHERE l.source = i.source AND l.job = i.job AND l.status <> {LINK_STATUS};
+            FOR stale IN
+                SELECT l.job, l.position, {LINK_STATUS} AS status
+                FROM unnest(notified, sources) i (job, source)
+                CROSS JOIN LATERAL (SELECT * FROM acta.links o WHERE o.source = i.source AND NOT o.is_child AND o.job = i.job OFFSET 0) l
+                LEFT JOIN LATERAL (SELECT o.state FROM acta.standing o WHERE o.job = i.source LIMIT 1) s ON true
+                WHERE l.status <> {LINK_STATUS}
+            LOOP
+                UPDATE acta.links l SET status = stale.status WHERE l.job = stale.job AND NOT l.is_child AND l.position = stale.position;
+            END LOOP;
         END IF;
         decided := acta._decide(space, ARRAY(SELECT DISTINCT unnest(notified) ORDER BY 1), now_ms);
         changed := changed || decided;
-        has_more := cardinality(notified) = budget OR decided IS NOT NULL;
+        has_more := examined = budget OR decided IS NOT NULL;
         IF in_rounds THEN
             budget := budget - cardinality(notified);
             rounds := rounds + 1;
@@ -218,6 +241,12 @@ BEGIN
         EXIT WHEN NOT has_more OR budget = 0 OR rounds = 100;
     END LOOP;
 END $$;
+
+CREATE OR REPLACE FUNCTION acta._notified_queues() RETURNS SETOF text
+LANGUAGE sql STABLE {INDEX_PLANS} AS $$
+    SELECT q.path FROM acta.namespaces q
+    WHERE q.path >= {FIRST_PATH} AND (SELECT true FROM acta.notices n WHERE n.ns = q.ns ORDER BY n.job LIMIT 1) ORDER BY q.path
+$$;
 
 -- Until when its workflow needs a finished job (acta-core: Rules::needed_until); null if it does not.
 CREATE OR REPLACE FUNCTION acta._needed_until(of_job bigint, finished_at bigint, now_ms bigint) RETURNS bigint

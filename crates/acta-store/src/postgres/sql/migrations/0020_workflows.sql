@@ -10,8 +10,10 @@ CREATE TABLE acta.links (
     source_id text COLLATE "C" NOT NULL,
     PRIMARY KEY (job, is_child, position)
 ) WITH (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_limit = 1000);
-CREATE INDEX links_source ON acta.links (source, is_child, job);
+-- The predicate keeps a search by `job` off this index, which the planner would choose while the table is small.
+CREATE INDEX links_source ON acta.links (source, is_child, job) WHERE source IS NOT NULL;
 CREATE INDEX links_open ON acta.links (job, is_child, position) WHERE status = 0;
+CREATE INDEX links_failed ON acta.links (job, position) WHERE NOT is_child AND status > 6;
 
 -- The jobs that their queue must look at again. Rows may repeat, so that no writer waits for another. With `source`, the status
 -- of that link must be read again first.

@@ -17,14 +17,13 @@ SELECT acta._announce($1, $2)
 SELECT acta._unlink_queue($1)
 
 -- name: notified_queues
-SELECT q.path FROM acta.namespaces q
-WHERE q.path >= {FIRST_PATH} AND (SELECT true FROM acta.notices n WHERE n.ns = q.ns ORDER BY n.job LIMIT 1) ORDER BY q.path
+SELECT * FROM acta._notified_queues()
 
--- name: dependencies
-SELECT source_id, status FROM acta.links WHERE job = $1 AND NOT is_child ORDER BY position
+-- name: failed_dependency
+SELECT source_id, status FROM acta.links WHERE job = $1 AND NOT is_child AND status > {SUCCEEDED} ORDER BY position LIMIT 1
 
--- name: unfinished_children
-SELECT source_id FROM acta.links WHERE job = $1 AND is_child AND status = {UNFINISHED} ORDER BY position LIMIT $2
+-- name: unfinished
+SELECT source_id FROM acta.links WHERE job = $1 AND is_child = $2 AND status = {UNFINISHED} ORDER BY position LIMIT $3
 
 -- name: child_counts
 SELECT status, count(*) FROM acta.links WHERE job = $1 AND is_child AND position <= $2 GROUP BY status

@@ -12,6 +12,7 @@ CREATE TABLE acta_links (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX acta_links_source ON acta_links (source, is_child, job);
 CREATE INDEX acta_links_open ON acta_links (job, is_child, position) WHERE status = 0;
+CREATE INDEX acta_links_failed ON acta_links (job, position) WHERE is_child = 0 AND status > 6;
 
 -- The jobs that their queue must look at again, because a linked job has changed.
 CREATE TABLE acta_notices (

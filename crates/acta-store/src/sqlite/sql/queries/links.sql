@@ -49,17 +49,19 @@ RETURNING job, EXISTS (SELECT 1 FROM acta_standing s WHERE s.job = acta_notices.
 -- name: notified_queues
 SELECT n.path FROM acta_namespaces n WHERE {IS_PRESENT} AND EXISTS (SELECT 1 FROM acta_notices WHERE ns = n.ns) ORDER BY n.path
 
--- name: dependencies
-SELECT source_id, status FROM acta_links WHERE job = ?1 AND is_child = 0 ORDER BY position
+-- name: failed_dependency
+SELECT source_id, status FROM acta_links INDEXED BY acta_links_failed WHERE job = ?1 AND is_child = 0 AND status > 6 ORDER BY position LIMIT 1
 
--- name: unfinished_children
-SELECT source_id FROM acta_links INDEXED BY acta_links_open WHERE job = ?1 AND is_child = 1 AND status = 0 ORDER BY position LIMIT ?2
+-- name: unfinished
+SELECT source_id FROM acta_links INDEXED BY acta_links_open WHERE job = ?1 AND is_child = ?2 AND status = 0 ORDER BY position LIMIT ?3
 
 -- name: child_count
 SELECT position FROM acta_links WHERE job = ?1 AND is_child = 1 ORDER BY position DESC LIMIT 1
 
 -- name: child_counts
-SELECT status, count(*) FROM acta_links WHERE job = ?1 AND is_child = 1 AND position <= ?2 GROUP BY status
+SELECT count(*) FILTER (WHERE status = 0), count(*) FILTER (WHERE status = 6), count(*) FILTER (WHERE status = 7),
+       count(*) FILTER (WHERE status = 8), count(*) FILTER (WHERE status = 9)
+FROM acta_links WHERE job = ?1 AND is_child = 1 AND position <= ?2
 
 -- name: cancelled_parent
 SELECT j.id FROM acta_links l CROSS JOIN acta_standing s ON s.job = l.job CROSS JOIN acta_jobs j ON j.job = l.job
