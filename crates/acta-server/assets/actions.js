@@ -43,9 +43,19 @@ async function post(button) {
   if (!confirmed) return;
   const result = await api("POST", path, { ...parseExactly(body), ...confirmed });
   if (result?.cancelRequested && path.endsWith("/cancel")) toast(`${done.replace(/ cancelled$/, "")}: the robot was asked to stop`);
-  else if (path.endsWith("/retry")) toast(`${done}: ${count(result.changed, "job")} restarted${result.refused ? `, ${result.refused} refused` : ""}`);
+  else if (path.endsWith("/retry")) toast(retried(done, result));
   else toast(done);
   await refresh();
+}
+
+/**
+ * What the retry of a workflow has done.
+ * @param {string} done
+ * @param {{changed: number, refused: number, refusals: {detail: string}[]}} result
+ */
+function retried(done, { changed, refused, refusals }) {
+  if (changed === 0) return `Nothing was restarted: ${refusals[0]?.detail ?? "no failure is open"}`;
+  return `${done}: ${count(changed, "job")} restarted${refused ? `, ${refused} refused` : ""}`;
 }
 
 /**

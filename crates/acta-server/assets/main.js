@@ -12,6 +12,14 @@ import { localiseTimes } from "./times.js";
 
 localiseTimes(document);
 
+// A wide workflow opens at the page's own job.
+const current = document.querySelector(".graph [aria-current]");
+const scroller = current?.closest(".scroll");
+if (current && scroller) {
+  const [box, view] = [current.getBoundingClientRect(), scroller.getBoundingClientRect()];
+  if (box.right > view.right) scroller.scrollLeft += box.left + box.width / 2 - (view.left + view.width / 2);
+}
+
 onClick("#theme-toggle", () => {
   const { dataset } = document.documentElement;
   const isDark = dataset.theme ? dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;

@@ -41,14 +41,14 @@ impl ChildList {
             .map(|(status, _)| status)
             .find(|status| choice.children.as_deref() == Some(status.word()));
         let query = LinkQuery::new(id.clone(), Relation::Children).status(status).after(choice.after).limit(PAGE);
-        let (results, next) = app.ledger.jobs().related_page(query.without_payloads()).await?;
+        let (jobs, query) = (app.ledger.jobs(), query.without_payloads());
+        let (results, mut next) = jobs.related_page(query.clone()).await?;
+        if let Some(after) = next
+            && jobs.related_page(query.after(after).limit(1)).await?.0.is_empty()
+        {
+            next = None;
+        }
         let shown = |job: JobResult| if job.queue.iter().all(|queue| page.sees(queue)) { job } else { job.concealed() };
-        let total = counts
-            .by_status()
-            .into_iter()
-            .find(|(of, _)| Some(*of) == status)
-            .map_or(counts.total(), |(_, count)| count);
-        let next = next.filter(|next| *next < counts.total() && total > PAGE as u64);
         Ok(Self {
             counts,
             shown: status.map_or(ALL, LinkStatus::word),

@@ -2,6 +2,7 @@
 
 use acta::ops::{Amendment, Cause, CauseCode, JobAction, JobView, SummaryOptions};
 use acta_core::store::{Action, Found};
+use acta_core::workflow::{DEPENDENCY_FAILED, PARENT_CANCELLED, SPAWN_PREFIX, WAIT_PREFIX};
 use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as LifecycleState, Timestamp};
 use askama::Template;
 use axum::extract::State;
@@ -45,6 +46,20 @@ impl JobPage {
     /// A job that can be restarted is corrected instead. Beside a copy, it could be booked twice.
     fn offers_copy(&self) -> bool {
         self.page.may_add() && !JobAction::Operate(Action::Restart).applies_to(&self.job)
+    }
+
+    /// The steps of the handler. The ledger's own are shown as children.
+    fn own_steps(&self) -> Vec<&(String, Json)> {
+        self.steps
+            .iter()
+            .filter(|(name, _)| !name.starts_with(SPAWN_PREFIX) && !name.starts_with(WAIT_PREFIX))
+            .collect()
+    }
+
+    /// It was cancelled because of another job, so it is restarted by a retry of the workflow.
+    fn follows_another(&self) -> bool {
+        let code = self.job.detail.exception.as_ref().and_then(|exception| exception.code.as_deref());
+        self.workflow.is_some() && matches!(code, Some(DEPENDENCY_FAILED | PARENT_CANCELLED))
     }
 
     /// Makes the page replace a card that it otherwise leaves alone.
@@ -133,13 +148,19 @@ async fn causes(app: &App, page: &Page, found: &JobView) -> Result<Vec<(Cause, V
         // The page links to the blockers, so the message need not list their ids.
         let ids: Vec<_> = cause.blockers.iter().map(JobId::as_str).collect();
         cause.message = cause.message.replace(&format!(" ({})", ids.join(", ")), "");
-        cause.blockers.sort();
+        let is_workflow = matches!(cause.code, CauseCode::WaitingForChildren | CauseCode::WaitingForDependencies);
+        if !is_workflow {
+            cause.blockers.sort();
+        }
         cause.blockers.dedup();
         let mut blockers = Vec::new();
         for id in cause.blockers.iter().take(MAX_BLOCKERS) {
             blockers.extend(
                 optional(app.ledger.job(id).await)?.filter(|found| page.sees(&found.namespace)).map(|found| found.job),
             );
+        }
+        if let Some((words, _)) = cause.message.split_once(',').filter(|_| is_workflow && !blockers.is_empty()) {
+            cause.message = words.to_owned();
         }
         causes.push((cause, blockers));
     }

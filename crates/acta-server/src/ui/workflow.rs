@@ -12,9 +12,9 @@ const HEIGHT: u64 = 52;
 /// The height that the counts of a parent's children add.
 const BAR_HEIGHT: u64 = 34;
 const GAP: (u64, u64) = (48, 12);
-const MARGIN: u64 = 4;
+const MARGIN: u64 = 8;
 const BAR_WIDTH: u64 = WIDTH - 24;
-/// How many characters fit on a line.
+/// How many narrow characters fit on a line.
 const MAX_CHARS: usize = 22;
 
 pub(super) struct Drawing {
@@ -71,7 +71,13 @@ impl Drawing {
         let line = |from: &JobBox, to: &JobBox| {
             let (start, y, end, to_y) = (from.x + WIDTH, from.y + HEIGHT / 2, to.x, to.y + HEIGHT / 2);
             let bend = end.saturating_sub(GAP.0);
-            format!("M{start} {y}H{bend}C{0} {y} {0} {to_y} {end} {to_y}", bend + GAP.0 / 2)
+            let curve = |x: u64, y, to_y| format!("C{0} {y} {0} {to_y} {1} {to_y}", x + GAP.0 / 2, x + GAP.0);
+            if bend <= start {
+                return format!("M{start} {y}{}", curve(bend, y, to_y));
+            }
+            // A line that skips a column passes above the row.
+            let above = from.y - GAP.1 / 2;
+            format!("M{start} {y}{}H{bend}{}", curve(start, y, above), curve(bend, above, to_y))
         };
         let lines =
             edges.iter().filter_map(|edge| Some((line(find(&edge.from)?, find(&edge.to)?), edge.child))).collect();
@@ -124,5 +130,19 @@ impl JobBox {
 }
 
 fn clipped(text: &str, most: usize) -> String {
-    if text.chars().count() <= most { text.into() } else { text.chars().take(most - 1).chain(['…']).collect() }
+    // In tenths of a narrow character.
+    let width = |letter: char| match letter {
+        'M' | 'W' | 'm' | 'w' | '@' | '%' | '\u{250}'.. => 20,
+        _ if letter.is_uppercase() => 13,
+        _ => 10,
+    };
+    if text.chars().map(width).sum::<usize>() <= most * 10 {
+        return text.into();
+    }
+    let mut used = width('…');
+    let fits = |letter: &char| {
+        used += width(*letter);
+        used <= most * 10
+    };
+    text.chars().take_while(fits).chain(['…']).collect()
 }

@@ -20,7 +20,7 @@ const MAX_FAILED: usize = 3;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct Graph {
-    /// Oldest first, after those that cannot be shown.
+    /// Oldest first, after the missing ones.
     pub nodes: Vec<GraphNode>,
     /// The links between them.
     pub edges: Vec<GraphEdge>,
@@ -107,12 +107,12 @@ impl Jobs {
                 children: None,
                 folded: false,
             };
-            let mut row = 0;
-            if let Some(found) = found.filter(|found| sees(&found.namespace)) {
-                match self.expand(&found, &mut node, &mut walk).await {
-                    Err(error) if !error.is_not_found() => return Err(error),
-                    _ => row = found.job.row,
-                }
+            let row = found.as_ref().map_or(0, |found| found.job.row);
+            if let Some(found) = found.filter(|found| sees(&found.namespace))
+                && let Err(error) = self.expand(&found, &mut node, &mut walk).await
+                && !error.is_not_found()
+            {
+                return Err(error);
             }
             nodes.insert((row, id), node);
         }

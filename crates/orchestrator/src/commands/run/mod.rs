@@ -277,9 +277,9 @@ impl Run<'_> {
         }
     }
 
-    /// Cancels the job that waits for its next attempt.
+    /// Cancels the job that waits for its next attempt, or for its children.
     async fn cancel_waiting(&self, id: &JobId) -> Result<Exit> {
-        let reason = "interrupted while waiting for its next attempt";
+        let reason = "interrupted while waiting to run again";
         self.ledger.acting_as(self.robot.as_str(), Some(reason))?.cancel(id).await?;
         self.print_result(id, Exit::Interrupted).await
     }

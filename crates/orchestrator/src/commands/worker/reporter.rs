@@ -204,6 +204,7 @@ fn outcome_name(outcome: &Outcome, settled: SettleAnswer) -> &'static str {
         (State::Succeeded, _) => "succeeded",
         (State::Failed, _) => "failed",
         (_, Outcome::Failed(_)) => "retried",
+        (_, outcome) if *outcome == acta_core::workflow::wait_for_children() => "spawned",
         (_, Outcome::Wait { .. } | Outcome::Snooze(_)) => "put-off",
         (_, Outcome::Release | Outcome::Cancelled | Outcome::Succeeded(_)) => "released",
     }

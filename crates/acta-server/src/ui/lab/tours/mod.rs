@@ -65,6 +65,11 @@ impl Group {
         (self.lane == Lane::OnJob).then_some(self.letter)
     }
 
+    /// Its jobs are children, which only a parent adds.
+    pub(super) fn is_spawned(&self) -> bool {
+        self.title == workflows::CHILDREN.title
+    }
+
     pub(super) fn is_ordered(&self) -> bool {
         self.lane != Lane::None
     }

@@ -2,6 +2,8 @@
 
 use super::{Group, LANE_A, Lane, NO_LANE, Step, Topic, Tour};
 
+pub(super) const CHILDREN: Group = Group { letter: "C", title: "Children", job: "ship", lane: Lane::None };
+
 pub(super) const TOUR: Tour = Tour {
     topic: Topic::Workflows,
     path: "/workflows",
@@ -9,7 +11,7 @@ pub(super) const TOUR: Tour = Tour {
     title: "Jobs that wait for other jobs",
     summary: "A job can run after others, or spawn children and wait for them. No worker is busy while it waits.",
     workers: 2,
-    groups: &[NO_LANE, LANE_A, Group { letter: "C", title: "Children", job: "ship", lane: Lane::None }],
+    groups: &[NO_LANE, LANE_A, CHILDREN],
     steps: STEPS,
     rules_title: "What a workflow guarantees",
     rules: RULES,
@@ -35,12 +37,12 @@ const STEPS: &[Step] = &[
     Step {
         title: "A failure is passed on",
         moves: "reject-1",
-        text: "A1 fails for good, so U2 is cancelled with that cause. U3 runs anyway, and the lane moves on to A2.",
+        text: "A1 fails for good, so U2 is cancelled with that cause. U3 becomes ready anyway, and the lane moves on to A2.",
     },
     Step {
         title: "Retry the workflow",
         moves: "claim-1.finish-1.claim-1.finish-1.retry-A1",
-        text: "One action restarts A1, and U2 waits for it again. The jobs that have succeeded do not run twice.",
+        text: "A2 and U3 succeed. One action restarts A1, and U2 waits for it again. The jobs that have succeeded do not run twice.",
     },
     Step {
         title: "Spawn children",
