@@ -46,37 +46,35 @@ async fn main() -> Result<()> {
     }
     let peers = Peers::install(Path::new(env!("CARGO_TARGET_TMPDIR")).join("peers"), "effectum")?;
     let server = Server::start(&["shared_buffers=1GB", "max_wal_size=8GB", "max_connections=200"]);
-    let mut lines = vec!["| Workload | PostgreSQL | SQLite |\n| --- | ---: | ---: |".to_owned()];
-    for (label, row) in ROWS {
-        let mut cells = vec![label.to_owned()];
-        for provider in ["PostgreSQL", "SQLite"] {
-            let is_selected =
-                filters.is_empty() || filters.iter().any(|filter| format!("{provider}: {label}").contains(filter));
-            if !is_selected || (row, provider) == (Row::BullMq, "SQLite") {
-                cells.push(String::new());
-                continue;
+    let mut values = ROWS.map(|_| [Vec::new(), Vec::new()]);
+    // The rows take turns, so that a change in the machine's speed affects all alike.
+    for _ in 0..RUNS {
+        for (column, provider) in ["PostgreSQL", "SQLite"].into_iter().enumerate() {
+            for ((label, row), values) in ROWS.into_iter().zip(&mut values) {
+                let is_selected =
+                    filters.is_empty() || filters.iter().any(|filter| format!("{provider}: {label}").contains(filter));
+                if is_selected && (row, provider) != (Row::BullMq, "SQLite") {
+                    let (folder, database) = (tempfile::tempdir()?, Database::new(&server.url("postgres"), None));
+                    let url = if column == 0 {
+                        database.url()
+                    } else {
+                        format!("sqlite:{}/bench.db", folder.path().display())
+                    };
+                    values[column].push(measure(row, &url, &peers).await?);
+                }
             }
-            let mut values = Vec::new();
-            for _ in 0..RUNS {
-                let (folder, database) = (tempfile::tempdir()?, Database::new(&server.url("postgres"), None));
-                let url = if provider == "SQLite" {
-                    format!("sqlite:{}/bench.db", folder.path().display())
-                } else {
-                    database.url()
-                };
-                values.push(measure(row, &url, &peers).await?);
-            }
-            let value = report::median(values);
-            cells.push(if label.ends_with("ms") {
-                format!("{value:.1}")
-            } else {
-                ((value / 10.0).round() * 10.0).to_string()
-            });
         }
-        let line = format!("| {} |", cells.join(" | "));
-        println!("{line}");
-        lines.push(line);
     }
+    let mut lines = vec!["| Workload | PostgreSQL | SQLite |\n| --- | ---: | ---: |".to_owned()];
+    for ((label, _), values) in ROWS.into_iter().zip(values) {
+        let cells = values.map(|values| match (!values.is_empty()).then(|| report::median(values)) {
+            None => String::new(),
+            Some(value) if label.ends_with("ms") => format!("{value:.1}"),
+            Some(value) => ((value / 10.0).round() * 10.0).to_string(),
+        });
+        lines.push(format!("| {label} | {} |", cells.join(" | ")));
+    }
+    println!("{}", lines.join("\n"));
     if filters.is_empty() {
         report::write_table("workflows", &lines)?;
     }

@@ -172,6 +172,10 @@ impl Links for SqlRows<'_, '_> {
     }
 
     fn take_notices(&mut self, limit: usize) -> Result<Vec<u64>> {
+        // Most claims have none, and this read costs much less than the delete.
+        if self.linked(statement!("has_notices"), [self.ns], |_| Ok(()))?.is_empty() {
+            return Ok(Vec::new());
+        }
         let read = |row: &Row<'_>| Ok(row.get::<_, bool>(1)?.then_some(codec::number(row, 0)?));
         let taken =
             self.linked(statement!("take_notices"), (self.ns, i64::try_from(limit).unwrap_or(i64::MAX)), read)?;

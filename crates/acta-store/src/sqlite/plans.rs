@@ -78,6 +78,7 @@ const MAY_READ_A_QUEUE: &[&str] = &[
     "due_queues", // its workers
     "heads",
     "unpark",
+    "has_notices",
     "take_notices",
     "notified_queues",
     "delete_queue, acta_notices",

@@ -73,16 +73,16 @@ BEGIN
     PERFORM acta._announce(parents, '{}');
 END $$;
 
--- The jobs in `changed` have ended or were restarted, and those in `waiters` must be looked at. The caller has locked both.
-CREATE OR REPLACE FUNCTION acta._announce(changed bigint[], waiters bigint[]) RETURNS void
+-- The jobs in `changed` have ended or were restarted, and those in `waiters` must be looked at. The caller has locked both,
+-- and may know which are cancelled.
+CREATE OR REPLACE FUNCTION acta._announce(changed bigint[], waiters bigint[], cancelled bigint[] DEFAULT NULL) RETURNS void
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
     spaces integer[];
 BEGIN
     WITH updated AS (
         -- A join could be planned as a scan of all links, and the plan kept while they grow.
-        UPDATE links l SET status = (SELECT {LINK_STATUS} FROM standing s WHERE s.job = l.source)
-        WHERE l.source = ANY (changed) AND l.status <> (SELECT {LINK_STATUS} FROM standing s WHERE s.job = l.source)
+        UPDATE links l SET status = (SELECT {LINK_STATUS} FROM standing s WHERE s.job = l.source) WHERE l.source = ANY (changed)
         RETURNING l.ns, l.job, l.is_child
     ), notified AS (
         -- A parent whose last child has yet to start gets its notice, but its workers need not wake for it.
@@ -92,7 +92,7 @@ BEGIN
             IS NOT TRUE AS wakes
         FROM (SELECT DISTINCT * FROM updated) u
         UNION ALL
-        SELECT l.source_ns, l.source, true FROM unnest(changed) i (job),
+        SELECT l.source_ns, l.source, true FROM unnest(coalesce(cancelled, changed)) i (job),
                LATERAL (SELECT * FROM links o WHERE o.job = i.job AND o.is_child AND o.status = {UNFINISHED}
                           AND (SELECT s.state FROM standing s WHERE s.job = i.job) = {CANCELLED} OFFSET 0) l
         UNION ALL

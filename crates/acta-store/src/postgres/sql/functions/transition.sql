@@ -41,8 +41,8 @@ BEGIN
            bool_or(m.to_state >= {SUCCEEDED} AND m.lane IS NOT NULL) AS lanes,
            array_agg(m.job) FILTER (WHERE m.to_state >= {SUCCEEDED} AND m.flags & {KEY_WHILE_LIVE} <> 0) AS keys,
            array_agg(m.job) FILTER (WHERE m.to_state = {SUCCEEDED} AND m.output IS NULL AND m.flags & {HAS_DETAILS} <> 0) AS cleared,
-           array_agg(m.job) FILTER (WHERE m.to_state = {CANCELLED} OR (m.to_state >= {SUCCEEDED} AND (
-               SELECT true FROM acta.links l WHERE l.source = m.job LIMIT 1))) AS linked,
+           array_agg(m.job) FILTER (WHERE m.to_state = {CANCELLED}) AS cancelled,
+           (SELECT true FROM acta.links l WHERE l.source BETWEEN min(m.job) AND max(m.job) ORDER BY l.source LIMIT 1) AS may_be_linked,
            array_agg(m.job) FILTER (WHERE m.signal = {FOR_CHILDREN}) AS parents,
            count(*) FILTER (WHERE m.event = 'retried' OR (m.digest IS NULL AND m.from_state IN ({CLAIMED}, {RUNNING}) AND m.to_state = {READY}))
                || (SELECT ARRAY[0, 0, count(d.took), sum(d.took)::bigint] FROM moved d) AS measures
@@ -72,8 +72,8 @@ BEGIN
             SELECT m.event, NULL, NULL, NULL, NULL WHERE m.digest IS NULL) e
         WHERE e.event IS NOT NULL;
     END IF;
-    IF needs.linked IS NOT NULL OR needs.parents IS NOT NULL THEN
-        PERFORM acta._announce(needs.linked, needs.parents);
+    IF needs.may_be_linked OR needs.cancelled IS NOT NULL OR needs.parents IS NOT NULL THEN
+        PERFORM acta._announce(ARRAY(SELECT m.job FROM unnest(moves) m WHERE m.to_state >= {SUCCEEDED}), needs.parents, coalesce(needs.cancelled, '{}'));
     END IF;
     IF needs.keys IS NOT NULL THEN
         DELETE FROM acta.keys k WHERE k.ctid = ANY (ARRAY(

@@ -23,14 +23,15 @@ FROM (SELECT key, value ->> 0 AS number, value ->> 1 AS id FROM json_each(?5)) w
 INSERT OR IGNORE INTO acta_notices (ns, job) SELECT ns, job FROM acta_standing WHERE job = ?1 AND state < 6
 
 -- name: update_links
-UPDATE acta_links AS l SET status = (SELECT {LINK_STATUS} FROM acta_standing s WHERE s.job = l.source)
+UPDATE OR FAIL acta_links AS l SET status = (SELECT {LINK_STATUS} FROM acta_standing s WHERE s.job = l.source)
 WHERE source IN (SELECT value FROM json_each(?1))
 
 -- name: notify_linked
 -- The jobs that run after these, the parents whose last children they were, and the children of the cancelled ones.
 INSERT OR IGNORE INTO acta_notices (ns, job)
-SELECT w.ns, w.job
-FROM (SELECT DISTINCT l.ns, l.job, l.is_child FROM json_each(?1) e CROSS JOIN acta_links l ON l.source = e.value) w
+SELECT s.ns, w.job
+FROM (SELECT DISTINCT l.job, l.is_child FROM json_each(?1) e CROSS JOIN acta_links l ON l.source = e.value) w
+CROSS JOIN acta_standing s ON s.job = w.job
 WHERE NOT w.is_child
    OR NOT EXISTS (SELECT 1 FROM acta_links o INDEXED BY acta_links_open WHERE o.job = w.job AND o.is_child = 1 AND o.status = 0)
 UNION ALL
@@ -41,6 +42,9 @@ RETURNING ns
 
 -- name: path_of
 SELECT path FROM acta_namespaces n WHERE ns = ?1 AND {IS_PRESENT}
+
+-- name: has_notices
+SELECT 1 FROM acta_notices WHERE ns = ?1 LIMIT 1
 
 -- name: take_notices
 DELETE FROM acta_notices WHERE ns = ?1 AND job IN (SELECT job FROM acta_notices WHERE ns = ?1 ORDER BY job LIMIT ?2)
