@@ -58,7 +58,7 @@ def a_parent_proceeds_only_after_its_children(run: Evidence) -> Iterator[str]:
     for position, event in timeline.all("flow-proceed"):
         parent = run.flows[event["id"]]["key"]
         if sum(event["counts"].values()) != len(event["children"]) or event["counts"]["missing"]:
-            yield f"{parent} has {len(event['children'])} children, but was told {event['counts']}"
+            yield f"{parent} has {len(event['children'])} children, but its counts were {event['counts']}"
         for child in map(run.flows.get, event["children"]):
             if position < timeline.end_for(child, event):
                 yield f"{parent} proceeded under fence {event['fence']} before {child['key']} ended"

@@ -44,8 +44,10 @@ fn every_function_is_documented_and_runs_as_its_caller() {
                      AND proname !~ '^_' ORDER BY 1";
         let known = [
             "cancelled",
+            "children",
             "claim",
             "complete",
+            "dependencies",
             "enqueue",
             "enqueue_many",
             "fail",
@@ -57,6 +59,7 @@ fn every_function_is_documented_and_runs_as_its_caller() {
             "repair",
             "settle",
             "snooze",
+            "spawn",
             "wait",
             "wake",
         ];

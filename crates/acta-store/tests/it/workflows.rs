@@ -155,6 +155,9 @@ async fn a_spawn_in_sql_is_fenced_replayed_and_rolled_back_with_its_transaction(
     let ids = session.lines(&spawn(1, jobs)).await;
     assert_eq!(session.lines(&spawn(1, "[]")).await, ids);
     assert_eq!(session.lines(&format!("SELECT id FROM acta.children('{parent}')")).await, ids);
+    for (page, expected) in [("count => 1", &ids[..1]), ("after_nth => 1", &ids[1..])] {
+        assert_eq!(session.lines(&format!("SELECT id FROM acta.children('{parent}', {page})")).await, expected);
+    }
     assert_eq!(claim(&session, "q").await, ids[..1]);
 }
 
@@ -249,14 +252,14 @@ fn a_stranded_waiter_is_found_and_repaired_on_postgres() {
 fn jobs_that_were_edited_to_wait_for_each_other_are_found() {
     let folder = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(|given| (open_at(folder.path(), given.clock), Box::new(())));
-    let [first, second, third] =
+    let [_, second, third] =
         block_on(fixture.link("jobs/q", [plain().named("a"), after(&["a"]).named("b"), after(&["b"])]));
     let mut files =
         std::fs::read_dir(folder.path()).unwrap().flat_map(|entry| std::fs::read_dir(entry.unwrap().path())).flatten();
     let path = files.find(|entry| entry.as_ref().unwrap().file_name() == "q.json").unwrap().unwrap().path();
-    let text = std::fs::read_to_string(&path).unwrap();
-    let (before, rest) = text.split_once("\"after\"").unwrap();
-    std::fs::write(&path, format!("{before}\"after\"{}", rest.replacen(first.as_str(), third.as_str(), 1))).unwrap();
+    let mut file: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    file["ledger"][second.as_str()]["attributes"]["after"][0] = third.as_str().into();
+    std::fs::write(&path, file.to_string()).unwrap();
     let found = block_on(audit::check_queues(&*fixture.store, fixture.clock.now(), &|_| {})).unwrap();
     let stranded = found.iter().filter(|finding| finding.what.contains("wait for each other"));
     assert_eq!(stranded.map(|finding| &finding.place).collect::<Vec<_>>(), [second.as_str(), third.as_str()]);

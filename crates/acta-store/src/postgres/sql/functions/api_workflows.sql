@@ -37,23 +37,26 @@ END $$;
 COMMENT ON FUNCTION acta.spawn(text, text, bigint, text, json, text, boolean)
 IS 'Adds children of a claimed job, once for each step name. Wait for them with acta.wait and the signal acta.children.';
 
-CREATE OR REPLACE FUNCTION acta._awaited(job_id text, are_children boolean)
+CREATE OR REPLACE FUNCTION acta._awaited(job_id text, are_children boolean, after_nth integer, most integer)
 RETURNS TABLE (nth integer, id text, status text, key text, output json, exception json)
 LANGUAGE sql STABLE AS $$
     SELECT l.position, l.source_id::text, CASE l.status WHEN {UNFINISHED} THEN 'unfinished' WHEN {MISSING} THEN 'missing' ELSE acta._state_name(l.status) END,
            (SELECT j.key::text FROM acta.jobs j WHERE j.job = l.source), (SELECT d.output::json FROM acta.details d WHERE d.job = l.source),
            (SELECT d.exception::json FROM acta.details d WHERE d.job = l.source)
     FROM acta.links l WHERE l.job = (SELECT p.job FROM acta._peer(job_id, acta._row_of(job_id)) p) AND l.is_child = are_children
-    ORDER BY l.position
+      AND l.position > coalesce(after_nth, 0)
+    ORDER BY l.position LIMIT most
 $$;
 
--- Without settings of their own, these two are inlined, so that a condition on `nth` or a limit reads only that page.
-CREATE OR REPLACE FUNCTION acta.children(job_id text) RETURNS TABLE (nth integer, id text, status text, key text, output json, exception json)
-LANGUAGE sql STABLE AS $$ SELECT * FROM acta._awaited(job_id, true) $$;
-COMMENT ON FUNCTION acta.children(text)
+CREATE OR REPLACE FUNCTION acta.children(job_id text, after_nth integer DEFAULT NULL, count integer DEFAULT NULL)
+RETURNS TABLE (nth integer, id text, status text, key text, output json, exception json)
+LANGUAGE sql STABLE
+SET search_path = acta, pg_temp AS $$ SELECT * FROM _awaited(job_id, true, after_nth, count) $$;
+COMMENT ON FUNCTION acta.children(text, integer, integer)
 IS 'Returns the children that a job awaits, in the order in which it spawned them.';
 
 CREATE OR REPLACE FUNCTION acta.dependencies(job_id text) RETURNS TABLE (nth integer, id text, status text, key text, output json, exception json)
-LANGUAGE sql STABLE AS $$ SELECT * FROM acta._awaited(job_id, false) $$;
+LANGUAGE sql STABLE
+SET search_path = acta, pg_temp AS $$ SELECT * FROM _awaited(job_id, false, NULL, NULL) $$;
 COMMENT ON FUNCTION acta.dependencies(text)
 IS 'Returns the jobs that a job runs after, in the order of its `after`.';
