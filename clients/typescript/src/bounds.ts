@@ -1,0 +1,85 @@
+// Bounds a call by a timeout and by its caller's signal.
+
+import { TimeoutError, ValidationError } from "./errors.js";
+import { type Duration, limitMs, startTimer } from "./time.js";
+
+export interface CallOptions {
+  /** Bounds the whole call, retries included. By default it is the client's. `Infinity` removes the bound. */
+  timeout?: Duration | undefined;
+  /** Ends the call, which rejects with the signal's reason. */
+  signal?: AbortSignal | undefined;
+}
+
+export const CALL_OPTIONS = ["timeout", "signal"] as const;
+
+/** What the requests of one call share. */
+export interface Scope {
+  readonly signal: AbortSignal;
+  /** Why the call has not finished yet, for the message of its timeout. */
+  obstacle?: string;
+}
+
+const listeners = new WeakMap<AbortSignal, Set<() => void>>();
+
+/**
+ * Calls `listener` when the signal is aborted, and returns a function that removes it. A signal gets one real listener,
+ * because Node.js warns of a leak from the eleventh.
+ */
+export function onAbort(signal: AbortSignal, listener: () => void): () => void {
+  const all = listeners.get(signal) ?? new Set();
+  if (!listeners.has(signal)) {
+    listeners.set(signal, all);
+    signal.addEventListener("abort", () => all.forEach((each) => each()), { once: true });
+  }
+  all.add(listener);
+  return () => void all.delete(listener);
+}
+
+export function checkSignal(signal: AbortSignal | undefined): void {
+  if (signal !== undefined && typeof (signal as Partial<AbortSignal> | null)?.throwIfAborted !== "function") {
+    throw new ValidationError("signal must be an AbortSignal");
+  }
+}
+
+/** Waits, or rejects with the signal's reason. */
+export function pause(delayMs: number, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve, reject) => {
+    signal.throwIfAborted();
+    const cancel = startTimer(delayMs, () => {
+      forget();
+      resolve();
+    });
+    const forget = onAbort(signal, () => {
+      cancel();
+      reject(signal.reason as Error);
+    });
+  });
+}
+
+/** Starts `work` at once. At the timeout or the caller's abort, it aborts the scope and rejects, even if `work` goes on. */
+export function bounded<T>(options: CallOptions, defaultMs: number, work: (scope: Scope) => Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const { signal, timeout } = options;
+    const timeoutMs = timeout === undefined ? defaultMs : limitMs("timeout", timeout);
+    checkSignal(signal);
+    signal?.throwIfAborted();
+
+    const controller = new AbortController();
+    const scope: Scope = { signal: controller.signal };
+    const running = work(scope);
+    const finish = () => {
+      cancel();
+      forget?.();
+    };
+    const abort = (reason: Error) => {
+      finish();
+      reject(reason);
+      controller.abort(reason);
+    };
+    const cancel = startTimer(timeoutMs, () => {
+      abort(new TimeoutError(`timed out after ${timeoutMs} ms: ${scope.obstacle ?? "there was no complete answer"}`));
+    });
+    const forget = signal && onAbort(signal, () => abort(signal.reason as Error));
+    running.finally(finish).then(resolve, reject);
+  });
+}

@@ -1,0 +1,260 @@
+import { randomUUID } from "node:crypto";
+import type { Target } from "./batch.js";
+import { bounded, CALL_OPTIONS, type CallOptions, pause } from "./bounds.js";
+import { checkDefinition, type JobDefinition } from "./definition.js";
+import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
+import { JobFailedError, refuseUnknown } from "./errors.js";
+import { BATCH_TRY_MS, get, Http, type Page, paged } from "./http.js";
+import type { Item, JobOptions, WithPayload } from "./items.js";
+import type { ChildCounts, Graph, Job, JobRef, LinkedJob, LinkStatus, Retried } from "./job.js";
+import { toChildCounts, toJob, toLinkedJob } from "./job.js";
+import { encode, type Stored, withMember } from "./json.js";
+import { guard, type Logger } from "./logger.js";
+import { checkFlag, jobPath, keyHeader, qualify } from "./names.js";
+import { Producer } from "./producer.js";
+import { Queue } from "./queue.js";
+import { deleteSchedule, putSchedule, type Schedule, type ScheduleOptions, toSchedule } from "./schedules.js";
+import type { Fixed } from "./schema.js";
+import { type Duration, limitMs } from "./time.js";
+import { checkTable } from "./transaction/outbox.js";
+import { Transport } from "./transport.js";
+import type { Wire } from "./wire.js";
+import { Worker, type WorkerOptions } from "./worker/worker.js";
+
+export interface ClientOptions {
+  /** By default `ACTA_URL`, or `http://127.0.0.1:7878`. It may have a path. */
+  url?: string | URL | undefined;
+  /** By default `ACTA_TOKEN`. */
+  token?: string | undefined;
+  /** The PEM certificates to trust instead of the public authorities. */
+  ca?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined;
+  /** Bounds each call that has no `timeout` of its own; 30 seconds by default. */
+  timeout?: Duration | undefined;
+  /** The outbox table for enqueues with a `connection`. With it, they use the outbox even if the database has a ledger. */
+  outbox?: string | undefined;
+  /** Whether an enqueue with a `connection` notifies a PostgreSQL ledger's workers at the commit. */
+  wake?: boolean | undefined;
+  /** Takes the warnings, instead of `console`. */
+  logger?: Logger | undefined;
+}
+
+/** `timeout` bounds the request for each page. */
+export interface LinkOptions extends CallOptions {
+  status?: LinkStatus | undefined;
+}
+
+export interface ActionOptions extends CallOptions {
+  /** Recorded in the job's history. */
+  reason?: string | undefined;
+}
+
+type Of<Input, Result = unknown> = JobDefinition<Input, Result, unknown>;
+
+const FIRST_POLL_MS = 10;
+const MAX_POLL_MS = 1000;
+
+/** A connection to `orchestrator serve`. Make one and share it. It keeps no idle process alive. */
+export class Client {
+  readonly #http: Http;
+  readonly #producer: Producer;
+
+  constructor(options: ClientOptions = {}) {
+    refuseUnknown(options, ["url", "token", "ca", "timeout", "outbox", "wake", "logger"]);
+    const { url = process.env.ACTA_URL || "http://127.0.0.1:7878", token = process.env.ACTA_TOKEN ?? "" } = options;
+    const { ca, timeout = "30s", outbox, wake = false, logger } = options;
+    const transport = new Transport(url, token, ca === undefined ? ca : [ca].flat().map((pem) => Buffer.from(pem)));
+    this.#http = new Http(transport, limitMs("timeout", timeout), guard(logger));
+    this.#producer = new Producer(
+      this.#http,
+      outbox === undefined ? outbox : checkTable(outbox),
+      checkFlag("wake", wake),
+    );
+  }
+
+  /** Refers to `jobs/NAME`, `transactions/NAME` or `plain/NAME`. A bare name is a transaction queue. */
+  queue(name: string): Queue {
+    return new Queue(this.#http, this.#producer, name);
+  }
+
+  /** Makes a worker for a queue. Give it handlers, then run it. */
+  worker(queue: string | Queue, options: WorkerOptions = {}): Worker {
+    return new Worker(this.#http, queue instanceof Queue ? queue.name : qualify(queue), options);
+  }
+
+  /** Adds one job. */
+  enqueue<Input, Result>(
+    job: Of<Input, Result>,
+    payload: Fixed<Input>,
+    options?: JobOptions & EnqueueOptions,
+  ): Promise<Added<Result>>;
+  /** Adds one job in your transaction. */
+  enqueue<Input, Result>(
+    job: Of<Input, Result>,
+    payload: Fixed<Input>,
+    options: JobOptions & TransactionOptions,
+  ): Promise<Added<Result> | Staged>;
+  enqueue(
+    job: JobDefinition,
+    payload: unknown,
+    options: JobOptions & (EnqueueOptions | TransactionOptions) = {},
+  ): Promise<Added | Staged> {
+    return this.#producer.one(targetOf(job), payload, options);
+  }
+
+  /** Adds all items or none. */
+  enqueueMany<Input, Result>(
+    job: Of<Input, Result>,
+    items: Iterable<Item<Fixed<Input>>>,
+    options?: EnqueueOptions,
+  ): Promise<Added<Result>[]>;
+  /** Adds all items in your transaction. */
+  enqueueMany<Input, Result>(
+    job: Of<Input, Result>,
+    items: Iterable<Item<Fixed<Input>>>,
+    options: TransactionOptions,
+  ): Promise<(Added<Result> | Staged)[]>;
+  enqueueMany(
+    job: JobDefinition,
+    items: Iterable<Item<unknown>>,
+    options: EnqueueOptions | TransactionOptions = {},
+  ): Promise<(Added | Staged)[]> {
+    return this.#producer.many(targetOf(job), items, options);
+  }
+
+  /** Creates or replaces a schedule, which fires until it is removed. */
+  async schedule<Input>(
+    job: Of<Input>,
+    name: string,
+    options: ScheduleOptions & WithPayload<Fixed<Input>>,
+  ): Promise<Schedule> {
+    return putSchedule(this.#http, targetOf(job), name, options);
+  }
+
+  /** Removes a schedule, if it exists. */
+  async unschedule(job: JobDefinition, name: string, options: CallOptions = {}): Promise<void> {
+    return deleteSchedule(this.#http, targetOf(job).queue, name, options);
+  }
+
+  /** Lists the schedules of the queues that the token may read. */
+  async schedules(options: CallOptions = {}): Promise<Schedule[]> {
+    return (await this.#read<Page<Wire<"ScheduleView">>>("/schedules", options)).items.map(toSchedule);
+  }
+
+  async job(job: string | JobRef, options: CallOptions = {}): Promise<Job> {
+    return toJob(await this.#read(jobPath(job), options));
+  }
+
+  /** Waits for a job and returns its output. Rejects with `JobFailedError` or `TimeoutError`. */
+  async result<Result = unknown>(job: string | JobRef<Result>, options: CallOptions = {}): Promise<Stored<Result>> {
+    refuseUnknown(options, CALL_OPTIONS);
+    const request = get(jobPath(job));
+    return bounded(options, this.#http.timeoutMs, async (scope) => {
+      for (let pauseMs = FIRST_POLL_MS; ; pauseMs = Math.min(pauseMs * 1.5, MAX_POLL_MS)) {
+        const found = toJob((await this.#http.send<Wire<"Item">>(request, scope)).body);
+        if (found.state === "succeeded") return (found.output ?? null) as Stored<Result>;
+        if (found.state === "failed" || found.state === "cancelled") throw new JobFailedError(found);
+        scope.obstacle = `${found.id} is still ${found.status}`;
+        await pause(pauseMs, scope.signal);
+      }
+    });
+  }
+
+  /** Reads a job's whole log. */
+  async logs(job: string | JobRef, options: CallOptions = {}): Promise<string> {
+    refuseUnknown(options, CALL_OPTIONS);
+    const path = `${jobPath(job)}/logs`;
+    return bounded(options, this.#http.timeoutMs, async (scope) => {
+      for (let text = "", offset = 0; ;) {
+        const { body } = await this.#http.send<Wire<"Log">>(get(path, { offset }), scope);
+        if (!body.text) return text;
+        text += body.text;
+        offset = body.next;
+      }
+    });
+  }
+
+  /** Cancels a job. A running one is asked to stop, or with `force` is taken from its worker. */
+  async cancel(job: string | JobRef, options: ActionOptions & { force?: boolean | undefined } = {}): Promise<void> {
+    await this.#act(job, "cancel", options, "force");
+  }
+
+  /** Runs a failed or cancelled job again. With `keepSteps`, it resumes at the step that failed. */
+  async restart(
+    job: string | JobRef,
+    options: ActionOptions & { keepSteps?: boolean | undefined } = {},
+  ): Promise<void> {
+    await this.#act(job, "restart", options, "keepSteps");
+  }
+
+  /** Restarts the failed jobs of a job's workflow, and those that they cancelled. They keep their steps. */
+  async retry(job: string | JobRef, options: ActionOptions = {}): Promise<Retried> {
+    const { changed, refused, refusals } = await this.#act<Wire<"Retried">>(job, "retry", options);
+    return { changed, refused, refusals: refusals.map(({ id, detail }) => ({ id, detail: detail ?? "" })) };
+  }
+
+  /** Sends a signal for `waitForSignal`. A job gets one for each `idempotencyKey`, which is random by default. */
+  async signal(
+    job: string | JobRef,
+    name: string,
+    payload?: unknown,
+    options: CallOptions & { idempotencyKey?: string | undefined } = {},
+  ): Promise<void> {
+    refuseUnknown(options, ["idempotencyKey", ...CALL_OPTIONS]);
+    const headers = { "idempotency-key": keyHeader(options.idempotencyKey ?? randomUUID()) };
+    const body = withMember({ name }, "payload", encode("payload", payload));
+    await this.#http.call({ method: "POST", path: `${jobPath(job)}/signal`, headers, body }, options);
+  }
+
+  /** Lists the children that a job awaits, in the order in which it spawned them. */
+  children(job: string | JobRef, options: LinkOptions = {}): AsyncGenerator<LinkedJob, void> {
+    return this.#linked(job, "children", options);
+  }
+
+  async childCounts(job: string | JobRef, options: CallOptions = {}): Promise<ChildCounts> {
+    return toChildCounts(await this.#read(`${jobPath(job)}/children/counts`, options));
+  }
+
+  /** Lists the jobs that a job runs after, in the order of its `after`. */
+  dependencies(job: string | JobRef, options: LinkOptions = {}): AsyncGenerator<LinkedJob, void> {
+    return this.#linked(job, "dependencies", options);
+  }
+
+  /** Reads the workflow around a job. */
+  async graph(job: string | JobRef, options: CallOptions = {}): Promise<Graph> {
+    return this.#read(`${jobPath(job)}/graph`, options);
+  }
+
+  /** Closes the idle connections, for tools that look for open handles. The client stays usable. */
+  close(): void {
+    this.#http.closeIdle();
+  }
+
+  #read<Body>(path: string, options: CallOptions): Promise<Body> {
+    refuseUnknown(options, CALL_OPTIONS);
+    return this.#http.call(get(path), options);
+  }
+
+  async *#linked(job: string | JobRef, route: string, options: LinkOptions): AsyncGenerator<LinkedJob, void> {
+    refuseUnknown(options, ["status", ...CALL_OPTIONS]);
+    const path = `${jobPath(job)}/${route}`;
+    const { status } = options;
+    yield* paged(
+      (paging) => this.#http.call<Wire<"ResultPage">>(get(path, { status, ...paging }), options),
+      toLinkedJob,
+    );
+  }
+
+  /** These take no idempotency key, and a repeat could act on a job that has been restarted or has failed again. */
+  #act<Body>(job: string | JobRef, action: string, options: ActionOptions, ...flags: string[]): Promise<Body> {
+    refuseUnknown(options, ["reason", ...flags, ...CALL_OPTIONS]);
+    const body = JSON.stringify(options, ["reason", ...flags]);
+    return this.#http.call(
+      { method: "POST", path: `${jobPath(job)}/${action}`, body, unrepeatable: true, tryMs: BATCH_TRY_MS },
+      options,
+    );
+  }
+}
+
+function targetOf(definition: JobDefinition): Target {
+  return { queue: checkDefinition(definition).queue, definition };
+}

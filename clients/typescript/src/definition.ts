@@ -1,0 +1,79 @@
+import { refuseUnknown, ValidationError } from "./errors.js";
+import { checkOptions, type JobOptions, RUN_OPTIONS } from "./items.js";
+import type { JobRef } from "./job.js";
+import { checkId, checkName, qualify } from "./names.js";
+import type { Schema } from "./schema.js";
+
+const DEFAULTS = [...RUN_OPTIONS, "unique", "whileLive", "onDuplicate", "maxDelay", "runAt", "expiresAt"] as const;
+
+/** The options that all jobs of a definition can share. */
+export type JobDefaults = Pick<JobOptions, (typeof DEFAULTS)[number]>;
+
+export interface JobSpecification<Input, Payload> {
+  name: string;
+  /** `jobs/NAME`, `transactions/NAME` or `plain/NAME`. A bare name is a transaction queue. */
+  queue: string;
+  /** Validates the payload at enqueue, and again before the handler, which gets its output. */
+  schema?: Schema<Input, Payload> | undefined;
+  defaults?: JobDefaults | undefined;
+}
+
+declare const TYPES: unique symbol;
+const BRAND = Symbol.for("acta-client.definition");
+
+/** A kind of job, from `defineJob`. Producers pass an `Input`, and the handler turns a `Payload` into a `Result`. */
+export class JobDefinition<Input = unknown, Result = unknown, Payload = Input> {
+  /** Exists only in the type. */
+  declare readonly [TYPES]?: { input: Input; result: Result; payload: Payload };
+  readonly name: string;
+  /** The qualified name. */
+  readonly queue: string;
+  readonly schema: Schema<Input, Payload> | undefined;
+  readonly defaults: Readonly<JobDefaults>;
+
+  /** @internal */
+  constructor(specification: JobSpecification<Input, Payload>) {
+    refuseUnknown(specification, ["name", "queue", "schema", "defaults"], "the definition");
+    const { name, queue, schema, defaults = {} } = specification;
+    this.name = checkName("name", name);
+    this.queue = qualify(queue);
+    if (schema !== undefined && typeof (schema as Partial<Schema> | null)?.["~standard"]?.validate !== "function") {
+      throw new ValidationError("schema must implement Standard Schema, as those of zod 3.24 and later do");
+    }
+    this.schema = schema;
+    refuseUnknown(defaults, DEFAULTS, "defaults");
+    checkOptions(this.queue, "defaults.", DEFAULTS, defaults);
+    this.defaults = { ...defaults };
+    Object.defineProperty(this, BRAND, { value: true });
+  }
+
+  /** The same definition, with the type of its result. */
+  returning<NewResult>(): JobDefinition<Input, NewResult, Payload> {
+    return this as unknown as JobDefinition<Input, NewResult, Payload>;
+  }
+
+  /** Gives an id that you have stored the type of this definition's result, for `Client.result`. */
+  ref(id: string): JobRef<Result> {
+    return { id: checkId("id", id) };
+  }
+}
+
+/**
+ * Defines a kind of job for producers and workers to share. The payload's type comes from `schema`, and the result's from
+ * `returning`. Without a schema, write `defineJob<Payload, Result>(…)`.
+ */
+export function defineJob<Input = unknown, Result = unknown, Payload = Input>(
+  specification: JobSpecification<Input, Payload>,
+): JobDefinition<Input, Result, Payload> {
+  return new JobDefinition(specification);
+}
+
+/** Not `instanceof`: a bundler's hot reload may load the package again while the application keeps its client. */
+export function isDefinition(value: unknown): value is JobDefinition {
+  return typeof value === "object" && value !== null && BRAND in value;
+}
+
+export function checkDefinition(definition: JobDefinition): JobDefinition {
+  if (isDefinition(definition)) return definition;
+  throw new ValidationError("expected a definition from defineJob; for a job without one, use client.queue(NAME)");
+}

@@ -1,0 +1,146 @@
+import type { Job } from "./job.js";
+import { type Duration, milliseconds } from "./time.js";
+
+/** The base of the errors that this package throws. */
+export class ActaError extends Error {
+  override name = "ActaError";
+}
+
+/** What a validator found wrong with a payload. */
+export interface Issue {
+  readonly message: string;
+  /** Such as `lines.0.amount`; empty for the payload itself. */
+  readonly path: string;
+}
+
+/** An argument or a payload is invalid. Nothing was sent or written. */
+export class ValidationError extends ActaError {
+  override name = "ValidationError";
+
+  constructor(
+    message: string,
+    readonly issues: readonly Issue[] = [],
+  ) {
+    super(message);
+  }
+}
+
+/** The server refused a request. `code` is for programs, such as `invalid` or `not-found`. */
+export class ApiError extends ActaError {
+  override name = "ApiError";
+
+  constructor(
+    detail: string,
+    readonly status: number,
+    readonly code: string,
+    readonly field?: string,
+  ) {
+    super(field ? `${field}: ${detail}` : detail);
+  }
+}
+
+/** The server did not answer a request that is not safe to repeat. It may have been applied. */
+export class UnavailableError extends ActaError {
+  override name = "UnavailableError";
+}
+
+/** A call did not finish within its `timeout`. A write may have been applied. */
+export class TimeoutError extends ActaError {
+  override name = "TimeoutError";
+}
+
+/** The job whose result was awaited failed or was cancelled. */
+export class JobFailedError extends ActaError {
+  override name = "JobFailedError";
+
+  constructor(readonly job: Job) {
+    super(`${job.id} ${job.state}${job.failure ? `: ${job.failure.message}` : ""}`);
+  }
+}
+
+/** A reason of a job's `signal`: an operator has cancelled the job. */
+export class CancelledError extends ActaError {
+  override name = "CancelledError";
+}
+
+/** A reason of a job's `signal`: the job no longer belongs to this worker. Another may be running it. */
+export class LeaseLostError extends ActaError {
+  override name = "LeaseLostError";
+}
+
+/** A reason of a job's `signal`: the attempt has passed its timeout. */
+export class AttemptTimeoutError extends ActaError {
+  override name = "AttemptTimeoutError";
+}
+
+/** A reason of a job's `signal`: the worker is stopping, and its grace period has ended. */
+export class ShutdownError extends ActaError {
+  override name = "ShutdownError";
+}
+
+/** Leaves a handler for a durable wait. The job waits even if the handler catches this. */
+export class Suspension extends ActaError {
+  override name = "Suspension";
+}
+
+export interface FailureOptions {
+  /** For programs, and for grouping failures. */
+  code?: string | undefined;
+  /** Any JSON, saved with the failure. */
+  details?: unknown;
+  cause?: unknown;
+}
+
+/** Throw this when the job itself is at fault, so that another attempt would not help. */
+export class BusinessError extends Error {
+  override name = "BusinessError";
+  readonly code: string | undefined;
+  readonly details: unknown;
+
+  constructor(message: string, options: FailureOptions = {}) {
+    super(message, options);
+    refuseUnknown(options, ["code", "details", "cause"]);
+    this.code = options.code;
+    this.details = options.details;
+  }
+}
+
+/** Fails the attempt as any other error does, but with your own code, details or delay before the retry. */
+export class SystemError extends Error {
+  override name = "SystemError";
+  readonly code: string | undefined;
+  readonly details: unknown;
+  readonly retryAfterMs: number | undefined;
+
+  constructor(message: string, options: FailureOptions & { retryAfter?: Duration | undefined } = {}) {
+    super(message, options);
+    refuseUnknown(options, ["code", "details", "cause", "retryAfter"]);
+    this.code = options.code;
+    this.details = options.details;
+    this.retryAfterMs = options.retryAfter === undefined ? undefined : milliseconds("retryAfter", options.retryAfter);
+  }
+}
+
+/** Refuses anything but an object whose keys are all `known`. It never quotes a value, which could be a token. */
+export function refuseUnknown(options: unknown, known: readonly string[], what = "the options"): void {
+  if (Object.prototype.toString.call(options) !== "[object Object]")
+    throw new ValidationError(`${what} must be an object`);
+  for (const name of Object.keys(options as object)) {
+    if (!known.includes(name)) {
+      throw new ValidationError(
+        `unknown option ${JSON.stringify(name)} in ${what}; expected one of ${known.join(", ")}`,
+      );
+    }
+  }
+}
+
+/** The message of whatever was thrown. */
+export function messageOf(error: unknown): string {
+  try {
+    const message = (error as { message?: unknown } | null | undefined)?.message;
+    if (typeof message === "string") return message;
+    return typeof error === "string" ? error : (JSON.stringify(error) ?? String(error));
+  } catch {
+    return "an error that cannot be printed";
+  }
+}

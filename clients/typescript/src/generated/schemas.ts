@@ -1,0 +1,405 @@
+// Generated from the server's /openapi.json by `npm run types`. Do not edit.
+
+export interface components {
+    schemas: {
+        Added: {
+            created: boolean;
+            id: components["schemas"]["JobId"];
+            payloadDiffers?: boolean;
+            replaced?: boolean;
+            skipped?: string;
+            state?: components["schemas"]["State"];
+        };
+        AddedItems: {
+            items: components["schemas"]["Added"][];
+            warnings?: string[];
+        };
+        Backoff: "none" | {
+            initial: string;
+            max: string;
+        };
+        Card: {
+            concurrency: number;
+            host: components["schemas"]["Label"];
+            id: components["schemas"]["Label"];
+            pid: number;
+            robot: components["schemas"]["Label"];
+            running: number;
+            version: components["schemas"]["Label"];
+        };
+        ChildCounts: {
+            cancelled: number;
+            failed: number;
+            missing: number;
+            succeeded: number;
+            unfinished: number;
+        };
+        ClaimRequest: {
+            count?: number | null;
+            lease?: components["schemas"]["Span"] | null;
+            names?: components["schemas"]["Names"] | null;
+            robot: components["schemas"]["Label"];
+            wait?: components["schemas"]["Span"] | null;
+        };
+        ClaimedItem: {
+            after?: components["schemas"]["JobId"][];
+            always?: boolean;
+            attempts: number;
+            cancelRequested?: boolean;
+            claimedAt: components["schemas"]["Timestamp"];
+            claimedBy: components["schemas"]["Label"];
+            createdAt: components["schemas"]["Timestamp"];
+            dedupKey?: components["schemas"]["Label"];
+            detached?: boolean;
+            exception?: components["schemas"]["Exception"];
+            expiresAt?: components["schemas"]["Timestamp"];
+            fence: number;
+            finishedAt?: components["schemas"]["Timestamp"];
+            handled?: {
+                actor?: components["schemas"]["Label"];
+                at: components["schemas"]["Timestamp"];
+                note?: string;
+            };
+            holdsLane?: boolean;
+            id: components["schemas"]["JobId"];
+            key?: components["schemas"]["Label"];
+            lane?: components["schemas"]["Label"];
+            lease?: components["schemas"]["Span"];
+            leaseExpiresAt: components["schemas"]["Timestamp"];
+            lostLeases?: number;
+            maxAttempts: number;
+            maxDelay?: components["schemas"]["Span"];
+            name?: components["schemas"]["Name"];
+            namespace?: components["schemas"]["Name"];
+            onDuplicate?: "skip" | "replace";
+            output?: components["schemas"]["Json"];
+            parent?: components["schemas"]["JobId"];
+            paused?: boolean;
+            payload: components["schemas"]["Json"];
+            priority?: number;
+            progress?: string;
+            queue?: components["schemas"]["Name"];
+            ref?: components["schemas"]["Name"];
+            retryable: boolean;
+            runAt?: components["schemas"]["Timestamp"];
+            scheduledAt?: components["schemas"]["Timestamp"];
+            startedAt?: components["schemas"]["Timestamp"];
+            state?: components["schemas"]["State"];
+            status: string;
+            timeout?: components["schemas"]["Span"];
+            timeoutAt?: string;
+            traceparent?: components["schemas"]["Traceparent"];
+            wait?: components["schemas"]["Wait"];
+        };
+        Exception: {
+            code?: string;
+            details?: components["schemas"]["Json"];
+            kind: components["schemas"]["FailureKind"];
+            message: string;
+        };
+        FailureKind: "business" | "system";
+        Flow: {
+            added: number;
+            cancelled: number;
+            claimed: number;
+            failed: number;
+            succeeded: number;
+        };
+        Graph: {
+            edges: components["schemas"]["GraphEdge"][];
+            nodes: components["schemas"]["GraphNode"][];
+            truncated: boolean;
+        };
+        GraphEdge: {
+            child: boolean;
+            from: components["schemas"]["JobId"];
+            to: components["schemas"]["JobId"];
+        };
+        GraphNode: {
+            children?: components["schemas"]["ChildCounts"];
+            folded: boolean;
+            id: components["schemas"]["JobId"];
+            label?: string;
+            name?: components["schemas"]["Name"];
+            queue?: string;
+            state?: components["schemas"]["State"];
+        };
+        HeartbeatRequest: {
+            items?: components["schemas"]["Lease"][];
+            lease?: components["schemas"]["Span"] | null;
+            robot: components["schemas"]["Label"];
+            worker?: components["schemas"]["WorkerInfo"] | null;
+        };
+        Item: {
+            after?: components["schemas"]["JobId"][];
+            always?: boolean;
+            attempts: number;
+            cancelRequested?: boolean;
+            claimedAt?: components["schemas"]["Timestamp"];
+            claimedBy?: components["schemas"]["Label"];
+            createdAt: components["schemas"]["Timestamp"];
+            dedupKey?: components["schemas"]["Label"];
+            detached?: boolean;
+            exception?: components["schemas"]["Exception"];
+            expiresAt?: components["schemas"]["Timestamp"];
+            fence?: number;
+            finishedAt?: components["schemas"]["Timestamp"];
+            handled?: {
+                actor?: components["schemas"]["Label"];
+                at: components["schemas"]["Timestamp"];
+                note?: string;
+            };
+            holdsLane?: boolean;
+            id: components["schemas"]["JobId"];
+            key?: components["schemas"]["Label"];
+            lane?: components["schemas"]["Label"];
+            lease?: components["schemas"]["Span"];
+            leaseExpiresAt?: components["schemas"]["Timestamp"];
+            lostLeases?: number;
+            maxAttempts: number;
+            maxDelay?: components["schemas"]["Span"];
+            name?: components["schemas"]["Name"];
+            namespace?: components["schemas"]["Name"];
+            onDuplicate?: "skip" | "replace";
+            output?: components["schemas"]["Json"];
+            parent?: components["schemas"]["JobId"];
+            paused?: boolean;
+            payload: components["schemas"]["Json"];
+            priority?: number;
+            progress?: string;
+            queue?: components["schemas"]["Name"];
+            ref?: components["schemas"]["Name"];
+            retryable: boolean;
+            runAt?: components["schemas"]["Timestamp"];
+            scheduledAt?: components["schemas"]["Timestamp"];
+            startedAt?: components["schemas"]["Timestamp"];
+            state?: components["schemas"]["State"];
+            status: string;
+            timeout?: components["schemas"]["Span"];
+            timeoutAt?: string;
+            traceparent?: components["schemas"]["Traceparent"];
+            wait?: components["schemas"]["Wait"];
+        };
+        ItemResult: {
+            cancelRequested?: boolean;
+            detail?: string;
+            fault?: string;
+            id: components["schemas"]["JobId"];
+            ignored?: string[];
+            leaseExpiresAt?: components["schemas"]["Timestamp"];
+            runAt?: components["schemas"]["Timestamp"];
+            state?: components["schemas"]["State"];
+        };
+        JobId: string;
+        JobResult: {
+            exception?: components["schemas"]["Exception"];
+            id: components["schemas"]["JobId"];
+            key?: components["schemas"]["Label"];
+            output?: components["schemas"]["Json"];
+            payload?: components["schemas"]["Json"];
+            queue?: string;
+            status: components["schemas"]["LinkStatus"];
+        };
+        Json: unknown;
+        Label: string;
+        Lease: {
+            fence: number;
+            id: components["schemas"]["JobId"];
+        };
+        LinkStatus: "unfinished" | "succeeded" | "failed" | "cancelled" | "missing";
+        Log: {
+            next: number;
+            text: string;
+        };
+        Minute: components["schemas"]["Flow"] & {
+            at: components["schemas"]["Timestamp"];
+        };
+        Missed: "skip" | "once";
+        Name: string;
+        Names: components["schemas"]["Name"][];
+        Namespace: string;
+        NewItem: {
+            after?: components["schemas"]["JobId"][] | null;
+            always?: boolean | null;
+            backoff?: components["schemas"]["Backoff"] | null;
+            dedupKey?: components["schemas"]["Label"] | null;
+            expiresAt?: components["schemas"]["When"] | null;
+            key?: components["schemas"]["Label"] | null;
+            lane?: components["schemas"]["Label"] | null;
+            lease?: components["schemas"]["Span"] | null;
+            maxAttempts?: number | null;
+            maxDelay?: components["schemas"]["Span"] | null;
+            name?: components["schemas"]["Name"] | null;
+            onDuplicate?: ("skip" | "replace") | null;
+            payload?: components["schemas"]["Json"];
+            priority?: number | null;
+            ref?: components["schemas"]["Name"] | null;
+            retryable?: boolean | null;
+            runAt?: components["schemas"]["When"] | null;
+            scheduledAt?: components["schemas"]["When"] | null;
+            timeout?: components["schemas"]["Span"] | null;
+            traceparent?: components["schemas"]["Traceparent"] | null;
+            unique?: boolean | null;
+            whileLive?: boolean | null;
+        };
+        OutcomeName: "succeeded" | "failed" | "wait" | "snooze" | "release" | "cancelled";
+        Overlap: "allow" | "skip" | "queue";
+        Pause: {
+            actor?: components["schemas"]["Label"];
+            reason?: string;
+            since: components["schemas"]["Timestamp"];
+        };
+        Problem: {
+            code: string;
+            detail: string;
+            field?: string;
+            status: number;
+            title: string;
+        };
+        QueueActivity: {
+            at: components["schemas"]["Timestamp"];
+            minutes: components["schemas"]["Minute"][];
+            oldestEligibleAgeMs?: number;
+            rates: components["schemas"]["Rates"];
+            workers: components["schemas"]["WorkerStatus"][];
+        };
+        QueueConfig: {
+            backoff?: components["schemas"]["Backoff"] | null;
+            fairBy?: string | null;
+            fairWeights?: {
+                [key: string]: number;
+            } | null;
+            jobName?: components["schemas"]["Name"] | null;
+            keyRetention?: components["schemas"]["Span"] | null;
+            lease?: components["schemas"]["Span"] | null;
+            maxAttempts?: number | null;
+            maxLostLeases?: number | null;
+            onLaneFailure?: ("continue" | "hold") | null;
+            retention?: components["schemas"]["Span"] | null;
+            successRetention?: components["schemas"]["Span"] | null;
+            timeout?: components["schemas"]["Span"] | null;
+            uniqueKeys?: boolean | null;
+        };
+        QueueSummary: components["schemas"]["QueueActivity"] & {
+            handled: number;
+            namespace: components["schemas"]["Namespace"];
+            path: string;
+            pause?: components["schemas"]["Pause"];
+            paused: boolean;
+            settings: components["schemas"]["QueueConfig"];
+            states: {
+                [key: string]: number;
+            };
+            statuses: {
+                [key: string]: number;
+            };
+        };
+        Rates: {
+            lastHour: components["schemas"]["Flow"];
+            lastMinute: components["schemas"]["Flow"];
+            thisMinute: components["schemas"]["Flow"];
+        };
+        Registered: components["schemas"]["Card"] & {
+            seenAt: components["schemas"]["Timestamp"];
+            startedAt: components["schemas"]["Timestamp"];
+        };
+        Renewed: {
+            results: components["schemas"]["ItemResult"][];
+        };
+        ResultPage: {
+            items: components["schemas"]["JobResult"][];
+            next: string | null;
+        };
+        Retried: {
+            changed: number;
+            refusals: components["schemas"]["ItemResult"][];
+            refused: number;
+        };
+        ScheduleRequest: {
+            backoff?: components["schemas"]["Backoff"] | null;
+            job?: components["schemas"]["Name"] | null;
+            lane?: components["schemas"]["Label"] | null;
+            lease?: components["schemas"]["Span"] | null;
+            maxAttempts?: number | null;
+            missed?: components["schemas"]["Missed"] | null;
+            overlap?: components["schemas"]["Overlap"] | null;
+            payload?: components["schemas"]["Json"];
+            priority?: number | null;
+            retryable?: boolean | null;
+            schedule: string;
+            timeout?: components["schemas"]["Span"] | null;
+            timezone?: string | null;
+        };
+        ScheduleView: {
+            description: string;
+            job: components["schemas"]["Name"];
+            lastJob?: components["schemas"]["JobId"];
+            missed: components["schemas"]["Missed"];
+            name: components["schemas"]["Name"];
+            next: components["schemas"]["Timestamp"][];
+            overdue: boolean;
+            overlap: components["schemas"]["Overlap"];
+            paused: boolean;
+            queue: components["schemas"]["Namespace"];
+            schedule: string;
+            skipped: number;
+            storedBy?: components["schemas"]["Label"];
+            timezone: string;
+        };
+        Settled: {
+            items?: components["schemas"]["ClaimedItem"][];
+            results: components["schemas"]["ItemResult"][];
+        };
+        SettlementInput: {
+            code?: string | null;
+            details?: components["schemas"]["Json"];
+            fence: number;
+            id: components["schemas"]["JobId"];
+            kind?: components["schemas"]["FailureKind"] | null;
+            message?: string | null;
+            outcome: components["schemas"]["OutcomeName"];
+            output?: components["schemas"]["Json"];
+            retryAfter?: components["schemas"]["Span"] | null;
+            signal?: components["schemas"]["Name"] | null;
+            until?: components["schemas"]["Timestamp"] | null;
+        };
+        Span: string;
+        Spawned: {
+            children: number;
+            detached: boolean;
+            duplicates: number[];
+            ids: components["schemas"]["JobId"][];
+        };
+        State: "blocked" | "ready" | "scheduled" | "claimed" | "running" | "waiting" | "succeeded" | "failed" | "cancelled";
+        Step: {
+            name: string;
+            value: components["schemas"]["Json"];
+        };
+        Timestamp: string;
+        Traceparent: string;
+        Wait: {
+            signal: components["schemas"]["Name"];
+            until?: components["schemas"]["Timestamp"];
+        };
+        When: string;
+        WorkerInfo: {
+            concurrency: number;
+            host: components["schemas"]["Label"];
+            names?: components["schemas"]["Names"] | null;
+            pid: number;
+            stopped?: boolean;
+            version: components["schemas"]["Label"];
+        };
+        WorkerStatus: components["schemas"]["WorkerView"] & {
+            names?: components["schemas"]["Name"][];
+        };
+        WorkerView: components["schemas"]["Registered"] & {
+            lost: boolean;
+        };
+    };
+    responses: never;
+    parameters: never;
+    requestBodies: never;
+    headers: never;
+    pathItems: never;
+}

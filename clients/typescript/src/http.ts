@@ -1,0 +1,137 @@
+// Requests with retries, and the errors of the API.
+
+import { bounded, type CallOptions, pause, type Scope } from "./bounds.js";
+import { ActaError, ApiError, LeaseLostError, UnavailableError } from "./errors.js";
+import { decode } from "./json.js";
+import type { Logger } from "./logger.js";
+import type { Exchange, RawResponse, Transport } from "./transport.js";
+import type { Wire } from "./wire.js";
+
+export interface Request extends Exchange {
+  /** Decides whether to try again. By default, that is done while the server is unavailable. */
+  retry?: ((error: ActaError, tries: number) => boolean) | undefined;
+}
+
+export interface Reply<Body> {
+  body: Body;
+  headers: NodeJS.Dict<string[]>;
+  /** Whether an earlier try may have reached the server. */
+  repeated: boolean;
+}
+
+/** Longer than the server's own limit, so that a large batch is not sent again while it is being written. */
+export const BATCH_TRY_MS = 130_000;
+
+const TRANSIENT = new Set([408, 429, 502, 503, 504]);
+const FIRST_PAUSE_MS = 50;
+const MAX_PAUSE_MS = 2000;
+
+export class Http {
+  readonly #transport: Transport;
+  #inOutage = false;
+
+  constructor(
+    transport: Transport,
+    readonly timeoutMs: number,
+    readonly logger: Logger,
+  ) {
+    this.#transport = transport;
+  }
+
+  /** One request as a whole call. */
+  call<Body>(request: Request, options: CallOptions): Promise<Body> {
+    return bounded(options, this.timeoutMs, async (scope) => (await this.send<Body>(request, scope)).body);
+  }
+
+  /** Tries until there is a successful response, a lasting error, or the scope is aborted. */
+  async send<Body>(request: Request, scope: Scope): Promise<Reply<Body>> {
+    let repeated = false;
+    for (let tries = 1; ; repeated = true) {
+      let error: ActaError;
+      let unsent = false;
+      let retryAfterMs = 0;
+      try {
+        const result = await this.#transport.exchange(request, scope.signal);
+        if ("status" in result) {
+          retryAfterMs = Number(result.headers["retry-after"]?.[0]) * 1000 || 0;
+          const body = this.#read(result) as Body;
+          this.#inOutage = false;
+          return { body, headers: result.headers, repeated };
+        }
+        // This ends, because each such try uses up one kept-alive socket.
+        if (result.why === "stale") continue;
+        error = result.error;
+        unsent = result.why === "unsent";
+      } catch (thrown) {
+        if (scope.signal.aborted || !(thrown instanceof ActaError)) throw thrown;
+        error = thrown;
+      }
+      const isSafe = unsent || !request.unrepeatable;
+      if (!(request.retry ? request.retry(error, tries) : isSafe && error instanceof UnavailableError)) throw error;
+      if (!this.#inOutage) this.logger.warn(`${error.message}; retrying`);
+      this.#inOutage = true;
+      scope.obstacle = error.message;
+      const backoffMs = Math.min(FIRST_PAUSE_MS * 2 ** (tries++ - 1), MAX_PAUSE_MS);
+      await pause(Math.min(retryAfterMs, MAX_PAUSE_MS) + backoffMs * (0.5 + Math.random() / 2), scope.signal);
+    }
+  }
+
+  closeIdle(): void {
+    this.#transport.closeIdle();
+  }
+
+  #read({ status, headers, text }: RawResponse): unknown {
+    if (status === 204) return undefined;
+    const type = headers["content-type"]?.[0] ?? "";
+    const succeeded = status >= 200 && status < 300;
+    const body = type.startsWith(succeeded ? "application/json" : "application/problem+json")
+      ? objectIn(text)
+      : undefined;
+    if (succeeded && body) return body;
+
+    const problem: Partial<Record<keyof Wire<"Problem">, unknown>> = body ?? {};
+    const said = (value: unknown) => (typeof value === "string" ? this.#transport.redact(value) : undefined);
+    const detail =
+      said(problem.detail) ?? `HTTP ${status} from ${this.#transport.host} is not an Acta response; check the URL`;
+    if (TRANSIENT.has(status)) throw new UnavailableError(detail);
+    if (problem.code === "lease-lost") throw new LeaseLostError(detail);
+    throw new ApiError(detail, status, said(problem.code) ?? "unexpected", said(problem.field));
+  }
+}
+
+function objectIn(text: string): object | undefined {
+  try {
+    const value = decode(text);
+    return typeof value === "object" && value !== null ? value : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+export type Query = Record<string, string | number | undefined>;
+
+export function get(path: string, query: Query = {}): Request {
+  const given = Object.entries(query).filter(([, value]) => value !== undefined);
+  const search = new URLSearchParams(given.map(([name, value]): [string, string] => [name, String(value)])).toString();
+  return { method: "GET", path: search ? `${path}?${search}` : path };
+}
+
+const PAGE_SIZE = 200;
+
+export interface Page<Item> {
+  items: Item[];
+  next?: string | null;
+}
+
+/** Requests each page when the previous one is used up. A page may be empty without being the last. */
+export async function* paged<Item, Result>(
+  read: (paging: Query) => Promise<Page<Item>>,
+  convert: (item: Item) => Result,
+): AsyncGenerator<Result, void> {
+  let cursor: string | undefined;
+  do {
+    const page = await read({ limit: PAGE_SIZE, cursor });
+    for (const item of page.items) yield convert(item);
+    cursor = page.next ?? undefined;
+  } while (cursor);
+}

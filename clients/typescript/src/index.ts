@@ -1,0 +1,33 @@
+export type { CallOptions } from "./bounds.js";
+export { type ActionOptions, Client, type ClientOptions, type LinkOptions } from "./client.js";
+export { defineJob, type JobDefaults, type JobDefinition, type JobSpecification } from "./definition.js";
+export type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
+export {
+  ActaError,
+  ApiError,
+  AttemptTimeoutError,
+  BusinessError,
+  CancelledError,
+  type FailureOptions,
+  type Issue,
+  JobFailedError,
+  LeaseLostError,
+  ShutdownError,
+  Suspension,
+  SystemError,
+  TimeoutError,
+  UnavailableError,
+  ValidationError,
+} from "./errors.js";
+export type { Item, JobOptions, NamedItem, RunOptions } from "./items.js";
+export type { ChildCounts, Failure, Graph, Job, JobRef, JobState, LinkedJob, LinkStatus, Retried } from "./job.js";
+export type { Stored } from "./json.js";
+export type { Logger } from "./logger.js";
+export type { FindOptions, Queue } from "./queue.js";
+export type { Schedule, ScheduleOptions } from "./schedules.js";
+export type { Schema } from "./schema.js";
+export type { Duration, Time } from "./time.js";
+export type { Connection, Dialect, QueryFunction } from "./transaction/connection.js";
+export type { ActiveJob, Children, Spawned, SpawnOptions } from "./worker/active-job.js";
+export type { Remainder } from "./worker/intake.js";
+export type { Handler, Worker, WorkerOptions, WorkerRunOptions } from "./worker/worker.js";

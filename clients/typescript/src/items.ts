@@ -1,0 +1,186 @@
+// The options of a new job, and their checked form, which HTTP, the SQL interface and the outbox share.
+
+import { refuseUnknown, ValidationError } from "./errors.js";
+import type { JobRef } from "./job.js";
+import { encode, withMember } from "./json.js";
+import { checkChoice, checkFlag, checkId, checkInteger, checkLabel, checkName } from "./names.js";
+import { type Duration, formatMoment, type Moment, moment, span, type Time } from "./time.js";
+import type { Wire } from "./wire.js";
+
+/** How a job runs. What is left out comes from its definition, then from its queue. */
+export interface RunOptions {
+  /** Jobs of one lane run one at a time, in order. */
+  lane?: string | undefined;
+  /** 0 to 100, higher first. Plain queues only. */
+  priority?: number | undefined;
+  maxAttempts?: number | undefined;
+  retryable?: boolean | undefined;
+  /** The delay before a retry, which doubles from `initial` up to `max`. */
+  backoff?: "none" | { initial: Duration; max: Duration } | undefined;
+  lease?: Duration | undefined;
+  /** How long an attempt may take. Other interfaces call it `timeout`, which here bounds a call. */
+  attemptTimeout?: Duration | undefined;
+}
+
+export interface JobOptions extends RunOptions {
+  /** A business key to find the job by. */
+  key?: string | undefined;
+  /** Use `key` as the deduplication key. */
+  unique?: boolean | undefined;
+  /** Nothing is added if another job has this key. */
+  dedupKey?: string | undefined;
+  /** Free the deduplication key when the job finishes. */
+  whileLive?: boolean | undefined;
+  /** With `replace`, a job that has the deduplication key and has not started gets this payload. */
+  onDuplicate?: "skip" | "replace" | undefined;
+  /** With `replace`: how long after it was first added the job is due at the latest. */
+  maxDelay?: Duration | undefined;
+  /** The earliest start. */
+  runAt?: Time | undefined;
+  /** The job fails if it has not been claimed by then. */
+  expiresAt?: Time | undefined;
+  /** The time that the job stands for, such as a missed tick. It does not delay the job. */
+  scheduledAt?: Date | string | undefined;
+  /** The jobs that must finish first, or the `ref` of earlier items of the same call. */
+  after?: string | JobRef | readonly (string | JobRef)[] | undefined;
+  /** With `after`: run even if one of them has not succeeded. */
+  always?: boolean | undefined;
+  ref?: string | undefined;
+  /** A W3C trace context, instead of the active one. */
+  traceparent?: string | undefined;
+}
+
+/** A payload, which may be left out only if its type allows that. */
+export type WithPayload<Input> = undefined extends Input ? { payload?: Input } : { payload: Input };
+
+/** A job of a definition. */
+export type Item<Input> = JobOptions & WithPayload<Input>;
+
+/** A job without a definition. Its `name` selects a worker's handler. */
+export type NamedItem = Item<unknown> & { name?: string | undefined };
+
+type Times = Partial<Record<"runAt" | "expiresAt" | "scheduledAt", Moment>>;
+export type Fields = Omit<Wire<"NewItem">, "payload" | "unique" | keyof Times> & Times;
+
+export interface CheckedItem {
+  /** JSON. */
+  payload: string;
+  fields: Fields;
+}
+
+const TRACEPARENT = /^(?!ff)[\da-f]{2}-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2}$/;
+const MAX_DEPENDENCIES = 1000;
+
+const CHECKS: { [Name in keyof JobOptions]-?: (what: string, value: NonNullable<JobOptions[Name]>) => unknown } = {
+  lane: checkLabel,
+  priority: (what, value) => checkInteger(what, value, 0, 100),
+  maxAttempts: (what, value) => checkInteger(what, value, 1, 999_999_999),
+  retryable: checkFlag,
+  backoff(what, value) {
+    if (value === "none") return value;
+    refuseUnknown(value, ["initial", "max"], `${what}, unless it is "none",`);
+    return { initial: span(`${what}.initial`, value.initial), max: span(`${what}.max`, value.max) };
+  },
+  lease: (what, value) => span(what, value, 1),
+  attemptTimeout: (what, value) => span(what, value, 1),
+  key: checkLabel,
+  unique: checkFlag,
+  dedupKey: checkLabel,
+  whileLive: checkFlag,
+  onDuplicate: (what, value) => checkChoice(what, value, ["skip", "replace"]),
+  maxDelay: span,
+  runAt: moment,
+  expiresAt: moment,
+  scheduledAt(what, value) {
+    const time = moment(what, value);
+    if (typeof time === "number") throw new ValidationError(`${what} must be a time; to delay a job, use runAt`);
+    return time;
+  },
+  after(what, value) {
+    const jobs = [value].flat();
+    if (jobs.length > MAX_DEPENDENCIES) throw new ValidationError(`${what} has more than ${MAX_DEPENDENCIES} jobs`);
+    return jobs.map((job) =>
+      checkId(`each of ${what}`, typeof job === "string" ? job : (job as JobRef | undefined)?.id),
+    );
+  },
+  always: checkFlag,
+  ref: checkName,
+  traceparent(what, value) {
+    if (typeof value === "string" && TRACEPARENT.test(value)) return value;
+    throw new ValidationError(`${what} must be 00-<32 digits>-<16 digits>-<2 digits>, in lower-case hexadecimal`);
+  },
+};
+
+export const JOB_OPTIONS = Object.keys(CHECKS) as (keyof JobOptions)[];
+export const RUN_OPTIONS = [
+  "lane",
+  "priority",
+  "maxAttempts",
+  "retryable",
+  "backoff",
+  "lease",
+  "attemptTimeout",
+] as const;
+
+/** Checks each option that is set, alone, and gives it its name and form on the wire. */
+export function checkOptions(
+  queue: string,
+  prefix: string,
+  names: readonly (keyof JobOptions)[],
+  options: JobOptions,
+  defaults?: JobOptions,
+): Fields & { unique?: boolean } {
+  const fields: Record<string, unknown> = {};
+  for (const name of names) {
+    const value = options[name] === undefined ? defaults?.[name] : options[name];
+    if (value !== undefined)
+      fields[name === "attemptTimeout" ? "timeout" : name] = CHECKS[name](prefix + name, value as never);
+  }
+  if (fields.priority !== undefined && !queue.startsWith("plain/")) {
+    throw new ValidationError(`${prefix}priority applies only to plain queues, and ${queue} is not one`);
+  }
+  return fields;
+}
+
+export function checkItem(
+  queue: string,
+  prefix: string,
+  item: NamedItem,
+  name: string | undefined,
+  defaults?: JobOptions,
+): CheckedItem {
+  const { unique, ...fields } = checkOptions(queue, prefix, JOB_OPTIONS, item, defaults);
+  const refuse = (why: string) => new ValidationError(prefix + why);
+  if (name !== undefined) fields.name = checkName(`${prefix}name`, name);
+  if (unique && !fields.dedupKey) {
+    if (!fields.key) throw refuse("unique needs a key");
+    fields.dedupKey = fields.key;
+  }
+  const replaces = fields.onDuplicate === "replace";
+  if (fields.whileLive && !fields.dedupKey) throw refuse("whileLive needs a dedupKey, or a key and unique");
+  if (replaces && !fields.dedupKey) throw refuse('onDuplicate: "replace" needs a dedupKey, or a key and unique');
+  if (fields.maxDelay && !replaces) throw refuse('maxDelay needs onDuplicate: "replace"');
+  if (fields.always && !fields.after?.length) throw refuse("always needs after");
+  if (replaces && fields.after?.length) throw refuse('onDuplicate: "replace" cannot be used with after');
+  return { payload: encode(`${prefix}payload`, item.payload), fields };
+}
+
+export function hasRelativeTime({ fields }: CheckedItem): boolean {
+  return typeof fields.runAt === "number" || typeof fields.expiresAt === "number";
+}
+
+/** The fields with their times as text. Only HTTP takes durations for times; the others need `nowMs`. */
+export function formatFields(fields: Fields, nowMs?: number): Wire<"NewItem"> {
+  const format = (time: Moment | undefined) => (time === undefined ? undefined : formatMoment(time, nowMs));
+  return {
+    ...fields,
+    runAt: format(fields.runAt),
+    expiresAt: format(fields.expiresAt),
+    scheduledAt: format(fields.scheduledAt),
+  };
+}
+
+/** A JSON array of the items. */
+export function formatItems(items: readonly CheckedItem[], nowMs?: number): string {
+  return `[${items.map(({ payload, fields }) => withMember(formatFields(fields, nowMs), "payload", payload)).join()}]`;
+}

@@ -1,0 +1,110 @@
+// Enqueues over HTTP, or in the caller's transaction.
+
+import { randomUUID } from "node:crypto";
+import { type Batch, prepare, type Target } from "./batch.js";
+import { bounded, CALL_OPTIONS, checkSignal, type Scope } from "./bounds.js";
+import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
+import { refuseUnknown, ValidationError } from "./errors.js";
+import { BATCH_TRY_MS, type Http } from "./http.js";
+import { type CheckedItem, formatItems, JOB_OPTIONS, type NamedItem } from "./items.js";
+import { checkFlag, keyHeader } from "./names.js";
+import { limitMs } from "./time.js";
+import { activeTraceparent, traceHeaders } from "./tracing.js";
+import { adapt, type Database } from "./transaction/connection.js";
+import { stage } from "./transaction/outbox.js";
+import { enqueueOnPostgres } from "./transaction/postgres.js";
+import type { Wire } from "./wire.js";
+
+type Options = Omit<EnqueueOptions, "connection"> & Partial<Omit<TransactionOptions, "idempotencyKey">>;
+
+const MAX_ITEMS = 250_000;
+const OPTIONS = [...CALL_OPTIONS, "idempotencyKey", "connection", "wake"];
+const SINGLE_OPTIONS = [...JOB_OPTIONS, ...OPTIONS];
+const NAMED_SINGLE_OPTIONS = ["name", ...SINGLE_OPTIONS];
+
+export class Producer {
+  constructor(
+    private readonly http: Http,
+    private readonly outbox: string | undefined,
+    private readonly wake: boolean,
+  ) {}
+
+  one(target: Target, payload: unknown, options: Options & NamedItem): Promise<Added | Staged> {
+    const results = this.#enqueue(target, options, () => {
+      refuseUnknown(options, target.definition ? SINGLE_OPTIONS : NAMED_SINGLE_OPTIONS);
+      const item = Object.fromEntries(Object.entries(options).filter(([name]) => !OPTIONS.includes(name)));
+      return prepare(target, [{ ...item, payload }], 1, true);
+    });
+    return results.then(([result]) => result as Added | Staged);
+  }
+
+  many(target: Target, items: Iterable<NamedItem>, options: Options): Promise<(Added | Staged)[]> {
+    return this.#enqueue(target, options, () => {
+      refuseUnknown(options, OPTIONS);
+      return prepare(target, items, MAX_ITEMS);
+    });
+  }
+
+  /** Not `async`: a synchronous transaction awaits nothing, so only an error that is thrown at once rolls it back. */
+  #enqueue({ queue }: Target, options: Options, makeBatch: () => Batch): Promise<(Added | Staged)[]> {
+    const connection = (options as Options | null)?.connection;
+    const database = connection === undefined ? undefined : adapt(connection);
+    if (database?.maybeSynchronous) return this.#stageAtOnce(database, queue, makeBatch(), options);
+
+    return bounded(options, this.http.timeoutMs, async (scope) => {
+      const { items, validating } = makeBatch();
+      const wake = checkFlag("wake", options.wake ?? this.wake);
+      if (database) adaptToTransaction(items, options);
+      if (validating) await validating;
+      if (items.length === 0) return [];
+      // After a timeout the caller may have ended the transaction, and a statement would run outside it.
+      scope.signal.throwIfAborted();
+      if (!database) return this.#post(queue, items, options.idempotencyKey ?? randomUUID(), scope);
+      if (database.dialect !== "postgres") return stage(database, this.outbox, queue, items, Date.now());
+      return enqueueOnPostgres(database, { queue, items, outbox: this.outbox, wake }, scope.signal);
+    });
+  }
+
+  /** Runs the statement before it returns, so that the job cannot be written after the transaction has ended. */
+  #stageAtOnce(database: Database, queue: string, { items, validating }: Batch, options: Options): Promise<Staged[]> {
+    if (validating) {
+      throw new ValidationError(
+        "a SQLite transaction may be synchronous, and cannot wait for an asynchronous validator",
+      );
+    }
+    if (options.timeout !== undefined) limitMs("timeout", options.timeout);
+    checkSignal(options.signal);
+    options.signal?.throwIfAborted();
+    adaptToTransaction(items, options);
+    const staged = items.length === 0 ? [] : stage(database, this.outbox, queue, items, Date.now());
+    return Array.isArray(staged) ? Promise.resolve(staged) : bounded(options, this.http.timeoutMs, () => staged);
+  }
+
+  async #post(queue: string, items: CheckedItem[], key: string, scope: Scope): Promise<Added[]> {
+    const { body } = await this.http.send<Wire<"AddedItems">>(
+      {
+        method: "POST",
+        path: `/queues/${queue}/items`,
+        body: `{"items":${formatItems(items)}}`,
+        headers: { "idempotency-key": keyHeader(key), ...traceHeaders() },
+        tryMs: BATCH_TRY_MS,
+      },
+      scope,
+    );
+    for (const warning of body.warnings ?? []) this.http.logger.warn(`${queue}: ${warning}`);
+    return body.items.map(({ id, created, payloadDiffers = false, replaced = false }) => ({
+      id,
+      created,
+      payloadDiffers,
+      replaced,
+    }));
+  }
+}
+
+function adaptToTransaction(items: CheckedItem[], options: Options): void {
+  if (options.idempotencyKey !== undefined) {
+    throw new ValidationError("idempotencyKey applies only over HTTP; with a connection, use dedupKey");
+  }
+  const traceparent = activeTraceparent();
+  if (traceparent) for (const { fields } of items) fields.traceparent ??= traceparent;
+}

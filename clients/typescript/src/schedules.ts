@@ -1,0 +1,96 @@
+// Schedules that are declared from code. The ledger stores them, and any `orchestrator serve` fires them.
+
+import { type Target, validateStored } from "./batch.js";
+import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
+import { refuseUnknown } from "./errors.js";
+import type { Http } from "./http.js";
+import { checkOptions, RUN_OPTIONS, type RunOptions } from "./items.js";
+import { encode, withMember } from "./json.js";
+import { checkName, qualify } from "./names.js";
+import type { Wire } from "./wire.js";
+
+export interface ScheduleOptions extends RunOptions, CallOptions {
+  /** Cron with optional leading seconds, a nickname such as `@daily`, or `@every 5m`. */
+  schedule: string;
+  /** An IANA time zone; UTC by default. */
+  timezone?: string | undefined;
+  /** For ticks that no server saw: `skip` them (the default), or fire `once` for all. */
+  missed?: "skip" | "once" | undefined;
+  /** While the previous job is unfinished: `allow` another (the default), `skip` the tick, or `queue` behind it. */
+  overlap?: "allow" | "skip" | "queue" | undefined;
+}
+
+export interface Schedule {
+  name: string;
+  /** The qualified name. */
+  queue: string;
+  schedule: string;
+  /** The timetable in words. */
+  description: string;
+  timezone: string;
+  missed: string;
+  overlap: string;
+  paused: boolean;
+  /** The next firings. */
+  next: Date[];
+  lastJob: string | undefined;
+  /** How many ticks got no job. */
+  skipped: number;
+  overdue: boolean;
+}
+
+const OPTIONS = ["schedule", "timezone", "missed", "overlap", "payload", ...RUN_OPTIONS, ...CALL_OPTIONS];
+
+/** @internal */
+export async function putSchedule(
+  http: Http,
+  { queue, definition }: Target,
+  name: string,
+  options: ScheduleOptions & { job?: string | undefined; payload?: unknown },
+): Promise<Schedule> {
+  refuseUnknown(options, definition ? OPTIONS : ["job", ...OPTIONS]);
+  const path = pathOf(queue, name);
+  const { schedule, timezone, missed, overlap, job = definition?.name } = options;
+  const run = checkOptions(queue, "", RUN_OPTIONS, options, definition?.defaults);
+  const fields: Wire<"ScheduleRequest"> = { schedule, timezone, missed, overlap, job, ...run };
+  const payload = encode("payload", options.payload);
+  // A definition's handler must get the payload that was validated, and not the server's default.
+  const body =
+    definition || options.payload !== undefined ? withMember(fields, "payload", payload) : JSON.stringify(fields);
+  return bounded(options, http.timeoutMs, async (scope) => {
+    await validateStored(definition, "payload", payload);
+    return toSchedule((await http.send<Wire<"ScheduleView">>({ method: "PUT", path, body }, scope)).body);
+  });
+}
+
+/** @internal */
+export async function deleteSchedule(http: Http, queue: string, name: string, options: CallOptions): Promise<void> {
+  refuseUnknown(options, CALL_OPTIONS);
+  await http.call({ method: "DELETE", path: pathOf(queue, name) }, options);
+}
+
+function pathOf(queue: string, name: string): string {
+  return `/queues/${queue}/schedules/${checkName("a schedule's name", name)}`;
+}
+
+/** @internal */
+export function toSchedule(raw: Wire<"ScheduleView">): Schedule {
+  const { name, schedule, description, timezone, missed, overlap, paused, skipped, overdue } = raw;
+  // In a response, a bare name is a plain queue.
+  const queue = qualify(raw.queue.includes("/") ? raw.queue : `plain/${raw.queue}`);
+  const next = raw.next.map((time) => new Date(time));
+  return {
+    name,
+    queue,
+    schedule,
+    description,
+    timezone,
+    missed,
+    overlap,
+    paused,
+    next,
+    lastJob: raw.lastJob ?? undefined,
+    skipped,
+    overdue,
+  };
+}

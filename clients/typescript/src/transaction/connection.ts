@@ -1,0 +1,108 @@
+// Recognises the caller's database connection, without depending on any driver.
+
+import { refuseUnknown, ValidationError } from "../errors.js";
+import { checkChoice } from "../names.js";
+
+export type Dialect = "postgres" | "mysql" | "sqlite";
+
+/** Any driver. Placeholders are `$1`, `$2` on PostgreSQL, and `?` elsewhere. */
+export interface QueryFunction {
+  dialect: Dialect;
+  /** Runs one statement in your transaction. On PostgreSQL it must return the rows as objects, or `{ rows }`. */
+  query(sql: string, parameters: (string | null)[]): unknown;
+}
+
+/** A `Client` or `PoolClient` of pg. A `Pool` does not fit, because it has no transaction. */
+export interface PgClient {
+  query(sql: string, parameters: (string | null)[]): Promise<unknown>;
+  escapeIdentifier(name: string): string;
+}
+
+/** A transaction or database of Drizzle. */
+export interface DrizzleDatabase {
+  readonly _: unknown;
+  transaction: unknown;
+  select: unknown;
+}
+
+export type Connection = PgClient | DrizzleDatabase | QueryFunction;
+
+/** @internal */
+export interface Database extends QueryFunction {
+  /** Whether the transaction may end as soon as the caller's function returns, as with better-sqlite3. */
+  maybeSynchronous: boolean;
+  /** Set if the object stands for one database for as long as it lives. */
+  identity?: object;
+}
+
+const DRIZZLE_KIND = Symbol.for("drizzle:entityKind");
+
+const POOL: Database = {
+  dialect: "postgres",
+  maybeSynchronous: false,
+  query() {
+    throw new ValidationError(
+      "connection is a pg.Pool, which has no transaction; pass the client from pool.connect() that ran BEGIN",
+    );
+  },
+};
+
+/**
+ * Throws for an unknown object, which may belong to a synchronous transaction.
+ * @internal
+ */
+export function adapt(connection: Connection): Database {
+  const given = Object(connection) as Record<string, unknown>;
+  const dialect = drizzleDialect(given);
+  if (dialect) return adaptDrizzle(given, dialect);
+  if (typeof given.query === "function") {
+    const query = (sql: string, parameters: (string | null)[]) => (connection as QueryFunction).query(sql, parameters);
+    if ("totalCount" in given && "idleCount" in given) return POOL;
+    if (typeof given.escapeIdentifier === "function")
+      return { dialect: "postgres", query, maybeSynchronous: false, identity: given };
+    if ("dialect" in given) {
+      refuseUnknown(given, ["dialect", "query"], "connection");
+      const named = checkChoice("connection.dialect", given.dialect, ["postgres", "mysql", "sqlite"]);
+      return { dialect: named, query, maybeSynchronous: named === "sqlite" };
+    }
+  }
+  throw new ValidationError(
+    "connection must be a pg client, a Drizzle transaction or database, or { dialect, query(sql, parameters) }",
+  );
+}
+
+function drizzleDialect(given: object): Dialect | undefined {
+  for (let type: unknown = given.constructor; typeof type === "function"; type = Object.getPrototypeOf(type)) {
+    const kind = String((type as unknown as Record<symbol, unknown>)[DRIZZLE_KIND]);
+    if (/^Pg\w*Database$/.test(kind)) return "postgres";
+    if (/^MySql\w*Database$/.test(kind)) return "mysql";
+    if (/SQLite\w*Database$/.test(kind)) return "sqlite";
+  }
+  return undefined;
+}
+
+function adaptDrizzle(given: Record<string, unknown>, dialect: Dialect): Database {
+  const database = given as Record<"run" | "execute", (statement: object) => unknown>;
+  return {
+    dialect,
+    maybeSynchronous: dialect === "sqlite" && given.resultKind !== "async",
+    query(sql, params) {
+      // All that Drizzle asks of a statement. Its own `sql` tag would have to be loaded from the application's copy.
+      const statement = { getSQL: () => statement, toQuery: () => ({ sql, params }) };
+      return dialect === "sqlite" ? database.run(statement) : database.execute(statement);
+    },
+  };
+}
+
+/**
+ * Whether an error or one of its causes matches, because Drizzle wraps those of the driver.
+ * @internal
+ */
+export function isCausedBy(error: unknown, matches: (error: Record<string, unknown>) => boolean): boolean {
+  let cause = error;
+  for (let depth = 0; depth < 5 && typeof cause === "object" && cause !== null; depth++) {
+    if (matches(cause as Record<string, unknown>)) return true;
+    cause = (cause as Error).cause;
+  }
+  return false;
+}

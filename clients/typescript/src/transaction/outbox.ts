@@ -1,0 +1,100 @@
+// Inserts jobs into an outbox table, with one statement and in order.
+
+import type { Staged } from "../enqueued.js";
+import { ActaError, ValidationError } from "../errors.js";
+import { type CheckedItem, formatFields } from "../items.js";
+import { isThenable } from "../schema.js";
+import { type Database, type Dialect, isCausedBy } from "./connection.js";
+
+type Row = (string | null)[];
+
+const USUAL_TABLE = "acta_outbox";
+const TABLE = /^(?:[a-z_][a-z\d_]{0,47}\.)?[a-z_][a-z\d_]{0,47}$/;
+const COLUMNS = ["namespace", "name", "payload", "lane", "dedup_key", "options"];
+// The size of MySQL's `text`. Outside strict mode, it cuts a longer value without an error.
+const MAX_MYSQL_OPTIONS_BYTES = 65_535;
+const MYSQL_NO_SUCH_TABLE = 1146;
+
+export function checkTable(table: unknown): string {
+  if (typeof table === "string" && TABLE.test(table)) return table;
+  throw new ValidationError(
+    "outbox must be TABLE or SCHEMA.TABLE, each 1 to 48 lower-case letters, digits and underscores",
+  );
+}
+
+export function quoteTable(dialect: Dialect, table = USUAL_TABLE): string {
+  const quote = dialect === "mysql" ? "`" : '"';
+  return quote + table.replace(".", `${quote}.${quote}`) + quote;
+}
+
+export function missingOutbox(dialect: Dialect, table: string | undefined, cause?: unknown): ActaError {
+  const command = `orchestrator outbox ddl --for ${dialect}${table ? ` --table ${table}` : ""}`;
+  const create = `create the table with the SQL that \`${command}\` prints, and run a relay`;
+  const message =
+    dialect === "postgres" && !table
+      ? `this database has neither an Acta ledger nor the table ${USUAL_TABLE}; run \`orchestrator migrate\` on it, or ${create}`
+      : `this database has no outbox table ${table ?? USUAL_TABLE}; ${create}`;
+  return new ActaError(message, cause === undefined ? {} : { cause });
+}
+
+/** Returns a promise only if the driver does. */
+export function stage(
+  database: Database,
+  table: string | undefined,
+  queue: string,
+  items: CheckedItem[],
+  nowMs: number,
+): Staged[] | Promise<Staged[]> {
+  const { dialect } = database;
+  const rows = items.map((item) => toRow(dialect, queue, item, nowMs));
+  const staged = () => items.map(() => ({ id: undefined }));
+  const explain = (error: unknown): never => {
+    const isMissing = isCausedBy(
+      error,
+      ({ errno, message }) => errno === MYSQL_NO_SUCH_TABLE || /no such table/.test(String(message)),
+    );
+    throw isMissing ? missingOutbox(dialect, table, error) : error;
+  };
+  const [source, parameters] = select(dialect, rows);
+  try {
+    const result = database.query(
+      `INSERT INTO ${quoteTable(dialect, table)} (${COLUMNS.join(", ")}) ${source}`,
+      parameters,
+    );
+    return isThenable(result) ? Promise.resolve(result).then(staged, explain) : staged();
+  } catch (error) {
+    return explain(error);
+  }
+}
+
+function toRow(dialect: Dialect, queue: string, { payload, fields }: CheckedItem, nowMs: number): Row {
+  const { name, lane, dedupKey, ref, ...rest } = formatFields(fields, nowMs);
+  if (ref)
+    throw new ValidationError(
+      "ref cannot be used in an outbox, whose rows arrive separately; after takes only ids there",
+    );
+  const options = JSON.stringify(rest);
+  if (dialect === "mysql" && Buffer.byteLength(options) > MAX_MYSQL_OPTIONS_BYTES) {
+    throw new ValidationError(
+      `a job's options have more than the ${MAX_MYSQL_OPTIONS_BYTES} bytes that MySQL allows; shorten after`,
+    );
+  }
+  return [queue, name ?? null, payload, lane ?? null, dedupKey ?? null, options === "{}" ? null : options];
+}
+
+/** PostgreSQL and SQLite limit the number of parameters, so they get all rows as one. */
+function select(dialect: Dialect, rows: Row[]): [string, Row] {
+  switch (dialect) {
+    case "postgres": {
+      const values = COLUMNS.map((_, index) => `item ->> ${index}`).join(", ");
+      const source = "json_array_elements($1::text::json) WITH ORDINALITY AS items (item, nth)";
+      return [`SELECT ${values} FROM ${source} ORDER BY nth`, [JSON.stringify(rows)]];
+    }
+    case "sqlite": {
+      const values = COLUMNS.map((_, index) => `json_extract(value, '$[${index}]')`).join(", ");
+      return [`SELECT ${values} FROM json_each(?) ORDER BY key`, [JSON.stringify(rows)]];
+    }
+    case "mysql":
+      return [`VALUES ${rows.map(() => "(?, ?, ?, ?, ?, ?)").join(", ")}`, rows.flat()];
+  }
+}

@@ -1,0 +1,85 @@
+// Enqueues in a PostgreSQL transaction: into the ledger if it is in that database, and otherwise into the outbox.
+
+import type { Added, Staged } from "../enqueued.js";
+import { ActaError, ValidationError } from "../errors.js";
+import { type CheckedItem, formatItems, hasRelativeTime } from "../items.js";
+import { type Database, isCausedBy } from "./connection.js";
+import { missingOutbox, quoteTable, stage } from "./outbox.js";
+
+interface Enqueue {
+  queue: string;
+  items: CheckedItem[];
+  /** A table that takes the jobs even if there is a ledger. */
+  outbox: string | undefined;
+  wake: boolean;
+}
+
+// Trying the function would abort the caller's transaction where it is missing, and `to_regprocedure` fails without USAGE
+// on the schema. All columns are text, so that an application's own type parsers do not matter.
+const PROBE = `
+  SELECT EXISTS (SELECT FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+                 WHERE n.nspname = 'acta' AND p.proname = 'enqueue_many')::text AS ledger,
+         (to_regclass($1::text) IS NOT NULL)::text AS outbox,
+         floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint::text AS now`;
+
+// Some drivers serialize a parameter of the type json a second time.
+const ENQUEUE = `
+  SELECT id, created::text AS created, payload_differs::text AS differs FROM acta.enqueue_many($1::text, $2::text::json)`;
+
+const WAKE = "SELECT acta.wake($1::text)::text AS woken";
+const INSUFFICIENT_PRIVILEGE = "42501";
+
+// Connections that are known to reach a ledger. The absence of one is not remembered, because a migration can end it.
+const withLedger = new WeakSet<object>();
+
+export async function enqueueOnPostgres(
+  database: Database,
+  enqueue: Enqueue,
+  signal: AbortSignal,
+): Promise<(Added | Staged)[]> {
+  const { queue, items, outbox, wake } = enqueue;
+  const { identity } = database;
+  const query = async (sql: string, parameters: string[]) => {
+    const rows = rowsOf(await database.query(sql, parameters));
+    // After a timeout the caller may have ended the transaction, and the next statement would run outside it.
+    signal.throwIfAborted();
+    return rows;
+  };
+
+  let nowMs;
+  if (outbox || !identity || !withLedger.has(identity) || items.some(hasRelativeTime)) {
+    const [found] = await query(PROBE, [quoteTable("postgres", outbox)]);
+    if (!found?.now) throw unreadable();
+    nowMs = Number(found.now);
+    if (outbox || found.ledger !== "true") {
+      if (found.outbox !== "true") throw missingOutbox("postgres", outbox);
+      return stage(database, outbox, queue, items, nowMs);
+    }
+    if (identity) withLedger.add(identity);
+  }
+
+  const rows = await query(ENQUEUE, [queue, formatItems(items, nowMs)]).catch((error: unknown) => {
+    if (identity) withLedger.delete(identity);
+    if (!isCausedBy(error, ({ code }) => code === INSUFFICIENT_PRIVILEGE)) throw error;
+    const fix = "have its owner run SELECT acta.grant_to('ROLE'), or set the client's option `outbox`";
+    throw new ActaError(`this role may not use the ledger in its database; ${fix}`, { cause: error });
+  });
+  if (wake) await query(WAKE, [queue]);
+  return rows.map((row, index) => {
+    const created = row.created === "true";
+    const replaced = !created && items[index]?.fields.onDuplicate === "replace";
+    return { id: String(row.id), created, payloadDiffers: row.differs === "true", replaced };
+  });
+}
+
+function rowsOf(result: unknown): Partial<Record<string, string>>[] {
+  const rows = Array.isArray(result) ? result : (result as { rows?: unknown } | null | undefined)?.rows;
+  if (!Array.isArray(rows)) throw unreadable();
+  return rows as Record<string, string>[];
+}
+
+function unreadable(): ValidationError {
+  return new ValidationError(
+    "on PostgreSQL, connection.query must return the rows as objects, or an object with `rows`",
+  );
+}

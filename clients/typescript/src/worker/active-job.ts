@@ -1,0 +1,197 @@
+import { isDefinition, type JobDefinition } from "../definition.js";
+import { refuseUnknown, ValidationError } from "../errors.js";
+import type { Item, NamedItem } from "../items.js";
+import { type ChildCounts, dateOf, type LinkedJob, type LinkStatus } from "../job.js";
+import { clip, type Stored } from "../json.js";
+import { checkFlag, qualify } from "../names.js";
+import type { Fixed } from "../schema.js";
+import { type Duration, limitMs, moment, type Time } from "../time.js";
+import { Family } from "./family.js";
+import { checkStepName, Journal } from "./journal.js";
+import type { Run } from "./run.js";
+
+export interface SpawnOptions {
+  /** Detached children are not awaited, and not cancelled with their parent. */
+  detached?: boolean | undefined;
+}
+
+export interface Spawned {
+  /** One for each item, in order. */
+  ids: string[];
+  /** The positions of items whose deduplication key was taken. Their ids are those of existing jobs, which are not children. */
+  duplicates: number[];
+  detached: boolean;
+  /** The number of awaited children of this spawn and the earlier ones. */
+  children: number;
+}
+
+/** The children that a wait has covered, all of which have finished. */
+export interface Children {
+  readonly counts: ChildCounts;
+  /** Lists them in the order in which they were spawned, a page at a time. `Result` is not checked. */
+  results<Result = unknown>(options?: { status?: LinkStatus | undefined }): AsyncGenerator<LinkedJob<Result>, void>;
+}
+
+const MAX_PROGRESS_BYTES = 4096;
+
+/** The job that a handler is running. */
+export class ActiveJob<Payload = unknown> {
+  readonly id: string;
+  /** With a schema, the validator's output. */
+  readonly payload: Payload;
+  /** The qualified name. */
+  readonly queue: string;
+  readonly name: string | undefined;
+  readonly key: string | undefined;
+  readonly lane: string | undefined;
+  /** The number of attempts so far, with this one. */
+  readonly attempts: number;
+  readonly maxAttempts: number;
+  /** Grows with each claim, so other systems can use it to reject a stale worker. */
+  readonly fence: number;
+  /** The time that the job stands for, such as its schedule's tick. */
+  readonly scheduledAt: Date | undefined;
+  /** The attempt's deadline, on the server's clock. */
+  readonly timeoutAt: Date | undefined;
+  readonly #run: Run;
+  // Made on first use, because most handlers need neither.
+  #madeJournal: Journal | undefined;
+  #madeFamily: Family | undefined;
+
+  /** @internal */
+  constructor(run: Run, payload: Payload) {
+    const { raw, fence } = run.attempt;
+    this.#run = run;
+    this.id = raw.id;
+    this.payload = payload;
+    this.queue = run.session.link.queue;
+    this.name = raw.name ?? undefined;
+    this.key = raw.key ?? undefined;
+    this.lane = raw.lane ?? undefined;
+    this.attempts = raw.attempts;
+    this.maxAttempts = raw.maxAttempts;
+    this.fence = fence;
+    this.scheduledAt = dateOf(raw.scheduledAt);
+    this.timeoutAt = dateOf(raw.timeoutAt);
+  }
+
+  /** Aborted with a `CancelledError`, `LeaseLostError`, `AttemptTimeoutError` or `ShutdownError` when work should stop. */
+  get signal(): AbortSignal {
+    return this.#run.attempt.signal;
+  }
+
+  /** Every field that the server sent. */
+  get raw(): Readonly<Record<string, unknown>> {
+    return this.#run.attempt.raw;
+  }
+
+  /** Rejects with the signal's reason if work should stop. If heartbeats have failed for a whole lease, it asks the server first. */
+  check(): Promise<void> {
+    return this.#run.track(() => this.#run.check());
+  }
+
+  /** Shows the job as running instead of claimed. A worker saves that request otherwise. */
+  start(): Promise<void> {
+    return this.#run.track(() => this.#journal.report("start", {}));
+  }
+
+  /** Calls `check`, then sets the progress text, cut to 4 KiB. */
+  progress(text: string): Promise<void> {
+    return this.#run.track(async () => {
+      const fields = { text: clip(checkText(text), MAX_PROGRESS_BYTES) };
+      await this.#run.check();
+      await this.#journal.report("progress", fields);
+    });
+  }
+
+  /** Appends a line to the job's log. */
+  log(text: string): Promise<void> {
+    return this.#run.track(async () =>
+      this.#journal.report("logs", { text: checkText(text).toWellFormed().replace(/\n?$/, "\n") }),
+    );
+  }
+
+  /** Calls `work` and saves its value as JSON, or returns the value that an earlier run saved under `name`. */
+  step<Value>(name: string, work: () => Value | PromiseLike<Value>): Promise<Stored<Value>> {
+    return this.#run.trackStep(async () => (await this.#journal.step(checkStepName(name), work)) as Stored<Value>);
+  }
+
+  /** Gives the job back for a duration, or until a time. The handler then runs again from the top, and passes this call. */
+  sleep(until: Time): Promise<void> {
+    return this.#run.trackWait(async () => this.#journal.sleep(moment("a sleep", until)));
+  }
+
+  /** Like `sleep`, until a signal arrives. Returns its payload, whose type is not checked. */
+  waitForSignal<Signal = unknown>(name: string): Promise<Signal>;
+  /** Returns `undefined` if the signal has not arrived after `timeout`. */
+  waitForSignal<Signal = unknown>(
+    name: string,
+    options: { timeout?: Duration | undefined },
+  ): Promise<Signal | undefined>;
+  waitForSignal(name: string, options: { timeout?: Duration | undefined } = {}): Promise<unknown> {
+    return this.#run.trackWait(async () => {
+      refuseUnknown(options, ["timeout"]);
+      return this.#journal.waitForSignal(name, limitMs("timeout", options.timeout ?? Infinity));
+    });
+  }
+
+  /** Adds up to 5,000 children, all or none. A later run gets the ids saved under `step`, without reading `items`. */
+  spawn<Input>(
+    step: string,
+    job: JobDefinition<Input, unknown, unknown>,
+    items: Iterable<Item<Fixed<Input>>>,
+    options?: SpawnOptions,
+  ): Promise<Spawned>;
+  /** The same without a definition. `queue` is this job's by default. */
+  spawn(
+    step: string,
+    items: Iterable<NamedItem>,
+    options?: SpawnOptions & { queue?: string | undefined },
+  ): Promise<Spawned>;
+  spawn(step: string, ...rest: unknown[]): Promise<Spawned> {
+    return this.#run.trackStep(async () => {
+      const definition = isDefinition(rest[0]) ? (rest.shift() as JobDefinition) : undefined;
+      const [items, options = {}] = rest as [Iterable<NamedItem>, (SpawnOptions & { queue?: string })?];
+      refuseUnknown(options, definition ? ["detached"] : ["detached", "queue"]);
+      const queue = definition?.queue ?? qualify(options.queue ?? this.queue);
+      return this.#family.spawn(step, { queue, definition }, items, checkFlag("detached", options.detached ?? false));
+    });
+  }
+
+  /** Like `sleep`, until all children spawned so far have finished in any way. Returns at once if they have. */
+  waitForChildren(): Promise<Children> {
+    return this.#run.trackWait(async () => {
+      const family = this.#family;
+      const counts = await family.wait();
+      return {
+        counts,
+        async *results<Result>(options: { status?: LinkStatus | undefined } = {}) {
+          refuseUnknown(options, ["status"]);
+          if (counts.total > 0)
+            yield* family.linked("children", { first: counts.total, ...options }) as AsyncGenerator<LinkedJob<Result>>;
+        },
+      };
+    });
+  }
+
+  /** Lists the jobs that this one ran after, with their outputs, in the order of its `after`. `Result` is not checked. */
+  async *dependencies<Result = unknown>(
+    options: { status?: LinkStatus | undefined } = {},
+  ): AsyncGenerator<LinkedJob<Result>, void> {
+    refuseUnknown(options, ["status"]);
+    yield* this.#family.linked("dependencies", options) as AsyncGenerator<LinkedJob<Result>>;
+  }
+
+  get #journal(): Journal {
+    return (this.#madeJournal ??= new Journal(this.#run));
+  }
+
+  get #family(): Family {
+    return (this.#madeFamily ??= new Family(this.#journal));
+  }
+}
+
+function checkText(text: unknown): string {
+  if (typeof text === "string") return text;
+  throw new ValidationError("the text must be a string");
+}

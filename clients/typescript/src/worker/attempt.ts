@@ -1,0 +1,94 @@
+import { type ActaError, AttemptTimeoutError, LeaseLostError } from "../errors.js";
+import type { Wire } from "../wire.js";
+import type { Outcome } from "./outcome.js";
+
+const MIN_ESTIMATED_LEASE_MS = 300;
+
+/** One claim of one job: its lease, the server's clock, and why its handler should stop. */
+export class Attempt {
+  readonly id: string;
+  readonly fence: number;
+  readonly leaseMs: number;
+  /** On the server's clock. */
+  readonly timeoutAtMs: number | undefined;
+  /** On the monotonic clock. */
+  renewedAtMs: number;
+  lost = false;
+  /** Set when the handler has ended, or will not start. */
+  outcome: Outcome | undefined;
+  #stopReason: ActaError | undefined;
+  #thrown = false;
+  #controller: AbortController | undefined;
+  readonly #clockOffsetMs: number;
+
+  /** A repeated claim has renewed the lease, up to `ageMs(claimedAtMs)` after `claimedAt`. */
+  constructor(
+    readonly raw: Wire<"Item">,
+    receivedAtMs: number,
+    ageMs: (claimedAtMs: number) => number,
+  ) {
+    const claimedAtMs = Date.parse(raw.claimedAt ?? "");
+    const heldForMs = Date.parse(raw.leaseExpiresAt ?? "") - claimedAtMs;
+    const age = ageMs(claimedAtMs);
+    this.id = raw.id;
+    this.fence = raw.fence ?? 0;
+    this.leaseMs = Math.max(heldForMs - age, Math.min(heldForMs, MIN_ESTIMATED_LEASE_MS));
+    this.timeoutAtMs = raw.timeoutAt ? Date.parse(raw.timeoutAt) : undefined;
+    this.renewedAtMs = receivedAtMs;
+    this.#clockOffsetMs = claimedAtMs + age - receivedAtMs;
+  }
+
+  /** Made on first use, because most handlers never ask for it. */
+  get signal(): AbortSignal {
+    if (!this.#controller) {
+      this.#controller = new AbortController();
+      if (this.#stopReason) this.#controller.abort(this.#stopReason);
+    }
+    return this.#controller.signal;
+  }
+
+  /** Why the handler was told to stop, if it can have noticed. */
+  get noticedReason(): ActaError | undefined {
+    return this.#controller || this.#thrown ? this.#stopReason : undefined;
+  }
+
+  /** Whether heartbeats have failed for a whole lease, so that another worker may have the job. */
+  get isInDoubt(): boolean {
+    return !this.#stopReason && performance.now() - this.renewedAtMs >= this.leaseMs;
+  }
+
+  /** The server's time, whatever this machine's clock says. */
+  nowMs(): number {
+    return performance.now() + this.#clockOffsetMs;
+  }
+
+  /** The first reason stays. */
+  stop(reason: ActaError): void {
+    if (this.#stopReason) return;
+    this.#stopReason = reason;
+    if (!this.outcome) this.#controller?.abort(reason);
+  }
+
+  timeOut(): void {
+    this.stop(new AttemptTimeoutError(`${this.id} has timed out`));
+  }
+
+  lose(detail: string): void {
+    this.lost = true;
+    // The ledger takes a job back at its timeout, and that is the better explanation.
+    this.#noteTimeout();
+    this.stop(new LeaseLostError(`${this.id} no longer belongs to this worker: ${detail}`));
+  }
+
+  throwIfStopped(): void {
+    this.#noteTimeout();
+    if (!this.#stopReason) return;
+    this.#thrown = true;
+    throw this.#stopReason;
+  }
+
+  /** The timer is late if the event loop was blocked. */
+  #noteTimeout(): void {
+    if (this.timeoutAtMs !== undefined && this.nowMs() >= this.timeoutAtMs) this.timeOut();
+  }
+}

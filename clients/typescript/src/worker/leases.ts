@@ -1,0 +1,129 @@
+import { hostname } from "node:os";
+import type { Scope } from "../bounds.js";
+import { CancelledError, messageOf } from "../errors.js";
+import type { Request } from "../http.js";
+import { VERSION } from "../version.js";
+import type { Wire } from "../wire.js";
+import type { Attempt } from "./attempt.js";
+import { type Link, NO_RETRY } from "./link.js";
+
+export interface Terms {
+  lease: string | undefined;
+  /** The job names to claim, or all. */
+  names: string[] | undefined;
+  concurrency: number;
+}
+
+// Heartbeats also fetch cancel requests, so they are frequent even under a long lease.
+const MAX_INTERVAL_MS = 5000;
+const MIN_INTERVAL_MS = 20;
+// A heartbeat that hangs must leave time for another before the lease ends.
+const MIN_TRY_MS = 2000;
+const MAX_PER_REQUEST = 10_000;
+
+/** The jobs that a worker holds, and the heartbeats that keep them. One timer serves all. */
+export class Leases {
+  readonly held = new Set<Attempt>();
+  readonly #link: Link;
+  readonly #lease: string | undefined;
+  readonly #worker: Wire<"WorkerInfo">;
+  #timer: NodeJS.Timeout | undefined;
+  #dueAtMs = Infinity;
+  #beating = false;
+  #warned = false;
+
+  constructor(link: Link, { lease, names, concurrency }: Terms) {
+    this.#link = link;
+    this.#lease = lease;
+    this.#worker = { host: hostname(), pid: process.pid, version: `typescript-${VERSION}`, concurrency, names };
+    this.#schedule(performance.now());
+  }
+
+  hold(attempts: readonly Attempt[]): void {
+    for (const attempt of attempts) this.held.add(attempt);
+    this.#schedule(performance.now() + intervalMs(attempts));
+  }
+
+  lose(attempt: Attempt, detail: string): void {
+    this.held.delete(attempt);
+    if (attempt.lost) return;
+    this.#link.logger.warn(`lost ${attempt.id}, so its outcome will not be recorded: ${detail}`);
+    attempt.lose(detail);
+  }
+
+  /** Sends one heartbeat, and stops the attempts that were lost or cancelled. */
+  async renew(
+    attempts: readonly Attempt[],
+    options: Pick<Request, "retry" | "tryMs"> = {},
+    scope?: Scope,
+  ): Promise<void> {
+    const { queue, robot, closed } = this.#link;
+    const body: Wire<"HeartbeatRequest"> = {
+      robot,
+      items: attempts.map(({ id, fence }) => ({ id, fence })),
+      lease: this.#lease,
+      worker: { ...this.#worker, stopped: closed },
+    };
+    const sentAtMs = performance.now();
+    const request: Request = {
+      method: "POST",
+      path: `/queues/${queue}/heartbeat`,
+      body: JSON.stringify(body),
+      ...options,
+    };
+    const { results } = (await this.#link.send<Wire<"Renewed">>(request, scope)).body;
+    attempts.forEach((attempt, index) => {
+      const result = results[index];
+      if (!result) return;
+      if (!result.fault) {
+        attempt.renewedAtMs = sentAtMs;
+        if (result.cancelRequested) attempt.stop(new CancelledError(`${attempt.id} was cancelled`));
+      } else if (!attempt.outcome) {
+        // With an outcome, its own settle may have overtaken this heartbeat.
+        this.lose(attempt, result.detail ?? result.fault);
+      }
+    });
+  }
+
+  stop(): void {
+    clearTimeout(this.#timer);
+  }
+
+  #schedule(dueAtMs: number): void {
+    if (dueAtMs >= this.#dueAtMs) return;
+    this.#dueAtMs = dueAtMs;
+    if (!this.#beating) this.#arm();
+  }
+
+  #arm(): void {
+    clearTimeout(this.#timer);
+    if (!this.#link.closed)
+      this.#timer = setTimeout(() => void this.#beat(), Math.max(this.#dueAtMs - performance.now(), 0));
+  }
+
+  async #beat(): Promise<void> {
+    const attempts = [...this.held];
+    const interval = intervalMs(attempts);
+    this.#beating = true;
+    this.#dueAtMs = performance.now() + interval;
+    try {
+      do {
+        await this.renew(attempts.splice(0, MAX_PER_REQUEST), {
+          retry: NO_RETRY,
+          tryMs: Math.max(interval, MIN_TRY_MS),
+        });
+      } while (attempts.length > 0);
+      this.#warned = false;
+    } catch (error) {
+      if (!this.#warned && !this.#link.closed) this.#link.logger.warn(`a heartbeat failed: ${messageOf(error)}`);
+      this.#warned = true;
+    }
+    this.#beating = false;
+    this.#arm();
+  }
+}
+
+function intervalMs(attempts: readonly Attempt[]): number {
+  const third = attempts.reduce((least, { leaseMs }) => Math.min(least, leaseMs / 3), MAX_INTERVAL_MS);
+  return Math.max(third, MIN_INTERVAL_MS);
+}

@@ -1,0 +1,191 @@
+// One run of a handler, and the choice of its outcome.
+
+import { handled } from "../batch.js";
+import {
+  ActaError,
+  AttemptTimeoutError,
+  BusinessError,
+  CancelledError,
+  messageOf,
+  Suspension,
+  ValidationError,
+} from "../errors.js";
+import { type Schema, validate } from "../schema.js";
+import { startTimer } from "../time.js";
+import { type JobSpan, startJobSpan } from "../tracing.js";
+import { ActiveJob } from "./active-job.js";
+import type { Attempt } from "./attempt.js";
+import { CANCELLED, fromError, type Outcome, RELEASE, succeeded, TIMED_OUT, traceOf, unsavable } from "./outcome.js";
+import type { Session } from "./session.js";
+import { isInStepOf } from "./step-context.js";
+
+export interface Route {
+  handler: (job: ActiveJob) => unknown;
+  schema?: Schema | undefined;
+}
+
+/** An outcome that stands whatever the handler does next, and the error that tells it so. */
+interface Verdict {
+  outcome: Outcome;
+  error: Error;
+}
+
+export class Run {
+  readonly #done: (attempt: Attempt) => void;
+  #pending: Set<Promise<unknown>> | undefined;
+  #steps: Set<Promise<unknown>> | undefined;
+  #firstWait: Outcome | undefined;
+  #suspension: Verdict | undefined;
+  #unsavable: Verdict | undefined;
+  #ended = false;
+  #span: JobSpan | undefined;
+  #cancelTimer: (() => void) | undefined;
+
+  constructor(
+    readonly attempt: Attempt,
+    readonly session: Session,
+    done: (attempt: Attempt) => void,
+  ) {
+    this.#done = done;
+  }
+
+  /** Never rejects. */
+  async execute(route: Route): Promise<void> {
+    const { attempt } = this;
+    let output;
+    try {
+      if (attempt.timeoutAtMs !== undefined)
+        this.#cancelTimer = startTimer(attempt.timeoutAtMs - attempt.nowMs(), () => attempt.timeOut());
+      this.#span = startJobSpan(this.session.link.queue, attempt.raw);
+      output = await (this.#span ? this.#span.within(() => this.#call(route)) : this.#call(route));
+    } catch (error) {
+      // A wait that began after this error did not cause it, and must not hide it.
+      return this.#end(this.#suspension?.outcome ?? this.#outcomeOf(error), error);
+    }
+    return this.#end(succeeded(output));
+  }
+
+  /** Throws if work should stop. It makes no request, unless heartbeats have failed for a whole lease. */
+  async check(): Promise<void> {
+    if (this.attempt.isInDoubt) await this.session.leases.renew([this.attempt]);
+    this.attempt.throwIfStopped();
+  }
+
+  /** Throws if the outcome is decided, so that a handler which has caught the error starts no further step. */
+  throwIfDecided(): void {
+    const verdict = this.#unsavable ?? this.#suspension;
+    if (verdict) throw verdict.error;
+  }
+
+  /** Runs an operation of the handler. The job is not settled before it ends, even if the handler does not await it. */
+  track<T>(operation: () => Promise<T>): Promise<T> {
+    // A handler that catches these errors in a loop must not starve the heartbeats.
+    const refuse = (error: Error) => handled(new Promise<never>((_, reject) => setImmediate(reject, error)));
+    if (this.#ended)
+      return refuse(this.#suspension?.error ?? new ActaError(`the handler of ${this.attempt.id} has ended`));
+    const pending = (this.#pending ??= new Set());
+    const promise: Promise<T> = operation().then(
+      (value) => {
+        pending.delete(promise);
+        return value;
+      },
+      (error: unknown) => {
+        if (this.#ended && !(error instanceof Suspension) && error !== this.attempt.noticedReason) {
+          this.session.link.logger.warn(
+            `an operation of ${this.attempt.id} failed after its handler had ended: ${messageOf(error)}`,
+          );
+        }
+        return refuse(error as Error).finally(() => pending.delete(promise));
+      },
+    );
+    pending.add(promise);
+    return handled(promise);
+  }
+
+  /** Like `track`, for a step or a spawn, which a concurrent wait lets finish. */
+  trackStep<T>(operation: () => Promise<T>): Promise<T> {
+    const steps = (this.#steps ??= new Set());
+    const promise = this.track(operation);
+    const forget = () => steps.delete(ended);
+    const ended: Promise<unknown> = promise.then(forget, forget);
+    steps.add(ended);
+    return promise;
+  }
+
+  /** Like `track`. A handler that has caught one wait and begins another may be looping, so it is left there for good. */
+  trackWait<T>(operation: () => Promise<T>): Promise<T> {
+    if (isInStepOf(this)) {
+      // Later runs would skip it, and give the following waits other numbers.
+      return this.track(() =>
+        Promise.reject(new ValidationError("a wait cannot be inside a step; put it between two")),
+      );
+    }
+    if (!this.#suspension) return this.track(operation);
+    void this.#end(this.#suspension.outcome);
+    return new Promise(() => undefined);
+  }
+
+  /** Leaves the handler for a durable wait. Of several at once the first counts, and a later run meets the others. */
+  async suspend(outcome: Outcome): Promise<never> {
+    this.#firstWait ??= outcome;
+    // Other branches go on while they have steps. One may bring about what this waits for, or fail the job instead.
+    do {
+      if (this.#steps) await Promise.all(this.#steps);
+      await new Promise(setImmediate);
+    } while (this.#steps?.size && !this.#ended && !this.#suspension && !this.#unsavable);
+    const message = `${this.attempt.id} is waiting; rethrow this if you catch it`;
+    this.#suspension ??= { outcome: this.#firstWait, error: new Suspension(message) };
+    throw this.#suspension.error;
+  }
+
+  /** Fails the job, because a step has run and its value cannot be saved. */
+  abandon(message: string): never {
+    this.#unsavable ??= { outcome: unsavable(message), error: new BusinessError(message, { code: "invalid-outcome" }) };
+    throw this.#unsavable.error;
+  }
+
+  async #call({ handler, schema }: Route): Promise<unknown> {
+    const { attempt } = this;
+    if (attempt.isInDoubt) await this.check();
+    attempt.throwIfStopped();
+    let { payload } = attempt.raw;
+    try {
+      if (schema) payload = (await validate(schema, "the payload", payload)).value;
+    } catch (error) {
+      if (!(error instanceof ValidationError)) throw error;
+      throw new BusinessError(error.message, { code: "invalid-payload", details: { issues: error.issues } });
+    }
+    return handler(new ActiveJob(this, payload));
+  }
+
+  /** Libraries wrap or replace an abort's reason, so any error counts as that reason once the handler can have seen it. */
+  #outcomeOf(error: unknown): Outcome {
+    const reason = this.attempt.noticedReason;
+    if (!reason) return fromError(error);
+    if (reason instanceof AttemptTimeoutError) return TIMED_OUT;
+    return reason instanceof CancelledError ? CANCELLED : RELEASE;
+  }
+
+  async #end(reached: Outcome, error?: unknown): Promise<void> {
+    if (this.#ended) return;
+    this.#ended = true;
+    // `Promise.all` rejects while its other steps are running. Their values must be saved, or a retry would repeat them.
+    if (this.#pending?.size) await Promise.allSettled(this.#pending);
+    const waited = reached.name === "succeeded" ? this.#suspension : undefined;
+    const outcome = (this.#unsavable ?? waited)?.outcome ?? reached;
+    const { attempt, session } = this;
+    const { failure } = outcome;
+    attempt.outcome = outcome;
+    this.#cancelTimer?.();
+    if (failure) {
+      const hasTrace = failure.kind === "system" && outcome !== TIMED_OUT;
+      session.link.logger.warn(`${attempt.id} failed: ${hasTrace ? traceOf(error) : failure.message}`);
+    }
+    try {
+      this.#span?.end(failure?.message);
+    } catch (fault) {
+      session.link.logger.warn(`could not end the span of ${attempt.id}: ${messageOf(fault)}`);
+    }
+    this.#done(attempt);
+  }
+}

@@ -1,0 +1,48 @@
+// Turns the first termination signal into a graceful stop of all running workers.
+
+const SIGNALS: NodeJS.Signals[] =
+  process.platform === "win32" ? ["SIGINT", "SIGTERM", "SIGBREAK"] : ["SIGINT", "SIGTERM"];
+// Under `npm start`, Ctrl+C arrives twice: from the terminal and from npm.
+const ECHO_MS = 500;
+// How long a program gets for its own clean-up after its workers have stopped.
+const EXIT_MS = 5000;
+
+const stops = new Set<() => void>();
+let received: { signal: NodeJS.Signals; atMs: number; isOursAlone: boolean } | undefined;
+
+/** Calls `stop` at a signal. Returns a function to call when the worker has stopped. */
+export function stopOnSignal(stop: () => void): () => void {
+  // First in line, to count the program's listeners before those added with `once` are gone.
+  if (stops.size === 0) for (const signal of SIGNALS) process.prependListener(signal, onSignal);
+  stops.add(stop);
+  if (received) stop();
+  return () => {
+    stops.delete(stop);
+    if (stops.size > 0) return;
+    unlisten();
+    // Listening has kept the signal from ending the process. If something else keeps that alive, such as a web server, and
+    // the program has no listener of its own, the signal must still end it.
+    if (received?.isOursAlone) setTimeout(raise, EXIT_MS, received.signal).unref();
+    received = undefined;
+  };
+}
+
+function onSignal(signal: NodeJS.Signals): void {
+  const isOursAlone = process.listenerCount(signal) === 1;
+  if (!received) {
+    received = { signal, atMs: performance.now(), isOursAlone };
+    for (const stop of stops) stop();
+  } else if (isOursAlone && performance.now() - received.atMs > ECHO_MS) {
+    unlisten();
+    raise(signal);
+  }
+}
+
+function unlisten(): void {
+  for (const signal of SIGNALS) process.off(signal, onSignal);
+}
+
+function raise(signal: NodeJS.Signals): void {
+  // Windows can listen for SIGBREAK, but not send it.
+  process.kill(process.pid, signal === "SIGBREAK" ? "SIGTERM" : signal);
+}

@@ -1,0 +1,162 @@
+import { hostname } from "node:os";
+import { checkSignal, onAbort } from "../bounds.js";
+import { isDefinition, type JobDefinition } from "../definition.js";
+import { ActaError, refuseUnknown, ValidationError } from "../errors.js";
+import type { Http } from "../http.js";
+import { checkFlag, checkInteger, checkLabel, checkName } from "../names.js";
+import type { Fixed } from "../schema.js";
+import { type Duration, limitMs, span } from "../time.js";
+import type { ActiveJob } from "./active-job.js";
+import { Intake, type Remainder } from "./intake.js";
+import { Link } from "./link.js";
+import { Pool } from "./pool.js";
+import { type Route, Run } from "./run.js";
+import { Session } from "./session.js";
+import { stopOnSignal } from "./signals.js";
+
+/** Returns the job's output. A `BusinessError` is a business failure, and any other error a system failure. */
+export type Handler<Payload = unknown, Result = unknown> = (job: ActiveJob<Payload>) => Result | PromiseLike<Result>;
+
+export interface WorkerOptions {
+  /** How many handlers run at once; 1 by default. */
+  concurrency?: number | undefined;
+  /** How many more jobs to claim ahead of them, which suits very short jobs; none by default. */
+  prefetch?: number | undefined;
+  /** By default the job's or the queue's. */
+  lease?: Duration | undefined;
+  /** How long running jobs get to finish after a stop; 25 seconds by default. */
+  grace?: Duration | undefined;
+  /** The worker's name in the ledger; `HOST-PID` by default. */
+  robot?: string | undefined;
+  /** Whether SIGINT and SIGTERM stop the worker; true by default. */
+  handleSignals?: boolean | undefined;
+}
+
+export interface WorkerRunOptions {
+  /** End when there is nothing to do, or has been nothing for this long. */
+  untilIdle?: boolean | Duration | undefined;
+  /** With `untilIdle`: whether to go on while a limit holds ready jobs back; true by default. */
+  waitForLimits?: boolean | undefined;
+  /** Stops the worker, as `stop` does. */
+  signal?: AbortSignal | undefined;
+}
+
+const MAX_CLAIMED = 10_000;
+
+/** Runs the jobs of one queue. It comes from `Client.worker`. */
+export class Worker {
+  /** The qualified name. */
+  readonly queue: string;
+  readonly #http: Http;
+  readonly #concurrency: number;
+  readonly #prefetch: number;
+  readonly #lease: string | undefined;
+  readonly #graceMs: number;
+  readonly #robot: string;
+  readonly #handleSignals: boolean;
+  readonly #routes = new Map<string | undefined, Route>();
+  #current: { pool: Pool; ended: Promise<unknown> } | undefined;
+
+  /** @internal */
+  constructor(http: Http, queue: string, options: WorkerOptions) {
+    refuseUnknown(options, ["concurrency", "prefetch", "lease", "grace", "robot", "handleSignals"]);
+    const {
+      concurrency = 1,
+      prefetch = 0,
+      lease,
+      grace = "25s",
+      robot = `${hostname()}-${process.pid}`,
+      handleSignals = true,
+    } = options;
+    this.queue = queue;
+    this.#http = http;
+    this.#concurrency = checkInteger("concurrency", concurrency, 1, MAX_CLAIMED);
+    this.#prefetch = checkInteger("prefetch", prefetch, 0, MAX_CLAIMED - concurrency);
+    this.#lease = lease === undefined ? lease : span("lease", lease, 1);
+    this.#graceMs = limitMs("grace", grace);
+    this.#robot = checkLabel("robot", robot);
+    this.#handleSignals = checkFlag("handleSignals", handleSignals);
+  }
+
+  /** Handles the jobs of a definition. */
+  handle<Result, Payload>(
+    job: JobDefinition<unknown, Result, Payload>,
+    handler: Handler<Fixed<Payload>, Fixed<Result>>,
+  ): this;
+  /** Handles the jobs of a name. */
+  handle(name: string, handler: Handler): this;
+  /** Handles all other jobs. Without such a handler, the worker claims only the names that it knows. */
+  handle(handler: Handler): this;
+  handle(subject: JobDefinition | string | Handler, given?: Handler): this {
+    const definition = isDefinition(subject) ? subject : undefined;
+    const name = typeof subject === "function" ? undefined : checkName("a job's name", definition?.name ?? subject);
+    const handler = typeof subject === "function" ? subject : given;
+    if (typeof handler !== "function") throw new ValidationError("a handler must be a function");
+    if (definition && definition.queue !== this.queue) {
+      throw new ValidationError(
+        `${definition.name} belongs to ${definition.queue}, but this worker is for ${this.queue}`,
+      );
+    }
+    if (this.#routes.has(name)) throw new ValidationError(`there is already a handler for ${name ?? "all other jobs"}`);
+    if (this.#current) throw new ActaError("the worker is running; add handlers before run()");
+    this.#routes.set(name, { handler, schema: definition?.schema });
+    return this;
+  }
+
+  /**
+   * Works until it is stopped, through any outage. With `untilIdle`, it returns what it has left in the queue. It rejects
+   * if the server refuses the worker, as for a revoked token.
+   */
+  async run(options: WorkerRunOptions = {}): Promise<Remainder | undefined> {
+    refuseUnknown(options, ["untilIdle", "waitForLimits", "signal"]);
+    const { untilIdle = false, waitForLimits = true, signal } = options;
+    const idleMs = typeof untilIdle === "boolean" ? (untilIdle ? 0 : Infinity) : limitMs("untilIdle", untilIdle);
+    checkFlag("waitForLimits", waitForLimits);
+    checkSignal(signal);
+    if (this.#routes.size === 0) throw new ValidationError("the worker has no handlers; add one with handle()");
+    if (this.#current) throw new ActaError("the worker is already running");
+    if (signal?.aborted) return undefined;
+
+    const routes = this.#routes;
+    const names = routes.has(undefined) ? undefined : ([...routes.keys()] as string[]).sort();
+    const concurrency = this.#concurrency;
+    const session = new Session(new Link(this.#http, this.queue, this.#robot), {
+      lease: this.#lease,
+      names,
+      concurrency,
+    });
+    const intake = new Intake(session, idleMs, this.#http.timeoutMs, waitForLimits);
+    const pool = new Pool(session, intake, {
+      concurrency,
+      prefetch: this.#prefetch,
+      graceMs: this.#graceMs,
+      execute(attempt, done) {
+        const route = routes.get(attempt.raw.name ?? undefined) ?? routes.get(undefined) ?? UNKNOWN;
+        void new Run(attempt, session, done).execute(route);
+      },
+    });
+    const forgetSignals = this.#handleSignals ? stopOnSignal(() => pool.stop()) : undefined;
+    const forgetAbort = signal && onAbort(signal, () => pool.stop());
+    const ended = pool.run().finally(() => {
+      this.#current = undefined;
+      forgetSignals?.();
+      forgetAbort?.();
+    });
+    this.#current = { pool, ended };
+    await ended;
+    return intake.remainder;
+  }
+
+  /** Begins a graceful shutdown, and resolves when it is over. It never rejects; `run` does. A handler must not await it. */
+  async stop(): Promise<void> {
+    const current = this.#current;
+    current?.pool.stop();
+    await current?.ended.catch(() => undefined);
+  }
+}
+
+const UNKNOWN: Route = {
+  handler({ name }) {
+    throw new ActaError(`this worker has no handler for ${name ?? "jobs without a name"}`);
+  },
+};

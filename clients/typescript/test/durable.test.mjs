@@ -1,0 +1,186 @@
+import assert from "node:assert/strict";
+import { BusinessError, defineJob, Suspension } from "acta-client";
+import { z } from "zod";
+import { all, api, eventually, fixture, gate, sharedServer, test, unique } from "./support.mjs";
+
+const server = await sharedServer();
+const stepsOf = async (job) => (await api(server, "GET", `/jobs/${job.id}/steps`)).items;
+
+test("a step runs once, and returns its value as it was saved", async () => {
+  const { client, queue, drain, warnings } = fixture(server);
+  const added = await queue.enqueue(null, { backoff: "none" });
+  const seen = [];
+  let calls = 0;
+  await drain(async (job) => {
+    seen.push(await job.step("date", () => (calls++, new Date(0))), await job.step("nothing", () => void calls++));
+    if (job.attempts === 1) throw new Error("again");
+    await assert.rejects(
+      job.step("sleep:1", () => 1),
+      /reserved/,
+    );
+    await assert.rejects(job.step("flaky", () => assert.fail()));
+    return Promise.all([job.step("flaky", () => 1), job.step("flaky", () => 2)]);
+  });
+  assert.deepEqual([calls, seen], [2, ["1970-01-01T00:00:00.000Z", null, "1970-01-01T00:00:00.000Z", null]]);
+  assert.deepEqual(await client.result(added), [1, 1]);
+  assert.match(warnings.join(), /"flaky" twice/);
+});
+
+test("a concurrent step is saved although another has failed the handler", async () => {
+  const { client, queue, drain } = fixture(server);
+  const added = await queue.enqueue(null, { backoff: "none" });
+  const failed = gate();
+  let charges = 0;
+  const charge = () => failed.opened.then(() => client.job(added)).then(() => ++charges);
+  await drain((job) => {
+    const steps = [job.step("charge", charge), job.step("mail", () => (job.attempts === 1 ? assert.fail() : "sent"))];
+    return Promise.all(steps).finally(failed.open);
+  });
+  assert.deepEqual([await client.result(added), charges], [[1, "sent"], 1]);
+});
+
+test("sleeps and waits use the steps of the other clients, and no attempts", async () => {
+  const { client, queue, worker, reaches } = fixture(server);
+  const added = await queue.enqueue();
+  const working = worker(async (job) => {
+    await Promise.all([job.sleep(100), job.sleep("200ms")]);
+    const late = await job.waitForSignal("late", { timeout: 50 });
+    await job.spawn("none", [{ name: "child" }], { queue: unique(), detached: true });
+    await job.waitForChildren();
+    return [late === undefined, await job.waitForSignal("paid"), job.attempts];
+  });
+  const run = working.run();
+  await eventually(async () => (await stepsOf(added)).length === 5);
+  await reaches(added, "waiting");
+  await client.signal(added, "paid", { cents: 5 });
+  assert.deepEqual(await client.result(added), [true, { cents: 5 }, 1]);
+  const names = (await stepsOf(added)).map(({ name }) => name).sort();
+  assert.deepEqual(names, ["acta.children:1", "acta.spawn:none", "sleep:1", "sleep:2", "wait:1", "wait:2"]);
+  await Promise.all([working.stop(), run]);
+});
+
+test("a job resumes from steps that another client has saved", async () => {
+  const { client, queue, drain } = fixture(server);
+  const added = await queue.enqueue();
+  const claim = { robot: "python", fence: 1 };
+  await api(server, "POST", `/queues/${queue.name}/claim`, { robot: "python" });
+  await api(server, "POST", `/jobs/${added.id}/steps`, {
+    ...claim,
+    name: "sleep:1",
+    value: "2020-01-01T00:00:00.000+00:00",
+  });
+  await api(server, "POST", `/jobs/${added.id}/steps`, { ...claim, name: "total", value: 7 });
+  await api(server, "POST", `/queues/${queue.name}/settle`, {
+    robot: "python",
+    settlements: [{ id: added.id, fence: 1, outcome: "release" }],
+  });
+  await drain((job) => job.sleep("1h").then(() => job.step("total", () => 0)));
+  assert.equal(await client.result(added), 7);
+});
+
+const WAITS = {
+  sleep: [(job) => job.sleep("1h"), "scheduled"],
+  waitForSignal: [(job) => job.waitForSignal("go"), "waiting"],
+  waitForChildren: [(job) => job.spawn("all", [{}], { queue: unique() }).then(() => job.waitForChildren()), "waiting"],
+};
+
+for (const [name, [wait, state]] of Object.entries(WAITS)) {
+  test(`no catch turns ${name} into a success or a failure`, async () => {
+    const { queue, drain } = fixture(server);
+    const effects = [];
+    const handlers = [
+      (job) => wait(job).catch((error) => effects.push(error instanceof Suspension)),
+      (job) => wait(job).catch(() => Promise.reject(new BusinessError("wrapped"))),
+      (job) => wait(job).catch(() => job.step("refund", () => effects.push("refund"))),
+      async (job) => {
+        for (;;) await wait(job).catch(() => job.sleep(1));
+      },
+    ];
+    await queue.enqueueMany(handlers.map((_, payload) => ({ payload })));
+    await drain((job) => handlers[job.payload](job), { concurrency: 4 });
+    for (const job of await all(queue.find()))
+      assert.deepEqual([job.state, job.attempts, job.failure], [state, 0, undefined]);
+    assert.deepEqual(effects, [true]);
+  });
+}
+
+test("a step that starts together with a wait runs first, and a forgotten await still waits", async () => {
+  const { queue, drain } = fixture(server);
+  await queue.enqueueMany([{ key: "together" }, {}]);
+  let asked = 0;
+  const together = (job) => Promise.all([job.waitForSignal("approved"), job.step("ask", () => ++asked)]);
+  const { states } = await drain((job) => (job.key ? together(job) : void job.waitForSignal("approved")));
+  assert.deepEqual([states.waiting, asked], [2, 1]);
+});
+
+test("the steps of other branches run before a wait, and their failure is not lost in it", async () => {
+  const { client, queue, drain } = fixture(server);
+  const [good, bad] = await queue.enqueueMany([{}, { key: "bad" }]);
+  await drain((job) => {
+    const ask = async () => {
+      await job.step("draft", () => client.job(job));
+      await job.step("send", () => (job.key ? Promise.reject(new BusinessError("no address")) : "sent"));
+    };
+    return Promise.all([job.waitForSignal("approved"), ask()]);
+  });
+  assert.deepEqual([(await client.job(good)).state, (await stepsOf(good)).length], ["waiting", 2]);
+  await assert.rejects(client.result(bad), /no address/);
+});
+
+test("a wait inside a step is refused", async () => {
+  const { client, queue, drain } = fixture(server);
+  const added = await queue.enqueue(null, { maxAttempts: 1 });
+  await drain((job) => job.step("outer", () => client.job(job).then(() => job.sleep("1h"))));
+  await assert.rejects(client.result(added), /cannot be inside a step/);
+});
+
+test("waits that change their order fail the job", async () => {
+  const { client, queue, drain } = fixture(server);
+  const added = await queue.enqueue(null, { maxAttempts: 1 });
+  await client.signal(added, "first");
+  await drain((job) => job.waitForSignal(job.fence === 1 ? "first" : "second"));
+  await assert.rejects(client.result(added), /keep waits in order/);
+});
+
+test("a parent spawns typed children, and each wait covers those before it", async () => {
+  const { client, queue } = fixture(server);
+  const square = defineJob({ name: "square", queue: queue.name, schema: z.number() });
+  const parent = await queue.enqueue(null, { name: "sum" });
+  const worker = client.worker(queue, { concurrency: 4 });
+  worker.handle(square, ({ payload }) => (payload < 0 ? Promise.reject(new BusinessError("negative")) : payload ** 2));
+  worker.handle("sum", async (job) => {
+    await assert.rejects(job.spawn("invalid", square, [{ payload: "1" }]), { name: "ValidationError" });
+    await Promise.all([job.spawn("one", square, [{ payload: 2 }, { payload: -1 }]), job.spawn("two", square, [])]);
+    const early = await job.waitForChildren();
+    void job.spawn("three", [{ name: "square", payload: 3 }]);
+    const late = await job.waitForChildren();
+    const outputs = async (children) =>
+      (await all(children.results({ status: "succeeded" }))).map(({ output }) => output);
+    return [early.counts.total, await outputs(early), late.counts.failed, await outputs(late)];
+  });
+  await worker.run({ untilIdle: true });
+  assert.deepEqual(await client.result(parent), [2, [4], 1, [4, 9]]);
+  assert.deepEqual(await client.childCounts(parent), {
+    unfinished: 0,
+    succeeded: 2,
+    failed: 1,
+    cancelled: 0,
+    missing: 0,
+    total: 3,
+  });
+  assert.deepEqual(
+    (await all(client.children(parent, { status: "failed" }))).map(({ payload }) => payload),
+    [-1],
+  );
+});
+
+test("a job cannot be used after its handler has ended", async () => {
+  const { queue, drain } = fixture(server);
+  await queue.enqueue();
+  let kept;
+  await drain((job) => void (kept = job));
+  await assert.rejects(
+    kept.step("late", () => assert.fail()),
+    /has ended/,
+  );
+});

@@ -1,0 +1,112 @@
+// A real server, and helpers for waiting.
+
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { resolve } from "node:path";
+import { after, test as nodeTest } from "node:test";
+import { setTimeout as delay } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { Client } from "acta-client";
+import { startServer } from "acta-client/testing";
+
+export const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
+export const BINARY = resolve(process.env.ACTA_TEST_ORCHESTRATOR ?? `${PACKAGE}/../../target/debug/orchestrator`);
+// Only a failing test waits this long.
+const TIMEOUT_MS = 60_000;
+
+delete process.env.ACTA_URL;
+delete process.env.ACTA_TOKEN;
+
+export const execute = promisify(execFile);
+
+export function test(name, options, body) {
+  return nodeTest(name, { timeout: 2 * TIMEOUT_MS, ...(body && options) }, body ?? options);
+}
+
+/** Without maintenance only a claim takes over an expired lease, so a stalled test keeps its jobs. */
+export function start({ args = ["--no-maintenance"], ...options } = {}) {
+  return startServer({ binary: BINARY, args, ...options });
+}
+
+/** A server for all tests of a file. */
+export async function sharedServer(options) {
+  const server = await start(options);
+  after(() => server.stop());
+  return server;
+}
+
+export function unique(prefix = "q") {
+  return prefix + randomBytes(6).toString("hex");
+}
+
+/** A client that collects its warnings, with a new queue. */
+export function fixture(server, { kind = "plain", queue: name = `${kind}/${unique()}`, ...options } = {}) {
+  const warnings = [];
+  const client = new Client({
+    url: server.url,
+    timeout: TIMEOUT_MS,
+    logger: { warn: (line) => warnings.push(line) },
+    ...options,
+  });
+  const queue = client.queue(name);
+  const worker = (handler, settings) => client.worker(queue, { handleSignals: false, ...settings }).handle(handler);
+  const drain = (handler, settings) => worker(handler, settings).run({ untilIdle: true });
+  const reaches = (job, state) => eventually(async () => (await client.job(job)).state === state);
+  return { client, queue, warnings, worker, drain, reaches };
+}
+
+export async function orchestrator(server, ...args) {
+  return (await execute(BINARY, ["--root", server.root, "--provider", "sqlite", ...args])).stdout.trim();
+}
+
+/** A request as another client would send it. */
+export async function api(server, method, path, body) {
+  const text = typeof body === "string" ? body : JSON.stringify(body);
+  const response = await fetch(server.url + path, {
+    method,
+    headers: { "content-type": "application/json" },
+    body: text,
+  });
+  assert.ok(response.ok, await response.clone().text());
+  return response.status === 204 ? undefined : response.json();
+}
+
+export async function eventually(condition) {
+  for (const deadline = performance.now() + TIMEOUT_MS; ; await delay(20)) {
+    const value = await condition();
+    if (value) return value;
+    assert.ok(performance.now() < deadline, `never held: ${condition}`);
+  }
+}
+
+export function gate() {
+  let open;
+  const opened = new Promise((resolve) => (open = resolve));
+  return { open, opened };
+}
+
+export async function all(iterable) {
+  const items = [];
+  for await (const item of iterable) items.push(item);
+  return items;
+}
+
+export function aborted(signal) {
+  return signal.aborted ? Promise.resolve() : once(signal, "abort");
+}
+
+/** Runs Node.js in a process of its own, and collects what it prints. */
+export function node(context, args, env, cwd = PACKAGE) {
+  const child = spawn(process.execPath, args, { cwd, env: { ...process.env, NODE_TEST_CONTEXT: undefined, ...env } });
+  context.after(() => child.kill("SIGKILL"));
+  const running = { child, stdout: "", stderr: "", ended: once(child, "close") };
+  for (const stream of ["stdout", "stderr"]) child[stream].on("data", (text) => (running[stream] += text));
+  return running;
+}
+
+export function program(context, source, env) {
+  return node(context, ["--input-type=module", "--eval", source], env);
+}

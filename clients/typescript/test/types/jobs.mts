@@ -1,0 +1,91 @@
+// Compiled by `npm run lint`, and never run.
+
+import { type Added, Client, defineJob, type Staged } from "acta-client";
+import type { BetterSQLite3Database } from "drizzle-orm/better-sqlite3";
+import type { MySql2Database } from "drizzle-orm/mysql2";
+import type { NodePgDatabase } from "drizzle-orm/node-postgres";
+import type pg from "pg";
+import * as valibot from "valibot";
+import { z } from "zod";
+
+type Same<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
+declare function typeOf<Actual>(value: Actual): { is<Expected>(same: Same<Actual, Expected>): void };
+
+const client = new Client({ logger: console });
+const schema = z.object({
+  order: z.number(),
+  note: z.string().default(""),
+  due: z.iso.date().transform((day) => new Date(day)),
+});
+const ship = defineJob({ name: "ship", queue: "plain/orders", schema }).returning<{ parcel: string; at: Date }>();
+const count = defineJob({ name: "count", queue: "plain/orders", schema: valibot.array(valibot.string()) });
+const plain = defineJob<{ size: "small" | "large" }, number>({ name: "plain", queue: "plain/orders" });
+const tick = defineJob<void>({ name: "tick", queue: "plain/orders" });
+const order = { order: 1, due: "2030-01-01" };
+
+const added = await client.enqueue(ship, order, { runAt: "5m" });
+typeOf(await client.result(added)).is<{ parcel: string; at: string }>(true);
+typeOf(await client.result(plain.ref("id"))).is<number>(true);
+typeOf(await client.result("id")).is<unknown>(true);
+await client.enqueue(count, ["a"], { after: [added, "id"] });
+await client.enqueue(tick, undefined);
+await client.enqueueMany(tick, [{}]);
+await client.schedule(tick, "hourly", { schedule: "@hourly" });
+await client.schedule(ship, "daily", { schedule: "@daily", payload: order });
+await client.unschedule(ship, "daily");
+
+// @ts-expect-error: a field has the wrong type
+await client.enqueue(ship, { ...order, order: "1" });
+// @ts-expect-error: a field is missing
+await client.enqueue(ship, { order: 1 });
+// @ts-expect-error: producers pass the validator's input, not its output
+await client.enqueue(ship, { order: 1, due: new Date() });
+// @ts-expect-error: the payload must not widen the definition's type
+await client.enqueue(plain, { size: "medium" });
+// @ts-expect-error: valibot's types count too
+await client.enqueueMany(count, [{ payload: [1] }]);
+// @ts-expect-error: the payload is required
+await client.enqueueMany(ship, [{ key: "k" }]);
+// @ts-expect-error: an unknown option
+await client.enqueue(ship, order, { delay: 5 });
+// @ts-expect-error: a schedule needs the payload
+await client.schedule(ship, "daily", { schedule: "@daily" });
+// @ts-expect-error: and checks it
+await client.schedule(ship, "daily", { schedule: "@daily", payload: [] });
+
+const worker = client.worker("plain/orders");
+worker.handle(ship, async (job) => {
+  typeOf(job.payload).is<{ order: number; note: string; due: Date }>(true);
+  typeOf(await job.step("date", async () => ({ at: new Date(), ids: [1] }))).is<{ at: string; ids: number[] }>(true);
+  typeOf(await job.step("nothing", () => {})).is<null>(true);
+  typeOf(await job.waitForSignal<number>("paid", { timeout: "1d" })).is<number | undefined>(true);
+  await job.spawn("counts", count, [{ payload: ["a"] }]);
+  // @ts-expect-error: a child's payload is checked
+  await job.spawn("wrong", count, [{ payload: 1 }]);
+  return { parcel: "P-1", at: new Date() };
+});
+worker.handle(tick, () => {});
+// @ts-expect-error: the result has the wrong type
+worker.handle(plain, () => "seven");
+// @ts-expect-error: the result is missing
+worker.handle(ship, async () => {});
+
+declare const pool: pg.Pool;
+declare const postgres: NodePgDatabase;
+declare const mysql: MySql2Database;
+declare const sqlite: BetterSQLite3Database;
+
+const staged = await client.enqueue(plain, { size: "small" }, { connection: await pool.connect(), wake: true });
+typeOf(staged).is<Added<number> | Staged>(true);
+if (staged.id !== undefined) typeOf(await client.result(staged)).is<number>(true);
+await postgres.transaction((connection) => client.enqueue(ship, order, { connection }));
+await mysql.transaction((connection) => client.enqueueMany(ship, [{ payload: order }], { connection }));
+sqlite.transaction((connection) => void client.enqueue(ship, order, { connection }));
+await client.queue("mail").enqueue(1, { connection: postgres });
+await client
+  .queue("mail")
+  .enqueue(1, { connection: { dialect: "postgres", query: (sql, parameters) => pool.query(sql, parameters) } });
+// @ts-expect-error: a pool has no transaction
+await client.enqueue(ship, order, { connection: pool });
+// @ts-expect-error: a job in an outbox has no id
+await client.result(staged);
