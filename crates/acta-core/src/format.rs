@@ -36,6 +36,8 @@ impl Format {
     pub(crate) const CONTROLS: u32 = 5;
     /// The first format with dependencies and children.
     pub(crate) const WORKFLOWS: u32 = 6;
+    /// The first format with schedules that the ledger keeps.
+    pub(crate) const STORED_SCHEDULES: u32 = 6;
     /// Stands for the ledgers of 0.1, which record no format.
     #[doc(hidden)]
     pub const UNRECORDED: Self = Self::of(2, 1);

@@ -84,14 +84,19 @@ pub struct WorkerView {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Flow {
     /// Jobs enqueued.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub added: u64,
     /// Claims, including repeated claims of the same job.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub claimed: u64,
     /// Jobs that succeeded.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub succeeded: u64,
     /// Jobs that failed permanently, including through lost leases or expiry. Retried failures are not counted.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub failed: u64,
     /// Jobs cancelled.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub cancelled: u64,
 }
 

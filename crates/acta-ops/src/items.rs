@@ -5,7 +5,9 @@ use acta_core::{
     Attributes, Backoff, Error, JobId, Json, Label, Name, OnDuplicate, Result, Span, Timestamp, Traceparent,
 };
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::openapi::schema::AnyOfBuilder;
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
 
 /// An item to add. What it leaves out comes from its job definition, then from its queue.
 #[derive(Clone, Debug, Default, Deserialize, ToSchema)]
@@ -13,47 +15,74 @@ use utoipa::ToSchema;
 pub struct NewItem {
     pub payload: Option<Json>,
     /// The job definition that runs it.
+    #[schema(value_type = Option<Name>)]
     pub name: Option<String>,
     /// Items of one lane run one at a time, in order.
+    #[schema(value_type = Option<Label>)]
     pub lane: Option<String>,
     /// A business key to find it by.
+    #[schema(value_type = Option<Label>)]
     pub key: Option<String>,
     /// Use `key` as the deduplication key.
     pub unique: Option<bool>,
     /// Nothing is added if another item has this deduplication key.
+    #[schema(value_type = Option<Label>)]
     pub dedup_key: Option<String>,
     /// Free the deduplication key when the item finishes.
     pub while_live: Option<bool>,
     /// 0 to 100, higher first. Plain queues only.
+    #[schema(maximum = 100)]
     pub priority: Option<u8>,
     /// The earliest start: RFC 3339, or a duration from now.
+    #[schema(value_type = Option<When>)]
     pub run_at: Option<String>,
     /// It fails if not claimed by then: RFC 3339, or a duration from now.
+    #[schema(value_type = Option<When>)]
     pub expires_at: Option<String>,
     /// A duration such as `10m`.
+    #[schema(value_type = Option<Span>)]
     pub lease: Option<String>,
+    #[schema(minimum = 1)]
     pub max_attempts: Option<u32>,
     pub retryable: Option<bool>,
     pub backoff: Option<Backoff>,
+    #[schema(value_type = Option<Traceparent>)]
     pub traceparent: Option<String>,
     /// The time that the job stands for, such as a missed tick. It does not delay the job.
+    #[schema(value_type = Option<When>)]
     pub scheduled_at: Option<String>,
     /// How long an attempt may take, such as `5m`.
+    #[schema(value_type = Option<Span>)]
     pub timeout: Option<String>,
     /// With `replace`, a job that has the deduplication key and has not started gets this payload, `runAt` and `expiresAt`.
     /// Otherwise this item is added, and runs after it.
     #[schema(inline)]
     pub on_duplicate: Option<OnDuplicate>,
     /// With `replace`: how long after it was first added the replaced job is due at the latest.
+    #[schema(value_type = Option<Span>)]
     pub max_delay: Option<String>,
     /// The jobs that must finish first: their ids, or the `ref` of earlier items of the same request.
+    #[schema(value_type = Option<Vec<JobId>>)]
     pub after: Option<Vec<String>>,
     /// With `after`: run even if one of them has not succeeded. Otherwise the item is then cancelled.
     pub always: Option<bool>,
     /// The name by which later items of the same request list this one in `after`.
     #[serde(rename = "ref")]
+    #[schema(value_type = Option<Name>)]
     pub reference: Option<String>,
 }
+
+/// The schema of what [`timestamp`] parses.
+#[derive(Debug)]
+pub struct When;
+
+impl PartialSchema for When {
+    fn schema() -> RefOr<Schema> {
+        Schema::AnyOf(AnyOfBuilder::new().item(Timestamp::schema()).item(Span::schema()).build()).into()
+    }
+}
+
+impl ToSchema for When {}
 
 /// Parses RFC 3339, or a duration after `now` (`direction` 1) or before it (-1).
 pub fn timestamp(what: &'static str, text: &str, now: Timestamp, direction: i64) -> Result<Timestamp> {

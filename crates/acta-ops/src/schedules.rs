@@ -1,7 +1,7 @@
 //! Schedules as commands and routes show them, and the names of their actions.
 
-use acta::{Ledger, Missed, Overlap, ScheduleStatus};
-use acta_core::{JobId, Name, Namespace, Result, Timestamp};
+use acta::{Ledger, Missed, Overlap, Schedule, ScheduleStatus};
+use acta_core::{Backoff, Definition, JobId, Json, Label, Name, Namespace, Result, Span, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -14,9 +14,7 @@ pub struct ScheduleView {
     /// The same in words.
     pub description: String,
     pub timezone: String,
-    #[schema(value_type = String)]
     pub missed: Missed,
-    #[schema(value_type = String)]
     pub overlap: Overlap,
     pub paused: bool,
     /// Whether its next tick has passed, so that no scheduler can be running it.
@@ -27,13 +25,19 @@ pub struct ScheduleView {
     pub last_job: Option<JobId>,
     /// Ticks that were missed or overlapped and got no job.
     pub skipped: u64,
+    /// The name of the jobs that it enqueues.
+    pub job: Name,
+    /// The token that stored it. Absent for the schedule of a jobdef or a Rust scheduler.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stored_by: Option<Label>,
 }
 
 fn view(status: ScheduleStatus, now: Timestamp) -> Result<ScheduleView> {
     let (next, description, overdue) =
         (status.upcoming(3)?, status.schedule.describe()?, status.overdue_ms(now).is_some());
-    let ScheduleStatus { schedule, paused, last_job, skipped, .. } = status;
-    let acta::Schedule { name, queue, expression, timezone, missed, overlap, .. } = schedule;
+    let ScheduleStatus { schedule, paused, last_job, skipped, stored_by, .. } = status;
+    let job = schedule.job_name().clone();
+    let Schedule { name, queue, expression, timezone, missed, overlap, .. } = schedule;
     Ok(ScheduleView {
         name,
         queue,
@@ -47,11 +51,53 @@ fn view(status: ScheduleStatus, now: Timestamp) -> Result<ScheduleView> {
         next,
         last_job,
         skipped,
+        job,
+        stored_by,
     })
 }
 
 pub async fn list(ledger: &Ledger) -> Result<Vec<ScheduleView>> {
     ledger.schedules().await?.into_iter().map(|status| view(status, ledger.clock().now())).collect()
+}
+
+/// A schedule as an application declares it. It names a job, and cannot carry a command.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct ScheduleRequest {
+    /// Cron with optional seconds, a nickname such as `@daily`, or `@every 5m`.
+    schedule: String,
+    /// An IANA time zone; UTC by default.
+    timezone: Option<String>,
+    missed: Option<Missed>,
+    overlap: Option<Overlap>,
+    /// The name of the jobs; that of the schedule by default.
+    job: Option<Name>,
+    /// Up to 16 KiB.
+    payload: Option<Json>,
+    lane: Option<Label>,
+    /// Higher first. Plain queues only.
+    #[schema(maximum = 100)]
+    priority: Option<u8>,
+    #[schema(minimum = 1)]
+    max_attempts: Option<u32>,
+    retryable: Option<bool>,
+    backoff: Option<Backoff>,
+    lease: Option<Span>,
+    /// How long an attempt may take.
+    timeout: Option<Span>,
+}
+
+pub async fn store(ledger: &Ledger, queue: Namespace, name: Name, request: ScheduleRequest) -> Result<ScheduleView> {
+    let mut options = Definition::new(request.job.unwrap_or_else(|| name.clone())).with_timeout(request.timeout);
+    (options.lane, options.priority, options.lease) = (request.lane, request.priority, request.lease);
+    (options.max_attempts, options.retryable, options.backoff) =
+        (request.max_attempts, request.retryable, request.backoff);
+    let mut schedule = Schedule::raw(options, queue, &request.schedule, request.payload.unwrap_or_else(Json::null))?
+        .timezone(request.timezone.as_deref().unwrap_or("UTC"))?
+        .missed(request.missed.unwrap_or_default())
+        .overlap(request.overlap.unwrap_or_default());
+    schedule.name = name;
+    view(ledger.store_schedule(schedule).await?, ledger.clock().now())
 }
 
 #[derive(Clone, Copy, Debug, Deserialize)]

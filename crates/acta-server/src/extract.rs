@@ -4,7 +4,8 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use acta::ops::JobView;
-use acta_core::{Label, Namespace};
+use acta_core::{Label, Namespace, Traceparent};
+use acta_ops::items::NewItem;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
@@ -29,6 +30,26 @@ impl<S: Sync> FromRequestParts<S> for IdempotencyKey {
     async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Problem> {
         let text = request.headers.get("idempotency-key").map(|key| String::from_utf8_lossy(key.as_bytes()));
         Ok(Self(acta_ops::items::label("Idempotency-Key", text.as_deref())?))
+    }
+}
+
+/// The `traceparent` header. An invalid one is ignored, as W3C Trace Context requires.
+pub(crate) struct Trace(Option<Traceparent>);
+
+impl Trace {
+    pub(crate) const DESCRIPTION: &str = "The W3C trace context of the items that have none of their own.";
+
+    /// Item options that hold only this context.
+    pub(crate) fn into_defaults(self) -> NewItem {
+        NewItem { traceparent: self.0.map(|context| context.to_string()), ..NewItem::default() }
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Trace {
+    type Rejection = Problem;
+
+    async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Problem> {
+        Ok(Self(header(&request.headers, "traceparent").and_then(|text| Traceparent::new(text).ok())))
     }
 }
 

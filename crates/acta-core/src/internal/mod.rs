@@ -35,6 +35,9 @@ pub fn limit_key(config: &QueueConfig, job: &Identity) -> Option<String> {
 /// A feature, and the oldest format whose releases handle it.
 pub type Feature = (&'static str, u32);
 
+/// Schedules that any scheduler fires.
+pub const STORED_SCHEDULES: Feature = ("a stored schedule", crate::Format::STORED_SCHEDULES);
+
 /// The newest feature that these settings use.
 pub fn feature_of_config(config: &QueueConfig) -> Option<Feature> {
     config.newest_feature().map(|name| (name, crate::Format::CONTROLS))

@@ -5,6 +5,7 @@ use acta::ops::{Amendment, BulkOutcome, JobAction, Jobs, Restart, Selection};
 use acta_core::store::{Action, Operated};
 use acta_core::{Error, JobId, Label, Name, Timestamp};
 use acta_ops::filter::Filter;
+use acta_ops::items::When;
 use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -26,12 +27,12 @@ const KEY: &str = "For `signal`: a job gets one signal for each key, however oft
 pub(super) fn routes() -> Vec<Route> {
     const ACTION: &str = "{action:cancel|pause|resume|restart|postpone|reprioritise|signal|handle|reopen|skip}";
     vec![
-        route(&format!("POST /jobs/{{id}}/{ACTION}"), Access::Queue(Right::Signal), one, "Act on a job")
+        route(&format!("POST /jobs/{{id}}/{ACTION} actOnJob"), Access::Queue(Right::Signal), one, "Act on a job")
             .header("Idempotency-Key", KEY)
             .body::<ActionRequest>()
             .returns::<ActionResult>(),
         route(
-            &format!("POST /jobs/bulk/{ACTION}"),
+            &format!("POST /jobs/bulk/{ACTION} actOnJobs"),
             OPERATOR,
             bulk,
             "Act on every job that matches a filter, or on a list of jobs",
@@ -55,11 +56,13 @@ struct ActionRequest {
     /// For `cancel`: end a running job now instead of asking its robot to stop.
     #[serde(default)]
     force: bool,
-    /// For `postpone`: RFC 3339, or a duration from now.
+    /// Required for `postpone`: RFC 3339, or a duration from now.
+    #[schema(value_type = Option<When>)]
     run_at: Option<String>,
-    /// For `reprioritise`.
+    /// Required for `reprioritise`.
+    #[schema(maximum = 100)]
     priority: Option<u8>,
-    /// For `signal`: its name.
+    /// Required for `signal`: its name.
     name: Option<Name>,
     /// For `signal`: its data. For `restart` of one job: its new payload, which can be null only with `fence`.
     #[serde(default, deserialize_with = "crate::extract::present")]

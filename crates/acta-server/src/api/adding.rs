@@ -19,7 +19,7 @@ use super::route::{Route, route};
 use super::{JSONL, XLSX};
 use crate::app::{App, AppState};
 use crate::auth::{Access, Caller};
-use crate::extract::{IdempotencyKey, Params, Queue, Upload};
+use crate::extract::{IdempotencyKey, Params, Queue, Trace, Upload};
 use crate::problem::{Problem, Reply};
 
 /// How many items a preview shows.
@@ -30,13 +30,24 @@ pub(super) fn routes() -> Vec<Route> {
         route.query::<ImportParams>().query::<Intent>().body::<NewItems>().accepts(&["text/csv", JSONL, XLSX])
     };
     vec![
-        upload(route("POST Q/items", Access::Queue(Right::Add), add, "Add items, all or none; creates the queue"))
-            .header("Idempotency-Key", "A repeated request with the same key adds nothing and returns the same ids.")
-            .returns::<AddOutcome>(),
-        upload(route("POST Q/items/preview", Access::Queue(Right::Add), preview, "Show what an upload would add"))
-            .returns::<PreviewedItems>(),
+        upload(route(
+            "POST Q/items addItems",
+            Access::Queue(Right::Add),
+            add,
+            "Add items, all or none; creates the queue",
+        ))
+        .header("Idempotency-Key", "A repeated request with the same key adds nothing and returns the same ids.")
+        .header("traceparent", Trace::DESCRIPTION)
+        .returns::<AddOutcome>(),
+        upload(route(
+            "POST Q/items/preview previewItems",
+            Access::Queue(Right::Add),
+            preview,
+            "Show what an upload would add",
+        ))
+        .returns::<PreviewedItems>(),
         route(
-            "GET Q/items/mapping",
+            "GET Q/items/mapping getImportMapping",
             Access::Queue(Right::Add),
             mapping,
             "Get the import options that the queue remembers",
@@ -120,13 +131,13 @@ async fn add(
     caller: Caller,
     Queue(namespace): Queue,
     uri: Uri,
-    IdempotencyKey(key): IdempotencyKey,
+    (IdempotencyKey(key), trace): (IdempotencyKey, Trace),
     mut params: Params,
     upload: Upload,
 ) -> Reply<AddOutcome> {
     let (queue, intent) =
         (caller.acting(&app, None)?.queue_at(&namespace), Intent::take(&mut params, &caller, &namespace)?);
-    let (mut imported, mapping) = read(&app, &queue, intent, params, &upload).await?;
+    let (mut imported, mapping) = read(&app, &queue, intent, params, &upload, trace.into_defaults()).await?;
     super::workflows::check_dependencies(&app, &caller, &namespace, &imported.jobs).await?;
     let mut request = imported.request(intent.replace_failed);
     if let Some(key) = key {
@@ -149,7 +160,7 @@ async fn preview(
     upload: Upload,
 ) -> Reply<PreviewedItems> {
     let (queue, intent) = (app.ledger.queue_at(&namespace), Intent::take(&mut params, &caller, &namespace)?);
-    let (mut imported, _) = read(&app, &queue, intent, params, &upload).await?;
+    let (mut imported, _) = read(&app, &queue, intent, params, &upload, NewItem::default()).await?;
     super::workflows::check_dependencies(&app, &caller, &namespace, &imported.jobs).await?;
     let (count, items) =
         (imported.jobs.len(), imported.jobs.iter().take(PREVIEWED).cloned().map(Preview::from).collect());
@@ -174,6 +185,7 @@ async fn read(
     intent: Intent,
     mut params: Params,
     upload: &Upload,
+    defaults: NewItem,
 ) -> Result<(Imported, ImportMapping), Problem> {
     let family = queue.namespace().family();
     let for_files = params.names().filter(|name| !["unique", "jobName"].contains(name));
@@ -191,7 +203,7 @@ async fn read(
         unique,
         job_name,
     } = ImportParams { map: params.take_all("map"), keep: params.take_all("keep"), ..params.parse()? };
-    let (defaults, now) = (NewItem { unique, name: job_name, ..NewItem::default() }, app.now());
+    let (defaults, now) = (NewItem { unique, name: job_name, ..defaults }, app.now());
     let format = match upload.media_type.as_str() {
         "application/json" if !upload.bytes.trim_ascii_start().starts_with(b"[") => {
             let job =

@@ -15,13 +15,14 @@ use crate::problem::{Problem, Reply};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        route("POST Q/drains", OPERATOR, start, "Work a queue until nothing is left to try")
+        route("POST Q/drains startDrain", OPERATOR, start, "Work a queue until nothing is left to try")
             .query::<WithReason>()
             .body::<DrainRequest>()
             .returns::<Drain>(),
-        route("GET Q/drains", Access::READ, all, "List a queue's drains, newest first").lists::<Drain>(),
-        route("GET Q/drains/{id}", Access::READ, show, "Get a drain's progress, rate and time left").returns::<Drain>(),
-        route("POST Q/drains/{id}/cancel", OPERATOR, cancel, "Stop a drain; running processes finish")
+        route("GET Q/drains listDrains", Access::READ, all, "List a queue's drains, newest first").lists::<Drain>(),
+        route("GET Q/drains/{id} getDrain", Access::READ, show, "Get a drain's progress, rate and time left")
+            .returns::<Drain>(),
+        route("POST Q/drains/{id}/cancel cancelDrain", OPERATOR, cancel, "Stop a drain; running processes finish")
             .body::<WithReason>()
             .returns::<Drain>(),
     ]

@@ -19,12 +19,18 @@ use crate::problem::{Problem, Reply};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        route("GET /alerts", Access::READ, alerts, "List what needs attention, urgent alerts first").lists::<Alert>(),
-        route("GET /failures", Access::READ, failures, "Group the open failures and the retrying jobs by cause")
-            .query::<OfQueue>()
-            .returns::<Failures>(),
+        route("GET /alerts listAlerts", Access::READ, alerts, "List what needs attention, urgent alerts first")
+            .lists::<Alert>(),
         route(
-            "GET Q/trend",
+            "GET /failures groupFailures",
+            Access::READ,
+            failures,
+            "Group the open failures and the retrying jobs by cause",
+        )
+        .query::<OfQueue>()
+        .returns::<Failures>(),
+        route(
+            "GET Q/trend getTrend",
             Access::READ,
             trend,
             "Get throughput, retries, wait and run times and the backlog by minute",

@@ -22,19 +22,26 @@ use crate::problem::{Problem, Reply};
 pub(super) fn routes() -> Vec<Route> {
     let listing = |route: Route| route.query::<Filter>().query::<Paging>().returns::<ItemPage>();
     vec![
-        listing(route("GET /jobs", Access::READ, all, "List jobs, newest first")),
-        listing(route("GET Q/items", Access::READ, of_queue, "List a queue's items, newest first")),
-        route("GET /jobs/export", Access::READ, export, "Download a report of the matching jobs")
+        listing(route("GET /jobs listJobs", Access::READ, all, "List jobs, newest first")),
+        listing(route("GET Q/items listItems", Access::READ, of_queue, "List a queue's items, newest first")),
+        route("GET /jobs/export exportJobs", Access::READ, export, "Download a report of the matching jobs")
             .query::<Filter>()
             .query::<ExportParams>()
             .produces(&["text/csv", XLSX, JSONL]),
-        route("GET /jobs/{id}", Access::ReadOwn, show, "Get a job").returns::<Item>(),
-        route("GET /jobs/{id}/history", Access::ReadOwn, history, "List a job's failures, waits and operator actions")
-            .lists::<HistoryEntry>(),
-        route("GET /jobs/{id}/explanation", Access::ReadOwn, explain, "Explain why a job is not running")
+        route("GET /jobs/{id} getJob", Access::ReadOwn, show, "Get a job").returns::<Item>(),
+        route(
+            "GET /jobs/{id}/history listHistory",
+            Access::ReadOwn,
+            history,
+            "List a job's failures, waits and operator actions",
+        )
+        .lists::<HistoryEntry>(),
+        route("GET /jobs/{id}/explanation explainJob", Access::ReadOwn, explain, "Explain why a job is not running")
             .returns::<Diagnosis>(),
-        route("GET /jobs/{id}/steps", Access::ReadOwn, steps, "List a job's saved steps").lists::<Step>(),
-        route("GET /jobs/{id}/logs", Access::ReadOwn, logs, "Read a job's log").query::<LogParams>().returns::<Log>(),
+        route("GET /jobs/{id}/steps listSteps", Access::ReadOwn, steps, "List a job's saved steps").lists::<Step>(),
+        route("GET /jobs/{id}/logs getLog", Access::ReadOwn, logs, "Read a job's log")
+            .query::<LogParams>()
+            .returns::<Log>(),
     ]
 }
 
@@ -86,6 +93,7 @@ pub(crate) struct ItemPage {
     #[schema(value_type = Vec<Item>)]
     pub(crate) items: Vec<JobView>,
     /// Null on the last page. A search may have another page after an empty one.
+    #[schema(required)]
     pub(crate) next: Option<String>,
     /// How far the search got, if it had to check jobs one by one.
     #[serde(skip_serializing_if = "Option::is_none")]

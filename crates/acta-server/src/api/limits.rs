@@ -16,12 +16,15 @@ use crate::problem::{Problem, Reply};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        route("GET Q/limits", Access::READ, all, "List a queue's limits with their usage").lists::<LimitView>(),
-        route("PUT Q/limits/{limit}", OPERATOR, set, "Add or replace a limit")
+        route("GET Q/limits listLimits", Access::READ, all, "List a queue's limits with their usage")
+            .lists::<LimitView>(),
+        route("PUT Q/limits/{limit} putLimit", OPERATOR, set, "Add or replace a limit")
             .query::<WithReason>()
             .body::<LimitRequest>()
             .lists::<LimitView>(),
-        route("DELETE Q/limits/{limit}", OPERATOR, remove, "Remove a limit").query::<Removal>().no_content("Removed."),
+        route("DELETE Q/limits/{limit} deleteLimit", OPERATOR, remove, "Remove a limit")
+            .query::<Removal>()
+            .no_content("Removed."),
     ]
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod jobs;
 mod limits;
 mod metrics;
 mod monitoring;
+mod openapi;
 mod outbox;
 mod queues;
 mod robots;
@@ -15,16 +16,16 @@ pub(crate) mod route;
 mod schedules;
 mod workflows;
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use acta::internal::grants::Right;
 use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use utoipa::{PartialSchema, ToSchema};
+use utoipa::ToSchema;
 
 use crate::app::App;
 use crate::auth::Access;
+pub(crate) use openapi::OPENAPI;
 use route::Route;
 
 const OPERATOR: Access = Access::Queue(Right::Operate);
@@ -51,34 +52,6 @@ fn sections() -> [(&'static str, Vec<Route>); 12] {
 pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
     sections().into_iter().flat_map(|(_, routes)| routes).fold(Router::new(), |router, route| route.mount(router, app))
 }
-
-pub(crate) static OPENAPI: LazyLock<Value> = LazyLock::new(|| {
-    let sections = sections();
-    let mut document = json!({
-        "openapi": "3.1.0",
-        "info": { "title": "Acta Orchestrator", "version": env!("CARGO_PKG_VERSION") },
-        "servers": [{ "url": "." }],
-        "tags": sections.iter().map(|(name, _)| json!({ "name": name })).collect::<Value>(),
-        "components": { "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } } },
-    });
-    for (tag, routes) in sections {
-        for route in routes {
-            route.describe(tag, &mut document);
-        }
-    }
-    // A job's attributes stand beside its other fields.
-    for (name, schema) in json!(acta::Attributes::schema())["properties"].as_object().into_iter().flatten() {
-        document["components"]["schemas"]["Item"]["properties"][name] = schema.clone();
-    }
-    let item = &mut document["components"]["schemas"]["Item"]["properties"];
-    item["handled"] = json!(acta::ops::Handled::schema());
-    item["timeoutAt"] =
-        json!({ "type": "string", "format": "date-time", "description": "When the current attempt times out." });
-    item["holdsLane"] = json!({ "type": "boolean", "description": "The job has failed and holds up its lane." });
-    item["parent"] = json!({ "type": "string", "description": "The job that spawned it." });
-    item["detached"] = json!({ "type": "boolean", "description": "Its parent does not await it." });
-    document
-});
 
 #[derive(Serialize)]
 struct List<T> {

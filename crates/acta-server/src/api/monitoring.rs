@@ -28,24 +28,40 @@ use crate::problem::{Problem, Reply};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        route("GET /workers", Access::READ, workers, "List workers").lists::<QueueWorker>(),
-        route("GET /audit", Access::Global(Right::Read), audited, "List operator actions that are in no job's history")
-            .query::<Paging>()
-            .returns::<AuditPage>(),
+        route("GET /workers listWorkers", Access::READ, workers, "List workers").lists::<QueueWorker>(),
         route(
-            "GET /events",
+            "GET /audit listAudit",
+            Access::Global(Right::Read),
+            audited,
+            "List operator actions that are in no job's history",
+        )
+        .query::<Paging>()
+        .returns::<AuditPage>(),
+        route(
+            "GET /events streamEvents",
             Access::READ,
             events,
             "Stream an event each second: `queues` with the counts if they changed, else `tick`",
         )
         .produces(&["text/event-stream"]),
-        route("GET /metrics", Access::Global(Right::Metrics), super::metrics::render, "Get Prometheus metrics")
+        route(
+            "GET /metrics getMetrics",
+            Access::Global(Right::Metrics),
+            super::metrics::render,
+            "Get Prometheus metrics",
+        )
+        .produces(&["text/plain"]),
+        route("GET /healthz checkHealth", Access::Public, async || "ok\n", "Check that the process is alive")
             .produces(&["text/plain"]),
-        route("GET /healthz", Access::Public, async || "ok\n", "Check that the process is alive")
+        route("GET /readyz checkReadiness", Access::Public, ready, "Check that the ledger takes writes")
             .produces(&["text/plain"]),
-        route("GET /readyz", Access::Public, ready, "Check that the ledger takes writes").produces(&["text/plain"]),
-        route("GET /openapi.json", Access::Public, async || Json(&*super::OPENAPI), "Get this API's description")
-            .produces(&["application/json"]),
+        route(
+            "GET /openapi.json getOpenApi",
+            Access::Public,
+            async || Json(&*super::OPENAPI),
+            "Get this API's description",
+        )
+        .produces(&["application/json"]),
     ]
 }
 

@@ -24,18 +24,19 @@ pub(super) fn routes() -> Vec<Route> {
     let releasing = |route: Route| route.body::<RowIds>().returns::<Released>();
     let (reader, operator) = (Access::Global(Right::Read), Access::Global(Right::Operate));
     vec![
-        route("GET /outbox", reader, all, "List outboxes with their backlog and lag").lists::<OutboxStatus>(),
-        route("GET /outbox/{name}/quarantine", reader, quarantine, "List up to 100 quarantined rows")
+        route("GET /outbox listOutboxes", reader, all, "List outboxes with their backlog and lag")
+            .lists::<OutboxStatus>(),
+        route("GET /outbox/{name}/quarantine listQuarantine", reader, quarantine, "List up to 100 quarantined rows")
             .query::<After>()
             .lists::<QuarantinedRow>(),
         releasing(route(
-            "POST /outbox/{name}/quarantine/requeue",
+            "POST /outbox/{name}/quarantine/requeue requeueQuarantined",
             operator,
             release::<false>,
             "Try quarantined rows again",
         )),
         releasing(route(
-            "POST /outbox/{name}/quarantine/discard",
+            "POST /outbox/{name}/quarantine/discard discardQuarantined",
             operator,
             release::<true>,
             "Discard quarantined rows",

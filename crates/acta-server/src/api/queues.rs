@@ -25,22 +25,34 @@ pub(super) fn routes() -> Vec<Route> {
     let pausing = |route: Route| route.body::<WithReason>().returns::<Paused>();
     let setting = |route: Route| route.query::<Configuring>().body::<QueueConfig>().returns::<QueueSummary>();
     vec![
-        route("GET /queues", Access::READ, all, "List queues with their counts, rates and workers")
+        route("GET /queues listQueues", Access::READ, all, "List queues with their counts, rates and workers")
             .lists::<QueueSummary>(),
-        route("GET Q", Access::ReadOwn, show, "Get a queue").returns::<QueueSummary>(),
-        setting(route("PUT Q", OPERATOR, configure::<true>, "Create a queue or replace its settings")),
-        setting(route("PATCH Q", OPERATOR, configure::<false>, "Change the given settings; null resets one")),
-        route("DELETE Q", OPERATOR, delete, "Delete a queue with its jobs").query::<Deletion>().no_content("Deleted."),
-        pausing(route("POST Q/pause", OPERATOR, pause::<true>, "Pause a queue; running jobs finish")),
-        pausing(route("POST Q/resume", OPERATOR, pause::<false>, "Resume a queue")),
-        route("GET Q/lanes", Access::READ, lanes, "List lanes that have unfinished jobs or are paused")
+        route("GET Q getQueue", Access::ReadOwn, show, "Get a queue").returns::<QueueSummary>(),
+        setting(route("PUT Q putQueue", OPERATOR, configure::<true>, "Create a queue or replace its settings")),
+        setting(route(
+            "PATCH Q patchQueue",
+            OPERATOR,
+            configure::<false>,
+            "Change the given settings; null resets one",
+        )),
+        route("DELETE Q deleteQueue", OPERATOR, delete, "Delete a queue with its jobs")
+            .query::<Deletion>()
+            .no_content("Deleted."),
+        pausing(route("POST Q/pause pauseQueue", OPERATOR, pause::<true>, "Pause a queue; running jobs finish")),
+        pausing(route("POST Q/resume resumeQueue", OPERATOR, pause::<false>, "Resume a queue")),
+        route("GET Q/lanes listLanes", Access::READ, lanes, "List lanes that have unfinished jobs or are paused")
             .query::<Paging>()
             .returns::<LanePage>(),
-        pausing(route("POST Q/lanes/{lane}/pause", OPERATOR, pause::<true>, "Pause a lane")),
-        pausing(route("POST Q/lanes/{lane}/resume", OPERATOR, pause::<false>, "Resume a lane")),
-        route("POST Q/lanes/{lane}/skip", OPERATOR, skip, "Cancel a lane's head, or end the hold of a failed one")
-            .body::<WithReason>()
-            .returns::<Operated>(),
+        pausing(route("POST Q/lanes/{lane}/pause pauseLane", OPERATOR, pause::<true>, "Pause a lane")),
+        pausing(route("POST Q/lanes/{lane}/resume resumeLane", OPERATOR, pause::<false>, "Resume a lane")),
+        route(
+            "POST Q/lanes/{lane}/skip skipLaneHead",
+            OPERATOR,
+            skip,
+            "Cancel a lane's head, or end the hold of a failed one",
+        )
+        .body::<WithReason>()
+        .returns::<Operated>(),
     ]
 }
 

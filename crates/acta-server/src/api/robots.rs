@@ -7,14 +7,15 @@ use acta::ops::{self, Claims, JobView, Renewal};
 use acta_core::policy::MAX_PER_CALL;
 use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{Beat, ClaimOutcome, JobUpdate, Settlement};
-use acta_core::{Error, Item, JobId, Label, Name, Namespace, Span, Timestamp};
+use acta_core::{Error, JobId, Label, Name, Namespace, Span, Timestamp};
 use acta_ops::settlement::SettlementInput;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
 
 use super::route::{Route, route};
 use crate::app::{App, AppState};
@@ -31,44 +32,71 @@ pub(super) fn routes() -> Vec<Route> {
     const ROBOT: Access = Access::Queue(Right::Consume);
     const KEY: &str = "A repeated claim with the same key returns the items that the robot still holds from the first.";
     vec![
-        route("POST Q/claim", ROBOT, claim, "Claim items, optionally waiting for one")
+        route("POST Q/claim claimItems", ROBOT, claim, "Claim items, optionally waiting for one")
             .header("Idempotency-Key", KEY)
             .body::<ClaimRequest>()
-            .lists::<Item>()
-            .no_content("Nothing to claim. `Acta-Reason` says why, `Acta-Next-At` until when, `Acta-Limit` which limits are reached, and `Acta-Other-Queues` which queues have the name of a missing one."),
-        route("POST Q/settle", ROBOT, settle, "Settle items in one write, and optionally claim the next")
+            .lists::<ClaimedItem>()
+            .no_content("Nothing to claim. `Acta-Reason` says why, `Acta-Next-At` until when, `Acta-Limit` which limits are reached, and `Acta-Other-Queues` which queues have the name of a missing one.")
+            .explained_by(&[
+                ("Acta-Reason", "Why nothing was claimed, such as `empty` or `deferred`."),
+                ("Acta-Next-At", "When that may change."),
+                ("Acta-Limit", "A limit that is reached. May be repeated."),
+                ("Acta-Other-Queues", "The queues that have the name of this missing one."),
+            ]),
+        route("POST Q/settle settleItems", ROBOT, settle, "Settle items in one write, and optionally claim the next")
             .header("Idempotency-Key", KEY)
             .body::<SettleRequest>()
             .returns::<Settled>(),
-        route("POST Q/heartbeat", ROBOT, heartbeat, "Extend leases; reports cancel requests and lost leases")
+        route("POST Q/heartbeat renewLeases", ROBOT, heartbeat, "Extend leases; reports cancel requests and lost leases")
             .body::<HeartbeatRequest>()
             .returns::<Renewed>(),
-        route("POST /jobs/{id}/start", ROBOT, start, "Mark a claimed job as started")
+        route("POST /jobs/{id}/start startJob", ROBOT, start, "Mark a claimed job as started")
             .body::<Start>()
             .no_content("Recorded."),
-        route("POST /jobs/{id}/progress", ROBOT, progress, "Set a job's progress text")
+        route("POST /jobs/{id}/progress setProgress", ROBOT, progress, "Set a job's progress text")
             .body::<TextReport>()
             .no_content("Recorded."),
-        route("POST /jobs/{id}/steps", ROBOT, step, "Save a step's result; the first one under a name stays")
+        route("POST /jobs/{id}/steps saveStep", ROBOT, step, "Save a step's result; the first one under a name stays")
             .body::<StepReport>()
             .no_content("Recorded."),
-        route("POST /jobs/{id}/logs", ROBOT, log, "Append to a job's log").body::<TextReport>().no_content("Recorded."),
+        route("POST /jobs/{id}/logs appendLog", ROBOT, log, "Append to a job's log").body::<TextReport>().no_content("Recorded."),
     ]
 }
 
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct ClaimRequest {
-    /// Required, except inside a settle.
+    #[schema(required, value_type = Label)]
     robot: Option<Label>,
-    /// 1 to 10,000; 1 by default. Fewer are claimed once their payloads reach 16 MiB.
+    /// 1 by default. Fewer are claimed once their payloads reach 16 MiB.
+    #[schema(minimum = 1, maximum = 10_000)]
     count: Option<usize>,
     lease: Option<Span>,
     /// Only jobs with these names. Any job by default.
     names: Option<Names>,
-    /// How long to wait for a job, up to 60s. Not inside a settle.
+    /// How long to wait for a job, up to 60s.
     wait: Option<Span>,
 }
+
+/// Describes a [`ClaimRequest`] inside a settle, where it cannot wait and its robot is the settle's by default.
+struct NextClaim;
+
+impl PartialSchema for NextClaim {
+    fn schema() -> RefOr<Schema> {
+        let mut schema = ClaimRequest::schema();
+        if let RefOr::T(Schema::Object(object)) = &mut schema {
+            object.required.clear();
+            object.properties.remove("wait");
+        }
+        schema
+    }
+}
+
+impl ToSchema for NextClaim {}
+
+/// Stands for the schema that the document derives from that of an item.
+#[derive(ToSchema)]
+struct ClaimedItem;
 
 #[derive(Deserialize, ToSchema)]
 struct Names(#[serde(deserialize_with = "crate::extract::at_most::<MAX_NAMES, _, _>")] Vec<Name>);
@@ -127,6 +155,7 @@ struct SettleRequest {
     robot: Label,
     #[serde(deserialize_with = "crate::extract::at_most::<MAX_PER_CALL, _, _>")]
     settlements: Vec<SettlementInput>,
+    #[schema(value_type = Option<NextClaim>)]
     claim: Option<ClaimRequest>,
 }
 
@@ -134,6 +163,7 @@ struct SettleRequest {
 #[derive(Default, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ItemResult {
+    #[schema(value_type = JobId)]
     id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     state: Option<acta_core::State>,
@@ -167,7 +197,7 @@ struct Settled {
     results: Vec<ItemResult>,
     /// The items of the next claim, if one was asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Vec<Item>>)]
+    #[schema(value_type = Option<Vec<ClaimedItem>>)]
     items: Option<Vec<JobView>>,
 }
 

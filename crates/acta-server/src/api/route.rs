@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use acta_core::{JobId, Label, Name};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::handler::Handler;
@@ -9,8 +10,8 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::{self, MethodRouter};
 use serde_json::{Value, json};
-use utoipa::ToSchema;
 use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
 
 use crate::app::App;
 use crate::auth::{Access, Caller};
@@ -26,14 +27,16 @@ pub(super) struct Route {
     schemas: Vec<(String, RefOr<Schema>)>,
 }
 
-/// `line` is a method and a path, in which `Q` stands for a queue's path and `{name:a|b}` lists a parameter's values.
+/// `line` is a method, a path and an operation id. In the path, `Q` stands for a queue's path and `{name:a|b}` lists a parameter's values.
 pub(super) fn route<H: Handler<T, Arc<App>>, T: 'static>(
     line: &str,
     access: Access,
     handler: H,
     summary: &str,
 ) -> Route {
-    let (method, path) = line.split_once(' ').unwrap_or_default();
+    let [method, path, id] = line.split(' ').collect::<Vec<_>>()[..] else {
+        unreachable!("the route {line:?} needs a method, a path and an operation id")
+    };
     let filter = match method {
         "GET" => routing::MethodFilter::GET,
         "PUT" => routing::MethodFilter::PUT,
@@ -42,7 +45,9 @@ pub(super) fn route<H: Handler<T, Arc<App>>, T: 'static>(
         "POST" => routing::MethodFilter::POST,
         _ => unreachable!("the route {line:?} has an unknown method"),
     };
-    Route::new(method, path, access, routing::on(filter, handler), summary)
+    let mut route = Route::new(method, path, access, routing::on(filter, handler), summary);
+    route.operation["operationId"] = id.into();
+    route
 }
 
 impl Route {
@@ -56,7 +61,9 @@ impl Route {
                 Some((name, values)) => {
                     (name, json!({ "type": "string", "enum": values.split('|').collect::<Vec<_>>() }))
                 }
-                None => (parameter, json!({ "type": "string" })),
+                None if parameter == "lane" => (parameter, json!(Label::schema())),
+                None if parameter == "id" && path.starts_with("/jobs") => (parameter, json!(JobId::schema())),
+                None => (parameter, json!(Name::schema())),
             };
             parameters.push(json!({ "name": name, "in": "path", "required": true, "schema": schema }));
             format!("{{{name}}}")
@@ -138,6 +145,15 @@ impl Route {
 
     pub(super) fn no_content(mut self, description: &str) -> Self {
         self.operation["responses"]["204"] = json!({ "description": description });
+        self
+    }
+
+    /// Documents headers of the response without content.
+    pub(super) fn explained_by(mut self, headers: &[(&str, &str)]) -> Self {
+        for (name, description) in headers {
+            self.operation["responses"]["204"]["headers"][name] =
+                json!({ "description": description, "schema": { "type": "string" } });
+        }
         self
     }
 

@@ -19,38 +19,44 @@ use super::route::{Route, route};
 use super::{OPERATOR, WithReason};
 use crate::app::{App, AppState};
 use crate::auth::{Access, Caller, claimant};
-use crate::extract::{Body, Job, Params};
+use crate::extract::{Body, Job, Params, Trace};
 use crate::problem::{Problem, Reply};
 
 pub(super) fn routes() -> Vec<Route> {
     let listing = |route: Route| route.query::<Selection>().query::<Paging>().returns::<ResultPage>();
     vec![
         route(
-            "POST /jobs/{id}/children",
+            "POST /jobs/{id}/children spawnChildren",
             Access::Queue(Right::Consume),
             spawn,
             "Add children of a claimed job, once for each step",
         )
+        .header("traceparent", Trace::DESCRIPTION)
         .body::<SpawnRequest>()
         .returns::<Spawned>(),
         listing(route(
-            "GET /jobs/{id}/children",
+            "GET /jobs/{id}/children listChildren",
             Access::ReadOwn,
             children,
             "List the children that a job awaits, in order",
         )),
-        route("GET /jobs/{id}/children/counts", Access::ReadOwn, counts, "Count a job's children by status")
-            .query::<First>()
-            .returns::<ChildCounts>(),
+        route(
+            "GET /jobs/{id}/children/counts countChildren",
+            Access::ReadOwn,
+            counts,
+            "Count a job's children by status",
+        )
+        .query::<First>()
+        .returns::<ChildCounts>(),
         listing(route(
-            "GET /jobs/{id}/dependencies",
+            "GET /jobs/{id}/dependencies listDependencies",
             Access::ReadOwn,
             dependencies,
             "List the jobs that a job runs after",
         )),
-        route("GET /jobs/{id}/graph", Access::READ, graph, "Get the workflow around a job").returns::<Graph>(),
+        route("GET /jobs/{id}/graph getGraph", Access::READ, graph, "Get the workflow around a job").returns::<Graph>(),
         route(
-            "POST /jobs/{id}/retry",
+            "POST /jobs/{id}/retry retryWorkflow",
             OPERATOR,
             retry,
             "Restart the failed jobs of a workflow, and those that they cancelled",
@@ -111,6 +117,7 @@ struct SpawnRequest {
     /// A name that is unique among the job's spawns. Repeating it adds nothing, and gives the first result.
     step: String,
     /// The children's queue, such as `transactions/invoices`, on which the token needs the right to add. The parent's by default.
+    #[schema(value_type = Option<Namespace>)]
     queue: Option<String>,
     /// The children are not awaited, not cancelled with the parent, and keep their own lanes.
     #[serde(default)]
@@ -123,11 +130,13 @@ async fn spawn(
     State(app): AppState,
     caller: Caller,
     Job(found): Job,
+    trace: Trace,
     Body(body): Body<SpawnRequest>,
 ) -> Reply<Spawned> {
     let queue = body.queue.map_or_else(|| Ok(found.namespace.clone()), |queue| queue.parse())?;
     caller.require(Right::Add, Scope::Queue(&queue))?;
-    let job = |(index, item): (_, NewItem)| item.into_job(app.now()).map_err(|error| error.at(index));
+    let defaults = trace.into_defaults();
+    let job = |(index, item): (_, NewItem)| item.or(&defaults).into_job(app.now()).map_err(|error| error.at(index));
     let jobs: Vec<_> = body.items.into_iter().enumerate().map(job).collect::<Result<_, _>>()?;
     // The ledger lets awaited children depend only on each other.
     if body.detached {
@@ -161,6 +170,7 @@ struct ResultPage {
     /// A job in a queue that the token may not read has only its id and status, unless the token holds the claim.
     items: Vec<JobResult>,
     /// Null on the last page.
+    #[schema(required)]
     next: Option<String>,
 }
 

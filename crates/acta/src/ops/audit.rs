@@ -53,6 +53,7 @@ pub struct AuditPage {
     /// Newest first.
     pub items: Vec<AuditEntry>,
     /// The cursor of the next page, if there is one.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub next: Option<String>,
 }
 

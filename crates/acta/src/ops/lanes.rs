@@ -35,6 +35,7 @@ pub struct LanePage {
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<LaneView>))]
     pub items: Vec<LaneSummary>,
     /// The cursor of the next page, if there is one.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub next: Option<Label>,
 }
 

@@ -17,16 +17,22 @@ const MAX_BYTES: usize = 64 << 10;
 #[non_exhaustive]
 pub struct ImportMapping {
     /// Entries of the form `field=Column`.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub map: Vec<String>,
     /// Columns that are only payload.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub keep: Vec<String>,
     /// The form of dates.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub date_format: Option<String>,
     /// The zone of times that have none.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub timezone: Option<String>,
     /// The job name of items that have none.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub job_name: Option<String>,
     /// Skip items whose key is taken.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub unique: bool,
 }
 

@@ -12,6 +12,7 @@ use crate::ledger::unwritable;
 /// What to do about ticks that no scheduler saw within a minute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub enum Missed {
     /// Count them and go on.
@@ -24,6 +25,7 @@ pub enum Missed {
 /// What to do at a tick while the previous job is unfinished.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub enum Overlap {
     /// Enqueue the job; both may run at once.
@@ -52,7 +54,7 @@ pub struct Schedule {
     /// Where the jobs go.
     pub queue: Namespace,
     pub(super) definition: Definition,
-    payload: Json,
+    pub(super) payload: Json,
 }
 
 impl Schedule {
@@ -109,8 +111,14 @@ impl Schedule {
         Timetable::parse(&self.expression, &self.timezone)
     }
 
-    /// The job for a tick, or for a manual trigger.
-    pub(super) fn job(&self, tick: Option<Timestamp>, is_repeat: bool) -> JobBatch {
+    /// The name of the jobs that it enqueues.
+    pub fn job_name(&self) -> &Name {
+        &self.definition.name
+    }
+
+    /// The job for a tick, or for a manual trigger. A stored schedule registers no definition, so its job carries the
+    /// options itself.
+    pub(super) fn job(&self, tick: Option<Timestamp>, is_repeat: bool, is_stored: bool) -> JobBatch {
         let suffix = if is_repeat { "#2" } else { "" };
         let key = Label::trusted(format!("{SCHEDULE_PREFIX}{}", self.name));
         let mut job = JobSpec::new(self.payload.clone());
@@ -118,6 +126,13 @@ impl Schedule {
         job.dedup = tick.map(|tick| Dedup { key: Label::trusted(format!("{key}:{tick}{suffix}")), while_live: false });
         job.lane = (self.overlap == Overlap::Queue && self.definition.lane.is_none()).then_some(key);
         job.attributes.scheduled_at = tick;
+        if is_stored {
+            let options = &self.definition;
+            job.lane = job.lane.or_else(|| options.lane.clone());
+            (job.priority, job.max_attempts, job.retryable) =
+                (options.priority, options.max_attempts, options.retryable);
+            (job.backoff, job.lease, job.attributes.timeout) = (options.backoff, options.lease, options.timeout());
+        }
         JobBatch::new(self.queue.clone(), vec![job])
     }
 }

@@ -10,13 +10,13 @@ use crate::Ledger;
 /// The operations on one schedule, which take effect for all schedulers. See [`Ledger::schedule`].
 #[derive(Clone, Debug)]
 pub struct ScheduleHandle {
-    ledger: Ledger,
-    name: String,
+    pub(super) ledger: Ledger,
+    pub(super) name: String,
 }
 
 /// # Schedules
 impl Ledger {
-    /// The schedules that schedulers have registered, by name.
+    /// The schedules that are stored or that schedulers have registered, by name.
     pub async fn schedules(&self) -> Result<Vec<ScheduleStatus>> {
         SCHEDULES.values(self).await
     }
@@ -35,7 +35,7 @@ impl ScheduleHandle {
 
     /// Enqueues its job now, even if it is paused or its previous job is unfinished.
     pub async fn trigger(&self) -> Result<ScheduleStatus> {
-        let id = self.ledger.store().add(self.status().await?.schedule.job(None, false)).await?.pop().map(|job| job.id);
+        let id = self.ledger.store().add(self.status().await?.job(None)).await?.pop().map(|job| job.id);
         self.ledger.audit(format!("trigger schedule {}", self.name)).await;
         loop {
             let (mut status, loaded) = ScheduleStatus::load(&self.ledger, &self.name).await?;

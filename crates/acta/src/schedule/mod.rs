@@ -4,6 +4,7 @@ mod clock;
 mod definition;
 mod handle;
 mod status;
+mod stored;
 mod timetable;
 
 use std::time::Duration;
@@ -43,18 +44,24 @@ pub struct Scheduler {
     ledger: Ledger,
     clock: LedgerClock,
     schedules: Vec<Entry>,
+    fires_stored: bool,
 }
 
 impl Scheduler {
     /// A scheduler without schedules.
     pub fn new(ledger: &Ledger) -> Self {
-        Self { ledger: ledger.clone(), clock: LedgerClock::default(), schedules: Vec::new() }
+        Self { ledger: ledger.clone(), clock: LedgerClock::default(), schedules: Vec::new(), fires_stored: false }
     }
 
     /// Adds a schedule. It replaces the one of the same name in the ledger, for as long as this scheduler runs.
     pub fn schedule(mut self, schedule: Schedule) -> Self {
         self.schedules.push((schedule, Mutex::default()));
         self
+    }
+
+    /// Also fires the schedules that are [stored](Ledger::store_schedule) in the ledger, as `orchestrator serve` does.
+    pub fn with_stored(self) -> Self {
+        Self { fires_stored: true, ..self }
     }
 
     /// Fires schedules until `shutdown` resolves. Errors of the ledger are logged and retried, unless it
@@ -71,6 +78,7 @@ impl Scheduler {
         role.run(async {
             tokio::select! {
                 _ = loops, if !self.schedules.is_empty() => {}
+                () = self.keep_firing_stored(), if self.fires_stored => {}
                 () = shutdown => {}
             }
         })
@@ -79,10 +87,11 @@ impl Scheduler {
 
     /// Fires whatever is due now, for tests and for applications with a loop of their own.
     pub async fn tick(&self) -> Result<()> {
-        join_all(self.schedules.iter().map(|entry| self.fire_due(entry, true)))
-            .await
-            .into_iter()
-            .try_for_each(|next| next.map(drop))
+        let own = join_all(self.schedules.iter().map(|entry| self.fire_due(entry, true))).await;
+        if self.fires_stored {
+            self.fire_stored().await?;
+        }
+        own.into_iter().try_for_each(|next| next.map(drop))
     }
 
     async fn keep_firing(&self, entry: &Entry) {
@@ -94,9 +103,7 @@ impl Scheduler {
             if fired.is_err() || began.elapsed() > SLOW {
                 healthy_since = Instant::now();
             }
-            let next = health.observe(fired).flatten();
-            let pause = next.map_or(POLL_MS, |in_ms| in_ms.clamp(1, POLL_MS));
-            tokio::time::sleep(Duration::from_millis(pause.unsigned_abs())).await;
+            pause(health.observe(fired).flatten()).await;
         }
     }
 
@@ -115,13 +122,15 @@ impl Scheduler {
             // After the load, so that a peer's progress does not look like a clock that was set back.
             let now = self.clock.now(ledger).await?;
             let (before, loaded) = match stored {
+                // This scheduler's schedule was removed, and an application has taken the name.
+                Ok((status, _)) if status.stored_by.is_some() && started.is_some() => return Ok(None),
                 Ok((status, loaded)) => (status, Some(loaded)),
                 Err(error) if !error.is_not_found() => return Err(error),
                 Err(_) if REMOVED.get(ledger, name).await?.is_some() => return Ok(None),
                 Err(_) => (ScheduleStatus::new(own, now)?, None),
             };
             let mut status = before.clone();
-            let is_blocked = status.due(now).is_some() && self.is_blocked(&status).await?;
+            let is_blocked = status.due(now).is_some() && is_blocked(ledger, &status).await?;
             let is_set_back = status.follow_clock(now)?;
             // A start under a clock that was ahead must not outrank later ones.
             *started = started.map(|at| if at > now.plus_ms(status::SKEW_MS) { now } else { at });
@@ -145,8 +154,7 @@ impl Scheduler {
     /// Enqueues the pending tick, or else decides on the one that is due.
     async fn fire(&self, status: &mut ScheduleStatus, now: Timestamp, is_blocked: bool) -> Result<()> {
         let Some(tick) = status.pending.take() else { return status.advance(now, is_blocked) };
-        let job = status.schedule.job(Some(tick), Some(tick) < status.repeats_until);
-        let added = self.ledger.store().add(job).await?.pop();
+        let added = self.ledger.store().add(status.job(Some(tick))).await?.pop();
         if let Some(job) = added.as_ref().filter(|job| !job.created && Some(tick) < status.rewound_from) {
             let schedule = status.schedule.name.as_str();
             tracing::warn!(schedule, %tick, job = %job.id, "the clock was set back, and this tick already has a job");
@@ -154,14 +162,21 @@ impl Scheduler {
         status.last_job = added.map(|job| job.id);
         Ok(())
     }
+}
 
-    async fn is_blocked(&self, status: &ScheduleStatus) -> Result<bool> {
-        let (Overlap::Skip, Some(id)) = (status.schedule.overlap, &status.last_job) else { return Ok(false) };
-        match self.ledger.job(id).await {
-            Err(error) if error.is_not_found() => Ok(false),
-            found => Ok(!found?.job.standing.state.is_final()),
-        }
+/// Whether the schedule skips ticks because its last job is unfinished.
+async fn is_blocked(ledger: &Ledger, status: &ScheduleStatus) -> Result<bool> {
+    let (Overlap::Skip, Some(id)) = (status.schedule.overlap, &status.last_job) else { return Ok(false) };
+    match ledger.job(id).await {
+        Err(error) if error.is_not_found() => Ok(false),
+        found => Ok(!found?.job.standing.state.is_final()),
     }
+}
+
+/// Sleeps until the next tick, but no longer than one poll.
+async fn pause(next_in_ms: Option<i64>) {
+    let millis = next_in_ms.map_or(POLL_MS, |in_ms| in_ms.clamp(1, POLL_MS));
+    tokio::time::sleep(Duration::from_millis(millis.unsigned_abs())).await;
 }
 
 /// Logs the saved changes that an operator would not expect.

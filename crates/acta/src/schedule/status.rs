@@ -1,7 +1,7 @@
 //! The state of a schedule, which all peers share through the ledger.
 
-use acta_core::store::RecordKind;
-use acta_core::{Error, JobId, Json, Result, Timestamp};
+use acta_core::store::{JobBatch, RecordKind};
+use acta_core::{Error, JobId, Json, Label, Result, Timestamp};
 use acta_store::internal::health::Recurring;
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +41,9 @@ pub struct ScheduleStatus {
     pub last_job: Option<JobId>,
     /// The ticks that were missed or overlapped and got no job.
     pub skipped: u64,
+    /// Who [stored](Ledger::store_schedule) it, unless it is a scheduler's own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored_by: Option<Label>,
     /// A tick that is decided but perhaps not enqueued. Any peer completes it; the deduplication key makes that safe.
     pub(super) pending: Option<Timestamp>,
     /// When the scheduler whose declaration is in force started.
@@ -73,6 +76,7 @@ impl ScheduleStatus {
             next_at: schedule.timetable()?.after(now),
             last_job: None,
             skipped: 0,
+            stored_by: None,
             pending: None,
             declared_at: None,
             confirmed_at: None,
@@ -80,6 +84,12 @@ impl ScheduleStatus {
             rewound_from: None,
             repeats_until: None,
         })
+    }
+
+    /// The job for a tick, or for a manual trigger.
+    pub(super) fn job(&self, tick: Option<Timestamp>) -> JobBatch {
+        let is_repeat = tick.is_some() && tick < self.repeats_until;
+        self.schedule.job(tick, is_repeat, self.stored_by.is_some())
     }
 
     /// The next tick, if its time has come.
@@ -147,6 +157,7 @@ impl ScheduleStatus {
         if self.declared_at > Some(now.plus_ms(SKEW_MS)) {
             self.declared_at = Some(now);
         }
+        self.stored_by = None;
         let silent_ms = self.confirmed_at.map_or(i64::MAX, |at| now.since_ms(at).abs());
         let is_newer = started_at.is_none() || started_at > self.declared_at;
         if self.schedule == *own {

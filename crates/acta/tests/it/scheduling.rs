@@ -196,3 +196,36 @@ async fn a_rollback_to_an_earlier_release_keeps_its_timetable() {
     scheduler.tick().await.unwrap();
     assert_eq!(ledger.schedules().await.unwrap()[0].schedule.expression, "@daily");
 }
+
+#[tokio::test]
+async fn a_stored_schedule_follows_the_same_policies_and_yields_only_to_a_starting_scheduler() -> acta::Result<()> {
+    let fixture = Fixture::open(reference);
+    let ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
+    let (hourly, handle) = (every("@every 1h")?.overlap(Overlap::Skip), ledger.schedule("report"));
+    let (stored, own) = (Scheduler::new(&ledger).with_stored(), Scheduler::new(&ledger).schedule(every("@yearly")?));
+    own.tick().await?;
+    assert!(ledger.store_schedule(hourly.clone()).await.unwrap_err().to_string().contains("a Rust scheduler"));
+    handle.remove().await?;
+
+    let first = ledger.store_schedule(hourly.clone()).await?.next_at.unwrap();
+    fixture.clock.advance_ms(first.since_ms(ledger.clock().now()));
+    // Neither a repeated declaration nor the former owner takes the due tick away.
+    assert_eq!(ledger.store_schedule(hourly.clone()).await?.next_at, Some(first));
+    Scheduler::new(&ledger).tick().await?;
+    own.tick().await?;
+    assert_eq!(handle.status().await?.last_job, None);
+    for _ in 0..2 {
+        tokio::try_join!(stored.tick(), stored.tick())?;
+        fixture.pass(3_600);
+    }
+    assert_eq!((fixture.all("q").await.len(), handle.status().await?.skipped), (1, 1));
+
+    handle.pause().await?;
+    let changed = ledger.store_schedule(every("@daily")?).await?;
+    assert_eq!((changed.paused, changed.next_at), (true, None));
+
+    Scheduler::new(&ledger).schedule(every("@daily")?).tick().await?;
+    assert_eq!(handle.status().await?.stored_by, None);
+    assert!(handle.withdraw(&"q".parse()?).await.is_err());
+    Ok(())
+}

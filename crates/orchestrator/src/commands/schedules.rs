@@ -21,7 +21,7 @@ pub(crate) async fn schedules(settings: &Settings, printer: &Printer, command: S
         SchedulesCommand::Resume(args) => apply(args, ScheduleAction::Resume).await?,
         SchedulesCommand::Remove(args) => {
             let name = apply(args, ScheduleAction::Remove).await?.remove(0).name;
-            let text = format!("removed {name}; it returns when a server that still declares it starts");
+            let text = format!("removed {name}; it returns when a server or application that still declares it starts");
             return printer.result(&serde_json::json!({ "name": name, "removed": true }), &text);
         }
     };

@@ -51,7 +51,7 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     }
     let recorder = (!args.no_api).then(install_recorder).transpose()?;
     let ledger = settings.open_observed().await?;
-    let (mut scheduler, mut jobdefs) = (Scheduler::new(&ledger), Vec::new());
+    let (mut scheduler, mut jobdefs) = (Scheduler::new(&ledger).with_stored(), Vec::new());
     for (path, jobdef) in files {
         let schedule =
             jobdef.schedule().map_err(|error| CliError::new(Exit::Usage, format!("{}: {error}", path.display())))?;

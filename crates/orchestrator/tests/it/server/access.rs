@@ -15,6 +15,7 @@ pub(super) fn routes(server: &Served, id: &str) -> Vec<(String, String)> {
         ("{id}", id),
         ("{lane}", "a"),
         ("{limit}", "l"),
+        ("{schedule}", "s"),
         ("{action}", "pause"),
     ];
     let mut routes = Vec::new();
@@ -47,7 +48,7 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
         let allowed = match (method, path.rsplit('/').next().unwrap()) {
             ("GET", "healthz" | "readyz" | "openapi.json") => continue,
             ("GET", "metrics" | "audit" | "outbox" | "quarantine") => "reader",
-            ("GET", "mapping") | ("POST", "items" | "preview") => "producer",
+            ("GET", "mapping") | ("POST", "items" | "preview") | ("PUT" | "DELETE", "s") => "producer",
             ("GET", _) => "reader producer robot",
             ("POST", "claim" | "settle" | "heartbeat" | "start" | "progress" | "steps" | "logs" | "children") => {
                 "robot"

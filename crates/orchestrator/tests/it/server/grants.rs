@@ -13,8 +13,8 @@ fn each_right_opens_only_its_routes_and_shows_no_payload() {
     lines.extend([format!("POST /jobs/{}/signal", id.trim()), format!("GET /ui/jobs/{}", id.trim())]);
     lines.extend(["POST /jobs/bulk/signal", "GET /ui", "GET /ui/jobs", "POST /session"].map(String::from));
     let grants = [
-        ("add=transactions/t", "GET mapping, POST items, POST preview"),
-        ("add", "GET mapping, POST items, POST preview"),
+        ("add=transactions/t", "DELETE s, GET mapping, POST items, POST preview, PUT s"),
+        ("add", "DELETE s, GET mapping, POST items, POST preview, PUT s"),
         ("signal=transactions/t", "POST signal"),
         ("metrics", "GET metrics"),
         (

@@ -134,3 +134,20 @@ fn a_repeat_that_waits_in_line_gets_what_its_first_request_takes() {
         server.add();
     });
 }
+
+#[test]
+fn the_traceparent_header_applies_to_items_without_one_and_spares_an_idempotency_key() {
+    let fixture = Fixture::new();
+    let server = Served::start(&fixture, &[]);
+    let [first, second, own] = ["1", "2", "3"].map(|digit| format!("00-{}-{}-01", digit.repeat(32), digit.repeat(16)));
+    let body = json!({ "items": [{}, { "traceparent": own }] }).to_string();
+    for (key, context) in [("a", first.as_str()), ("a", &second), ("b", "invalid")] {
+        assert_eq!(
+            server.send("POST Q/items", &[("idempotency-key", key), ("traceparent", context)], &body).status,
+            200
+        );
+    }
+    let jobs = server.ok("GET /jobs", "");
+    let contexts: Vec<_> = jobs["items"].as_array().unwrap().iter().map(|job| job["traceparent"].as_str()).collect();
+    assert_eq!(contexts, [Some(own.as_str()), None, Some(&own), Some(&first)]);
+}

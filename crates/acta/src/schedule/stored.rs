@@ -1,0 +1,146 @@
+//! Schedules that the ledger keeps, for applications that cannot run a scheduler.
+
+use acta_core::internal::STORED_SCHEDULES;
+use acta_core::{Error, Label, Namespace, Result, Timestamp};
+use acta_store::internal::health::Health;
+use futures_util::StreamExt;
+
+use super::clock::LedgerClock;
+use super::status::{SCHEDULES, SKEW_MS};
+use super::{Schedule, ScheduleHandle, ScheduleStatus, Scheduler, pause, report};
+use crate::Ledger;
+
+/// Schedulers read all stored schedules every second, so their number and size are limited.
+const MAX_STORED: usize = 1_000;
+const MAX_PAYLOAD_BYTES: usize = 16 << 10;
+/// How many fire at once, so that a locked queue does not hold up the others.
+const CONCURRENCY: usize = 8;
+
+impl Ledger {
+    /// Adds or replaces a schedule that every scheduler [`with_stored`](Scheduler::with_stored) fires until it is removed.
+    ///
+    /// Repeating the call changes nothing, and a paused schedule stays paused. The options of its definition apply only to
+    /// its own jobs. It cannot replace a scheduler's own schedule, or one of another queue.
+    pub async fn store_schedule(&self, schedule: Schedule) -> Result<ScheduleStatus> {
+        check(&schedule)?;
+        self.require(Some(STORED_SCHEDULES)).await?;
+        let name = schedule.name.as_str();
+        loop {
+            let record = SCHEDULES.get(self, name).await?;
+            let now = LedgerClock::default().now(self).await?;
+            let (mut status, loaded) = if let Some(record) = record {
+                require_stored(&record.value, &schedule.queue)?;
+                if record.value.schedule == schedule {
+                    return Ok(record.value);
+                }
+                (record.value, Some(record.version))
+            } else {
+                if self.stored_schedules().await?.len() >= MAX_STORED {
+                    return Err(Error::conflict(format!(
+                        "the ledger has {MAX_STORED} stored schedules; remove some first"
+                    )));
+                }
+                (ScheduleStatus::new(&schedule, now)?, None)
+            };
+            let is_blocked = status.due(now).is_some() && super::is_blocked(self, &status).await?;
+            status.declare(&schedule, None, true, now, is_blocked)?;
+            status.stored_by = Some(self.author().actor.clone().unwrap_or_else(|| Label::trusted("application")));
+            if status.save(self, loaded).await? {
+                self.audit(format!("store schedule {name}")).await;
+                return Ok(status);
+            }
+        }
+    }
+
+    async fn stored_schedules(&self) -> Result<Vec<ScheduleStatus>> {
+        Ok(self.schedules().await?.into_iter().filter(|status| status.stored_by.is_some()).collect())
+    }
+}
+
+impl ScheduleHandle {
+    /// Undoes [`Ledger::store_schedule`] for a schedule of this queue. Returns whether there was one.
+    pub async fn withdraw(&self, queue: &Namespace) -> Result<bool> {
+        while let Some(record) = SCHEDULES.get(&self.ledger, &self.name).await? {
+            require_stored(&record.value, queue)?;
+            if SCHEDULES.remove(&self.ledger, &self.name, record.version).await? {
+                self.ledger.audit(format!("remove schedule {}", self.name)).await;
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Refuses now what would fail at every tick.
+fn check(schedule: &Schedule) -> Result<()> {
+    let bytes = schedule.payload.as_str().len();
+    if bytes > MAX_PAYLOAD_BYTES {
+        let why = format!("has {bytes} bytes; that of a stored schedule may have {MAX_PAYLOAD_BYTES}");
+        return Err(Error::invalid("payload", schedule.payload.as_str(), why));
+    }
+    schedule.job(None, false, true).jobs.iter().try_for_each(|job| job.check(schedule.queue.family(), None))
+}
+
+fn require_stored(status: &ScheduleStatus, queue: &Namespace) -> Result<()> {
+    let owner = match status.stored_by {
+        Some(_) if status.schedule.queue == *queue => return Ok(()),
+        Some(_) => "another queue",
+        None => "a jobdef or a Rust scheduler",
+    };
+    let name = &status.schedule.name;
+    Err(Error::conflict(format!(
+        "the schedule {name} belongs to {owner}; choose another name, or run `orchestrator schedules remove {name}` first"
+    )))
+}
+
+impl Scheduler {
+    pub(super) async fn keep_firing_stored(&self) {
+        let mut health = Health::new("stored schedules");
+        loop {
+            pause(health.observe(self.fire_stored().await).flatten()).await;
+        }
+    }
+
+    /// Fires those that are due, even if some fail. Returns the milliseconds until the next tick.
+    pub(super) async fn fire_stored(&self) -> Result<Option<i64>> {
+        let stored = self.ledger.stored_schedules().await?;
+        if stored.is_empty() {
+            return Ok(None);
+        }
+        let now = self.clock.now(&self.ledger).await?;
+        let ticks: Vec<_> = futures_util::stream::iter(stored)
+            .map(|status| self.next_tick_after_firing(status, now))
+            .buffer_unordered(CONCURRENCY)
+            .collect()
+            .await;
+        let next = ticks.into_iter().collect::<Result<Vec<_>>>()?.into_iter().flatten().min();
+        let now = self.clock.now(&self.ledger).await?;
+        Ok(next.map(|tick| tick.since_ms(now)))
+    }
+
+    async fn next_tick_after_firing(&self, listed: ScheduleStatus, now: Timestamp) -> Result<Option<Timestamp>> {
+        let is_ahead = listed.next_at > listed.schedule.timetable()?.after(now.plus_ms(SKEW_MS));
+        if listed.pending.is_none() && listed.due(now).is_none() && !is_ahead {
+            return Ok(listed.next_at);
+        }
+        while let Some(record) = SCHEDULES.get(&self.ledger, listed.schedule.name.as_str()).await? {
+            let (before, now) = (record.value, self.clock.now(&self.ledger).await?);
+            if before.stored_by.is_none() {
+                break;
+            }
+            let mut status = before.clone();
+            let is_blocked = status.due(now).is_some() && super::is_blocked(&self.ledger, &status).await?;
+            let is_set_back = status.follow_clock(now)?;
+            if !is_set_back {
+                self.fire(&mut status, now, is_blocked).await?;
+            }
+            if status == before {
+                return Ok(status.next_at);
+            }
+            if status.save(&self.ledger, Some(record.version)).await? {
+                report(&before, &status, is_set_back);
+            }
+        }
+        Ok(None)
+    }
+}
