@@ -1,25 +1,36 @@
 import os
 import shutil
+import socket
+import subprocess
 import sys
 import zipfile
+from contextlib import ExitStack, closing
 
+import httpx
 import pytest
 
-from support import REPOSITORY, check_guide, run
+import acta
+from databases import PostgresServer, database, execute
+from support import REPOSITORY, TIMEOUT, check_guide, eventually, run
 
 pytestmark = pytest.mark.long
 
 
-def install(folder, requirement):
+def install(folder, *requirements):
     run(sys.executable, "-m", "venv", folder)
     python = folder / ("Scripts/python.exe" if os.name == "nt" else "bin/python")
-    run(python, "-m", "pip", "install", requirement)
+    run(python, "-m", "pip", "install", *requirements)
     return python
 
 
-def test_a_wheel_runs_the_guide(own_server, tmp_path):
+@pytest.fixture
+def wheel(tmp_path):
     run(sys.executable, "-m", "pip", "wheel", "--no-deps", "--wheel-dir", tmp_path, REPOSITORY / "clients/python")
     (wheel,) = tmp_path.glob("*-py3-none-any.whl")
+    return wheel
+
+
+def test_a_wheel_runs_the_guide(own_server, wheel, tmp_path):
     assert zipfile.Path(wheel, "acta/py.typed").exists()
     check_guide(install(tmp_path / "venv", wheel), own_server.url)
 
@@ -35,10 +46,31 @@ def test_an_install_from_git_runs_the_guide(own_server, tmp_path):
     check_guide(install(tmp_path / "venv", f"git+{source.as_uri()}#subdirectory=clients/python"), own_server.url)
 
 
-def test_the_typescript_example_compiles_and_runs(server, client, tmp_path):
-    npm, folder = shutil.which("npm"), tmp_path / "example"
-    shutil.copytree(REPOSITORY / "examples/typescript", folder, ignore=shutil.ignore_patterns("node_modules"))
-    run(npm, "ci", "--no-audit", "--no-fund", cwd=folder)
-    run(npm, "run", "types", "--", f"{server.url}/openapi.json", cwd=folder)
-    run(npm, "start", cwd=folder)
-    assert [job.status for job in client.queue("orders").find()] == ["business-exception", "successful"]
+def test_the_fastapi_example_ships_an_order(wheel, tmp_path):
+    example = shutil.copytree(REPOSITORY / "examples/fastapi", tmp_path / "example")
+    scripts = install(tmp_path / "venv", wheel, "-r", example / "requirements.txt").parent
+    run(sys.executable, "-m", "mypy", "--strict", "--python-executable", scripts / "python", "shop.py", cwd=example)
+    with ExitStack() as stack:
+        url = stack.enter_context(database("postgres", None))
+        execute(url, (example / "schema.sql").read_text())
+        server = stack.enter_context(closing(PostgresServer(tmp_path / "root", url)))
+        listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        commands = [
+            ["uvicorn", "shop:app", "--fd", str(listener.fileno())],
+            ["acta-worker", "shop", "--processes", "2"],
+        ]
+        for name, *arguments in commands:
+            environment = os.environ | {"DATABASE_URL": url, "ACTA_URL": server.url}
+            process = subprocess.Popen(
+                [scripts / name, *arguments], cwd=example, env=environment, pass_fds=[listener.fileno()]
+            )
+            stack.enter_context(process)
+            stack.callback(process.terminate)
+        shop = httpx.Client(base_url=f"http://127.0.0.1:{listener.getsockname()[1]}", timeout=TIMEOUT)
+        assert shop.post("/orders", json={"customer": "north", "amount": "0"}).status_code == 422
+        order = shop.post("/orders", json={"customer": "north", "amount": "19.90"}).json()
+        eventually(lambda: shop.get(f"/orders/{order['id']}").json()["shipped"])
+        client = acta.Client(server.url)
+        (job,) = client.queue("plain/shop").find(name="ship")
+        assert client.result(job.id, TIMEOUT) == f"receipt for 19.90 on {order['id']}"
+        assert [schedule.job for schedule in client.schedules()] == ["count_unshipped"]

@@ -1,5 +1,7 @@
 """Producers, robots and workers for the Acta job queue."""
 
+from ._async_client import AsyncClient, AsyncQueue
+from ._async_item import AsyncChildren, AsyncItem
 from ._children import Children
 from ._client import Client
 from ._errors import (
@@ -7,15 +9,20 @@ from ._errors import (
     ApiError,
     AttemptTimedOut,
     BusinessException,
+    CallTimedOut,
     Cancelled,
     JobFailed,
     LeaseLost,
     Unavailable,
+    UnsavableResult,
 )
-from ._item import Item
+from ._item import Item, current_item
 from ._job import Added, Failure, ItemOptions, Job, NewItem
 from ._queue import Queue
 from ._remainder import Remainder
+from ._schedule import Schedule, ScheduleOptions
+from ._staging import Staged
+from ._task import Task
 from ._version import __version__
 from ._wire import FOREVER
 from ._worker import Worker
@@ -26,8 +33,13 @@ __all__ = [
     "ActaError",
     "Added",
     "ApiError",
+    "AsyncChildren",
+    "AsyncClient",
+    "AsyncItem",
+    "AsyncQueue",
     "AttemptTimedOut",
     "BusinessException",
+    "CallTimedOut",
     "Cancelled",
     "ChildCounts",
     "Children",
@@ -47,8 +59,14 @@ __all__ = [
     "Queue",
     "Remainder",
     "Retried",
+    "Schedule",
+    "ScheduleOptions",
     "Spawned",
+    "Staged",
+    "Task",
     "Unavailable",
+    "UnsavableResult",
     "Worker",
     "__version__",
+    "current_item",
 ]

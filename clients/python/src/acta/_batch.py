@@ -6,9 +6,6 @@ from typing import Any
 from ._job import Added, Job, NewItem
 from ._wire import fields
 
-# Longer than the server's own limit, so that a large batch is not sent again while it is being written.
-BATCH_TIMEOUT = 130.0
-
 
 def encode_items(items: Iterable[NewItem]) -> list[dict[str, Any]]:
     batch = []

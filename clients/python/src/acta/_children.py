@@ -7,16 +7,18 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from ._batch import BATCH_TIMEOUT, encode_items
+from ._batch import encode_items
 from ._errors import LeaseLost
 from ._job import NewItem
 from ._outcome import Suspend
+from ._request import MAX_PATIENCE, Listing
+from ._tracing import trace_headers
 from ._wire import job_path, split_queue
-from ._workflow import ChildCounts, JobResult, LinkStatus, Spawned, read_results
+from ._workflow import ChildCounts, JobResult, LinkStatus, Spawned
 
 if TYPE_CHECKING:
     from ._item import Item
-    from ._queue import Queue
+    from ._queue import BaseQueue
 
 SPAWN_PREFIX = "acta.spawn:"
 WAIT_PREFIX = "acta.children:"
@@ -43,7 +45,7 @@ class Children:
         return f"<Children of {self._item.id}: {self.counts}>"
 
 
-def spawn(item: Item, step: str, items: Iterable[NewItem], queue: str | Queue | None, detached: bool) -> Spawned:
+def spawn(item: Item, step: str, items: Iterable[NewItem], queue: str | BaseQueue | None, detached: bool) -> Spawned:
     item.check()
     name = SPAWN_PREFIX + step
     if name not in item._steps:
@@ -56,7 +58,9 @@ def spawn(item: Item, step: str, items: Iterable[NewItem], queue: str | Queue | 
         # The step's name makes a repeat harmless.
         with item._explaining_refusals():
             try:
-                response = item._session.post(f"{job_path(item.id)}/children", body, timeout=BATCH_TIMEOUT)
+                response = item._session.post(
+                    f"{job_path(item.id)}/children", body, headers=trace_headers(), timeout=MAX_PATIENCE
+                )
             except LeaseLost as error:
                 if item._outcome is None:
                     item._session.lose(item, str(error))
@@ -76,21 +80,28 @@ def wait(item: Item, number: int) -> Children:
 
 
 def related(item: Item, route: str, **selection: Any) -> Iterator[JobResult]:
-    def get_page(params: dict[str, Any]) -> Any:
-        page = _get(item, route, params)
+    for page in related_pages(item, route, **selection):
+        yield from page
+
+
+def related_pages(item: Item, route: str, **selection: Any) -> Iterator[list[JobResult]]:
+    listing = Listing(route, JobResult._parse, selection)
+    request = listing.first()
+    while request:
+        page = _get(item, route, request.params)
         # A token that has lost the claim may get only ids and statuses, which must not pass for empty outputs.
         if any("queue" not in job and job["status"] != "missing" for job in page["items"]):
             item._confirm_lease()
-        return page
-
-    return read_results(get_page, **selection)
+        yield [listing.parse(raw) for raw in page["items"]]
+        request = listing.after(request, page)
 
 
 def _spawned_so_far(item: Item) -> int:
-    return max((value["children"] for name, value in item._steps.items() if name.startswith(SPAWN_PREFIX)), default=0)
+    steps = list(item._steps.items())  # Another coroutine may be saving one.
+    return max((value["children"] for name, value in steps if name.startswith(SPAWN_PREFIX)), default=0)
 
 
-def _get(item: Item, route: str, params: dict[str, Any]) -> Any:
+def _get(item: Item, route: str, params: dict[str, Any] | None) -> Any:
     item._session.owner.require(item.id)
     with item._explaining_refusals():
         return item._session.get(f"{job_path(item.id)}/{route}", params)

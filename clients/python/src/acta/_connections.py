@@ -1,46 +1,121 @@
-"""A connection pool for each process."""
+"""A connection pool for each process, and one for each of its event loops."""
+
+import asyncio
 
 # The first connection would import this, and a fork at that moment would leave the child with a held import lock.
 import encodings.idna  # noqa: F401
 import os
 import socket
+import threading
+import time
+from collections.abc import Callable
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import Any
 from weakref import WeakSet
 
 import httpx
 
+from ._endpoint import Endpoint
 from ._process import PerProcess, at_fork
 from ._trust import ReloadingContext, Verify, resolve
+from ._wire import FOREVER
 
 # No connection limit: a heartbeat must never wait behind other requests.
 _LIMITS = httpx.Limits(max_connections=None)
+# A burst of coroutines waits its turn rather than using up the process's file descriptors.
+_ASYNC_REQUESTS = 20
 
 _sockets: WeakSet[socket.socket] = WeakSet()
+_request = threading.local()
 
 
 class Connections:
-    def __init__(self, headers: dict[str, str], verify: Verify) -> None:
+    def __init__(self, endpoint: Endpoint, verify: Verify) -> None:
         trusted = resolve(verify)
 
-        def create() -> httpx.Client:
-            context = ReloadingContext(trusted) if isinstance(trusted, Path) else trusted
-            return httpx.Client(headers=headers, verify=context, limits=_LIMITS)
+        @cache
+        def context() -> Any:
+            return ReloadingContext(trusted) if isinstance(trusted, Path) else httpx.create_ssl_context(trusted)
 
-        self._clients = PerProcess(create)
+        def create(client: Callable[..., Any], transport: Callable[..., Any]) -> Any:
+            settings = {"verify": context(), "limits": _LIMITS}
+            # A client that is given a transport ignores HTTP_PROXY, which cannot reach this machine's loopback.
+            direct = transport(**settings) if endpoint.is_loopback else None
+            return client(headers=endpoint.headers(), transport=direct, **settings)
+
+        self._create = create
+        self._clients: PerProcess[httpx.Client] = PerProcess(lambda: create(httpx.Client, httpx.HTTPTransport))
+        self._of_loops: PerProcess[dict[asyncio.AbstractEventLoop, _LoopPool]] = PerProcess(dict)
         self._clients.get()  # Report invalid settings now.
 
-    def request(self, method: str, url: str, **options: Any) -> httpx.Response:
-        return self._clients.get().request(method, url, extensions={"trace": _record_socket}, **options)
+    def request(self, method: str, url: str, deadline: float, **options: Any) -> httpx.Response:
+        _request.deadline = deadline
+        try:
+            return self._clients.get().request(method, url, extensions={"trace": _watch_stream}, **options)
+        except BaseException as error:
+            raise _without_frames(error) from None
+
+    async def request_async(self, method: str, url: str, deadline: float, **options: Any) -> httpx.Response:
+        async def send() -> httpx.Response:
+            async with pool.turns:
+                return await pool.client.request(method, url, **options)
+
+        pool = self._pool_of_loop()
+        try:
+            return await asyncio.wait_for(send(), None if deadline == FOREVER else deadline - time.monotonic())
+        except asyncio.TimeoutError:
+            raise httpx.ReadTimeout("timed out") from None
+        except BaseException as error:
+            raise _without_frames(error) from None
 
     def close(self) -> None:
         self._clients.get().close()
 
+    async def close_async(self) -> None:
+        if pool := self._of_loops.get().pop(asyncio.get_running_loop(), None):
+            await pool.client.aclose()
 
-def _record_socket(event: str, info: dict[str, Any]) -> None:
+    def _pool_of_loop(self) -> "_LoopPool":
+        """A connection works only on the loop that opened it."""
+        pools, loop = self._of_loops.get(), asyncio.get_running_loop()
+        if loop not in pools:
+            for other in list(pools):
+                if other.is_closed():
+                    pools.pop(other, None)
+            pools[loop] = _LoopPool(self._create(httpx.AsyncClient, httpx.AsyncHTTPTransport))
+        return pools[loop]
+
+
+class _LoopPool:
+    def __init__(self, client: httpx.AsyncClient) -> None:
+        self.client = client
+        self.turns = asyncio.Semaphore(_ASYNC_REQUESTS)
+
+
+def _without_frames(error: BaseException) -> BaseException:
+    """The HTTP library's variables hold the token, and error reporters print variables."""
+    error.__context__ = None
+    return error.with_traceback(None)
+
+
+def _watch_stream(event: str, info: dict[str, Any]) -> None:
     if event.endswith((".connect_tcp.complete", ".start_tls.complete")):
-        _sockets.add(info["return_value"].get_extra_info("socket"))
+        stream = info["return_value"]
+        _sockets.add(stream.get_extra_info("socket"))
+        stream.read, stream.write = _within_deadline(stream.read), _within_deadline(stream.write)
+
+
+def _within_deadline(transfer: Callable[..., Any]) -> Callable[..., Any]:
+    """The timeouts of httpx apply to each read, so a server that sends slowly would never reach them."""
+
+    def bounded(data: Any, timeout: float) -> Any:
+        if (left := _request.deadline - time.monotonic()) <= 0:
+            raise httpx.ReadTimeout("timed out")
+        return transfer(data, min(timeout, left))
+
+    return bounded
 
 
 def _drop_inherited_sockets() -> None:

@@ -5,7 +5,19 @@ from typing import Any
 from ._job import Job
 
 
-class BusinessException(Exception):
+class _Picklable(Exception):
+    def __reduce__(self) -> tuple[Any, ...]:
+        # By default, unpickling passes `args` to the constructor, which takes other arguments.
+        return _restore, (type(self), self.args), vars(self)
+
+
+def _restore(kind: type[Exception], args: tuple[Any, ...]) -> Exception:
+    error = kind.__new__(kind)
+    error.args = args
+    return error
+
+
+class BusinessException(_Picklable):
     """Raise this when the item itself is at fault, so that another attempt would not help."""
 
     def __init__(self, message: str = "", code: str | None = None, details: Any = None) -> None:
@@ -14,7 +26,7 @@ class BusinessException(Exception):
         self.details = details
 
 
-class ActaError(Exception):
+class ActaError(_Picklable):
     """The base of the errors that this package raises."""
 
 
@@ -32,6 +44,16 @@ class Unavailable(ActaError):
     """The server did not answer, despite retries. The request may have been applied."""
 
     _retry_after = 0.0
+
+
+class CallTimedOut(Unavailable, TimeoutError):
+    """The call reached its time limit without an answer. The request may have been applied."""
+
+
+class UnsavableResult(ActaError):
+    """A step's result cannot be saved. The job fails for good, because another attempt would only repeat the work."""
+
+    _code = "ActaError"
 
 
 class LeaseLost(ActaError):

@@ -15,7 +15,7 @@ from ._session import LONG_POLL, Session
 from ._wire import parse_time
 
 if TYPE_CHECKING:
-    from ._queue import Queue
+    from ._queue import BaseQueue
 
 # The server looks up the limits after the claim, so it does not name one that has let go in between. Ready jobs
 # without a named limit therefore get a few more short polls. They may also just be paused.
@@ -24,7 +24,7 @@ _RECHECK_POLL = 0.1
 
 
 class Intake:
-    def __init__(self, queue: Queue, session: Session, wait: float, wait_for_limits: bool) -> None:
+    def __init__(self, queue: BaseQueue, session: Session, wait: float, wait_for_limits: bool) -> None:
         self.wait = wait
         self._queue = queue
         self._session = session

@@ -2,32 +2,44 @@
 
 from __future__ import annotations
 
+import inspect
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from contextvars import ContextVar
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from typing_extensions import Self
 
-from . import _children, _wire
-from ._errors import ActaError, ApiError, AttemptTimedOut, BusinessException, Cancelled, LeaseLost
+from . import _children, _steps, _wire
+from ._async_item import AsyncItem
+from ._errors import ActaError, ApiError, AttemptTimedOut, BusinessException, Cancelled, LeaseLost, UnsavableResult
 from ._http import logger
 from ._job import Job, NewItem
-from ._outcome import RELEASE, TIMED_OUT, Outcome, Suspend, failure, from_exception, success
+from ._json import UNENCODABLE
+from ._outcome import RELEASE, TIMED_OUT, UNSAVABLE_CODES, Outcome, Suspend, failure, from_exception, success, ungroup
+from ._tracing import processing_span
 from ._wire import Duration
 from ._workflow import JobResult, LinkStatus, Spawned
 
 if TYPE_CHECKING:
-    from ._queue import Queue
+    from ._queue import BaseQueue
     from ._session import Session
 
 T = TypeVar("T")
 
 _MAX_PROGRESS_BYTES = 4096
-_MAX_STEP_NAME_BYTES = 200
-_RESERVED_STEPS = ("sleep:", "wait:", _children.SPAWN_PREFIX, _children.WAIT_PREFIX)
 _MIN_ESTIMATED_LEASE = 0.3
+
+_current: ContextVar[Item] = ContextVar("acta.item")
+
+
+def current_item() -> Item:
+    """The item of the handler, task or `with item:` block that is running."""
+    if (item := _current.get(None)) is None:
+        raise ActaError("no item is being processed here; call current_item() in a task that a worker runs")
+    return item
 
 
 class Item(Job):
@@ -53,16 +65,21 @@ class Item(Job):
         self._sleeps = self._waits = self._child_waits = 0
         self._saved_steps: dict[str, Any] | None = None
         self._passed_steps: set[str] = set()
+        self._blocks: list[ExitStack] = []
 
     def __enter__(self) -> Self:
         self._session.owner.require(self.id)
         if self._outcome is not None:
             raise ActaError(f"{self.id} is already settled or released; process it inside the loop that claimed it")
+        self._blocks.append(ExitStack())
+        self._blocks[-1].enter_context(self._processing())
         return self
 
-    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
+    def __exit__(self, kind: Any, error: BaseException | None, traceback: Any) -> bool:
         if self._session.owner.forked:
             return False
+        if self._blocks:
+            self._blocks.pop().__exit__(kind, error, traceback)
         if self._outcome is not None:
             # Settled inside the block. An error cannot be recorded any more, so do not hide it.
             return isinstance(error, LeaseLost)
@@ -71,21 +88,21 @@ class Item(Job):
             self._send_outcome()
         return isinstance(error, Exception | Suspend)
 
+    @property
+    def aio(self) -> AsyncItem:
+        """This item's methods as coroutines, which do not block the event loop."""
+        return AsyncItem(self)
+
     def check(self) -> None:
         """Raise LeaseLost or Cancelled if work should stop. AttemptTimedOut is a kind of Cancelled.
 
         Makes no request, unless heartbeats have failed for a whole lease. Then it waits for the server's answer.
         """
         self._session.owner.require(self.id)
-        if self._time_left() == 0:
-            raise AttemptTimedOut(f"{self.id} has timed out")
-        if not self.lost and time.monotonic() - self._renewed >= self._lease and not self._session.aborting:
+        if self._is_in_doubt():
             self._session.renew([self])
-        self._require_lease()
-        if self.cancel_requested:
-            raise Cancelled(f"{self.id} was cancelled")
-        if self._session.aborting:
-            raise Cancelled("the worker is shutting down")
+        if reason := self._reason_to_stop():
+            raise reason
 
     def start(self) -> None:
         """Show the job as running. `Queue.items` does this itself; a worker saves the request."""
@@ -101,11 +118,23 @@ class Item(Job):
         self._report("logs", text=_wire.text(text).removesuffix("\n") + "\n")
 
     def step(self, name: str, work: Callable[[], T]) -> T:
-        """Call `work` and save its JSON result, or return the result that was saved under `name` before."""
-        _check_step_name(name)
-        result = self._step(name, work)
+        """Call `work` and save its result, or return the result that was saved under `name` before.
+
+        If `work` is async, await the step. Raises UnsavableResult, which fails the job for good.
+        """
+        _steps.check_name(name)
+        if inspect.iscoroutinefunction(work):
+            return cast(T, self.aio.step(name, work))
+        self.check()
+        awaited = _steps.AWAITED_PREFIX + name
+        if awaited in self._steps:
+            return cast(T, self.aio.step(name, work))
+        if name not in self._steps:
+            if inspect.isawaitable(result := work()):
+                return cast(T, self.aio._finish_step(name, awaited, result))
+            _steps.save(self, name, result)
         self._note_passed(name)
-        return result
+        return cast(T, _steps.load(self, name))
 
     def sleep(self, duration: Duration) -> None:
         """Give the item back for `duration`. Its code then runs again from the top and passes this call."""
@@ -131,13 +160,13 @@ class Item(Job):
         return saved["payload"]
 
     def spawn(
-        self, step: str, items: Iterable[NewItem], *, queue: str | Queue | None = None, detached: bool = False
+        self, step: str, items: Iterable[NewItem], *, queue: str | BaseQueue | None = None, detached: bool = False
     ) -> Spawned:
         """Add up to 5,000 children, all or none. A later run gets the ids saved under `step`, without reading `items`.
 
         `queue` is this job's by default. `detached` children are not awaited, and not cancelled with this job.
         """
-        _check_step_name(step)
+        _steps.check_name(step)
         return _children.spawn(self, step, items, queue, detached)
 
     def wait_for_children(self) -> _children.Children:
@@ -173,19 +202,50 @@ class Item(Job):
         """Start the item, unless it was lost or cancelled since its claim."""
         try:
             self.check()
+            self._refuse_repeat()
             self.start()
-        except (LeaseLost, Cancelled) as error:
+        except (LeaseLost, Cancelled, BusinessException) as error:
             self.__exit__(None, error, None)
             return False
         return True
 
+    def _refuse_repeat(self) -> None:
+        """A job queue retries even business failures. Work whose result could not be saved must not run again."""
+        failed = self.failure if self.attempts > 1 else None
+        if failed and failed.kind == "business" and failed.code in UNSAVABLE_CODES:
+            raise BusinessException(failed.message, failed.code, failed.details)
+
+    @contextmanager
+    def _processing(self) -> Iterator[None]:
+        token = _current.set(self)
+        try:
+            with processing_span(self):
+                yield
+        finally:
+            _current.reset(token)
+
+    def _is_in_doubt(self) -> bool:
+        """Whether only the server can tell if work may go on."""
+        is_stale = time.monotonic() - self._renewed >= self._lease
+        return is_stale and not (self.lost or self._session.aborting or self._time_left() == 0)
+
+    def _reason_to_stop(self) -> ActaError | None:
+        if self._time_left() == 0:
+            return AttemptTimedOut(f"{self.id} has timed out")
+        if self.lost:
+            return LeaseLost(f"{self.id} no longer belongs to this robot")
+        if self.cancel_requested:
+            return Cancelled(f"{self.id} was cancelled")
+        return Cancelled("the worker is shutting down") if self._session.aborting else None
+
     def _conclude(self, error: BaseException | None) -> None:
         """Choose the outcome of a block or handler that has ended."""
+        error = None if error is None else ungroup(error)
         if error is None:
             try:
                 self._outcome = success(self.output)
-            except (TypeError, ValueError, RecursionError) as invalid:
-                self._conclude(ActaError(f"the output is not JSON: {invalid}"))
+            except UNENCODABLE as invalid:
+                self._conclude(UnsavableResult(f"the output is not JSON: {invalid}"))
         elif isinstance(error, Suspend):
             self._outcome = error.outcome
         elif isinstance(error, AttemptTimedOut):
@@ -251,16 +311,15 @@ class Item(Job):
         if self._saved_steps is None:
             with self._explaining_refusals():
                 saved = [] if self.fence == 1 else self._session.get(f"{_wire.job_path(self.id)}/steps")["items"]
-            self._saved_steps = {step["name"]: step["value"] for step in saved}
+            if self._saved_steps is None:  # Concurrent steps may both have read them.
+                self._saved_steps = {step["name"]: step["value"] for step in saved}
         return self._saved_steps
 
     def _step(self, name: str, work: Callable[[], T]) -> T:
         self.check()
         if name not in self._steps:
-            value = _wire.snapshot(work())
-            self._report("steps", name=name, value=value)
-            self._steps[name] = value
-        return cast(T, self._steps[name])
+            _steps.save(self, name, work())
+        return cast(T, _steps.load(self, name))
 
     def _note_passed(self, name: str) -> None:
         if name in self._passed_steps:
@@ -277,10 +336,3 @@ class Item(Job):
 
     def _after(self, name: str, duration: Duration) -> str:
         return _wire.timestamp(name, self._now() + timedelta(seconds=_wire.seconds(name, duration)))
-
-
-def _check_step_name(name: str) -> None:
-    if not isinstance(name, str) or not 0 < len(name.encode()) <= _MAX_STEP_NAME_BYTES or not name.isprintable():
-        raise ValueError(f"invalid step name {name!r}: use 1 to {_MAX_STEP_NAME_BYTES} bytes of printable text")
-    if name.startswith(_RESERVED_STEPS):
-        raise ValueError(f"invalid step name {name!r}: the prefixes {', '.join(_RESERVED_STEPS)} are reserved")

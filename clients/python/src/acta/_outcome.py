@@ -1,16 +1,22 @@
 """How a claim ends, in the form that the settle request takes."""
 
+import builtins
 import traceback
 from typing import Any
 
-from ._errors import BusinessException
-from ._wire import Duration, fields, snapshot, text
+from ._errors import BusinessException, Cancelled, LeaseLost, UnsavableResult
+from ._json import UNENCODABLE, snapshot
+from ._wire import Duration, fields, text
 
 Outcome = dict[str, Any]
 
 RELEASE: Outcome = {"outcome": "release"}
 
+REFUSED_CODE = "invalid-outcome"
+UNSAVABLE_CODES = (REFUSED_CODE, UnsavableResult._code)
+
 _MAX_TEXT = 64 * 1024
+_EXCEPTION_GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())
 
 
 class Suspend(BaseException):
@@ -33,7 +39,7 @@ def failure(
 ) -> Outcome:
     try:
         details = snapshot(details)
-    except (TypeError, ValueError):
+    except UNENCODABLE:
         details = repr(details)
     return {
         "outcome": "failed",
@@ -56,5 +62,20 @@ def traceback_details(error: BaseException) -> dict[str, str]:
 def from_exception(error: BaseException) -> Outcome:
     if isinstance(error, BusinessException):
         return failure(str(error) or type(error).__name__, True, error.code, error.details)
+    if isinstance(error, UnsavableResult):
+        return failure(error, True, error._code, traceback_details(error))
     message = "".join(traceback.format_exception_only(error)).strip()
     return failure(message, False, type(error).__name__, traceback_details(error))
+
+
+def ungroup(error: BaseException) -> BaseException:
+    """Find the exception that decides the outcome among those that a task group has wrapped."""
+    if not isinstance(error, _EXCEPTION_GROUP):
+        return error
+    members = [ungroup(member) for member in error.exceptions]
+    for kind in (UnsavableResult, Cancelled, LeaseLost):
+        for member in members:
+            if isinstance(member, kind):
+                return member
+    failures = [member for member in members if not isinstance(member, Suspend)]
+    return (failures or members)[0] if all(isinstance(member, BusinessException) for member in failures) else error

@@ -1,15 +1,20 @@
-"""The threads of a running worker.
+"""The threads and tasks of a running worker.
 
-Each claimed item occupies a slot. The settler sends finished items as one wave and refills their slots in the same
-request. The poller long-polls for the slots that stayed empty, so a result never waits behind a poll.
+Each claimed item occupies a slot, and waits there until the concurrency lets it run. The settler sends finished items
+as one wave and refills their slots in the same request. The poller long-polls for the slots that stayed empty, so a
+result never waits behind a poll.
 """
 
+import asyncio
 import threading
 import time
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from queue import Empty, SimpleQueue
 
+from ._coroutines import Coroutines
+from ._handlers import Handlers
 from ._http import logger
 from ._intake import Intake
 from ._item import Item
@@ -30,15 +35,25 @@ _IDLE_CHECK = 0.25
 
 class Pool:
     def __init__(
-        self, session: Session, shutdown: Shutdown, call: Callable[[Item], None], concurrency: int, prefetch: int
+        self,
+        session: Session,
+        shutdown: Shutdown,
+        handlers: Handlers,
+        loop: asyncio.AbstractEventLoop | None,
+        concurrency: int,
+        prefetch: int,
     ) -> None:
         self._session = session
         self._shutdown = shutdown
-        self._call = call
+        self._handlers = handlers
+        self._coroutines = Coroutines(loop, shutdown)
         self._concurrency = concurrency
         self._slots = concurrency + prefetch
         self._changed = threading.Condition()
         self._occupied = 0
+        self._waiting: deque[Item] = deque()
+        self._running = 0
+        self._threads = 0
         self._polling = True
         # None tells a thread to exit.
         self._ready: SimpleQueue[Item | None] = SimpleQueue()
@@ -47,21 +62,17 @@ class Pool:
 
     def run(self, intake: Intake, grace: float) -> None:
         try:
-            for number in range(self._concurrency):
-                self._spawn(f"handler-{number}", self._work)
             self._spawn("settler", self._settle)
             self._spawn("poller", lambda: self._poll(intake))
             self._wait_for(lambda: self._stopping() or not self._polling, FOREVER)
-            with suppress(Empty):
-                while item := self._ready.get_nowait():
-                    self._release(item)
+            self._dispatch()
             if not self._wait_for(self._drained, grace):
                 self._session.aborting = True
                 self._wait_for(self._drained, _ABORT_TIMEOUT)
         finally:
             self._shutdown.requested = self._session.aborting = True
             self._finished.put(None)
-            for _ in range(self._concurrency):
+            for _ in range(self._threads):
                 self._ready.put(None)
         if self._error:
             raise self._error
@@ -106,11 +117,31 @@ class Pool:
             if self._slots > self._concurrency and any(item.timeout_at for item in items):
                 self._slots = self._concurrency
             starting = len(items) - (self._occupied - self._slots)
-        for index, item in enumerate(items):
-            if self._stopping() or (index >= starting and item.timeout_at):
-                self._release(item)
-            else:
+            for index, item in enumerate(items):
+                if index >= starting and item.timeout_at:
+                    self._release(item)
+                else:
+                    self._waiting.append(item)
+        self._dispatch()
+
+    def _dispatch(self) -> None:
+        """Start as many waiting items as the concurrency allows. During a shutdown, release them all."""
+        coroutines = []
+        with self._changed:
+            while self._waiting and self._stopping():
+                self._release(self._waiting.popleft())
+            while self._waiting and self._running < self._concurrency:
+                item = self._waiting.popleft()
+                self._running += 1
+                if self._handlers.is_async(item):
+                    coroutines.append(item)
+                    continue
+                if self._threads < self._running:
+                    self._spawn(f"handler-{self._threads}", self._work)
+                    self._threads += 1
                 self._ready.put(item)
+        if coroutines:
+            self._coroutines.start(coroutines, self._handlers.call_async, self._finish)
 
     def _room_after(self, freed: int) -> int:
         with self._changed:
@@ -133,17 +164,19 @@ class Pool:
 
     def _work(self) -> None:
         while item := self._ready.get():
-            if self._stopping():
-                self._release(item)
-                continue
             error = None
             try:
-                item.check()
-                self._call(item)
+                self._handlers.call(item, self._coroutines.wait)
             except BaseException as raised:
                 error = raised
-            if self._session.owner.forked:
-                exit_child(error)
+            self._finish(item, error)
+
+    def _finish(self, item: Item, error: BaseException | None) -> None:
+        if self._session.owner.forked:
+            exit_child(error)
+        with self._changed:
+            self._running -= 1
+        try:
             if item._outcome is None:
                 item._conclude(error)
                 self._finished.put(item)
@@ -151,6 +184,10 @@ class Pool:
                 if error and not item.lost:
                     logger.error("the handler raised after it had settled %s", item.id, exc_info=error)
                 self._refill(1, [])
+            if self._waiting:
+                self._dispatch()
+        except BaseException as unexpected:  # In a task, nothing else would notice.
+            self._fail(unexpected)
 
     def _settle(self) -> None:
         while item := self._finished.get():

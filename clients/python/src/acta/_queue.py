@@ -1,6 +1,5 @@
 """Adding, listing and processing the items of one queue."""
 
-import uuid
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing
 from datetime import datetime
@@ -8,7 +7,7 @@ from typing import Any
 
 from typing_extensions import Unpack
 
-from ._batch import BATCH_TIMEOUT, encode_items
+from . import _databases, _operations, _schedule
 from ._errors import ActaError
 from ._http import Http
 from ._intake import Intake
@@ -17,18 +16,19 @@ from ._job import Added, ItemOptions, Job, NewItem
 from ._outcome import RELEASE
 from ._process import PerProcess
 from ._remainder import Remainder
+from ._schedule import Schedule, ScheduleOptions
 from ._session import Session
 from ._shutdown import Shutdown
-from ._wire import Duration, fields, seconds, segment, split_queue
+from ._staging import Staged, Staging
+from ._wire import Duration, seconds, segment, split_queue
 
 
-class Queue:
-    """A queue, from `Client.queue`. Its first item creates it. `name` is qualified, such as `jobs/mail`."""
-
-    def __init__(self, http: Http, name: str) -> None:
+class BaseQueue:
+    def __init__(self, http: Http, name: str, staging: Staging) -> None:
         kind, rest = split_queue(name)
         self.name = f"{kind}/{rest}"
         self._http = http
+        self._staging = staging
         self._path = f"/queues/{kind}/{segment('queue name', rest)}"
         self._remainder: PerProcess[Remainder | None] = PerProcess(lambda: None)
 
@@ -37,23 +37,28 @@ class Queue:
         """What the latest loop or worker on this object left, and why. None until it has run out of items."""
         return self._remainder.get()
 
+
+class Queue(BaseQueue):
+    """A queue, from `Client.queue`. Its first item creates it. `name` is qualified, such as `jobs/mail`."""
+
     def enqueue(self, payload: Any = None, **options: Unpack[ItemOptions]) -> Added:
         """Add one item."""
         return self.enqueue_many([{"payload": payload, **options}])[0]
 
     def enqueue_many(self, items: Iterable[NewItem], *, idempotency_key: str | None = None) -> list[Added]:
         """Add all items or none. Pass an `idempotency_key` to make repeating the whole call safe too."""
-        batch = encode_items(items)
-        if not batch:
-            return []
-        headers = {"Idempotency-Key": segment("key", idempotency_key or uuid.uuid4().hex)}
-        reply = self._http.request(
-            "POST", f"{self._path}/items", {"items": batch}, headers=headers, timeout=BATCH_TIMEOUT
-        )
-        return [
-            Added(added["id"], added["created"], added.get("payloadDiffers", False), added.get("replaced", False))
-            for added in reply["items"]
-        ]
+        return self._http.run(_operations.enqueue_many(self._path, items, idempotency_key))
+
+    def enqueue_in(self, connection: Any, payload: Any = None, **options: Unpack[ItemOptions]) -> Staged:
+        """Add one item in the transaction of a psycopg, SQLAlchemy, Django, sqlite3 or MySQL connection.
+
+        It goes straight to the ledger if that is in the same PostgreSQL database, and otherwise to the outbox.
+        """
+        return self.enqueue_many_in(connection, [{"payload": payload, **options}])[0]
+
+    def enqueue_many_in(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
+        """Add several items in that transaction, with one statement."""
+        return _databases.stage(connection, self._staging, self.name, items)
 
     def find(
         self,
@@ -66,13 +71,19 @@ class Queue:
         until: datetime | Duration | None = None,
     ) -> Iterator[Job]:
         """List matching jobs, newest first, without claiming them. Durations count back from now."""
-        params = fields({"status": status, "key": key, "lane": lane, "name": name, "since": since, "until": until})
-        while True:
-            page = self._http.request("GET", f"{self._path}/items", params={**params, "limit": 200})
-            yield from map(Job, page["items"])
-            if not page["next"]:
-                return
-            params["cursor"] = page["next"]
+        return self._http.iterate(
+            _operations.find(self._path, status=status, key=key, lane=lane, name=name, since=since, until=until)
+        )
+
+    def schedule(
+        self, name: str, expression: str, item: NewItem | None = None, **options: Unpack[ScheduleOptions]
+    ) -> Schedule:
+        """Have the server enqueue `item` on a timetable, until `unschedule`. The job is named `name` by default."""
+        return self._http.run(_schedule.store(self._path, name, expression, item, options))
+
+    def unschedule(self, name: str) -> None:
+        """Remove that schedule, if it exists."""
+        self._http.run(_schedule.remove(self._path, name))
 
     def items(
         self,

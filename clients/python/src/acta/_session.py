@@ -6,6 +6,7 @@ import socket
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import httpx
@@ -14,7 +15,7 @@ from ._claim import Claim
 from ._errors import ActaError, ApiError, Unavailable
 from ._http import Http, logger
 from ._item import Item
-from ._outcome import RELEASE, failure
+from ._outcome import REFUSED_CODE, RELEASE, failure
 from ._process import Owner
 from ._remainder import suggest
 from ._version import __version__
@@ -26,6 +27,7 @@ LONG_POLL = 2.0
 _MAX_HEARTBEAT_INTERVAL = 5.0
 _HEARTBEAT_TIMEOUT = 10.0
 _RECOVERY_TIMEOUT = 5.0
+_MAX_REQUEST_THREADS = 64
 
 
 class Session:
@@ -56,6 +58,8 @@ class Session:
             "concurrency": concurrency,
             "names": names,
         }
+        # Makes the requests of async handlers. Its threads start on demand.
+        self.executor = ThreadPoolExecutor(min(concurrency + 3, _MAX_REQUEST_THREADS), "acta-request")
         self._closed = False
         self._changed = threading.Condition()
         self._items: set[Item] = set()
@@ -110,8 +114,10 @@ class Session:
                 return self.settle(items[::2]) + self.settle(items[1::2])
             item = items[0]
             logger.warning("%s failed: the server refused its outcome: %s", item.id, error)
-            business = (item._outcome or {}).get("kind") == "business"
-            item._outcome = failure(f"the server refused the outcome: {error}", business, "invalid-outcome")
+            # Another attempt would repeat work that is done, but a system failure keeps its retries.
+            outcome = item._outcome or {}
+            is_final = outcome.get("outcome") == "succeeded" or outcome.get("kind") == "business"
+            item._outcome = failure(f"the server refused the outcome: {error}", is_final, REFUSED_CODE)
             return self._settle(items, 0)
 
     def renew(self, items: list[Item], **options: Any) -> None:
@@ -143,6 +149,7 @@ class Session:
             self._closed = True
             self._changed.notify()
             items = [item for item in self._items if release or item._outcome]
+        self.executor.shutdown(wait=False, cancel_futures=True)
         self._thread.join()
         try:
             for item in items:

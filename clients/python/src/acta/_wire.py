@@ -1,6 +1,5 @@
-"""Conversions between Python values and the API's JSON."""
+"""Conversions between Python's arguments and the API's fields and paths."""
 
-import json
 import math
 from collections.abc import Mapping
 from datetime import datetime, timedelta
@@ -13,17 +12,6 @@ Duration = float | timedelta
 FOREVER = math.inf
 
 _KIND_OF_PREFIX = {"jobs": "jobs", "queues": "jobs", "transactions": "transactions", "plain": "plain"}
-
-_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-
-
-def encode(value: Any) -> bytes:
-    return _ENCODER.encode(value).encode(errors="backslashreplace")
-
-
-def snapshot(value: Any) -> Any:
-    """Copy a value as it will be read back. Raises TypeError or ValueError if it is not JSON."""
-    return None if value is None else json.loads(encode(value))
 
 
 def text(value: object) -> str:

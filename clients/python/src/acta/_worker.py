@@ -1,22 +1,29 @@
-"""A worker that runs decorated handlers on threads."""
+"""A worker that runs decorated handlers on threads and on an event loop."""
 
 import asyncio
-import inspect
-from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar, overload
+import threading
+from collections.abc import AsyncIterator, Callable
+from concurrent.futures import Future
+from contextlib import asynccontextmanager
+from typing import Any, ParamSpec, TypeVar, overload
 
-from ._errors import AttemptTimedOut
+from typing_extensions import Self, Unpack
+
+from ._handlers import Handler, Handlers
+from ._http import logger
 from ._intake import Intake
-from ._item import Item
+from ._job import ItemOptions
 from ._pool import Pool
 from ._process import PerProcess
-from ._queue import Queue
+from ._queue import BaseQueue
 from ._session import Session
 from ._shutdown import Shutdown
+from ._task import Task
 from ._wire import FOREVER, Duration, seconds
 
-Handler = Callable[[Item], Any]
 H = TypeVar("H", bound=Handler)
+P = ParamSpec("P")
+R = TypeVar("R")
 
 _MAX_CLAIMED = 10_000
 
@@ -26,7 +33,7 @@ class Worker:
 
     def __init__(
         self,
-        queue: Queue,
+        queue: BaseQueue,
         *,
         concurrency: int = 1,
         prefetch: int = 0,
@@ -34,15 +41,12 @@ class Worker:
         grace: Duration = 25,
         robot: str | None = None,
     ) -> None:
-        if concurrency < 1 or prefetch < 0 or concurrency + prefetch > _MAX_CLAIMED:
-            raise ValueError(f"concurrency must be 1 or more, prefetch 0 or more, and their sum at most {_MAX_CLAIMED}")
+        self._set_size(concurrency, prefetch)
         self._queue = queue
-        self._concurrency = concurrency
-        self._prefetch = prefetch
         self._lease = lease
         self._grace = seconds("grace", grace)
         self._robot = robot
-        self._handlers: dict[str | None, Handler] = {}
+        self._handlers = Handlers()
         self._shutdown = PerProcess(Shutdown)
 
     @overload
@@ -55,48 +59,106 @@ class Worker:
             return self.handler()(name)
 
         def register(function: H) -> H:
-            if name in self._handlers:
-                raise ValueError(f"there is already a handler for {name or 'all jobs'}; give each its own job name")
-            self._handlers[name] = function
+            self._handlers.add(name, function)
             return function
 
         return register
+
+    @overload
+    def task(self, function: Callable[P, R], /) -> Task[P, R]: ...
+    @overload
+    def task(self, /, **options: Unpack[ItemOptions]) -> Callable[[Callable[P, R]], Task[P, R]]: ...
+    def task(self, function: Any = None, /, **options: Unpack[ItemOptions]) -> Any:
+        """Register a function whose arguments are the payload. The job has its name, unless `name` is given."""
+
+        def register(function: Callable[P, R]) -> Task[P, R]:
+            task = Task(self._queue, function, options)
+            self._handlers.add(task.name, task._handler())
+            return task
+
+        if isinstance(function, str):
+            raise TypeError(f"write @worker.task(name={function!r})")
+        return register if function is None else register(function)
 
     def run(self, *, wait: Duration = FOREVER, wait_for_limits: bool = True) -> None:
         """Work until Ctrl+C, SIGTERM or `stop`, or until there has been nothing to do for `wait`.
 
         With `wait_for_limits`, go on while a limit holds ready items back. The queue's `remainder` says what is left.
         """
-        if not self._handlers:
-            raise ValueError("the worker has no handlers; decorate a function with @worker.handler")
-        wait = seconds("wait", wait)
-        names = None if None in self._handlers else sorted(filter(None, self._handlers))
+        limit = self._check_run(wait)
         with self._shutdown.get() as shutdown:
-            session = Session(self._queue._http, self._queue._path, self._robot, self._lease, names, self._concurrency)
+            self._work(shutdown, None, limit, wait_for_limits)
+
+    async def run_async(self, *, wait: Duration = FOREVER, wait_for_limits: bool = True) -> None:
+        """Like `run`, with async handlers on the running loop. Cancelling it begins a graceful shutdown."""
+        limit = self._check_run(wait)
+        with self._shutdown.get() as shutdown:
+            done = self._start(shutdown, limit, wait_for_limits)
             try:
-                intake = Intake(self._queue, session, wait, wait_for_limits)
-                Pool(session, shutdown, self._call, self._concurrency, self._prefetch).run(intake, self._grace)
+                await asyncio.shield(done)
             finally:
-                self._shutdown.set(Shutdown())
-                # A thread cannot be killed, so an item that is still running must not be offered to others yet.
-                session.close(release=False)
+                shutdown.requested = True
+                await asyncio.shield(done)
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[Self]:
+        """Work in the background of an `async with` block, such as a web application's lifespan.
+
+        Signals are left to the application. An error that ends the worker is logged, and raised when the block ends.
+        """
+
+        def report(done: asyncio.Future[None]) -> None:
+            if error := done.exception():
+                logger.error("the worker of %s has stopped", self._queue.name, exc_info=error)
+
+        limit, shutdown = self._check_run(FOREVER), self._shutdown.get()
+        done = self._start(shutdown, limit, True)
+        done.add_done_callback(report)
+        try:
+            yield self
+        finally:
+            shutdown.requested = True
+            await asyncio.shield(done)
 
     def stop(self) -> None:
         """Begin a graceful shutdown. Safe to call from any thread and from a signal handler."""
         self._shutdown.get().requested = True
 
-    def _call(self, item: Item) -> None:
-        output = (self._handlers.get(item.name) or self._handlers[None])(item)
-        if inspect.iscoroutine(output):
-            output = asyncio.run(_within_timeout(item, output) if item.timeout_at else output)
-        if output is not None:
-            item.output = output
+    def _set_size(self, concurrency: int, prefetch: int) -> None:
+        if concurrency < 1 or prefetch < 0 or concurrency + prefetch > _MAX_CLAIMED:
+            raise ValueError(f"concurrency must be 1 or more, prefetch 0 or more, and their sum at most {_MAX_CLAIMED}")
+        self._concurrency, self._prefetch = concurrency, prefetch
 
+    def _check_run(self, wait: Duration) -> float:
+        if not self._handlers:
+            raise ValueError("the worker has no handlers; decorate a function with @worker.handler or @worker.task")
+        return seconds("wait", wait)
 
-async def _within_timeout(item: Item, handler: Coroutine[Any, Any, Any]) -> Any:
-    """`asyncio.run` cancels the handler once this has raised."""
-    task = asyncio.create_task(handler)
-    await asyncio.wait([task], timeout=item._time_left())
-    if not task.done():
-        raise AttemptTimedOut(f"{item.id} has timed out")
-    return task.result()
+    def _start(self, shutdown: Shutdown, wait: float, wait_for_limits: bool) -> asyncio.Future[None]:
+        """Claims, heartbeats and settles stay on threads, so that a busy loop loses no lease."""
+        loop = asyncio.get_running_loop()
+        done: Future[None] = Future()
+
+        def work() -> None:
+            try:
+                self._work(shutdown, loop, wait, wait_for_limits)
+            except BaseException as error:
+                done.set_exception(error)
+            else:
+                done.set_result(None)
+
+        threading.Thread(target=work, name="acta-worker", daemon=True).start()
+        return asyncio.wrap_future(done)
+
+    def _work(
+        self, shutdown: Shutdown, loop: asyncio.AbstractEventLoop | None, wait: float, wait_for_limits: bool
+    ) -> None:
+        queue = self._queue
+        session = Session(queue._http, queue._path, self._robot, self._lease, self._handlers.names, self._concurrency)
+        try:
+            pool = Pool(session, shutdown, self._handlers, loop, self._concurrency, self._prefetch)
+            pool.run(Intake(queue, session, wait, wait_for_limits), self._grace)
+        finally:
+            self._shutdown.set(Shutdown())
+            # A thread cannot be killed, so an item that is still running must not be offered to others yet.
+            session.close(release=False)

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, Literal
 
 from ._job import Failure, parse_failure
-from ._wire import fields
 
 LinkStatus = Literal["unfinished", "succeeded", "failed", "cancelled", "missing"]
-
-_PAGE_SIZE = 200
 
 
 @dataclass(frozen=True)
@@ -123,14 +119,3 @@ class Retried:
     @classmethod
     def _parse(cls, raw: dict[str, Any]) -> Retried:
         return cls(raw["changed"], raw["refused"], {refusal["id"]: refusal["detail"] for refusal in raw["refusals"]})
-
-
-def read_results(get_page: Callable[[dict[str, Any]], Any], **selection: Any) -> Iterator[JobResult]:
-    """Request each page when the previous one is used up."""
-    params = fields({**selection, "limit": _PAGE_SIZE})
-    while True:
-        page = get_page(params)
-        yield from map(JobResult._parse, page["items"])
-        if not page["next"]:
-            return
-        params["cursor"] = page["next"]

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any, NoReturn
 
+from robocorp import log
 from robocorp.tasks import Status, get_current_task, task_cache
 from robocorp.workitems import BaseAdapter, EmptyQueue, State
 
@@ -18,12 +19,13 @@ from ._errors import ActaError
 from ._intake import Intake
 from ._item import Item
 from ._job import NewItem
+from ._json import snapshot
 from ._outcome import traceback_details
 from ._process import Owner, PerProcess
 from ._queue import Queue
 from ._remainder import Remainder
 from ._session import Session
-from ._wire import seconds, snapshot
+from ._wire import seconds
 
 __all__ = ["ActaAdapter", "remainder"]
 
@@ -44,6 +46,9 @@ class ActaAdapter(BaseAdapter):
     """
 
     def __init__(self) -> None:
+        # The task runner logs arguments and variables.
+        if os.environ.get("ACTA_TOKEN"):
+            log.hide_from_output(os.environ["ACTA_TOKEN"].strip())
         source, target = os.environ.get("ACTA_INPUT_QUEUE"), os.environ.get("ACTA_OUTPUT_QUEUE")
         if not source and not target:
             raise ActaError("set ACTA_INPUT_QUEUE, ACTA_OUTPUT_QUEUE or both to a queue, such as transactions/invoices")

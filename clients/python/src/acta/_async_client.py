@@ -1,0 +1,130 @@
+"""The client for asyncio programs."""
+
+from collections.abc import AsyncIterator, Iterable
+from datetime import datetime
+from typing import Any
+
+from typing_extensions import Self, Unpack
+
+from . import _databases, _operations, _schedule
+from ._client import BaseClient
+from ._job import Added, ItemOptions, Job, NewItem
+from ._queue import BaseQueue
+from ._schedule import Schedule, ScheduleOptions
+from ._staging import Staged
+from ._wire import FOREVER, Duration
+from ._workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
+
+
+class AsyncQueue(BaseQueue):
+    """`Queue` with coroutines, from `AsyncClient.queue`. A `Worker` processes its items."""
+
+    async def enqueue(self, payload: Any = None, **options: Unpack[ItemOptions]) -> Added:
+        """Add one item."""
+        return (await self.enqueue_many([{"payload": payload, **options}]))[0]
+
+    async def enqueue_many(self, items: Iterable[NewItem], *, idempotency_key: str | None = None) -> list[Added]:
+        """Add all items or none. Pass an `idempotency_key` to make repeating the whole call safe too."""
+        return await self._http.run_async(_operations.enqueue_many(self._path, items, idempotency_key))
+
+    async def enqueue_in(self, connection: Any, payload: Any = None, **options: Unpack[ItemOptions]) -> Staged:
+        """Add one item in the transaction of an async connection or session: psycopg, asyncpg or SQLAlchemy."""
+        return (await self.enqueue_many_in(connection, [{"payload": payload, **options}]))[0]
+
+    async def enqueue_many_in(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
+        """Add several items in that transaction, with one statement."""
+        return await _databases.stage_async(connection, self._staging, self.name, items)
+
+    def find(
+        self,
+        *,
+        status: str | None = None,
+        key: str | None = None,
+        lane: str | None = None,
+        name: str | None = None,
+        since: datetime | Duration | None = None,
+        until: datetime | Duration | None = None,
+    ) -> AsyncIterator[Job]:
+        """List matching jobs, newest first, without claiming them. Durations count back from now."""
+        return self._http.iterate_async(
+            _operations.find(self._path, status=status, key=key, lane=lane, name=name, since=since, until=until)
+        )
+
+    async def schedule(
+        self, name: str, expression: str, item: NewItem | None = None, **options: Unpack[ScheduleOptions]
+    ) -> Schedule:
+        """Have the server enqueue `item` on a timetable, until `unschedule`. The job is named `name` by default."""
+        return await self._http.run_async(_schedule.store(self._path, name, expression, item, options))
+
+    async def unschedule(self, name: str) -> None:
+        """Remove that schedule, if it exists."""
+        await self._http.run_async(_schedule.remove(self._path, name))
+
+
+class AsyncClient(BaseClient):
+    """`Client` with coroutines. It may be created before an event loop runs, and be used from several."""
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    async def aclose(self) -> None:
+        """Close the running loop's connections. Another call opens new ones."""
+        await self._http.connections.close_async()
+
+    def queue(self, name: str) -> AsyncQueue:
+        """Refer to `jobs/NAME` (or `queues/NAME`), `transactions/NAME` or `plain/NAME`.
+
+        A bare name is a transaction queue.
+        """
+        return AsyncQueue(self._http, name, self._staging)
+
+    async def job(self, job_id: str) -> Job:
+        """Read a job."""
+        return await self._http.run_async(_operations.job(job_id))
+
+    async def result(self, job_id: str, timeout: Duration = FOREVER) -> Any:
+        """Wait for a job and return its output. Raises JobFailed, or TimeoutError even if the server is silent."""
+        return await self._http.run_async(_operations.result(job_id, timeout))
+
+    async def logs(self, job_id: str) -> str:
+        """Read a job's whole log."""
+        return await self._http.run_async(_operations.logs(job_id))
+
+    async def cancel(self, job_id: str, *, force: bool = False, reason: str | None = None) -> None:
+        """Cancel a job. A running one is asked to stop, or with `force` is taken from its robot."""
+        await self._http.run_async(_operations.cancel(job_id, force, reason))
+
+    async def restart(self, job_id: str, *, keep_steps: bool = False, reason: str | None = None) -> None:
+        """Run a failed or cancelled job again. With `keep_steps`, it resumes at the step that failed."""
+        await self._http.run_async(_operations.restart(job_id, keep_steps, reason))
+
+    async def signal(self, job_id: str, name: str, payload: Any = None, *, idempotency_key: str | None = None) -> None:
+        """Send a signal for `Item.wait_signal`. A job gets one for each `idempotency_key`, so those are retried."""
+        await self._http.run_async(_operations.signal(job_id, name, payload, idempotency_key))
+
+    def children(self, job_id: str, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
+        """List the children that a job awaits, in the order in which it spawned them."""
+        return self._http.iterate_async(_operations.related(job_id, "children", status))
+
+    async def child_counts(self, job_id: str) -> ChildCounts:
+        """Count those children by status."""
+        return await self._http.run_async(_operations.child_counts(job_id))
+
+    def dependencies(self, job_id: str, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
+        """List the jobs that a job runs after, in the order of its `after`."""
+        return self._http.iterate_async(_operations.related(job_id, "dependencies", status))
+
+    async def graph(self, job_id: str) -> Graph:
+        """Read the workflow around a job."""
+        return await self._http.run_async(_operations.graph(job_id))
+
+    async def retry(self, job_id: str, *, reason: str | None = None) -> Retried:
+        """Restart the failed jobs of a job's workflow, and those that they cancelled. They keep their steps."""
+        return await self._http.run_async(_operations.retry(job_id, reason))
+
+    async def schedules(self) -> list[Schedule]:
+        """List the schedules of the queues that the token may read."""
+        return await self._http.run_async(_schedule.read_all())

@@ -1,0 +1,116 @@
+"""Retries, deadlines and errors of one HTTP request."""
+
+import logging
+import random
+import time
+from collections.abc import Callable
+from typing import Any
+
+import httpx
+
+from ._endpoint import Endpoint
+from ._errors import ActaError, ApiError, CallTimedOut, LeaseLost, Unavailable
+from ._json import encode
+from ._request import MAX_PATIENCE, Request
+from ._wire import FOREVER
+
+logger = logging.getLogger("acta")
+
+_TRANSIENT = {408, 429, 502, 503, 504}
+_CONNECT_TIMEOUT = 5.0
+_MAX_PAUSE = 2.0
+# A large body gets the time that it takes at this rate.
+_BYTES_PER_SECOND = 100_000
+
+
+class Attempts:
+    """Decides how long each attempt at a request may take, and whether another follows."""
+
+    def __init__(self, endpoint: Endpoint, request: Request, retry_while: Callable[[], bool]) -> None:
+        self._endpoint = endpoint
+        self._request = request
+        self._content = None if request.body is None else encode(request.body)
+        self._retry_while = retry_while
+        self._patience = request.patience
+        self._deadline = FOREVER
+        self._pause = 0.05
+        self._has_failed = False
+
+    @classmethod
+    def of_call(cls, endpoint: Endpoint, request: Request, retry_for: float, timeout: float | None) -> "Attempts":
+        """For an application's call, which ends by a deadline."""
+        start = time.monotonic()
+        retry_until = start + retry_for if request.deadline is None else request.deadline
+        self = cls(endpoint, request, lambda: request.is_repeatable and time.monotonic() < retry_until)
+        self._patience = min(self._patience + len(self._content or b"") / _BYTES_PER_SECOND, MAX_PATIENCE)
+        if request.deadline is not None:
+            self._deadline = request.deadline
+        else:
+            self._deadline = start + (max(retry_for, self._patience) if timeout is None else timeout)
+        if not request.is_repeatable:
+            self._patience = MAX_PATIENCE
+        return self
+
+    def next(self) -> dict[str, Any]:
+        """The arguments of the next attempt."""
+        request = self._request
+        connect = max(min(_CONNECT_TIMEOUT, self._deadline - time.monotonic()), 0.001)
+        return {
+            "method": request.method,
+            "url": self._endpoint.url + request.path,
+            "deadline": self._deadline,
+            "content": self._content,
+            "params": request.params,
+            "headers": request.headers,
+            "timeout": httpx.Timeout(self._patience, connect=connect),
+        }
+
+    def judge(self, outcome: httpx.Response | httpx.TransportError) -> httpx.Response | float:
+        """Return a successful response, or the seconds to wait before the next attempt."""
+        if isinstance(outcome, httpx.Response) and _is_success(outcome):
+            return outcome
+        error = _error_of(outcome, self._endpoint.host)
+        if not isinstance(error, Unavailable):
+            raise error
+        left = self._deadline - time.monotonic()
+        # A timer may end slightly early.
+        if left < 0.005:
+            raise CallTimedOut(f"the call timed out: {error}")
+        if not self._retry_while():
+            raise error
+        if not self._has_failed:
+            self._has_failed = True
+            logger.warning("%s; retrying", error)
+        if isinstance(outcome, httpx.ReadTimeout) and self._deadline != FOREVER:
+            self._patience = min(self._patience * 2, MAX_PATIENCE)
+        pause = error._retry_after + random.uniform(self._pause / 2, self._pause)
+        self._pause = min(self._pause * 2, _MAX_PAUSE)
+        if pause >= left and self._request.deadline is None:
+            raise CallTimedOut(f"the call timed out: {error}")
+        return min(pause, left)
+
+
+def _is_success(response: httpx.Response) -> bool:
+    is_json = response.headers.get("content-type", "").startswith("application/json")
+    return response.status_code == 204 or (response.is_success and is_json)
+
+
+def _error_of(outcome: httpx.Response | httpx.TransportError, host: str) -> Exception:
+    if isinstance(outcome, httpx.LocalProtocolError):
+        return ValueError(f"invalid request: {outcome}")
+    if isinstance(outcome, httpx.TransportError):
+        if "CERTIFICATE_VERIFY_FAILED" in str(outcome):
+            return ActaError(f"{host} is not trusted ({outcome}); set SSL_CERT_FILE to its CA")
+        return Unavailable(f"no response from `orchestrator serve` at {host}: {outcome!r}")
+    status = outcome.status_code
+    problem = outcome.json() if outcome.headers.get("content-type", "").startswith("application/problem+json") else {}
+    detail = problem.get("detail", f"HTTP {status} from {host} is not an Acta response; check the URL")
+    if status in _TRANSIENT:
+        unavailable = Unavailable(detail)
+        if (retry_after := outcome.headers.get("retry-after", "")).isdecimal():
+            # Capped, because a robot notices a shutdown only between attempts.
+            unavailable._retry_after = min(float(retry_after), _MAX_PAUSE)
+        return unavailable
+    if problem.get("code") == "lease-lost":
+        return LeaseLost(detail)
+    return ApiError(detail, status, problem.get("code", "unexpected"), problem.get("field"))

@@ -1,0 +1,138 @@
+"""The `acta-worker` command."""
+
+import argparse
+import importlib
+import logging
+import os
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Callable
+from functools import partial
+
+from ._errors import ApiError, Unavailable
+from ._http import logger
+from ._shutdown import Shutdown
+from ._supervisor import FAILED, MISCONFIGURED, supervise
+from ._version import __version__
+from ._wire import FOREVER
+from ._worker import Worker
+
+_TICK = 0.05
+_INTERRUPTED = 130
+
+
+def main() -> int:
+    arguments = _parser().parse_args()
+    try:
+        if arguments.processes == 1:
+            return _work(arguments, lambda: False)
+        _configure_logging(arguments.log_level)
+        return supervise(partial(_work, arguments), arguments.processes, arguments.until_idle)
+    except KeyboardInterrupt:
+        return _INTERRUPTED
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(
+        prog="acta-worker",
+        description="Run workers until Ctrl+C or SIGTERM. ACTA_URL and ACTA_TOKEN name the server.",
+        epilog="Exit status: 0 after a shutdown, 1 after an error, 2 if the workers cannot be loaded or are refused.",
+    )
+    parser.add_argument(
+        "workers",
+        nargs="+",
+        metavar="MODULE[:NAME]",
+        help="an acta.Worker, or a function that returns one; NAME is `worker` by default",
+    )
+    parser.add_argument(
+        "-p", "--processes", type=_positive, default=1, metavar="N", help="run N processes, and replace one that dies"
+    )
+    parser.add_argument(
+        "-c", "--concurrency", type=_positive, metavar="N", help="jobs at once for each worker in each process"
+    )
+    parser.add_argument("--until-idle", action="store_true", help="exit when there is nothing to claim")
+    parser.add_argument("--log-level", default="info", choices=["debug", "info", "warning", "error"])
+    parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
+    return parser
+
+
+def _positive(text: str) -> int:
+    if not text.isdecimal() or int(text) < 1:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number of at least 1")
+    return int(text)
+
+
+def _configure_logging(level: str) -> None:
+    """The application's own configuration wins."""
+    logging.basicConfig(level=level.upper(), format="%(asctime)s %(levelname)s [%(process)d] %(name)s: %(message)s")
+    logger.setLevel(logger.level or level.upper())
+    for name in ("httpx", "httpcore"):  # They would log each poll.
+        logging.getLogger(name).setLevel(logging.getLogger(name).level or logging.WARNING)
+
+
+class _NotAWorker(Exception):
+    pass
+
+
+def _load(target: str) -> Worker:
+    module_name, _, name = target.partition(":")
+    name = name or "worker"
+    if module_name.endswith(".py") or not all(part.isidentifier() for part in module_name.split(".")):
+        raise _NotAWorker(f"{module_name!r} is not a module's name; write it as in shop.tasks:worker")
+    try:
+        module = importlib.import_module(module_name)
+    except ModuleNotFoundError as error:
+        if not f"{module_name}.".startswith(f"{error.name}."):
+            raise
+        raise _NotAWorker(f"there is no module {module_name} in {os.getcwd()} or on Python's path") from None
+    found = getattr(module, name, None)
+    found = found() if callable(found) else found
+    if not isinstance(found, Worker):
+        raise _NotAWorker(f"{module_name} has no acta.Worker named {name}; name yours as in {module_name}:NAME")
+    return found
+
+
+def _work(arguments: argparse.Namespace, is_dismissed: Callable[[], bool]) -> int:
+    """Run the workers in this process, and return its exit status."""
+    sys.path.insert(0, os.getcwd())
+    try:
+        if "DJANGO_SETTINGS_MODULE" in os.environ:
+            importlib.import_module("django").setup()
+        workers = list(dict.fromkeys(map(_load, arguments.workers)))
+        for worker in workers:
+            worker._set_size(arguments.concurrency or worker._concurrency, worker._prefetch)
+            worker._check_run(0)
+    except _NotAWorker as error:
+        print(f"acta-worker: error: {error}", file=sys.stderr)
+        return MISCONFIGURED
+    except Exception:
+        traceback.print_exc()
+        return MISCONFIGURED
+    _configure_logging(arguments.log_level)
+    statuses = []
+
+    def run(worker: Worker) -> None:
+        names = ", ".join(worker._handlers.names or ["all jobs"])
+        logger.info("working on %s with concurrency %d: %s", worker._queue.name, worker._concurrency, names)
+        try:
+            worker.run(wait=0 if arguments.until_idle else FOREVER)
+        except BaseException as error:
+            trace = None if isinstance(error, ApiError | Unavailable) else error
+            logger.error("the worker of %s has stopped: %s", worker._queue.name, error, exc_info=trace)
+            statuses.append(MISCONFIGURED if isinstance(error, ApiError) and error.status < 500 else FAILED)
+
+    threads = [threading.Thread(target=run, args=[worker], name="acta-worker", daemon=True) for worker in workers]
+    with Shutdown() as shutdown:
+        for thread in threads:
+            thread.start()
+        is_stopping = False
+        while any(thread.is_alive() for thread in threads):
+            if not is_stopping and (shutdown.requested or statuses or is_dismissed()):
+                is_stopping = True
+                logger.info("shutting down; running jobs get their grace period")
+                for worker in workers:
+                    worker.stop()
+            time.sleep(_TICK)
+    return max(statuses, default=0)

@@ -1,0 +1,120 @@
+"""Runs statements on an application's own connection. No driver is imported that the application has not."""
+
+import inspect
+import itertools
+import re
+import sys
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import closing
+from typing import Any, cast
+
+from ._job import NewItem
+from ._staging import Dialect, Staged, Staging, Statement
+
+_DIALECTS: dict[str, Dialect] = {
+    "postgresql": "postgresql",
+    "psycopg": "postgresql",
+    "psycopg2": "postgresql",
+    "asyncpg": "postgresql",
+    "mysql": "mysql",
+    "mariadb": "mysql",
+    "pymysql": "mysql",
+    "MySQLdb": "mysql",
+    "sqlite": "sqlite",
+    "sqlite3": "sqlite",
+}
+
+
+def stage(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem]) -> list[Staged]:
+    driver = _Driver(connection)
+    if driver.is_async:
+        raise TypeError(f"{type(connection).__name__} is async; use AsyncClient, or a task's enqueue_in_async")
+    statements, reply = staging.statements(driver.dialect, queue, items), None
+    while True:
+        try:
+            statement = statements.send(reply)
+        except StopIteration as end:
+            return cast(list[Staged], end.value)
+        try:
+            reply = driver.execute(statement)
+        except Exception as error:
+            if staging.is_missing_table(error):
+                raise staging.missing_table(driver.dialect) from error
+            raise
+
+
+async def stage_async(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem]) -> list[Staged]:
+    driver = _Driver(connection)
+    if not driver.is_async:
+        raise TypeError(f"{type(connection).__name__} would block the event loop; use Client, or a task's enqueue_in")
+    statements, reply = staging.statements(driver.dialect, queue, items), None
+    while True:
+        try:
+            statement = statements.send(reply)
+        except StopIteration as end:
+            return cast(list[Staged], end.value)
+        try:
+            reply = await driver.execute_async(statement)
+        except Exception as error:
+            if staging.is_missing_table(error):
+                raise staging.missing_table(driver.dialect) from error
+            raise
+
+
+class _Driver:
+    def __init__(self, connection: Any) -> None:
+        packages = [kind.__module__.partition(".")[0] for kind in type(connection).__mro__]
+        self._package = next((name for name in packages if name in ("sqlalchemy", "django", *_DIALECTS)), None)
+        if self._package in _DIALECTS and not hasattr(connection, "cursor"):
+            connection = getattr(connection, "connection", None)  # It is a cursor, or else a pool.
+        if not hasattr(connection, "execute" if self._package == "sqlalchemy" else "cursor") or not self._package:
+            raise TypeError(
+                "pass the connection or session that has your transaction, not an engine or a pool; "
+                "psycopg, asyncpg, SQLAlchemy, Django, sqlite3, PyMySQL and mysqlclient are supported"
+            )
+        self._connection = connection
+        # A connection from asyncpg's pool wraps its methods in plain functions.
+        self.is_async = self._package == "asyncpg" or inspect.iscoroutinefunction(getattr(connection, "execute", None))
+        if self._package == "sqlalchemy":
+            database = (connection if hasattr(connection, "dialect") else connection.get_bind()).dialect.name
+        else:
+            database = connection.vendor if self._package == "django" else self._package
+        if database not in _DIALECTS:
+            raise TypeError(f"{database} can hold no outbox; use PostgreSQL, MySQL, MariaDB or SQLite")
+        self.dialect = _DIALECTS[database]
+
+    def execute(self, statement: Statement) -> Any:
+        if self._package == "sqlalchemy":
+            result = self._connection.execute(*_for_sqlalchemy(statement))
+            return result.scalar() if statement.returns else None
+        sql = statement.sql if self._package == "sqlite3" else statement.sql.replace("?", "%s")
+        with closing(self._connection.cursor()) as cursor:
+            cursor.execute(sql, statement.parameters)
+            return _only_value(cursor.fetchone()) if statement.returns else None
+
+    async def execute_async(self, statement: Statement) -> Any:
+        if self._package == "sqlalchemy":
+            result = await self._connection.execute(*_for_sqlalchemy(statement))
+            return result.scalar() if statement.returns else None
+        if self._package == "asyncpg":
+            return await self._connection.fetchval(_numbered(statement, "${}".format), *statement.parameters)
+        async with self._connection.cursor() as cursor:
+            await cursor.execute(statement.sql.replace("?", "%s"), statement.parameters)
+            return _only_value(await cursor.fetchone()) if statement.returns else None
+
+
+def _numbered(statement: Statement, placeholder: Callable[[int], str]) -> str:
+    numbers = itertools.count(1)
+    return re.sub(r"\?", lambda _: placeholder(next(numbers)), statement.sql)
+
+
+def _for_sqlalchemy(statement: Statement) -> tuple[Any, dict[str, str | None]]:
+    clause = sys.modules["sqlalchemy"].text(_numbered(statement, ":p{}".format))
+    return clause, {f"p{number}": value for number, value in enumerate(statement.parameters, 1)}
+
+
+def _only_value(row: Any) -> Any:
+    """The application chooses how its connection returns rows."""
+    if isinstance(row, str):
+        return row
+    return next(iter(row.values() if isinstance(row, Mapping) else row))

@@ -1,0 +1,68 @@
+"""JSON for payloads, outputs and requests."""
+
+import dataclasses
+import json
+from datetime import date, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from pathlib import PurePath
+from typing import Any
+from uuid import UUID
+
+UNENCODABLE = (TypeError, ValueError, RecursionError)
+"""What `encode` raises for a value that has no JSON form."""
+
+
+def is_model(value: object) -> bool:
+    """Recognises a pydantic model, or its class, without importing pydantic."""
+    return hasattr(value, "__pydantic_validator__") and hasattr(value, "model_dump")
+
+
+def _simplify(value: Any) -> Any:
+    if isinstance(value, date | time):
+        return value.isoformat()
+    if isinstance(value, timedelta):
+        return value.total_seconds()
+    if isinstance(value, Decimal | UUID | PurePath):
+        return str(value)
+    if isinstance(value, Enum):
+        return value.value
+    if isinstance(value, set | frozenset):
+        # In a fixed order, so that a repeated request has the same body in every process.
+        return sorted(value, key=encode)
+    if not isinstance(value, type):
+        if is_model(value):
+            return value.model_dump(mode="json", by_alias=True)
+        if dataclasses.is_dataclass(value):
+            return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    raise TypeError(f"a value of type {type(value).__name__} has no JSON form; convert it first")
+
+
+def is_plain(value: object) -> bool:
+    return value is None or isinstance(value, str | int | float)
+
+
+def _with_plain_keys(value: Any) -> Any:
+    if is_plain(value):
+        return value
+    if isinstance(value, dict):
+        return {key if is_plain(key) else _simplify(key): _with_plain_keys(inner) for key, inner in value.items()}
+    if isinstance(value, list | tuple):
+        return [_with_plain_keys(inner) for inner in value]
+    return _with_plain_keys(_simplify(value))
+
+
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_simplify)
+
+
+def encode(value: Any) -> bytes:
+    try:
+        text = _ENCODER.encode(value)
+    except TypeError:  # The encoder does not apply `default` to keys.
+        text = None
+    return (text or _ENCODER.encode(_with_plain_keys(value))).encode(errors="backslashreplace")
+
+
+def snapshot(value: Any) -> Any:
+    """Copy a value as it will be read back."""
+    return None if value is None else json.loads(encode(value))

@@ -1,0 +1,109 @@
+"""What applications ask of the server. `Client` and `AsyncClient` only run these."""
+
+import time
+import uuid
+from collections.abc import Iterable
+from typing import Any
+
+from ._batch import encode_items
+from ._errors import JobFailed
+from ._job import Added, Job, NewItem
+from ._request import MAX_PATIENCE, PATIENCE, Listing, Operation, Pause, Request
+from ._tracing import trace_headers
+from ._wire import Duration, job_path, seconds, segment
+from ._workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
+
+# However short its timeout, `result` gets this long to find a job finished.
+_MIN_READ = 1.0
+# Its last read starts this long before the end.
+_LAST_READ = 0.05
+_ITEMS_PER_SECOND = 1_000
+
+
+def enqueue_many(path: str, items: Iterable[NewItem], idempotency_key: str | None) -> Operation[list[Added]]:
+    batch = encode_items(items)
+    if not batch:
+        return []
+    headers = {"Idempotency-Key": segment("key", idempotency_key or uuid.uuid4().hex), **trace_headers()}
+    patience = PATIENCE + len(batch) / _ITEMS_PER_SECOND
+    reply = yield Request("POST", f"{path}/items", {"items": batch}, headers=headers, patience=patience)
+    return [
+        Added(added["id"], added["created"], added.get("payloadDiffers", False), added.get("replaced", False))
+        for added in reply["items"]
+    ]
+
+
+def find(path: str, **selection: Any) -> Listing[Job]:
+    # No job has an empty key, lane, name or status, but the server takes an empty parameter for an absent one.
+    is_empty = any(isinstance(value, str) and not value for value in selection.values())
+    return Listing(None if is_empty else f"{path}/items", Job, selection)
+
+
+def job(job_id: str) -> Operation[Job]:
+    return Job((yield Request("GET", job_path(job_id))))
+
+
+def result(job_id: str, timeout: Duration) -> Operation[Any]:
+    start, limit = time.monotonic(), seconds("timeout", timeout)
+    request = Request("GET", job_path(job_id), deadline=start + max(limit, _MIN_READ))
+    if limit == 0:
+        request.deadline, request.is_repeatable = None, False
+    pause = 0.01
+    while True:
+        found = Job((yield request))
+        if found.state == "succeeded":
+            return found.output
+        if found.state in ("failed", "cancelled"):
+            raise JobFailed(found)
+        left = start + limit - time.monotonic()
+        if left <= _LAST_READ:
+            yield Pause(max(left, 0))
+            raise TimeoutError(f"{job_id} is still {found.status}")
+        yield Pause(min(pause, left - _LAST_READ))
+        pause = min(pause * 1.5, 1.0)
+
+
+def logs(job_id: str) -> Operation[str]:
+    parts, offset = [], 0
+    while (page := (yield Request("GET", f"{job_path(job_id)}/logs", params={"offset": offset})))["text"]:
+        parts.append(page["text"])
+        offset = page["next"]
+    return "".join(parts)
+
+
+def cancel(job_id: str, force: bool, reason: str | None) -> Operation[None]:
+    yield _action(job_id, "cancel", force=force, reason=reason)
+
+
+def restart(job_id: str, keep_steps: bool, reason: str | None) -> Operation[None]:
+    yield _action(job_id, "restart", reason=reason, **({"keepSteps": True} if keep_steps else {}))
+
+
+def signal(job_id: str, name: str, payload: Any, idempotency_key: str | None) -> Operation[None]:
+    request = _action(job_id, "signal", name=name, payload=payload)
+    if idempotency_key is not None:
+        request.headers, request.is_repeatable = {"Idempotency-Key": segment("key", idempotency_key)}, True
+    yield request
+
+
+def related(job_id: str, route: str, status: LinkStatus | None) -> Listing[JobResult]:
+    return Listing(f"{job_path(job_id)}/{route}", JobResult._parse, {"status": status})
+
+
+def child_counts(job_id: str) -> Operation[ChildCounts]:
+    return ChildCounts._parse((yield Request("GET", f"{job_path(job_id)}/children/counts")))
+
+
+def graph(job_id: str) -> Operation[Graph]:
+    return Graph._parse((yield Request("GET", f"{job_path(job_id)}/graph")))
+
+
+def retry(job_id: str, reason: str | None) -> Operation[Retried]:
+    request = _action(job_id, "retry", reason=reason)
+    request.patience = MAX_PATIENCE
+    return Retried._parse((yield request))
+
+
+def _action(job_id: str, action: str, **body: Any) -> Request:
+    # Without an idempotency key, a retry could apply the action twice.
+    return Request("POST", f"{job_path(job_id)}/{action}", body, is_repeatable=False)

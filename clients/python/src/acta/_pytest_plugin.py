@@ -1,0 +1,25 @@
+"""Fixtures, which pytest finds once the package is installed."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from ._client import Client
+from .testing import Server
+
+
+@pytest.fixture
+def acta_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
+    """A real server with an empty ledger. ACTA_URL names it, and every client without a URL of its own uses it."""
+    with Server() as server:
+        monkeypatch.setenv("ACTA_URL", server.url)
+        monkeypatch.delenv("ACTA_TOKEN", raising=False)
+        server._attach_unconfigured_clients()
+        yield server
+
+
+@pytest.fixture
+def acta_client(acta_server: Server) -> Iterator[Client]:
+    """A client of `acta_server`."""
+    with Client(acta_server.url) as client:
+        yield client

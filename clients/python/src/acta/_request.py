@@ -1,0 +1,57 @@
+"""An operation is a generator of the requests that it needs, so that blocking and async callers can share it."""
+
+from collections.abc import Callable, Generator
+from dataclasses import dataclass, field
+from typing import Any, Generic, TypeVar
+
+from ._wire import fields
+
+T = TypeVar("T")
+
+PATIENCE = 10.0
+# Longer than the server's own limit, so that a large write is not sent again while it is running.
+MAX_PATIENCE = 130.0
+
+_PAGE_SIZE = 200
+
+
+@dataclass
+class Request:
+    method: str
+    path: str
+    body: Any = None
+    params: dict[str, Any] | None = None
+    headers: dict[str, str] | None = None
+    # How long the server may be silent before the request counts as lost.
+    patience: float = PATIENCE
+    is_repeatable: bool = True
+    # Replaces the client's `retry_for` and `timeout`.
+    deadline: float | None = None
+
+
+@dataclass
+class Pause:
+    seconds: float
+
+
+Operation = Generator[Request | Pause, Any, T]
+"""Each request is answered with the response's JSON."""
+
+
+@dataclass
+class Listing(Generic[T]):
+    """A list that is read a page at a time. Without a path it is empty."""
+
+    path: str | None
+    parse: Callable[[dict[str, Any]], T]
+    selection: dict[str, Any] = field(default_factory=dict)
+
+    def first(self) -> Request | None:
+        if self.path is None:
+            return None
+        return Request("GET", self.path, params=fields({**self.selection, "limit": _PAGE_SIZE}))
+
+    def after(self, request: Request, page: dict[str, Any]) -> Request | None:
+        if not page["next"]:
+            return None
+        return Request("GET", request.path, params={**(request.params or {}), "cursor": page["next"]})

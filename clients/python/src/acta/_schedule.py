@@ -1,0 +1,60 @@
+"""Schedules that the ledger stores, and that the server fires."""
+
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Literal, TypedDict
+
+from ._batch import encode_items
+from ._job import NewItem
+from ._request import Operation, Request
+from ._wire import parse_time, segment
+
+_ITEM_OPTIONS = ("name", "payload", "lane", "priority", "max_attempts", "retryable", "backoff", "lease", "timeout")
+
+
+class ScheduleOptions(TypedDict, total=False):
+    """`timezone` is an IANA name. `missed` applies after an outage, `overlap` while the last job is unfinished."""
+
+    timezone: str
+    missed: Literal["skip", "once"]
+    overlap: Literal["allow", "skip", "queue"]
+
+
+@dataclass(frozen=True)
+class Schedule:
+    """A schedule at the time it was read. `next` has its next three ticks, and none while it is paused."""
+
+    name: str
+    expression: str
+    timezone: str
+    job: str | None
+    paused: bool
+    next: list[datetime]
+    last_job: str | None
+
+    @classmethod
+    def _parse(cls, raw: dict[str, Any]) -> "Schedule":
+        ticks = [parse_time(tick) for tick in raw["next"]]
+        return cls(
+            raw["name"], raw["schedule"], raw["timezone"], raw.get("job"), raw["paused"], ticks, raw.get("lastJob")
+        )
+
+
+def store(path: str, name: str, expression: str, item: NewItem | None, options: ScheduleOptions) -> Operation[Schedule]:
+    (job,) = encode_items([item or {}])
+    if others := {option for option, value in (item or {}).items() if value is not None}.difference(_ITEM_OPTIONS):
+        raise TypeError(f"a scheduled item cannot have {min(others)!r}; its options are {', '.join(_ITEM_OPTIONS)}")
+    body = {"schedule": expression, "job": job.pop("name", None), **job, **options}
+    return Schedule._parse((yield Request("PUT", _path(path, name), body)))
+
+
+def remove(path: str, name: str) -> Operation[None]:
+    yield Request("DELETE", _path(path, name))
+
+
+def read_all() -> Operation[list[Schedule]]:
+    return [Schedule._parse(raw) for raw in (yield Request("GET", "/schedules"))["items"]]
+
+
+def _path(queue_path: str, name: str) -> str:
+    return f"{queue_path}/schedules/{segment('schedule name', name)}"

@@ -1,0 +1,131 @@
+"""The saved form of a step's result, which keeps the types that JSON lacks.
+
+Such a value becomes `{"acta.type": KIND, "value": ...}`. Plain JSON stays as it is, so other languages can read it.
+"""
+
+import base64
+import dataclasses
+from collections.abc import Callable
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from pathlib import Path
+from typing import Any
+from uuid import UUID
+
+from ._errors import ActaError
+from ._json import encode, is_model, is_plain
+
+_TAG = "acta.type"
+_MICROSECOND = timedelta(microseconds=1)
+
+# A datetime is also a date, so it comes first.
+_KINDS: dict[str, tuple[type, Callable[[Any], Any], Callable[[Any], Any]]] = {
+    "datetime": (datetime, datetime.isoformat, datetime.fromisoformat),
+    "date": (date, date.isoformat, date.fromisoformat),
+    "time": (time, time.isoformat, time.fromisoformat),
+    "timedelta": (timedelta, lambda value: value // _MICROSECOND, lambda saved: saved * _MICROSECOND),
+    "decimal": (Decimal, str, Decimal),
+    "uuid": (UUID, str, UUID),
+    "path": (Path, str, Path),
+    "bytes": (bytes, lambda value: base64.b64encode(value).decode(), base64.b64decode),
+    "set": (set, lambda value: [freeze(inner) for inner in value], lambda saved: set(map(_thaw_key, saved))),
+    "frozenset": (
+        frozenset,
+        lambda value: [freeze(inner) for inner in value],
+        lambda saved: frozenset(map(_thaw_key, saved)),
+    ),
+    "dict": (
+        dict,
+        lambda value: [[freeze(key), freeze(inner)] for key, inner in value.items()],
+        lambda saved: {_thaw_key(key): thaw(inner) for key, inner in saved},
+    ),
+}
+
+# The class that was saved last under each name. A reloaded module or a function can define several with one name.
+_classes: dict[str, type] = {}
+
+
+def freeze(value: Any) -> Any:
+    if isinstance(value, Enum):
+        return _freeze_instance(value, freeze(value.value))
+    if is_plain(value):
+        return value
+    if isinstance(value, list | tuple):
+        return [freeze(inner) for inner in value]
+    if isinstance(value, dict) and _TAG not in value and all(map(is_plain, value)):
+        return {key: freeze(inner) for key, inner in value.items()}
+    for kind, (of, save, _) in _KINDS.items():
+        if isinstance(value, of):
+            return {_TAG: kind, "value": save(value)}
+    if not isinstance(value, type):
+        if is_model(value):
+            return _freeze_instance(value, value.model_dump(mode="json", by_alias=True, round_trip=True))
+        if dataclasses.is_dataclass(value):
+            fields = {field.name: freeze(getattr(value, field.name)) for field in dataclasses.fields(value)}
+            return _freeze_instance(value, fields)
+    raise TypeError(f"a value of type {type(value).__name__} has no JSON form; convert it first")
+
+
+def thaw(saved: Any) -> Any:
+    if isinstance(saved, list):
+        return [thaw(inner) for inner in saved]
+    if not isinstance(saved, dict):
+        return saved
+    kind = saved.get(_TAG)
+    if kind == "instance":
+        return _thaw_instance(saved["class"], saved["value"])
+    if isinstance(kind, str) and kind in _KINDS:
+        return _KINDS[kind][2](saved["value"])
+    return {key: thaw(inner) for key, inner in saved.items()}
+
+
+def _thaw_key(saved: Any) -> Any:
+    """A tuple comes back as a list, except where it must be hashable."""
+    return tuple(map(_thaw_key, saved)) if isinstance(saved, list) else thaw(saved)
+
+
+def _name(kind: type) -> str:
+    # A spawned process imports the main module under another name.
+    return f"{kind.__module__}:{kind.__qualname__}".replace("__mp_main__:", "__main__:")
+
+
+def _freeze_instance(value: object, state: Any) -> dict[str, Any]:
+    name = _name(type(value))
+    _classes[name] = type(value)
+    return {_TAG: "instance", "class": name, "value": state}
+
+
+def _thaw_instance(name: str, state: Any) -> Any:
+    kind: Any = _classes.get(name) or _classes.setdefault(name, _find_class(name))
+    if issubclass(kind, Enum):
+        return kind(_thaw_key(state))
+    if is_model(kind):
+        return kind.model_validate_json(encode(state))
+    # Not through the constructor: the fields are saved as `__post_init__` left them.
+    instance = object.__new__(kind)
+    for field in dataclasses.fields(kind):
+        if field.name in state:
+            value = thaw(state[field.name])
+        elif field.default is not dataclasses.MISSING:
+            value = field.default
+        elif field.default_factory is not dataclasses.MISSING:
+            value = field.default_factory()
+        else:
+            raise ActaError(f"a step was saved before {name} had the field {field.name}; give that field a default")
+        object.__setattr__(instance, field.name, value)
+    return instance
+
+
+def _find_class(name: str) -> type:
+    """Search the classes that exist. Saved data never chooses a module to import, or code other than a data class's."""
+    pending: list[type] = [object]
+    while pending:
+        kind = pending.pop()
+        is_named = name.endswith(f":{kind.__qualname__}") and _name(kind) == name
+        if is_named and (issubclass(kind, Enum) or is_model(kind) or dataclasses.is_dataclass(kind)):
+            return kind
+        # A class with several bases is visited through one of them.
+        children: list[type] = type.__subclasses__(kind)
+        pending.extend(child for child in children if child.__base__ is kind)
+    raise ActaError(f"a step was saved as {name}, which this worker has not imported; import it, or restart the job")

@@ -1,0 +1,98 @@
+"""One function as both a handler and a typed way to enqueue its jobs."""
+
+from __future__ import annotations
+
+import copy
+import inspect
+from collections.abc import Callable, Coroutine
+from functools import update_wrapper
+from typing import Any, Generic, ParamSpec, TypeVar, cast, overload
+
+from typing_extensions import Self, Unpack
+
+from . import _databases, _operations
+from ._batch import encode_items
+from ._handlers import Handler
+from ._item import Item
+from ._job import Added, ItemOptions, NewItem
+from ._queue import BaseQueue
+from ._signature import Signature
+from ._staging import Staged
+from ._wire import FOREVER, Duration
+
+P = ParamSpec("P")
+R = TypeVar("R", covariant=True)
+T = TypeVar("T")
+
+
+class Task(Generic[P, R]):
+    """A function under `@worker.task`. Calling it runs the function here, without a job."""
+
+    def __init__(self, queue: BaseQueue, function: Callable[P, R], options: ItemOptions) -> None:
+        update_wrapper(self, function, updated=())
+        encode_items([{"payload": None, **options}])
+        self.name: str = options.get("name") or function.__name__
+        self._queue = queue
+        self._function = function
+        self._options: ItemOptions = {**options, "name": self.name}
+        self._signature = Signature(function, self.name)
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        return self._function(*args, **kwargs)
+
+    def __repr__(self) -> str:
+        return f"<Task {self.name} of {self._queue.name}>"
+
+    def using(self, **options: Unpack[ItemOptions]) -> Self:
+        """A copy whose jobs have these options too, as in `task.using(lane="a").enqueue(1)`."""
+        task = copy.copy(self)
+        task._options = {**self._options, **options}
+        return task
+
+    def item(self, /, *args: P.args, **kwargs: P.kwargs) -> NewItem:
+        """The job for these arguments, for `enqueue_many`, `spawn` or `schedule`."""
+        return {**self._options, "payload": self._signature.to_payload(args, kwargs)}
+
+    def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Added:
+        """Add a job. Raises TypeError or ValueError if the arguments do not fit the function."""
+        items = [self.item(*args, **kwargs)]
+        return self._queue._http.run(_operations.enqueue_many(self._queue._path, items, None))[0]
+
+    async def enqueue_async(self, /, *args: P.args, **kwargs: P.kwargs) -> Added:
+        items = [self.item(*args, **kwargs)]
+        return (await self._queue._http.run_async(_operations.enqueue_many(self._queue._path, items, None)))[0]
+
+    def enqueue_in(self, connection: Any, /, *args: P.args, **kwargs: P.kwargs) -> Staged:
+        """Add a job in a connection's transaction, as `Queue.enqueue_in` does."""
+        items = [self.item(*args, **kwargs)]
+        return _databases.stage(connection, self._queue._staging, self._queue.name, items)[0]
+
+    async def enqueue_in_async(self, connection: Any, /, *args: P.args, **kwargs: P.kwargs) -> Staged:
+        items = [self.item(*args, **kwargs)]
+        return (await _databases.stage_async(connection, self._queue._staging, self._queue.name, items))[0]
+
+    @overload
+    def result(self: Task[P, Coroutine[Any, Any, T]], job_id: str, timeout: Duration = FOREVER) -> T: ...
+    @overload
+    def result(self, job_id: str, timeout: Duration = FOREVER) -> R: ...
+    def result(self, job_id: str, timeout: Duration = FOREVER) -> Any:
+        """Like `Client.result`, with the output converted to the function's return type."""
+        return self._signature.to_result(self._queue._http.run(_operations.result(job_id, timeout)))
+
+    @overload
+    async def result_async(self: Task[P, Coroutine[Any, Any, T]], job_id: str, timeout: Duration = FOREVER) -> T: ...
+    @overload
+    async def result_async(self, job_id: str, timeout: Duration = FOREVER) -> R: ...
+    async def result_async(self, job_id: str, timeout: Duration = FOREVER) -> Any:
+        return self._signature.to_result(await self._queue._http.run_async(_operations.result(job_id, timeout)))
+
+    def _handler(self) -> Handler:
+        function = cast(Callable[..., Any], self._function)
+
+        def handle(item: Item) -> Any:
+            return function(**self._signature.to_arguments(item.payload))
+
+        async def handle_async(item: Item) -> Any:
+            return await handle(item)
+
+        return handle_async if inspect.iscoroutinefunction(function) else handle

@@ -1,0 +1,95 @@
+"""A real server for tests. With pytest, use the fixtures `acta_server` and `acta_client`."""
+
+import json
+import os
+import shutil
+import subprocess
+import sysconfig
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+
+from typing_extensions import Self
+
+from . import _http
+from ._client import BaseClient
+from ._connections import Connections
+from ._endpoint import Endpoint
+from ._errors import ActaError
+
+__all__ = ["Server"]
+
+# They could point the server at a real ledger.
+_SETTINGS = ("ORCHESTRATOR_", "TS_QUEUE_", "DATABASE_URL")
+
+
+class Server:
+    """`orchestrator serve` on a temporary SQLite ledger, which `close` deletes. `arguments` go to `serve`.
+
+    The binary is ACTA_ORCHESTRATOR, or `orchestrator` in this Python environment or on the PATH.
+    """
+
+    def __init__(self, *arguments: str) -> None:
+        binary = _find_binary()
+        with ExitStack() as stack:
+            self._folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="acta-")))
+            self._command = [binary, "--root", str(self._folder / "ledger"), "--provider", "sqlite", "--json"]
+            self._environment = {name: value for name, value in os.environ.items() if not name.startswith(_SETTINGS)}
+            log = stack.enter_context((self._folder / "log").open("wb"))
+            command = [*self._command, "serve", "--listen", "127.0.0.1:0", *arguments]
+            process = subprocess.Popen(
+                command, cwd=self._folder, env=self._environment, stdout=subprocess.PIPE, stderr=log
+            )
+            stack.enter_context(process)
+            stack.callback(process.kill)
+            line = process.stdout.readline() if process.stdout else b""
+            if b'"url"' not in line:
+                raise ActaError(f"{binary} did not start: {line.decode()}{self.log()}")
+            self.url: str = json.loads(line)["url"]
+            self._cleanup = stack.pop_all()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Stop the server, and give attached clients their own server back."""
+        self._cleanup.close()
+
+    def attach(self, client: BaseClient) -> None:
+        """Send a client's requests here until `close`, and those of its queues, workers and tasks."""
+        self._redirect(client._http)
+
+    def run(self, *arguments: str) -> str:
+        """Run an `orchestrator` command on this ledger, and return its JSON output."""
+        done = subprocess.run(
+            [*self._command, *arguments], cwd=self._folder, env=self._environment, capture_output=True, encoding="utf-8"
+        )
+        if done.returncode:
+            raise ActaError(f"orchestrator {' '.join(arguments)} exited with {done.returncode}: {done.stderr}")
+        return done.stdout
+
+    def log(self) -> str:
+        """What the server has logged so far."""
+        return (self._folder / "log").read_text(encoding="utf-8", errors="replace")
+
+    def _attach_unconfigured_clients(self) -> None:
+        """An application creates its client when it is imported, before a fixture can set ACTA_URL."""
+        for http in list(_http.instances):
+            if http.endpoint.is_from_environment:
+                self._redirect(http)
+
+    def _redirect(self, http: _http.Http) -> None:
+        self._cleanup.callback(vars(http).update, endpoint=http.endpoint, connections=http.connections)
+        http.endpoint = Endpoint(self.url, None)
+        http.connections = Connections(http.endpoint, verify=False)
+        self._cleanup.callback(http.connections.close)
+
+
+def _find_binary() -> str:
+    name = os.environ.get("ACTA_ORCHESTRATOR") or "orchestrator"
+    if binary := shutil.which(name, path=sysconfig.get_path("scripts")) or shutil.which(name):
+        return os.path.abspath(binary)
+    raise ActaError(f"{name} was not found; put the orchestrator binary on the PATH, or set ACTA_ORCHESTRATOR to it")

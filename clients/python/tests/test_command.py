@@ -1,0 +1,169 @@
+import os
+import signal
+import subprocess
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from support import BINARY, TIMEOUT, eventually, run
+
+COMMAND = Path(sys.executable).with_name("acta-worker")
+APP = """
+import os, pathlib, time
+import acta
+
+worker = acta.Worker(acta.Client().queue(os.environ["QUEUE"]), lease=2, grace=60)
+other = acta.Worker(acta.Client().queue(os.environ["QUEUE"] + "-other"))
+other.handler(lambda item: "other")
+
+@worker.task
+def hold() -> int:
+    pathlib.Path(f"{os.getpid()}.pid").touch()
+    while not os.path.exists("go"):
+        time.sleep(0.02)
+    return os.getpid()
+"""
+
+
+@pytest.fixture(autouse=True)
+def app(tmp_path, queue, monkeypatch):
+    (tmp_path / "app.py").write_text(APP)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUEUE", queue.name)
+
+
+@contextmanager
+def started(*arguments):
+    with Path("log").open("w") as log:
+        process = subprocess.Popen([COMMAND, *arguments], stderr=log, start_new_session=True)
+    try:
+        yield process
+    finally:
+        subprocess.run(["kill", "-KILL", "--", f"-{process.pid}"], capture_output=True)
+        process.wait()
+
+
+def pids(count):
+    return eventually(lambda: (found := [int(file.stem) for file in Path().glob("*.pid")])[count - 1 :] and found)
+
+
+def logged(text, count=1):
+    eventually(lambda: Path("log").read_text().count(text) >= count)
+
+
+@pytest.mark.parametrize(
+    ("processes", "send"),
+    [
+        (1, lambda pid: os.kill(pid, signal.SIGTERM)),
+        (2, lambda pid: os.kill(pid, signal.SIGTERM)),
+        (2, lambda pid: os.killpg(pid, signal.SIGINT)),
+    ],
+    ids=["alone", "supervisor", "group"],
+)
+def test_a_signal_lets_running_jobs_finish(queue, processes, send):
+    queue.enqueue_many([{"name": "hold"}] * (processes + 1))
+    with started("app", "--processes", str(processes)) as process:
+        running = pids(processes)
+        send(process.pid)
+        logged("shutting down", processes)
+        Path("go").touch()
+        assert process.wait(TIMEOUT) == 0
+    assert sorted(job.output or 0 for job in queue.find()) == sorted([0, *running])
+
+
+def test_a_dead_process_is_replaced_and_orphans_stop(client, queue):
+    jobs = queue.enqueue_many([{"name": "hold"}] * 2)
+    with started("app:worker", "-p", "2") as process:
+        os.kill(pids(2)[0], signal.SIGKILL)
+        logged("killed by signal 9; starting another")
+        pids(3)
+        process.kill()
+        logged("shutting down", 2)
+        Path("go").touch()
+        assert len({client.result(job.id, TIMEOUT) for job in jobs}) == 2
+
+
+def test_a_second_signal_ends_everything(queue):
+    queue.enqueue_many([{"name": "hold"}] * 2)
+    with started("app", "-p", "2") as process:
+        running = pids(2)
+        process.terminate()
+        logged("shutting down", 2)
+        process.terminate()
+        assert process.wait(TIMEOUT) == 130
+        for pid in running:
+            with pytest.raises(ProcessLookupError):
+                os.kill(pid, 0)
+
+
+@pytest.mark.parametrize("processes", ["1", "2"])
+def test_several_workers_run_until_idle(client, queue, processes):
+    jobs = [queue.enqueue(name="hold"), client.queue(f"{queue.name}-other").enqueue()]
+    Path("go").touch()
+    run(sys.executable, "-m", "acta", "app", "app:other", "--until-idle", "-c", "3", "-p", processes)
+    assert [client.job(job.id).state for job in jobs] == ["succeeded"] * 2
+
+
+@pytest.mark.parametrize("processes", ["1", "2"])
+@pytest.mark.parametrize(
+    ("target", "message"),
+    [
+        ("absent", "no module absent"),
+        ("app.py", "not a module's name"),
+        ("app:os", "no acta.Worker named os"),
+        ("broken", "No module named 'absent'"),
+        ("app", "valid token"),
+    ],
+)
+def test_a_worker_that_cannot_work_is_not_restarted(own_server, monkeypatch, target, message, processes):
+    Path("broken.py").write_text("import absent")
+    own_server.token("any", "robot")
+    monkeypatch.setenv("ACTA_URL", own_server.url)
+    monkeypatch.setenv("ACTA_TOKEN", "wrong")
+    with started(target, "-p", processes) as process:
+        assert process.wait(TIMEOUT) == 2
+    assert message in Path("log").read_text()
+
+
+def test_django_is_set_up_and_its_connections_are_renewed(queue):
+    Path("settings.py").write_text('DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}}')
+    Path("tasks.py").write_text("""
+from django.apps import apps
+from django.db import connection
+from app import worker
+assert apps.ready
+
+@worker.task
+def query():
+    connection.cursor().execute("SELECT 1")
+    connection.connection.close()
+""")
+    queue.enqueue_many([{"name": "query"}] * 2)
+    run(COMMAND, "tasks", "--until-idle", DJANGO_SETTINGS_MODULE="settings")
+    assert [job.state for job in queue.find()] == ["succeeded"] * 2
+
+
+def test_the_pytest_fixture_redirects_an_imported_application_to_a_fresh_ledger(queue):
+    Path("go").touch()
+    Path("test_app.py").write_text("""
+import acta, pytest
+from app import hold, worker
+
+@pytest.mark.parametrize("run", range(2))
+def test_hold(acta_server, acta_client, run):
+    added = hold.enqueue()
+    worker.run(wait=0)
+    assert [job.output for job in acta_client.queue(worker._queue.name).find()] == [hold.result(added.id)]
+    configured = acta.Client("http://acta.invalid")
+    acta_server.attach(configured)
+    assert configured.job(added.id).id in acta_server.run("jobs", "show", added.id)
+
+def test_afterwards():
+    hold.enqueue()
+""")
+    command = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider")
+    assert "3 passed" in run(*command, ACTA_ORCHESTRATOR=str(BINARY), TS_QUEUE_PROVIDER="postgres")
+    assert len(list(queue.find())) == 1
+    assert "set ACTA_ORCHESTRATOR" in run(*command, ACTA_ORCHESTRATOR="absent", status=1)
