@@ -91,9 +91,9 @@ export class Http {
 
     const problem: Partial<Record<keyof Wire<"Problem">, unknown>> = body ?? {};
     const said = (value: unknown) => (typeof value === "string" ? this.#transport.redact(value) : undefined);
-    const detail =
-      said(problem.detail) ?? `HTTP ${status} from ${this.#transport.host} is not an Acta response; check the URL`;
-    if (TRANSIENT.has(status)) throw new UnavailableError(detail);
+    const heading = `HTTP ${status} from ${this.#transport.host}`;
+    if (TRANSIENT.has(status)) throw new UnavailableError(said(problem.detail) ?? heading);
+    const detail = said(problem.detail) ?? `${heading} is not an Acta response; check the URL`;
     if (problem.code === "lease-lost") throw new LeaseLostError(detail);
     throw new ApiError(detail, status, said(problem.code) ?? "unexpected", said(problem.field));
   }

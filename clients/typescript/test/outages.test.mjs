@@ -50,6 +50,15 @@ for (const fault of ["lose", "drop", 503]) {
   });
 }
 
+test("a repeated settle that finds its job claimed again does not report it as lost", async (context) => {
+  const proxy = await startProxy(context, server, first("lose", "settle"));
+  const { client, queue, drain, warnings } = fixture(proxy);
+  const added = await queue.enqueue(null, { backoff: "none" });
+  await drain((job) => (job.attempts === 1 ? assert.fail() : job.fence));
+  assert.equal(await client.result(added), 2);
+  assert.match(warnings.at(-1), /^cannot confirm/);
+});
+
 test("a proxy's error pages end a worker only before it has reached the server", async (context) => {
   const { queue } = fixture(server);
   await queue.enqueue();

@@ -116,6 +116,10 @@ export class Session {
       } else if (fault === "invalid" && mayReplace) {
         this.#replaceOutcome(attempt, detail ?? fault);
         invalid.push(attempt);
+      } else if (reply.repeated) {
+        // The first try may have settled it, after which it can have been claimed again or pruned.
+        this.leases.held.delete(attempt);
+        this.link.logger.warn(`cannot confirm the outcome of ${attempt.id} after a retry: ${detail ?? fault}`);
       } else {
         this.leases.lose(attempt, detail ?? fault);
       }
