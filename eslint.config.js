@@ -15,6 +15,6 @@ export default [
     languageOptions: { globals: globals.browser },
     rules: { "no-restricted-properties": ["error", ...markupSinks] },
   },
-  { files: ["benches/peers/**/*.mjs"], languageOptions: { globals: globals.node } },
+  { files: ["benches/peers/**/*.mjs", "tests/clients/*.mjs"], languageOptions: { globals: globals.node } },
   { files: ["tests/browser/**/*.js"], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
 ];

@@ -20,7 +20,7 @@ ensure_python_client() {
     fi
 }
 
-# Needs ensure_python_client and the debug binary. Arguments go to pytest.
+# Needs ensure_python_client, the debug binary, PostgreSQL and MariaDB. Arguments go to pytest.
 test_python_client() {
     local python=$python_client/bin/python config=clients/python/pyproject.toml
     local ruff=(--no-cache --config "$config" --config 'extend-exclude = ["target", "*.md"]')
@@ -28,11 +28,4 @@ test_python_client() {
         "$python" -m ruff format --check "${ruff[@]}" . &&
         "$python" -m mypy --config-file "$config" --cache-dir "$python_client/mypy-cache" clients/python/src &&
         "$python" -m pytest --quiet clients/python "$@"
-}
-
-# Installs the client into clean environments, and builds and runs the TypeScript example.
-test_python_long() {
-    require git git command -v git
-    require "Node.js, version 18 or later, with npm" "nodejs npm" has_node
-    "$python_client/bin/python" -m pytest --quiet -m long clients/python "$@"
 }

@@ -148,6 +148,11 @@ export class Run {
     const { attempt } = this;
     if (attempt.isInDoubt) await this.check();
     attempt.throwIfStopped();
+    const { attempts, exception } = attempt.raw;
+    // A job queue retries even business failures. Work whose result could not be saved must not run again.
+    if (attempts > 1 && exception?.kind === "business" && exception.code === "invalid-outcome") {
+      throw new BusinessError(exception.message, { code: exception.code });
+    }
     let { payload } = attempt.raw;
     try {
       if (schema) payload = (await validate(schema, "the payload", payload)).value;

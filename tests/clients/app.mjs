@@ -1,0 +1,89 @@
+// The TypeScript client's side of the scenarios. app.py offers the same commands and jobs.
+
+import { appendFileSync, existsSync } from "node:fs";
+import { createRequire } from "node:module";
+import { setTimeout as sleep } from "node:timers/promises";
+
+const require = createRequire(new URL("../../clients/typescript/package.json", import.meta.url));
+const { BusinessError, Client, TimeoutError } = require("acta-client");
+
+const [command, options] = [process.argv[2], JSON.parse(process.argv[3])];
+const LARGE = 2n ** 64n + 1n;
+const client = new Client({ timeout: options.timeout && options.timeout * 1000 });
+const queue = client.queue(options.queue);
+const worker = client.worker(queue, { concurrency: options.concurrency ?? 4, grace: (options.grace ?? 60) * 1000 });
+
+const record = (event) => appendFileSync("events", `${event}\n`);
+
+async function outputs(results) {
+  const found = [];
+  for await (const result of results) found.push(result.output);
+  return found;
+}
+
+worker.handle("echo", ({ payload }) => ({ payload, by: "typescript" }));
+
+worker.handle("charge", async (job) => {
+  const amount = await job.step("pay", () => {
+    record("charged");
+    return LARGE;
+  });
+  record("waiting");
+  try {
+    while (!existsSync("go")) await sleep(20, undefined, { signal: job.signal });
+  } catch (error) {
+    record("aborted");
+    throw error;
+  }
+  return amount;
+});
+
+worker.handle("unsavable", (job) =>
+  job.step("pay", () => {
+    record("charged");
+    return NaN;
+  }),
+);
+
+worker.handle("square", ({ payload }) => {
+  if (payload < 0) throw new BusinessError("negative", { code: "NEGATIVE" });
+  return payload ** 2;
+});
+
+worker.handle("sum", async (job) => {
+  await job.spawn(
+    "squares",
+    job.payload.map((payload) => ({ name: "square", payload })),
+  );
+  const children = await job.waitForChildren();
+  await job.sleep(50);
+  const offset = await job.waitForSignal("offset");
+  const squares = await outputs(children.results({ status: "succeeded" }));
+  return { sum: squares.reduce((sum, square) => sum + square, offset), failed: children.counts.failed };
+});
+
+worker.handle("report", (job) => outputs(job.dependencies()));
+
+const commands = {
+  work: () => worker.run(),
+  enqueue: async () => (await queue.enqueue(LARGE, { name: "echo" })).id,
+  async transact() {
+    const connection = new (require("pg").Client)(process.env.DATABASE_URL);
+    await connection.connect();
+    for (const ending of ["rollback", "commit"]) {
+      await connection.query("BEGIN");
+      await connection.query("INSERT INTO orders VALUES ($1)", [ending]);
+      await queue.enqueue(ending, { name: "echo", connection });
+      await connection.query(ending);
+    }
+    await connection.end();
+  },
+  schedule: async () => void (await queue.schedule("often", { schedule: "@every 1s", job: "echo", payload: "tick" })),
+  result: () =>
+    client.result(options.id, { timeout: options.timeout * 1000 }).catch((error) => {
+      if (error instanceof TimeoutError) return "timed out";
+      throw error;
+    }),
+};
+
+console.log(JSON.stringify((await commands[command]()) ?? null));

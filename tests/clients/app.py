@@ -1,0 +1,96 @@
+"""The Python side of the scenarios. app.mjs offers the same commands and jobs."""
+
+import asyncio
+import json
+import os
+import sys
+from pathlib import Path
+
+import psycopg
+
+import acta
+
+command, options = sys.argv[1], json.loads(sys.argv[2])
+client = acta.AsyncClient(timeout=options.get("timeout"))
+queue = client.queue(options["queue"])
+worker = acta.Worker(queue, concurrency=options.get("concurrency", 4), grace=options.get("grace", 60))
+
+
+def record(event):
+    with open("events", "a") as events:
+        events.write(f"{event}\n")
+
+
+@worker.handler("echo")
+async def echo(item):
+    return {"payload": item.payload, "by": "python"}
+
+
+@worker.handler("charge")
+async def charge(item):
+    async def pay():
+        record("charged")
+        return 2**64 + 1
+
+    amount = await item.aio.step("pay", pay)
+    record("waiting")
+    try:
+        while not Path("go").exists():
+            await asyncio.sleep(0.02)
+    except asyncio.CancelledError:
+        record("aborted")
+        raise
+    return amount
+
+
+@worker.handler("unsavable")
+async def unsavable(item):
+    await item.aio.step("pay", lambda: record("charged") or float("nan"))
+
+
+@worker.handler("square")
+async def square(item):
+    if item.payload < 0:
+        raise acta.BusinessException("negative", "NEGATIVE")
+    return item.payload**2
+
+
+@worker.handler("sum")
+async def total(item):
+    await item.aio.spawn("squares", [{"name": "square", "payload": number} for number in item.payload])
+    children = await item.aio.wait_for_children()
+    await item.aio.sleep(0.05)
+    offset = await item.aio.wait_signal("offset")
+    squares = [child.output async for child in children.results("succeeded")]
+    return {"sum": sum(squares) + offset, "failed": children.counts.failed}
+
+
+@worker.handler("report")
+async def report(item):
+    return [result.output async for result in item.aio.dependencies()]
+
+
+async def enqueue():
+    return (await queue.enqueue(2**64 + 1, name="echo")).id
+
+
+async def transact():
+    async with await psycopg.AsyncConnection.connect(os.environ["DATABASE_URL"]) as connection:
+        for ending in ("rollback", "commit"):
+            await connection.execute("INSERT INTO orders VALUES (%s)", [ending])
+            await queue.enqueue_in(connection, ending, name="echo")
+            await getattr(connection, ending)()
+
+
+async def schedule():
+    await queue.schedule("often", "@every 1s", {"name": "echo", "payload": "tick"})
+
+
+async def result():
+    try:
+        return await client.result(options["id"], options["timeout"])
+    except TimeoutError:
+        return "timed out"
+
+
+print(json.dumps(asyncio.run({**globals(), "work": worker.run_async}[command]())))
