@@ -153,6 +153,10 @@ class Pool:
                 with self._changed:
                     if not self._changed.wait_for(lambda: self._occupied < self._slots, _TICK):
                         continue
+                    if intake.wait != FOREVER:  # A run that is about to end should not wait for a poll.
+                        self._changed.wait_for(lambda: not self._occupied, _TICK)
+                    if self._occupied >= self._slots:
+                        continue
                     free, idle = self._slots - self._occupied, not self._occupied
                 if not idle and intake.wait != FOREVER:
                     items = self._session.claim(free, _IDLE_CHECK, self._stopping)

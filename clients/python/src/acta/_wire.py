@@ -3,6 +3,7 @@
 import math
 from collections.abc import Mapping
 from datetime import datetime, timedelta
+from functools import lru_cache
 from typing import Any
 from urllib.parse import quote
 
@@ -41,6 +42,7 @@ def timestamp(name: str, value: datetime | Duration) -> str:
     return value.isoformat(timespec="milliseconds")
 
 
+@lru_cache(maxsize=64)  # The items of a wave share their times.
 def parse_time(value: str) -> datetime:
     return datetime.fromisoformat(value.replace("Z", "+00:00"))
 
