@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::policy::check_timeout;
-use crate::{Error, Format, Job, JobId, Label, Name, Result, Span, State, Timestamp};
+use crate::{Attachment, AttachmentId, Error, Format, Job, JobId, Label, Name, Result, Span, State, Timestamp};
 
 /// Optional values that are set at enqueue. Every provider stores them as one JSON object, so a new one needs no new
 /// column.
@@ -35,6 +35,9 @@ pub struct Attributes {
     /// The name by which later items of the same call list this one in `after`.
     #[serde(rename = "ref", skip_serializing_if = "Option::is_none")]
     pub reference: Option<Name>,
+    /// The finished uploads that are the job's input files. The job takes them as it is added.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub attachments: Vec<AttachmentId>,
     /// See [`Identity::parent`](crate::Identity::parent).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
@@ -102,6 +105,17 @@ impl Attributes {
                 "requires a deduplication key; set dedupKey, or a key and unique",
             ));
         }
+        if self.attachments.len() > Attachment::MAX_COUNT {
+            let why = format!("is more than the {} allowed", Attachment::MAX_COUNT);
+            return Err(Error::invalid("number of attachments", &self.attachments.len().to_string(), why));
+        }
+        if self.replaces() && !self.attachments.is_empty() {
+            return Err(Error::invalid(
+                "onDuplicate",
+                "replace",
+                "cannot replace files; leave it or the attachments out",
+            ));
+        }
         match self.max_delay.filter(|_| !self.replaces()) {
             Some(delay) => Err(Error::invalid("maxDelay", &delay.to_string(), "requires onDuplicate: replace")),
             None => check_timeout(self.timeout),
@@ -109,6 +123,9 @@ impl Attributes {
     }
 
     pub(crate) fn require(&self, format: Format) -> Result<()> {
+        if !self.attachments.is_empty() {
+            return format.require("an attachment", Format::ATTACHMENTS);
+        }
         let feature = if self.replaces() { "onDuplicate" } else { "timeout" };
         if self.replaces() || self.timeout.is_some() { format.require(feature, Format::CONTROLS) } else { Ok(()) }
     }

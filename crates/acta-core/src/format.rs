@@ -28,7 +28,7 @@ impl Default for Format {
 
 impl Format {
     /// The format of this release.
-    pub const CURRENT: u32 = 6;
+    pub const CURRENT: u32 = 7;
     /// This release's format, and the oldest one that can work beside it. A migration stops admitting older ones.
     #[doc(hidden)]
     pub const RELEASE: Self = Self::of(Self::CURRENT, 3);
@@ -38,6 +38,8 @@ impl Format {
     pub(crate) const WORKFLOWS: u32 = 6;
     /// The first format with schedules that the ledger keeps.
     pub(crate) const STORED_SCHEDULES: u32 = 6;
+    /// The first format with attachments.
+    pub(crate) const ATTACHMENTS: u32 = 7;
     /// Stands for the ledgers of 0.1, which record no format.
     #[doc(hidden)]
     pub const UNRECORDED: Self = Self::of(2, 1);

@@ -4,6 +4,7 @@
 //! implements each operation on top of [`Rows`], a small set of indexed reads and writes. [`MemoryQueue`] implements
 //! those in memory, and the SQLite store implements them in SQL. Applications use the [`Store`] trait.
 
+mod attachment;
 mod attributes;
 pub mod audit;
 pub mod changes;
@@ -44,6 +45,7 @@ pub mod trend;
 pub mod worker;
 pub mod workflow;
 
+pub use attachment::{Attachment, AttachmentId, FileName};
 pub use attributes::{Attributes, Handled, OnDuplicate};
 pub use changes::Changes;
 pub use clock::{Clock, ManualClock, SystemClock, Timestamp};

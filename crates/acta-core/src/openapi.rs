@@ -4,7 +4,7 @@ use utoipa::openapi::schema::SchemaType;
 use utoipa::openapi::{KnownFormat, ObjectBuilder, OneOfBuilder, RefOr, Schema, SchemaFormat, Type};
 use utoipa::{PartialSchema, ToSchema};
 
-use crate::{Backoff, JobId, Json, Label, Name, Namespace, Span, Timestamp, Traceparent};
+use crate::{AttachmentId, Backoff, FileName, JobId, Json, Label, Name, Namespace, Span, Timestamp, Traceparent};
 
 const NAME: &str = "[A-Za-z0-9][A-Za-z0-9._-]{0,99}";
 
@@ -40,6 +40,8 @@ macro_rules! schemas {
 
 schemas! {
     JobId => matching("An opaque job id.", "[A-Za-z0-9_-][A-Za-z0-9._-]{0,199}"),
+    AttachmentId => matching("The id of an upload or an attachment.", "[0-9a-f]{32}"),
+    FileName => matching("A file's name, of up to 255 bytes, that Windows can hold too.", r#"[^\x00-\x1f\x7f-\x9f/\\:*?"<>|]{1,255}"#),
     Name => matching("A name.", NAME),
     Label => matching("1 to 512 bytes without control characters.", r"[^\x00-\x1f\x7f-\x9f]+").min_length(Some(1)).max_length(Some(512)),
     Namespace => matching(

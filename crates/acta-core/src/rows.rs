@@ -331,6 +331,11 @@ pub trait Rows {
     fn links(&mut self) -> Option<&mut dyn crate::internal::links::Links> {
         None
     }
+    /// The storage of files, if new jobs take their uploads in the same transaction.
+    #[doc(hidden)]
+    fn files(&mut self) -> Option<&mut dyn crate::rules::files::FileRows> {
+        None
+    }
     /// Adds or replaces a record.
     fn save_shared(&mut self, record: Record) -> Result<()> {
         let _ = record;

@@ -2,7 +2,8 @@
 
 use acta_core::store::{Dedup, JobSpec};
 use acta_core::{
-    Attributes, Backoff, Error, JobId, Json, Label, Name, OnDuplicate, Result, Span, Timestamp, Traceparent,
+    AttachmentId, Attributes, Backoff, Error, JobId, Json, Label, Name, OnDuplicate, Result, Span, Timestamp,
+    Traceparent,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::AnyOfBuilder;
@@ -70,6 +71,8 @@ pub struct NewItem {
     #[serde(rename = "ref")]
     #[schema(value_type = Option<Name>)]
     pub reference: Option<String>,
+    /// The ids of up to 100 uploads, which become its input files.
+    pub attachments: Option<Vec<AttachmentId>>,
 }
 
 /// The schema of what [`timestamp`] parses.
@@ -124,6 +127,7 @@ impl NewItem {
             after: self.after.or(defaults.after),
             always: self.always.or(defaults.always),
             reference: self.reference,
+            attachments: self.attachments,
         }
     }
 
@@ -157,6 +161,7 @@ impl NewItem {
         let id =
             |text: &String| JobId::new(text).map_err(|_| Error::invalid("after", text, "is neither an id nor a ref"));
         job.attributes.after = self.after.iter().flatten().map(id).collect::<Result<_>>()?;
+        job.attributes.attachments = self.attachments.unwrap_or_default();
         job.attributes.always = self.always == Some(true);
         job.attributes.reference = self.reference.map(|name| Name::new("ref", &name)).transpose()?;
         Ok(job)

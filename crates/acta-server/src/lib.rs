@@ -136,6 +136,10 @@ impl Server {
 }
 
 async fn enforce_limits(request: Request, next: Next) -> Result<Response, Problem> {
+    let template = request.extensions().get::<axum::extract::MatchedPath>();
+    if request.method() == "POST" && template.is_some_and(|template| api::attachments::is_upload(template.as_str())) {
+        return Ok(next.run(request).await);
+    }
     let length = extract::header(request.headers(), "content-length").and_then(|length| length.parse().ok());
     if length > Some(MAX_BODY_BYTES) {
         return Err(Problem::too_large());

@@ -392,6 +392,22 @@ impl Store for Observed {
         call("due_queues", None, self.store.due_queues()).await
     }
 
+    async fn write_file(&self, write: acta_core::store::FileWrite) -> Result<acta_core::Attachment> {
+        call("write_file", None, self.store.write_file(write)).await
+    }
+
+    async fn attachments(&self, id: JobId) -> Result<Vec<acta_core::Attachment>> {
+        call("attachments", None, self.store.attachments(id)).await
+    }
+
+    async fn attachment_chunk(&self, id: JobId, file: acta_core::AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        call("attachment_chunk", None, self.store.attachment_chunk(id, file, nth)).await
+    }
+
+    async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
+        call("jobs_with_attachments", None, self.store.jobs_with_attachments(namespace)).await
+    }
+
     async fn purge(&self) -> Result<bool> {
         call("purge", None, self.store.purge()).await
     }

@@ -20,7 +20,9 @@ pub(crate) struct Jobdef {
     #[serde(default)]
     cwd: Option<PathBuf>,
     #[serde(default)]
-    pub(crate) env: BTreeMap<Variable, Text>,
+    env: BTreeMap<Variable, Text>,
+    #[serde(default)]
+    pass_env: Vec<Variable>,
     #[serde(default = "Json::null")]
     pub(crate) input: Json,
     #[serde(default)]
@@ -104,6 +106,12 @@ impl Jobdef {
         if self.is_qualified() { self.home() == *queue } else { self.home().name() == queue.name() }
     }
 
+    /// The variables that it sets, and those of this process that it passes on. The latter win where they are set.
+    pub(crate) fn variables(&self) -> impl Iterator<Item = (String, std::ffi::OsString)> {
+        let passed = self.pass_env.iter().filter_map(|name| Some((name.0.clone(), std::env::var_os(&name.0)?)));
+        self.env.iter().map(|(name, value)| (name.0.clone(), value.0.clone().into())).chain(passed)
+    }
+
     /// The command's working directory.
     pub(crate) fn cwd(&self) -> PathBuf {
         match &self.cwd {
@@ -185,8 +193,12 @@ impl<'de> Deserialize<'de> for Variable {
         if name.is_empty() || name.contains('=') {
             return Err(de::Error::custom(format!("{name:?} is not a valid environment variable name")));
         }
-        if name.starts_with("ACTA_") {
-            return Err(de::Error::custom(format!("{name}: the prefix ACTA_ is reserved")));
+        // Windows ignores the letter case of variables.
+        if crate::robot::VARIABLES
+            .iter()
+            .any(|ours| name == *ours || (cfg!(windows) && name.eq_ignore_ascii_case(ours)))
+        {
+            return Err(de::Error::custom(format!("{name} is reserved, because the robot sets it")));
         }
         Ok(Self(name))
     }

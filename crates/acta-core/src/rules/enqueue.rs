@@ -166,6 +166,7 @@ impl<R: Rows> Rules<'_, R> {
             lanes.turn_keys.insert(row, super::turns::turn_key(pointer, standing.priority, &new.payload));
         }
         self.rows.insert(Job { row, identity, standing, detail: Detail::default() })?;
+        self.take_uploads(&new.attributes.attachments, (&id, row))?;
         if !new.attributes.after.is_empty() {
             self.rows
                 .save_detail(row, &Detail { wait: Some(Name::trusted(DEPENDENCIES_SIGNAL)), ..Detail::default() })?;
@@ -173,6 +174,16 @@ impl<R: Rows> Rules<'_, R> {
         }
         self.count(None, Some(Tally(state, false)));
         Ok(Enqueued { id, created: true, state, payload_differs: false })
+    }
+
+    fn take_uploads(&mut self, uploads: &[crate::AttachmentId], job: super::files::Owner<'_>) -> Result<()> {
+        if uploads.is_empty() {
+            return Ok(());
+        }
+        let queue = self.rows.queue().namespace.clone();
+        let Some(rows) = self.rows.files() else { return Ok(()) };
+        let inputs = super::files::take_inputs(rows, &queue, uploads, self.now)?;
+        inputs.iter().try_for_each(|file| rows.save_file(file, Some(job)))
     }
 
     pub(super) fn joined_lane<'l>(&mut self, name: &Label, lanes: &'l mut Lanes) -> Result<&'l mut Lane> {

@@ -13,6 +13,8 @@ mod due;
 mod enqueue;
 mod explain;
 mod fencing;
+#[doc(hidden)]
+pub mod files;
 mod follow;
 mod lane_holds;
 mod lanes;

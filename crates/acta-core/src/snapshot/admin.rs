@@ -53,6 +53,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         self.on(namespace, |rules| rules.check_deletion(force))?;
         for job in self.load(namespace)?.contents().jobs.values() {
             self.keeper.remove_log(&job.identity.id)?;
+            self.doubt_files(&job.identity.id)?;
         }
         self.keeper.remove(namespace)?;
         let mut common = self.keeper.common()?;

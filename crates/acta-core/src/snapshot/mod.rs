@@ -1,6 +1,7 @@
 //! The operations of [`crate::Store`] for backends that load and save whole namespaces.
 
 mod admin;
+mod files;
 mod memory;
 mod receipts;
 mod shared;
@@ -35,6 +36,8 @@ use crate::store::{
 };
 use crate::trend::MeasuresByMinute;
 
+#[doc(hidden)]
+pub use files::{Doubtful, FileKeeper};
 pub use memory::{Memory, MemoryStore};
 pub use shared::{Access, Shared};
 
@@ -94,6 +97,11 @@ pub trait SnapshotBackend {
     /// Deletes a job's log, if it has one.
     fn remove_log(&mut self, _id: &JobId) -> Result<()> {
         Ok(())
+    }
+    /// The storage of attachments, if it has one.
+    #[doc(hidden)]
+    fn files(&mut self) -> Option<&mut dyn FileKeeper> {
+        None
     }
 }
 
@@ -188,6 +196,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// Saves what an operation has changed. `before` is the ledger-wide data as it was loaded.
     fn save(&mut self, mut loaded: MemoryQueue, before: &Common, is_new: bool) -> Result<()> {
+        self.take_uploads(&loaded, before)?;
         if loaded.common() != before {
             // Save the counter first: skipping a number is harmless, but reusing one is not.
             self.keeper.save_common(loaded.common())?;
@@ -317,6 +326,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         let ended = Rules::new(&mut loaded, now, self.random.as_mut()).past_retention(limit)?;
         for (_, _, job) in &ended {
             self.keeper.remove_log(&job.id)?;
+            self.doubt_files(&job.id)?;
         }
         self.run(loaded, false, |rules| rules.at(now).delete(&ended, limit))
     }

@@ -281,6 +281,27 @@ impl<S: Shared> Store for S {
         self.run(Access::Look, move |store| store.trends(only, minutes)).await
     }
 
+    async fn write_file(&self, write: crate::store::FileWrite) -> Result<crate::Attachment> {
+        self.run(Access::Change, move |store| store.write_file(&write)).await
+    }
+
+    async fn attachments(&self, id: JobId) -> Result<Vec<crate::Attachment>> {
+        self.run(Access::Look, move |store| store.attachments(&id)).await
+    }
+
+    async fn attachment_chunk(&self, id: JobId, file: crate::AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        self.run(Access::Look, move |store| store.attachment_chunk(&id, &file, nth)).await
+    }
+
+    async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
+        self.run(Access::Look, move |store| store.jobs_with_attachments(&namespace)).await
+    }
+
+    async fn purge(&self) -> Result<bool> {
+        let has_any = !self.run(Access::Look, SnapshotStore::decidable_files).await?.is_empty();
+        Ok(has_any && change(self, SnapshotStore::purge_files).await?)
+    }
+
     async fn spawn(&self, spawn: Spawn) -> Result<Spawned> {
         change(self, move |store| store.spawn(&spawn)).await
     }

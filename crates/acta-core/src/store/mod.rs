@@ -5,6 +5,7 @@ mod claim;
 mod deliver;
 mod enqueue;
 mod failures;
+mod files;
 mod list;
 mod operate;
 pub(crate) mod parts;
@@ -31,13 +32,14 @@ use crate::name::{Label, Namespace};
 use crate::rows::KeyRecord;
 use crate::trend::Trend;
 use crate::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
-use crate::{Format, QueueConfig, State, Timestamp};
+use crate::{Attachment, AttachmentId, Format, QueueConfig, State, Timestamp};
 
 pub use amend::{Amendment, Amendments, Restart};
 pub use claim::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
 pub use deliver::{Deliver, Delivered, Deliveries};
 pub use enqueue::{Dedup, Enqueued, JobBatch, JobSpec};
 pub use failures::{FailurePage, OpenFailure};
+pub use files::{FileStep, FileWrite};
 pub use list::{Found, LaneFilter, Overview, Page, QueueFilter};
 pub use operate::{Action, Define, Hold, Operated, Operation};
 pub use parts::{PartReceiver, PartSender, PartWriter};
@@ -289,7 +291,7 @@ pub trait Store: Send + Sync {
         Ok(unreadable.into_iter().map(Err).chain(queues.into_iter().map(|(queue, _)| Ok(queue.namespace))).collect())
     }
 
-    /// Frees some of the storage of deleted queues. Returns whether more may remain.
+    /// Frees some of the storage of deleted queues, and of files that no job has. Returns whether more may remain.
     async fn purge(&self) -> Result<bool> {
         Ok(false)
     }
@@ -350,6 +352,29 @@ pub trait Store: Send + Sync {
 
     /// The queues in which [`Store::recover`] has jobs to look at because a related job has changed.
     async fn notified_queues(&self) -> Result<Vec<Namespace>> {
+        Ok(Vec::new())
+    }
+
+    /// Uploads a file or attaches it to a job, and returns it as it is afterwards.
+    async fn write_file(&self, write: FileWrite) -> Result<Attachment> {
+        let _ = write;
+        Err(Error::unsupported("attachments"))
+    }
+
+    /// A job's files: its inputs, then the results of each claim, by name.
+    async fn attachments(&self, id: JobId) -> Result<Vec<Attachment>> {
+        self.outline(id).await.map(|_| Vec::new())
+    }
+
+    /// A chunk of one of a job's files.
+    async fn attachment_chunk(&self, id: JobId, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        let _ = (id, nth);
+        Err(Error::not_found("attachment", file.as_str()))
+    }
+
+    /// The jobs of a queue that have files.
+    async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
+        let _ = namespace;
         Ok(Vec::new())
     }
 

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{QueueFilter, Store};
+use super::{FileStep, FileWrite, QueueFilter, Store};
 use crate::audit;
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
@@ -228,11 +228,30 @@ pub async fn copy_with_progress(
                 let copied = to.read_log(id.clone(), 0).await?.len() as u64;
                 to.append_log(id.clone(), from.read_log(id, copied).await?).await?;
             }
+            copy_attachments(from, to, &queue.namespace).await?;
         }
         to.mark(Mark::Arrived).await?;
     }
     let jobs: u64 = overview.queues.iter().flat_map(|(_, tallies)| tallies.values()).sum();
     Ok((overview.queues.len(), usize::try_from(jobs).unwrap_or(usize::MAX)))
+}
+
+async fn copy_attachments(from: &dyn Store, to: &dyn Store, queue: &crate::Namespace) -> Result<()> {
+    for job in from.jobs_with_attachments(queue.clone()).await? {
+        for file in from.attachments(job.clone()).await? {
+            // An empty file has no chunk, and still needs one write.
+            for nth in 0..file.chunks().max(1) {
+                let bytes = if file.size == 0 {
+                    Vec::new()
+                } else {
+                    from.attachment_chunk(job.clone(), file.id.clone(), nth).await?
+                };
+                let step = FileStep::Import(job.clone(), file.clone(), nth, bytes);
+                to.write_file(FileWrite::new(queue.clone(), file.id.clone(), step)).await?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Abandons an unfinished copy and makes the source writable again. The target, if any, should be discarded.

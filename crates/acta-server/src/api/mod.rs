@@ -2,6 +2,7 @@
 
 mod actions;
 mod adding;
+pub(crate) mod attachments;
 mod drains;
 pub(crate) mod failures;
 pub(crate) mod jobs;
@@ -32,13 +33,14 @@ const OPERATOR: Access = Access::Queue(Right::Operate);
 const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 const JSONL: &str = "application/x-ndjson";
 
-fn sections() -> [(&'static str, Vec<Route>); 12] {
+fn sections() -> [(&'static str, Vec<Route>); 13] {
     [
         ("Adding items", adding::routes()),
         ("Robots", robots::routes()),
         ("Jobs", jobs::routes()),
         ("Job actions", actions::routes()),
         ("Workflows", workflows::routes()),
+        ("Attachments", attachments::routes()),
         ("Failures and alerts", failures::routes()),
         ("Queues and lanes", queues::routes()),
         ("Limits", limits::routes()),

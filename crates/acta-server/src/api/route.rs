@@ -61,6 +61,7 @@ impl Route {
                 Some((name, values)) => {
                     (name, json!({ "type": "string", "enum": values.split('|').collect::<Vec<_>>() }))
                 }
+                None if parameter == "attachment" => (parameter, json!(acta_core::AttachmentId::schema())),
                 None if parameter == "lane" => (parameter, json!(Label::schema())),
                 None if parameter == "id" && path.starts_with("/jobs") => (parameter, json!(JobId::schema())),
                 None => (parameter, json!(Name::schema())),
@@ -111,8 +112,11 @@ impl Route {
     /// Documents the fields of `T` as query parameters.
     pub(super) fn query<T: ToSchema>(mut self) -> Self {
         T::schemas(&mut self.schemas);
-        for (name, schema) in json!(T::schema())["properties"].as_object().into_iter().flatten() {
-            self.parameters.push(json!({ "name": name, "in": "query", "schema": schema }));
+        let fields = json!(T::schema());
+        for (name, schema) in fields["properties"].as_object().into_iter().flatten() {
+            let is_required =
+                fields["required"].as_array().is_some_and(|names| names.iter().any(|other| other == name));
+            self.parameters.push(json!({ "name": name, "in": "query", "required": is_required, "schema": schema }));
         }
         self
     }

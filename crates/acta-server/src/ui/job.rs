@@ -1,6 +1,6 @@
 //! The page of one job.
 
-use acta::ops::{Amendment, Cause, CauseCode, JobAction, JobView, SummaryOptions};
+use acta::ops::{Amendment, Attachment, Cause, CauseCode, JobAction, JobView, SummaryOptions};
 use acta_core::store::{Action, Found};
 use acta_core::workflow::{DEPENDENCY_FAILED, PARENT_CANCELLED, SPAWN_PREFIX, WAIT_PREFIX};
 use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as LifecycleState, Timestamp};
@@ -34,6 +34,7 @@ struct JobPage {
     causes: Vec<(Cause, Vec<Job>)>,
     timeline: Timeline,
     steps: Vec<(String, Json)>,
+    attachments: Vec<Attachment>,
     workflow: Option<Drawing>,
     children: Option<ChildList>,
 }
@@ -43,9 +44,11 @@ impl JobPage {
         self.page.may_operate() && action.into().applies_to(&self.job)
     }
 
-    /// A job that can be restarted is corrected instead. Beside a copy, it could be booked twice.
+    /// A job that can be restarted is corrected instead. Beside a copy, it could be booked twice. A copy would lack input files.
     fn offers_copy(&self) -> bool {
-        self.page.may_add() && !JobAction::Operate(Action::Restart).applies_to(&self.job)
+        self.page.may_add()
+            && self.job.identity.attributes().attachments.is_empty()
+            && !JobAction::Operate(Action::Restart).applies_to(&self.job)
     }
 
     /// The steps of the handler. The ledger's own are shown as children.
@@ -114,6 +117,7 @@ pub(super) async fn show(
     let id = &job.identity.id;
     let timeline = Timeline::new(&job, app.ledger.jobs().history(id).await?);
     let steps = app.ledger.jobs().steps(id).await?;
+    let attachments = app.ledger.jobs().attachments(id).await?;
     let path = format!("/jobs/{}", encode(id.as_str()));
     let graph = app.ledger.jobs().graph(id, |queue| page.sees(queue)).await?;
     let children = match graph.nodes.iter().find(|node| node.id == *id).and_then(|node| node.children) {
@@ -130,6 +134,7 @@ pub(super) async fn show(
         causes,
         timeline,
         steps,
+        attachments,
         workflow,
         children,
     })

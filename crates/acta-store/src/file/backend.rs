@@ -41,7 +41,7 @@ pub struct Traffic {
 /// The files of one ledger directory.
 #[derive(Debug)]
 pub struct Files {
-    root: PathBuf,
+    pub(super) root: PathBuf,
     clock: Arc<dyn Clock>,
     turn: Option<Turnstile>,
     tick: Option<WriteLock>,
@@ -192,7 +192,7 @@ impl Files {
         Ok(parse(namespace, &path, &text, &mut common, self.clock.now())?.repairs)
     }
 
-    fn write(&self, path: &Path, bytes: &[u8]) -> Result<()> {
+    pub(super) fn write(&self, path: &Path, bytes: &[u8]) -> Result<()> {
         match &self.tick {
             Some(tick) => disk::replace(path, bytes, tick),
             None => Err(unavailable(path, "cannot be written without the lock")),
@@ -354,6 +354,10 @@ impl SnapshotBackend for Files {
         disk::remove(&logs::path(&self.root, id))
     }
 
+    fn files(&mut self) -> Option<&mut dyn acta_core::snapshot::FileKeeper> {
+        Some(self)
+    }
+
     /// A write needs room for a second copy of its queue's file.
     fn check_writable(&mut self) -> Result<()> {
         let sizes = self.namespaces()?.into_iter().filter_map(|namespace| disk::stamp(&self.path(&namespace)));
@@ -374,6 +378,7 @@ impl SnapshotBackend for Files {
         let mut files = vec![self.root.join(COMMON)];
         files.extend(self.namespaces()?.iter().map(|namespace| self.path(namespace)));
         files.extend(logs::all(&self.root)?);
+        files.extend(super::attachments::all(&self.root)?);
         backup::copy(&self.root, &files, path)
     }
 

@@ -1,5 +1,7 @@
 //! Backup of a file ledger.
 
+use std::fs::File;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use acta_core::Result;
@@ -14,11 +16,16 @@ pub(super) fn copy(root: &Path, files: &[PathBuf], to: &Path) -> Result<()> {
     let beside = crate::filesystem::beside(to);
     disk::make_folder(&beside)?;
     for file in files {
-        let Some(bytes) = disk::read(file)? else { continue };
+        let mut source = match File::open(file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            source => source.map_err(|error| unavailable(file, error))?,
+        };
         let below = file.strip_prefix(root).map_err(|error| unavailable(file, error))?;
         let copied = beside.join(below);
         disk::make_folder(copied.parent().unwrap_or(&beside))?;
-        disk::write_through(&copied, &bytes).map_err(|error| unavailable(&copied, error))?;
+        File::create(&copied)
+            .and_then(|mut target| std::io::copy(&mut source, &mut target).and_then(|_| target.sync_all()))
+            .map_err(|error| unavailable(&copied, error))?;
         disk::sync_folder(copied.parent().unwrap_or(&beside))?;
     }
     crate::filesystem::rename_new(&beside, to)?;

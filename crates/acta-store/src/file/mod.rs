@@ -4,6 +4,7 @@
 //! public `items` and the ledger's metadata. A write locks the root directory, reads the file and replaces it
 //! atomically. Every call reads a whole file, so this store suits small queues.
 
+mod attachments;
 mod backend;
 mod backup;
 mod common;

@@ -23,7 +23,8 @@ struct Refused {
 const REFUSED: &str = "ACTA";
 
 /// What `acta._refuse_link` can refuse.
-const LINK_FIELDS: [&str; 10] = [
+const LINK_FIELDS: [&str; 11] = [
+    "attachments",
     "after",
     "always",
     "ref",

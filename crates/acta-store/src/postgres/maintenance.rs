@@ -10,6 +10,7 @@ use super::session::{params, statement};
 
 /// How many rows of each kind one purge deletes.
 const MAX_PURGED: i32 = 1_000;
+const MAX_PURGED_CHUNKS: i32 = 64;
 
 impl PostgresStore {
     pub(super) async fn recover_queue(&self, namespace: &Namespace) -> Result<usize> {
@@ -41,7 +42,11 @@ impl PostgresStore {
     }
 
     pub(super) async fn purge_some(&self) -> Result<bool> {
-        self.has_more(statement!("purge"), params![MAX_PURGED => INT4]).await
+        self.has_more(
+            statement!("purge"),
+            params![MAX_PURGED => INT4, MAX_PURGED_CHUNKS => INT4, self.given_now() => INT8],
+        )
+        .await
     }
 
     pub(super) async fn apply_retention_to(&self, namespace: &Namespace, ids: &[JobId]) -> Result<()> {

@@ -4,6 +4,7 @@
 //! actions run the rules of `acta-core` on rows inside one transaction.
 
 mod admin;
+mod attachments;
 #[cfg(any(feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
 mod capacity;
@@ -62,13 +63,14 @@ use acta_core::random::Random;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
     Amendments, Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Deliveries, Enqueue, Enqueued, ExportChunk,
-    FailurePage, Finding, Found, Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated,
-    Operation, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
+    FailurePage, FileWrite, Finding, Found, Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark,
+    Operated, Operation, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report,
+    SettleAnswer, Wave,
 };
 use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
+use acta_core::{Attachment, AttachmentId, QueueConfig, internal};
 use acta_core::{Clock, Error, Format, JobId, Json, Label, Namespace, Result, Seeded, Store, SystemClock, Timestamp};
-use acta_core::{QueueConfig, internal};
 use async_trait::async_trait;
 use tokio::sync::Mutex;
 
@@ -477,6 +479,23 @@ impl Store for PostgresStore {
 
     async fn purge(&self) -> Result<bool> {
         self.purge_some().await
+    }
+
+    async fn write_file(&self, write: FileWrite) -> Result<Attachment> {
+        let clock = self.clock.clone();
+        self.write(move |session| attachments::write(session, clock.as_deref(), &write)).await
+    }
+
+    async fn attachments(&self, id: JobId) -> Result<Vec<Attachment>> {
+        self.read_rows(move |session| attachments::of_job(session, &id)).await
+    }
+
+    async fn attachment_chunk(&self, id: JobId, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        self.read_rows(move |session| attachments::chunk(session, &id, &file, nth)).await
+    }
+
+    async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
+        self.read(move |session| attachments::jobs(session, &namespace)).await
     }
 
     async fn check_writable(&self) -> Result<()> {

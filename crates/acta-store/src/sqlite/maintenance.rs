@@ -17,7 +17,11 @@ pub(super) fn due_queues(db: &Db, now: Timestamp) -> Result<Vec<Result<Namespace
     Ok(paths.iter().map(|path| path.parse().map_err(|error| db.unreadable("acta_namespaces", error))).collect())
 }
 
-pub(super) fn deleted_queue(db: &Db) -> Result<Option<NamespaceNumber>> {
+pub(super) fn needs_purge(db: &Db, now: Timestamp) -> Result<bool> {
+    Ok(deleted_queue(db)?.is_some() || !super::attachments::expired(db, now)?.is_empty())
+}
+
+fn deleted_queue(db: &Db) -> Result<Option<NamespaceNumber>> {
     db.first(statement!("deleted_queue"), [], |row| row.get(0))
 }
 

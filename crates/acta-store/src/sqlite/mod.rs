@@ -1,6 +1,7 @@
 //! A ledger in an SQLite file, which processes on one machine can share.
 
 mod admin;
+mod attachments;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite"))]
 mod caller;
 mod claim;
@@ -41,13 +42,14 @@ use acta_core::random::Random;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
     Amendments, Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, FailurePage,
-    Finding, Found, Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation,
-    Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
+    FileWrite, Finding, Found, Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated,
+    Operation, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
 };
 use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
 use acta_core::{
-    Changes, Clock, Error, Format, JobId, Json, Label, Namespace, Result, Rules, Seeded, Store, SystemClock,
+    Attachment, AttachmentId, Changes, Clock, Error, Format, JobId, Json, Label, Namespace, Result, Rules, Seeded,
+    Store, SystemClock,
 };
 use async_trait::async_trait;
 
@@ -491,8 +493,29 @@ impl Store for SqliteStore {
     }
 
     async fn purge(&self) -> Result<bool> {
-        let has_any = self.reader.run(|session| maintenance::deleted_queue(session.db)).await?.is_some();
-        Ok(has_any && self.write(maintenance::purge).await?)
+        let now = self.environment.clock.now();
+        let has_any = self.reader.run(move |session| maintenance::needs_purge(session.db, now)).await?;
+        Ok(has_any
+            && self
+                .write(move |session| Ok(maintenance::purge(session)? | attachments::purge(session.db, now)?))
+                .await?)
+    }
+
+    async fn write_file(&self, write: FileWrite) -> Result<Attachment> {
+        let place = self.path.display().to_string();
+        self.writer.run(move |session| attachments::write(session, &write, &place)).await
+    }
+
+    async fn attachments(&self, id: JobId) -> Result<Vec<Attachment>> {
+        self.reader.run(move |session| attachments::of_job(session, &id)).await
+    }
+
+    async fn attachment_chunk(&self, id: JobId, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        self.reader.run(move |session| attachments::chunk(session, &id, &file, nth)).await
+    }
+
+    async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
+        self.reader.run(move |session| attachments::jobs(session.db, &namespace)).await
     }
 
     async fn check_writable(&self) -> Result<()> {

@@ -42,6 +42,7 @@ fn sized_statements() -> Vec<String> {
 /// Statements that may read everything, because the table is small or they need all of it.
 const MAY_SCAN: &[&str] = &[
     "logged_jobs",
+    "jobs_with_files",
     "schema_objects",
     "export_records",
     "namespaces", // one row per queue

@@ -6,11 +6,20 @@ use acta_core::Timestamp;
 pub trait CountExt {
     /// With thousands separators.
     fn grouped(self) -> String;
+    /// As the size of a file, such as `1.5 MiB`.
+    fn bytes(self) -> String;
     /// `1 job` or `2 jobs`.
     fn of(self, noun: &str) -> String;
 }
 
 impl CountExt for u64 {
+    fn bytes(self) -> String {
+        match [(1 << 20, "MiB"), (1 << 10, "KiB")].into_iter().find(|(unit, _)| self >= *unit) {
+            Some((unit, name)) => format!("{}.{} {name}", self / unit, self % unit * 10 / unit),
+            None => self.of("byte"),
+        }
+    }
+
     fn grouped(self) -> String {
         if self < 1_000 { self.to_string() } else { format!("{},{:03}", (self / 1_000).grouped(), self % 1_000) }
     }

@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | Jobs | [`Ledger::jobs`] |
 //! | Workflows | [`Jobs::graph`], [`Jobs::children`], [`Jobs::retry`], [`Claims::spawn`] |
+//! | Files | [`Queue::upload`], [`Claims::attach`], [`Jobs::attachments`] |
 //! | What needs attention | [`Ledger::alerts`], [`Ledger::failures`], [`Ledger::trends`] |
 //! | Queues | [`Ledger::queues`], [`Ledger::queue`] |
 //! | Lanes, limits, claims | [`Queue::lanes`], [`Queue::limits`], [`Queue::claims`] |
@@ -15,6 +16,7 @@
 mod actions;
 mod adding;
 mod alerts;
+mod attachments;
 mod audit;
 mod claims;
 mod diagnosis;
@@ -37,14 +39,15 @@ mod storage;
 mod summary;
 pub(crate) mod workers;
 
-pub use acta_core::Handled;
 pub use acta_core::explain::{Cause, CauseCode, Diagnosis};
 pub use acta_core::store::{Action, Amendment, JobQuery, JobSpec, Restart};
 pub use acta_core::trend::{Measures, Trend, TrendMinute};
 pub use acta_core::workflow::{ChildCounts, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
+pub use acta_core::{Attachment, AttachmentId, FileName, Handled};
 pub use actions::{BulkOutcome, JobAction, Selection, Target};
 pub use adding::{AddOutcome, AddRequest, Added};
 pub use alerts::{Alert, AlertKind, RecentAttempts};
+pub use attachments::{Download, Upload};
 pub(crate) use audit::Author;
 pub use audit::{AuditEntry, AuditPage};
 pub use claims::{ClaimRequest, Claims, EmptyDetails, Renewal};

@@ -34,6 +34,10 @@ pub(crate) enum BuildoutCommand {
     #[command(after_help = "Example:
   orchestrator buildout progress \"$ID\" --fence \"$FENCE\" 'page 3 of 8'")]
     Progress(ProgressArgs),
+    /// Add files to a claimed item as results
+    #[command(after_help = "Example:
+  orchestrator buildout attach \"$ID\" --fence \"$FENCE\" receipt.pdf")]
+    Attach(AttachArgs),
     /// Mark a claimed item as successful
     #[command(after_help = "Example:
   orchestrator buildout complete \"$ID\" --fence \"$FENCE\" --output '{\"posted\": true}'")]
@@ -150,6 +154,9 @@ pub(crate) struct AddArgs {
     /// Job name; selects the job definition that supplies the item's defaults
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<String>,
+    /// Add this file, of up to 100 MiB, as an input of the item; may be repeated
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["from", "replace_failed"])]
+    pub(crate) attach: Vec<PathBuf>,
 }
 
 fn on_duplicate() -> impl TypedValueParser<Value = OnDuplicate> {
@@ -232,6 +239,9 @@ pub(crate) struct CompleteArgs {
     /// The item's result
     #[arg(long, value_name = "JSON")]
     pub(crate) output: Option<String>,
+    /// Add this file as a result; may be repeated
+    #[arg(long, value_name = "FILE")]
+    pub(crate) attach: Vec<PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -258,4 +268,16 @@ pub(crate) struct FailArgs {
     /// Delay before the retry, such as 5m, plus up to 10% jitter [default: the item's back-off]
     #[arg(long, value_name = "DURATION")]
     pub(crate) retry_after: Option<String>,
+    /// Add this file as a result; may be repeated
+    #[arg(long, value_name = "FILE")]
+    pub(crate) attach: Vec<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct AttachArgs {
+    #[command(flatten)]
+    pub(crate) holder: HolderArgs,
+    /// Files of up to 100 MiB each
+    #[arg(required = true, value_name = "FILE")]
+    pub(crate) files: Vec<PathBuf>,
 }

@@ -22,6 +22,10 @@ pub(crate) enum JobsCommand {
     Show(IdArgs),
     /// Print a job's stdout and stderr
     Logs(IdArgs),
+    /// List a job's input files and results, or download them
+    #[command(after_help = "Example:
+  orchestrator jobs attachments \"$ID\" --save . receipt.pdf")]
+    Attachments(AttachmentsArgs),
     /// Explain a job's state and what it is waiting for
     Explain(IdArgs),
     /// Show the workflow around a job: its dependencies, children and dependents
@@ -62,6 +66,21 @@ pub(crate) enum JobsCommand {
 pub(crate) struct IdArgs {
     /// Item id, or the job id assigned by `run`
     pub(crate) id: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct AttachmentsArgs {
+    #[command(flatten)]
+    pub(crate) job: IdArgs,
+    /// Only the files with these names or ids
+    #[arg(value_name = "FILE")]
+    pub(crate) files: Vec<String>,
+    /// Only the input files
+    #[arg(long)]
+    pub(crate) inputs: bool,
+    /// Download the files into this folder; of several with one name, the latest
+    #[arg(long, value_name = "FOLDER")]
+    pub(crate) save: Option<std::path::PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]

@@ -13,9 +13,13 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 
-pub(crate) use buildout::{AddArgs, BuildoutCommand, ClaimArgs, FailArgs, Format, HeartbeatArgs, HolderArgs};
+pub(crate) use buildout::{
+    AddArgs, AttachArgs, BuildoutCommand, ClaimArgs, FailArgs, Format, HeartbeatArgs, HolderArgs,
+};
 pub(crate) use files::{ExportArgs, ImportArgs};
-pub(crate) use jobs::{ActArgs, ChildrenArgs, FilterArgs, JobsCommand, ListArgs, RestartArgs, RetryArgs};
+pub(crate) use jobs::{
+    ActArgs, AttachmentsArgs, ChildrenArgs, FilterArgs, JobsCommand, ListArgs, RestartArgs, RetryArgs,
+};
 pub(crate) use limits::LimitsCommand;
 pub(crate) use operators::{
     BackupArgs, ConfigCommand, CopyArgs, LaneArgs, LaneWhyArgs, LanesCommand, LanesListArgs, MigrateArgs, QueueSetArgs,

@@ -2,6 +2,7 @@
 
 mod act;
 mod activity;
+mod attachments;
 mod attention;
 mod buildout;
 mod config;
@@ -72,6 +73,7 @@ async fn jobs(settings: &Settings, printer: &mut Printer, command: JobsCommand) 
         JobsCommand::Export(args) => return export::export(settings, printer, &args).await,
         JobsCommand::Show(args) => return show::show(settings, printer, &args.id).await,
         JobsCommand::Logs(args) => return logs::logs(settings, printer, &args.id).await,
+        JobsCommand::Attachments(args) => return attachments::attachments(settings, printer, &args).await,
         JobsCommand::Explain(args) => return explain::explain(settings, printer, &args.id).await,
         JobsCommand::Graph(args) => return workflow::graph(settings, printer, &args.id).await,
         JobsCommand::Children(args) => return workflow::children(settings, printer, &args).await,
@@ -105,14 +107,15 @@ async fn buildout(settings: &Settings, printer: &mut Printer, command: BuildoutC
         BuildoutCommand::Progress(args) => {
             buildout::report(settings, printer, &args.holder, JobUpdate::Progress(args.text)).await
         }
+        BuildoutCommand::Attach(args) => buildout::attach(settings, printer, &args).await,
         BuildoutCommand::Complete(args) => {
             let output = args.output.as_deref().map(Json::new).transpose()?;
-            buildout::settle(settings, printer, &args.holder, Outcome::Succeeded(output)).await
+            buildout::settle(settings, printer, &args.holder, &args.attach, Outcome::Succeeded(output)).await
         }
         BuildoutCommand::Fail(args) => {
-            buildout::settle(settings, printer, &args.holder, Outcome::try_from(&args)?).await
+            buildout::settle(settings, printer, &args.holder, &args.attach, Outcome::try_from(&args)?).await
         }
-        BuildoutCommand::Release(holder) => buildout::settle(settings, printer, &holder, Outcome::Release).await,
+        BuildoutCommand::Release(holder) => buildout::settle(settings, printer, &holder, &[], Outcome::Release).await,
     }
 }
 

@@ -1,5 +1,6 @@
 //! `jobs show`
 
+use acta::internal::text::CountExt;
 use acta::ops::HistoryEntry;
 use acta_core::{Item, Json, Timestamp};
 use anyhow::Result;
@@ -19,7 +20,18 @@ pub(crate) async fn show(settings: &Settings, printer: &mut Printer, id: &str) -
     for (name, value) in lines(&found.namespace.to_string(), &item) {
         printer.line(&format!("{name:<12} {value}"))?;
     }
-    for (name, value) in serde_json::json!(found.attributes()).as_object().into_iter().flatten() {
+    for file in ledger.jobs().attachments(&item.id).await? {
+        printer.line(&format!(
+            "{:<12} {} ({}, {})",
+            "file",
+            file.name,
+            super::attachments::role(&file),
+            file.size.bytes()
+        ))?;
+    }
+    let mut attributes = found.attributes();
+    attributes.attachments.clear();
+    for (name, value) in serde_json::json!(attributes).as_object().into_iter().flatten() {
         printer.line(&format!(
             "{:<12} {}",
             words(name),

@@ -1,5 +1,6 @@
 //! Runs a job definition's command for a claimed job.
 
+mod folders;
 mod heartbeat;
 mod input;
 mod log;
@@ -20,6 +21,42 @@ pub(crate) use input::JobInput;
 pub(crate) use watch::{Order, Orders, STOPPING, Stop};
 pub(crate) use wave::run_wave;
 pub(crate) use work::{Scratch, Work, Worked};
+
+/// The variables that a job's process gets from its robot, and that a jobdef therefore cannot set.
+pub(crate) const VARIABLES: [&str; 17] = [
+    "ACTA_ATTEMPT",
+    "ACTA_CHILDREN",
+    "ACTA_CHILDREN_FILE",
+    "ACTA_DEPENDENCIES_FILE",
+    "ACTA_FENCE",
+    "ACTA_INPUT_DIR",
+    "ACTA_ITEM_ID",
+    "ACTA_JOB_ID",
+    "ACTA_KEY",
+    "ACTA_OUTPUT_DIR",
+    "ACTA_PHASE",
+    "ACTA_QUEUE",
+    "ACTA_QUEUE_PATH",
+    "ACTA_RESULT_FILE",
+    "ACTA_ROBOT",
+    "ACTA_SCHEDULED_AT",
+    "ACTA_SPAWN_FILE",
+];
+
+/// Repeats a call for up to a minute while the ledger is unavailable, so that a program's work is not lost.
+async fn patiently<T, E, F: Future<Output = Result<T, E>>>(
+    call: impl Fn() -> F,
+    is_unavailable: fn(&E) -> bool,
+) -> Result<T, E> {
+    let end = tokio::time::Instant::now() + std::time::Duration::from_mins(1);
+    loop {
+        match call().await {
+            Err(error) if is_unavailable(&error) && tokio::time::Instant::now() < end => {}
+            result => return result,
+        }
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+}
 
 /// The robot name, which defaults to the host name and process id.
 pub(crate) fn robot_name(given: Option<&str>) -> Result<Label> {

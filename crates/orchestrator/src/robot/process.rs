@@ -24,7 +24,7 @@ pub(crate) struct Start {
     pub(crate) program: String,
     pub(crate) arguments: Vec<String>,
     pub(crate) cwd: PathBuf,
-    pub(crate) env: BTreeMap<String, String>,
+    pub(crate) env: BTreeMap<String, std::ffi::OsString>,
     pub(crate) stdin: String,
 }
 

@@ -11,6 +11,7 @@ use acta_store::internal::health::Health;
 use anyhow::Context;
 use anyhow::Result;
 
+use super::folders::Folders;
 use super::input::JobInput;
 use super::log::JobLog;
 use super::outcome::{AttemptResult, outcome_of};
@@ -72,6 +73,10 @@ impl Work<'_> {
         let Some(phase) = Phase::begin(self.ledger, job).await? else {
             return Ok(Worked::Ended(acta_core::workflow::wait_for_children()));
         };
+        let folders = match Folders::fill(self.ledger, job).await? {
+            Ok(folders) => folders,
+            Err(failure) => return Ok(Worked::Ended(failure)),
+        };
         let JobInput { job_id, input } = JobInput::of(&job.identity);
         let variables = [
             ("ACTA_JOB_ID", job_id),
@@ -83,7 +88,13 @@ impl Work<'_> {
         let trace = job.identity.traceparent.as_ref().map(|parent| ("TRACEPARENT", parent.to_string()));
         let key = job.identity.key.as_ref().map(|key| ("ACTA_KEY", key.to_string()));
         let tick = job.identity.scheduled_at().map(|tick| ("ACTA_SCHEDULED_AT", tick.to_string()));
-        let variables = variables.into_iter().chain(trace).chain(key).chain(tick).chain(phase.variables());
+        let variables = variables
+            .into_iter()
+            .chain(trace)
+            .chain(key)
+            .chain(tick)
+            .chain(phase.variables())
+            .chain(folders.variables());
         let mut process = match self.start(variables, input.to_string()) {
             Ok(process) => process,
             Err(error) if super::is_shortage(&error) => return Err(error),
@@ -102,9 +113,14 @@ impl Work<'_> {
                 printer.live(&line.text);
             }
         };
-        let worked = self.watch(&mut process, &scratch, job.standing.timeout(), orders, &mut output).await?;
+        let mut worked = self.watch(&mut process, &scratch, job.standing.timeout(), orders, &mut output).await?;
         if matches!(worked, Worked::Ended(Outcome::Failed(_))) {
             watch::clear(&mut process).await;
+        }
+        if let Worked::Ended(outcome) = worked {
+            worked = Worked::Ended(
+                folders.collect((self.ledger, self.namespace, job), outcome, |text| log.line(text)).await,
+            );
         }
         log.finish().await;
         Ok(match worked {
@@ -143,8 +159,11 @@ impl Work<'_> {
             ("ACTA_QUEUE_PATH", self.namespace.path()),
             ("ACTA_ROBOT", self.robot.to_string()),
         ];
-        let ours = shared.into_iter().chain(variables).map(|(name, value)| (name.to_owned(), value));
-        let env = self.jobdef.env.iter().map(|(name, value)| (name.0.clone(), value.0.clone())).chain(ours).collect();
+        let ours = shared.into_iter().chain(variables).map(|(name, value)| {
+            debug_assert!(name == "TRACEPARENT" || super::VARIABLES.contains(&name), "{name} is not reserved");
+            (name.to_owned(), value.into())
+        });
+        let env = self.jobdef.variables().chain(ours).collect();
         let command = self.jobdef.command.clone();
         Process::start(Start {
             program: command.program,

@@ -10,10 +10,11 @@ use acta::ops::{JobResults, Spawn};
 use acta_core::job::FailureKind;
 use acta_core::store::{Claimant, Failure, JobUpdate, Outcome};
 use acta_core::workflow::{SPAWN_PREFIX, WAIT_PREFIX, wait_for_children};
-use acta_core::{Job, JobId, Json, Namespace};
+use acta_core::{Error, Job, JobId, Json, Namespace};
 use anyhow::{Context as _, Result, bail, ensure};
 use tempfile::{NamedTempFile, TempPath};
 
+use super::patiently;
 use super::spawn_file::{self, Group};
 
 /// One run of a program within its workflow.
@@ -102,8 +103,8 @@ impl Phase {
             let names: Vec<_> = batch.jobs.iter().map(|job| job.attributes.reference.clone()).collect();
             let mut spawn = Spawn::new(queue.clone(), id.clone(), claimant.clone(), step, batch);
             spawn.detached = detached;
-            let spawned = match patiently(|| claims.spawn(spawn.clone())).await {
-                Err(acta_core::Error::At { index, source }) => bail!("line {}: {source}", lines[index]),
+            let spawned = match patiently(|| claims.spawn(spawn.clone()), Error::is_unavailable).await {
+                Err(Error::At { index, source }) => bail!("line {}: {source}", lines[index]),
                 spawned => spawned?,
             };
             covered = if detached { covered } else { Some(spawned.children) };
@@ -115,21 +116,10 @@ impl Phase {
                 name: format!("{WAIT_PREFIX}{}", self.number),
                 value: Json::new(covered.to_string())?,
             };
-            patiently(|| claims.report(id, claimant.clone(), step.clone())).await?;
+            patiently(|| claims.report(id, claimant.clone(), step.clone()), Error::is_unavailable).await?;
         }
         Ok(covered.is_some())
     }
-}
-
-/// Repeats a call for up to a minute while the ledger is unavailable, so that the program's work is not lost.
-async fn patiently<T, F: Future<Output = acta_core::Result<T>>>(call: impl Fn() -> F) -> acta_core::Result<T> {
-    for _ in 0..60 {
-        match call().await {
-            Err(error) if error.is_unavailable() => tokio::time::sleep(std::time::Duration::from_secs(1)).await,
-            result => return result,
-        }
-    }
-    call().await
 }
 
 async fn write_lines(mut results: JobResults) -> Result<TempPath> {

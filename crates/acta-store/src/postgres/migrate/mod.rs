@@ -34,6 +34,7 @@ pub(super) static RELEASE: Release = Release {
     functions: &[
         query!("postgres/functions/common"),
         query!("postgres/functions/records"),
+        query!("postgres/functions/attachments"),
         query!("postgres/functions/watermarks"),
         query!("postgres/functions/lanes"),
         query!("postgres/functions/transition"),

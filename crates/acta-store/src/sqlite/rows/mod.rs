@@ -154,6 +154,10 @@ impl Rows for SqlRows<'_, '_> {
         Some(self)
     }
 
+    fn files(&mut self) -> Option<&mut dyn acta_core::rules::files::FileRows> {
+        Some(self.session)
+    }
+
     fn claims_in_rounds(&self) -> bool {
         true
     }

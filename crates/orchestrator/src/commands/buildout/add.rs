@@ -15,12 +15,13 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::args::{AddArgs, ImportArgs};
 use crate::exit::{CliError, Exit};
+use crate::files::LocalFile;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
 pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddArgs) -> Result<Exit> {
     let namespace = args.queue.the_namespace()?;
-    let flags = flags(args)?;
+    let (flags, files) = (flags(args)?, LocalFile::all(&args.attach)?);
     if args.unique && args.key.is_none() && args.from.is_none() {
         return Err(CliError::new(Exit::Usage, "--unique requires --key").into());
     }
@@ -54,11 +55,17 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
         return Ok(Exit::Done);
     }
     let queue = args.why.on(&settings.open_or_make().await?)?.queue_at(&namespace);
+    for file in &files {
+        imported.jobs[0].attributes.attachments.push(file.upload(&queue).await?.id);
+    }
     let waiting = spinner(count);
     let added = queue.add(imported.request(args.replace_failed)).await;
     waiting.finish_and_clear();
     let mut added = added.map_err(|error| with_location(error, source.as_deref()))?;
     print_added(printer, &added.items).context("the items were added, but their ids could not be printed")?;
+    if !files.is_empty() && added.items.iter().all(|item| !item.created) {
+        added.warnings.push("the existing item keeps its own files".into());
+    }
     if args.import.remember {
         added.warnings.extend(imported.remember(&queue, &mapping).await);
     }

@@ -1,14 +1,18 @@
-//! `buildout start`, `heartbeat`, `progress`, `complete`, `fail` and `release`: updates to a claimed item.
+//! `buildout start`, `heartbeat`, `progress`, `attach`, `complete`, `fail` and `release`: updates to a claimed item.
 
-use acta::ops::Renewal;
+use std::path::PathBuf;
+
+use acta::Ledger;
+use acta::ops::{Attachment, JobView, Renewal};
 use acta_core::job::FailureKind;
 use acta_core::store::{Claimant, Failure, JobUpdate, Outcome};
 use acta_core::{Json, Label, Span};
 use anyhow::Result;
 use serde::Serialize;
 
-use crate::args::{FailArgs, HeartbeatArgs, HolderArgs};
+use crate::args::{AttachArgs, FailArgs, HeartbeatArgs, HolderArgs};
 use crate::exit::Exit;
+use crate::files::LocalFile;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
@@ -44,14 +48,34 @@ pub(crate) async fn settle(
     settings: &Settings,
     printer: &mut Printer,
     args: &HolderArgs,
+    files: &[PathBuf],
     outcome: Outcome,
 ) -> Result<Exit> {
-    let claimant = claimant(args)?;
+    let (claimant, files) = (claimant(args)?, LocalFile::all(files)?);
     let (ledger, found) = crate::commands::find(settings, printer, &args.id).await?;
+    for file in &files {
+        attach_one(&ledger, &found, &claimant, file).await?;
+    }
     let (id, claims) = (found.id(), ledger.queue_at(&found.namespace).claims());
     let result = claims.settle_one(id, claimant, outcome).await?;
     let again = result.run_at.map(|at| format!(", next attempt at {at}")).unwrap_or_default();
     printer.result(&ItemOutput { id, result }, &format!("{id}: {}{again}", result.state))
+}
+
+async fn attach_one(ledger: &Ledger, found: &JobView, claimant: &Claimant, file: &LocalFile) -> Result<Attachment> {
+    let queue = ledger.queue_at(&found.namespace);
+    Ok(queue.claims().attach(found.id(), claimant.clone(), &file.upload(&queue).await?.id).await?)
+}
+
+/// Adds files as results.
+pub(crate) async fn attach(settings: &Settings, printer: &mut Printer, args: &AttachArgs) -> Result<Exit> {
+    let (claimant, files) = (claimant(&args.holder)?, LocalFile::all(&args.files)?);
+    let (ledger, found) = crate::commands::find(settings, printer, &args.holder.id).await?;
+    for file in &files {
+        let attached = attach_one(&ledger, &found, &claimant, file).await?;
+        printer.result(&attached, &format!("{}: attached {}", found.id(), attached.name))?;
+    }
+    Ok(Exit::Done)
 }
 
 /// Records that an item has started or made progress.

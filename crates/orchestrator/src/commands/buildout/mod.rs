@@ -6,4 +6,4 @@ mod holder;
 
 pub(crate) use add::add;
 pub(crate) use claim::claim;
-pub(crate) use holder::{heartbeat, report, settle};
+pub(crate) use holder::{attach, heartbeat, report, settle};

@@ -251,6 +251,9 @@ BEGIN
         FROM new
     )
     SELECT ARRAY(SELECT n.state FROM new n ORDER BY n.job) INTO states;
+    IF strpos(array_to_string(attribute_sets, ''), '"attachments":') > 0 THEN
+        PERFORM _take_uploads(space.path, numbers, attribute_sets, now_ms);
+    END IF;
     PERFORM _count(space.ns, now_ms, '{}', states);
     -- A caller's transaction must not lock the queue's row; maintenance finds its jobs.
     IF own AND expiries IS NOT NULL THEN

@@ -15,6 +15,8 @@ BEGIN
     DELETE FROM acta.steps t WHERE t.job = ANY (of_jobs);
     DELETE FROM acta.logs l WHERE l.job = ANY (of_jobs);
     DELETE FROM acta.foreign_members m WHERE m.job = ANY (of_jobs);
+    -- A purge deletes them, a few chunks at a time.
+    UPDATE acta.attachments a SET job = NULL, expires_at = 0 WHERE a.job = ANY (of_jobs);
 END $$;
 
 -- The end of the retention of a finished job, by the current settings of its definition and its queue.

@@ -161,7 +161,7 @@ SELECT acta._maintain($1, $2)
 SELECT acta._due_queues($1, $2)
 
 -- name: purge
-SELECT acta._purge($1)
+SELECT bool_or(has_more) FROM (VALUES (acta._purge($1)), (acta._purge_files($2, $3))) p (has_more)
 
 -- name: save_payload
 UPDATE acta.jobs SET payload = $2 WHERE job = $1

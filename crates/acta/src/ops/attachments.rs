@@ -1,0 +1,143 @@
+//! Uploading and reading the files of jobs, a chunk at a time.
+
+use acta_core::internal::{hex, sha256};
+use acta_core::store::{Claimant, FileStep, FileWrite};
+use acta_core::{Attachment, AttachmentId, Error, FileName, JobId, Result};
+use sha2::{Digest, Sha256};
+
+use super::{Claims, Jobs, Queue};
+use crate::Ledger;
+use crate::internal::random_hex;
+
+/// A file on its way into the ledger. Once it is finished, put its id in a new job's
+/// [`attachments`](acta_core::Attributes::attachments), or [attach](Claims::attach) it as a result.
+///
+/// It is removed if no job takes it within a day.
+#[derive(Debug)]
+#[must_use = "nothing can use the file before `finish` is called"]
+pub struct Upload {
+    queue: Queue,
+    id: AttachmentId,
+    name: FileName,
+    buffer: Vec<u8>,
+    chunks: u32,
+    size: u64,
+    digest: Sha256,
+}
+
+impl Queue {
+    /// Begins the upload of a file for a job of this queue.
+    pub async fn upload(&self, name: FileName) -> Result<Upload> {
+        self.begin_upload(name, &random_hex::<16>()?).await
+    }
+
+    /// Like [`Queue::upload`], but repeating the upload under the same `key` gives the same id.
+    pub async fn upload_once(&self, name: FileName, key: &str) -> Result<Upload> {
+        self.begin_upload(name, &sha256(format!("{} {key}", self.namespace))[..32]).await
+    }
+
+    async fn begin_upload(&self, name: FileName, id: &str) -> Result<Upload> {
+        let id = AttachmentId::new(id)?;
+        self.write_file(&id, FileStep::Begin(name.clone())).await?;
+        Ok(Upload { queue: self.clone(), id, name, buffer: Vec::new(), chunks: 0, size: 0, digest: Sha256::new() })
+    }
+
+    async fn write_file(&self, id: &AttachmentId, step: FileStep) -> Result<Attachment> {
+        self.ledger.store().write_file(FileWrite::new(self.namespace.clone(), id.clone(), step)).await
+    }
+}
+
+impl Upload {
+    /// Adds bytes to the file. After an error, begin again.
+    pub async fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
+        self.size += bytes.len() as u64;
+        Attachment::check_size(self.name.as_str(), self.size)?;
+        self.digest.update(bytes);
+        while !bytes.is_empty() {
+            let (now, later) = bytes.split_at(bytes.len().min(Attachment::CHUNK_BYTES - self.buffer.len()));
+            self.buffer.extend_from_slice(now);
+            bytes = later;
+            if self.buffer.len() == Attachment::CHUNK_BYTES {
+                self.flush().await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        if !self.buffer.is_empty() {
+            self.queue.write_file(&self.id, FileStep::Chunk(self.chunks, std::mem::take(&mut self.buffer))).await?;
+            self.chunks += 1;
+        }
+        Ok(())
+    }
+
+    /// Completes the file, unless its SHA-256 digest differs from the `expected` one, in hexadecimal.
+    pub async fn finish(mut self, expected: Option<&str>) -> Result<Attachment> {
+        let digest = hex(&self.digest.clone().finalize());
+        if let Some(expected) = expected.filter(|expected| !expected.eq_ignore_ascii_case(&digest)) {
+            let why = format!("is not the digest of the {} bytes that arrived; send the file again", self.size);
+            self.discard().await;
+            return Err(Error::invalid("sha256", expected, why));
+        }
+        self.flush().await?;
+        self.queue.write_file(&self.id, FileStep::Finish(self.size, digest)).await
+    }
+
+    /// Frees the storage now, rather than in a day.
+    pub async fn discard(self) {
+        if let Err(error) = self.queue.write_file(&self.id, FileStep::Discard).await {
+            tracing::debug!(%error, "an abandoned upload stays until it expires");
+        }
+    }
+}
+
+impl Claims {
+    /// Makes a finished upload a result of a job's latest claim, which may already have settled. It replaces a result of
+    /// that claim with the same name.
+    pub async fn attach(&self, id: &JobId, claimant: Claimant, upload: &AttachmentId) -> Result<Attachment> {
+        self.0.write_file(upload, FileStep::Attach(id.clone(), claimant)).await
+    }
+}
+
+/// The content of an attachment.
+#[derive(Debug)]
+pub struct Download {
+    ledger: Ledger,
+    job: JobId,
+    attachment: Attachment,
+    next: u32,
+    digest: Sha256,
+}
+
+impl Jobs {
+    /// A job's files: its inputs, then the results of each claim, by name.
+    pub async fn attachments(&self, id: &JobId) -> Result<Vec<Attachment>> {
+        self.ledger.store().attachments(id.clone()).await
+    }
+
+    /// Reads one of them.
+    pub fn download(&self, id: &JobId, attachment: &Attachment) -> Download {
+        let (ledger, job, attachment) = (self.ledger.clone(), id.clone(), attachment.clone());
+        Download { ledger, job, attachment, next: 0, digest: Sha256::new() }
+    }
+}
+
+impl Download {
+    /// The next chunk. The last one comes only if the whole file matches its digest. If the ledger is unavailable, the
+    /// call can be repeated.
+    pub async fn next(&mut self) -> Result<Option<Vec<u8>>> {
+        let Attachment { id, name, sha256, .. } = &self.attachment;
+        if self.next == self.attachment.chunks() {
+            return Ok(None);
+        }
+        let bytes = self.ledger.store().attachment_chunk(self.job.clone(), id.clone(), self.next).await?;
+        self.digest.update(&bytes);
+        if self.next + 1 == self.attachment.chunks() && hex(&self.digest.clone().finalize()) != *sha256 {
+            let why = "does not match its digest; restore the ledger from a backup, or add the job again".into();
+            return Err(Error::Unreadable { place: format!("the file {name} of {}", self.job), why });
+        }
+        self.next += 1;
+        Ok(Some(bytes))
+    }
+}
