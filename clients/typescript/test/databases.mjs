@@ -1,14 +1,16 @@
 // Disposable databases on the servers that the repository's test script starts.
 
+import assert from "node:assert/strict";
 import { after } from "node:test";
 import mysql from "mysql2/promise";
 import pg from "pg";
 import { BINARY, execute, unique } from "./support.mjs";
 
-const { ACTA_TEST_POSTGRES, ACTA_TEST_MYSQL } = process.env;
-
-export const NEEDS_POSTGRES = { skip: !ACTA_TEST_POSTGRES && "ACTA_TEST_POSTGRES is not set" };
-export const NEEDS_MYSQL = { skip: !ACTA_TEST_MYSQL && "ACTA_TEST_MYSQL is not set" };
+/** A missing server fails the test, because a skip would go unnoticed. */
+function serverUrl(variable) {
+  assert.ok(process.env[variable], `${variable} is not set; set it to a database server's URL, or run ./test clients`);
+  return process.env[variable];
+}
 
 export async function ddl(dialect, ...args) {
   return (await execute(BINARY, ["outbox", "ddl", "--for", dialect, ...args])).stdout;
@@ -24,15 +26,15 @@ export async function connect(context, url) {
 
 /** Returns the URL of a new database, which is dropped after the test, or without a context after the file. */
 export async function postgresDatabase(context = { after }) {
-  const name = unique("ts");
+  const [name, server] = [unique("ts"), serverUrl("ACTA_TEST_POSTGRES")];
   const administer = async (sql) => {
-    const client = new pg.Client(ACTA_TEST_POSTGRES);
+    const client = new pg.Client(server);
     await client.connect();
     await client.query(sql).finally(() => client.end());
   };
   await administer(`CREATE DATABASE ${name}`);
   context.after(() => administer(`DROP DATABASE ${name} WITH (FORCE)`));
-  return new URL(name, ACTA_TEST_POSTGRES).href;
+  return new URL(name, server).href;
 }
 
 /** Installs a ledger, and returns the arguments that select it. */
@@ -43,9 +45,9 @@ export async function migrate(url) {
 }
 
 export async function mysqlDatabase(context) {
-  const name = unique("ts");
-  const connection = await mysql.createConnection({ uri: ACTA_TEST_MYSQL, multipleStatements: true });
+  const [name, server] = [unique("ts"), serverUrl("ACTA_TEST_MYSQL")];
+  const connection = await mysql.createConnection({ uri: server, multipleStatements: true });
   await connection.query(`CREATE DATABASE ${name}; USE ${name}`);
   context.after(() => connection.query(`DROP DATABASE ${name}`).finally(() => connection.end()));
-  return { connection, url: new URL(name, ACTA_TEST_MYSQL).href };
+  return { connection, url: new URL(name, server).href };
 }

@@ -26,6 +26,25 @@ test("a step runs once, and returns its value as it was saved", async () => {
   assert.match(warnings.join(), /"flaky" twice/);
 });
 
+test("a step that Python saved as awaited is not run again", async () => {
+  const { client, queue, drain } = fixture(server);
+  const added = await queue.enqueue();
+  const { items } = await api(server, "POST", `/queues/${queue.name}/claim`, { robot: "python" });
+  const holder = { robot: "python", fence: items[0].fence };
+  const value = { "acta.type": "decimal", value: "1.50" };
+  await api(server, "POST", `/jobs/${added.id}/steps`, { ...holder, name: "acta.await:price", value });
+  const settlements = [{ id: added.id, fence: holder.fence, outcome: "release" }];
+  await api(server, "POST", `/queues/${queue.name}/settle`, { robot: "python", settlements });
+  await drain(async (job) => {
+    await assert.rejects(
+      job.step("acta.await:other", () => 1),
+      /reserved/,
+    );
+    return job.step("price", () => "again");
+  });
+  assert.deepEqual(await client.result(added), value);
+});
+
 test("a concurrent step is saved although another has failed the handler", async () => {
   const { client, queue, drain } = fixture(server);
   const added = await queue.enqueue(null, { backoff: "none" });

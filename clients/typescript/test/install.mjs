@@ -5,7 +5,7 @@ import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } fr
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { after } from "node:test";
-import { migrate, NEEDS_POSTGRES, postgresDatabase } from "./databases.mjs";
+import { migrate, postgresDatabase } from "./databases.mjs";
 import { BINARY, eventually, execute, node, PACKAGE, start, test } from "./support.mjs";
 
 const folder = mkdtempSync(join(tmpdir(), "acta-install-"));
@@ -66,7 +66,7 @@ test("an ESM and a CommonJS program compile and run, and share the package's cla
   assert.equal(await run(consumer, process.execPath, "imported.mjs"), "42 true\n42 true\n");
 });
 
-test("the example takes an order and fulfils it", NEEDS_POSTGRES, async (context) => {
+test("the example takes an order and fulfils it", async (context) => {
   await run(example, "npm", "run", "build");
   const url = await postgresDatabase();
   const server = await start({ args: await migrate(url) });

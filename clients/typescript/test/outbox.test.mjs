@@ -9,7 +9,7 @@ import { drizzle as drizzleMysql } from "drizzle-orm/mysql2";
 import { drizzle as drizzlePostgres } from "drizzle-orm/node-postgres";
 import { drizzle as drizzleAsyncSqlite } from "drizzle-orm/sqlite-proxy";
 import { z } from "zod";
-import { connect, ddl, mysqlDatabase, NEEDS_MYSQL, NEEDS_POSTGRES, postgresDatabase } from "./databases.mjs";
+import { connect, ddl, mysqlDatabase, postgresDatabase } from "./databases.mjs";
 import { all, fixture, orchestrator, sharedServer, test, unique } from "./support.mjs";
 
 const server = await sharedServer();
@@ -45,9 +45,7 @@ const DATABASES = {
 };
 
 for (const [dialect, open] of Object.entries(DATABASES)) {
-  const needs = { postgres: NEEDS_POSTGRES, mysql: NEEDS_MYSQL, sqlite: {} }[dialect];
-
-  test(`${dialect}: committed jobs arrive in order, with their options`, needs, async (context) => {
+  test(`${dialect}: committed jobs arrive in order, with their options`, async (context) => {
     const { url, run, connections } = await open(context);
     await run(await ddl(dialect));
     for (const connection of connections) {
@@ -99,7 +97,7 @@ for (const [dialect, open] of Object.entries(DATABASES)) {
     }
   });
 
-  test(`${dialect}: a missing table is explained, and a named one takes a large batch`, needs, async (context) => {
+  test(`${dialect}: a missing table is explained, and a named one takes a large batch`, async (context) => {
     const { run, connections } = await open(context);
     const { queue } = fixture(server, { outbox: "order" });
     for (const connection of connections) {

@@ -6,8 +6,8 @@ import * as imported from "acta-client";
 import { startServer } from "acta-client/testing";
 import { VERSION } from "../dist/version.js";
 import { generate, TARGET } from "../scripts/wire-types.mjs";
-import { connect, migrate, NEEDS_POSTGRES, postgresDatabase } from "./databases.mjs";
-import { BINARY, node, PACKAGE, sharedServer, start, test } from "./support.mjs";
+import { connect, migrate, postgresDatabase } from "./databases.mjs";
+import { BINARY, node, PACKAGE, program, sharedServer, start, test } from "./support.mjs";
 
 const require = createRequire(import.meta.url);
 const read = (path) => readFileSync(join(PACKAGE, path), "utf8");
@@ -36,7 +36,18 @@ test("a test server removes its ledger, and explains a failed start", async () =
   await assert.rejects(start({ args: ["--bogus"] }), /did not start.*--bogus/);
 });
 
-test("the manual's examples compile, and print what it says", NEEDS_POSTGRES, async (context) => {
+test("a database test fails without its server, and names the variable", async (context) => {
+  for (const [variable, open] of [
+    ["ACTA_TEST_POSTGRES", "postgresDatabase"],
+    ["ACTA_TEST_MYSQL", "mysqlDatabase"],
+  ]) {
+    const run = program(context, `await (await import("./test/databases.mjs")).${open}()`, { [variable]: undefined });
+    assert.deepEqual(await run.ended, [1, null]);
+    assert.match(run.stderr, new RegExp(`${variable} is not set`));
+  }
+});
+
+test("the manual's examples compile, and print what it says", async (context) => {
   const manual = read("../../docs/TYPESCRIPT.md");
   const examples = [...manual.matchAll(/```ts\n(?:\/\/ (\w+)\.ts\n)?([^]*?)```\n(?:\n```text\n([^]*?)```)?/g)];
   const folder = join(PACKAGE, "build/manual");

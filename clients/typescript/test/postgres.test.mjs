@@ -5,12 +5,12 @@ import { defineJob, TimeoutError } from "acta-client";
 import { drizzle } from "drizzle-orm/node-postgres";
 import pg from "pg";
 import { z } from "zod";
-import { connect, ddl, migrate, NEEDS_POSTGRES, postgresDatabase } from "./databases.mjs";
+import { connect, ddl, migrate, postgresDatabase } from "./databases.mjs";
 import { startProxy } from "./proxy.mjs";
 import { all, fixture, gate, sharedServer, test, unique } from "./support.mjs";
 
-const url = NEEDS_POSTGRES.skip ? undefined : await postgresDatabase();
-const server = url && (await sharedServer({ args: await migrate(url) }));
+const url = await postgresDatabase();
+const server = await sharedServer({ args: await migrate(url) });
 
 const inTransaction = (wrap) => async (client, work) => {
   await client.query("BEGIN");
@@ -30,66 +30,57 @@ const TRANSACTIONS = {
 };
 
 for (const [driver, transaction] of Object.entries(TRANSACTIONS)) {
-  test(
-    `with ${driver}, a job commits or rolls back with the transaction, without HTTP`,
-    NEEDS_POSTGRES,
-    async (context) => {
-      const database = await connect(context, url);
-      const { client, queue, drain } = fixture(server, { queue: unique() });
-      const proxy = await startProxy(context, server);
-      const offline = fixture(proxy).client;
-      const ship = defineJob({ name: "ship", queue: queue.name.split("/")[1], schema: z.any() });
-      const rollBack = (connection) =>
-        offline.enqueue(ship, "lost", { connection }).then(() => assert.fail("roll back"));
-      await assert.rejects(transaction(database, rollBack), /roll back/);
+  test(`with ${driver}, a job commits or rolls back with the transaction, without HTTP`, async (context) => {
+    const database = await connect(context, url);
+    const { client, queue, drain } = fixture(server, { queue: unique() });
+    const proxy = await startProxy(context, server);
+    const offline = fixture(proxy).client;
+    const ship = defineJob({ name: "ship", queue: queue.name.split("/")[1], schema: z.any() });
+    const rollBack = (connection) => offline.enqueue(ship, "lost", { connection }).then(() => assert.fail("roll back"));
+    await assert.rejects(transaction(database, rollBack), /roll back/);
 
-      const payload = { id: 2n ** 62n, text: "'\"\\ \0 😀 $1 ?" };
-      const added = await transaction(database, async (connection) => {
-        const job = await offline.enqueue(ship, payload, { connection, wake: true });
-        await assert.rejects(client.job(job), { code: "not-found" });
-        return job;
-      });
-      assert.deepEqual([added.created, proxy.requests], [true, []]);
-      assert.equal((await drain((job) => job.payload)).states.succeeded, 1);
-      assert.deepEqual(await client.result(added), payload);
-    },
-  );
+    const payload = { id: 2n ** 62n, text: "'\"\\ \0 😀 $1 ?" };
+    const added = await transaction(database, async (connection) => {
+      const job = await offline.enqueue(ship, payload, { connection, wake: true });
+      await assert.rejects(client.job(job), { code: "not-found" });
+      return job;
+    });
+    assert.deepEqual([added.created, proxy.requests], [true, []]);
+    assert.equal((await drain((job) => job.payload)).states.succeeded, 1);
+    assert.deepEqual(await client.result(added), payload);
+  });
 }
 
-test(
-  "options mean what they mean over HTTP, and durations count from the database's clock",
-  NEEDS_POSTGRES,
-  async (context) => {
-    const connection = await connect(context, url);
-    const { client, queue } = fixture(server);
-    const realNowMs = Date.now();
-    const settings = {
-      priority: 9,
-      lease: 90_000,
-      attemptTimeout: "5m",
-      backoff: { initial: 10, max: "1s" },
-      scheduledAt: new Date(1000),
-    };
-    const items = [
-      { key: "k", unique: true, whileLive: true, ref: "first", runAt: "1h", expiresAt: "2h", ...settings },
-      { after: "first", always: true },
-    ];
-    await queue.enqueue(0, { connection });
-    const clock = context.mock.method(Date, "now", () => 0);
-    const [one, two] = await queue.enqueueMany(items, { connection });
-    clock.mock.restore();
-    const job = await client.job(one);
-    assert.deepEqual([job.payload, job.raw.dedupKey, job.raw.priority, job.raw.timeout], [null, "k", 9, "5m"]);
-    assert.ok(job.runAt - realNowMs > 3_000_000);
-    assert.deepEqual((await client.job(two)).after, [one.id]);
-    const again = (options) => queue.enqueue(2, { key: "k", unique: true, connection, ...options });
-    assert.deepEqual(await again(), { id: one.id, created: false, payloadDiffers: true, replaced: false });
-    assert.equal((await again({ onDuplicate: "replace" })).replaced, true);
-    await assert.rejects(again({ idempotencyKey: "k" }), /use dedupKey/);
-  },
-);
+test("options mean what they mean over HTTP, and durations count from the database's clock", async (context) => {
+  const connection = await connect(context, url);
+  const { client, queue } = fixture(server);
+  const realNowMs = Date.now();
+  const settings = {
+    priority: 9,
+    lease: 90_000,
+    attemptTimeout: "5m",
+    backoff: { initial: 10, max: "1s" },
+    scheduledAt: new Date(1000),
+  };
+  const items = [
+    { key: "k", unique: true, whileLive: true, ref: "first", runAt: "1h", expiresAt: "2h", ...settings },
+    { after: "first", always: true },
+  ];
+  await queue.enqueue(0, { connection });
+  const clock = context.mock.method(Date, "now", () => 0);
+  const [one, two] = await queue.enqueueMany(items, { connection });
+  clock.mock.restore();
+  const job = await client.job(one);
+  assert.deepEqual([job.payload, job.raw.dedupKey, job.raw.priority, job.raw.timeout], [null, "k", 9, "5m"]);
+  assert.ok(job.runAt - realNowMs > 3_000_000);
+  assert.deepEqual((await client.job(two)).after, [one.id]);
+  const again = (options) => queue.enqueue(2, { key: "k", unique: true, connection, ...options });
+  assert.deepEqual(await again(), { id: one.id, created: false, payloadDiffers: true, replaced: false });
+  assert.equal((await again({ onDuplicate: "replace" })).replaced, true);
+  await assert.rejects(again({ idempotencyKey: "k" }), /use dedupKey/);
+});
 
-test("wake notifies at the commit, and only on request", NEEDS_POSTGRES, async (context) => {
+test("wake notifies at the commit, and only on request", async (context) => {
   const [connection, listener] = [await connect(context, url), await connect(context, url)];
   const [quiet, loud] = [fixture(server), fixture(server, { wake: true })];
   const heard = gate();
@@ -102,7 +93,7 @@ test("wake notifies at the commit, and only on request", NEEDS_POSTGRES, async (
   assert.equal(`plain/${await heard.opened}`, loud.queue.name);
 });
 
-test("a pool is refused, and its clients are not", NEEDS_POSTGRES, async () => {
+test("a pool is refused, and its clients are not", async () => {
   const pool = new pg.Pool({ connectionString: url });
   const { queue } = fixture(server);
   await assert.rejects(queue.enqueue(1, { connection: pool }), /pool\.connect\(\)/);
@@ -115,7 +106,7 @@ test("a pool is refused, and its clients are not", NEEDS_POSTGRES, async () => {
   assert.equal((await all(queue.find())).length, 2);
 });
 
-test("a role without access to the ledger is told the fix, and can use an outbox", NEEDS_POSTGRES, async (context) => {
+test("a role without access to the ledger is told the fix, and can use an outbox", async (context) => {
   const connection = await connect(context, url);
   const role = unique("role");
   await connection.query(`BEGIN; ${await ddl("postgres", "--table", "shop.jobs")}; CREATE ROLE ${role};
@@ -125,7 +116,7 @@ test("a role without access to the ledger is told the fix, and can use an outbox
   await connection.query("ROLLBACK");
 });
 
-test("no statement follows a timeout", NEEDS_POSTGRES, async (context) => {
+test("no statement follows a timeout", async (context) => {
   const database = await connect(context, url);
   const resume = gate();
   const statements = [];

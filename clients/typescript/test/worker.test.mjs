@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
-import { BusinessError, defineJob, SystemError } from "acta-client";
+import { ActaError, BusinessError, defineJob, SystemError } from "acta-client";
 import { startProxy } from "./proxy.mjs";
 import { aborted, all, api, eventually, fixture, gate, sharedServer, test } from "./support.mjs";
 
@@ -115,6 +115,24 @@ test("a result or step that cannot be saved is a final failure, even if the hand
   assert.deepEqual([good.state, charges], ["succeeded", 10]);
   for (const { state, failure } of jobs)
     assert.deepEqual([state, failure.kind, failure.code], ["failed", "business", "invalid-outcome"]);
+});
+
+test("a job queue's retry does not repeat work whose result could not be saved", async () => {
+  const { client, queue, drain } = fixture(server, { kind: "jobs" });
+  const cases = [
+    ["invalid-outcome", 1, () => new Map()],
+    ["ActaError", 1, () => Promise.reject(new BusinessError("as Python fails", { code: "ActaError" }))],
+    ["OTHER", 3, () => Promise.reject(new BusinessError("no", { code: "OTHER" }))],
+    // A system failure with the same code is an ordinary one.
+    ["ActaError", 3, () => Promise.reject(new ActaError("no"))],
+  ];
+  for (const [code, expected, handler] of cases) {
+    const added = await queue.enqueue(null, { maxAttempts: 3, backoff: "none" });
+    let calls = 0;
+    await drain(() => (calls++, handler()));
+    const { state, attempts, failure } = await client.job(added);
+    assert.deepEqual([state, attempts, failure.code, calls], ["failed", 3, code, expected]);
+  }
 });
 
 test("progress and log lines arrive in order, awaited or not", async () => {

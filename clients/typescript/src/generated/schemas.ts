@@ -14,6 +14,7 @@ export interface components {
             items: components["schemas"]["Added"][];
             warnings?: string[];
         };
+        AttachmentId: string;
         Backoff: "none" | {
             initial: string;
             max: string;
@@ -44,6 +45,7 @@ export interface components {
         ClaimedItem: {
             after?: components["schemas"]["JobId"][];
             always?: boolean;
+            attachments?: components["schemas"]["AttachmentId"][];
             attempts: number;
             cancelRequested?: boolean;
             claimedAt: components["schemas"]["Timestamp"];
@@ -133,6 +135,7 @@ export interface components {
         Item: {
             after?: components["schemas"]["JobId"][];
             always?: boolean;
+            attachments?: components["schemas"]["AttachmentId"][];
             attempts: number;
             cancelRequested?: boolean;
             claimedAt?: components["schemas"]["Timestamp"];
@@ -221,6 +224,7 @@ export interface components {
         NewItem: {
             after?: components["schemas"]["JobId"][] | null;
             always?: boolean | null;
+            attachments?: components["schemas"]["AttachmentId"][] | null;
             backoff?: components["schemas"]["Backoff"] | null;
             dedupKey?: components["schemas"]["Label"] | null;
             expiresAt?: components["schemas"]["When"] | null;

@@ -16,7 +16,9 @@ export const SPAWN_PREFIX = "acta.spawn:";
 export const CHILDREN_PREFIX = "acta.children:";
 export const CHILDREN_SIGNAL = "acta.children";
 
-const RESERVED_STEPS = ["sleep:", "wait:", SPAWN_PREFIX, CHILDREN_PREFIX];
+// Python saves a step under this prefix if its function is not async but returns an awaitable.
+const AWAITED_PREFIX = "acta.await:";
+const RESERVED_STEPS = ["sleep:", "wait:", SPAWN_PREFIX, CHILDREN_PREFIX, AWAITED_PREFIX];
 const RESERVED_SIGNALS = [CHILDREN_SIGNAL, "acta.dependencies"];
 const MAX_STEP_NAME_BYTES = 200;
 
@@ -69,8 +71,11 @@ export class Journal {
       return begun;
     }
     const promise = this.#proceed().then(async (saved) => {
-      if (!saved.has(name)) saved.set(name, await save());
-      return saved.get(name);
+      if (saved.has(name)) return saved.get(name);
+      if (saved.has(AWAITED_PREFIX + name)) return saved.get(AWAITED_PREFIX + name);
+      const value = await save();
+      saved.set(name, value);
+      return value;
     });
     this.#begun.set(name, promise);
     // A handler may try a failed step again.

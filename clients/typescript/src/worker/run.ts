@@ -30,6 +30,9 @@ interface Verdict {
   error: Error;
 }
 
+// The second is the Python client's.
+const UNSAVABLE_CODES = ["invalid-outcome", "ActaError"];
+
 export class Run {
   readonly #done: (attempt: Attempt) => void;
   #pending: Set<Promise<unknown>> | undefined;
@@ -150,8 +153,8 @@ export class Run {
     attempt.throwIfStopped();
     const { attempts, exception } = attempt.raw;
     // A job queue retries even business failures. Work whose result could not be saved must not run again.
-    if (attempts > 1 && exception?.kind === "business" && exception.code === "invalid-outcome") {
-      throw new BusinessError(exception.message, { code: exception.code });
+    if (attempts > 1 && exception?.kind === "business" && exception.code && UNSAVABLE_CODES.includes(exception.code)) {
+      throw new BusinessError(exception.message, { code: exception.code, details: exception.details });
     }
     let { payload } = attempt.raw;
     try {
