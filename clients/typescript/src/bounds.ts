@@ -1,10 +1,10 @@
 // Bounds a call by a timeout and by its caller's signal.
 
 import { TimeoutError, ValidationError } from "./errors.js";
-import { type Duration, limitMs, startTimer } from "./time.js";
+import { Countdown, type Duration, limitMs, startTimer } from "./time.js";
 
 export interface CallOptions {
-  /** Bounds the whole call, retries included. By default it is the client's. `Infinity` removes the bound. */
+  /** Bounds the whole call, retries included. By default it is the client's, which spares a file that keeps moving. `Infinity` removes the bound. */
   timeout?: Duration | undefined;
   /** Ends the call, which rejects with the signal's reason. */
   signal?: AbortSignal | undefined;
@@ -17,6 +17,8 @@ export interface Scope {
   readonly signal: AbortSignal;
   /** Why the call has not finished yet, for the message of its timeout. */
   obstacle?: string;
+  /** The call's timer, unless the caller has set a `timeout`. A transfer restarts it as it moves. */
+  readonly defaultTimer?: Countdown | undefined;
 }
 
 const listeners = new WeakMap<AbortSignal, Set<() => void>>();
@@ -56,30 +58,40 @@ export function pause(delayMs: number, signal: AbortSignal): Promise<void> {
   });
 }
 
-/** Starts `work` at once. At the timeout or the caller's abort, it aborts the scope and rejects, even if `work` goes on. */
-export function bounded<T>(options: CallOptions, defaultMs: number, work: (scope: Scope) => Promise<T>): Promise<T> {
+/**
+ * Starts `work` at once. At the timeout, the caller's abort or that of one of the `others`, it aborts the scope and rejects,
+ * even if `work` goes on.
+ */
+export function bounded<T>(
+  options: CallOptions,
+  defaultMs: number,
+  work: (scope: Scope) => Promise<T>,
+  others: readonly AbortSignal[] = [],
+): Promise<T> {
   return new Promise((resolve, reject) => {
     const { signal, timeout } = options;
     const timeoutMs = timeout === undefined ? defaultMs : limitMs("timeout", timeout);
     checkSignal(signal);
-    signal?.throwIfAborted();
+    const signals = signal ? [signal, ...others] : others;
+    for (const each of signals) each.throwIfAborted();
 
     const controller = new AbortController();
-    const scope: Scope = { signal: controller.signal };
+    const timer = new Countdown(timeoutMs, () => {
+      abort(new TimeoutError(`timed out after ${timeoutMs} ms: ${scope.obstacle ?? "there was no complete answer"}`));
+    });
+    const scope: Scope = { signal: controller.signal, defaultTimer: timeout === undefined ? timer : undefined };
     const running = work(scope);
     const finish = () => {
-      cancel();
-      forget?.();
+      timer.end();
+      for (const forget of forgets) forget();
     };
     const abort = (reason: Error) => {
       finish();
       reject(reason);
       controller.abort(reason);
     };
-    const cancel = startTimer(timeoutMs, () => {
-      abort(new TimeoutError(`timed out after ${timeoutMs} ms: ${scope.obstacle ?? "there was no complete answer"}`));
-    });
-    const forget = signal && onAbort(signal, () => abort(signal.reason as Error));
+    timer.restart();
+    const forgets = signals.map((each) => onAbort(each, () => abort(each.reason as Error)));
     running.finally(finish).then(resolve, reject);
   });
 }

@@ -1,4 +1,5 @@
 import { randomUUID } from "node:crypto";
+import { Attachments } from "./attachments/attachments.js";
 import type { Target } from "./batch.js";
 import { bounded, CALL_OPTIONS, type CallOptions, pause } from "./bounds.js";
 import { checkDefinition, type JobDefinition } from "./definition.js";
@@ -171,6 +172,12 @@ export class Client {
         offset = body.next;
       }
     });
+  }
+
+  /** Refers to a job's files. A name stands for the newest file that has it. */
+  attachments(job: string | JobRef): Attachments {
+    const http = this.#http;
+    return new Attachments({ jobPath: jobPath(job), send: http.send.bind(http), defaultTimeoutMs: http.timeoutMs });
   }
 
   /** Cancels a job. A running one is asked to stop, or with `force` is taken from its worker. */

@@ -18,6 +18,7 @@ export interface TransactionOptions extends CallOptions {
   /** Notify a PostgreSQL ledger's workers at the commit. By default it is the client's `wake`. */
   wake?: boolean | undefined;
   idempotencyKey?: undefined;
+  attachments?: undefined;
 }
 
 /** A job in the ledger. */

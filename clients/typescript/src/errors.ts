@@ -49,6 +49,11 @@ export class TimeoutError extends ActaError {
   override name = "TimeoutError";
 }
 
+/** A job has no such file, a download is damaged or has an unsafe name, or a file became unreadable during its upload. */
+export class AttachmentError extends ActaError {
+  override name = "AttachmentError";
+}
+
 /** The job whose result was awaited failed or was cancelled. */
 export class JobFailedError extends ActaError {
   override name = "JobFailedError";

@@ -10,6 +10,8 @@ import type { Wire } from "./wire.js";
 export interface Request extends Exchange {
   /** Decides whether to try again. By default, that is done while the server is unavailable. */
   retry?: ((error: ActaError, tries: number) => boolean) | undefined;
+  /** Sees the error of each try first. It may throw, to end the request, or prepare the next try. */
+  onError?: ((error: ActaError) => void) | undefined;
 }
 
 export interface Reply<Body> {
@@ -18,6 +20,8 @@ export interface Reply<Body> {
   /** Whether an earlier try may have reached the server. */
   repeated: boolean;
 }
+
+export type Send = <Body>(request: Request, scope: Scope) => Promise<Reply<Body>>;
 
 /** Longer than the server's own limit, so that a large batch is not sent again while it is being written. */
 export const BATCH_TRY_MS = 130_000;
@@ -66,6 +70,7 @@ export class Http {
         if (scope.signal.aborted || !(thrown instanceof ActaError)) throw thrown;
         error = thrown;
       }
+      request.onError?.(error);
       const isSafe = unsent || !request.unrepeatable;
       if (!(request.retry ? request.retry(error, tries) : isSafe && error instanceof UnavailableError)) throw error;
       if (!this.#inOutage) this.logger.warn(`${error.message}; retrying`);
@@ -81,7 +86,7 @@ export class Http {
   }
 
   #read({ status, headers, text }: RawResponse): unknown {
-    if (status === 204) return undefined;
+    if (status === 204 || text === undefined) return undefined;
     const type = headers["content-type"]?.[0] ?? "";
     const succeeded = status >= 200 && status < 300;
     const body = type.startsWith(succeeded ? "application/json" : "application/problem+json")
@@ -111,9 +116,13 @@ function objectIn(text: string): object | undefined {
 export type Query = Record<string, string | number | undefined>;
 
 export function get(path: string, query: Query = {}): Request {
+  return { method: "GET", path: withQuery(path, query) };
+}
+
+export function withQuery(path: string, query: Query): string {
   const given = Object.entries(query).filter(([, value]) => value !== undefined);
   const search = new URLSearchParams(given.map(([name, value]): [string, string] => [name, String(value)])).toString();
-  return { method: "GET", path: search ? `${path}?${search}` : path };
+  return search ? `${path}?${search}` : path;
 }
 
 const PAGE_SIZE = 200;

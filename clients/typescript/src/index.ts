@@ -1,3 +1,6 @@
+export type { Attachment } from "./attachments/attachment.js";
+export type { Attachments, SaveOptions } from "./attachments/attachments.js";
+export type { NewAttachment } from "./attachments/source.js";
 export type { CallOptions } from "./bounds.js";
 export { type ActionOptions, Client, type ClientOptions, type LinkOptions } from "./client.js";
 export { defineJob, type JobDefaults, type JobDefinition, type JobSpecification } from "./definition.js";
@@ -5,6 +8,7 @@ export type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueu
 export {
   ActaError,
   ApiError,
+  AttachmentError,
   AttemptTimeoutError,
   BusinessError,
   CancelledError,

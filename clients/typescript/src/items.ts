@@ -1,5 +1,6 @@
 // The options of a new job, and their checked form, which HTTP, the SQL interface and the outbox share.
 
+import { checkSources, type NewAttachment, type Source } from "./attachments/source.js";
 import { refuseUnknown, ValidationError } from "./errors.js";
 import type { JobRef } from "./job.js";
 import { encode, withMember } from "./json.js";
@@ -48,6 +49,8 @@ export interface JobOptions extends RunOptions {
   ref?: string | undefined;
   /** A W3C trace context, instead of the active one. */
   traceparent?: string | undefined;
+  /** Up to 100 input files of 100 MiB each. Not with a `connection`. */
+  attachments?: readonly NewAttachment[] | undefined;
 }
 
 /** A payload, which may be left out only if its type allows that. */
@@ -66,12 +69,16 @@ export interface CheckedItem {
   /** JSON. */
   payload: string;
   fields: Fields;
+  /** The inputs, if there are any. Uploading them puts their ids into `fields`. */
+  files?: Source[] | undefined;
 }
 
 const TRACEPARENT = /^(?!ff)[\da-f]{2}-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2}$/;
 const MAX_DEPENDENCIES = 1000;
 
-const CHECKS: { [Name in keyof JobOptions]-?: (what: string, value: NonNullable<JobOptions[Name]>) => unknown } = {
+type FieldOption = Exclude<keyof JobOptions, "attachments">;
+
+const CHECKS: { [Name in FieldOption]: (what: string, value: NonNullable<JobOptions[Name]>) => unknown } = {
   lane: checkLabel,
   priority: (what, value) => checkInteger(what, value, 0, 100),
   maxAttempts: (what, value) => checkInteger(what, value, 1, 999_999_999),
@@ -111,7 +118,8 @@ const CHECKS: { [Name in keyof JobOptions]-?: (what: string, value: NonNullable<
   },
 };
 
-export const JOB_OPTIONS = Object.keys(CHECKS) as (keyof JobOptions)[];
+const FIELD_OPTIONS = Object.keys(CHECKS) as FieldOption[];
+export const JOB_OPTIONS = [...FIELD_OPTIONS, "attachments"];
 export const RUN_OPTIONS = [
   "lane",
   "priority",
@@ -126,7 +134,7 @@ export const RUN_OPTIONS = [
 export function checkOptions(
   queue: string,
   prefix: string,
-  names: readonly (keyof JobOptions)[],
+  names: readonly FieldOption[],
   options: JobOptions,
   defaults?: JobOptions,
 ): Fields & { unique?: boolean } {
@@ -149,7 +157,7 @@ export function checkItem(
   name: string | undefined,
   defaults?: JobOptions,
 ): CheckedItem {
-  const { unique, ...fields } = checkOptions(queue, prefix, JOB_OPTIONS, item, defaults);
+  const { unique, ...fields } = checkOptions(queue, prefix, FIELD_OPTIONS, item, defaults);
   const refuse = (why: string) => new ValidationError(prefix + why);
   if (name !== undefined) fields.name = checkName(`${prefix}name`, name);
   if (unique && !fields.dedupKey) {
@@ -162,7 +170,9 @@ export function checkItem(
   if (fields.maxDelay && !replaces) throw refuse('maxDelay needs onDuplicate: "replace"');
   if (fields.always && !fields.after?.length) throw refuse("always needs after");
   if (replaces && fields.after?.length) throw refuse('onDuplicate: "replace" cannot be used with after');
-  return { payload: encode(`${prefix}payload`, item.payload), fields };
+  const files = item.attachments === undefined ? undefined : checkSources(`${prefix}attachments`, item.attachments);
+  if (replaces && files?.length) throw refuse('onDuplicate: "replace" cannot be used with attachments');
+  return { payload: encode(`${prefix}payload`, item.payload), fields, files: files?.length ? files : undefined };
 }
 
 export function hasRelativeTime({ fields }: CheckedItem): boolean {

@@ -1,6 +1,7 @@
 // Enqueues over HTTP, or in the caller's transaction.
 
 import { randomUUID } from "node:crypto";
+import { uploadInputs } from "./attachments/upload.js";
 import { type Batch, prepare, type Target } from "./batch.js";
 import { bounded, CALL_OPTIONS, checkSignal, type Scope } from "./bounds.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
@@ -15,7 +16,7 @@ import { stage } from "./transaction/outbox.js";
 import { enqueueOnPostgres } from "./transaction/postgres.js";
 import type { Wire } from "./wire.js";
 
-type Options = Omit<EnqueueOptions, "connection"> & Partial<Omit<TransactionOptions, "idempotencyKey">>;
+type Options = Omit<EnqueueOptions, "connection"> & Partial<Omit<TransactionOptions, "idempotencyKey" | "attachments">>;
 
 const MAX_ITEMS = 250_000;
 const OPTIONS = [...CALL_OPTIONS, "idempotencyKey", "connection", "wake"];
@@ -59,7 +60,7 @@ export class Producer {
       if (items.length === 0) return [];
       // After a timeout the caller may have ended the transaction, and a statement would run outside it.
       scope.signal.throwIfAborted();
-      if (!database) return this.#post(queue, items, options.idempotencyKey ?? randomUUID(), scope);
+      if (!database) return this.#post(queue, items, options.idempotencyKey, scope);
       if (database.dialect !== "postgres") return stage(database, this.outbox, queue, items, Date.now());
       return enqueueOnPostgres(database, { queue, items, outbox: this.outbox, wake }, scope.signal);
     });
@@ -80,13 +81,16 @@ export class Producer {
     return Array.isArray(staged) ? Promise.resolve(staged) : bounded(options, this.http.timeoutMs, () => staged);
   }
 
-  async #post(queue: string, items: CheckedItem[], key: string, scope: Scope): Promise<Added[]> {
+  async #post(queue: string, items: CheckedItem[], key: string | undefined, scope: Scope): Promise<Added[]> {
+    // First, so that an invalid key is refused before any upload.
+    const headers = { "idempotency-key": keyHeader(key ?? randomUUID()), ...traceHeaders() };
+    if (items.some(({ files }) => files)) await uploadInputs(this.http.send.bind(this.http), queue, items, scope, key);
     const { body } = await this.http.send<Wire<"AddedItems">>(
       {
         method: "POST",
         path: `/queues/${queue}/items`,
         body: `{"items":${formatItems(items)}}`,
-        headers: { "idempotency-key": keyHeader(key), ...traceHeaders() },
+        headers,
         tryMs: BATCH_TRY_MS,
       },
       scope,
@@ -104,6 +108,11 @@ export class Producer {
 function adaptToTransaction(items: CheckedItem[], options: Options): void {
   if (options.idempotencyKey !== undefined) {
     throw new ValidationError("idempotencyKey applies only over HTTP; with a connection, use dedupKey");
+  }
+  if (items.some(({ files }) => files)) {
+    throw new ValidationError(
+      "attachments cannot be written in your transaction; enqueue this job without a connection",
+    );
   }
   const traceparent = activeTraceparent();
   if (traceparent) for (const { fields } of items) fields.traceparent ??= traceparent;

@@ -2,7 +2,7 @@
 
 import { type Target, validateStored } from "./batch.js";
 import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
-import { refuseUnknown } from "./errors.js";
+import { refuseUnknown, ValidationError } from "./errors.js";
 import type { Http } from "./http.js";
 import { checkOptions, RUN_OPTIONS, type RunOptions } from "./items.js";
 import { encode, withMember } from "./json.js";
@@ -48,6 +48,11 @@ export async function putSchedule(
   name: string,
   options: ScheduleOptions & { job?: string | undefined; payload?: unknown },
 ): Promise<Schedule> {
+  if ((options as { attachments?: unknown } | null)?.attachments !== undefined) {
+    throw new ValidationError(
+      "a schedule takes no attachments, because a file belongs to one job; put its address in the payload",
+    );
+  }
   refuseUnknown(options, definition ? OPTIONS : ["job", ...OPTIONS]);
   const path = pathOf(queue, name);
   const { schedule, timezone, missed, overlap, job = definition?.name } = options;

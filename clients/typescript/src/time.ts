@@ -75,3 +75,29 @@ export function startTimer(delayMs: number, fire: () => void): () => void {
   arm(delayMs);
   return () => clearTimeout(timer);
 }
+
+/** A timer that a transfer starts again whenever it moves. */
+export class Countdown {
+  #cancel: (() => void) | undefined;
+  #ended = false;
+
+  constructor(
+    private readonly delayMs: number,
+    private readonly fire: () => void,
+  ) {}
+
+  restart(): void {
+    this.stop();
+    if (!this.#ended) this.#cancel = startTimer(this.delayMs, this.fire);
+  }
+
+  stop(): void {
+    this.#cancel?.();
+  }
+
+  /** Stops it for good. */
+  end(): void {
+    this.#ended = true;
+    this.stop();
+  }
+}

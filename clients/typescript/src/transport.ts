@@ -5,14 +5,20 @@ import https from "node:https";
 import { urlToHttpOptions } from "node:url";
 import { onAbort } from "./bounds.js";
 import { ActaError, UnavailableError, ValidationError } from "./errors.js";
+import { BYTES, readBody, type Sink, type Upload, writeBody } from "./streaming.js";
+import { Countdown } from "./time.js";
 import { VERSION } from "./version.js";
 
 export interface Exchange {
   method: "GET" | "POST" | "PUT" | "DELETE";
   path: string;
   body?: string | undefined;
+  /** A file as the body. */
+  upload?: Upload | undefined;
+  /** Called when a response with a file begins, for the sink that takes it. */
+  receive?: (() => Sink) | undefined;
   headers?: Record<string, string> | undefined;
-  /** The longest time for one try, from connecting to the last byte. */
+  /** The longest time for one try, from connecting to the last byte. For a file, it is the longest pause. */
   tryMs?: number | undefined;
   /** A repeat could apply the request twice, so it gets a new connection, which cannot be stale. */
   unrepeatable?: boolean;
@@ -21,7 +27,8 @@ export interface Exchange {
 export interface RawResponse {
   status: number;
   headers: NodeJS.Dict<string[]>;
-  text: string;
+  /** `undefined` if the body went to the exchange's sink. */
+  text: string | undefined;
 }
 
 /** A try without a response. */
@@ -81,17 +88,20 @@ export class Transport {
   exchange(exchange: Exchange, signal: AbortSignal): Promise<RawResponse | NoResponse> {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
+      const { upload, receive } = exchange;
+      const fileHeaders = upload && { "content-type": BYTES, "content-length": upload.size };
       const request = this.#module.request({
         ...this.#target,
         method: exchange.method,
         path: this.#prefix + exchange.path,
-        headers: { ...this.#headers, ...exchange.headers },
+        headers: { ...this.#headers, ...fileHeaders, ...exchange.headers },
         agent: exchange.unrepeatable ? this.#fresh : this.#pooled,
       });
       let connected = true;
+      let receiving = false;
       let connectTimer: NodeJS.Timeout | undefined;
       const finish = () => {
-        clearTimeout(timer);
+        timer.end();
         clearTimeout(connectTimer);
         forget();
       };
@@ -109,12 +119,14 @@ export class Transport {
         const error = new UnavailableError(`no response from \`orchestrator serve\` at ${this.host} (${code})`);
         resolve({ error, why: stale ? "stale" : connected ? "unknown" : "unsent" });
       };
-      const timer = setTimeout(fail, exchange.tryMs ?? TRY_MS, "timed out");
-      const forget = onAbort(signal, () => {
+      const abort = (reason: Error) => {
         finish();
-        reject(signal.reason as Error);
+        reject(reason);
         request.destroy();
-      });
+      };
+      const timer = new Countdown(exchange.tryMs ?? TRY_MS, () => fail("timed out"));
+      timer.restart();
+      const forget = onAbort(signal, () => abort(signal.reason as Error));
 
       request.on("socket", (socket) => {
         if (!socket.connecting || request.destroyed) return;
@@ -126,22 +138,30 @@ export class Transport {
         });
       });
       request.on("error", ({ code = "connection failed" }: NodeJS.ErrnoException) => {
+        // A repeat must not begin while the sink is busy, so `readBody` reports this.
+        if (receiving) return;
         fail(code, request.reusedSocket && (code === "ECONNRESET" || code === "EPIPE"));
       });
       request.on("response", (response) => {
+        const succeed = (text?: string) => {
+          finish();
+          resolve({ status: response.statusCode ?? 0, headers: response.headersDistinct, text });
+          // The server has refused a file before its end.
+          if (!request.writableEnded) request.destroy();
+        };
+        const cut = () => fail("the response was cut short");
+        if (receive && response.statusCode === 200 && response.headers["content-type"] === BYTES) {
+          receiving = true;
+          readBody(response, receive, timer).then((complete) => (complete ? succeed() : cut()), abort);
+          return;
+        }
         const chunks: Buffer[] = [];
         response.on("data", (chunk: Buffer) => chunks.push(chunk));
-        response.on("error", () => fail("the response was cut short"));
-        response.on("end", () => {
-          finish();
-          resolve({
-            status: response.statusCode ?? 0,
-            headers: response.headersDistinct,
-            text: Buffer.concat(chunks).toString(),
-          });
-        });
+        response.on("error", cut);
+        response.on("end", () => succeed(Buffer.concat(chunks).toString()));
       });
-      request.end(exchange.body);
+      if (upload) writeBody(request, upload, timer).catch(abort);
+      else request.end(exchange.body);
     });
   }
 }

@@ -2,6 +2,7 @@
 
 import { once } from "node:events";
 import http from "node:http";
+import { pipeline } from "node:stream";
 import { buffer } from "node:stream/consumers";
 
 /** Listens on a free loopback port until the test ends. */
@@ -33,7 +34,8 @@ export async function startProxy(context, target, disturb = () => undefined, pre
       headers,
       socket,
       size: bytes.length,
-      body: bytes.length > 0 ? JSON.parse(bytes) : undefined,
+      url: path,
+      body: bytes.length > 0 && headers["content-type"] === "application/json" ? JSON.parse(bytes) : undefined,
     };
     requests.push(request);
     const fault = await disturb(request);
@@ -63,4 +65,22 @@ export async function startProxy(context, target, disturb = () => undefined, pre
 export function first(fault, ...routes) {
   const left = new Set(routes);
   return ({ route }) => (left.delete(route) ? fault : undefined);
+}
+
+/** A proxy that streams. `relay` gets each upload and download: `pass()` lets it through, and `forward()` only opens the real request. */
+export function startFileProxy(context, target, relay) {
+  const server = http.createServer((incoming, outgoing) => {
+    const forward = () => {
+      const headers = { ...incoming.headers, host: new URL(target.url).host };
+      const sent = http.request(target.url + incoming.url, { method: incoming.method, agent: false, headers });
+      return sent.on("error", () => incoming.socket.destroy());
+    };
+    const pass = () =>
+      incoming.pipe(forward()).on("response", (response) => {
+        pipeline(response, outgoing.writeHead(response.statusCode, response.headers), () => undefined);
+      });
+    if (!/\/uploads\?|\/attachments[/?]/.test(incoming.url)) return pass();
+    relay({ incoming, outgoing, forward, pass }).catch(() => incoming.socket.destroy());
+  });
+  return listen(context, server).then((url) => ({ url }));
 }

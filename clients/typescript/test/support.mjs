@@ -4,7 +4,9 @@ import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { resolve } from "node:path";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
 import { after, test as nodeTest } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -40,6 +42,13 @@ export async function sharedServer(options) {
 
 export function unique(prefix = "q") {
   return prefix + randomBytes(6).toString("hex");
+}
+
+/** A new folder, which is removed after the test. */
+export function temporaryFolder(context) {
+  const folder = mkdtempSync(join(tmpdir(), "acta-files-"));
+  context.after(() => rmSync(folder, { recursive: true, force: true }));
+  return folder;
 }
 
 /** A client that collects its warnings, with a new queue. */

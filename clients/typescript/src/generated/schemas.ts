@@ -14,6 +14,14 @@ export interface components {
             items: components["schemas"]["Added"][];
             warnings?: string[];
         };
+        Attachment: {
+            createdAt: components["schemas"]["Timestamp"];
+            fence?: number;
+            id: components["schemas"]["AttachmentId"];
+            name: components["schemas"]["FileName"];
+            sha256: string;
+            size: number;
+        };
         AttachmentId: string;
         Backoff: "none" | {
             initial: string;
@@ -100,6 +108,7 @@ export interface components {
             message: string;
         };
         FailureKind: "business" | "system";
+        FileName: string;
         Flow: {
             added: number;
             cancelled: number;

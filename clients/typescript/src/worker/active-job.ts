@@ -1,3 +1,7 @@
+import type { Attachment } from "../attachments/attachment.js";
+import type { Attachments } from "../attachments/attachments.js";
+import type { NewAttachment } from "../attachments/source.js";
+import type { CallOptions } from "../bounds.js";
 import { isDefinition, type JobDefinition } from "../definition.js";
 import { refuseUnknown, ValidationError } from "../errors.js";
 import type { Item, NamedItem } from "../items.js";
@@ -7,6 +11,7 @@ import { checkFlag, qualify } from "../names.js";
 import type { Fixed } from "../schema.js";
 import { type Duration, limitMs, moment, type Time } from "../time.js";
 import { Family } from "./family.js";
+import { attachmentsOf, Results } from "./files.js";
 import { checkStepName, Journal } from "./journal.js";
 import type { Run } from "./run.js";
 
@@ -54,9 +59,10 @@ export class ActiveJob<Payload = unknown> {
   /** The attempt's deadline, on the server's clock. */
   readonly timeoutAt: Date | undefined;
   readonly #run: Run;
-  // Made on first use, because most handlers need neither.
+  // Made on first use, because most handlers need none of them.
   #madeJournal: Journal | undefined;
   #madeFamily: Family | undefined;
+  #madeResults: Results | undefined;
 
   /** @internal */
   constructor(run: Run, payload: Payload) {
@@ -85,6 +91,11 @@ export class ActiveJob<Payload = unknown> {
     return this.#run.attempt.raw;
   }
 
+  /** The job's files. A name stands for the input that has it, or else the newest result. The job's signal ends these calls. */
+  get attachments(): Attachments {
+    return attachmentsOf(this.#journal);
+  }
+
   /** Rejects with the signal's reason if work should stop. If heartbeats have failed for a whole lease, it asks the server first. */
   check(): Promise<void> {
     return this.#run.track(() => this.#run.check());
@@ -109,6 +120,11 @@ export class ActiveJob<Payload = unknown> {
     return this.#run.track(async () =>
       this.#journal.report("logs", { text: checkText(text).toWellFormed().replace(/\n?$/, "\n") }),
     );
+  }
+
+  /** Adds a file as a result of this claim, replacing one of the same name. It works after the job's signal was aborted. */
+  attach(file: NewAttachment, options: CallOptions = {}): Promise<Attachment> {
+    return this.#run.track(() => (this.#madeResults ??= new Results(this.#journal)).attach(file, options));
   }
 
   /** Calls `work` and saves its value as JSON, or returns the value that an earlier run saved under `name`. */

@@ -1,8 +1,10 @@
 // A running job's children and dependencies.
 
+import { uploadInputs } from "../attachments/upload.js";
 import { prepare, type Target } from "../batch.js";
+import { bounded } from "../bounds.js";
 import { BATCH_TRY_MS, paged, type Query } from "../http.js";
-import { formatItems, type NamedItem } from "../items.js";
+import { type CheckedItem, formatItems, type NamedItem } from "../items.js";
 import { type ChildCounts, type LinkedJob, toChildCounts, toLinkedJob } from "../job.js";
 import { traceHeaders } from "../tracing.js";
 import type { Wire } from "../wire.js";
@@ -26,6 +28,7 @@ export class Family {
     const spawned = journal.once(SPAWN_PREFIX + checkStepName(step), async () => {
       const { items, validating } = prepare(target, given, MAX_SPAWNED);
       await validating;
+      if (items.some(({ files }) => files)) await this.#upload(target.queue, items);
       const options = { headers: traceHeaders(), tryMs: BATCH_TRY_MS };
       return journal.post("children", { step, queue: target.queue, detached }, ["items", formatItems(items)], options);
     });
@@ -55,6 +58,12 @@ export class Family {
       return page;
     };
     return paged(read, toLinkedJob);
+  }
+
+  #upload(queue: string, items: readonly CheckedItem[]): Promise<void> {
+    const { run, send } = this.#journal;
+    const signals = [run.attempt.signal, run.session.link.lifetime];
+    return bounded({}, Infinity, (scope) => uploadInputs(send, queue, items, scope), signals);
   }
 
   async #spawnedSoFar(): Promise<number> {

@@ -2,8 +2,9 @@
 //
 // The names and values of steps are those of the Rust library and the Python client, so any of them can resume the job.
 
+import type { Scope } from "../bounds.js";
 import { ActaError, ApiError, LeaseLostError, messageOf, ValidationError } from "../errors.js";
-import { get, type Page, type Query, type Request } from "../http.js";
+import { get, type Page, type Query, type Reply, type Request } from "../http.js";
 import { decode, encode, withMember } from "../json.js";
 import { checkLabel, checkName } from "../names.js";
 import { formatMoment, type Moment } from "../time.js";
@@ -122,12 +123,12 @@ export class Journal {
     return (this.#saved ??= this.#load());
   }
 
-  read<Body>(route: string, query?: Query): Promise<Body> {
-    return this.#send(get(`/jobs/${this.run.attempt.id}/${route}`, query));
+  async read<Body>(route: string, query?: Query): Promise<Body> {
+    return (await this.send<Body>(get(`/jobs/${this.run.attempt.id}/${route}`, query))).body;
   }
 
   /** `member` is a name and its value as JSON. */
-  post<Body>(
+  async post<Body>(
     route: string,
     fields: object,
     member?: [string, string],
@@ -136,7 +137,7 @@ export class Journal {
     const { attempt, session } = this.run;
     const all = { robot: session.link.robot, fence: attempt.fence, ...fields };
     const body = member ? withMember(all, ...member) : JSON.stringify(all);
-    return this.#send({ method: "POST", path: `/jobs/${attempt.id}/${route}`, body, ...options });
+    return (await this.send<Body>({ method: "POST", path: `/jobs/${attempt.id}/${route}`, body, ...options })).body;
   }
 
   /** Asks the server, and throws if the job is no longer this worker's. */
@@ -159,10 +160,11 @@ export class Journal {
     return new Map(items.map(({ name, value }) => [name, value]));
   }
 
-  async #send<Body>(request: Request): Promise<Body> {
+  /** Sends a request of this job, and notices from a refusal that the job is lost. */
+  readonly send = async <Body>(request: Request, scope?: Scope): Promise<Reply<Body>> => {
     const { attempt, session } = this.run;
     try {
-      return (await session.link.send<Body>(request)).body;
+      return await session.link.send<Body>(request, scope);
     } catch (error) {
       if (error instanceof LeaseLostError) {
         session.leases.lose(attempt, error.message);
@@ -173,5 +175,5 @@ export class Journal {
         await this.confirmLease();
       throw error;
     }
-  }
+  };
 }

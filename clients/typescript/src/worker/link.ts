@@ -1,5 +1,5 @@
 import type { Scope } from "../bounds.js";
-import { ActaError, ApiError, LeaseLostError, ShutdownError, UnavailableError } from "../errors.js";
+import { ActaError, ApiError, AttachmentError, LeaseLostError, ShutdownError, UnavailableError } from "../errors.js";
 import type { Http, Reply, Request } from "../http.js";
 import type { Logger } from "../logger.js";
 
@@ -27,6 +27,11 @@ export class Link {
     return this.#lifetime.signal.aborted;
   }
 
+  /** Aborted when the worker has stopped. */
+  get lifetime(): AbortSignal {
+    return this.#lifetime.signal;
+  }
+
   async send<Body>(request: Request, scope = this.#scope): Promise<Reply<Body>> {
     const reply = await this.#http.send<Body>({ ...request, retry: request.retry ?? this.#retry }, scope);
     this.#reached = true;
@@ -36,7 +41,7 @@ export class Link {
   /** A wrong URL or CA is an error at the start. Later, the same symptoms come from a proxy or a deployment, and pass. */
   mayPass(error: ActaError): boolean {
     if (error instanceof UnavailableError) return true;
-    if (!this.#reached || error instanceof LeaseLostError) return false;
+    if (!this.#reached || error instanceof LeaseLostError || error instanceof AttachmentError) return false;
     return (
       !(error instanceof ApiError) || error.status >= 500 || (error.code === "unexpected" && !isRefusedBody(error))
     );

@@ -1,5 +1,6 @@
 // One run of a handler, and the choice of its outcome.
 
+import type { Readable } from "node:stream";
 import { handled } from "../batch.js";
 import {
   ActaError,
@@ -37,6 +38,7 @@ export class Run {
   readonly #done: (attempt: Attempt) => void;
   #pending: Set<Promise<unknown>> | undefined;
   #steps: Set<Promise<unknown>> | undefined;
+  #streams: Set<Readable> | undefined;
   #firstWait: Outcome | undefined;
   #suspension: Verdict | undefined;
   #unsavable: Verdict | undefined;
@@ -128,6 +130,12 @@ export class Run {
     return new Promise(() => undefined);
   }
 
+  /** A stream is destroyed when the handler has ended. Waiting for one that nobody reads would hold the job for ever. */
+  trackStream(stream: Readable): void {
+    if (this.#ended) stream.destroy();
+    else (this.#streams ??= new Set()).add(stream.once("close", () => this.#streams?.delete(stream)));
+  }
+
   /** Leaves the handler for a durable wait. Of several at once the first counts, and a later run meets the others. */
   async suspend(outcome: Outcome): Promise<never> {
     this.#firstWait ??= outcome;
@@ -179,6 +187,7 @@ export class Run {
     this.#ended = true;
     // `Promise.all` rejects while its other steps are running. Their values must be saved, or a retry would repeat them.
     if (this.#pending?.size) await Promise.allSettled(this.#pending);
+    this.#streams?.forEach((stream) => stream.destroy());
     const waited = reached.name === "succeeded" ? this.#suspension : undefined;
     const outcome = (this.#unsavable ?? waited)?.outcome ?? reached;
     const { attempt, session } = this;

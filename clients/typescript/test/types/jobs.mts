@@ -1,6 +1,6 @@
 // Compiled by `npm run lint`, and never run.
 
-import { type Added, Client, defineJob, type Staged } from "acta-client";
+import { type Added, type Attachment, Client, defineJob, type Staged } from "acta-client";
 import type { BetterSQLite3Database } from "drizzle-orm/better-sqlite3";
 import type { MySql2Database } from "drizzle-orm/mysql2";
 import type { NodePgDatabase } from "drizzle-orm/node-postgres";
@@ -70,6 +70,17 @@ worker.handle(plain, () => "seven");
 // @ts-expect-error: the result is missing
 worker.handle(ship, async () => {});
 
+const attachments = ["a.pdf", new File([], "b"), { name: "c", data: new Blob([]) }, { name: "d", path: "e" }];
+await client.enqueue(ship, order, { attachments });
+await client.enqueueMany(ship, [{ payload: order, attachments }]);
+typeOf(await client.attachments("id").list()).is<Attachment[]>(true);
+worker.handle("scan", async (job) => {
+  await job.spawn("pages", count, [{ payload: [], attachments }]);
+  await job.attach({ name: "copy", data: await job.attachments.bytes("a.pdf") });
+  // @ts-expect-error: a Blob has no name
+  await job.attach(new Blob([]));
+});
+
 declare const pool: pg.Pool;
 declare const postgres: NodePgDatabase;
 declare const mysql: MySql2Database;
@@ -85,6 +96,8 @@ await client.queue("mail").enqueue(1, { connection: postgres });
 await client
   .queue("mail")
   .enqueue(1, { connection: { dialect: "postgres", query: (sql, parameters) => pool.query(sql, parameters) } });
+// @ts-expect-error: a transaction takes no files
+await client.enqueue(ship, order, { connection: postgres, attachments });
 // @ts-expect-error: a pool has no transaction
 await client.enqueue(ship, order, { connection: pool });
 // @ts-expect-error: a job in an outbox has no id
