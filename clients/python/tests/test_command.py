@@ -4,9 +4,11 @@ import subprocess
 import sys
 from contextlib import contextmanager
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
+from databases import database
 from support import BINARY, TIMEOUT, eventually, run
 
 COMMAND = Path(sys.executable).with_name("acta-worker")
@@ -85,6 +87,42 @@ def test_a_dead_process_is_replaced_and_orphans_stop(client, queue):
         assert len({client.result(job.id, TIMEOUT) for job in jobs}) == 2
 
 
+def test_a_replacement_that_cannot_be_loaded_is_tried_again(client, queue):
+    Path("app.py").write_text(APP + "if os.path.exists('down'): raise ConnectionError('the database is restarting')")
+    jobs = queue.enqueue_many([{"name": "hold"}] * 2)
+    with started("app", "-p", "2") as process:
+        victim = pids(2)[0]
+        Path("down").touch()
+        os.kill(victim, signal.SIGKILL)
+        logged("exited with status 1; starting another")
+        Path("down").unlink()
+        pids(3)
+        Path("go").touch()
+        assert len({client.result(job.id, TIMEOUT) for job in jobs}) == 2
+        process.terminate()
+        assert process.wait(TIMEOUT) == 0
+
+
+def test_a_signal_stops_every_worker_of_a_process(queue):
+    Path("main.py").write_text("""
+import asyncio, os, signal, threading
+import acta
+workers = [acta.Worker(acta.Client().queue(os.environ["QUEUE"])) for _ in range(3)]
+everyone = threading.Barrier(3, lambda: os.kill(os.getpid(), signal.SIGTERM))
+for worker in workers:
+    worker.handler(lambda item: everyone.wait())
+
+async def main():
+    await asyncio.gather(workers[0].run_async(), workers[1].run_async(), asyncio.to_thread(workers[2].run))
+
+asyncio.run(main())
+assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+""")
+    queue.enqueue_many([{}] * 3)
+    run(sys.executable, "main.py")
+    assert [job.state for job in queue.find()] == ["succeeded"] * 3
+
+
 def test_a_second_signal_ends_everything(queue):
     queue.enqueue_many([{"name": "hold"}] * 2)
     with started("app", "-p", "2") as process:
@@ -143,6 +181,65 @@ def query():
     queue.enqueue_many([{"name": "query"}] * 2)
     run(COMMAND, "tasks", "--until-idle", DJANGO_SETTINGS_MODULE="settings")
     assert [job.state for job in queue.find()] == ["succeeded"] * 2
+
+
+@pytest.mark.parametrize("has_company", [False, True])
+def test_async_tasks_get_past_a_broken_django_connection(queue, has_company):
+    Path("tasks.py").write_text("""
+import asyncio
+from asgiref.sync import sync_to_async
+from django.db import connection
+from app import worker
+done = asyncio.Event()
+
+@worker.task
+async def company():
+    await done.wait()
+
+@worker.task(name="query")
+async def query(sql: str):
+    await sync_to_async(lambda: connection.cursor().execute(sql) and None)()
+    if sql == "SELECT 1":
+        done.set()
+""")
+    queue.enqueue_many([{"name": "company"}] * has_company)
+    for sql in ("SELECT pg_terminate_backend(pg_backend_pid())", "SELECT 1"):
+        queue.enqueue({"sql": sql}, name="query", max_attempts=1)
+    with database("postgres", None) as url:
+        parts = urlsplit(url)
+        settings = {"NAME": parts.path[1:], "HOST": parts.hostname, "PORT": parts.port, "USER": parts.username}
+        settings["ENGINE"] = "django.db.backends.postgresql"
+        Path("settings.py").write_text(f"DATABASES = {{'default': {settings}}}")
+        run(COMMAND, "tasks", "--until-idle", "-c", str(1 + has_company), DJANGO_SETTINGS_MODULE="settings")
+    assert [job.state for job in queue.find(name="query")] == ["succeeded", "failed"]
+
+
+@pytest.mark.parametrize("place", ["sqlite", "postgres", "mysql", "ledger"])
+def test_the_pytest_fixture_delivers_what_a_transaction_enqueues(place, tmp_path):
+    Path("go").touch()
+    Path("test_app.py").write_text("""
+import os, pytest
+from app import hold, worker
+from databases import execute, with_sqlalchemy
+PLACE, URL = os.environ["PLACE"], os.environ["URL"]
+
+@pytest.fixture
+def acta_database_url():
+    return URL.replace("postgres:", "postgresql+psycopg:") if PLACE == "ledger" else None
+
+def test_hold(acta_server):
+    if PLACE != "ledger":
+        execute(URL, acta_server.outbox_ddl(PLACE))
+    with with_sqlalchemy(URL) as session:
+        hold.enqueue_in(session)
+    if PLACE != "ledger":
+        acta_server.relay("shop.db" if PLACE == "sqlite" else URL)
+    worker.run(wait=0)
+    assert [job.state for job in worker._queue.find()] == ["succeeded"]
+""")
+    with database(place.replace("ledger", "postgres"), tmp_path) as url:
+        settings = {"PLACE": place, "URL": url, "PYTHONPATH": str(Path(__file__).parent)}
+        run(sys.executable, "-m", "pytest", "-p", "no:cacheprovider", ACTA_ORCHESTRATOR=str(BINARY), **settings)
 
 
 def test_the_pytest_fixture_redirects_an_imported_application_to_a_fresh_ledger(queue):

@@ -44,6 +44,7 @@ def stalled(request):
 
 CALLS = {
     "result": (None, lambda client: client.result("j1", timeout=0.2)),
+    "endless result": (0.2, lambda client: client.result("j1")),
     "enqueue": (0.2, lambda client: client.queue("q").enqueue()),
     "large enqueue": (0.2, lambda client: client.queue("q").enqueue("x" * 20_000_000)),
     "retry": (0.2, lambda client: client.retry("j1")),
@@ -75,6 +76,15 @@ def test_a_result_times_out_while_the_server_is_down(own_server):
     own_server.close()
     with pytest.raises(TimeoutError, match="no response"):
         acta.Client(own_server.url).result("j1", timeout=0.1)
+
+
+def test_a_clients_timeout_bounds_each_poll_but_not_the_wait(own_server):
+    client = acta.Client(own_server.url, timeout=2)
+    job = client.queue("q").enqueue()
+    with pytest.raises(TimeoutError, match="is still"):
+        client.result(job.id, timeout=2.5)
+    own_server.close()
+    assert isinstance(background(lambda: client.result(job.id)).exception(GIVE_UP), acta.CallTimedOut)
 
 
 def test_a_connection_outlives_the_deadline_of_its_first_call(queue):

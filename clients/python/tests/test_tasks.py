@@ -145,3 +145,46 @@ def test_a_task_is_scheduled_from_code(client, queue, worker, bill):
     assert schedule.name not in [other.name for other in client.schedules()]
     with pytest.raises(TypeError, match="cannot have 'run_at'"):
         queue.schedule("s", "@daily", {"run_at": 5})
+
+
+def test_a_bad_job_name_is_refused_before_any_claim(worker):
+    def _send():
+        pass
+
+    with pytest.raises(ValueError, match="invalid job name '_send'"):
+        worker.task(_send)
+    worker.handler("a b")(print)
+    with pytest.raises(ValueError, match="invalid job name 'a b'"):
+        worker.run(wait=0)
+
+
+def test_an_undefined_annotation_affects_only_its_own_value(client, worker):
+    @worker.task
+    def count(number: "int", hint: "Absent" = None) -> "Absent":  # noqa: F821
+        return number
+
+    added = count.enqueue(1)
+    worker.run(wait=0)
+    assert client.result(added.id, timeout=0) == 1
+    with pytest.raises(TypeError, match="the type of 'hint'"):
+        count.enqueue(1, 2)
+
+
+def test_a_result_is_stored_through_the_return_type(client, worker, caplog):
+    @worker.task
+    def reverse(content: bytes) -> bytes:
+        return content[::-1]
+
+    @worker.task
+    async def split(content: bytes) -> list[bytes]:
+        return [content]
+
+    @worker.task
+    def mistyped() -> int:
+        return "text"
+
+    jobs = reverse.enqueue(b"\xff\0"), split.enqueue(b"\xfe"), mistyped.enqueue()
+    worker.run(wait=0)
+    assert (reverse.result(jobs[0].id, 0), split.result(jobs[1].id, 0)) == (b"\0\xff", [b"\xfe"])
+    assert client.result(jobs[2].id, 0) == "text"
+    assert "mistyped does not fit its type" in caplog.text

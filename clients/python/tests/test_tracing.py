@@ -1,3 +1,6 @@
+import asyncio
+from dataclasses import dataclass
+
 import pytest
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
@@ -44,3 +47,34 @@ def test_a_trace_reaches_handlers_children_and_loops(exporter, queue):
         "block": "process robot",
     }
     assert [span.name for span in spans.values() if not span.status.is_ok] == ["inner", "process child"]
+
+
+@dataclass(frozen=True)
+class Frozen(Exception):
+    number: int
+
+
+def test_an_exception_that_refuses_assignments_is_recorded(exporter, queue):
+    def plain(_):
+        raise Frozen(1)
+
+    async def coroutine(_):
+        raise Frozen(1)
+
+    async def main():
+        async with worker.running():
+            raise Frozen(1)
+
+    exporter.clear()
+    queue.enqueue_many({"name": name, "max_attempts": 1} for name in ("plain", "coroutine", "loop"))
+    worker = acta.Worker(queue)
+    worker.handler("plain")(plain)
+    worker.handler("coroutine")(coroutine)
+    worker.run(wait=0)
+    for item in queue.items():
+        with item:
+            raise Frozen(1)
+    assert [job.failure.code for job in queue.find()] == ["Frozen"] * 3
+    assert [span.status.description for span in exporter.get_finished_spans()] == ["Frozen: 1"] * 3
+    with pytest.raises(Frozen):
+        asyncio.run(main())

@@ -180,3 +180,51 @@ def test_a_task_is_enqueued_in_a_transaction(ledger, queue):
     staged.append(asyncio.run(main()))
     worker.run(wait=0)
     assert [double.result(item.id) for item in staged] == [2, 4]
+
+
+def test_a_staged_item_is_a_dependency_only_if_it_has_an_id(ledger, queue, tmp_path):
+    url, server = ledger
+    with psycopg.connect(url) as connection:
+        first = queue.enqueue_in(connection)
+        second = queue.enqueue_in(connection, after=[first])
+    assert acta.Client(server.url).job(second.id).after == [first.id]
+    with database("sqlite", tmp_path) as url, closing(databases.connect(url)) as connection:
+        create_outbox(url)
+        with pytest.raises(ValueError, match="no id until it is delivered"):
+            queue.enqueue_in(connection, after=queue.enqueue_in(connection))
+
+
+@pytest.mark.parametrize("option", ["class_row", "RawCursor", "ClientCursor"])
+def test_a_psycopg_connection_may_have_any_factories(ledger, queue, option):
+    def settings(prefix):
+        if option == "class_row":
+            return {"row_factory": psycopg.rows.class_row(Decimal)}
+        return {"cursor_factory": getattr(psycopg, prefix + option)}
+
+    async def main():
+        async with await psycopg.AsyncConnection.connect(url, **settings("Async")) as connection:
+            await acta.AsyncClient().queue(queue.name).enqueue_in(connection, "? %s $1")
+
+    url, server = ledger
+    with psycopg.connect(url, **settings("")) as connection:
+        queue.enqueue_in(connection, "? %s $1")
+    asyncio.run(main())
+    assert [job.payload for job in acta.Client(server.url).queue(queue.name).find()] == ["? %s $1"] * 2
+
+
+def test_a_session_with_several_binds_is_told_what_to_pass(ledger, queue):
+    class Base(sqlalchemy.orm.DeclarativeBase):
+        pass
+
+    class Order(Base):
+        __table__ = sqlalchemy.Table(
+            "orders", Base.metadata, sqlalchemy.Column("id", sqlalchemy.Integer, primary_key=True)
+        )
+
+    engine = sqlalchemy.create_engine(
+        ledger[0].replace("postgres:", "postgresql+psycopg:"), poolclass=sqlalchemy.NullPool
+    )
+    with sqlalchemy.orm.Session(binds={Base: engine}) as session:
+        with pytest.raises(TypeError, match=r"session\.connection"):
+            queue.enqueue_in(session)
+        assert queue.enqueue_in(session.connection(bind_arguments={"mapper": Order})).created

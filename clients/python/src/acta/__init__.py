@@ -17,11 +17,10 @@ from ._errors import (
     UnsavableResult,
 )
 from ._item import Item, current_item
-from ._job import Added, Failure, ItemOptions, Job, NewItem
+from ._job import Added, Failure, ItemOptions, Job, NewItem, Staged
 from ._queue import Queue
 from ._remainder import Remainder
 from ._schedule import Schedule, ScheduleOptions
-from ._staging import Staged
 from ._task import Task
 from ._version import __version__
 from ._wire import FOREVER

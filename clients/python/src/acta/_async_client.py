@@ -8,10 +8,9 @@ from typing_extensions import Self, Unpack
 
 from . import _databases, _operations, _schedule
 from ._client import BaseClient
-from ._job import Added, ItemOptions, Job, NewItem
+from ._job import Added, ItemOptions, Job, NewItem, Staged
 from ._queue import BaseQueue
 from ._schedule import Schedule, ScheduleOptions
-from ._staging import Staged
 from ._wire import FOREVER, Duration
 from ._workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
 

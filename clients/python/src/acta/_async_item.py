@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator
 from contextvars import copy_context
-from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from functools import partial, wraps
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, overload
 
 from . import _children, _steps
 from ._job import NewItem
@@ -18,7 +18,18 @@ if TYPE_CHECKING:
     from ._item import Item
     from ._queue import BaseQueue
 
+P = ParamSpec("P")
 T = TypeVar("T")
+
+
+def _must_be_awaited(
+    method: Callable[Concatenate[AsyncItem, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[AsyncItem, P], Coroutine[Any, Any, T]]:
+    @wraps(method)
+    def call(self: AsyncItem, /, *args: P.args, **options: P.kwargs) -> Coroutine[Any, Any, T]:
+        return self._item._calls.expect(f"item.aio.{method.__name__}", method(self, *args, **options))
+
+    return call
 
 
 class AsyncItem:
@@ -43,41 +54,40 @@ class AsyncItem:
         await self._call(self._item.log, text)
 
     @overload
-    async def step(self, name: str, work: Callable[[], Awaitable[T]]) -> T: ...
+    def step(self, name: str, work: Callable[[], Awaitable[T]]) -> Coroutine[Any, Any, T]: ...
     @overload
-    async def step(self, name: str, work: Callable[[], T]) -> T: ...
-    async def step(self, name: str, work: Callable[[], Any]) -> Any:
+    def step(self, name: str, work: Callable[[], T]) -> Coroutine[Any, Any, T]: ...
+    def step(self, name: str, work: Callable[[], Any]) -> Coroutine[Any, Any, Any]:
         """`work` runs on the event loop."""
-        item = self._item
-        _steps.check_name(name)
-        await self.check()
-        saved = item._steps if item.fence == 1 else await self._call(lambda: item._steps)
-        for saved_as in (name, _steps.AWAITED_PREFIX + name):
-            if saved_as in saved:
-                item._note_passed(name)
-                return _steps.load(item, saved_as)
-        return await self._finish_step(name, name, work())
+        return self._track_step(name, partial(self._step, name, work))
 
+    @_must_be_awaited
     async def sleep(self, duration: Duration) -> None:
         await self._call(self._item.sleep, duration)
 
+    @_must_be_awaited
     async def wait_signal(self, name: str, timeout: Duration = FOREVER) -> Any:
         return await self._call(self._item.wait_signal, name, timeout)
 
+    @_must_be_awaited
     async def spawn(
         self, step: str, items: Iterable[NewItem], *, queue: str | BaseQueue | None = None, detached: bool = False
     ) -> Spawned:
         return await self._call(self._item.spawn, step, items, queue=queue, detached=detached)
 
+    @_must_be_awaited
     async def wait_for_children(self) -> AsyncChildren:
         return AsyncChildren(self, (await self._call(self._item.wait_for_children)).counts)
 
     def dependencies(self, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
         return self._read(_children.related_pages(self._item, "dependencies", status=status))
 
+    @_must_be_awaited
     async def succeed(self, output: Any = None) -> None:
+        await self._item._calls.wait_for_steps()
         await self._call(self._item.succeed, output)
 
+    @_must_be_awaited
     async def fail(
         self,
         message: str,
@@ -87,12 +97,34 @@ class AsyncItem:
         details: Any = None,
         retry_after: Duration | None = None,
     ) -> None:
+        await self._item._calls.wait_for_steps()
         await self._call(
             self._item.fail, message, business=business, code=code, details=details, retry_after=retry_after
         )
 
+    @_must_be_awaited
     async def release(self) -> None:
+        await self._item._calls.wait_for_steps()
         await self._call(self._item.release)
+
+    def _await_step(self, name: str, saved_as: str, result: Awaitable[Any]) -> Coroutine[Any, Any, Any]:
+        """For a step whose function has been called already."""
+        return self._track_step(name, partial(self._finish_step, name, saved_as, result))
+
+    def _track_step(self, name: str, step: Callable[[], Awaitable[T]]) -> Coroutine[Any, Any, T]:
+        calls = self._item._calls
+        return calls.expect(f"the step {name!r}", calls.run_step(step))
+
+    async def _step(self, name: str, work: Callable[[], Any]) -> Any:
+        item = self._item
+        _steps.check_name(name)
+        await self.check()
+        saved = item._steps if item.fence == 1 else await self._call(lambda: item._steps)
+        for saved_as in (name, _steps.AWAITED_PREFIX + name):
+            if saved_as in saved:
+                item._note_passed(name)
+                return _steps.load(item, saved_as)
+        return await self._finish_step(name, name, work())
 
     async def _finish_step(self, name: str, saved_as: str, result: Any) -> Any:
         value = await result if inspect.isawaitable(result) else result

@@ -44,7 +44,7 @@ class Attempts:
         self = cls(endpoint, request, lambda: request.is_repeatable and time.monotonic() < retry_until)
         self._patience = min(self._patience + len(self._content or b"") / _BYTES_PER_SECOND, MAX_PATIENCE)
         if request.deadline is not None:
-            self._deadline = request.deadline
+            self._deadline = min(request.deadline, FOREVER if timeout is None else start + timeout)
         else:
             self._deadline = start + (max(retry_for, self._patience) if timeout is None else timeout)
         if not request.is_repeatable:
@@ -85,7 +85,7 @@ class Attempts:
             self._patience = min(self._patience * 2, MAX_PATIENCE)
         pause = error._retry_after + random.uniform(self._pause / 2, self._pause)
         self._pause = min(self._pause * 2, _MAX_PAUSE)
-        if pause >= left and self._request.deadline is None:
+        if pause >= left and self._deadline != self._request.deadline:
             raise CallTimedOut(f"the call timed out: {error}")
         return min(pause, left)
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Any
 
-from ._job import Added, Job, NewItem
+from ._job import Added, Job, NewItem, Staged
 from ._wire import fields
 
 
@@ -26,7 +26,12 @@ def _dependency_names(index: int, after: object) -> list[str]:
         after = [after]
     names = []
     for dependency in after:
-        if not isinstance(dependency, str | Added | Job):
+        if not isinstance(dependency, str | Added | Staged | Job):
             raise TypeError(f"items[{index}] has {dependency!r} in 'after'; use ids, refs, jobs or results of enqueue")
-        names.append(dependency if isinstance(dependency, str) else dependency.id)
+        if (name := dependency if isinstance(dependency, str) else dependency.id) is None:
+            raise ValueError(
+                f"items[{index}] cannot run after an item in an outbox, which has no id until it is delivered; "
+                "give both one `lane`, or have the first job spawn the second"
+            )
+        names.append(name)
     return names

@@ -27,7 +27,7 @@ def main() -> int:
     arguments = _parser().parse_args()
     try:
         if arguments.processes == 1:
-            return _work(arguments, lambda: False)
+            return _work(arguments, lambda: False, MISCONFIGURED)
         _configure_logging(arguments.log_level)
         return supervise(partial(_work, arguments), arguments.processes, arguments.until_idle)
     except KeyboardInterrupt:
@@ -94,7 +94,7 @@ def _load(target: str) -> Worker:
     return found
 
 
-def _work(arguments: argparse.Namespace, is_dismissed: Callable[[], bool]) -> int:
+def _work(arguments: argparse.Namespace, is_dismissed: Callable[[], bool], load_failure: int) -> int:
     """Run the workers in this process, and return its exit status."""
     sys.path.insert(0, os.getcwd())
     try:
@@ -106,10 +106,10 @@ def _work(arguments: argparse.Namespace, is_dismissed: Callable[[], bool]) -> in
             worker._check_run(0)
     except _NotAWorker as error:
         print(f"acta-worker: error: {error}", file=sys.stderr)
-        return MISCONFIGURED
-    except Exception:
+        return load_failure
+    except (Exception, SystemExit):
         traceback.print_exc()
-        return MISCONFIGURED
+        return load_failure
     _configure_logging(arguments.log_level)
     statuses = []
 

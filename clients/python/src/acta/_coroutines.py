@@ -1,88 +1,86 @@
-"""Runs async handlers as tasks of one event loop, and cancels those that must stop."""
+"""Runs async handlers as tasks, and cancels those that must stop."""
 
 import asyncio
+import sys
 import threading
+import time
+import traceback
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from concurrent.futures import Future
 
 from ._errors import ActaError, AttemptTimedOut
 from ._item import Item
+from ._loops import Run, loops
 from ._outcome import RELEASE, Suspend
-from ._process import PerProcess
 from ._shutdown import Shutdown
 
 _WATCH_INTERVAL = 0.05
+_LONG_BLOCK = 2.0
 
-
-class _BackgroundLoop:
-    """The loop of the workers that are not given one. Their handlers may share connections, from run to run."""
-
-    def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._loop: asyncio.AbstractEventLoop | None = None
-
-    def get(self) -> asyncio.AbstractEventLoop:
-        with self._lock:
-            if self._loop is None:
-                self._loop = asyncio.new_event_loop()
-                threading.Thread(target=self._run, args=[self._loop], name="acta-loop", daemon=True).start()
-            return self._loop
-
-    @staticmethod
-    def _run(loop: asyncio.AbstractEventLoop) -> None:
-        while not loop.is_closed():
-            # A handler's own task may raise these, and they then reach the handler too.
-            with suppress(SystemExit, KeyboardInterrupt):
-                loop.run_forever()
-
-
-_background = PerProcess(_BackgroundLoop)
+Finish = Callable[[Item, BaseException | None], None]
 
 
 class Coroutines:
     def __init__(self, loop: asyncio.AbstractEventLoop | None, shutdown: Shutdown) -> None:
         self._given_loop = loop
         self._shutdown = shutdown
-        # These are used only on the loop, which holds no strong references to tasks.
-        self._tasks: set[asyncio.Task[None]] = set()
-        self._watched: dict[Item, asyncio.Task[object]] = {}
-        self._reasons: dict[Item, ActaError] = {}
-        self._timer: asyncio.TimerHandle | None = None
+        self._loops = loops.get()
+        self._watcher = _Watcher(shutdown)
+        if loop:
+            self._loops.borrowed.append(loop)
 
-    @property
-    def _loop(self) -> asyncio.AbstractEventLoop:
-        return self._given_loop or _background.get().get()
+    def close(self) -> None:
+        if self._given_loop:
+            self._loops.borrowed.remove(self._given_loop)
 
-    def start(
-        self,
-        items: list[Item],
-        handle: Callable[[Item], Awaitable[None]],
-        finish: Callable[[Item, BaseException | None], None],
-    ) -> None:
+    def start(self, items: list[Item], handle: Callable[[Item], Awaitable[None]], finish: Finish) -> None:
         """From any thread, start a task for each item."""
 
-        async def run(item: Item) -> None:
-            finish(item, await self._supervise(item, handle(item)))
+        def run_of(item: Item) -> Run:
+            async def main(is_apart: bool) -> None:
+                watcher = _Watcher(self._shutdown) if is_apart else self._watcher
+                finish(item, await watcher.supervise(item, handle(item)))
 
-        def create_tasks() -> None:
-            for item in items:
-                task = asyncio.create_task(run(item), name=f"acta-{item.id}")
-                self._tasks.add(task)
-                task.add_done_callback(self._tasks.discard)
+            return Run(item.id, (item._session.path, item.name), main)
 
-        self._loop.call_soon_threadsafe(create_tasks)
+        self._loops.start([run_of(item) for item in items], self._given_loop)
 
     def wait(self, item: Item, work: Awaitable[None]) -> None:
         """From a handler's thread, run the awaitable that the handler has returned."""
-        if error := asyncio.run_coroutine_threadsafe(self._supervise(item, work), self._loop).result():
+        end: Future[BaseException | None] = Future()
+        self.start([item], lambda _: work, lambda _, error: end.set_result(error))
+        if (error := end.result()) is not None:
             raise error
 
-    async def _supervise(self, item: Item, work: Awaitable[None]) -> BaseException | None:
+    def warn_if_blocked(self) -> None:
+        """From another thread than the loop's."""
+        if (seen := self._watcher.last_seen) and (blocked_for := time.monotonic() - seen[0]) > _LONG_BLOCK:
+            frame = sys._current_frames().get(seen[1])
+            self._loops.warn(
+                "the event loop has been blocked for %.0f s, which holds up every async handler; "
+                "use `item.aio` and `asyncio.to_thread`, or a plain `def` handler. It is at:\n%s",
+                blocked_for,
+                "".join(traceback.format_stack(frame, limit=8)).rstrip() if frame else "an unknown place",
+            )
+
+
+class _Watcher:
+    """The handlers of one worker on one loop."""
+
+    def __init__(self, shutdown: Shutdown) -> None:
+        # While there are handlers: when the loop last ran the timer, and on which thread.
+        self.last_seen: tuple[float, int] | None = None
+        self._shutdown = shutdown
+        self._watched: dict[Item, asyncio.Task[object]] = {}
+        self._reasons: dict[Item, ActaError] = {}
+
+    async def supervise(self, item: Item, work: Awaitable[None]) -> BaseException | None:
         """Return what `work` raised. A cancellation counts as the reason for it."""
         task = asyncio.current_task()
         assert task is not None
         self._watched[item] = task
-        self._timer = self._timer or task.get_loop().call_later(_WATCH_INTERVAL, self._watch)
+        if self.last_seen is None:
+            self._set_timer()
         error = None
         try:
             await work
@@ -99,10 +97,22 @@ class Coroutines:
                 return Suspend(RELEASE)
         return error
 
+    def _set_timer(self) -> None:
+        self.last_seen = time.monotonic(), threading.get_ident()
+        asyncio.get_running_loop().call_later(_WATCH_INTERVAL, self._watch)
+
     def _watch(self) -> None:
         for item, task in list(self._watched.items()):
-            if item._outcome is None and (reason := item._reason_to_stop()):
+            if item._outcome is None and (reason := item._reason_to_stop()) and not _may_finish_steps(item):
                 del self._watched[item]
                 self._reasons[item] = reason
-                task.cancel(str(reason))
-        self._timer = asyncio.get_running_loop().call_later(_WATCH_INTERVAL, self._watch) if self._watched else None
+                item._calls.cancel_steps(task, str(reason))
+        if self._watched:
+            self._set_timer()
+        else:
+            self.last_seen = None
+
+
+def _may_finish_steps(item: Item) -> bool:
+    """A cancelled step's thread would go on, so a shutdown waits for steps until it can no longer release the job."""
+    return item._calls.has_running_steps and not item._session.is_closed and not item._reason_of_job()

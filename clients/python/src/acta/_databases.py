@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing
 from typing import Any, cast
 
-from ._job import NewItem
-from ._staging import Dialect, Staged, Staging, Statement
+from ._job import NewItem, Staged
+from ._staging import Dialect, Staging, Statement
 
 _DIALECTS: dict[str, Dialect] = {
     "postgresql": "postgresql",
@@ -76,7 +76,7 @@ class _Driver:
         # A connection from asyncpg's pool wraps its methods in plain functions.
         self.is_async = self._package == "asyncpg" or inspect.iscoroutinefunction(getattr(connection, "execute", None))
         if self._package == "sqlalchemy":
-            database = (connection if hasattr(connection, "dialect") else connection.get_bind()).dialect.name
+            database = (connection if hasattr(connection, "dialect") else _bind_of(connection)).dialect.name
         else:
             database = connection.vendor if self._package == "django" else self._package
         if database not in _DIALECTS:
@@ -87,9 +87,8 @@ class _Driver:
         if self._package == "sqlalchemy":
             result = self._connection.execute(*_for_sqlalchemy(statement))
             return result.scalar() if statement.returns else None
-        sql = statement.sql if self._package == "sqlite3" else statement.sql.replace("?", "%s")
-        with closing(self._connection.cursor()) as cursor:
-            cursor.execute(sql, statement.parameters)
+        with closing(self._cursor()) as cursor:
+            cursor.execute(self._sql_for(cursor, statement), statement.parameters)
             return _only_value(cursor.fetchone()) if statement.returns else None
 
     async def execute_async(self, statement: Statement) -> Any:
@@ -98,9 +97,29 @@ class _Driver:
             return result.scalar() if statement.returns else None
         if self._package == "asyncpg":
             return await self._connection.fetchval(_numbered(statement, "${}".format), *statement.parameters)
-        async with self._connection.cursor() as cursor:
-            await cursor.execute(statement.sql.replace("?", "%s"), statement.parameters)
+        async with self._cursor() as cursor:
+            await cursor.execute(self._sql_for(cursor, statement), statement.parameters)
             return _only_value(await cursor.fetchone()) if statement.returns else None
+
+    def _cursor(self) -> Any:
+        if self._package == "psycopg":  # The connection's row factory may build the application's own class.
+            return self._connection.cursor(row_factory=sys.modules["psycopg.rows"].tuple_row)
+        return self._connection.cursor()
+
+    def _sql_for(self, cursor: Any, statement: Statement) -> str:
+        if any(kind.__name__ in ("RawCursor", "AsyncRawCursor") for kind in type(cursor).__mro__):
+            return _numbered(statement, "${}".format)
+        return statement.sql if self._package == "sqlite3" else statement.sql.replace("?", "%s")
+
+
+def _bind_of(session: Any) -> Any:
+    try:
+        return session.get_bind()
+    except sys.modules["sqlalchemy.exc"].UnboundExecutionError:
+        raise TypeError(
+            "this session has no single database; pass the connection that has your transaction, "
+            'as in session.connection(bind_arguments={"mapper": Order})'
+        ) from None
 
 
 def _numbered(statement: Statement, placeholder: Callable[[int], str]) -> str:

@@ -1,11 +1,13 @@
 """A worker's handlers, and what surrounds each call."""
 
+import asyncio
 import inspect
-import sys
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any
 
-from ._item import Item
+from . import _django
+from ._item import Item, Processing
 
 Handler = Callable[[Item], Any]
 
@@ -34,34 +36,40 @@ class Handlers:
         """`wait` runs the result of a function that turns out to be async, such as one under a decorator."""
         item.check()
         item._refuse_repeat()
-        _close_old_django_connections()
+        _django.close_old_connections()
         try:
-            with item._processing():
+            with Processing(item):
                 output = self._of(item)[0](item)
                 if inspect.iscoroutine(output):
-                    wait(item, _keep_output(item, output))
+                    wait(item, _await_handler(item, lambda: output))
                 elif output is not None:
                     item.output = output
         finally:
             if not item._session.owner.forked:
-                _close_old_django_connections()
+                _django.close_old_connections()
 
     async def call_async(self, item: Item) -> None:
         await item.aio.check()
         item._refuse_repeat()
-        with item._processing():
-            await _keep_output(item, self._of(item)[0](item))
+        with Processing(item):
+            await _await_handler(item, lambda: self._of(item)[0](item))
 
     def _of(self, item: Item) -> tuple[Handler, bool]:
         return self._by_name.get(item.name) or self._by_name[None]
 
 
-async def _keep_output(item: Item, work: Awaitable[Any]) -> None:
-    if (output := await work) is not None:
-        item.output = output
-
-
-def _close_old_django_connections() -> None:
-    """Django does this around each request. Without it, a thread would keep a broken connection for ever."""
-    if (database := sys.modules.get("django.db")) and sys.modules["django.conf"].settings.configured:
-        database.close_old_connections()
+async def _await_handler(item: Item, handler: Callable[[], Awaitable[Any]]) -> None:
+    uses_django = _django.is_in_use()
+    try:
+        if uses_django:
+            await _django.before_async_handler(item)
+        try:
+            if (output := await handler()) is not None:
+                item.output = output
+        finally:
+            if not item._session.owner.forked:
+                await item._calls.end()
+    finally:
+        if uses_django and not item._session.owner.forked:
+            with suppress(asyncio.CancelledError):  # The handler has ended, so its outcome stands.
+                await _django.after_async_handler(item)

@@ -12,6 +12,7 @@ import httpx
 from ._attempts import Attempts
 from ._connections import Connections
 from ._endpoint import Endpoint
+from ._loops import loops
 from ._request import Listing, Operation, Pause, Request
 from ._trust import Verify
 
@@ -37,16 +38,22 @@ class Http:
         return self.endpoint.url
 
     def run(self, operation: Operation[T]) -> T:
-        reply = None
-        while True:
-            try:
-                step = operation.send(reply)
-            except StopIteration as end:
-                return cast(T, end.value)
-            if isinstance(step, Pause):
-                time.sleep(step.seconds)
-            else:
-                reply = _json(self._perform(self._attempts(step)))
+        reply, unblock = None, None
+        try:
+            while True:
+                try:
+                    step = operation.send(reply)
+                except StopIteration as end:
+                    return cast(T, end.value)
+                if isinstance(step, Pause):
+                    if step.job_id and not unblock:
+                        unblock = loops.get().block(step.job_id, step.is_endless)
+                    time.sleep(step.seconds)
+                else:
+                    reply = _json(self._perform(self._attempts(step)))
+        finally:
+            if unblock:
+                unblock()
 
     async def run_async(self, operation: Operation[T]) -> T:
         reply = None

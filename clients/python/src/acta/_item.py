@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, TypeVar, cast
@@ -13,13 +13,14 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from typing_extensions import Self
 
 from . import _children, _steps, _wire
+from ._async_calls import AsyncCalls
 from ._async_item import AsyncItem
 from ._errors import ActaError, ApiError, AttemptTimedOut, BusinessException, Cancelled, LeaseLost, UnsavableResult
 from ._http import logger
 from ._job import Job, NewItem
 from ._json import UNENCODABLE
 from ._outcome import RELEASE, TIMED_OUT, UNSAVABLE_CODES, Outcome, Suspend, failure, from_exception, success, ungroup
-from ._tracing import processing_span
+from ._tracing import start_span
 from ._wire import Duration
 from ._workflow import JobResult, LinkStatus, Spawned
 
@@ -40,6 +41,22 @@ def current_item() -> Item:
     if (item := _current.get(None)) is None:
         raise ActaError("no item is being processed here; call current_item() in a task that a worker runs")
     return item
+
+
+class Processing:
+    """Makes an item current, in its span. Not `@contextmanager`, which cannot pass on a frozen dataclass exception."""
+
+    def __init__(self, item: Item) -> None:
+        self._item = item
+
+    def __enter__(self) -> Self:
+        self._end_span = start_span(self._item)
+        self._token = _current.set(self._item)
+        return self
+
+    def __exit__(self, kind: Any, error: BaseException | None, traceback: Any) -> None:
+        self._end_span(error)
+        _current.reset(self._token)
 
 
 class Item(Job):
@@ -65,14 +82,14 @@ class Item(Job):
         self._sleeps = self._waits = self._child_waits = 0
         self._saved_steps: dict[str, Any] | None = None
         self._passed_steps: set[str] = set()
-        self._blocks: list[ExitStack] = []
+        self._blocks: list[Processing] = []
+        self._calls = AsyncCalls()
 
     def __enter__(self) -> Self:
         self._session.owner.require(self.id)
         if self._outcome is not None:
             raise ActaError(f"{self.id} is already settled or released; process it inside the loop that claimed it")
-        self._blocks.append(ExitStack())
-        self._blocks[-1].enter_context(self._processing())
+        self._blocks.append(Processing(self).__enter__())
         return self
 
     def __exit__(self, kind: Any, error: BaseException | None, traceback: Any) -> bool:
@@ -131,7 +148,7 @@ class Item(Job):
             return cast(T, self.aio.step(name, work))
         if name not in self._steps:
             if inspect.isawaitable(result := work()):
-                return cast(T, self.aio._finish_step(name, awaited, result))
+                return cast(T, self.aio._await_step(name, awaited, result))
             _steps.save(self, name, result)
         self._note_passed(name)
         return cast(T, _steps.load(self, name))
@@ -180,6 +197,8 @@ class Item(Job):
 
     def succeed(self, output: Any = None) -> None:
         """Settle as a success now. Raises LeaseLost if the item is no longer this robot's."""
+        if forgotten := self._calls.find_forgotten():
+            raise forgotten
         self._settle(success(self.output if output is None else output))
 
     def fail(
@@ -215,32 +234,24 @@ class Item(Job):
         if failed and failed.kind == "business" and failed.code in UNSAVABLE_CODES:
             raise BusinessException(failed.message, failed.code, failed.details)
 
-    @contextmanager
-    def _processing(self) -> Iterator[None]:
-        token = _current.set(self)
-        try:
-            with processing_span(self):
-                yield
-        finally:
-            _current.reset(token)
-
     def _is_in_doubt(self) -> bool:
         """Whether only the server can tell if work may go on."""
         is_stale = time.monotonic() - self._renewed >= self._lease
         return is_stale and not (self.lost or self._session.aborting or self._time_left() == 0)
 
     def _reason_to_stop(self) -> ActaError | None:
+        return self._reason_of_job() or (Cancelled("the worker is shutting down") if self._session.aborting else None)
+
+    def _reason_of_job(self) -> ActaError | None:
         if self._time_left() == 0:
             return AttemptTimedOut(f"{self.id} has timed out")
         if self.lost:
             return LeaseLost(f"{self.id} no longer belongs to this robot")
-        if self.cancel_requested:
-            return Cancelled(f"{self.id} was cancelled")
-        return Cancelled("the worker is shutting down") if self._session.aborting else None
+        return Cancelled(f"{self.id} was cancelled") if self.cancel_requested else None
 
     def _conclude(self, error: BaseException | None) -> None:
         """Choose the outcome of a block or handler that has ended."""
-        error = None if error is None else ungroup(error)
+        error = self._calls.find_forgotten() if error is None else ungroup(error)
         if error is None:
             try:
                 self._outcome = success(self.output)

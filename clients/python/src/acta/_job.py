@@ -38,7 +38,7 @@ class ItemOptions(TypedDict, total=False):
     retryable: bool
     backoff: Literal["none"] | dict[Literal["initial", "max"], str]
     traceparent: str | None
-    after: "str | Added | Job | Iterable[str | Added | Job] | None"
+    after: "str | Added | Staged | Job | Iterable[str | Added | Staged | Job] | None"
     always: bool
     ref: str | None
 
@@ -61,6 +61,18 @@ class Added:
     created: bool
     payload_differs: bool = field(default=False, compare=False)
     replaced: bool = field(default=False, compare=False)
+
+
+@dataclass(frozen=True)
+class Staged:
+    """An item that exists once its transaction commits.
+
+    In the outbox it has no `id` yet, and `created` is None, because duplicates are found on delivery.
+    """
+
+    id: str | None
+    created: bool | None
+    payload_differs: bool = False
 
 
 @dataclass(frozen=True)

@@ -12,10 +12,36 @@ from uuid import UUID
 UNENCODABLE = (TypeError, ValueError, RecursionError)
 """What `encode` raises for a value that has no JSON form."""
 
+_MASK = "*" * 10
+
 
 def is_model(value: object) -> bool:
     """Recognises a pydantic model, or its class, without importing pydantic."""
     return hasattr(value, "__pydantic_validator__") and hasattr(value, "model_dump")
+
+
+def is_secret(value: object) -> bool:
+    return hasattr(value, "get_secret_value") and not isinstance(value, type)
+
+
+def model_fields(model: Any) -> dict[str, Any]:
+    """The values of a model's fields, including excluded and extra ones."""
+    declared = {name: value for name, value in vars(model).items() if name in type(model).model_fields}
+    return {**declared, **(model.model_extra or {})}
+
+
+def _dump_model(model: Any) -> Any:
+    """The reader's type is unknown, so the model's own form applies. A masked secret would pass for the real one."""
+    dumped = model.model_dump(mode="json", by_alias=True)
+    if _MASK in repr(dumped) and _has_secret(model.model_dump()):
+        raise ValueError(f"a {type(model).__name__} holds a secret, which would be stored as {_MASK}; convert it first")
+    return dumped
+
+
+def _has_secret(value: Any) -> bool:
+    if isinstance(value, dict):
+        value = list(value.values())
+    return any(map(_has_secret, value)) if isinstance(value, list | tuple | set | frozenset) else is_secret(value)
 
 
 def _simplify(value: Any) -> Any:
@@ -32,7 +58,7 @@ def _simplify(value: Any) -> Any:
         return sorted(value, key=encode)
     if not isinstance(value, type):
         if is_model(value):
-            return value.model_dump(mode="json", by_alias=True)
+            return _dump_model(value)
         if dataclasses.is_dataclass(value):
             return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     raise TypeError(f"a value of type {type(value).__name__} has no JSON form; convert it first")

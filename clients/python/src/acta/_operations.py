@@ -10,7 +10,7 @@ from ._errors import JobFailed
 from ._job import Added, Job, NewItem
 from ._request import MAX_PATIENCE, PATIENCE, Listing, Operation, Pause, Request
 from ._tracing import trace_headers
-from ._wire import Duration, job_path, seconds, segment
+from ._wire import FOREVER, Duration, job_path, seconds, segment
 from ._workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
 
 # However short its timeout, `result` gets this long to find a job finished.
@@ -59,7 +59,7 @@ def result(job_id: str, timeout: Duration) -> Operation[Any]:
         if left <= _LAST_READ:
             yield Pause(max(left, 0))
             raise TimeoutError(f"{job_id} is still {found.status}")
-        yield Pause(min(pause, left - _LAST_READ))
+        yield Pause(min(pause, left - _LAST_READ), job_id, limit == FOREVER)
         pause = min(pause * 1.5, 1.0)
 
 

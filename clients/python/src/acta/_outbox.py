@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ._json import encode
+from ._wire import NAME_RULE, is_name
 
 USUAL_TABLE = "acta_outbox"
 
@@ -26,7 +27,7 @@ def _is_backoff(value: Any) -> bool:
     return is_range or value == "none"
 
 
-_NAME = (_matches(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}"), "1 to 100 letters, digits, dots, underscores or hyphens")
+_NAME = (is_name, NAME_RULE)
 _LABEL = (_is_label, "1 to 512 bytes of text without control characters")
 _FLAG = (lambda value: isinstance(value, bool), "True or False")
 _POSITIVE = (lambda value: value != "0ms", "greater than zero")

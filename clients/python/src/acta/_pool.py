@@ -27,7 +27,7 @@ from ._wire import FOREVER
 _TICK = 0.05
 # How long a finished item waits for others to join its wave.
 _LINGER = 0.001
-# How long handlers get to react to `Cancelled` after the grace period.
+# How long handlers get to react to `Cancelled`, and steps to end, after the grace period.
 _ABORT_TIMEOUT = 5.0
 # How often a worker that exits when idle checks whether it is.
 _IDLE_CHECK = 0.25
@@ -71,6 +71,7 @@ class Pool:
                 self._wait_for(self._drained, _ABORT_TIMEOUT)
         finally:
             self._shutdown.requested = self._session.aborting = True
+            self._coroutines.close()
             self._finished.put(None)
             for _ in range(self._threads):
                 self._ready.put(None)
@@ -89,6 +90,7 @@ class Pool:
         while not condition() and time.monotonic() < deadline:
             time.sleep(_TICK)
             self._session.owner.require("this run of the worker")  # A signal handler may have forked.
+            self._coroutines.warn_if_blocked()
         return condition()
 
     def _spawn(self, name: str, target: Callable[[], None]) -> None:

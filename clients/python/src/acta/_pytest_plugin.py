@@ -9,9 +9,15 @@ from .testing import Server
 
 
 @pytest.fixture
-def acta_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
+def acta_database_url() -> str | None:
+    """Override this to have `acta_server` keep its ledger in a test's own PostgreSQL database."""
+    return None
+
+
+@pytest.fixture
+def acta_server(monkeypatch: pytest.MonkeyPatch, acta_database_url: str | None) -> Iterator[Server]:
     """A real server with an empty ledger. ACTA_URL names it, and every client without a URL of its own uses it."""
-    with Server() as server:
+    with Server(database_url=acta_database_url) as server:
         monkeypatch.setenv("ACTA_URL", server.url)
         monkeypatch.delenv("ACTA_TOKEN", raising=False)
         server._attach_unconfigured_clients()

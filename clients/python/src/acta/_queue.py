@@ -12,14 +12,14 @@ from ._errors import ActaError
 from ._http import Http
 from ._intake import Intake
 from ._item import Item
-from ._job import Added, ItemOptions, Job, NewItem
+from ._job import Added, ItemOptions, Job, NewItem, Staged
 from ._outcome import RELEASE
 from ._process import PerProcess
 from ._remainder import Remainder
 from ._schedule import Schedule, ScheduleOptions
 from ._session import Session
 from ._shutdown import Shutdown
-from ._staging import Staged, Staging
+from ._staging import Staging
 from ._wire import Duration, seconds, segment, split_queue
 
 

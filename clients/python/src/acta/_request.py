@@ -25,13 +25,16 @@ class Request:
     # How long the server may be silent before the request counts as lost.
     patience: float = PATIENCE
     is_repeatable: bool = True
-    # Replaces the client's `retry_for` and `timeout`.
+    # Replaces the client's `retry_for`. An explicit `timeout` still applies.
     deadline: float | None = None
 
 
 @dataclass
 class Pause:
     seconds: float
+    # The job that the caller is waiting for, and whether it would wait for ever.
+    job_id: str | None = None
+    is_endless: bool = False
 
 
 Operation = Generator[Request | Pause, Any, T]

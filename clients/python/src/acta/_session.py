@@ -47,7 +47,7 @@ class Session:
         self.empty_claim = httpx.Headers()
         self._warned_of_other_queues = False
         self._http = http
-        self._path = path
+        self.path = path
         self._robot = robot or f"{host}-{pid}"
         self._lease = fields({"lease": lease})
         self._claim = {"names": names, **self._lease}
@@ -60,7 +60,7 @@ class Session:
         }
         # Makes the requests of async handlers. Its threads start on demand.
         self.executor = ThreadPoolExecutor(min(concurrency + 3, _MAX_REQUEST_THREADS), "acta-request")
-        self._closed = False
+        self.is_closed = False
         self._changed = threading.Condition()
         self._items: set[Item] = set()
         self._unanswered: set[Claim] = set()
@@ -75,11 +75,11 @@ class Session:
         return tuple(self.empty_claim.get_list("acta-other-queues", split_commas=True))
 
     def get(self, path: str, params: dict[str, Any] | None = None) -> Any:
-        return self._http.request("GET", path, params=params, retry_while=lambda: not self._closed)
+        return self._http.request("GET", path, params=params, retry_while=lambda: not self.is_closed)
 
     def post(self, path: str, body: dict[str, Any], **options: Any) -> httpx.Response:
         """By default, retry until the session closes: an outage must not fail an item or discard its result."""
-        options.setdefault("retry_while", lambda: not self._closed)
+        options.setdefault("retry_while", lambda: not self.is_closed)
         return self._http.send("POST", path, {"robot": self._robot, **body}, **options)
 
     def claim(self, count: int, wait: float, stopped: Callable[[], bool] = lambda: False) -> list[Item]:
@@ -87,7 +87,7 @@ class Session:
         deadline = time.monotonic() + wait
 
         def should_retry() -> bool:
-            return not (stopped() or self._closed) and time.monotonic() < deadline + self._http.retry_for
+            return not (stopped() or self.is_closed) and time.monotonic() < deadline + self._http.retry_for
 
         while not stopped():
             poll = min(max(deadline - time.monotonic(), 0), LONG_POLL)
@@ -123,9 +123,9 @@ class Session:
     def renew(self, items: list[Item], **options: Any) -> None:
         """Send one heartbeat, and mark the items that were lost or cancelled."""
         leases = [{"id": item.id, "fence": item.fence} for item in items]
-        body = {"items": leases, "worker": {**self._worker, "stopped": self._closed}, **self._lease}
+        body = {"items": leases, "worker": {**self._worker, "stopped": self.is_closed}, **self._lease}
         sent = time.monotonic()
-        reply = self.post(f"{self._path}/heartbeat", body, timeout=_HEARTBEAT_TIMEOUT, **options).json()
+        reply = self.post(f"{self.path}/heartbeat", body, timeout=_HEARTBEAT_TIMEOUT, **options).json()
         for item, result in zip(items, reply["results"], strict=True):
             if "fault" not in result:
                 item._renewed = sent
@@ -142,13 +142,14 @@ class Session:
 
     def close(self, *, release: bool = True) -> None:
         """Stop the heartbeats and try once to send what is pending. With `release`, give back unfinished items."""
-        if self._closed or self.owner.forked:
+        if self.is_closed or self.owner.forked:
             return
         atexit.unregister(self.close)
         with self._changed:
-            self._closed = True
-            self._changed.notify()
+            # First, because closing cancels the remaining steps, whose items must not be released.
             items = [item for item in self._items if release or item._outcome]
+            self.is_closed = True
+            self._changed.notify()
         self.executor.shutdown(wait=False, cancel_futures=True)
         self._thread.join()
         try:
@@ -172,9 +173,9 @@ class Session:
             "claim": {"count": claim, **self._claim} if claim else None,
         }
         if claim:
-            reply, claimed = self._send_claim("settle", body, Claim(claim, lambda: not self._closed))
+            reply, claimed = self._send_claim("settle", body, Claim(claim, lambda: not self.is_closed))
         else:
-            reply, claimed = self.post(f"{self._path}/settle", body).json(), []
+            reply, claimed = self.post(f"{self.path}/settle", body).json(), []
         for item, result in zip(items, reply["results"], strict=True):
             if "fault" in result:
                 self.lose(item, result["detail"])
@@ -187,7 +188,7 @@ class Session:
         self._unanswered.add(claim)
         try:
             response = self.post(
-                f"{self._path}/{route}", body, headers=claim.headers, retry_while=claim.should_retry, **options
+                f"{self.path}/{route}", body, headers=claim.headers, retry_while=claim.should_retry, **options
             )
         except ApiError as error:
             if error.status < 500:
@@ -205,7 +206,7 @@ class Session:
         """A missing queue alone is no cause for a warning: robots often start before the first enqueue."""
         if (others := self.other_queues) and not self._warned_of_other_queues:
             self._warned_of_other_queues = True
-            logger.warning("%s does not exist; %s", self._path.removeprefix("/queues/"), suggest(others))
+            logger.warning("%s does not exist; %s", self.path.removeprefix("/queues/"), suggest(others))
 
     def _track(self, claim: Claim, items: list[Item]) -> list[Item]:
         """Keep the items' leases alive, or release the items if the session has closed."""
@@ -216,7 +217,7 @@ class Session:
             if due < self._next_heartbeat:
                 self._next_heartbeat = due
                 self._changed.notify()
-            if not (self._closed and items):
+            if not (self.is_closed and items):
                 return items
         return self._settle(items, 0)
 
@@ -224,9 +225,9 @@ class Session:
         warned = False
         while True:
             with self._changed:
-                while not self._closed and (remaining := self._next_heartbeat - time.monotonic()) > 0:
+                while not self.is_closed and (remaining := self._next_heartbeat - time.monotonic()) > 0:
                     self._changed.wait(remaining)
-                if self._closed:
+                if self.is_closed:
                     return
                 items = list(self._items)
                 self._next_heartbeat = _heartbeat_due(items)

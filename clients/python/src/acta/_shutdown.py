@@ -2,6 +2,7 @@
 
 import signal
 import threading
+from contextlib import suppress
 from typing import Any
 
 from typing_extensions import Self
@@ -12,42 +13,70 @@ _SIGNALS = [getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGBREAK") 
 
 
 class Shutdown:
-    """Handles signals inside `with`, on the main thread, unless the application has its own handlers."""
+    """Handles signals inside `with`, on the main thread, unless the application has its own handlers.
+
+    A signal reaches the outermost block and every worker. An inner loop is part of the outer one's current item.
+    """
 
     def __init__(self) -> None:
         # Not an Event: a signal handler must not take a lock that the interrupted code may hold.
         self.requested = False
-        self._previous: dict[int, Any] = {}
 
     def __enter__(self) -> Self:
-        if threading.current_thread() is threading.main_thread():
-            _active.add(self)
+        if threading.current_thread() is threading.main_thread() and self not in _blocks:
+            _blocks.append(self)
             for number in _SIGNALS:
                 if (handler := signal.getsignal(number)) in (signal.SIG_DFL, signal.default_int_handler):
-                    self._previous[number] = handler
-                    signal.signal(number, self._handle)
+                    _previous[number] = handler
+                    signal.signal(number, _handle)
         return self
 
     def __exit__(self, *_: object) -> None:
-        if threading.current_thread() is threading.main_thread():
-            for number, handler in self._previous.items():
-                if signal.getsignal(number) == self._handle:
-                    signal.signal(number, handler)
-            _active.discard(self)
+        with suppress(ValueError):
+            _blocks.remove(self)
+        if not _blocks:
+            _restore_handlers()
 
-    def _handle(self, *_: object) -> None:
-        if self.requested:
-            raise KeyboardInterrupt
-        self.requested = True
+    def add_worker(self) -> None:
+        """Have a signal reach this worker on any thread, even one that came just before it started."""
+        _workers.add(self)
+        if _received:
+            self.requested = True
+
+    def remove_worker(self) -> None:
+        _workers.discard(self)
 
 
-_active: set[Shutdown] = set()
+_blocks: list[Shutdown] = []
+_workers: set[Shutdown] = set()
+_previous: dict[int, Any] = {}
+_received = False
 _forking = threading.local()
+
+
+def _handle(*_: object) -> None:
+    global _received
+    _received = True
+    reached = [*_blocks[:1], *_workers.copy()]
+    if all(shutdown.requested for shutdown in reached):
+        raise KeyboardInterrupt
+    for shutdown in reached:
+        shutdown.requested = True
+
+
+def _restore_handlers() -> None:
+    global _received
+    if threading.current_thread() is threading.main_thread():
+        while _previous:
+            number, handler = _previous.popitem()
+            if signal.getsignal(number) is _handle:
+                signal.signal(number, handler)
+    _received = False
 
 
 def _block_signals() -> None:
     """Python discards a signal that reaches an inherited handler before the child's fork hooks have run."""
-    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS) if _active else None
+    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS) if _previous else None
 
 
 def _unblock_signals() -> None:
@@ -55,12 +84,13 @@ def _unblock_signals() -> None:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 
-def _restore_handlers() -> None:
+def _reset_child() -> None:
     try:
-        for shutdown in list(_active):
-            shutdown.__exit__()
+        _blocks.clear()
+        _workers.clear()
+        _restore_handlers()
     finally:
         _unblock_signals()
 
 
-at_fork(before=_block_signals, after_in_parent=_unblock_signals, after_in_child=_restore_handlers)
+at_fork(before=_block_signals, after_in_parent=_unblock_signals, after_in_child=_reset_child)

@@ -1,22 +1,25 @@
-"""Converts between a task's typed arguments and its payload."""
+"""Converts between a task's typed arguments and its payload, and between its result and its output."""
 
 import inspect
+import sys
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, get_type_hints
+from types import SimpleNamespace
+from typing import Any, get_type_hints
 
+from ._codec import Codec, describe
 from ._errors import BusinessException
-from ._json import encode, snapshot
+from ._http import logger
+from ._json import snapshot
 
-if TYPE_CHECKING:
-    from pydantic import TypeAdapter
+_RETURN = "return"
 
 
 class Signature:
     def __init__(self, function: Callable[..., Any], name: str) -> None:
         self._function = function
         self._name = name
-        self._signature = inspect.signature(function)
-        self._adapters: dict[str, TypeAdapter[Any] | None] = {}
+        self._signature = _read_signature(function)
+        self._codecs: dict[str, Codec | None] = {}
         for parameter in self._signature.parameters.values():
             if parameter.kind not in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY):
                 raise TypeError(f"the task {name} cannot have the parameter {parameter}; payloads name each argument")
@@ -26,14 +29,10 @@ class Signature:
         payload = {}
         for name, value in self._bind(args, kwargs).items():
             try:
-                if adapter := self._adapter(name):
-                    value = adapter.dump_python(
-                        adapter.validate_python(value), mode="json", by_alias=True, round_trip=True
-                    )
-                payload[name] = snapshot(value)
-                self._convert(name, payload[name])
+                codec = self._codec(name)
+                payload[name] = codec.dump(codec.validate(value)) if codec else snapshot(value)
             except ValueError as error:
-                raise ValueError(f"{self._name}: {_describe(name, error)}") from None
+                raise ValueError(f"{self._name}: {describe(name, error)}") from None
         return payload
 
     def to_arguments(self, payload: Any) -> dict[str, Any]:
@@ -46,13 +45,27 @@ class Signature:
             raise BusinessException(str(error), "invalid-payload") from None
         for name, value in arguments.items():
             try:
-                arguments[name] = self._convert(name, value)
+                arguments[name] = self._load(name, value)
             except ValueError as error:
-                raise BusinessException(f"{self._name}: {_describe(name, error)}", "invalid-payload") from None
+                raise BusinessException(f"{self._name}: {describe(name, error)}", "invalid-payload") from None
         return arguments
 
+    def to_output(self, result: Any) -> Any:
+        """The work is done, so a result that does not fit the return type is kept as a handler's would be."""
+        if result is None:
+            return None
+        try:
+            codec = self._codec(_RETURN)
+        except TypeError:
+            return result
+        try:
+            return codec.dump(codec.validate(result)) if codec else result
+        except Exception as error:  # A model's own validators run here.
+            logger.warning("the result of %s does not fit its type: %s", self._name, describe(_RETURN, error))
+            return result
+
     def to_result(self, output: Any) -> Any:
-        return self._convert("return", output)
+        return self._load(_RETURN, output)
 
     def _bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         try:
@@ -60,29 +73,39 @@ class Signature:
         except TypeError as error:
             raise TypeError(f"{self._name}: {error}") from None
 
-    def _convert(self, name: str, value: Any) -> Any:
-        adapter = self._adapter(name)
-        return adapter.validate_json(encode(value)) if adapter else value
+    def _load(self, name: str, value: Any) -> Any:
+        codec = self._codec(name)
+        return codec.load(value) if codec else value
 
-    def _adapter(self, name: str) -> "TypeAdapter[Any] | None":
+    def _codec(self, name: str) -> Codec | None:
         """Built at first use, when the names in the annotations are defined."""
-        if name not in self._adapters:
-            # Programs without tasks are spared the time of this import.
-            from pydantic import PydanticUserError, TypeAdapter
+        if name not in self._codecs:
+            from pydantic import PydanticUserError
 
             try:
-                annotation = get_type_hints(self._function, include_extras=True).get(name, Any)
-                self._adapters[name] = None if annotation is Any else TypeAdapter(annotation)
-            except (NameError, PydanticUserError) as error:
+                annotation = self._resolve(name)
+                self._codecs[name] = None if annotation is Any else Codec(annotation)
+            except (NameError, AttributeError, PydanticUserError) as error:
                 raise TypeError(
                     f"{self._name}: the type of {name!r} has no JSON form, or is not defined at run time; pass an id "
                     "instead of an object such as a database row, and use acta.current_item() for the item"
                 ) from error
-        return self._adapters[name]
+        return self._codecs[name]
+
+    def _resolve(self, name: str) -> Any:
+        """One annotation alone, because another may use a name that only a type checker imports."""
+        signature, function = self._signature, inspect.unwrap(self._function)
+        annotation = signature.return_annotation if name == _RETURN else signature.parameters[name].annotation
+        if annotation is signature.empty:
+            return Any
+        generics = {parameter.__name__: parameter for parameter in getattr(function, "__type_params__", ())}
+        holder = SimpleNamespace(__annotations__={name: annotation})
+        return get_type_hints(holder, getattr(function, "__globals__", {}), generics, include_extras=True)[name]
 
 
-def _describe(name: str, error: Any) -> str:
-    """Name each fault's place, without the values, which may be confidential."""
-    if not hasattr(error, "errors"):
-        return f"{name}: {error}"
-    return "; ".join(f"{'.'.join(map(str, [name, *fault['loc']]))}: {fault['msg']}" for fault in error.errors())
+def _read_signature(function: Callable[..., Any]) -> inspect.Signature:
+    if sys.version_info >= (3, 14):  # It would evaluate the annotations now.
+        from annotationlib import Format
+
+        return inspect.signature(function, annotation_format=Format.FORWARDREF)
+    return inspect.signature(function)

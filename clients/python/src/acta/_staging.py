@@ -10,24 +10,12 @@ from typing import Any, Literal, cast
 from . import _outbox
 from ._batch import encode_items
 from ._errors import ActaError
-from ._job import NewItem
+from ._job import NewItem, Staged
 from ._json import encode
 from ._tracing import trace_headers
 from ._wire import timestamp
 
 Dialect = Literal["postgresql", "mysql", "sqlite"]
-
-
-@dataclass(frozen=True)
-class Staged:
-    """An item that exists once its transaction commits.
-
-    In the outbox it has no `id` yet, and `created` is None, because duplicates are found on delivery.
-    """
-
-    id: str | None
-    created: bool | None
-    payload_differs: bool = False
 
 
 @dataclass(frozen=True)

@@ -6,15 +6,18 @@ Such a value becomes `{"acta.type": KIND, "value": ...}`. Plain JSON stays as it
 import base64
 import dataclasses
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 from uuid import UUID
 
+from ._codec import Codec, require_same
 from ._errors import ActaError
-from ._json import encode, is_model, is_plain
+from ._json import encode, is_model, is_plain, model_fields, snapshot
 
 _TAG = "acta.type"
 _MICROSECOND = timedelta(microseconds=1)
@@ -60,7 +63,7 @@ def freeze(value: Any) -> Any:
             return {_TAG: kind, "value": save(value)}
     if not isinstance(value, type):
         if is_model(value):
-            return _freeze_instance(value, value.model_dump(mode="json", by_alias=True, round_trip=True))
+            return _freeze_model(value)
         if dataclasses.is_dataclass(value):
             fields = {field.name: freeze(getattr(value, field.name)) for field in dataclasses.fields(value)}
             return _freeze_instance(value, fields)
@@ -75,6 +78,8 @@ def thaw(saved: Any) -> Any:
     kind = saved.get(_TAG)
     if kind == "instance":
         return _thaw_instance(saved["class"], saved["value"])
+    if kind == "model":
+        return _thaw_model(saved)
     if isinstance(kind, str) and kind in _KINDS:
         return _KINDS[kind][2](saved["value"])
     return {key: thaw(inner) for key, inner in saved.items()}
@@ -96,8 +101,54 @@ def _freeze_instance(value: object, state: Any) -> dict[str, Any]:
     return {_TAG: "instance", "class": name, "value": state}
 
 
+def _freeze_model(model: Any) -> dict[str, Any]:
+    """As the model's own JSON if that reads back unchanged, and otherwise field by field."""
+    with suppress(ValueError):
+        dumped = model.model_dump(mode="json", by_alias=True, round_trip=True, warnings=False)
+        saved = _freeze_instance(model, dumped)
+        require_same(model, thaw(snapshot(saved)))
+        return saved
+    kind: Any = type(model)
+    typed, others = {}, {}
+    for name, value in model_fields(model).items():
+        try:
+            typed[name] = _field_codec(kind, name).dump(value)
+        except Exception:  # It is an extra field, or its type does not describe the value.
+            others[name] = freeze(value)
+    saved = {**_freeze_instance(model, others), _TAG: "model", "typed": typed}
+    require_same(model, thaw(snapshot(saved)))
+    return saved
+
+
+def _thaw_model(saved: dict[str, Any]) -> Any:
+    kind = _class_named(saved["class"])
+    if not is_model(kind):
+        raise ActaError(f"a step was saved as the model {saved['class']}, which is no longer one; restart the job")
+    values = {name: thaw(value) for name, value in saved["value"].items()}
+    for name, field in kind.model_fields.items():
+        if name in saved["typed"]:
+            values[name] = _field_codec(kind, name).load(saved["typed"][name])
+        elif name not in values and field.is_required():
+            raise _missing_field(saved["class"], name)
+    # Without validators: the fields are saved as those left them.
+    return kind.model_construct(**values)
+
+
+@lru_cache(maxsize=1024)
+def _field_codec(kind: Any, name: str) -> Codec:
+    return Codec(kind.model_fields[name].annotation)
+
+
+def _missing_field(class_name: str, field: str) -> ActaError:
+    return ActaError(f"a step was saved before {class_name} had the field {field}; give that field a default")
+
+
+def _class_named(name: str) -> Any:
+    return _classes.get(name) or _classes.setdefault(name, _find_class(name))
+
+
 def _thaw_instance(name: str, state: Any) -> Any:
-    kind: Any = _classes.get(name) or _classes.setdefault(name, _find_class(name))
+    kind = _class_named(name)
     if issubclass(kind, Enum):
         return kind(_thaw_key(state))
     if is_model(kind):
@@ -112,7 +163,7 @@ def _thaw_instance(name: str, state: Any) -> Any:
         elif field.default_factory is not dataclasses.MISSING:
             value = field.default_factory()
         else:
-            raise ActaError(f"a step was saved before {name} had the field {field.name}; give that field a default")
+            raise _missing_field(name, field.name)
         object.__setattr__(instance, field.name, value)
     return instance
 

@@ -14,8 +14,8 @@ FAILED = 1
 # A restart would not help.
 MISCONFIGURED = 2
 
-Work = Callable[[Callable[[], bool]], int]
-"""Takes a function that says whether to stop, and returns an exit status."""
+Work = Callable[[Callable[[], bool], int], int]
+"""Takes a function that says whether to stop, and the exit status for a failure to load. Returns an exit status."""
 
 _TICK = 0.05
 _FIRST_PAUSE = 0.5
@@ -52,6 +52,8 @@ class _Slot:
     def __init__(self, work: Work, lifeline: Connection, until_idle: bool) -> None:
         self._arguments = (work, lifeline)
         self._until_idle = until_idle
+        # Once a process has run, what keeps its replacement from loading may pass, such as a database's restart.
+        self._load_failure = MISCONFIGURED
         self._process: BaseProcess | None = None
         self._start_at = time.monotonic()
         self._pause = _FIRST_PAUSE
@@ -63,7 +65,8 @@ class _Slot:
             if is_stopping:
                 return 0
             if now >= self._start_at:
-                self._process = _CONTEXT.Process(target=_run, args=self._arguments, name="acta-worker")
+                arguments, self._load_failure = (*self._arguments, self._load_failure), FAILED
+                self._process = _CONTEXT.Process(target=_run, args=arguments, name="acta-worker")
                 self._process.start()
             return None
         if (status := self._process.exitcode) is None:
@@ -87,7 +90,7 @@ class _Slot:
             self._process.join()
 
 
-def _run(work: Work, lifeline: Connection) -> None:
+def _run(work: Work, lifeline: Connection, load_failure: int) -> None:
     def is_dismissed() -> bool:
         try:
             return lifeline.poll()
@@ -95,6 +98,6 @@ def _run(work: Work, lifeline: Connection) -> None:
             return True
 
     try:
-        sys.exit(work(is_dismissed))
+        sys.exit(work(is_dismissed, load_failure))
     except KeyboardInterrupt:
         sys.exit(FAILED)

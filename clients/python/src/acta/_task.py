@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 import inspect
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import update_wrapper
 from typing import Any, Generic, ParamSpec, TypeVar, cast, overload
 
@@ -14,11 +14,10 @@ from . import _databases, _operations
 from ._batch import encode_items
 from ._handlers import Handler
 from ._item import Item
-from ._job import Added, ItemOptions, NewItem
+from ._job import Added, ItemOptions, NewItem, Staged
 from ._queue import BaseQueue
 from ._signature import Signature
-from ._staging import Staged
-from ._wire import FOREVER, Duration
+from ._wire import FOREVER, NAME_RULE, Duration, is_name
 
 P = ParamSpec("P")
 R = TypeVar("R", covariant=True)
@@ -36,6 +35,8 @@ class Task(Generic[P, R]):
         self._function = function
         self._options: ItemOptions = {**options, "name": self.name}
         self._signature = Signature(function, self.name)
+        if not is_name(self.name):
+            raise ValueError(f"invalid job name {self.name!r}: use {NAME_RULE}, as in @worker.task(name=...)")
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         return self._function(*args, **kwargs)
@@ -90,7 +91,11 @@ class Task(Generic[P, R]):
         function = cast(Callable[..., Any], self._function)
 
         def handle(item: Item) -> Any:
-            return function(**self._signature.to_arguments(item.payload))
+            result = function(**self._signature.to_arguments(item.payload))
+            return finish(result) if inspect.iscoroutine(result) else self._signature.to_output(result)
+
+        async def finish(work: Awaitable[Any]) -> Any:
+            return self._signature.to_output(await work)
 
         async def handle_async(item: Item) -> Any:
             return await handle(item)

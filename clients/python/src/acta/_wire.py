@@ -1,6 +1,7 @@
 """Conversions between Python's arguments and the API's fields and paths."""
 
 import math
+import re
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 from functools import lru_cache
@@ -11,6 +12,8 @@ Duration = float | timedelta
 """Seconds, or a timedelta."""
 
 FOREVER = math.inf
+
+NAME_RULE = "1 to 100 letters, digits, dots, underscores or hyphens, starting with a letter or digit"
 
 _KIND_OF_PREFIX = {"jobs": "jobs", "queues": "jobs", "transactions": "transactions", "plain": "plain"}
 
@@ -68,6 +71,11 @@ def segment(name: str, value: str) -> str:
     if not isinstance(value, str) or value in ("", ".", ".."):
         raise ValueError(f"{value!r} is not a {name}")
     return quote(value, safe="")
+
+
+def is_name(value: object) -> bool:
+    """Whether the server takes it as the name of a job or a queue."""
+    return isinstance(value, str) and bool(re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}", value))
 
 
 def split_queue(queue: str) -> tuple[str, str]:

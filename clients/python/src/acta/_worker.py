@@ -2,10 +2,10 @@
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import asynccontextmanager
-from typing import Any, ParamSpec, TypeVar, overload
+from contextlib import AbstractAsyncContextManager
+from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from typing_extensions import Self, Unpack
 
@@ -19,11 +19,12 @@ from ._queue import BaseQueue
 from ._session import Session
 from ._shutdown import Shutdown
 from ._task import Task
-from ._wire import FOREVER, Duration, seconds
+from ._wire import FOREVER, NAME_RULE, Duration, is_name, seconds
 
 H = TypeVar("H", bound=Handler)
 P = ParamSpec("P")
 R = TypeVar("R")
+W = TypeVar("W", bound="Worker")
 
 _MAX_CLAIMED = 10_000
 
@@ -100,25 +101,12 @@ class Worker:
                 shutdown.requested = True
                 await asyncio.shield(done)
 
-    @asynccontextmanager
-    async def running(self) -> AsyncIterator[Self]:
+    def running(self) -> "AbstractAsyncContextManager[Self, None]":
         """Work in the background of an `async with` block, such as a web application's lifespan.
 
         Signals are left to the application. An error that ends the worker is logged, and raised when the block ends.
         """
-
-        def report(done: asyncio.Future[None]) -> None:
-            if error := done.exception():
-                logger.error("the worker of %s has stopped", self._queue.name, exc_info=error)
-
-        limit, shutdown = self._check_run(FOREVER), self._shutdown.get()
-        done = self._start(shutdown, limit, True)
-        done.add_done_callback(report)
-        try:
-            yield self
-        finally:
-            shutdown.requested = True
-            await asyncio.shield(done)
+        return _Running(self)
 
     def stop(self) -> None:
         """Begin a graceful shutdown. Safe to call from any thread and from a signal handler."""
@@ -132,6 +120,9 @@ class Worker:
     def _check_run(self, wait: Duration) -> float:
         if not self._handlers:
             raise ValueError("the worker has no handlers; decorate a function with @worker.handler or @worker.task")
+        for name in self._handlers.names or []:
+            if not is_name(name):
+                raise ValueError(f"a handler has the invalid job name {name!r}: use {NAME_RULE}")
         return seconds("wait", wait)
 
     def _start(self, shutdown: Shutdown, wait: float, wait_for_limits: bool) -> asyncio.Future[None]:
@@ -156,9 +147,33 @@ class Worker:
         queue = self._queue
         session = Session(queue._http, queue._path, self._robot, self._lease, self._handlers.names, self._concurrency)
         try:
+            shutdown.add_worker()
             pool = Pool(session, shutdown, self._handlers, loop, self._concurrency, self._prefetch)
             pool.run(Intake(queue, session, wait, wait_for_limits), self._grace)
         finally:
+            shutdown.remove_worker()
             self._shutdown.set(Shutdown())
             # A thread cannot be killed, so an item that is still running must not be offered to others yet.
             session.close(release=False)
+
+
+class _Running(Generic[W]):
+    """Not `@asynccontextmanager`, which cannot pass on a frozen dataclass exception."""
+
+    def __init__(self, worker: W) -> None:
+        self._worker = worker
+
+    async def __aenter__(self) -> W:
+        worker = self._worker
+        limit, self._shutdown = worker._check_run(FOREVER), worker._shutdown.get()
+        self._done = worker._start(self._shutdown, limit, True)
+        self._done.add_done_callback(self._report)
+        return worker
+
+    async def __aexit__(self, *_: object) -> None:
+        self._shutdown.requested = True
+        await asyncio.shield(self._done)
+
+    def _report(self, done: asyncio.Future[None]) -> None:
+        if error := done.exception():
+            logger.error("the worker of %s has stopped", self._worker._queue.name, exc_info=error)

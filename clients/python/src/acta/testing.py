@@ -2,12 +2,14 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sysconfig
 import tempfile
 from contextlib import ExitStack
 from pathlib import Path
+from typing import Literal
 
 from typing_extensions import Self
 
@@ -16,6 +18,7 @@ from ._client import BaseClient
 from ._connections import Connections
 from ._endpoint import Endpoint
 from ._errors import ActaError
+from ._outbox import USUAL_TABLE
 
 __all__ = ["Server"]
 
@@ -26,15 +29,20 @@ _SETTINGS = ("ORCHESTRATOR_", "TS_QUEUE_", "DATABASE_URL")
 class Server:
     """`orchestrator serve` on a temporary SQLite ledger, which `close` deletes. `arguments` go to `serve`.
 
+    With `database_url` it serves the ledger in that PostgreSQL database instead, and creates it if there is none.
     The binary is ACTA_ORCHESTRATOR, or `orchestrator` in this Python environment or on the PATH.
     """
 
-    def __init__(self, *arguments: str) -> None:
+    def __init__(self, *arguments: str, database_url: str | None = None) -> None:
         binary = _find_binary()
         with ExitStack() as stack:
             self._folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="acta-")))
-            self._command = [binary, "--root", str(self._folder / "ledger"), "--provider", "sqlite", "--json"]
+            provider = "postgres" if database_url else "sqlite"
+            self._command = [binary, "--root", str(self._folder / "ledger"), "--provider", provider, "--json"]
             self._environment = {name: value for name, value in os.environ.items() if not name.startswith(_SETTINGS)}
+            if database_url:
+                self._environment["DATABASE_URL"] = _without_driver(database_url)
+                self.run("migrate")
             log = stack.enter_context((self._folder / "log").open("wb"))
             command = [*self._command, "serve", "--listen", "127.0.0.1:0", *arguments]
             process = subprocess.Popen(
@@ -64,16 +72,30 @@ class Server:
 
     def run(self, *arguments: str) -> str:
         """Run an `orchestrator` command on this ledger, and return its JSON output."""
-        done = subprocess.run(
-            [*self._command, *arguments], cwd=self._folder, env=self._environment, capture_output=True, encoding="utf-8"
-        )
-        if done.returncode:
-            raise ActaError(f"orchestrator {' '.join(arguments)} exited with {done.returncode}: {done.stderr}")
-        return done.stdout
+        return self._run(self._command, *arguments)
+
+    def outbox_ddl(self, database: Literal["postgres", "mysql", "sqlite"], table: str = USUAL_TABLE) -> str:
+        """The SQL that creates an outbox table."""
+        return self._run([self._command[0]], "outbox", "ddl", "--for", database, "--table", table)
+
+    def relay(self, database: str | os.PathLike[str], table: str = USUAL_TABLE) -> None:
+        """Deliver the committed rows of an outbox to this ledger. `database` is a URL, or a SQLite file's path."""
+        source = _without_driver(os.fspath(database))
+        if not source.startswith(("postgres://", "postgresql://", "mysql://")):
+            source = f"sqlite:{os.path.abspath(re.sub('^sqlite:(///)?', '', source))}"
+        self.run("outbox", "relay", "--source", source, "--table", table, "--until-idle")
 
     def log(self) -> str:
         """What the server has logged so far."""
         return (self._folder / "log").read_text(encoding="utf-8", errors="replace")
+
+    def _run(self, command: list[str], *arguments: str) -> str:
+        done = subprocess.run(
+            [*command, *arguments], cwd=self._folder, env=self._environment, capture_output=True, encoding="utf-8"
+        )
+        if done.returncode:
+            raise ActaError(f"orchestrator {' '.join(arguments[:2])} exited with {done.returncode}: {done.stderr}")
+        return done.stdout
 
     def _attach_unconfigured_clients(self) -> None:
         """An application creates its client when it is imported, before a fixture can set ACTA_URL."""
@@ -86,6 +108,11 @@ class Server:
         http.endpoint = Endpoint(self.url, None)
         http.connections = Connections(http.endpoint, verify=False)
         self._cleanup.callback(http.connections.close)
+
+
+def _without_driver(url: str) -> str:
+    """SQLAlchemy's URLs name one, as in `postgresql+psycopg://`."""
+    return re.sub(r"^mariadb://", "mysql://", re.sub(r"^(\w+)\+\w+://", r"\1://", url))
 
 
 def _find_binary() -> str:
