@@ -56,6 +56,16 @@ export class Queue {
     return [job.id, ...ids];
   }
 
+  /** Adds a job with the input file `name`, and fails it with a screenshot. Returns its id. */
+  async failWithFiles(name, content) {
+    const input = await this.post(`uploads?name=${encodeURIComponent(name)}`, content);
+    await this.add({ key: "INV-7", attachments: [input.id] });
+    const [job] = await this.claim();
+    await this.server.api("POST", `/jobs/${job.id}/attachments?name=screen.png&robot=${this.robot}&fence=1`, "x".repeat(250_000));
+    await this.settle([job], { kind: "business", message: "The total is unreadable" });
+    return job.id;
+  }
+
   /** Adds items, claims them and settles them, by default as failed. */
   async run(items, settlement) {
     const ids = await this.add(...items.map((item) => ({ maxAttempts: 1, ...item })));

@@ -1,12 +1,12 @@
 // Finding jobs, reading why they do not run, and acting on them.
 
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 
 import { button, Queue, shell, times } from "./fixtures.js";
-import { Server, useBrowser } from "./harness.js";
+import { assertAccessible, assertFitsPhone, Server, useBrowser } from "./harness.js";
 
 const open = await useBrowser();
 const reaches = (page, state) => page.locator("#state", { hasText: state }).waitFor();
@@ -30,6 +30,20 @@ test("find a failed job, read the cause, restart it and watch it finish", async 
   await reaches(page, "succeeded");
   assert.equal(await page.textContent("#output pre"), "42");
   assert.match(await page.innerText("#timeline"), /Enqueued.*Failed.*Restarted.*Claimed.*Succeeded/s);
+});
+
+test("a job's files are listed, and a page among them is saved instead of shown", async (t) => {
+  const { server, page } = await open(t);
+  const [name, content] = [`a&amp;b ${"long ".repeat(30)}é.html`, "<script>document.title = 'ran'</script>"];
+  const id = await new Queue(server, "transactions/scans").failWithFiles(name, content);
+
+  await page.goto(`/ui/jobs/${id}`);
+  assert.match(await page.innerText("#files"), /a&amp;b.*Input.*screen\.png.*Result of claim 1/s);
+  const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name }).click()]);
+  assert.equal(readFileSync(await download.path(), "utf8"), content);
+  assert.notEqual(await page.title(), "ran");
+  await assertAccessible(page);
+  await assertFitsPhone(page);
 });
 
 test("unblock a lane with the keyboard alone", async (t) => {

@@ -76,6 +76,10 @@ async function shootControls(server) {
   for (const [name, id] of Object.entries({ holder, held, timed, inTurn })) {
     await shoot(`controls-${name}`, `${server.url}/ui/jobs/${id}`);
   }
+  const scanned = await new Queue(server, "transactions/scans").failWithFiles("Rechnung März 2026.pdf", "%PDF".repeat(900));
+  await shoot("files", `${server.url}/ui/jobs/${scanned}`);
+  await server.api("PUT", "/queues/jobs/mail/schedules/digest", { job: "send-digest", schedule: "0 7 * * *" });
+  await shoot("stored-schedule", `${server.url}/ui/schedules`);
   await shoot("controls-queue", server.url + queue.page);
   await shoot("controls-settings", server.url + queue.page, () => button(page, "Edit settings").click());
   await shoot("controls-restart", `${server.url}/ui/failures?queue=transactions/orders`, async () => {

@@ -26,6 +26,7 @@ class Api:
             for method, operation in methods.items()
         }
         self.values = {"family": "plain", "name": "q", "lane": "a", "limit": "l", "schedule": "s"}
+        self.values["attachment"] = "0" * 32
 
     def faults(self, schema, value):
         validator = Draft202012Validator({**schema, "components": self.document["components"]})

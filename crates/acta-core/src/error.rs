@@ -133,6 +133,13 @@ pub enum Error {
         /// The oldest format that it admits.
         oldest: u32,
     },
+    /// A server does not accept the caller's token, or the token lacks a right.
+    #[error("{why}")]
+    #[non_exhaustive]
+    Forbidden {
+        /// What is missing, and what to do.
+        why: String,
+    },
 }
 
 /// Ends the message of an [`Error::Unavailable`] whose call may have taken effect.
@@ -176,6 +183,11 @@ impl Error {
     /// The current state does not allow the call.
     pub fn conflict(why: impl Into<String>) -> Self {
         Self::Conflict { why: why.into() }
+    }
+
+    /// The caller's token does not allow the call.
+    pub fn forbidden(why: impl Into<String>) -> Self {
+        Self::Forbidden { why: why.into() }
     }
 
     /// The default for methods that a custom store does not implement.
@@ -222,8 +234,17 @@ impl Error {
     pub fn is_permanent(&self) -> bool {
         matches!(
             self.root(),
-            Self::Closed { .. } | Self::Unreadable { .. } | Self::Misconfigured { .. } | Self::NotAdmitted { .. }
+            Self::Closed { .. }
+                | Self::Unreadable { .. }
+                | Self::Misconfigured { .. }
+                | Self::NotAdmitted { .. }
+                | Self::Forbidden { .. }
         )
+    }
+
+    /// Whether the caller's token does not allow the call.
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self.root(), Self::Forbidden { .. })
     }
 
     /// The ledger needs a newer release. The process should exit, so that it is replaced.
@@ -285,6 +306,7 @@ impl Error {
             | Self::Unreadable { .. }
             | Self::Misconfigured { .. }
             | Self::Conflict { .. }
+            | Self::Forbidden { .. }
             | Self::At { .. } => None,
         }
     }

@@ -349,7 +349,7 @@ pub struct LinkPage {
     pub links: Vec<Link>,
     /// Where the next page starts, if this one is full.
     pub next: Option<u64>,
-    bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 impl LinkPage {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use acta::Ledger;
 use acta::internal::grants::{Right, Scope};
+use acta::internal::remote::Host;
 use acta::ops::{Alert, QueueList, QueueSummary, RecentAttempts, SummaryOptions, Trend};
 use acta::outbox::Source;
 use acta_core::{Family, Name, Result, Timestamp};
@@ -21,7 +22,7 @@ use crate::auth::{Caller, Tokens};
 use crate::polls::Polls;
 use crate::problem::Problem;
 
-pub(crate) const MAX_BODY_BYTES: usize = 32 << 20;
+pub(crate) const MAX_BODY_BYTES: usize = acta::internal::remote::MAX_REQUEST_BYTES;
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_mins(2);
 /// Long polls and event streams together.
 const MAX_WAITING: usize = 2_000;
@@ -55,6 +56,7 @@ pub(crate) struct App {
     /// Revoking the last token must not open the server.
     pub(crate) has_seen_tokens: std::sync::OnceLock<()>,
     pub(crate) polls: Polls,
+    pub(crate) remote: Host,
     pub(crate) file_tasks: Arc<Semaphore>,
     queues: Cached<QueueList>,
     trends: Cached<Vec<Trend>>,
@@ -65,6 +67,7 @@ pub(crate) struct App {
 impl App {
     pub(crate) fn new(ledger: Ledger, config: Config) -> Self {
         Self {
+            remote: Host::new(&ledger),
             ledger,
             config,
             tokens: Cached::default(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use acta::Ledger;
 use acta::internal::grants::{Right, Scope};
+use acta::internal::rights::Rights;
 use acta::internal::tokens::{self, StoredToken, Token};
 use acta_core::store::{Claimant, Found, JobQuery};
 use acta_core::{Family, Label, Name, Namespace};
@@ -26,6 +27,8 @@ const CSRF_HEADER: &str = "acta-dashboard";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     Public,
+    /// The handler checks the rights.
+    AnyToken,
     /// The right on the queue in question. A list shows the queues on which the caller has it.
     Queue(Right),
     /// The right to read, or for a queue's counts and the caller's own jobs the right to consume.
@@ -39,7 +42,7 @@ impl Access {
 
     pub(crate) fn right(self) -> Right {
         match self {
-            Self::Public | Self::ReadOwn => Right::Read,
+            Self::Public | Self::AnyToken | Self::ReadOwn => Right::Read,
             Self::Queue(right) | Self::Global(right) => right,
         }
     }
@@ -136,48 +139,39 @@ impl Caller {
         }
     }
 
+    pub(crate) fn rights(&self) -> Rights<'_> {
+        Rights(self.token.as_ref())
+    }
+
     pub(crate) fn may(&self, right: Right, scope: Scope<'_>) -> bool {
-        self.token.as_ref().is_none_or(|token| token.allows(right, scope))
+        self.rights().may(right, scope)
     }
 
     pub(crate) fn require(&self, right: Right, scope: Scope<'_>) -> Result<(), Problem> {
-        let place = match scope {
-            _ if self.may(right, scope) => return Ok(()),
-            Scope::SomeQueue => "",
-            Scope::Queue(_) => " on this queue",
-            Scope::AllQueues | Scope::Ledger => " on the whole ledger",
-        };
-        let (name, role, right) = (self.name(), right.role().name(), right.name());
-        Err(Problem::forbidden(format!(
-            "the token {name} lacks the {right} right{place}; use one with that grant or the {role} role"
-        )))
+        Ok(self.rights().require(right, scope)?)
     }
 
     fn require_for_route(&self, scope: Scope<'_>) -> Result<(), Problem> {
-        if self.access == Access::ReadOwn && self.may(Right::Consume, scope) {
-            return Ok(());
+        match self.access {
+            Access::AnyToken => Ok(()),
+            Access::ReadOwn => Ok(self.rights().require_read_own(scope)?),
+            access => self.require(access.right(), scope),
         }
-        self.require(self.access.right(), scope)
     }
 
     pub(crate) fn sees(&self, queue: &Namespace) -> bool {
-        self.may(Right::Read, Scope::Queue(queue))
+        self.rights().sees(queue)
     }
 
     pub(crate) fn require_queue(&self, queue: &Namespace) -> Result<(), Problem> {
         self.require_for_route(Scope::Queue(queue))
     }
 
-    /// Whether the job's latest claim was made with this token.
-    pub(crate) fn has_claimed(&self, found: &Found) -> bool {
-        found.job.standing.claimed_by.as_ref().and_then(|robot| robot.as_str().split('/').next()) == Some(self.name())
-    }
-
     pub(crate) fn require_job(&self, found: &Found) -> Result<(), Problem> {
-        if self.has_claimed(found) {
-            return self.require_queue(&found.namespace);
+        match self.access {
+            Access::ReadOwn => Ok(self.rights().require_read_job(found)?),
+            access => self.require(access.right(), Scope::Queue(&found.namespace)),
         }
-        self.require(self.access.right(), Scope::Queue(&found.namespace))
     }
 
     /// The server's jobdefs that are declared for queues on which the caller has a right.
@@ -205,7 +199,7 @@ impl Caller {
     }
 
     pub(crate) fn name(&self) -> &str {
-        self.token.as_ref().map_or("anonymous", |token| token.name.as_str())
+        self.rights().name()
     }
 
     /// The ledger, with the caller as the author of its actions.
@@ -213,14 +207,8 @@ impl Caller {
         Ok(app.ledger.acting_as(self.name(), reason)?)
     }
 
-    /// The name that jobs are claimed under. It starts with the token's, so that no token can act for another.
     pub(crate) fn robot(&self, robot: Label) -> Result<Label, Problem> {
-        match &self.token {
-            Some(token) if robot.as_str().split('/').next() != Some(token.name.as_str()) => {
-                Ok(Label::new("robot", &format!("{}/{robot}", token.name))?)
-            }
-            _ => Ok(robot),
-        }
+        Ok(self.rights().robot(robot)?)
     }
 }
 

@@ -14,6 +14,7 @@ mod auth;
 mod extract;
 mod polls;
 mod problem;
+mod remote;
 mod ui;
 mod unread;
 
@@ -118,6 +119,7 @@ impl Server {
         let set = |name, value| SetResponseHeaderLayer::if_not_present(name, HeaderValue::from_static(value));
         api::router(&app)
             .merge(ui::router(&app))
+            .merge(remote::router(&app))
             .fallback(async || Problem::new(StatusCode::NOT_FOUND, "there is no such route; /openapi.json lists them"))
             .method_not_allowed_fallback(async || {
                 Problem::new(StatusCode::METHOD_NOT_ALLOWED, "use a method from the Allow header")

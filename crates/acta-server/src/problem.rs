@@ -86,6 +86,7 @@ impl From<Error> for Problem {
         match error {
             Error::At { index, source } => Self::from(*source).within("items", index),
             Error::Invalid { what, .. } | Error::CaseDiffers { what, .. } => Self::invalid(what, detail),
+            _ if error.is_forbidden() => Self::forbidden(detail),
             _ if error.is_not_found() => Self::new(StatusCode::NOT_FOUND, detail),
             _ if error.is_lease_lost() => Self { code: "lease-lost", ..Self::new(StatusCode::CONFLICT, detail) },
             _ if error.is_refused() || error.is_closed() => Self::new(StatusCode::CONFLICT, detail),

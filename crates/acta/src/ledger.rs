@@ -16,6 +16,7 @@ use crate::context::QueueHandle;
 use crate::internal::admission::Admission;
 use crate::job::{Job, definition_of, namespace_of};
 use crate::job_set::JobSet;
+use crate::ops::remote::{Call, Remote};
 use crate::ops::{Author, JobAction};
 use crate::prepare::{Prepared, new_jobs};
 use crate::trace_context::Traces;
@@ -32,6 +33,8 @@ struct Inner {
     clock: Arc<dyn Clock>,
     enqueues: Arc<Batcher<JobSpec, Enqueued>>,
     traces: Traces,
+    /// The store again, if the ledger is behind a server.
+    remote: Option<Arc<Remote>>,
     admission: Admission,
     /// Definitions that this process has registered, or is about to.
     defined: Mutex<HashMap<&'static str, Arc<OnceCell<()>>>>,
@@ -48,6 +51,7 @@ impl Inner {
             clock,
             enqueues: Arc::default(),
             traces: Traces::default(),
+            remote: None,
             admission: Admission::default(),
             defined: Mutex::default(),
             #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
@@ -93,6 +97,16 @@ impl Ledger {
     /// Wraps any store that uses this clock.
     pub fn by_clock(store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
         Self { inner: Arc::new(Inner::new(store, clock)), author: Arc::default() }
+    }
+
+    pub(crate) fn behind(remote: Arc<Remote>, clock: Arc<dyn Clock>) -> Self {
+        let inner = Inner { remote: Some(Arc::clone(&remote)), ..Inner::new(remote, clock) };
+        Self { inner: Arc::new(inner), author: Arc::default() }
+    }
+
+    /// The server that performs the operations which audit or keep records, if the ledger is behind one.
+    pub(crate) fn remote(&self) -> Option<&Remote> {
+        self.inner.remote.as_deref()
     }
 
     /// Sets a function that returns the current `traceparent` header value, as written by OpenTelemetry's propagator.
@@ -194,6 +208,9 @@ impl Ledger {
 
     /// Registers the defaults for jobs of one name that have no Rust type.
     pub async fn register(&self, definition: Definition) -> Result<()> {
+        if let Some(remote) = self.remote() {
+            return remote.call(Call::Register { definition }).await;
+        }
         self.require(feature_of_definition(&definition)).await?;
         self.inner.store.define(Define::Job(definition)).await
     }

@@ -132,9 +132,12 @@ impl WorkerLoop {
         let mut shutdown = pin!(shutdown);
         let mut is_shutting_down = false;
         let mut background = JoinSet::new();
-        let definitions = self.handlers.definitions().cloned().collect();
-        background.spawn(maintenance::register(self.ledger.clone(), definitions));
-        background.spawn(maintenance::maintain(self.queue.clone(), maintenance::Pace::new(self.random.next_u64())));
+        // A server maintains its own ledger, and a remote worker has registered what its token allows.
+        if self.ledger.remote().is_none() {
+            let definitions = self.handlers.definitions().cloned().collect();
+            background.spawn(maintenance::register(self.ledger.clone(), definitions));
+            background.spawn(maintenance::maintain(self.queue.clone(), maintenance::Pace::new(self.random.next_u64())));
+        }
         background.spawn(self.registration.clone().keep(self.queue.clone()));
         let mut events = vec![Event::Tick];
         loop {
@@ -308,7 +311,9 @@ impl WorkerLoop {
                     TaskOutput::Event(Event::Beaten(registration.send(&queue, heartbeats).await))
                 });
             }
-            Action::Note(Note::Failing(error, _)) if error.is_not_admitted() => admission::notice(&self.ledger, &error),
+            Action::Note(Note::Failing(error, _)) if admission::is_refusal(&error) => {
+                admission::notice(&self.ledger, &error);
+            }
             Action::Note(Note::Lost(ticket, _))
                 if self.stop_signal.get(&ticket).is_some_and(|signal| signal.completion().is_some()) => {}
             Action::Note(note) => {

@@ -103,7 +103,7 @@ pub(crate) fn report(error: &anyhow::Error, printer: &mut Printer) -> Exit {
 pub(crate) fn exit_of(error: &acta_core::Error) -> Exit {
     if error.is_lease_lost() {
         Exit::ClaimFailure
-    } else if error.is_refused() || error.is_closed() {
+    } else if error.is_refused() || error.is_closed() || error.is_forbidden() {
         Exit::Refused
     } else if error.is_not_found() {
         Exit::NotFound

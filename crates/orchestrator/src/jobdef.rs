@@ -54,6 +54,11 @@ const LEASE_MS: i64 = 600_000;
 
 impl Jobdef {
     /// The number of attempts, if the file limits it explicitly.
+    /// Whether it states anything that only takes effect once its [definition](Jobdef::definition) is registered.
+    pub(crate) fn has_job_defaults(&self) -> bool {
+        self.stated_attempts().is_some() || self.backoff.is_some() || self.lease.is_some()
+    }
+
     pub(crate) fn stated_attempts(&self) -> Option<u32> {
         if self.retryable { self.max_attempts.as_ref().map(|count| count.0) } else { Some(1) }
     }
@@ -261,7 +266,7 @@ mod tests {
             ("{\"name\": \"a\", \"command\": [\"x\"], \"lease\": \"10 minutes\"}", "line 1, column 54"),
             ("{\"name\": \"a\", \"command\": [\"x\"], \"lease\": \"0s\"}", "must be greater than zero"),
             ("{\"name\": \"a\", \"command\": [\"x\"], \"maxAttempts\": 0}", "must be at least 1"),
-            ("{\"name\": \"a\", \"command\": [\"x\"], \"env\": {\"ACTA_X\": \"1\"}}", "is reserved"),
+            ("{\"name\": \"a\", \"command\": [\"x\"], \"env\": {\"ACTA_FENCE\": \"1\"}}", "is reserved"),
             ("{\"name\": \"a\", \"command\": [\"x\\u0000\"]}", "NUL"),
             ("{\"name\": ", "line 1, column 9"),
         ] {

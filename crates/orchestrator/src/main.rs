@@ -4,10 +4,12 @@ mod args;
 mod commands;
 mod exit;
 mod files;
+mod http;
 mod jobdef;
 mod logging;
 mod platform;
 mod printer;
+mod remote;
 mod robot;
 mod settings;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use acta::{Ledger, Observed};
 use acta_core::snapshot::MemoryStore;
-use acta_core::{Clock, Family, Namespace, Seeded, Store, SystemClock, Timestamp};
+use acta_core::{Clock, Family, Label, Namespace, Seeded, Store, SystemClock, Timestamp};
 use acta_store::Address;
 use anyhow::Result;
 use clap::ArgMatches;
@@ -15,6 +15,7 @@ use serde::Deserialize;
 use crate::args::{Args, QueueArgs};
 use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
+use crate::remote::{self, ServerSettings};
 
 /// The settings file, in the working directory.
 const FILE: &str = "orchestrator.toml";
@@ -24,14 +25,16 @@ const FILE: &str = "orchestrator.toml";
 pub(crate) struct Settings {
     root: PathBuf,
     address: Address,
+    /// If set, it stands in for the ledger at `address`.
+    server: Option<ServerSettings>,
     pub(crate) outboxes: Vec<OutboxSettings>,
     pub(crate) webhooks: Vec<WebhookSettings>,
     clock: Arc<dyn Clock>,
     origins: Vec<(&'static str, String, Origin)>,
 }
 
-/// Where a setting comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Where a setting comes from. An earlier origin overrides a later one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Origin {
     Flag,
     Environment,
@@ -58,6 +61,9 @@ struct SettingsFile {
     root: Option<PathBuf>,
     provider: Option<String>,
     database_url: Option<String>,
+    server: Option<String>,
+    token_file: Option<PathBuf>,
+    ca_file: Option<PathBuf>,
     #[serde(default)]
     outbox: Vec<OutboxSettings>,
     #[serde(default)]
@@ -114,6 +120,28 @@ impl Settings {
             (None, Some(provider)) => (provider, Origin::File),
             (None, None) => ("sqlite".to_owned(), Origin::Default),
         };
+        let server = match (args.server.as_ref().filter(|url| !url.is_empty()), &file.server) {
+            (Some(url), _) => Some((url, given("server"))),
+            (None, url) => url.as_ref().map(|url| (url, Origin::File)),
+        };
+        if server.is_some_and(|(_, from)| (from, provider_from) == (Origin::Flag, Origin::Flag)) {
+            return Err(CliError::new(Exit::Usage, "--server and --provider name two ledgers")
+                .hint("remove one")
+                .into());
+        }
+        if let Some((url, from)) = server.filter(|(_, from)| *from <= provider_from) {
+            let path = |flag: &Option<PathBuf>, in_file: Option<PathBuf>| {
+                flag.clone().or(in_file).map(|path| with_home(&path))
+            };
+            let server = ServerSettings {
+                url: remote::base_url(url)?,
+                token_file: path(&args.token_file, file.token_file),
+                ca_file: path(&args.ca_file, file.ca_file),
+                patience: args.server_wait.to_std(),
+            };
+            let origins = vec![("root", root.display().to_string(), root_from), ("server", server.url.clone(), from)];
+            return Ok(Self { server: Some(server), origins, ..Self::temporary(root) });
+        }
         let explicit = args.database_url.as_ref().filter(|url| !url.is_empty());
         let (database, database_from) = match (explicit, &file.database_url) {
             (Some(url), _) => (Some(url), given("database_url")),
@@ -150,7 +178,7 @@ impl Settings {
             ("provider", provider, provider_from),
             ("ledger", address.to_string(), ledger_from),
         ];
-        Ok(Self { root, address, clock: Arc::new(SystemClock), origins, outboxes: file.outbox, webhooks: file.webhook })
+        Ok(Self { address, origins, outboxes: file.outbox, webhooks: file.webhook, ..Self::temporary(root) })
     }
 
     /// Settings for a SQLite ledger in `root`, ignoring flags, the environment and the settings file.
@@ -159,6 +187,7 @@ impl Settings {
         Self {
             root,
             address,
+            server: None,
             outboxes: Vec::new(),
             webhooks: Vec::new(),
             clock: Arc::new(SystemClock),
@@ -187,14 +216,26 @@ impl Settings {
         &self.address
     }
 
+    pub(crate) fn server(&self) -> Option<&ServerSettings> {
+        self.server.as_ref()
+    }
+
     /// Opens the ledger, creating it if needed.
     pub(crate) async fn open_or_make(&self) -> Result<Ledger> {
-        Ok(self.open_with_logs(&self.address).await?)
+        self.open_as(None).await
+    }
+
+    /// Like [`Settings::open_or_make`]. `worker` is the name of the worker that this process is, if it is one.
+    pub(crate) async fn open_as(&self, worker: Option<Label>) -> Result<Ledger> {
+        match &self.server {
+            Some(server) => server.connect(Arc::clone(&self.clock), worker),
+            None => Ok(self.open_with_logs(&self.address).await?),
+        }
     }
 
     /// Opens the ledger. A missing ledger reads as empty and is not created.
     pub(crate) async fn open(&self, printer: &Printer) -> Result<Ledger> {
-        if self.address.exists().await? {
+        if self.server.is_some() || self.address.exists().await? {
             return self.open_or_make().await;
         }
         let hint = if self.root.join("acta.db").exists() {
@@ -209,8 +250,8 @@ impl Settings {
     }
 
     /// Like [`Settings::open`], without the message about a missing ledger.
-    pub(crate) async fn open_quietly(&self) -> acta_core::Result<Ledger> {
-        if self.address.exists().await? { self.open_with_logs(&self.address).await } else { Ok(self.empty()) }
+    pub(crate) async fn open_quietly(&self) -> Result<Ledger> {
+        if self.server.is_some() || self.address.exists().await? { self.open_or_make().await } else { Ok(self.empty()) }
     }
 
     fn empty(&self) -> Ledger {
@@ -275,7 +316,7 @@ fn read_file(path: &Path) -> Result<SettingsFile> {
         };
         let message = format!("{}: line {line}, column {column}: {name}{cause}", path.display());
         CliError::new(Exit::Usage, message)
-            .hint("the settings are root, provider, database_url, [[outbox]] and [[webhook]]; put a Windows path in single quotes")
+            .hint("the settings are root, provider, database_url, server, token_file, ca_file, [[outbox]] and [[webhook]]; put a Windows path in single quotes")
             .into()
     })
 }

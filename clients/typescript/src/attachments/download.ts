@@ -43,7 +43,7 @@ export async function download(send: Send, jobPath: string, file: Attachment, si
     };
   };
 
-  // For a damaged file of one chunk the server answers 503, as in an outage, which a worker would wait out for ever.
+  // For a damaged file of one chunk the server refuses the request.
   const onError = ({ message }: Error) => {
     if (message.includes("does not match its digest")) throw new AttachmentError(message);
   };

@@ -54,13 +54,8 @@ function derivedKey(...parts: (string | number)[]): Pick<Request, "headers"> {
   return { headers: { "idempotency-key": createHash("sha256").update(JSON.stringify(parts)).digest("hex") } };
 }
 
-/** The server blocks the key of an upload that was cut until maintenance has removed it. A random key need not wait. */
-function randomKey(): Pick<Request, "headers" | "onError"> {
-  const headers = { "idempotency-key": randomUUID() };
-  const onError = ({ message }: Error) => {
-    if (message.includes("earlier upload is being removed")) headers["idempotency-key"] = randomUUID();
-  };
-  return { headers, onError };
+function randomKey(): Pick<Request, "headers"> {
+  return { headers: { "idempotency-key": randomUUID() } };
 }
 
 async function digestOf(source: MeasuredSource, scope: Scope): Promise<string> {

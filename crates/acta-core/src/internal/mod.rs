@@ -4,6 +4,7 @@ pub mod links;
 pub mod log;
 pub mod receipt;
 pub mod unknown;
+pub mod wire;
 
 use sha2::{Digest, Sha256};
 
@@ -115,6 +116,11 @@ pub fn hex(bytes: &[u8]) -> String {
         .flat_map(|byte| [byte >> 4, byte & 15])
         .filter_map(|digit| char::from_digit(digit.into(), 16))
         .collect()
+}
+
+/// Rejects a size above its limit.
+pub fn check_size(what: &'static str, size: usize, most: usize) -> crate::Result<()> {
+    crate::rules::check_size(what, size, most)
 }
 
 /// Rejects a batch of deliveries that exceeds the size limit.

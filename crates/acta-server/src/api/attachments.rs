@@ -165,7 +165,14 @@ async fn download(State(app): AppState, Job(found): Job, Path(named): Path<Named
     let file = jobs.attachments(found.id()).await?.into_iter().find(|file| file.id == *id);
     let file = file.ok_or_else(|| acta_core::Error::not_found("attachment", id.as_str()))?;
     let mut download = jobs.download(found.id(), &file);
-    let first = download.next().await?;
+    let first = download.next().await.map_err(|error| match error {
+        // Unlike an outage, this does not pass.
+        acta_core::Error::Unreadable { .. } => {
+            LEDGER_FAILURES.warn(&error);
+            Problem::new(StatusCode::CONFLICT, error.to_string())
+        }
+        error => error.into(),
+    })?;
     let rest = futures_util::stream::try_unfold(download, async |mut download| {
         let chunk = download.next().await.inspect_err(|error| LEDGER_FAILURES.warn(error))?;
         Ok::<_, acta_core::Error>(chunk.map(|chunk| (chunk, download)))

@@ -1,9 +1,7 @@
 //! Spawning children, reading related jobs, and retrying a workflow.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use acta::internal::grants::{Right, Scope};
-use acta::ops::{ChildCounts, Graph, JobResult, JobSpec, JobView, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
+use acta::ops::{ChildCounts, Graph, JobResult, JobView, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
 use acta_core::store::JobBatch;
 use acta_core::workflow::MAX_SPAWNED;
 use acta_core::{Label, Namespace};
@@ -66,49 +64,6 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-/// A job can read its dependencies' outputs. A token that could run the job must therefore be allowed to read them too.
-pub(super) async fn check_dependencies(
-    app: &App,
-    caller: &Caller,
-    queue: &Namespace,
-    jobs: &[JobSpec],
-) -> Result<(), Problem> {
-    if caller.may(Right::Read, Scope::AllQueues) {
-        return Ok(());
-    }
-    let (mut references, mut ids, mut config) = (BTreeMap::<_, &JobSpec>::new(), BTreeSet::new(), None);
-    let may_claim = caller.may(Right::Consume, Scope::Queue(queue));
-    for job in jobs {
-        for id in &job.attributes.after {
-            let item = references.get(id.as_str());
-            // A `ref` stands for an existing job if its item is a duplicate.
-            if let Some(item) = item.filter(|_| may_claim && !caller.may(Right::Read, Scope::Queue(queue))) {
-                let config = match &config {
-                    Some(config) => config,
-                    None => config.insert(app.ledger.queue_at(queue).config().await?),
-                };
-                if config.complete(item).dedup.is_some() {
-                    caller.require(Right::Read, Scope::Queue(queue))?;
-                }
-            }
-            ids.extend((item.is_none() || id.row().is_some()).then_some(id));
-        }
-        references.extend(job.attributes.reference.as_ref().map(|name| (name.as_str(), job)));
-    }
-    for id in ids {
-        let of = app.ledger.jobs().outline(id).await;
-        // The ledger refuses an unknown id, and says which item has it.
-        let of = match of {
-            Err(error) if error.is_not_found() => continue,
-            of => of?,
-        };
-        if may_claim || !caller.may(Right::Add, Scope::Queue(&of.namespace)) {
-            caller.require(Right::Read, Scope::Queue(&of.namespace))?;
-        }
-    }
-    Ok(())
-}
-
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct SpawnRequest {
@@ -140,7 +95,7 @@ async fn spawn(
     let jobs: Vec<_> = body.items.into_iter().enumerate().map(job).collect::<Result<_, _>>()?;
     // The ledger lets awaited children depend only on each other.
     if body.detached {
-        check_dependencies(&app, &caller, &queue, &jobs).await?;
+        caller.rights().check_dependencies(&app.ledger, &queue, &jobs).await?;
     }
     let claimant = claimant(&caller.robot(body.robot)?, body.fence);
     let mut spawn =
@@ -181,9 +136,8 @@ async fn page(app: &App, caller: &Caller, of: &JobView, relation: Relation, mut 
     let query =
         LinkQuery::new(of.id().clone(), relation).status(status).first(first).after(after).limit(paging.limit()?);
     let (results, next) = app.ledger.jobs().related_page(query).await?;
-    let is_running_it = of.state().is_held() && caller.has_claimed(of);
     let shown = |job: JobResult| {
-        if is_running_it || job.queue.iter().all(|queue| caller.sees(queue)) { job } else { job.concealed() }
+        if job.queue.iter().all(|queue| caller.rights().sees_related(of, queue)) { job } else { job.concealed() }
     };
     Ok(Json(ResultPage { items: results.into_iter().map(shown).collect(), next: next.map(|next| next.to_string()) }))
 }

@@ -2,6 +2,7 @@
 
 pub mod administering;
 pub mod amending;
+pub mod attaching;
 pub mod bounding;
 pub mod changes;
 pub mod claiming;
@@ -19,6 +20,23 @@ pub mod retaining;
 pub mod settling;
 pub mod spawning;
 pub mod watching;
+
+/// Like [`conformance!`], for the rules of attachments, which the in-memory model does not have.
+#[macro_export]
+macro_rules! attachment_conformance {
+    ($provider:path) => {
+        $crate::each_rule! { $provider,
+            attaching: [
+                a_batch_takes_its_files_or_adds_nothing,
+                an_upload_serves_one_job_of_its_queue,
+                a_repeated_upload_step_changes_nothing,
+                results_are_fenced_and_those_of_earlier_claims_stay,
+                an_upload_that_no_job_takes_expires,
+                files_go_with_a_pruned_job_and_a_deleted_queue,
+            ],
+        }
+    };
+}
 
 /// Generates one test per rule for a provider: `conformance!(my_provider);`
 #[macro_export]
@@ -257,6 +275,7 @@ mod tests {
     fn every_rule_is_listed() {
         let list = include_str!("mod.rs");
         let themes = [
+            include_str!("attaching.rs"),
             include_str!("bounding.rs"),
             include_str!("changes.rs"),
             include_str!("claiming.rs"),

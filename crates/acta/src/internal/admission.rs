@@ -105,9 +105,14 @@ impl Drop for Role {
     }
 }
 
-/// Ends all roles of the process if `error` says that its release is no longer admitted.
+/// Whether the ledger no longer admits the process's release, or its server does not accept its token.
+pub(crate) fn is_refusal(error: &Error) -> bool {
+    error.is_not_admitted() || error.is_forbidden()
+}
+
+/// Ends all roles of the process if `error` is such a refusal.
 pub(crate) fn notice(ledger: &Ledger, error: &Error) {
-    if error.is_not_admitted() && ledger.admission().refusal.send_replace(Some(error.clone())).is_none() {
+    if is_refusal(error) && ledger.admission().refusal.send_replace(Some(error.clone())).is_none() {
         tracing::error!("{error}; finishing the running work and stopping");
     }
 }

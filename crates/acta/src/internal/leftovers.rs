@@ -6,11 +6,15 @@ use acta_core::store::{Found, JobQuery};
 use acta_core::{Name, Namespace, Result, State};
 
 use crate::ops::SummaryOptions;
+use crate::ops::remote::Call;
 
 /// One line for each state that has unfinished jobs: their number, and why the oldest was not claimed.
 ///
 /// `names` are the job names that were claimed; `None` stands for all.
 pub async fn describe(ledger: &Ledger, queue: &Namespace, names: Option<&[Name]>) -> Result<Vec<String>> {
+    if let Some(remote) = ledger.remote() {
+        return remote.call(Call::Leftovers { queue: queue.clone(), names: names.map(<[Name]>::to_vec) }).await;
+    }
     let summary = match ledger.queue_at(queue).summary(SummaryOptions::counts()).await {
         Err(error) if error.is_not_found() => return Ok(Vec::new()),
         summary => summary?,

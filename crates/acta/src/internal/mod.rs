@@ -7,9 +7,11 @@ pub mod grants;
 pub mod leftovers;
 pub mod notifications;
 pub(crate) mod records;
+pub mod rights;
 pub mod text;
 pub mod tokens;
 
+pub use crate::ops::remote::api as remote;
 pub use acta_core::internal::sha256;
 use acta_core::{Error, Result};
 

@@ -4,6 +4,7 @@ use acta_core::store::{Action, Amendment, Amendments, JobQuery, Operated, Operat
 use acta_core::{Error, Job, JobId, Json, Label, Name, Namespace, Result, State};
 use acta_store::internal::health::Recurring;
 
+use super::remote::Call;
 use super::{Author, BATCH, JobView, Jobs};
 use crate::internal::text::CountExt;
 
@@ -169,15 +170,14 @@ impl Jobs {
 
     /// Applies any action to a job, and records who did it.
     pub async fn apply(&self, id: &JobId, action: impl Into<JobAction>) -> Result<Operated> {
-        let target = Target::from(&self.outline(id).await?);
-        let action = action.into();
-        let result = self.operate(&[target], &action).await?.pop();
+        let (found, action) = (self.outline(id).await?, action.into());
+        let result = self.operate(&found.namespace, vec![found.id().clone()], &action).await?.pop();
         self.pass_on(&action).await;
         result.unwrap_or_else(|| Err(Error::not_found("job", id.as_str())))
     }
 
     /// Shows the effect of an action on linked jobs at once. The action is saved, so a failure here is not its own.
-    async fn pass_on(&self, action: &JobAction) {
+    pub(super) async fn pass_on(&self, action: &JobAction) {
         static DELAYED: Recurring = Recurring::new("linked jobs will learn of an action only at their next claim");
         if matches!(
             action,
@@ -246,7 +246,8 @@ impl Jobs {
         let queues = targets.chunk_by(|one, other| one.namespace == other.namespace);
         let batches: Vec<_> = queues.flat_map(|queue| queue.chunks(BATCH)).collect();
         for batch in batches {
-            for (target, result) in batch.iter().zip(self.operate(batch, &action).await?) {
+            let ids = batch.iter().map(|target| target.id.clone()).collect();
+            for (target, result) in batch.iter().zip(self.operate(&batch[0].namespace, ids, &action).await?) {
                 report(&target.id, result)?;
             }
         }
@@ -254,23 +255,30 @@ impl Jobs {
         Ok(())
     }
 
-    async fn operate(&self, batch: &[Target], action: &JobAction) -> Result<Vec<Result<Operated>>> {
-        let (namespace, ids) = (batch[0].namespace.clone(), batch.iter().map(|target| target.id.clone()));
+    pub(super) async fn operate(
+        &self,
+        queue: &Namespace,
+        ids: Vec<JobId>,
+        action: &JobAction,
+    ) -> Result<Vec<Result<Operated>>> {
+        if let Some(remote) = self.ledger.remote() {
+            return remote.act(&self.ledger, Call::Operate { queue: queue.clone(), ids, action: action.clone() }).await;
+        }
         let amendment = match action {
             JobAction::Amend(amendment) => amendment,
             JobAction::Operate(action) => {
                 let Author { actor, reason } = self.ledger.author().clone();
-                let operation = Operation { namespace, ids: ids.collect(), action: action.clone(), actor, reason };
+                let operation = Operation { namespace: queue.clone(), ids, action: action.clone(), actor, reason };
                 return self.ledger.store().operate(operation).await;
             }
         };
         if *amendment == Amendment::Handle {
             self.ledger.store().format().await?.require("marking a failure as handled", HANDLED_SINCE)?;
         }
-        let results = self.amend(&namespace, ids.map(|id| (id, amendment.clone())).collect()).await?;
+        let results = self.amend(queue, ids.iter().map(|id| (id.clone(), amendment.clone())).collect()).await?;
         match amendment {
-            Amendment::Handle => self.audit_changed("mark as handled", batch, &results).await,
-            Amendment::Reopen => self.audit_changed("reopen", batch, &results).await,
+            Amendment::Handle => self.audit_changed("mark as handled", queue, &ids, &results).await,
+            Amendment::Reopen => self.audit_changed("reopen", queue, &ids, &results).await,
             _ => {}
         }
         Ok(results)
@@ -287,14 +295,14 @@ impl Jobs {
     }
 
     /// A job keeps only its current mark, so the audit log has the changes.
-    async fn audit_changed(&self, verb: &str, batch: &[Target], results: &[Result<Operated>]) {
-        let changed = batch.iter().zip(results).filter(|(_, result)| result.as_ref().is_ok_and(|done| done.changed));
-        let ids: Vec<_> = changed.map(|(target, _)| target.id.as_str()).collect();
+    async fn audit_changed(&self, verb: &str, queue: &Namespace, ids: &[JobId], results: &[Result<Operated>]) {
+        let changed = ids.iter().zip(results).filter(|(_, result)| result.as_ref().is_ok_and(|done| done.changed));
+        let ids: Vec<_> = changed.map(|(id, _)| id.as_str()).collect();
         if !ids.is_empty() {
             let (listed, more) =
                 (ids[..ids.len().min(AUDITED_IDS)].join(", "), if ids.len() > AUDITED_IDS { ", …" } else { "" });
             let count = (ids.len() as u64).of("job");
-            self.ledger.audit(format!("{verb} {count} of {}: {listed}{more}", batch[0].namespace)).await;
+            self.ledger.audit(format!("{verb} {count} of {queue}: {listed}{more}")).await;
         }
     }
 }

@@ -5,9 +5,10 @@ use acta_core::store::{Delivered, Enqueued, JobBatch, JobQuery, JobSpec, RecordK
 use acta_core::{Error, JobId, Label, QueueConfig, Result, State, Timestamp, rules};
 use serde::Serialize;
 
+use super::remote::Call;
 use super::{Exported, Queue};
 use crate::internal::records::Records;
-use crate::internal::sha256;
+use crate::internal::{random_hex, sha256};
 
 const REQUESTS: Records<String> = Records::of(RecordKind::Request);
 /// How long another body under the same key is refused. Repeats are recognised at least as long.
@@ -100,6 +101,11 @@ pub struct AddOutcome {
 impl Queue {
     /// Adds jobs, and creates the queue if needed.
     pub async fn add(&self, request: AddRequest) -> Result<AddOutcome> {
+        if let Some(remote) = self.ledger.remote() {
+            let AddRequest { jobs, key_and_digest, origins } = request;
+            let key = key_and_digest.map_or_else(|| random_hex::<16>().map(|key| (key, String::new())), Ok)?;
+            return remote.act(&self.ledger, Call::Add { queue: self.namespace.clone(), jobs, origins, key }).await;
+        }
         if request.origins.is_some() {
             Box::pin(self.replace_failed(request)).await
         } else {

@@ -23,6 +23,8 @@ pub struct Upload {
     chunks: u32,
     size: u64,
     digest: Sha256,
+    /// Whether a repeat would get the same id.
+    is_keyed: bool,
 }
 
 impl Queue {
@@ -33,16 +35,26 @@ impl Queue {
 
     /// Like [`Queue::upload`], but repeating the upload under the same `key` gives the same id.
     pub async fn upload_once(&self, name: FileName, key: &str) -> Result<Upload> {
-        self.begin_upload(name, &sha256(format!("{} {key}", self.namespace))[..32]).await
+        let upload = self.begin_upload(name, &sha256(format!("{} {key}", self.namespace))[..32]).await?;
+        Ok(Upload { is_keyed: true, ..upload })
     }
 
     async fn begin_upload(&self, name: FileName, id: &str) -> Result<Upload> {
         let id = AttachmentId::new(id)?;
         self.write_file(&id, FileStep::Begin(name.clone())).await?;
-        Ok(Upload { queue: self.clone(), id, name, buffer: Vec::new(), chunks: 0, size: 0, digest: Sha256::new() })
+        Ok(Upload {
+            queue: self.clone(),
+            id,
+            name,
+            buffer: Vec::new(),
+            chunks: 0,
+            size: 0,
+            digest: Sha256::new(),
+            is_keyed: false,
+        })
     }
 
-    async fn write_file(&self, id: &AttachmentId, step: FileStep) -> Result<Attachment> {
+    pub(super) async fn write_file(&self, id: &AttachmentId, step: FileStep) -> Result<Attachment> {
         self.ledger.store().write_file(FileWrite::new(self.namespace.clone(), id.clone(), step)).await
     }
 }
@@ -84,9 +96,11 @@ impl Upload {
         self.queue.write_file(&self.id, FileStep::Finish(self.size, digest)).await
     }
 
-    /// Frees the storage now, rather than in a day.
+    /// Frees the storage now, rather than in a day. An upload with a key stays, since its repeat may already be under way.
     pub async fn discard(self) {
-        if let Err(error) = self.queue.write_file(&self.id, FileStep::Discard).await {
+        if !self.is_keyed
+            && let Err(error) = self.queue.write_file(&self.id, FileStep::Discard).await
+        {
             tracing::debug!(%error, "an abandoned upload stays until it expires");
         }
     }

@@ -5,12 +5,16 @@ use std::collections::BTreeSet;
 use acta_core::explain::{Cause, CauseCode, Diagnosis};
 use acta_core::{JobId, Name, Result};
 
+use super::remote::Call;
 use super::{JobView, Jobs};
 use crate::internal::drains;
 
 impl Jobs {
     /// Explains a job's state, with everything that keeps it from starting.
     pub async fn explain(&self, id: &JobId) -> Result<Diagnosis> {
+        if let Some(remote) = self.ledger.remote() {
+            return remote.call(Call::Explain { id: id.clone() }).await;
+        }
         let mut diagnosis = self.ledger.store().diagnose(id.clone()).await?;
         let is_waiting = !diagnosis.state.is_final() && !diagnosis.state.is_held();
         if is_waiting && let Some(cause) = self.unserved(&self.outline(id).await?).await? {

@@ -163,7 +163,7 @@ impl Jobs {
 
     pub(super) async fn find_parent(&self, id: &JobId) -> Result<Option<Found>> {
         match self.outline(id).await {
-            Err(error) if error.is_not_found() => Ok(None),
+            Err(error) if error.is_not_found() || error.is_forbidden() => Ok(None),
             found => Ok(Some(found?.into_stored())),
         }
     }

@@ -5,6 +5,7 @@ use acta_core::{Error, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::Queue;
+use super::remote::Call;
 use crate::internal::records::Records;
 
 const MAPPINGS: Records<ImportMapping> = Records::of(RecordKind::Mapping);
@@ -47,11 +48,19 @@ impl ImportMapping {
 impl Queue {
     /// The mapping that was remembered last.
     pub async fn mapping(&self) -> Result<Option<ImportMapping>> {
+        if let Some(remote) = self.ledger.remote() {
+            return remote.call(Call::Mapping { queue: self.namespace.clone() }).await;
+        }
         Ok(MAPPINGS.get(&self.ledger, &self.namespace.path()).await?.map(|stored| stored.value))
     }
 
     /// Keeps a mapping for later imports. Of two concurrent calls, one takes effect.
     pub async fn remember_mapping(&self, mapping: &ImportMapping) -> Result<()> {
+        if let Some(remote) = self.ledger.remote() {
+            return remote
+                .call(Call::RememberMapping { queue: self.namespace.clone(), mapping: mapping.clone() })
+                .await;
+        }
         if serde_json::json!(mapping).to_string().len() > MAX_BYTES {
             return Err(Error::invalid(
                 "mapping",

@@ -31,6 +31,7 @@ mod preview;
 mod queue;
 mod receipts;
 mod related;
+pub(crate) mod remote;
 mod replacing;
 mod retry;
 mod search;

@@ -7,6 +7,7 @@ use acta_core::{Label, Result};
 use serde::Serialize;
 
 use super::adding::keyless_warning;
+use super::remote::Call;
 use super::replacing::{self, Fate};
 use super::{AddRequest, BATCH, Queue};
 
@@ -63,6 +64,10 @@ impl AddPreview {
 impl Queue {
     /// Counts the new, replaced and skipped jobs of a request. It changes nothing.
     pub async fn preview(&self, request: &AddRequest) -> Result<AddPreview> {
+        if let Some(remote) = self.ledger.remote() {
+            let AddRequest { jobs, origins, .. } = request.clone();
+            return remote.call(Call::Preview { queue: self.namespace.clone(), jobs, origins }).await;
+        }
         let (config, exists) = (self.config().await?, self.exists().await?);
         let (mut preview, mut unique, mut others) = (AddPreview::default(), Vec::new(), Vec::new());
         self.ledger.check_dependencies(&request.jobs).await?;

@@ -5,6 +5,7 @@ use acta_core::{Error, Family, Label, Namespace, Result};
 use acta_store::internal::health::Recurring;
 
 use super::Author;
+use super::remote::Call;
 use crate::Ledger;
 use crate::maintenance::purge_step;
 
@@ -45,6 +46,9 @@ impl Queue {
     }
 
     pub(super) async fn set_paused(&self, lane: Option<Label>, paused: bool) -> Result<()> {
+        if let Some(remote) = self.ledger.remote() {
+            return remote.act(&self.ledger, Call::Hold { queue: self.namespace.clone(), lane, paused }).await;
+        }
         let (namespace, Author { actor, reason }) = (self.namespace.clone(), self.ledger.author().clone());
         let subject = lane.as_ref().map_or_else(|| namespace.to_string(), |lane| format!("lane {lane} of {namespace}"));
         self.ledger.store().hold(Hold { namespace, lane, paused, actor, reason }).await?;
@@ -57,6 +61,9 @@ impl Queue {
     /// The queue is gone at once. Its storage is then freed in batches; if that is interrupted, maintenance finishes it.
     pub async fn delete(&self, force: bool) -> Result<()> {
         static LEFT: Recurring = Recurring::new("maintenance will free the rest of a deleted queue's storage");
+        if let Some(remote) = self.ledger.remote() {
+            return remote.act(&self.ledger, Call::Delete { queue: self.namespace.clone(), force }).await;
+        }
         self.ledger.store().delete_queue(self.namespace.clone(), force).await?;
         self.ledger.audit(format!("delete queue {}", self.namespace)).await;
         self.forget_mapping()
@@ -69,7 +76,7 @@ impl Queue {
     pub(super) async fn exists(&self) -> Result<bool> {
         let filter = QueueFilter { namespace: Some(self.namespace.clone()), activity: None };
         match self.ledger.store().queues(filter).await {
-            Err(Error::CaseDiffers { .. }) => Ok(false),
+            Err(Error::CaseDiffers { .. } | Error::Forbidden { .. }) => Ok(false),
             found => Ok(!found?.queues.is_empty()),
         }
     }

@@ -155,6 +155,7 @@ impl Ledger {
             for id in &job.attributes.after {
                 if known.insert(id.as_str())
                     && let Err(error) = self.jobs().outline(id).await
+                    && !error.is_forbidden()
                 {
                     let unknown = || Error::invalid("after", id.as_str(), UNKNOWN_DEPENDENCY).at(index);
                     return Err(if error.is_not_found() { unknown() } else { error });

@@ -7,6 +7,7 @@ use acta_core::store::{Action, Amendment, Found, Restart};
 use acta_core::workflow::{DEPENDENCY_FAILED, LinkQuery, PARENT_CANCELLED, Relation};
 use acta_core::{Error, JobId, Namespace, Result, State, Timestamp};
 
+use super::remote::Call;
 use super::{BATCH, BulkOutcome, Jobs, Target};
 
 /// A retry keeps the id of each job of the workflow in memory.
@@ -39,6 +40,9 @@ impl Jobs {
     ///
     /// It is not atomic, but can be repeated.
     pub async fn retry(&self, id: &JobId) -> Result<BulkOutcome> {
+        if let Some(remote) = self.ledger.remote() {
+            return remote.act(&self.ledger, Call::Retry { id: id.clone() }).await;
+        }
         self.retry_within(id, |_| true).await
     }
 

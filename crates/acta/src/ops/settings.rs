@@ -5,6 +5,7 @@ use acta_core::store::JobQuery;
 use acta_core::{Error, JobState, QueueConfig, Result, State};
 use serde_json::json;
 
+use super::remote::Call;
 use super::{BATCH, Queue};
 
 /// Each conflict means that another change succeeded.
@@ -45,29 +46,45 @@ impl Queue {
             let before = self.config().await?;
             let mut after = before.clone();
             change(&mut after)?;
-            after.check()?;
-            self.ledger.require(acta_core::internal::feature_of_config(&after)).await?;
             let change = ConfigChange { before, after };
-            // A raise reaches a finished job only when it is due for pruning, so it must be written down before a cut.
-            for state in change.shortened() {
-                let outgoing = change.before.retention_of(state).as_millis();
-                self.redate(state, |job| {
-                    job.retention.is_none() && job.prune_at < job.finished_at.map(|at| at.plus_ms(outgoing))
-                })
-                .await
-                .or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })?;
-            }
-            let ConfigChange { before, after } = change.clone();
-            // Applications repeat their settings at every start, which is not worth an entry.
-            let is_notable = before == after && (self.ledger.author().reason.is_some() || !self.exists().await?);
-            if self.ledger.store().swap_config(self.namespace.clone(), before, after).await? {
-                for action in self.actions(&change, is_notable) {
-                    self.ledger.audit(action).await;
-                }
+            if self.try_change(&change).await? {
                 return Ok(change);
             }
         }
         Err(Error::conflict(format!("other processes keep changing the settings of {}; try again", self.namespace)))
+    }
+
+    /// Returns false if the settings are no longer those that the change started from.
+    pub(super) async fn try_change(&self, change: &ConfigChange) -> Result<bool> {
+        let ConfigChange { before, after } = change.clone();
+        after.check()?;
+        if let Some(remote) = self.ledger.remote() {
+            return remote
+                .act(
+                    &self.ledger,
+                    Call::Configure { queue: self.namespace.clone(), before: before.into(), after: after.into() },
+                )
+                .await;
+        }
+        self.ledger.require(acta_core::internal::feature_of_config(&after)).await?;
+        // A raise reaches a finished job only when it is due for pruning, so it must be written down before a cut.
+        for state in change.shortened() {
+            let outgoing = before.retention_of(state).as_millis();
+            self.redate(state, |job| {
+                job.retention.is_none() && job.prune_at < job.finished_at.map(|at| at.plus_ms(outgoing))
+            })
+            .await
+            .or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })?;
+        }
+        // Applications repeat their settings at every start, which is not worth an entry.
+        let is_notable = before == after && (self.ledger.author().reason.is_some() || !self.exists().await?);
+        let is_changed = self.ledger.store().swap_config(self.namespace.clone(), before, after).await?;
+        if is_changed {
+            for action in self.actions(change, is_notable) {
+                self.ledger.audit(action).await;
+            }
+        }
+        Ok(is_changed)
     }
 
     /// A change as entries of the audit log.
@@ -97,6 +114,9 @@ impl Queue {
 
     /// Gives the finished jobs the current retention, even if that is shorter than theirs.
     pub async fn apply_retention(&self) -> Result<()> {
+        if let Some(remote) = self.ledger.remote() {
+            return remote.act(&self.ledger, Call::ApplyRetention { queue: self.namespace.clone() }).await;
+        }
         // First, because an interrupted run has deleted jobs too.
         self.ledger.audit(format!("apply the retention of {} to its finished jobs", self.namespace)).await;
         for state in final_states() {

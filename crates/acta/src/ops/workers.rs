@@ -9,6 +9,7 @@ use acta_core::store::{QueueFilter, RecordKind};
 use acta_core::{Label, Name, Namespace, Result};
 use serde::Serialize;
 
+use super::remote::Call;
 use super::{BATCH, Queue};
 use crate::Ledger;
 use crate::internal::records::Records;
@@ -53,6 +54,10 @@ impl WorkerNames {
         if activity.values().all(|activity| activity.workers.is_empty()) {
             return Ok(Self(HashMap::new()));
         }
+        if let Some(remote) = ledger.remote() {
+            let names: BTreeMap<_, _> = remote.call(Call::WorkerNames { only: only.cloned() }).await?;
+            return Ok(Self(names.into_iter().collect()));
+        }
         let page = NAMES.first(ledger, &only.map(|queue| key(queue, "")).unwrap_or_default(), BATCH).await?;
         let mut names: HashMap<_, _> = page.into_iter().map(|record| (record.key, record.value)).collect();
         if names.len() == BATCH {
@@ -66,6 +71,17 @@ impl WorkerNames {
             }
         }
         Ok(Self(names))
+    }
+
+    /// Only those of these workers.
+    pub(super) fn of_workers(
+        mut self,
+        activity: &BTreeMap<Namespace, Activity>,
+    ) -> impl Iterator<Item = (String, Vec<Name>)> {
+        let keys = activity
+            .iter()
+            .flat_map(|(queue, activity)| activity.workers.iter().map(|view| key(queue, view.worker.card.id.as_str())));
+        keys.filter_map(move |key| self.0.remove_entry(&key))
     }
 
     pub(super) fn attach(&self, queue: &Namespace, workers: Vec<WorkerView>) -> Vec<WorkerStatus> {
@@ -88,6 +104,10 @@ impl Queue {
 
     /// Stores a worker's names for as long as a silent worker stays listed. It writes only if half of that has passed.
     pub(crate) async fn keep_worker_names(&self, worker: &Label, names: &[Name]) -> Result<()> {
+        if let Some(remote) = self.ledger.remote() {
+            let (queue, worker, names) = (self.namespace.clone(), worker.clone(), names.to_vec());
+            return remote.call(Call::KeepWorkerNames { queue, worker, names, is_gone: false }).await;
+        }
         let (key, now) = (key(&self.namespace, worker.as_str()), self.ledger.clock().now());
         let stored = NAMES.get(&self.ledger, &key).await?;
         let kept_ms = WORKER_KEPT.as_millis();
@@ -100,6 +120,10 @@ impl Queue {
 
     /// Deletes the names of a worker that has stopped.
     pub(crate) async fn forget_worker_names(&self, worker: &Label, names: &[Name]) -> Result<()> {
+        if let Some(remote) = self.ledger.remote() {
+            let (queue, worker, names) = (self.namespace.clone(), worker.clone(), names.to_vec());
+            return remote.call(Call::KeepWorkerNames { queue, worker, names, is_gone: true }).await;
+        }
         NAMES.withdraw(&self.ledger, &key(&self.namespace, worker.as_str()), &names.to_vec()).await.map(drop)
     }
 }

@@ -6,6 +6,7 @@ use super::ScheduleStatus;
 use super::clock::LedgerClock;
 use super::status::{REMOVED, SCHEDULES};
 use crate::Ledger;
+use crate::ops::remote::{Call, ScheduleChange};
 
 /// The operations on one schedule, which take effect for all schedulers. See [`Ledger::schedule`].
 #[derive(Clone, Debug)]
@@ -18,6 +19,9 @@ pub struct ScheduleHandle {
 impl Ledger {
     /// The schedules that are stored or that schedulers have registered, by name.
     pub async fn schedules(&self) -> Result<Vec<ScheduleStatus>> {
+        if let Some(remote) = self.remote() {
+            return remote.call(Call::Schedules {}).await;
+        }
         SCHEDULES.values(self).await
     }
 
@@ -35,6 +39,10 @@ impl ScheduleHandle {
 
     /// Enqueues its job now, even if it is paused or its previous job is unfinished.
     pub async fn trigger(&self) -> Result<ScheduleStatus> {
+        if let Some(remote) = self.ledger.remote() {
+            let change = ScheduleChange::Trigger;
+            return remote.act(&self.ledger, Call::ChangeSchedule { name: self.name.clone(), change }).await;
+        }
         let id = self.ledger.store().add(self.status().await?.job(None)).await?.pop().map(|job| job.id);
         self.ledger.audit(format!("trigger schedule {}", self.name)).await;
         loop {
@@ -57,6 +65,10 @@ impl ScheduleHandle {
     }
 
     async fn set_paused(&self, paused: bool) -> Result<ScheduleStatus> {
+        if let Some(remote) = self.ledger.remote() {
+            let change = if paused { ScheduleChange::Pause } else { ScheduleChange::Resume };
+            return remote.act(&self.ledger, Call::ChangeSchedule { name: self.name.clone(), change }).await;
+        }
         loop {
             let (mut status, loaded) = ScheduleStatus::load(&self.ledger, &self.name).await?;
             if status.paused != paused {
@@ -76,6 +88,10 @@ impl ScheduleHandle {
     ///
     /// A scheduler that starts later and still declares the schedule registers it again.
     pub async fn remove(&self) -> Result<ScheduleStatus> {
+        if let Some(remote) = self.ledger.remote() {
+            let change = ScheduleChange::Remove;
+            return remote.act(&self.ledger, Call::ChangeSchedule { name: self.name.clone(), change }).await;
+        }
         loop {
             let (mut status, loaded) = ScheduleStatus::load(&self.ledger, &self.name).await?;
             REMOVED.put(&self.ledger, &self.name, None, &true, Timestamp::MAX).await?;

@@ -38,7 +38,7 @@ pub(crate) use worker::WorkerArgs;
 /// queue, a robot is a process that claims and runs items, and a jobdef is a JSON file that defines a job's command.
 ///
 /// Exit codes: 0 success, 1 the job failed or `doctor` found a problem, 2 invalid usage or input, 3 claim failure, 4
-/// nothing to claim, 5 not allowed in the current state, 6 not found, 7 ledger unavailable or unreadable, 130
+/// nothing to claim, 5 not allowed in the current state or for the token, 6 not found, 7 ledger unavailable or unreadable, 130
 /// interrupted.
 #[derive(Debug, Parser)]
 #[command(name = "orchestrator", version, disable_help_subcommand = true)]
@@ -61,6 +61,36 @@ pub(crate) struct Args {
         hide_env_values = true
     )]
     pub(crate) database_url: Option<String>,
+
+    /// Use the ledger behind this server, with the token in `ACTA_TOKEN`
+    #[arg(
+        long,
+        global = true,
+        help_heading = "Global options",
+        env = "ORCHESTRATOR_SERVER",
+        value_name = "URL",
+        hide_env_values = true
+    )]
+    pub(crate) server: Option<String>,
+
+    /// File with the token for --server
+    #[arg(long, global = true, help_heading = "Global options", env = "ACTA_TOKEN_FILE", value_name = "FILE")]
+    pub(crate) token_file: Option<PathBuf>,
+
+    /// Certificate authorities to trust for --server instead of the system's, as PEM
+    #[arg(long, global = true, help_heading = "Global options", env = "ACTA_CA_FILE", value_name = "FILE")]
+    pub(crate) ca_file: Option<PathBuf>,
+
+    /// How long to wait for a server that is away
+    #[arg(
+        long,
+        global = true,
+        help_heading = "Global options",
+        env = "ORCHESTRATOR_SERVER_WAIT",
+        value_name = "DURATION",
+        default_value = "30s"
+    )]
+    pub(crate) server_wait: acta_core::Span,
 
     /// Print JSON, one object per line
     #[arg(long, global = true, help_heading = "Global options")]
@@ -205,5 +235,34 @@ impl Command {
     /// Whether it needs more than one thread.
     pub(crate) fn is_server(&self) -> bool {
         matches!(self, Self::Serve(_) | Self::Demo(_))
+    }
+
+    /// Its name, if it cannot work through a server.
+    pub(crate) fn needs_ledger(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Run(_) => "run",
+            Self::Serve(_) => "serve",
+            Self::Drain(_) => "drain",
+            Self::Alerts => "alerts",
+            Self::Audit { .. } => "audit",
+            Self::Tokens(_) => "tokens",
+            Self::Outbox(OutboxCommand::Ddl(_) | OutboxCommand::Status(_))
+            | Self::Worker(_)
+            | Self::Demo(_)
+            | Self::Schedules(_)
+            | Self::Jobs(_)
+            | Self::Buildout(_)
+            | Self::Lanes(_)
+            | Self::Queues(_)
+            | Self::Limits(_)
+            | Self::Config(_)
+            | Self::Completions { .. }
+            | Self::Man { .. } => return None,
+            Self::Outbox(_) => "outbox",
+            Self::Copy(_) => "copy",
+            Self::Backup(_) => "backup",
+            Self::Migrate(_) => "migrate",
+            Self::Doctor => "doctor",
+        })
     }
 }

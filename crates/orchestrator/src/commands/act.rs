@@ -70,7 +70,7 @@ async fn named(settings: &Settings, printer: &Printer, args: &ActArgs) -> Result
     args.ids.iter().try_for_each(|text| JobId::new(text).map(drop))?;
     let (ledger, mut targets) = (settings.open(printer).await?, Vec::<Target>::new());
     for text in &args.ids {
-        let target = Target::from(&ledger.jobs().find(text).await?);
+        let target = Target::from(&ledger.jobs().find_outline(text).await?);
         if !targets.iter().any(|other| other.id == target.id) {
             targets.push(target);
         }

@@ -40,6 +40,11 @@ use crate::printer::Printer;
 use crate::settings::Settings;
 
 pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Printer) -> Result<Exit> {
+    if let Some((name, server)) = command.needs_ledger().zip(settings.server()) {
+        let message = format!("`{name}` needs the ledger itself, and cannot work through the server {}", server.url);
+        let hint = "run it on a machine that can open the ledger; --provider overrides a server that is set elsewhere";
+        return Err(CliError::new(Exit::Usage, message).hint(hint).into());
+    }
     match command {
         Command::Run(args) => run::run(settings, printer, &args).await,
         Command::Worker(args) => worker::worker(settings, printer, &args).await,
@@ -132,6 +137,14 @@ async fn find(settings: &Settings, printer: &Printer, text: &str) -> Result<(Led
     JobId::new(text)?;
     let ledger = settings.open(printer).await?;
     let found = ledger.jobs().find(text).await?;
+    Ok((ledger, found))
+}
+
+/// Like [`find`], for a command that only acts on the job. Its token need not be allowed to read it.
+async fn find_outline(settings: &Settings, printer: &Printer, text: &str) -> Result<(Ledger, JobView)> {
+    JobId::new(text)?;
+    let ledger = settings.open(printer).await?;
+    let found = ledger.jobs().find_outline(text).await?;
     Ok((ledger, found))
 }
 

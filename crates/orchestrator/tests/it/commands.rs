@@ -4,16 +4,16 @@ use std::fmt::Write;
 
 use crate::common::{Ended, Fixture, steady};
 
-/// The same command line on SQLite, on files and on PostgreSQL.
+/// The same command line on SQLite, on files, on PostgreSQL and through a server.
 struct All {
-    fixtures: [Fixture; 3],
-    ids: [Vec<String>; 3],
+    fixtures: [Fixture; 4],
+    ids: [Vec<String>; 4],
     text: String,
 }
 
 impl All {
     fn new() -> Self {
-        let fixtures = ["sqlite", "file", "postgres"].map(Fixture::on);
+        let fixtures = ["sqlite", "file", "postgres", "server"].map(Fixture::on);
         Self { fixtures, ids: Default::default(), text: String::new() }
     }
 
@@ -42,6 +42,14 @@ impl All {
         }
         assert_eq!(printed[0], printed[1], "{arguments:?}");
         assert_eq!(printed[0], printed[2], "{arguments:?}");
+        if Fixture::is_remote(arguments) {
+            // A server has created its ledger at its start, and a usage line lists the options that were given.
+            assert_eq!(
+                printed[0].replace("there is no ledger at [ledger]\n", ""),
+                printed[3].replace(" --server <URL>", ""),
+                "{arguments:?}"
+            );
+        }
         let shown: String = arguments.join(" ").escape_debug().collect();
         writeln!(self.text, "$ orchestrator {shown}\n{}", printed[0]).unwrap();
     }
@@ -52,8 +60,9 @@ impl All {
             let item = |found| serde_json::to_string_pretty(&acta_item(found)).unwrap();
             steady(&fixture.jobs().iter().map(item).collect::<Vec<_>>().join("\n"), fixture)
         };
-        assert_eq!(items(&self.fixtures[0]), items(&self.fixtures[1]));
-        assert_eq!(items(&self.fixtures[0]), items(&self.fixtures[2]));
+        for other in &self.fixtures[1..] {
+            assert_eq!(items(&self.fixtures[0]), items(other));
+        }
     }
 }
 
@@ -179,6 +188,54 @@ fn operators_inspect_and_manage_jobs_lanes_and_queues() {
     run(0, &["jobs", "list", "--transactions", "t", "--lane", "a"]);
     all.items_are_the_same();
     insta::assert_snapshot!("operators", all.text);
+}
+
+#[test]
+fn settings_limits_failures_and_workflows_are_alike_everywhere() {
+    let mut all = All::new();
+    for (code, line) in [
+        (0, "buildout add --transactions t --key a --payload {\"tenant\":1} --timeout 1h"),
+        (0, "buildout add --transactions t --key b --payload {\"tenant\":1}"),
+        (0, "buildout add --transactions t --key c --after {0}"),
+        (2, "buildout add --transactions t --after t-item-absent-1"),
+        (0, "buildout add --transactions t --key a --dry-run"),
+        (0, "limits set one --transactions t --by /tenant --concurrency 1"),
+        (0, "buildout claim --transactions t --robot r --count 9"),
+        (4, "buildout claim --transactions t --robot r"),
+        (0, "limits list --json"),
+        (0, "jobs explain {1} --json"),
+        (0, "buildout fail {0} --robot r --business --code E1 --reason wrong --details [1e400]"),
+        (0, "buildout claim --transactions t --robot r"),
+        (0, "jobs failures --json"),
+        (0, "jobs list --search wrong --json"),
+        (0, "jobs graph {2} --json"),
+        (0, "jobs children {0}"),
+        (0, "jobs handle {0} --reason done"),
+        (0, "jobs show {0} --json"),
+        (0, "jobs reopen {0}"),
+        (0, "jobs retry {0} --json"),
+        (0, "jobs cancel {0}"),
+        (0, "jobs restart {0} --payload null"),
+        (0, "jobs show {0}"),
+        (0, "jobs signal {0} --name go --idempotency-key k"),
+        (6, "limits remove two --transactions t"),
+        (0, "limits remove one --transactions t"),
+        (0, "queues set --queue other --retention 1h --backoff none --apply-retention"),
+        (2, "queues set --queue other --fair-by tenant"),
+        (6, "schedules pause nightly"),
+        (0, "schedules list"),
+        (5, "queues delete --transactions t"),
+        (0, "queues delete --transactions t --force"),
+    ] {
+        all.run(code, &line.split(' ').collect::<Vec<_>>());
+    }
+    let actions = |fixture: &Fixture| {
+        steady(&fixture.ok("audit --json"), fixture)
+            .lines()
+            .map(String::from)
+            .collect::<std::collections::BTreeSet<_>>()
+    };
+    assert_eq!(actions(&all.fixtures[0]), actions(&all.fixtures[3]));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The integration tests of this crate, in one binary so that they link once.
 
 mod admission;
+mod attaching;
 mod cases;
 mod cli;
 mod commands;

@@ -48,7 +48,7 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
         imported.jobs.iter().try_for_each(|job| job.check(namespace.family(), None))?;
         preview(printer, &imported.jobs)?;
         match print_outcome(settings, printer, &namespace, &imported.request(args.replace_failed)).await {
-            Err(error) if args.replace_failed => return Err(with_location(error, source.as_deref())),
+            Err(error) if args.replace_failed => return Err(with_location(error.downcast()?, source.as_deref())),
             Err(error) => printer.complain(&format!("warning: existing keys were not checked: {error}")),
             Ok(()) => {}
         }
@@ -86,12 +86,7 @@ async fn remembered(settings: &Settings, queue: &Namespace, args: &AddArgs) -> R
     Ok(mapping)
 }
 
-async fn print_outcome(
-    settings: &Settings,
-    printer: &Printer,
-    queue: &Namespace,
-    request: &AddRequest,
-) -> Result<(), Error> {
+async fn print_outcome(settings: &Settings, printer: &Printer, queue: &Namespace, request: &AddRequest) -> Result<()> {
     let outcome = settings.open_quietly().await?.queue_at(queue).preview(request).await?;
     printer.complain(&format!("{} new, {} replaced, {} skipped", outcome.new, outcome.replaced, outcome.skipped));
     for skip in outcome.skip_reasons {

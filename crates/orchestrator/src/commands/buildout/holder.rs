@@ -52,7 +52,7 @@ pub(crate) async fn settle(
     outcome: Outcome,
 ) -> Result<Exit> {
     let (claimant, files) = (claimant(args)?, LocalFile::all(files)?);
-    let (ledger, found) = crate::commands::find(settings, printer, &args.id).await?;
+    let (ledger, found) = crate::commands::find_outline(settings, printer, &args.id).await?;
     for file in &files {
         attach_one(&ledger, &found, &claimant, file).await?;
     }
@@ -70,7 +70,7 @@ async fn attach_one(ledger: &Ledger, found: &JobView, claimant: &Claimant, file:
 /// Adds files as results.
 pub(crate) async fn attach(settings: &Settings, printer: &mut Printer, args: &AttachArgs) -> Result<Exit> {
     let (claimant, files) = (claimant(&args.holder)?, LocalFile::all(&args.files)?);
-    let (ledger, found) = crate::commands::find(settings, printer, &args.holder.id).await?;
+    let (ledger, found) = crate::commands::find_outline(settings, printer, &args.holder.id).await?;
     for file in &files {
         let attached = attach_one(&ledger, &found, &claimant, file).await?;
         printer.result(&attached, &format!("{}: attached {}", found.id(), attached.name))?;
@@ -86,10 +86,10 @@ pub(crate) async fn report(
     update: JobUpdate,
 ) -> Result<Exit> {
     let claimant = claimant(args)?;
-    let (ledger, found) = crate::commands::find(settings, printer, &args.id).await?;
+    let (ledger, found) = crate::commands::find_outline(settings, printer, &args.id).await?;
     let (id, claims) = (found.id(), ledger.queue_at(&found.namespace).claims());
     claims.report(id, claimant, update).await?;
-    let state = ledger.jobs().get(id).await?.state();
+    let state = ledger.jobs().outline(id).await?.state();
     if printer.is_json() {
         printer.json(&serde_json::json!({ "id": id, "state": state }))?;
     } else {
@@ -102,7 +102,7 @@ pub(crate) async fn report(
 pub(crate) async fn heartbeat(settings: &Settings, printer: &mut Printer, args: &HeartbeatArgs) -> Result<Exit> {
     let claimant = claimant(&args.holder)?;
     let lease = args.lease.as_deref().map(str::parse::<Span>).transpose()?;
-    let (ledger, found) = crate::commands::find(settings, printer, &args.holder.id).await?;
+    let (ledger, found) = crate::commands::find_outline(settings, printer, &args.holder.id).await?;
     let (id, claims) = (found.id(), ledger.queue_at(&found.namespace).claims());
     for beat in claims.heartbeat(Renewal::new(vec![(id.clone(), claimant)], lease)).await? {
         let beat = beat?;

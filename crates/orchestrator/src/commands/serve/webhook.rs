@@ -15,7 +15,6 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 use ureq::Agent;
 use ureq::http::Uri;
-use ureq::tls::{Certificate, TlsConfig};
 
 use crate::exit::{CliError, Exit};
 use crate::settings::WebhookSettings;
@@ -77,7 +76,7 @@ impl Webhook {
             delay: settings.delay.unwrap_or(Span::from_millis(DELAY_MS)),
         };
         subscription.job_name().map_err(|error| error.to_string())?;
-        Ok(Self { subscription, agent: agent(&url), url, keys })
+        Ok(Self { subscription, agent: crate::http::agent(&url, None, TIMEOUT), url, keys })
     }
 
     /// Shows that a server with one of these secrets wrote an event. It is not a valid signature, which starts with the id.
@@ -159,25 +158,4 @@ fn sign(key: &Hmac<Sha256>, text: &str) -> String {
 
 fn failure(kind: FailureKind, code: &str, message: String) -> Failure {
     Failure { code: Some(code.into()), ..Failure::new(kind, message) }
-}
-
-/// It trusts the system's certificate authorities, and uses the proxy of the environment except for this machine.
-#[allow(deprecated, reason = "ring builds wherever a C compiler does")]
-fn agent(url: &Uri) -> Agent {
-    let roots =
-        if url.scheme_str() == Some("https") { rustls_native_certs::load_native_certs().certs } else { Vec::new() };
-    let tls = TlsConfig::builder()
-        .root_certs(roots.iter().map(|root| Certificate::from_der(root).to_owned()).into())
-        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-    let is_local = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback());
-    Agent::config_builder()
-        .tls_config(tls.build())
-        .proxy(ureq::Proxy::try_from_env().filter(|_| !is_local))
-        .max_redirects(0)
-        .http_status_as_error(false)
-        .timeout_global(Some(TIMEOUT))
-        .user_agent(concat!("acta/", env!("CARGO_PKG_VERSION")))
-        .build()
-        .into()
 }

@@ -28,6 +28,7 @@ use crate::settings::Settings;
 const HEARTBEAT: Duration = Duration::from_secs(2);
 /// How long to wait for the ledger to release jobs after their processes are killed.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
+const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
 
 pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &WorkerArgs) -> Result<Exit> {
     let printer = &*printer;
@@ -35,10 +36,12 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let robot = robot_name(args.robot.as_deref())?;
     let jobdefs = jobdefs::load(settings, printer, &args.jobdefs, &namespace)?;
     let mut interrupts = Interrupts::listen()?;
-    let ledger = settings.open_or_make().await?;
-    for jobdef in &jobdefs {
-        // Register before the first claim, which takes its lease from the definition.
-        ledger.register(jobdef.definition()).await?;
+    let ledger = settings.open_as(Some(robot.clone())).await?;
+    // Before the first claim, which takes its lease from the definition.
+    tokio::select! {
+        biased;
+        registered = register(&ledger, printer, &jobdefs, settings.server().is_some() && !args.once) => registered?,
+        () = interrupts.next(), if settings.server().is_some() => return Ok(Exit::Done),
     }
     let (news, mut events) = mpsc::unbounded_channel();
     let (kill, is_over) = watch::channel(false);
@@ -88,6 +91,7 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     if args.once && shut_down.is_some() {
         match acta::internal::leftovers::describe(&ledger, &namespace, Some(&names)).await {
             Ok(lines) => lines.iter().for_each(|line| printer.complain(&format!("left {line}"))),
+            Err(error) if error.is_forbidden() => {}
             Err(error) => printer.complain(&format!("warning: cannot tell what is left: {error}")),
         }
     }
@@ -96,6 +100,31 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
         None if args.once && shut_down.is_some() && had_nothing => Exit::Nothing,
         None => Exit::Done,
     })
+}
+
+/// If it `waits`, a server that is away is waited for without a limit, so that a robot may start before it.
+async fn register(ledger: &Ledger, printer: &Printer, jobdefs: &[Jobdef], waits: bool) -> Result<()> {
+    for jobdef in jobdefs {
+        while let Err(error) = ledger.register(jobdef.definition()).await {
+            if error.is_forbidden() {
+                // If the token is of no use at all, the first claim says so.
+                if jobdef.has_job_defaults() {
+                    printer.complain(&format!(
+                        "warning: the attempts, back-off and lease of the jobdef {} are not registered: {error}",
+                        jobdef.name
+                    ));
+                    printer.complain("hint: set them with `queues set`, or give the server this jobdef too");
+                }
+                break;
+            }
+            if !waits || error.is_permanent() || !error.is_unavailable() {
+                return Err(error.into());
+            }
+            printer.complain(&format!("waiting for the server: {error}"));
+            tokio::time::sleep(RECONNECT_PAUSE).await;
+        }
+    }
+    Ok(())
 }
 
 fn set_up(ledger: &Ledger, runner: Runner, jobdefs: Vec<Jobdef>) -> Worker {

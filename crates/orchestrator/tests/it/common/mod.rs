@@ -11,8 +11,15 @@ use acta_store::Address;
 use acta_testkit::block_on;
 use acta_testkit::postgres::{Database, Server};
 
+use crate::server::Served;
+
+/// The commands that work through `--server`.
+const REMOTE_COMMANDS: [&str; 7] = ["worker", "buildout", "jobs", "queues", "lanes", "limits", "schedules"];
+
 /// A folder with a ledger and job definitions.
 pub(crate) struct Fixture {
+    /// The server through which commands reach the ledger, if they can.
+    server: Option<Served>,
     folder: tempfile::TempDir,
     provider: &'static str,
     database: Option<Database>,
@@ -32,20 +39,25 @@ impl Fixture {
         Self::on(match std::env::var("ACTA_TEST_PROVIDER").as_deref() {
             Ok("file") => "file",
             Ok("postgres") => "postgres",
+            Ok("server") => "server",
             _ => "sqlite",
         })
     }
 
-    /// Uses the given provider.
+    /// Uses the given provider, or for `server` a SQLite ledger behind a server.
     pub(crate) fn on(provider: &'static str) -> Self {
+        if provider == "server" {
+            let local = Self::on("sqlite");
+            return Self { server: Some(Served::start(&local, &["--robots", "0"])), ..local };
+        }
         let database = (provider == "postgres").then(|| Database::new(Server::shared_url(), None));
-        Self { folder: tempfile::tempdir().unwrap(), provider, database }
+        Self { server: None, folder: tempfile::tempdir().unwrap(), provider, database }
     }
 
     /// Uses a database on the given PostgreSQL server.
     pub(crate) fn on_server(url: &str) -> Self {
         let database = Some(Database::new(url, None));
-        Self { folder: tempfile::tempdir().unwrap(), provider: "postgres", database }
+        Self { server: None, folder: tempfile::tempdir().unwrap(), provider: "postgres", database }
     }
 
     pub(crate) fn provider(&self) -> &str {
@@ -89,8 +101,18 @@ impl Fixture {
             .env("TS_QUEUE_PROVIDER", self.provider)
             .env("DATABASE_URL", self.database.as_ref().map(Database::url).unwrap_or_default())
             .env_remove("ACTA_FAILPOINT")
+            .env_remove("ORCHESTRATOR_SERVER")
+            .env_remove("ACTA_TOKEN")
             .stdin(Stdio::null());
+        if let Some(server) = self.server.as_ref().filter(|_| Self::is_remote(arguments)) {
+            // With this provider and no database, a command that opened a ledger itself would fail.
+            command.env("ORCHESTRATOR_SERVER", &server.url).env("TS_QUEUE_PROVIDER", "postgres");
+        }
         command
+    }
+
+    pub(crate) fn is_remote(arguments: &[&str]) -> bool {
+        arguments.first().is_some_and(|command| REMOTE_COMMANDS.contains(command))
     }
 
     pub(crate) fn run(&self, arguments: &[&str]) -> Ended {

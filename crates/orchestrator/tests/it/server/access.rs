@@ -16,6 +16,7 @@ pub(super) fn routes(server: &Served, id: &str) -> Vec<(String, String)> {
         ("{lane}", "a"),
         ("{limit}", "l"),
         ("{schedule}", "s"),
+        ("{attachment}", "0123456789abcdef0123456789abcdef"),
         ("{action}", "pause"),
     ];
     let mut routes = Vec::new();
@@ -48,11 +49,12 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
         let allowed = match (method, path.rsplit('/').next().unwrap()) {
             ("GET", "healthz" | "readyz" | "openapi.json") => continue,
             ("GET", "metrics" | "audit" | "outbox" | "quarantine") => "reader",
-            ("GET", "mapping") | ("POST", "items" | "preview") | ("PUT" | "DELETE", "s") => "producer",
+            ("GET", "mapping") | ("POST", "items" | "preview" | "uploads") | ("PUT" | "DELETE", "s") => "producer",
             ("GET", _) => "reader producer robot",
-            ("POST", "claim" | "settle" | "heartbeat" | "start" | "progress" | "steps" | "logs" | "children") => {
-                "robot"
-            }
+            (
+                "POST",
+                "claim" | "settle" | "heartbeat" | "start" | "progress" | "steps" | "logs" | "children" | "attachments",
+            ) => "robot",
             _ => "",
         };
         let body = if path.contains("bulk") { r#"{"filter": {"queue": "transactions/t"}}"# } else { "" };

@@ -13,13 +13,13 @@ fn each_right_opens_only_its_routes_and_shows_no_payload() {
     lines.extend([format!("POST /jobs/{}/signal", id.trim()), format!("GET /ui/jobs/{}", id.trim())]);
     lines.extend(["POST /jobs/bulk/signal", "GET /ui", "GET /ui/jobs", "POST /session"].map(String::from));
     let grants = [
-        ("add=transactions/t", "DELETE s, GET mapping, POST items, POST preview, PUT s"),
-        ("add", "DELETE s, GET mapping, POST items, POST preview, PUT s"),
+        ("add=transactions/t", "DELETE s, GET mapping, POST items, POST preview, POST uploads, PUT s"),
+        ("add", "DELETE s, GET mapping, POST items, POST preview, POST uploads, PUT s"),
         ("signal=transactions/t", "POST signal"),
         ("metrics", "GET metrics"),
         (
             "consume=transactions/t",
-            "GET t, POST children, POST claim, POST heartbeat, POST logs, POST progress, POST settle, POST start, POST steps",
+            "GET t, POST attachments, POST children, POST claim, POST heartbeat, POST logs, POST progress, POST settle, POST start, POST steps",
         ),
         ("add=jobs/t --grant consume=plain/t --grant signal=transactions/other", ""),
     ];

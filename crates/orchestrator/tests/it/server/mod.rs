@@ -2,6 +2,7 @@
 
 mod access;
 mod api;
+mod attachments;
 mod blocking;
 mod connections;
 mod controls;
@@ -14,6 +15,7 @@ mod health;
 mod idempotency;
 mod limits;
 mod operations;
+mod remote;
 mod retention;
 mod schedules;
 mod shortages;

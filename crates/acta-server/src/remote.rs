@@ -1,0 +1,55 @@
+//! The route that `orchestrator --server` calls. Its messages are private to the library, so the API's description omits it.
+
+use std::sync::Arc;
+
+use acta::internal::remote::{self, Request};
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::extract::rejection::BytesRejection;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::from_fn_with_state;
+use axum::response::IntoResponse;
+use axum::routing::post;
+
+use crate::api::route::guard;
+use crate::app::{App, AppState};
+use crate::auth::{Access, Caller};
+use crate::extract;
+use crate::problem::{LEDGER_FAILURES, Problem};
+
+pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
+    let guard = from_fn_with_state((Arc::clone(app), Access::AnyToken), guard);
+    Router::new().route(remote::PATH, post(call).route_layer(guard))
+}
+
+async fn call(
+    State(app): AppState,
+    caller: Caller,
+    headers: HeaderMap,
+    body: Result<Bytes, BytesRejection>,
+) -> Result<impl IntoResponse, Problem> {
+    if extract::header(&headers, "content-type") != Some(remote::MEDIA_TYPE) {
+        return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "this route is for `orchestrator --server`"));
+    }
+    let body = body.map_err(|rejection| Problem::new(rejection.status(), rejection.body_text()))?;
+    let answer = match Request::decode(&body) {
+        Ok(request) if request.waits() => {
+            let _permit = app.admit_waiting()?;
+            let answer = app.config.shutdown.run_until_cancelled(app.remote.answer(caller.rights(), request)).await;
+            answer.ok_or_else(|| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the server is shutting down"))?
+        }
+        // In a task of its own, so that an operation of several writes goes on if the client disconnects.
+        Ok(request) => tokio::spawn(async move { app.remote.answer(caller.rights(), request).await })
+            .await
+            .map_err(Problem::internal)?,
+        Err(error) => Err(error),
+    };
+    let answer = answer.unwrap_or_else(|error| {
+        if error.is_unavailable() {
+            LEDGER_FAILURES.warn(&error);
+        }
+        remote::refusal(error)
+    });
+    Ok(([(header::CONTENT_TYPE, remote::MEDIA_TYPE)], answer))
+}

@@ -1,0 +1,118 @@
+//! The access rules of a server, for its HTTP API and for remote commands alike.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use acta_core::store::{Found, JobSpec};
+use acta_core::{Error, Label, Namespace, Result};
+
+use super::grants::{Right, Scope};
+use super::tokens::Token;
+use crate::Ledger;
+
+/// What a caller may do. Without a token, on a server that allows that, it is everything.
+#[derive(Clone, Copy, Debug)]
+pub struct Rights<'t>(pub Option<&'t Token>);
+
+impl<'t> Rights<'t> {
+    pub fn name(self) -> &'t str {
+        self.0.map_or("anonymous", |token| token.name.as_str())
+    }
+
+    pub fn may(self, right: Right, scope: Scope<'_>) -> bool {
+        self.0.is_none_or(|token| token.allows(right, scope))
+    }
+
+    pub fn sees(self, queue: &Namespace) -> bool {
+        self.may(Right::Read, Scope::Queue(queue))
+    }
+
+    pub fn require(self, right: Right, scope: Scope<'_>) -> Result<()> {
+        let place = match scope {
+            _ if self.may(right, scope) => return Ok(()),
+            Scope::SomeQueue => "",
+            Scope::Queue(_) => " on this queue",
+            Scope::AllQueues | Scope::Ledger => " on the whole ledger",
+        };
+        let (name, role, right) = (self.name(), right.role().name(), right.name());
+        Err(Error::forbidden(format!(
+            "the token {name} lacks the {right} right{place}; use one with that grant or the {role} role"
+        )))
+    }
+
+    /// For a queue's counts and settings, and the caller's own jobs, the right to consume is enough.
+    pub fn require_read_own(self, scope: Scope<'_>) -> Result<()> {
+        if self.may(Right::Consume, scope) { Ok(()) } else { self.require(Right::Read, scope) }
+    }
+
+    /// Whether the job's latest claim was made with this token.
+    pub fn has_claimed(self, found: &Found) -> bool {
+        found.job.standing.claimed_by.as_ref().is_some_and(|robot| self.owns(robot))
+    }
+
+    fn owns(self, robot: &Label) -> bool {
+        robot.as_str().split('/').next() == Some(self.name())
+    }
+
+    pub fn require_read_job(self, found: &Found) -> Result<()> {
+        let scope = Scope::Queue(&found.namespace);
+        if self.has_claimed(found) { self.require_read_own(scope) } else { self.require(Right::Read, scope) }
+    }
+
+    /// Whether it may read a job in `queue` that is a child or a dependency of `of`. The robot that runs a job reads them all.
+    pub fn sees_related(self, of: &Found, queue: &Namespace) -> bool {
+        (of.job.standing.state.is_held() && self.has_claimed(of)) || self.sees(queue)
+    }
+
+    /// The name that jobs are claimed under. It starts with the token's, so that no token can act for another.
+    pub fn robot(self, robot: Label) -> Result<Label> {
+        match self.0 {
+            Some(token) if !self.owns(&robot) => Label::new("robot", &format!("{}/{robot}", token.name)),
+            _ => Ok(robot),
+        }
+    }
+
+    /// Whether it may store a queue's import mapping. A producer may store only the first.
+    pub async fn may_remember_mapping(self, queue: &crate::ops::Queue) -> bool {
+        let scope = Scope::Queue(queue.namespace());
+        self.may(Right::Operate, scope)
+            || (self.may(Right::Add, scope) && queue.mapping().await.is_ok_and(|mapping| mapping.is_none()))
+    }
+
+    /// A job can read its dependencies' outputs. A token that could run the job must therefore be allowed to read them too.
+    pub async fn check_dependencies(self, ledger: &Ledger, queue: &Namespace, jobs: &[JobSpec]) -> Result<()> {
+        if self.may(Right::Read, Scope::AllQueues) {
+            return Ok(());
+        }
+        let (mut references, mut ids, mut config) = (BTreeMap::<_, &JobSpec>::new(), BTreeSet::new(), None);
+        let may_claim = self.may(Right::Consume, Scope::Queue(queue));
+        for job in jobs {
+            for id in &job.attributes.after {
+                let item = references.get(id.as_str());
+                // A `ref` stands for an existing job if its item is a duplicate.
+                if let Some(item) = item.filter(|_| may_claim && !self.may(Right::Read, Scope::Queue(queue))) {
+                    let config = match &config {
+                        Some(config) => config,
+                        None => config.insert(ledger.queue_at(queue).config().await?),
+                    };
+                    if config.complete(item).dedup.is_some() {
+                        self.require(Right::Read, Scope::Queue(queue))?;
+                    }
+                }
+                ids.extend((item.is_none() || id.row().is_some()).then_some(id));
+            }
+            references.extend(job.attributes.reference.as_ref().map(|name| (name.as_str(), job)));
+        }
+        for id in ids {
+            let of = ledger.jobs().outline(id).await;
+            // The ledger refuses an unknown id, and says which item has it.
+            let of = match of {
+                Err(error) if error.is_not_found() => continue,
+                of => of?,
+            };
+            if may_claim || !self.may(Right::Add, Scope::Queue(&of.namespace)) {
+                self.require(Right::Read, Scope::Queue(&of.namespace))?;
+            }
+        }
+        Ok(())
+    }
+}

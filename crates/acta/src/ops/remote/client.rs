@@ -1,0 +1,125 @@
+//! Sending calls, and repeating them while the server is away.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use acta_core::internal::wire::Wire;
+use acta_core::{Clock, Error, Label, Result};
+use async_trait::async_trait;
+use tokio::time::{Instant, sleep};
+
+use super::api::MAX_REQUEST_BYTES;
+use super::calls::{Call, Request, unframe};
+use crate::Ledger;
+use crate::ops::Author;
+
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// A request gets this much longer for each of its bytes, which suits a line of 0.4 Mbit/s.
+const PER_BYTE: Duration = Duration::from_micros(20);
+
+/// Carries messages to a server and back.
+#[async_trait]
+pub trait Transport: Send + Sync {
+    /// The server's address, for errors.
+    fn place(&self) -> &str;
+
+    /// Sends a message once, and returns the answer.
+    async fn send(&self, message: Arc<[u8]>, timeout: Duration) -> Result<Vec<u8>, Undelivered>;
+}
+
+/// Why a message got no answer.
+#[derive(Debug)]
+pub enum Undelivered {
+    /// The server has not acted on it.
+    NotSent(String),
+    /// The server may have acted on it.
+    Unanswered(String),
+    /// Sending it again would not help.
+    Refused(Error),
+}
+
+/// The store of a ledger behind a server.
+pub(crate) struct Remote {
+    transport: Box<dyn Transport>,
+    patience: Duration,
+    /// The name of the worker that this process is.
+    pub(super) worker: Option<Label>,
+    /// The idempotency key of a claim whose answer was lost. The next claim repeats it, and so gets its jobs.
+    pub(super) unanswered: Mutex<Option<Label>>,
+    /// The latest change token of each server process behind the address.
+    pub(super) seen: Mutex<BTreeMap<String, u64>>,
+}
+
+/// The ledger behind a server. Calls wait up to `patience` for one that is away, except those that a `worker` repeats itself.
+pub fn connect(
+    transport: Box<dyn Transport>,
+    clock: Arc<dyn Clock>,
+    patience: Duration,
+    worker: Option<Label>,
+) -> Ledger {
+    let remote = Remote { transport, patience, worker, unanswered: Mutex::default(), seen: Mutex::default() };
+    Ledger::behind(Arc::new(remote), clock)
+}
+
+impl Remote {
+    pub(crate) async fn call<T: Wire>(&self, call: Call) -> Result<T> {
+        Ok(self.send(Request { call, author: None, chunk: Vec::new() }).await?.0)
+    }
+
+    /// A call that is recorded with the ledger's actor and reason.
+    pub(crate) async fn act<T: Wire>(&self, ledger: &Ledger, call: Call) -> Result<T> {
+        Ok(self.send(Request { call, author: Some(Author::clone(ledger.author())), chunk: Vec::new() }).await?.0)
+    }
+
+    /// Returns the answer, and the chunk that follows it.
+    pub(super) async fn send<T: Wire>(&self, request: Request) -> Result<(T, Vec<u8>)> {
+        let (is_repeatable, timeout) = (request.call.is_repeatable(), request.call.timeout());
+        let is_impatient = self.worker.is_some() && request.call.is_of_worker_loop();
+        let message: Arc<[u8]> = request.encode().into();
+        if message.len() > MAX_REQUEST_BYTES {
+            let why = format!("is more than the {} MiB that a server takes; split the input", MAX_REQUEST_BYTES >> 20);
+            return Err(Error::invalid("request size", &format!("{} MiB", message.len().div_ceil(1 << 20)), why));
+        }
+        let timeout = timeout + PER_BYTE * u32::try_from(message.len()).unwrap_or(u32::MAX);
+        let patience = if is_impatient { Duration::ZERO } else { self.patience };
+        let answer = self.deliver(message, timeout, patience, is_repeatable).await?;
+        let (result, chunk) = unframe::<Result<T>>(&answer)
+            .map_err(|error| Error::misconfigured(self.transport.place(), format!("its {error}")))?;
+        Ok((result?, chunk.to_vec()))
+    }
+
+    async fn deliver(
+        &self,
+        message: Arc<[u8]>,
+        timeout: Duration,
+        patience: Duration,
+        is_repeatable: bool,
+    ) -> Result<Vec<u8>> {
+        let (place, end) = (self.transport.place(), Instant::now() + patience);
+        let (mut pause, mut may_have_arrived) = (PAUSES.0, false);
+        loop {
+            let why = match self.transport.send(Arc::clone(&message), timeout).await {
+                Ok(answer) => return Ok(answer),
+                Err(Undelivered::Refused(error)) => return Err(error),
+                Err(Undelivered::NotSent(why)) => why,
+                Err(Undelivered::Unanswered(why)) => {
+                    may_have_arrived = true;
+                    why
+                }
+            };
+            if Instant::now() + pause > end || (may_have_arrived && !is_repeatable) {
+                return Err(if may_have_arrived {
+                    Error::outcome_unknown(place, &why)
+                } else {
+                    Error::Unavailable { place: place.into(), why }
+                });
+            }
+            if pause == PAUSES.0 {
+                tracing::warn!("{place}: {why}; trying again for up to {} s", patience.as_secs());
+            }
+            sleep(pause).await;
+            pause = (pause * 2).min(PAUSES.1);
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! The store calls that a client sends to its server. The operations that need the others are sent whole.
+
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use acta_core::explain::{Explanation, LaneView};
+use acta_core::history::Entry;
+use acta_core::limit::LimitUsage;
+use acta_core::store::{
+    Beat, Claim, ClaimAnswer, Claimant, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, FailurePage,
+    FileStep, FileWrite, Finding, Found, Heartbeats, Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation,
+    Overview, Page, QueueFilter, Report, SettleAnswer, Wave,
+};
+use acta_core::trend::Trend;
+use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
+use acta_core::{Attachment, AttachmentId, Error, JobId, Json, Label, Namespace, QueueConfig, Result, Store};
+use async_trait::async_trait;
+
+use super::Remote;
+use super::calls::{Call, MAX_LANES, Request, UploadStep};
+use crate::internal::random_hex;
+use crate::ops::ClaimRequest;
+
+/// How many server processes a worker keeps a change token for.
+const MAX_SERVERS: usize = 32;
+
+fn local_only(what: &str) -> Error {
+    Error::misconfigured("the server", format!("does not offer {what}, which needs the ledger itself"))
+}
+
+fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
+    value.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Remote {
+    /// Names the worker, which saves the server from looking up whose claim it is.
+    fn sign(&self, claimant: &mut Claimant) {
+        claimant.robot = claimant.robot.take().or_else(|| self.worker.clone());
+    }
+}
+
+#[async_trait]
+impl Store for Remote {
+    async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
+        Ok(self.exchange(Wave { namespace: claim.namespace.clone(), settlements: Vec::new() }, claim).await?.1)
+    }
+
+    async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        let (Claim { namespace: queue, robot, count, lease, names, expect, why, .. }, mut settlements) =
+            (claim, wave.settlements);
+        for settlement in &mut settlements {
+            self.sign(&mut settlement.claimant);
+        }
+        let earlier = lock(&self.unanswered).take();
+        let key = earlier.map_or_else(|| Label::new("idempotency key", &random_hex::<16>()?), Ok)?;
+        let request =
+            ClaimRequest { robot, count, lease, names, expect, explain: why, idempotency_key: Some(key.clone()) };
+        let answer = self.call(Call::Claim { queue, settlements, request }).await;
+        let (settled, outcome) = answer.inspect_err(|_| *lock(&self.unanswered) = Some(key))?;
+        Ok((settled, ClaimAnswer { outcome, trace: None }))
+    }
+
+    async fn settle(&self, mut wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
+        wave.settlements.iter_mut().for_each(|settlement| self.sign(&mut settlement.claimant));
+        self.call(Call::Settle { wave }).await
+    }
+
+    async fn heartbeat(&self, mut beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
+        beats.beats.iter_mut().for_each(|(_, claimant)| self.sign(claimant));
+        self.call(Call::Heartbeat { beats }).await
+    }
+
+    async fn report(&self, mut report: Report) -> Result<()> {
+        self.sign(&mut report.claimant);
+        self.call(Call::Report { report }).await
+    }
+
+    async fn spawn(&self, mut spawn: Spawn) -> Result<Spawned> {
+        self.sign(&mut spawn.claimant);
+        self.call(Call::Spawn { spawn: spawn.into() }).await
+    }
+
+    /// A token means something only to the process that issued it, so those of all servers are sent.
+    async fn changed(&self, queue: Namespace, last: Option<u64>) -> Result<u64> {
+        loop {
+            let seen = if last.is_some() { lock(&self.seen).clone() } else { [].into() };
+            let (server, token): (String, u64) = self.call(Call::Changed { queue: queue.clone(), seen }).await?;
+            let mut seen = lock(&self.seen);
+            if seen.len() > MAX_SERVERS {
+                seen.clear();
+            }
+            if seen.insert(server, token) != Some(token) || last.is_none() {
+                return Ok(token);
+            }
+        }
+    }
+
+    async fn write_file(&self, FileWrite { namespace: queue, id: file, step, .. }: FileWrite) -> Result<Attachment> {
+        let (step, chunk) = match step {
+            FileStep::Begin(name) => (UploadStep::Begin(name), Vec::new()),
+            FileStep::Chunk(nth, bytes) => (UploadStep::Chunk(nth), bytes),
+            FileStep::Finish(size, sha256) => (UploadStep::Finish(size, sha256), Vec::new()),
+            FileStep::Discard => (UploadStep::Discard, Vec::new()),
+            FileStep::Attach(job, mut claimant) => {
+                self.sign(&mut claimant);
+                (UploadStep::Attach(job, claimant), Vec::new())
+            }
+            _ => return Err(local_only("import")),
+        };
+        Ok(self.send(Request { call: Call::WriteFile { queue, file, step }, author: None, chunk }).await?.0)
+    }
+
+    async fn attachment_chunk(&self, id: JobId, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        Ok(self.send::<()>(Request { call: Call::Chunk { id, file, nth }, author: None, chunk: Vec::new() }).await?.1)
+    }
+
+    async fn lanes(&self, mut filter: LaneFilter) -> Result<Vec<LaneView>> {
+        let mut lanes = Vec::new();
+        loop {
+            let page: Vec<LaneView> = self.call(Call::Lanes { filter: filter.clone() }).await?;
+            let is_last = page.len() < MAX_LANES || page.len() >= filter.limit;
+            (filter.after, filter.limit) =
+                (page.last().map(|lane| lane.name.clone()), filter.limit.saturating_sub(page.len()));
+            lanes.extend(page);
+            if is_last {
+                return Ok(lanes);
+            }
+        }
+    }
+
+    async fn append_log(&self, id: JobId, text: String) -> Result<()> {
+        self.call(Call::AppendLog { id, text }).await
+    }
+
+    async fn job(&self, id: JobId) -> Result<Found> {
+        self.call(Call::Job { id }).await
+    }
+
+    async fn outline(&self, id: JobId) -> Result<Found> {
+        self.call(Call::Outline { id }).await
+    }
+
+    async fn history(&self, id: JobId) -> Result<Vec<Entry>> {
+        self.call(Call::History { id }).await
+    }
+
+    async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>> {
+        self.call(Call::Steps { id }).await
+    }
+
+    async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
+        self.call(Call::Log { id, offset }).await
+    }
+
+    async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
+        self.call(Call::Links { query }).await
+    }
+
+    async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
+        self.call(Call::ChildCounts { id, first }).await
+    }
+
+    async fn attachments(&self, id: JobId) -> Result<Vec<Attachment>> {
+        self.call(Call::Attachments { id }).await
+    }
+
+    async fn key_holder(&self, queue: Namespace, key: Label) -> Result<Option<JobId>> {
+        self.call(Call::KeyHolder { queue, key }).await
+    }
+
+    async fn search(&self, query: JobQuery) -> Result<Page> {
+        self.call(Call::Search { query: query.into() }).await
+    }
+
+    async fn failures(&self, queues: Vec<Namespace>, after: Option<u64>) -> Result<FailurePage> {
+        self.call(Call::Failures { queues, after }).await
+    }
+
+    async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
+        self.call(Call::OldestReady { queues, limit }).await
+    }
+
+    async fn queues(&self, filter: QueueFilter) -> Result<Overview> {
+        self.call(Call::Queues { filter }).await
+    }
+
+    async fn config(&self, queue: Namespace) -> Result<QueueConfig> {
+        self.call(Call::Config { queue }).await
+    }
+
+    async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
+        self.call(Call::Policies { queues }).await
+    }
+
+    async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
+        self.call(Call::HandledCounts { queues }).await
+    }
+
+    async fn limit_usage(&self, queue: Namespace) -> Result<Vec<LimitUsage>> {
+        self.call(Call::LimitUsage { queue }).await
+    }
+
+    async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
+        self.call(Call::Trends { only, minutes }).await
+    }
+
+    fn is_parallel(&self) -> bool {
+        false
+    }
+
+    async fn enqueue(&self, _: Enqueue) -> Result<Vec<Enqueued>> {
+        Err(local_only("enqueue"))
+    }
+
+    async fn deliver(&self, _: Deliver) -> Result<Vec<Delivered>> {
+        Err(local_only("deliver"))
+    }
+
+    async fn operate(&self, _: Operation) -> Result<Vec<Result<Operated>>> {
+        Err(local_only("operate"))
+    }
+
+    async fn hold(&self, _: Hold) -> Result<()> {
+        Err(local_only("hold"))
+    }
+
+    async fn define(&self, _: Define) -> Result<()> {
+        Err(local_only("define"))
+    }
+
+    async fn recover(&self, _: Namespace) -> Result<usize> {
+        Err(local_only("recover"))
+    }
+
+    async fn prune(&self, _: Namespace, _: usize) -> Result<(usize, usize)> {
+        Err(local_only("prune"))
+    }
+
+    async fn jobs(&self, _: JobFilter) -> Result<Page> {
+        Err(local_only("jobs"))
+    }
+
+    async fn explain(&self, _: JobId) -> Result<Explanation> {
+        Err(local_only("explain"))
+    }
+
+    async fn export(&self, _: Option<Namespace>) -> Result<ExportChunk> {
+        Err(local_only("export"))
+    }
+
+    async fn import(&self, _: ExportChunk) -> Result<()> {
+        Err(local_only("import"))
+    }
+
+    async fn mark(&self, _: Mark) -> Result<()> {
+        Err(local_only("mark"))
+    }
+
+    async fn backup(&self, _: PathBuf) -> Result<()> {
+        Err(local_only("backup"))
+    }
+
+    async fn examine(&self) -> Result<Vec<Finding>> {
+        Err(local_only("examine"))
+    }
+}

@@ -1,0 +1,198 @@
+//! `--server`: the address, the token, and the HTTP transport to a server.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use acta::Ledger;
+use acta::internal::remote::{self, Transport, Undelivered};
+use acta_core::{Clock, Error, Label};
+use anyhow::Result;
+use ureq::http::{HeaderValue, StatusCode, Uri};
+use ureq::tls::{Certificate, PemItem};
+use ureq::{Agent, Timeout};
+
+use crate::exit::{CliError, Exit};
+use crate::http;
+
+const TOKEN_VARIABLE: &str = "ACTA_TOKEN";
+/// Bounds the memory that a wrong address can cost. A page of jobs is far smaller.
+const MAX_ANSWER_BYTES: u64 = 512 << 20;
+
+/// A server that stands in for the ledger.
+#[derive(Debug)]
+pub(crate) struct ServerSettings {
+    /// Without a slash at its end.
+    pub(crate) url: String,
+    pub(crate) token_file: Option<PathBuf>,
+    pub(crate) ca_file: Option<PathBuf>,
+    pub(crate) patience: Duration,
+}
+
+/// Checks a server's URL. An error does not repeat it, since it may hold a secret.
+pub(crate) fn base_url(text: &str) -> Result<String> {
+    let is_plain = |url: Uri| {
+        matches!(url.scheme_str(), Some("http" | "https"))
+            && url.host().is_some_and(|host| !host.is_empty())
+            && !text.contains(['@', '?', '#'])
+    };
+    if !text.parse().is_ok_and(is_plain) {
+        let hint = "write it like https://HOST:7878 or https://HOST/PATH, and put the token in ACTA_TOKEN";
+        return Err(CliError::new(Exit::Usage, "the server's URL is not valid").hint(hint).into());
+    }
+    Ok(text.trim_end_matches('/').into())
+}
+
+fn unusable(path: &Path, why: impl std::fmt::Display) -> CliError {
+    CliError::new(Exit::Usage, format!("{}: {why}", path.display()))
+}
+
+impl ServerSettings {
+    /// `worker` is the name of the worker that this process is, if it is one.
+    pub(crate) fn connect(&self, clock: Arc<dyn Clock>, worker: Option<Label>) -> Result<Ledger> {
+        let url: Uri = format!("{}{}", self.url, remote::PATH).parse()?;
+        let authorization = self.authorization()?;
+        if authorization.is_some() && url.scheme_str() == Some("http") && !http::is_local(&url) {
+            static WARNED: std::sync::Once = std::sync::Once::new();
+            WARNED.call_once(|| tracing::warn!("the token goes to {} unencrypted; use https", self.url));
+        }
+        let agent = http::agent(&url, self.ca_file.as_deref().map(authorities).transpose()?, self.patience);
+        let connection = Connection(Arc::new(Endpoint { place: self.url.clone(), url, authorization, agent }));
+        Ok(remote::connect(Box::new(connection), clock, self.patience, worker))
+    }
+
+    fn authorization(&self) -> Result<Option<HeaderValue>> {
+        let (text, source) = match &self.token_file {
+            Some(path) => (acta_ops::text::read(path).map_err(|error| unusable(path, error))?, path.as_path()),
+            None => (std::env::var(TOKEN_VARIABLE).unwrap_or_default(), Path::new(TOKEN_VARIABLE)),
+        };
+        let token = text.trim();
+        if token.is_empty() && self.token_file.is_none() {
+            return Ok(None);
+        }
+        if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+            let hint = "it must hold only the secret that `orchestrator tokens create` printed";
+            return Err(unusable(source, "is not a token").hint(hint).into());
+        }
+        let mut value = HeaderValue::from_str(&format!("Bearer {token}"))?;
+        value.set_sensitive(true);
+        Ok(Some(value))
+    }
+}
+
+fn authorities(path: &Path) -> Result<Vec<Certificate<'static>>> {
+    let (text, mut found) = (acta_ops::text::read(path).map_err(|error| unusable(path, error))?, Vec::new());
+    for item in ureq::tls::parse_pem(text.as_bytes()) {
+        if let PemItem::Certificate(certificate) = item.map_err(|error| unusable(path, error))? {
+            found.push(certificate);
+        }
+    }
+    if found.is_empty() {
+        return Err(unusable(path, "holds no certificate").hint("give the authority's certificate as PEM").into());
+    }
+    Ok(found)
+}
+
+struct Endpoint {
+    place: String,
+    url: Uri,
+    authorization: Option<HeaderValue>,
+    agent: Agent,
+}
+
+struct Connection(Arc<Endpoint>);
+
+#[async_trait::async_trait]
+impl Transport for Connection {
+    fn place(&self) -> &str {
+        &self.0.place
+    }
+
+    /// On a thread of its own, since the runtime would wait for a blocking task, such as a long poll, when the process ends.
+    async fn send(&self, message: Arc<[u8]>, timeout: Duration) -> Result<Vec<u8>, Undelivered> {
+        let ((sender, receiver), endpoint) = (tokio::sync::oneshot::channel(), Arc::clone(&self.0));
+        std::thread::Builder::new()
+            .spawn(move || sender.send(endpoint.post(&message, timeout)))
+            .map_err(|error| Undelivered::NotSent(format!("cannot start a thread: {error}")))?;
+        receiver.await.unwrap_or_else(|_| Err(Undelivered::Unanswered("the request was aborted".into())))
+    }
+}
+
+impl Endpoint {
+    fn post(&self, message: &[u8], timeout: Duration) -> Result<Vec<u8>, Undelivered> {
+        let mut request = self.agent.post(&self.url).config().timeout_global(Some(timeout)).build();
+        if let Some(authorization) = &self.authorization {
+            request = request.header("authorization", authorization);
+        }
+        let response = request.content_type(remote::MEDIA_TYPE).send(message).map_err(|error| self.failure(&error))?;
+        let (status, mut body) = (response.status(), response.into_body());
+        let is_answer = status == StatusCode::OK && body.mime_type() == Some(remote::MEDIA_TYPE);
+        let bytes = body.with_config().limit(MAX_ANSWER_BYTES).read_to_vec();
+        if is_answer {
+            return bytes.map_err(|error| Undelivered::Unanswered(error.to_string()));
+        }
+        let problem = serde_json::from_slice::<serde_json::Value>(&bytes.unwrap_or_default()).unwrap_or_default();
+        Err(self.refusal(status, problem["detail"].as_str()))
+    }
+
+    /// `detail` is the server's explanation. A proxy gives none.
+    fn refusal(&self, status: StatusCode, detail: Option<&str>) -> Undelivered {
+        let why = detail.map_or_else(|| format!("it answered {status}"), Into::into);
+        let misconfigured =
+            |fix: &str| Undelivered::Refused(Error::misconfigured(&self.place, format!("it answered {status}; {fix}")));
+        let forbidden = |why: &str| Undelivered::Refused(Error::forbidden(format!("{}: {why}", self.place)));
+        match status.as_u16() {
+            401 if detail.is_some() && self.authorization.is_none() => {
+                forbidden("it needs a token; set ACTA_TOKEN or --token-file")
+            }
+            401 if detail.is_some() => {
+                forbidden("the token is unknown, revoked or expired; `orchestrator tokens create` makes another")
+            }
+            403 if detail.is_some() => forbidden(&why),
+            429 => Undelivered::NotSent(why),
+            503 if detail.is_some() => Undelivered::NotSent(why),
+            408 | 500.. => Undelivered::Unanswered(why),
+            300..=399 => misconfigured("redirects are not followed, so correct the URL"),
+            413 => misconfigured("let the proxy accept requests of 32 MiB"),
+            _ => misconfigured("check the URL, and that the server runs this release or a later one"),
+        }
+    }
+
+    fn failure(&self, error: &ureq::Error) -> Undelivered {
+        use ureq::Error::{ConnectProxyFailed, ConnectionFailed, HostNotFound, Io, Rustls};
+        let cause = match error {
+            Io(cause) => cause.to_string(),
+            other => other.to_string(),
+        };
+        let tls = match error {
+            Io(cause) => cause.get_ref().and_then(|cause| cause.downcast_ref()),
+            Rustls(cause) => Some(cause),
+            _ => None,
+        };
+        let misconfigured = |fix| Undelivered::Refused(Error::misconfigured(&self.place, format!("{cause}; {fix}")));
+        let is_unreachable = |kind| {
+            matches!(kind, ErrorKind::ConnectionRefused | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable)
+        };
+        match (error, tls) {
+            (_, Some(rustls::Error::InvalidCertificate(_))) => {
+                misconfigured("use a host name that the certificate lists, and --ca-file for a private authority")
+            }
+            (_, Some(rustls::Error::InvalidMessage(_))) => {
+                misconfigured("check whether the URL should start with http://")
+            }
+            (ureq::Error::Protocol(_), _) if self.url.scheme_str() == Some("http") => {
+                misconfigured("check whether the URL should start with https://")
+            }
+            (Io(io), _) if is_unreachable(io.kind()) || cause.contains("lookup address") => Undelivered::NotSent(cause),
+            (
+                HostNotFound
+                | ConnectionFailed
+                | ConnectProxyFailed(_)
+                | ureq::Error::Timeout(Timeout::Resolve | Timeout::Connect),
+                _,
+            ) => Undelivered::NotSent(cause),
+            _ => Undelivered::Unanswered(cause),
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! Commands and robots that have only a URL and a token.
+
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use acta_testkit::postgres::free_port;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::middleware::{Next, from_fn};
+use axum::response::IntoResponse;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+
+use super::Served;
+use crate::attaching::document;
+use crate::common::{Ended, Fixture, Running, ended, until, wait};
+
+/// Another machine: a folder without a ledger.
+struct Desktop {
+    folder: Fixture,
+    url: String,
+    token: String,
+}
+
+impl Desktop {
+    fn anonymous(url: &str) -> Self {
+        Self { folder: Fixture::on("sqlite"), url: url.into(), token: String::new() }
+    }
+
+    /// `token` has the arguments of `tokens create`.
+    fn new(office: &Fixture, url: &str, token: &str) -> Self {
+        Self { token: office.ok(&format!("tokens create {token}")), ..Self::anonymous(url) }
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = self.folder.command(&line.split(' ').collect::<Vec<_>>());
+        command.env("ORCHESTRATOR_SERVER", &self.url).env("ACTA_TOKEN", &self.token).env_remove("TS_QUEUE_PROVIDER");
+        command
+    }
+
+    fn run(&self, line: &str) -> Ended {
+        ended(self.command(line).output().unwrap())
+    }
+
+    #[track_caller]
+    fn expect(&self, code: i32, line: &str) -> String {
+        let ended = self.run(line);
+        assert_eq!(ended.code, Some(code), "{line}: {ended:?}");
+        assert!(!self.folder.path().join("root").exists() && !ended.err.contains("acta_"), "{line}: {ended:?}");
+        if code == 0 { ended.out.trim().into() } else { ended.err }
+    }
+}
+
+/// Writes the server's certificate and key, and returns the certificate of the authority that has signed it.
+fn issue_certificate(office: &Fixture) -> String {
+    let mut parameters = CertificateParams::default();
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    parameters.distinguished_name.push(DnType::CommonName, "private authority");
+    let (authority, key) =
+        (CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap(), KeyPair::generate().unwrap());
+    office.write(
+        "cert.pem",
+        &CertificateParams::new(["127.0.0.1".into()]).unwrap().signed_by(&key, &authority).unwrap().pem(),
+    );
+    office.write("key.pem", &key.serialize_pem());
+    authority.pem()
+}
+
+#[test]
+fn a_robot_with_a_least_token_processes_a_document_over_tls_through_a_server_kill() {
+    let (office, address) = (Fixture::new(), format!("127.0.0.1:{}", free_port()));
+    let (authority, url) = (issue_certificate(&office), format!("https://{address}"));
+    let serve = || {
+        Served::spawn(&mut office.command(&[
+            "serve",
+            "--listen",
+            &address,
+            "--tls-cert",
+            "cert.pem",
+            "--tls-key",
+            "key.pem",
+        ]))
+    };
+    let (clerk, mut robot) = (
+        Desktop::new(&office, &url, "clerk --grant add=transactions/t --grant read=transactions/t"),
+        Desktop::new(&office, &url, "desk --grant consume=transactions/t"),
+    );
+    robot.folder.write("token", &std::mem::take(&mut robot.token));
+    robot.folder.write("orchestrator.toml", "token_file = 'token'\nca_file = 'ca.pem'");
+    let script = r#"touch started; until [ -e go ]; do sleep 0.05; done; echo stamped
+        cat "$ACTA_INPUT_DIR/in.pdf" "$ACTA_INPUT_DIR/in.pdf" > "$ACTA_OUTPUT_DIR/out.pdf"; touch finished"#;
+    robot.folder.shell(script, r#", "queue": "transactions/t""#);
+    for desktop in [&clerk, &robot] {
+        desktop.folder.write("ca.pem", &authority);
+    }
+    std::fs::write(clerk.folder.path().join("in.pdf"), document()).unwrap();
+    let log = std::fs::File::create(robot.folder.path().join("log")).unwrap();
+    let mut worker =
+        robot.command("worker --queue transactions/t --jobdefs job.json --robots 1 --robot r --server-wait 0s");
+    let _worker = Running(worker.stdout(Stdio::null()).stderr(log).spawn().unwrap());
+    until("the robot waits for its server", || robot.folder.read("log").contains("waiting for the server"));
+    let server = serve();
+    assert!(clerk.expect(7, "queues list").contains("--ca-file"));
+    let id = clerk.expect(0, "buildout add --ca-file ca.pem --queue transactions/t --name work --attach in.pdf");
+    until("the program runs", || robot.folder.path().join("started").exists());
+    drop(server);
+    robot.folder.write("go", "");
+    until("the program ends", || robot.folder.path().join("finished").exists());
+    let _server = serve();
+    until("the job succeeds", || robot.folder.read("log").contains("succeeded"));
+    clerk.expect(0, &format!("jobs attachments {id} --ca-file ca.pem --save . out.pdf"));
+    assert!(std::fs::read(clerk.folder.path().join("out.pdf")).unwrap() == document().repeat(2));
+    let job = &office.json(&format!("jobs show {id}"))[0];
+    assert_eq!((job["claimedBy"].as_str(), job["attempts"].as_u64()), (Some("desk/r"), Some(1)), "{job}");
+    until("the log arrives", || office.run(&["jobs", "logs", &id]).out == "stamped\n");
+}
+
+#[test]
+fn each_right_opens_only_its_commands_and_shows_no_payload() {
+    let office = Fixture::new();
+    office.write("job.json", r#"{"name": "t", "queue": "transactions/t", "command": ["true"], "schedule": "@yearly"}"#);
+    let id =
+        office.ok(r#"buildout add --transactions t --lane a --key confidential --run-at 1h --payload "confidential""#);
+    let server = Served::start(&office, &["--jobdefs", "job.json", "--robots", "0"]);
+    until("the schedule is registered", || !office.json("schedules list").is_empty());
+    let lines = [
+        "buildout add Q --lane a --run-at 1h",
+        "buildout add Q --dry-run --replace-failed --payload 1",
+        "buildout claim Q --robot r",
+        "buildout release ID --robot r",
+        "buildout list Q",
+        "jobs list",
+        "jobs export --output report.csv",
+        "jobs failures",
+        "jobs show ID",
+        "jobs logs ID",
+        "jobs attachments ID",
+        "jobs explain ID",
+        "jobs graph ID",
+        "jobs children ID",
+        "jobs signal ID --name go",
+        "jobs pause ID",
+        "jobs handle ID",
+        "jobs retry ID",
+        "queues list",
+        "queues show Q",
+        "queues set Q --lease 1m",
+        "queues pause Q",
+        "queues delete Q",
+        "lanes list Q",
+        "lanes show a Q",
+        "lanes pause a Q",
+        "lanes skip a Q",
+        "limits set l Q --concurrency 1",
+        "schedules list",
+        "schedules trigger t",
+    ];
+    let grants = [
+        ("add=transactions/t", "buildout add"),
+        ("signal=transactions/t", "jobs signal"),
+        ("metrics", ""),
+        ("consume=transactions/t", "buildout claim, buildout release, queues show"),
+        (
+            "operate=jobs/t --grant operate=transactions/other",
+            "jobs list, jobs export, jobs failures, queues list, schedules list",
+        ),
+    ];
+    for (index, (grant, expected)) in grants.into_iter().enumerate() {
+        let (desktop, mut opened) =
+            (Desktop::new(&office, &server.url, &format!("t{index} --grant {grant}")), Vec::new());
+        for line in lines {
+            let ended = desktop.run(&line.replace(" Q", " --transactions t").replace("ID", id.trim()));
+            let shown = format!("{}{}{}", ended.out, ended.err, desktop.folder.read("report.csv"));
+            assert!(
+                !shown.contains("confidential") && !shown.contains("@yearly") && ended.code != Some(2),
+                "{grant}: {line}: {shown}"
+            );
+            if ended.code != Some(5) || !shown.contains("lacks the") {
+                opened.push(line.splitn(3, ' ').take(2).collect::<Vec<_>>().join(" "));
+            }
+        }
+        assert_eq!(opened.join(", "), expected, "{grant}");
+    }
+}
+
+#[test]
+fn a_token_acts_only_for_itself_and_its_revocation_stops_its_worker() {
+    let office = Fixture::new();
+    let id = office.ok("buildout add --queue work --name work").trim().to_owned();
+    let server = Served::start(&office, &[]);
+    let [one, two] =
+        ["one", "two"].map(|name| Desktop::new(&office, &server.url, &format!("{name} --grant consume=jobs/work")));
+    one.expect(0, "buildout claim --queue work --robot r");
+    two.folder.write("shot", "");
+    for holder in ["--fence 1", "--robot r", "--robot one/r"] {
+        for verb in ["complete", "heartbeat", "start", "attach"] {
+            two.expect(3, &format!("buildout {verb} {id} {holder}{}", if verb == "attach" { " shot" } else { "" }));
+        }
+    }
+    one.expect(0, &format!("buildout complete {id} --fence 1"));
+    Desktop::new(&office, &server.url, "ops --role operator").expect(0, "queues pause --queue work --reason night");
+    let entry = &office.json("audit")[0];
+    assert_eq!((entry["actor"].as_str(), entry["reason"].as_str()), (Some("ops/operator"), Some("night")));
+    one.folder.shell("true", r#", "maxAttempts": 3"#);
+    let worker =
+        one.command("worker --queue work --jobdefs job.json --robots 1").stderr(Stdio::piped()).spawn().unwrap();
+    until("the worker is listed", || office.json("queues show --queue work")[0]["workers"][0]["names"][0] == "work");
+    office.ok("tokens revoke one");
+    let Ended { code, err, .. } = wait(worker);
+    assert!(code == Some(5) && err.contains("revoked") && err.contains("are not registered"), "{err}");
+}
+
+#[test]
+fn behind_a_proxy_that_loses_answers_nothing_happens_twice() {
+    let (office, runtime) = (Fixture::on("sqlite"), tokio::runtime::Runtime::new().unwrap());
+    let (ledger, calls) = (acta::Ledger::over(office.store()), Arc::new(AtomicUsize::new(0)));
+    let lose_every_other = move |request: Request, next: Next| {
+        let is_lost = calls.fetch_add(1, Ordering::Relaxed).is_multiple_of(2);
+        async move {
+            let response = next.run(request).await;
+            if is_lost { StatusCode::BAD_GATEWAY.into_response() } else { response }
+        }
+    };
+    let router = acta_server::Server::new(&ledger).allow_anonymous(true).router();
+    let router = axum::Router::new().nest("/tools/acta", router).layer(from_fn(lose_every_other));
+    let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
+    let desktop = Desktop::anonymous(&format!("http://{}/tools/acta/", listener.local_addr().unwrap()));
+    runtime.spawn(async { axum::serve(listener, router).await });
+    desktop.folder.write("in.txt", "x");
+    let ids = [(); 3].map(|()| desktop.expect(0, "buildout add --queue work --name work --attach in.txt"));
+    assert!(desktop.expect(0, "buildout claim --queue work --robot r").contains(&ids[0]));
+    desktop.expect(0, &format!("buildout complete {} --robot r --attach in.txt", ids[0]));
+    assert!(desktop.expect(7, &format!("jobs cancel {}", ids[1])).contains("the outcome is unknown"));
+    let states: Vec<_> =
+        office.jobs().iter().map(|found| (found.job.standing.state.word(), found.job.standing.fence)).collect();
+    assert_eq!(states, [("succeeded", 1), ("cancelled", 0), ("ready", 0)]);
+}
+
+#[test]
+fn a_wrong_set_up_names_its_fix() {
+    let office = Fixture::new();
+    office.ok("tokens create some --role reader");
+    let server = Served::start(&office, &[]);
+    let (desktop, url) = (Desktop::anonymous(&server.url), &server.url);
+    desktop.folder.write("notes", "not a token or a certificate");
+    for (code, line, fix) in [
+        (5, "queues list".into(), "set ACTA_TOKEN"),
+        (2, "queues list --token-file notes".into(), "notes: is not a token"),
+        (2, "queues list --ca-file notes".into(), "notes: holds no certificate"),
+        (2, "queues list --server localhost:7878".into(), "https://HOST"),
+        (2, "queues list --server https://me:acta_secret@localhost".into(), "put the token in ACTA_TOKEN"),
+        (2, format!("queues list --server {url} --provider sqlite"), "two ledgers"),
+        (7, format!("queues list --server {url}/ui"), "check the URL"),
+        (7, format!("queues list --server {}", url.replace("http", "https")), "start with http://"),
+        (
+            7,
+            format!("queues list --server http://127.0.0.1:{} --server-wait 200ms", free_port()),
+            "nothing was changed",
+        ),
+    ] {
+        let said = desktop.expect(code, &line);
+        assert!(said.contains(fix), "{line}: {said}");
+    }
+    for line in ["serve", "run job.json", "doctor", "migrate", "backup b", "tokens list", "alerts", "audit"] {
+        assert!(desktop.expect(2, line).contains("needs the ledger itself"), "{line}");
+    }
+    assert!(desktop.expect(0, "config show").contains(url));
+    assert!(desktop.run("queues list --provider sqlite").err.contains("there is no ledger"));
+}
