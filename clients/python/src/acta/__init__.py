@@ -2,12 +2,14 @@
 
 from ._async_client import AsyncClient, AsyncQueue
 from ._async_item import AsyncChildren, AsyncItem
+from ._attachment import Attachment
 from ._children import Children
 from ._client import Client
 from ._errors import (
     ActaError,
     ApiError,
     AttemptTimedOut,
+    BadAttachment,
     BusinessException,
     CallTimedOut,
     Cancelled,
@@ -36,7 +38,9 @@ __all__ = [
     "AsyncClient",
     "AsyncItem",
     "AsyncQueue",
+    "Attachment",
     "AttemptTimedOut",
+    "BadAttachment",
     "BusinessException",
     "CallTimedOut",
     "Cancelled",

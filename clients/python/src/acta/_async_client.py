@@ -2,12 +2,15 @@
 
 from collections.abc import AsyncIterator, Iterable
 from datetime import datetime
+from pathlib import Path
 from typing import Any
 
 from typing_extensions import Self, Unpack
 
 from . import _databases, _operations, _schedule
+from ._attachment import Attachment, FilePath, Writable
 from ._client import BaseClient
+from ._downloads import Downloads
 from ._job import Added, ItemOptions, Job, NewItem, Staged
 from ._queue import BaseQueue
 from ._schedule import Schedule, ScheduleOptions
@@ -91,6 +94,22 @@ class AsyncClient(BaseClient):
     async def logs(self, job_id: str) -> str:
         """Read a job's whole log."""
         return await self._http.run_async(_operations.logs(job_id))
+
+    async def attachments(self, job_id: str) -> list[Attachment]:
+        """List a job's files: its inputs, then the results of each attempt."""
+        return await self._http.run_async(Downloads(job_id).list_all())
+
+    async def download(self, job_id: str, folder: FilePath, *files: str | Attachment) -> list[Path]:
+        """Save these files in `folder`, or else the newest of each name. Returns their paths."""
+        return await self._http.run_async(Downloads(job_id).save(folder, files))
+
+    async def download_to(self, job_id: str, file: str | Attachment, stream: Writable) -> None:
+        """Write a file to a binary stream. After an error, discard what it got."""
+        await self._http.run_async(Downloads(job_id).write(file, stream))
+
+    async def read_attachment(self, job_id: str, file: str | Attachment) -> bytes:
+        """Read a whole file into memory. A name stands for the newest file that has it."""
+        return await self._http.run_async(Downloads(job_id).read(file))
 
     async def cancel(self, job_id: str, *, force: bool = False, reason: str | None = None) -> None:
         """Cancel a job. A running one is asked to stop, or with `force` is taken from its robot."""

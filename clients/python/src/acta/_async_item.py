@@ -7,9 +7,11 @@ import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator
 from contextvars import copy_context
 from functools import partial, wraps
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, overload
 
 from . import _children, _steps
+from ._attachment import Attachment, Content, FilePath, Writable
 from ._job import NewItem
 from ._wire import FOREVER, Duration
 from ._workflow import ChildCounts, JobResult, LinkStatus, Spawned
@@ -81,6 +83,24 @@ class AsyncItem:
 
     def dependencies(self, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
         return self._read(_children.related_pages(self._item, "dependencies", status=status))
+
+    async def attachments(self) -> list[Attachment]:
+        return await self._call(self._item.attachments)
+
+    @_must_be_awaited
+    async def download(self, folder: FilePath, *files: str | Attachment) -> list[Path]:
+        return await self._call(self._item.download, folder, *files)
+
+    @_must_be_awaited
+    async def download_to(self, file: str | Attachment, stream: Writable) -> None:
+        await self._call(self._item.download_to, file, stream)
+
+    async def read_attachment(self, file: str | Attachment) -> bytes:
+        return await self._call(self._item.read_attachment, file)
+
+    @_must_be_awaited
+    async def attach(self, file: FilePath | Content, name: str | None = None) -> Attachment:
+        return await self._call(self._item.attach, file, name)
 
     @_must_be_awaited
     async def succeed(self, output: Any = None) -> None:

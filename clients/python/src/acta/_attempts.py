@@ -3,15 +3,18 @@
 import logging
 import random
 import time
+import uuid
 from collections.abc import Callable
+from functools import cache
 from typing import Any
 
 import httpx
 
 from ._endpoint import Endpoint
-from ._errors import ActaError, ApiError, CallTimedOut, LeaseLost, Unavailable
+from ._errors import ActaError, ApiError, BadAttachment, CallTimedOut, LeaseLost, Unavailable
 from ._json import encode
 from ._request import MAX_PATIENCE, Request
+from ._transfers import is_file
 from ._wire import FOREVER
 
 logger = logging.getLogger("acta")
@@ -40,6 +43,12 @@ class Attempts:
     def of_call(cls, endpoint: Endpoint, request: Request, retry_for: float, timeout: float | None) -> "Attempts":
         """For an application's call, which ends by a deadline."""
         start = time.monotonic()
+        if request.source or request.sink:
+            # A file takes as long as it takes, so its retries are counted from the first failure.
+            retry_end = cache(lambda: time.monotonic() + retry_for)
+            self = cls(endpoint, request, lambda: time.monotonic() < retry_end())
+            self._deadline = FOREVER if timeout is None else start + timeout
+            return self
         retry_until = start + retry_for if request.deadline is None else request.deadline
         self = cls(endpoint, request, lambda: request.is_repeatable and time.monotonic() < retry_until)
         self._patience = min(self._patience + len(self._content or b"") / _BYTES_PER_SECOND, MAX_PATIENCE)
@@ -60,6 +69,8 @@ class Attempts:
             "url": self._endpoint.url + request.path,
             "deadline": self._deadline,
             "content": self._content,
+            "source": request.source,
+            "sink": request.sink,
             "params": request.params,
             "headers": request.headers,
             "timeout": httpx.Timeout(self._patience, connect=connect),
@@ -67,9 +78,12 @@ class Attempts:
 
     def judge(self, outcome: httpx.Response | httpx.TransportError) -> httpx.Response | float:
         """Return a successful response, or the seconds to wait before the next attempt."""
-        if isinstance(outcome, httpx.Response) and _is_success(outcome):
+        if isinstance(outcome, httpx.Response) and (is_file(outcome) if self._request.sink else _is_success(outcome)):
             return outcome
         error = _error_of(outcome, self._endpoint.host)
+        if self._request.source and isinstance(error, ApiError) and error.field == "attachments":
+            # The server noticed late that an earlier attempt was cut, and removed the upload that both share.
+            error = Unavailable(f"the upload of {self._request.source.name} was interrupted")
         if not isinstance(error, Unavailable):
             raise error
         left = self._deadline - time.monotonic()
@@ -78,6 +92,9 @@ class Attempts:
             raise CallTimedOut(f"the call timed out: {error}")
         if not self._retry_while():
             raise error
+        if self._request.may_change_key and (self._has_failed or isinstance(outcome, httpx.Response)):
+            # The server refuses the key of an upload that it gave up on, until maintenance has removed the remains.
+            self._request.headers["Idempotency-Key"] = uuid.uuid4().hex
         if not self._has_failed:
             self._has_failed = True
             logger.warning("%s; retrying", error)
@@ -105,6 +122,8 @@ def _error_of(outcome: httpx.Response | httpx.TransportError, host: str) -> Exce
     status = outcome.status_code
     problem = outcome.json() if outcome.headers.get("content-type", "").startswith("application/problem+json") else {}
     detail = problem.get("detail", f"HTTP {status} from {host} is not an Acta response; check the URL")
+    if status >= 500 and "does not match its digest" in detail:  # It has the code of an outage, but does not pass.
+        return BadAttachment(detail)
     if status in _TRANSIENT:
         unavailable = Unavailable(detail)
         if (retry_after := outcome.headers.get("retry-after", "")).isdecimal():

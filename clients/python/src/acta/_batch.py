@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from ._job import Added, Job, NewItem, Staged
+from ._source import list_files
 from ._wire import fields
 
 
@@ -17,6 +18,8 @@ def encode_items(items: Iterable[NewItem]) -> list[dict[str, Any]]:
         encoded = fields(item)
         if "after" in encoded:
             encoded["after"] = _dependency_names(index, encoded["after"])
+        if files := list_files(encoded.pop("attachments", None)):
+            encoded["attachments"] = files  # Until `upload_inputs` replaces them.
         batch.append(encoded)
     return batch
 

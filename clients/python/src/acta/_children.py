@@ -13,7 +13,8 @@ from ._job import NewItem
 from ._outcome import Suspend
 from ._request import MAX_PATIENCE, Listing
 from ._tracing import trace_headers
-from ._wire import job_path, split_queue
+from ._uploads import upload_inputs
+from ._wire import job_path, queue_path, split_queue
 from ._workflow import ChildCounts, JobResult, LinkStatus, Spawned
 
 if TYPE_CHECKING:
@@ -52,9 +53,10 @@ def spawn(item: Item, step: str, items: Iterable[NewItem], queue: str | BaseQueu
         batch = encode_items(islice(items, _MAX_SPAWNED + 1))
         if len(batch) > _MAX_SPAWNED:
             raise ValueError(f"a spawn takes at most {_MAX_SPAWNED} items; spawn them in several steps")
-        body = {"fence": item.fence, "step": step, "detached": detached, "items": batch}
+        body: dict[str, Any] = {"fence": item.fence, "step": step, "detached": detached, "items": batch}
         if queue is not None:
             body["queue"] = "/".join(split_queue(queue)) if isinstance(queue, str) else queue.name
+        item._run(upload_inputs(queue_path(body["queue"]) if "queue" in body else item._session.path, batch, None))
         # The step's name makes a repeat harmless.
         with item._explaining_refusals():
             try:

@@ -1,11 +1,14 @@
 """The connection to a server, and operations on single jobs."""
 
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 from typing_extensions import Self
 
 from . import _operations, _schedule
+from ._attachment import Attachment, FilePath, Writable
+from ._downloads import Downloads
 from ._endpoint import Endpoint
 from ._http import Http
 from ._job import Job
@@ -74,6 +77,22 @@ class Client(BaseClient):
     def logs(self, job_id: str) -> str:
         """Read a job's whole log."""
         return self._http.run(_operations.logs(job_id))
+
+    def attachments(self, job_id: str) -> list[Attachment]:
+        """List a job's files: its inputs, then the results of each attempt."""
+        return self._http.run(Downloads(job_id).list_all())
+
+    def download(self, job_id: str, folder: FilePath, *files: str | Attachment) -> list[Path]:
+        """Save these files in `folder`, or else the newest of each name. Returns their paths."""
+        return self._http.run(Downloads(job_id).save(folder, files))
+
+    def download_to(self, job_id: str, file: str | Attachment, stream: Writable) -> None:
+        """Write a file to a binary stream. After an error, discard what it got."""
+        self._http.run(Downloads(job_id).write(file, stream))
+
+    def read_attachment(self, job_id: str, file: str | Attachment) -> bytes:
+        """Read a whole file into memory. A name stands for the newest file that has it."""
+        return self._http.run(Downloads(job_id).read(file))
 
     def cancel(self, job_id: str, *, force: bool = False, reason: str | None = None) -> None:
         """Cancel a job. A running one is asked to stop, or with `force` is taken from its robot."""

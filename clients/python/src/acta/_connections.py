@@ -19,6 +19,7 @@ import httpx
 
 from ._endpoint import Endpoint
 from ._process import PerProcess, at_fork
+from ._transfers import exchange, exchange_async
 from ._trust import ReloadingContext, Verify, resolve
 from ._wire import FOREVER
 
@@ -50,17 +51,17 @@ class Connections:
         self._of_loops: PerProcess[dict[asyncio.AbstractEventLoop, _LoopPool]] = PerProcess(dict)
         self._clients.get()  # Report invalid settings now.
 
-    def request(self, method: str, url: str, deadline: float, **options: Any) -> httpx.Response:
+    def request(self, deadline: float, **options: Any) -> httpx.Response:
         _request.deadline = deadline
         try:
-            return self._clients.get().request(method, url, extensions={"trace": _watch_stream}, **options)
+            return exchange(self._clients.get(), extensions={"trace": _watch_stream}, **options)
         except BaseException as error:
             raise _without_frames(error) from None
 
-    async def request_async(self, method: str, url: str, deadline: float, **options: Any) -> httpx.Response:
+    async def request_async(self, deadline: float, **options: Any) -> httpx.Response:
         async def send() -> httpx.Response:
             async with pool.turns:
-                return await pool.client.request(method, url, **options)
+                return await exchange_async(pool.client, **options)
 
         pool = self._pool_of_loop()
         try:

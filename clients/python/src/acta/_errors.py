@@ -56,6 +56,10 @@ class UnsavableResult(ActaError):
     _code = "ActaError"
 
 
+class BadAttachment(ActaError):
+    """A downloaded file does not match its digest, or has a name that is unsafe to save it under."""
+
+
 class LeaseLost(ActaError):
     """The item no longer belongs to this robot. Another robot may be working on it."""
 

@@ -4,6 +4,7 @@ import asyncio
 import logging
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import closing
 from typing import Any, TypeVar, cast
 from weakref import WeakSet
 
@@ -13,7 +14,8 @@ from ._attempts import Attempts
 from ._connections import Connections
 from ._endpoint import Endpoint
 from ._loops import loops
-from ._request import Listing, Operation, Pause, Request
+from ._request import Listing, Local, Operation, Pause, Request
+from ._transfers import is_file
 from ._trust import Verify
 
 T = TypeVar("T")
@@ -37,7 +39,8 @@ class Http:
     def _url(self) -> str:
         return self.endpoint.url
 
-    def run(self, operation: Operation[T]) -> T:
+    def run(self, operation: Operation[T], retry_while: Callable[[], bool] | None = None) -> T:
+        """With `retry_while` the requests are a robot's, which have no deadline."""
         reply, unblock = None, None
         try:
             while True:
@@ -49,23 +52,30 @@ class Http:
                     if step.job_id and not unblock:
                         unblock = loops.get().block(step.job_id, step.is_endless)
                     time.sleep(step.seconds)
+                elif isinstance(step, Local):
+                    reply = step.work()
                 else:
-                    reply = _json(self._perform(self._attempts(step)))
+                    attempts = Attempts(self.endpoint, step, retry_while) if retry_while else self._attempts(step)
+                    reply = _json(self._perform(attempts))
         finally:
             if unblock:
                 unblock()
+            operation.close()
 
     async def run_async(self, operation: Operation[T]) -> T:
         reply = None
-        while True:
-            try:
-                step = operation.send(reply)
-            except StopIteration as end:
-                return cast(T, end.value)
-            if isinstance(step, Pause):
-                await asyncio.sleep(step.seconds)
-            else:
-                reply = _json(await self._perform_async(self._attempts(step)))
+        with closing(operation):
+            while True:
+                try:
+                    step = operation.send(reply)
+                except StopIteration as end:
+                    return cast(T, end.value)
+                if isinstance(step, Pause):
+                    await asyncio.sleep(step.seconds)
+                elif isinstance(step, Local):
+                    reply = await asyncio.to_thread(step.work)
+                else:
+                    reply = _json(await self._perform_async(self._attempts(step)))
 
     def iterate(self, listing: Listing[T]) -> Iterator[T]:
         request = listing.first()
@@ -99,7 +109,7 @@ class Http:
     ) -> httpx.Response:
         """Make a robot's request, which has no deadline. `timeout` is how long the server may be silent."""
         return self._perform(
-            Attempts(self.endpoint, Request(method, path, body, params, headers, timeout), retry_while)
+            Attempts(self.endpoint, Request(method, path, body, params, headers or {}, timeout), retry_while)
         )
 
     def _attempts(self, request: Request) -> Attempts:
@@ -127,4 +137,4 @@ class Http:
 
 
 def _json(response: httpx.Response) -> Any:
-    return None if response.status_code == 204 else response.json()
+    return None if response.status_code == 204 or is_file(response) else response.json()

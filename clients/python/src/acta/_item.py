@@ -8,18 +8,31 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import datetime, timedelta
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from typing_extensions import Self
 
-from . import _children, _steps, _wire
+from . import _children, _steps, _uploads, _wire
 from ._async_calls import AsyncCalls
 from ._async_item import AsyncItem
-from ._errors import ActaError, ApiError, AttemptTimedOut, BusinessException, Cancelled, LeaseLost, UnsavableResult
+from ._attachment import Attachment, Content, FilePath, Writable
+from ._downloads import Downloads
+from ._errors import (
+    ActaError,
+    ApiError,
+    AttemptTimedOut,
+    BusinessException,
+    Cancelled,
+    LeaseLost,
+    Unavailable,
+    UnsavableResult,
+)
 from ._http import logger
 from ._job import Job, NewItem
 from ._json import UNENCODABLE
 from ._outcome import RELEASE, TIMED_OUT, UNSAVABLE_CODES, Outcome, Suspend, failure, from_exception, success, ungroup
+from ._request import Operation
 from ._tracing import start_span
 from ._wire import Duration
 from ._workflow import JobResult, LinkStatus, Spawned
@@ -84,6 +97,8 @@ class Item(Job):
         self._passed_steps: set[str] = set()
         self._blocks: list[Processing] = []
         self._calls = AsyncCalls()
+        self._inputs = Downloads(self.id, inputs_only=True, listed=None if raw.get("attachments") else [])
+        self._attached: set[str] = set()
 
     def __enter__(self) -> Self:
         self._session.owner.require(self.id)
@@ -195,6 +210,31 @@ class Item(Job):
         """List the jobs that this one ran after, with their outputs, in the order of its `after`."""
         return _children.related(self, "dependencies", status=status)
 
+    def attachments(self) -> list[Attachment]:
+        """List the files that the job was added with."""
+        return self._run(self._inputs.list_all())
+
+    def download(self, folder: FilePath, *files: str | Attachment) -> list[Path]:
+        """Save these input files in `folder`, or else all of them. Returns their paths."""
+        return self._run(self._inputs.save(folder, files))
+
+    def download_to(self, file: str | Attachment, stream: Writable) -> None:
+        """Write an input file to a binary stream. After an error, discard what it got."""
+        self._run(self._inputs.write(file, stream))
+
+    def read_attachment(self, file: str | Attachment) -> bytes:
+        """Read a whole input file into memory."""
+        return self._run(self._inputs.read(file))
+
+    def attach(self, file: FilePath | Content, name: str | None = None) -> Attachment:
+        """Add a result: a path, or bytes or a binary file with a `name`. It replaces this attempt's one of that name.
+
+        It does not call `check`, so it also works while a failure, a cancel or a timeout is being handled.
+        """
+        named = file if name is None else (name, Path(file) if isinstance(file, str) else file)
+        holder = {"robot": self._session.robot, "fence": self.fence}
+        return self._run(_uploads.attach(self.id, holder, named, self._attached))
+
     def succeed(self, output: Any = None) -> None:
         """Settle as a success now. Raises LeaseLost if the item is no longer this robot's."""
         if forgotten := self._calls.find_forgotten():
@@ -303,6 +343,20 @@ class Item(Job):
         except ApiError as error:
             if error.code in ("forbidden", "not-found"):
                 self._confirm_lease()
+            raise
+
+    def _run(self, operation: Operation[T]) -> T:
+        """Run an operation under this claim. It waits out an outage."""
+        self._session.owner.require(self.id)
+        try:
+            with self._explaining_refusals():
+                return self._session.run(operation, self)
+        except LeaseLost as error:
+            if self._outcome is None:
+                self._session.lose(self, str(error))
+            raise
+        except Unavailable:
+            self._require_lease()
             raise
 
     def _report(self, kind: str, **body: Any) -> None:

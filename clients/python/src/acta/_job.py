@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Literal, TypedDict
 
+from ._attachment import Files
 from ._wire import Duration, parse_time
 
 # The server omits `state` where the status implies it.
@@ -41,6 +42,7 @@ class ItemOptions(TypedDict, total=False):
     after: "str | Added | Staged | Job | Iterable[str | Added | Staged | Job] | None"
     always: bool
     ref: str | None
+    attachments: Files | None
 
 
 class NewItem(ItemOptions, total=False):

@@ -10,6 +10,7 @@ from ._errors import JobFailed
 from ._job import Added, Job, NewItem
 from ._request import MAX_PATIENCE, PATIENCE, Listing, Operation, Pause, Request
 from ._tracing import trace_headers
+from ._uploads import upload_inputs
 from ._wire import FOREVER, Duration, job_path, seconds, segment
 from ._workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
 
@@ -25,6 +26,7 @@ def enqueue_many(path: str, items: Iterable[NewItem], idempotency_key: str | Non
     if not batch:
         return []
     headers = {"Idempotency-Key": segment("key", idempotency_key or uuid.uuid4().hex), **trace_headers()}
+    yield from upload_inputs(path, batch, idempotency_key)
     patience = PATIENCE + len(batch) / _ITEMS_PER_SECOND
     reply = yield Request("POST", f"{path}/items", {"items": batch}, headers=headers, patience=patience)
     return [

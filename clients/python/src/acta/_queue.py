@@ -20,7 +20,7 @@ from ._schedule import Schedule, ScheduleOptions
 from ._session import Session
 from ._shutdown import Shutdown
 from ._staging import Staging
-from ._wire import Duration, seconds, segment, split_queue
+from ._wire import Duration, queue_path, seconds, split_queue
 
 
 class BaseQueue:
@@ -29,7 +29,7 @@ class BaseQueue:
         self.name = f"{kind}/{rest}"
         self._http = http
         self._staging = staging
-        self._path = f"/queues/{kind}/{segment('queue name', rest)}"
+        self._path = queue_path(name)
         self._remainder: PerProcess[Remainder | None] = PerProcess(lambda: None)
 
     @property

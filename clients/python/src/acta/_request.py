@@ -4,6 +4,8 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
+from ._sink import Sink
+from ._source import Source
 from ._wire import fields
 
 T = TypeVar("T")
@@ -11,6 +13,7 @@ T = TypeVar("T")
 PATIENCE = 10.0
 # Longer than the server's own limit, so that a large write is not sent again while it is running.
 MAX_PATIENCE = 130.0
+TRANSFER_PATIENCE = 60.0
 
 _PAGE_SIZE = 200
 
@@ -21,12 +24,17 @@ class Request:
     path: str
     body: Any = None
     params: dict[str, Any] | None = None
-    headers: dict[str, str] | None = None
+    headers: dict[str, str] = field(default_factory=dict)
     # How long the server may be silent before the request counts as lost.
     patience: float = PATIENCE
     is_repeatable: bool = True
     # Replaces the client's `retry_for`. An explicit `timeout` still applies.
     deadline: float | None = None
+    # The file that is the request's body, or that takes the response's.
+    source: Source | None = None
+    sink: Sink | None = None
+    # Whether a repeat may have another idempotency key.
+    may_change_key: bool = False
 
 
 @dataclass
@@ -37,8 +45,15 @@ class Pause:
     is_endless: bool = False
 
 
-Operation = Generator[Request | Pause, Any, T]
-"""Each request is answered with the response's JSON."""
+@dataclass
+class Local:
+    """Work on this machine's files, which a coroutine must do on a thread."""
+
+    work: Callable[[], Any]
+
+
+Operation = Generator[Request | Pause | Local, Any, T]
+"""Each request is answered with the response's JSON, and local work with its result."""
 
 
 @dataclass

@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
+from typing import Any, TypeVar
 
 import httpx
 
@@ -18,8 +18,11 @@ from ._item import Item
 from ._outcome import REFUSED_CODE, RELEASE, failure
 from ._process import Owner
 from ._remainder import suggest
+from ._request import Operation
 from ._version import __version__
 from ._wire import Duration, fields, parse_time
+
+T = TypeVar("T")
 
 # Windows cannot interrupt a blocked read, so the length of a long poll bounds the time that a shutdown takes.
 LONG_POLL = 2.0
@@ -48,7 +51,7 @@ class Session:
         self._warned_of_other_queues = False
         self._http = http
         self.path = path
-        self._robot = robot or f"{host}-{pid}"
+        self.robot = robot or f"{host}-{pid}"
         self._lease = fields({"lease": lease})
         self._claim = {"names": names, **self._lease}
         self._worker = {
@@ -77,10 +80,14 @@ class Session:
     def get(self, path: str, params: dict[str, Any] | None = None) -> Any:
         return self._http.request("GET", path, params=params, retry_while=lambda: not self.is_closed)
 
+    def run(self, operation: Operation[T], item: Item) -> T:
+        """Retry until the session closes, or the item is lost: a server that refuses a file may just hang up."""
+        return self._http.run(operation, lambda: not (self.is_closed or item.lost))
+
     def post(self, path: str, body: dict[str, Any], **options: Any) -> httpx.Response:
         """By default, retry until the session closes: an outage must not fail an item or discard its result."""
         options.setdefault("retry_while", lambda: not self.is_closed)
-        return self._http.send("POST", path, {"robot": self._robot, **body}, **options)
+        return self._http.send("POST", path, {"robot": self.robot, **body}, **options)
 
     def claim(self, count: int, wait: float, stopped: Callable[[], bool] = lambda: False) -> list[Item]:
         """Claim up to `count` items. Returns none after `wait` seconds, or once `stopped`."""

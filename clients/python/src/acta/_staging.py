@@ -88,6 +88,10 @@ class Staging:
 
 def _as_in_sql(index: int, job: dict[str, Any], now: datetime) -> dict[str, Any]:
     """SQL and the outbox lack two conveniences of the HTTP API: `unique`, and times relative to now."""
+    if "attachments" in job:
+        raise ValueError(
+            f"items[{index}] has attachments, which a transaction cannot add; use enqueue after the commit"
+        )
     if job.pop("unique", False) and "dedupKey" not in job:
         if "key" not in job:
             raise ValueError(f"items[{index}] is unique, so it needs a key")

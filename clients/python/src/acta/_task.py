@@ -17,6 +17,7 @@ from ._item import Item
 from ._job import Added, ItemOptions, NewItem, Staged
 from ._queue import BaseQueue
 from ._signature import Signature
+from ._source import list_files
 from ._wire import FOREVER, NAME_RULE, Duration, is_name
 
 P = ParamSpec("P")
@@ -29,6 +30,7 @@ class Task(Generic[P, R]):
 
     def __init__(self, queue: BaseQueue, function: Callable[P, R], options: ItemOptions) -> None:
         update_wrapper(self, function, updated=())
+        options = _reusable(options)
         encode_items([{"payload": None, **options}])
         self.name: str = options.get("name") or function.__name__
         self._queue = queue
@@ -47,7 +49,7 @@ class Task(Generic[P, R]):
     def using(self, **options: Unpack[ItemOptions]) -> Self:
         """A copy whose jobs have these options too, as in `task.using(lane="a").enqueue(1)`."""
         task = copy.copy(self)
-        task._options = {**self._options, **options}
+        task._options = {**self._options, **_reusable(options)}
         return task
 
     def item(self, /, *args: P.args, **kwargs: P.kwargs) -> NewItem:
@@ -101,3 +103,8 @@ class Task(Generic[P, R]):
             return await handle(item)
 
         return handle_async if inspect.iscoroutinefunction(function) else handle
+
+
+def _reusable(options: ItemOptions) -> ItemOptions:
+    """An iterator of files would serve only the first job."""
+    return {**options, "attachments": list_files(options["attachments"])} if options.get("attachments") else options

@@ -91,5 +91,10 @@ def split_queue(queue: str) -> tuple[str, str]:
     return _KIND_OF_PREFIX[prefix], name
 
 
+def queue_path(queue: str) -> str:
+    kind, name = split_queue(queue)
+    return f"/queues/{kind}/{segment('queue name', name)}"
+
+
 def job_path(job_id: str) -> str:
     return f"/jobs/{segment('job id', job_id)}"
