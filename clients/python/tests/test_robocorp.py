@@ -106,8 +106,8 @@ def test_the_documented_limits(context, client, queue, outputs):
     queue.enqueue("original")
     with context.reserve_input() as item:
         plain, attached = emit(item, "plain"), item.create_output()
-        attached.add_file(__file__)
-        with pytest.raises(NotImplementedError, match="no file attachments"):
+        attached.add_file(__file__, "not/a name")
+        with pytest.raises(ValueError, match="invalid file name"):
             attached.save()
         item.payload = "changed"
         item.save()

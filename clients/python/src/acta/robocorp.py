@@ -1,35 +1,36 @@
 """Runs `robocorp-workitems` robots on Acta's queues: set RC_WORKITEM_ADAPTER=acta.robocorp.ActaAdapter."""
 
 import atexit
-import hashlib
-import json
 import os
 import sys
-import uuid
-from collections import Counter
 from collections.abc import Iterator
-from typing import Any, NoReturn
+from typing import Any
 
 from robocorp import log
-from robocorp.tasks import Status, get_current_task, task_cache
+from robocorp.tasks import ITask, Status, get_current_task, task_cache
 from robocorp.workitems import BaseAdapter, EmptyQueue, State
 
 from ._client import Client
 from ._errors import ActaError
 from ._intake import Intake
 from ._item import Item
-from ._job import NewItem
 from ._json import snapshot
 from ._outcome import traceback_details
 from ._process import Owner, PerProcess
 from ._queue import Queue
 from ._remainder import Remainder
+from ._robocorp_files import Spool
+from ._robocorp_inputs import ClaimedInput, Input, StartInput, json_setting
+from ._robocorp_outputs import Output, Outputs
 from ._session import Session
+from ._shutdown import Shutdown
 from ._wire import seconds
 
 __all__ = ["ActaAdapter", "remainder"]
 
 _input_queue: PerProcess[Queue | None] = PerProcess(lambda: None)
+# Each task has its own adapter, but a signal is meant for the whole run.
+_shutdown = PerProcess(Shutdown)
 
 
 def remainder() -> Remainder | None:
@@ -39,11 +40,7 @@ def remainder() -> Remainder | None:
 
 
 class ActaAdapter(BaseAdapter):
-    """Reads inputs from ACTA_INPUT_QUEUE and adds outputs to ACTA_OUTPUT_QUEUE.
-
-    A robot may save an output several times, but a job's payload is immutable. Outputs therefore stay in memory
-    until their input is released.
-    """
+    """Reads inputs from ACTA_INPUT_QUEUE and adds outputs to ACTA_OUTPUT_QUEUE."""
 
     def __init__(self) -> None:
         # The task runner logs arguments and variables.
@@ -52,121 +49,159 @@ class ActaAdapter(BaseAdapter):
         source, target = os.environ.get("ACTA_INPUT_QUEUE"), os.environ.get("ACTA_OUTPUT_QUEUE")
         if not source and not target:
             raise ActaError("set ACTA_INPUT_QUEUE, ACTA_OUTPUT_QUEUE or both to a queue, such as transactions/invoices")
-        wait = seconds("ACTA_WAIT", _json_setting("ACTA_WAIT", 0))
-        wait_for_limits = bool(_json_setting("ACTA_WAIT_FOR_LIMITS", True))
-        self._key_field = os.environ.get("ACTA_OUTPUT_KEY")
+        wait = seconds("ACTA_WAIT", json_setting("ACTA_WAIT", 0))
+        wait_for_limits = bool(json_setting("ACTA_WAIT_FOR_LIMITS", True))
         self._owner = Owner()
         self._client = Client()
-        self._target = self._client.queue(target) if target else None
+        self._spool = Spool()
+        self._outputs = Outputs(
+            self._client.queue(target) if target else None, os.environ.get("ACTA_OUTPUT_KEY"), self._spool
+        )
         queue = self._client.queue(source) if source else None
         _input_queue.set(queue)
         self._session = Session(queue._http, queue._path) if queue else None
         self._intake = Intake(queue, self._session, wait, wait_for_limits) if queue and self._session else None
-        self._input_id: str | None = None
-        self._item: Item | None = None
-        self._payloads: dict[str, Any] = {}
-        # Output id to input id, for the outputs that are not enqueued yet.
-        self._pending: dict[str, str] = {}
-        self._occurrences: Counter[str] = Counter()
-        if get_current_task():
+        self._input: Input | None = None
+        self._work_items: dict[str, Input | Output] = {}
+        self._has_found_nothing = False
+        self._is_in_task = get_current_task() is not None
+        if self._is_in_task:
             task_cache(self._until_task_ends)()  # type: ignore[no-untyped-call]
         else:
-            atexit.register(self._enqueue_outputs)
+            atexit.register(self._until_exit)
 
     def reserve_input(self) -> str:
         self._owner.require("the work item adapter")
         if self._intake:
-            while items := self._intake.claim(1):
-                if items[0]._begin():
-                    self._item = items[0]
-                    return self._set_input(self._item.id, self._item.payload)
-        elif self._input_id is None:
-            # The library cannot create outputs without an input, so a producer gets one that is not stored.
-            run = os.environ.get("ACTA_RUN_ID") or uuid.uuid4().hex
-            return self._set_input(f"run:{run}", _json_setting("ACTA_INPUT_PAYLOAD", {}))
+            if item := self._claim(self._intake):
+                return self._set_input(ClaimedInput(item, self._spool))
+            self._has_found_nothing = self._input is None
+        elif self._input is None:
+            return self._set_input(StartInput(self._spool))
         raise EmptyQueue("the input queue has no item to claim; set ACTA_WAIT to the seconds to wait for one")
 
     def release_input(self, item_id: str, state: State, exception: dict[str, Any] | None = None) -> None:
         if self._owner.forked:  # The library also calls this when a child unwinds `with item:`.
             return
-        item, self._item = self._item, None
-        if item is None:
-            self._enqueue_outputs()
+        current = self._input
+        if current is None or current.is_released:
+            self._outputs.enqueue()
             return
-        item._session.renew([item])
-        if item.lost:
-            self._pending = {output: parent for output, parent in self._pending.items() if parent != item_id}
+        current.is_released = True
+        failure = None if state == State.DONE else exception or {}
         try:
-            self._enqueue_outputs()
-        except ActaError as error:
-            item.fail(f"could not add the outputs: {error}", details=traceback_details(error))
-            raise
-        if state == State.DONE:
-            item.succeed()
-        else:
-            _fail(item, exception or {})
+            if isinstance(current, ClaimedInput):
+                self._release_claimed(current, failure)
+            elif isinstance(current, StartInput):
+                self._release_start(current, failure)
+        finally:
+            if not self._is_in_task:  # Nothing else would give the signals back.
+                _shutdown.get().__exit__()
 
     def create_output(self, parent_id: str, payload: Any = None) -> str:
         self._owner.require(parent_id)
-        if self._target is None:
-            raise ActaError("set ACTA_OUTPUT_QUEUE to the queue that receives this robot's outputs")
-        output_id = f"output:{uuid.uuid4().hex}"
-        self._payloads[output_id] = snapshot(payload)
-        self._pending[output_id] = parent_id
-        return output_id
+        output = self._outputs.create(parent_id, snapshot(payload))
+        self._work_items[output.id] = output
+        return output.id
 
     def load_payload(self, item_id: str) -> Any:
-        return snapshot(self._payloads[item_id])
+        return snapshot(self._work_items[item_id].payload)
 
     def save_payload(self, item_id: str, payload: Any) -> None:
-        self._owner.require(item_id)
-        payload = snapshot(payload)
-        if self._item and item_id == self._item.id:
-            self._item.output = payload
-        elif item_id not in self._pending and not item_id.startswith("run:") and payload != self._payloads[item_id]:
-            raise ActaError(f"{item_id} can no longer be changed; save it before the input is released")
-        self._payloads[item_id] = payload
+        work_item, payload = self._own(item_id), snapshot(payload)
+        if isinstance(work_item, ClaimedInput) and not work_item.is_released:
+            work_item.item.output = payload
+        elif payload != work_item.payload:
+            if isinstance(work_item, Output):
+                work_item.require_open()
+            elif isinstance(work_item, ClaimedInput):
+                raise ActaError(f"{item_id} can no longer be changed; save it before it is released")
+        work_item.payload = payload
 
     def list_files(self, item_id: str) -> list[str]:
-        return []
+        return self._work_items[item_id].list_files()
 
     def get_file(self, item_id: str, name: str) -> bytes:
-        _refuse_file(name)
+        return self._work_items[item_id].get_file(name)
 
     def add_file(self, item_id: str, name: str, content: bytes) -> None:
-        # The library has created the output already. It must not reach a consumer without its file.
-        self._pending.pop(item_id, None)
-        _refuse_file(name)
+        self._own(item_id).add_file(name, content)
 
     def remove_file(self, item_id: str, name: str) -> None:
-        _refuse_file(name)
+        self._own(item_id).remove_file(name)
 
-    def _set_input(self, item_id: str, payload: Any) -> str:
-        self._enqueue_outputs()
-        # A retry of the same input must number its outputs from the start again.
-        self._occurrences.clear()
-        self._input_id, self._payloads[item_id] = item_id, payload
-        return item_id
+    def _own(self, item_id: str) -> Input | Output:
+        self._owner.require(item_id)
+        return self._work_items[item_id]
 
-    def _enqueue_outputs(self) -> None:
-        if self._owner.forked:
-            return
-        pending, self._pending = self._pending, {}
-        if self._target:
-            self._target.enqueue_many(
-                self._new_item(parent, self._payloads[output]) for output, parent in pending.items()
-            )
+    def _claim(self, intake: Intake) -> Item | None:
+        """As in `Queue.items`, a signal lets the current input finish, and ends the process at the next one."""
+        shutdown, item = _shutdown.get().__enter__(), None
+        try:
+            while item is None and (items := intake.claim(1, lambda: shutdown.requested)):
+                if shutdown.requested:
+                    items[0].release()
+                elif items[0]._begin():
+                    item = items[0]
+        finally:
+            if item is None:
+                shutdown.__exit__()
+        if item is None and shutdown.requested:
+            if task := get_current_task():
+                task.status = Status.PASS
+            raise SystemExit(0)
+        return item
 
-    def _new_item(self, parent_id: str, payload: Any) -> NewItem:
-        """Identify an output by content. By position, a re-run in another order would drop the wrong outputs."""
-        key = None
-        if self._key_field:
-            if not isinstance(payload, dict) or payload.get(self._key_field) is None:
-                raise ActaError(f"an output has no field {self._key_field!r}; correct it or ACTA_OUTPUT_KEY")
-            key = str(payload[self._key_field])
-        digest = hashlib.sha256(json.dumps([parent_id, key or payload], sort_keys=True).encode()).hexdigest()[:32]
-        self._occurrences[digest] += 1
-        return {"payload": payload, "key": key, "dedup_key": f"output:{digest}:{self._occurrences[digest]}"}
+    def _set_input(self, new: Input) -> str:
+        self._outputs.begin_input()
+        self._input = self._work_items[new.id] = new
+        return new.id
+
+    def _release_claimed(self, current: ClaimedInput, failure: dict[str, Any] | None) -> None:
+        item = current.item
+        item._session.renew([item])
+        if item.lost:
+            self._outputs.discard(item.id)
+        what = "attach the input's files"
+        try:
+            if not item.lost:
+                current.store_results()
+            what = "add the outputs"
+            self._outputs.enqueue()
+        except (ActaError, ValueError, OSError) as error:
+            self._outputs.discard(item.id)
+            item.fail(f"could not {what}: {error}", details=traceback_details(error))
+            raise
+        if failure is None:
+            item.succeed()
+        elif _is_interrupted():
+            item.release()
+        else:
+            _fail(item, failure)
+
+    def _release_start(self, start: StartInput, failure: dict[str, Any] | None) -> None:
+        if failure is not None:
+            start.fail(_message(failure), failure.get("code"))
+        try:
+            start.store_results()
+            self._outputs.enqueue()
+        except (ActaError, ValueError, OSError) as error:
+            start.fail(start.failure or f"could not add the outputs: {error}", (failure or {}).get("code"))
+            raise
+        if start.failure and not self._is_in_task:  # No task runner will set the exit status.
+            raise ActaError(f"the start input failed: {start.failure}")
+
+    def _keep_unreleased_work(self) -> None:
+        if self._input and not self._input.is_released:
+            self._input.store_results()
+        self._outputs.enqueue()
+
+    def _until_exit(self) -> None:
+        if not self._owner.forked:
+            try:
+                self._keep_unreleased_work()
+            finally:
+                self._spool.close()
 
     def _until_task_ends(self) -> Iterator[None]:
         """Complete an input that is still open. If the task failed, the library has failed the input by then."""
@@ -175,13 +210,9 @@ class ActaAdapter(BaseAdapter):
             return
         task = get_current_task()
         try:
-            if self._input_id and task:
-                # sys.exit and Ctrl+C leave the task without a status. Closing the session releases the input.
-                if task.status == Status.PASS:
-                    self.release_input(self._input_id, State.DONE)
-                else:
-                    self._enqueue_outputs()
-        except ActaError as error:
+            if task:
+                self._end_task(task)
+        except (ActaError, ValueError, OSError) as error:
             # The task runner only logs errors of a teardown, and would exit with 0.
             if task:
                 task.status, task.message = Status.FAIL, str(error)
@@ -190,25 +221,37 @@ class ActaAdapter(BaseAdapter):
             if self._session:
                 self._session.close()
             self._client.close()
+            self._spool.close()
+            _shutdown.get().__exit__()
+
+    def _end_task(self, task: ITask) -> None:
+        if self._input is None:
+            # The library requires a first input, but an empty queue is no failure.
+            if self._has_found_nothing and task.exc_info and isinstance(task.exc_info[1], EmptyQueue):
+                task.status, task.message, task.exc_info = Status.PASS, "", None
+        elif task.status == Status.PASS:
+            self.release_input(self._input.id, State.DONE)
+        else:  # sys.exit and a second signal leave the task without a status. Closing the session releases the input.
+            self._keep_unreleased_work()
+        if isinstance(self._input, StartInput) and self._input.failure and not task.failed:
+            task.status, task.message = Status.FAIL, self._input.failure
 
 
-def _fail(item: Item, exception: dict[str, Any]) -> None:
-    task, business = get_current_task(), exception.get("type") == "BUSINESS"
-    error = sys.exc_info()[1] or (task.exc_info[1] if task and task.exc_info else None)
-    fallback = "the robot left its loop before releasing the item" if isinstance(error, GeneratorExit) else "failed"
-    details = traceback_details(error) if error and not business else None
-    item.fail(exception.get("message") or fallback, business=business, code=exception.get("code"), details=details)
+def _is_interrupted() -> bool:
+    """An interrupt that passes through `for item in inputs` reaches the library as the closing of its generator."""
+    error = sys.exc_info()[1]
+    return isinstance(error, KeyboardInterrupt) or (isinstance(error, GeneratorExit) and _shutdown.get().requested)
 
 
-def _json_setting(name: str, default: Any) -> Any:
-    text = os.environ.get(name)
-    try:
-        return json.loads(text) if text else default
-    except ValueError as error:
-        raise ActaError(f"{name} must be a JSON value such as {json.dumps(default)}: {error}") from None
-
-
-def _refuse_file(name: str) -> NoReturn:
-    raise NotImplementedError(
-        f"Acta has no file attachments: keep {name!r} in shared storage and put its path or URL in the payload"
+def _message(failure: dict[str, Any]) -> str:
+    has_left = isinstance(sys.exc_info()[1], GeneratorExit)
+    return str(
+        failure.get("message") or ("the robot left its loop before releasing the item" if has_left else "failed")
     )
+
+
+def _fail(item: Item, failure: dict[str, Any]) -> None:
+    task, business = get_current_task(), failure.get("type") == "BUSINESS"
+    error = sys.exc_info()[1] or (task.exc_info[1] if task and task.exc_info else None)
+    details = traceback_details(error) if error and not business else None
+    item.fail(_message(failure), business=business, code=failure.get("code"), details=details)
