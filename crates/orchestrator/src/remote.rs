@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use acta::Ledger;
@@ -58,7 +59,13 @@ impl ServerSettings {
             WARNED.call_once(|| tracing::warn!("the token goes to {} unencrypted; use https", self.url));
         }
         let agent = http::agent(&url, self.ca_file.as_deref().map(authorities).transpose()?, self.patience);
-        let connection = Connection(Arc::new(Endpoint { place: self.url.clone(), url, authorization, agent }));
+        let connection = Connection(Arc::new(Endpoint {
+            place: self.url.clone(),
+            url,
+            authorization,
+            agent,
+            has_answered: false.into(),
+        }));
         Ok(remote::connect(Box::new(connection), clock, self.patience, worker))
     }
 
@@ -99,6 +106,7 @@ struct Endpoint {
     url: Uri,
     authorization: Option<HeaderValue>,
     agent: Agent,
+    has_answered: AtomicBool,
 }
 
 struct Connection(Arc<Endpoint>);
@@ -130,6 +138,7 @@ impl Endpoint {
         let is_answer = status == StatusCode::OK && body.mime_type() == Some(remote::MEDIA_TYPE);
         let bytes = body.with_config().limit(MAX_ANSWER_BYTES).read_to_vec();
         if is_answer {
+            self.has_answered.store(true, Ordering::Relaxed);
             return bytes.map_err(|error| Undelivered::Unanswered(error.to_string()));
         }
         let problem = serde_json::from_slice::<serde_json::Value>(&bytes.unwrap_or_default()).unwrap_or_default();
@@ -150,6 +159,8 @@ impl Endpoint {
                 forbidden("the token is unknown, revoked or expired; `orchestrator tokens create` makes another")
             }
             403 if detail.is_some() => forbidden(&why),
+            // As from a proxy that has no route while the server restarts.
+            404 if detail.is_none() && self.has_answered.load(Ordering::Relaxed) => Undelivered::NotSent(why),
             429 => Undelivered::NotSent(why),
             503 if detail.is_some() => Undelivered::NotSent(why),
             408 | 500.. => Undelivered::Unanswered(why),

@@ -1,5 +1,6 @@
 //! Resolves settings from flags, the environment and the settings file.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use clap::ArgMatches;
 use clap::parser::ValueSource;
 use serde::Deserialize;
 
-use crate::args::{Args, QueueArgs};
+use crate::args::{Args, Command, QueueArgs};
 use crate::exit::{CliError, Exit};
 use crate::printer::Printer;
 use crate::remote::{self, ServerSettings};
@@ -109,36 +110,18 @@ impl Settings {
             Some(ValueSource::EnvVariable) => Origin::Environment,
             _ => Origin::Flag,
         };
-        let (root, root_from) = match (&args.root, file.root) {
+        let (root, root_from) = match (&args.root, &file.root) {
             (Some(root), _) => (with_home(root), given("root")),
-            (None, Some(root)) => (with_home(&root), Origin::File),
+            (None, Some(root)) => (with_home(root), Origin::File),
             (None, None) => (PathBuf::from(".orchestrator"), Origin::Default),
         };
         let explicit = args.provider.as_ref().filter(|provider| !provider.is_empty());
-        let (provider, provider_from) = match (explicit, file.provider) {
+        let (provider, provider_from) = match (explicit, &file.provider) {
             (Some(provider), _) => (provider.clone(), given("provider")),
-            (None, Some(provider)) => (provider, Origin::File),
+            (None, Some(provider)) => (provider.clone(), Origin::File),
             (None, None) => ("sqlite".to_owned(), Origin::Default),
         };
-        let server = match (args.server.as_ref().filter(|url| !url.is_empty()), &file.server) {
-            (Some(url), _) => Some((url, given("server"))),
-            (None, url) => url.as_ref().map(|url| (url, Origin::File)),
-        };
-        if server.is_some_and(|(_, from)| (from, provider_from) == (Origin::Flag, Origin::Flag)) {
-            return Err(CliError::new(Exit::Usage, "--server and --provider name two ledgers")
-                .hint("remove one")
-                .into());
-        }
-        if let Some((url, from)) = server.filter(|(_, from)| *from <= provider_from) {
-            let path = |flag: &Option<PathBuf>, in_file: Option<PathBuf>| {
-                flag.clone().or(in_file).map(|path| with_home(&path))
-            };
-            let server = ServerSettings {
-                url: remote::base_url(url)?,
-                token_file: path(&args.token_file, file.token_file),
-                ca_file: path(&args.ca_file, file.ca_file),
-                patience: args.server_wait.to_std(),
-            };
+        if let Some((server, from)) = server_of(args, &file, given, provider_from)? {
             let origins = vec![("root", root.display().to_string(), root_from), ("server", server.url.clone(), from)];
             return Ok(Self { server: Some(server), origins, ..Self::temporary(root) });
         }
@@ -286,6 +269,45 @@ impl Settings {
     pub(crate) fn jobdefs(&self) -> PathBuf {
         self.root.join("jobdefs")
     }
+}
+
+/// The server and its origin, unless the provider has a stronger one. An empty value counts as none.
+fn server_of(
+    args: &Args,
+    file: &SettingsFile,
+    given: impl Fn(&'static str) -> Origin,
+    provider_from: Origin,
+) -> Result<Option<(ServerSettings, Origin)>> {
+    let (url, from) = match (args.server.as_ref().filter(|url| !url.is_empty()), &file.server) {
+        (Some(url), _) => (url, given("server")),
+        (None, Some(url)) => (url, Origin::File),
+        (None, None) => return Ok(None),
+    };
+    if provider_from < from {
+        return Ok(None);
+    }
+    // A worker finds its jobdefs in the root.
+    let local = [
+        ("--provider", provider_from == Origin::Flag),
+        ("--database-url", args.database_url.is_some() && given("database_url") == Origin::Flag),
+        ("--root", args.root.is_some() && given("root") == Origin::Flag && !matches!(args.command, Command::Worker(_))),
+    ];
+    if let Some((flag, _)) = local.into_iter().find(|(_, is_given)| *is_given) {
+        let message = format!("the server ({}) and {flag} name two ledgers", from.word());
+        let hint = "remove one; --provider overrides a server from the environment or the settings file";
+        return Err(CliError::new(Exit::Usage, message).hint(hint).into());
+    }
+    let path = |flag: &Option<OsString>, in_file: &Option<PathBuf>| {
+        flag.as_ref().filter(|path| !path.is_empty()).map(Path::new).or(in_file.as_deref()).map(with_home)
+    };
+    let wait = args.server_wait.as_deref().filter(|wait| !wait.is_empty()).unwrap_or("30s");
+    let server = ServerSettings {
+        url: remote::base_url(url)?,
+        token_file: path(&args.token_file, &file.token_file),
+        ca_file: path(&args.ca_file, &file.ca_file),
+        patience: wait.parse::<acta_core::Span>()?.to_std(),
+    };
+    Ok(Some((server, from)))
 }
 
 fn read_file(path: &Path) -> Result<SettingsFile> {

@@ -105,8 +105,12 @@ pub fn write_file(rows: &mut dyn FileRows, write: &FileWrite, context: &FileCont
             if bytes.len() > Attachment::CHUNK_BYTES {
                 return Err(Error::invalid("chunk", &nth.to_string(), "is larger than 512 KiB"));
             }
-            let end = u64::from(*nth) * Attachment::CHUNK_BYTES as u64 + bytes.len().max(1) as u64;
-            Attachment::check_size(file.attachment.name.as_str(), end)?;
+            let start = u64::from(*nth) * Attachment::CHUNK_BYTES as u64;
+            Attachment::check_size(file.attachment.name.as_str(), start + bytes.len().max(1) as u64)?;
+            // So that every chunk that the file's size implies exists.
+            if rows.stored_bytes(id)? < start {
+                return Err(Error::invalid("chunk", &nth.to_string(), "comes before the earlier ones are complete"));
+            }
             rows.save_chunk(id, *nth, bytes)?;
         }
         FileStep::Finish(size, sha256) => finish(rows, &mut file, *size, sha256)?,

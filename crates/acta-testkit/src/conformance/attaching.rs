@@ -107,8 +107,12 @@ pub async fn a_repeated_upload_step_changes_nothing(fixture: Fixture) {
     assert!(!fixture.is_freed(1).await);
     assert_eq!(fixture.contents(&id).await, [("f".into(), None, b"first".into())]);
     fixture.write("q", 2, FileStep::Begin(FileName::new("g").unwrap())).await.unwrap();
-    for step in [FileStep::Finish(1, sha256("x")), FileStep::Chunk(200, vec![0]), FileStep::Chunk(0, vec![0; 1 << 20])]
-    {
+    for step in [
+        FileStep::Finish(1, sha256("x")),
+        FileStep::Chunk(1, vec![0]),
+        FileStep::Chunk(200, vec![0]),
+        FileStep::Chunk(0, vec![0; 1 << 20]),
+    ] {
         assert!(fixture.write("q", 2, step).await.unwrap_err().is_invalid());
     }
 }

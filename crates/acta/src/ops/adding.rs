@@ -5,7 +5,7 @@ use acta_core::store::{Delivered, Enqueued, JobBatch, JobQuery, JobSpec, RecordK
 use acta_core::{Error, JobId, Label, QueueConfig, Result, State, Timestamp, rules};
 use serde::Serialize;
 
-use super::remote::Call;
+use super::remote::{Call, Remote};
 use super::{Exported, Queue};
 use crate::internal::records::Records;
 use crate::internal::{random_hex, sha256};
@@ -102,15 +102,34 @@ impl Queue {
     /// Adds jobs, and creates the queue if needed.
     pub async fn add(&self, request: AddRequest) -> Result<AddOutcome> {
         if let Some(remote) = self.ledger.remote() {
-            let AddRequest { jobs, key_and_digest, origins } = request;
-            let key = key_and_digest.map_or_else(|| random_hex::<16>().map(|key| (key, String::new())), Ok)?;
-            return remote.act(&self.ledger, Call::Add { queue: self.namespace.clone(), jobs, origins, key }).await;
+            return self.add_through(remote, request).await;
         }
         if request.origins.is_some() {
             Box::pin(self.replace_failed(request)).await
         } else {
             self.add_new(request).await
         }
+    }
+
+    async fn add_through(
+        &self,
+        remote: &Remote,
+        AddRequest { jobs, key_and_digest, origins }: AddRequest,
+    ) -> Result<AddOutcome> {
+        let (queue, has_keys) =
+            (self.namespace.clone(), jobs.iter().any(|job| job.key.is_some() || job.dedup.is_some()));
+        let is_new = key_and_digest.is_none() && origins.is_none();
+        let key = key_and_digest.map_or_else(|| random_hex::<16>().map(|key| (key, String::new())), Ok)?;
+        let mut outcome: AddOutcome = remote.act(&self.ledger, Call::Add { queue, jobs, origins, key }).await?;
+        // Under a new key, only this call's own earlier try can have added them.
+        if is_new && outcome.items.iter().any(|item| item.state.is_none()) {
+            for item in &mut outcome.items {
+                item.created |= item.state.is_none() && !item.payload_differs;
+            }
+            let doubt = "an answer was lost, so an item with a unique key may count as added although it existed";
+            outcome.warnings.extend(has_keys.then(|| doubt.into()));
+        }
+        Ok(outcome)
     }
 
     pub(super) async fn add_new(&self, AddRequest { mut jobs, key_and_digest, .. }: AddRequest) -> Result<AddOutcome> {

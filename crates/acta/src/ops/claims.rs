@@ -12,6 +12,7 @@ use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span};
 use acta_store::internal::health::Recurring;
 
 use super::Queue;
+use super::remote::Call;
 
 /// How many limits the details of an empty claim name.
 const MAX_LIMITS: usize = 5;
@@ -119,6 +120,9 @@ impl Claims {
 
     /// Looks further into an empty claim.
     pub async fn details(&self, empty: Option<EmptyClaim>) -> Result<EmptyDetails> {
+        if let Some(remote) = self.0.ledger.remote() {
+            return remote.call(Call::ClaimDetails { queue: self.0.namespace.clone(), empty }).await;
+        }
         let mut details = EmptyDetails::default();
         match empty.map(|empty| empty.why) {
             Some(EmptyReason::NoSuchQueue) => details.namesakes = self.0.namesakes().await?,

@@ -9,6 +9,7 @@ mod outbox;
 mod server;
 mod worker;
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
@@ -75,22 +76,21 @@ pub(crate) struct Args {
 
     /// File with the token for --server
     #[arg(long, global = true, help_heading = "Global options", env = "ACTA_TOKEN_FILE", value_name = "FILE")]
-    pub(crate) token_file: Option<PathBuf>,
+    pub(crate) token_file: Option<OsString>,
 
     /// Certificate authorities to trust for --server instead of the system's, as PEM
     #[arg(long, global = true, help_heading = "Global options", env = "ACTA_CA_FILE", value_name = "FILE")]
-    pub(crate) ca_file: Option<PathBuf>,
+    pub(crate) ca_file: Option<OsString>,
 
-    /// How long to wait for a server that is away
+    /// How long to wait for a server that is away [default: 30s]
     #[arg(
         long,
         global = true,
         help_heading = "Global options",
         env = "ORCHESTRATOR_SERVER_WAIT",
-        value_name = "DURATION",
-        default_value = "30s"
+        value_name = "DURATION"
     )]
-    pub(crate) server_wait: acta_core::Span,
+    pub(crate) server_wait: Option<String>,
 
     /// Print JSON, one object per line
     #[arg(long, global = true, help_heading = "Global options")]

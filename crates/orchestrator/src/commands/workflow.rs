@@ -27,7 +27,8 @@ pub(super) async fn graph(settings: &Settings, printer: &mut Printer, id: &str) 
             let counts: Vec<_> = counts.map(|(status, count)| format!("{count} {status}")).collect();
             words.push(format!("children: {}", counts.join(", ")));
         }
-        let state = state.map_or("missing", acta_core::State::word);
+        let state =
+            state.map_or(if settings.server().is_some() { "unknown" } else { "missing" }, acta_core::State::word);
         printer.line(format!("#{:<3} {state:<9}  {id}  {}", number(id), words.join("; ")).trim_end())?;
     }
     if graph.truncated {

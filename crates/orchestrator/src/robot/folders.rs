@@ -22,7 +22,7 @@ impl Folders {
     /// Downloads the inputs. A damaged one gives a failure, since no other machine could do better.
     pub(super) async fn fill(ledger: &Ledger, job: &Job) -> Result<Result<Self, Outcome>> {
         const FAILED: &str = "cannot create the job's folders";
-        let folders = Self(tempfile::Builder::new().prefix("acta-").tempdir().context(FAILED)?);
+        let folders = Self(private_folder().context(FAILED)?);
         [folders.input(), folders.output()].iter().try_for_each(std::fs::create_dir).context(FAILED)?;
         let (jobs, id, expected) = (ledger.jobs(), &job.identity.id, &job.identity.attributes().attachments);
         let stored = if expected.is_empty() { Vec::new() } else { jobs.attachments(id).await? };
@@ -68,26 +68,26 @@ impl Folders {
                 let uploaded = LocalFile::named(path.clone(), name.clone())?.upload(&queue).await?;
                 Ok(queue.claims().attach(&job.identity.id, Claimant::fence(job.standing.fence), &uploaded.id).await?)
             };
-            let attached: Result<Attachment> = patiently(attach, is_unavailable).await;
-            errors.extend(attached.err());
+            errors.extend(patiently(attach).await.err());
         }
         let describe = |error: &anyhow::Error| format!("cannot attach the files in ACTA_OUTPUT_DIR: {error:#}");
         for error in &errors {
             log(&describe(error));
         }
         match (errors.first(), outcome) {
-            // Unless the ledger was at fault, another attempt would only repeat the work.
-            (Some(error), Outcome::Succeeded(_)) if is_unavailable(error) => {
-                failure(FailureKind::System, describe(error))
-            }
+            // Another attempt would only repeat the work.
             (Some(error), Outcome::Succeeded(_)) => failure(FailureKind::Business, describe(error)),
             (_, outcome) => outcome,
         }
     }
 }
 
-fn is_unavailable(error: &anyhow::Error) -> bool {
-    error.downcast_ref().is_some_and(Error::is_unavailable)
+/// A temporary folder that other users of this machine cannot read. On Windows, each user has their own for that.
+fn private_folder() -> std::io::Result<TempDir> {
+    let mut builder = tempfile::Builder::new();
+    #[cfg(unix)]
+    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+    builder.prefix("acta-").tempdir()
 }
 
 fn failure(kind: FailureKind, message: String) -> Outcome {

@@ -12,7 +12,8 @@ mod wave;
 mod work;
 mod workflow;
 
-use acta_core::Label;
+use acta_core::{Error, Label};
+use acta_store::internal::health::Health;
 use anyhow::Result;
 
 pub(crate) use crate::platform::Interrupts;
@@ -43,15 +44,12 @@ pub(crate) const VARIABLES: [&str; 17] = [
     "ACTA_SPAWN_FILE",
 ];
 
-/// Repeats a call for up to a minute while the ledger is unavailable, so that a program's work is not lost.
-async fn patiently<T, E, F: Future<Output = Result<T, E>>>(
-    call: impl Fn() -> F,
-    is_unavailable: fn(&E) -> bool,
-) -> Result<T, E> {
-    let end = tokio::time::Instant::now() + std::time::Duration::from_mins(1);
+/// Repeats a call while the ledger is unavailable, so that a program's work is not lost. Only an [`Order`] ends that.
+async fn patiently<T, F: Future<Output = Result<T>>>(call: impl Fn() -> F) -> Result<T> {
+    let mut health = Health::new("saving the results of a job");
     loop {
         match call().await {
-            Err(error) if is_unavailable(&error) && tokio::time::Instant::now() < end => {}
+            Err(error) if error.downcast_ref().is_some_and(Error::is_unavailable) => health.failed(&error),
             result => return result,
         }
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;

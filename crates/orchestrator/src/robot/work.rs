@@ -16,10 +16,13 @@ use super::input::JobInput;
 use super::log::JobLog;
 use super::outcome::{AttemptResult, outcome_of};
 use super::process::{Line, Process, Start};
-use super::watch::{self, Orders, Stop, Watch};
+use super::watch::{self, Order, Orders, Stop, Watch};
 use super::workflow::Phase;
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
+
+/// How long the files and children of a program that has ended may still be saved after an order to stop.
+const SAVING: Duration = Duration::from_secs(3);
 
 /// The result file of an attempt. It is created first, so that a full disk costs no attempt.
 pub(crate) struct Scratch(tempfile::TempPath);
@@ -73,7 +76,12 @@ impl Work<'_> {
         let Some(phase) = Phase::begin(self.ledger, job).await? else {
             return Ok(Worked::Ended(acta_core::workflow::wait_for_children()));
         };
-        let folders = match Folders::fill(self.ledger, job).await? {
+        let filled = tokio::select! {
+            biased;
+            filled = Folders::fill(self.ledger, job) => filled?,
+            Order::Stop(stop) | Order::Kill(stop) = orders.next() => return Ok(Worked::Stopped(stop)),
+        };
+        let folders = match filled {
             Ok(folders) => folders,
             Err(failure) => return Ok(Worked::Ended(failure)),
         };
@@ -113,22 +121,36 @@ impl Work<'_> {
                 printer.live(&line.text);
             }
         };
-        let mut worked = self.watch(&mut process, &scratch, job.standing.timeout(), orders, &mut output).await?;
+        let worked = self.watch(&mut process, &scratch, job.standing.timeout(), orders, &mut output).await?;
         if matches!(worked, Worked::Ended(Outcome::Failed(_))) {
             watch::clear(&mut process).await;
         }
-        if let Worked::Ended(outcome) = worked {
-            worked = Worked::Ended(
-                folders.collect((self.ledger, self.namespace, job), outcome, |text| log.line(text)).await,
-            );
-        }
-        log.finish().await;
-        Ok(match worked {
-            Worked::Ended(success @ Outcome::Succeeded(_)) => {
-                Worked::Ended(phase.end(self.ledger, self.namespace, job, success).await)
+        let Worked::Ended(outcome) = worked else {
+            log.finish().await;
+            return Ok(worked);
+        };
+        let save = async {
+            match folders.collect((self.ledger, self.namespace, job), outcome, |text| log.line(text)).await {
+                success @ Outcome::Succeeded(_) => phase.end(self.ledger, self.namespace, job, success).await,
+                other => other,
             }
-            other => other,
-        })
+        };
+        let stopped = async {
+            match orders.next().await {
+                Order::Stop(stop) => {
+                    tokio::time::sleep(SAVING).await;
+                    stop
+                }
+                Order::Kill(stop) => stop,
+            }
+        };
+        let worked = tokio::select! {
+            biased;
+            outcome = save => Worked::Ended(outcome),
+            stop = stopped => Worked::Stopped(stop),
+        };
+        log.finish().await;
+        Ok(worked)
     }
 
     pub(super) async fn watch(

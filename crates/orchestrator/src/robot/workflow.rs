@@ -68,7 +68,7 @@ impl Phase {
 
     /// The job's outcome after its program has succeeded.
     pub(super) async fn end(&self, ledger: &Ledger, queue: &Namespace, job: &Job, success: Outcome) -> Outcome {
-        let spawned = match spawn_file::read(&self.spawn_file, ledger, queue).await {
+        let spawned = match patiently(|| spawn_file::read(&self.spawn_file, ledger, queue)).await {
             Ok(groups) => self.spawn(ledger, queue, job, groups).await,
             Err(error) => Err(error),
         };
@@ -103,10 +103,11 @@ impl Phase {
             let names: Vec<_> = batch.jobs.iter().map(|job| job.attributes.reference.clone()).collect();
             let mut spawn = Spawn::new(queue.clone(), id.clone(), claimant.clone(), step, batch);
             spawn.detached = detached;
-            let spawned = match patiently(|| claims.spawn(spawn.clone()), Error::is_unavailable).await {
+            let spawned = patiently(async || match claims.spawn(spawn.clone()).await {
                 Err(Error::At { index, source }) => bail!("line {}: {source}", lines[index]),
-                spawned => spawned?,
-            };
+                spawned => Ok(spawned?),
+            })
+            .await?;
             covered = if detached { covered } else { Some(spawned.children) };
             references
                 .extend(names.into_iter().zip(spawned.ids).filter_map(|(name, id)| Some((name?.to_string(), id))));
@@ -116,7 +117,7 @@ impl Phase {
                 name: format!("{WAIT_PREFIX}{}", self.number),
                 value: Json::new(covered.to_string())?,
             };
-            patiently(|| claims.report(id, claimant.clone(), step.clone()), Error::is_unavailable).await?;
+            patiently(async || Ok(claims.report(id, claimant.clone(), step.clone()).await?)).await?;
         }
         Ok(covered.is_some())
     }

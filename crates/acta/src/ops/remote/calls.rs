@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use acta_core::internal::wire::{Wire, malformed};
-use acta_core::store::{Claimant, Heartbeats, JobQuery, JobSpec, LaneFilter, QueueFilter, Report, Settlement, Wave};
+use acta_core::store::{
+    Claimant, EmptyClaim, Heartbeats, JobQuery, JobSpec, LaneFilter, QueueFilter, Report, Settlement, Wave,
+};
 use acta_core::workflow::{LinkQuery, Spawn};
 use acta_core::{
     AttachmentId, Definition, FileName, JobId, Label, Name, Namespace, QueueConfig, Result, wire_by_serde, wire_enums,
@@ -14,7 +16,8 @@ use serde_json::value::RawValue;
 
 use crate::ScheduleStatus;
 use crate::ops::{
-    AddOutcome, AddPreview, Added, Author, BulkOutcome, ClaimRequest, Exported, ImportMapping, JobAction, SkippedRow,
+    AddOutcome, AddPreview, Added, Author, BulkOutcome, ClaimRequest, EmptyDetails, Exported, ImportMapping, JobAction,
+    SkippedRow,
 };
 
 /// How long a server holds a [`Call::Changed`].
@@ -36,6 +39,7 @@ macro_rules! calls {
 calls! {
     // A robot's.
     Claim { queue: Namespace, settlements: Vec<Settlement>, request: ClaimRequest }
+    ClaimDetails { queue: Namespace, empty: Option<EmptyClaim> }
     Settle { wave: Wave }
     Heartbeat { beats: Heartbeats }
     Report { report: Report }
@@ -116,6 +120,7 @@ impl Call {
             Self::AppendLog { .. }
                 | Self::Operate { .. }
                 | Self::Retry { .. }
+                | Self::Configure { .. }
                 | Self::Delete { .. }
                 | Self::ChangeSchedule { change: ScheduleChange::Trigger | ScheduleChange::Remove, .. }
         )
@@ -188,6 +193,7 @@ wire_by_serde!(ImportMapping, ScheduleStatus);
 wire_structs! {
     Author { actor, reason }
     ClaimRequest { robot, count, lease, names, expect, explain, idempotency_key }
+    EmptyDetails { limits, namesakes }
     Exported { id, finished_at }
     AddOutcome { items, warnings }
     Added { id, created, state, payload_differs, replaced, skipped }

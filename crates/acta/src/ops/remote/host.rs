@@ -111,6 +111,11 @@ impl Session<'_> {
                 request.robot = self.rights.robot(request.robot)?;
                 answer(claims.settle_and_claim(self.settlements(settlements).await?, &request).await)
             }
+            Call::ClaimDetails { ref queue, empty } => {
+                let mut details = claims(queue)?.details(empty).await?;
+                details.namesakes.retain(|other| self.rights.require_read_own(Scope::Queue(other)).is_ok());
+                answer(Ok(details))
+            }
             Call::Settle { wave } => {
                 let claims = self.queue(Right::Consume, &wave.namespace)?.claims();
                 answer(claims.settle(self.settlements(wave.settlements).await?).await)

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use acta_core::internal::wire::malformed;
-use acta_core::job::Detail;
-use acta_core::limit::LimitUsage;
+use acta_core::job::{Detail, KeyHold};
 use acta_core::store::{FailurePage, Found, JobQuery, Overview, Page, QueueFilter};
 use acta_core::workflow::Relation;
-use acta_core::{Error, Identity, JobId, Json, Namespace, Result};
+use acta_core::{Error, Identity, Job, JobId, JobState, Json, Namespace, Result};
 
 use super::calls::{Call, MAX_LANES, frame};
 use super::host::{Session, answer};
@@ -16,24 +15,60 @@ use crate::internal::leftovers;
 use crate::ops::BATCH;
 use crate::ops::workers::WorkerNames;
 
-/// Only the job's state and times, which the refusal of a settle or a signal would show too.
-fn concealed(mut found: Found) -> Result<Found> {
-    let Identity { id, created_at, .. } = found.job.identity;
-    found.job.detail = Detail::default();
-    found.job.identity = Identity {
+/// Only the job's id and state, and since when it could be claimed. The refusal of a settle or a signal shows its state too.
+fn concealed(Found { namespace, job }: Found) -> Result<Found> {
+    let identity = Identity {
         // The id also carries the attributes.
-        id: JobId::new(id.as_str())?,
+        id: JobId::new(job.identity.id.as_str())?,
         name: None,
         lane: None,
         key: None,
         dedup_key: None,
         payload: Json::null(),
-        created_at,
+        created_at: job.identity.created_at,
         backoff: None,
         lease: None,
         traceparent: None,
     };
-    Ok(found)
+    let JobState { state, run_at, paused, lane_paused, .. } = job.standing;
+    let standing = JobState {
+        state,
+        run_at,
+        paused,
+        lane_paused,
+        place: 0,
+        priority: 0,
+        lane: None,
+        cancel_requested: false,
+        attempts: 0,
+        max_attempts: 0,
+        retryable: false,
+        fence: 0,
+        lost_leases: 0,
+        expires_at: None,
+        wait_until: None,
+        lease_expires_at: None,
+        claimed_by: None,
+        claimed_at: None,
+        finished_at: None,
+        retention: None,
+        prune_at: None,
+        business: false,
+        settled: None,
+        key_hold: KeyHold::None,
+        has_detail: false,
+    };
+    Ok(Found { namespace, job: Job { row: job.row, identity, standing, detail: Detail::default() } })
+}
+
+/// Only what a [`JobResult`](crate::ops::JobResult) has.
+fn as_result(found: Found) -> Result<Found> {
+    let (Identity { key, payload, .. }, Detail { output, exception, .. }) =
+        (found.job.identity.clone(), found.job.detail.clone());
+    let mut result = concealed(found)?;
+    (result.job.identity.key, result.job.identity.payload) = (key, payload);
+    result.job.detail = Detail { output, exception, ..Detail::default() };
+    Ok(result)
 }
 
 impl Session<'_> {
@@ -92,10 +127,15 @@ impl Session<'_> {
                 }
                 let (relation, mut page) = (query.relation, store.links(query).await?);
                 for link in &mut page.links {
-                    link.found.take_if(|Found { namespace, .. }| match relation {
-                        Relation::Children | Relation::Dependencies => !self.rights.sees_related(&of, namespace),
-                        _ => !self.rights.sees(namespace),
-                    });
+                    link.found = match link.found.take() {
+                        Some(found) if self.rights.sees(&found.namespace) => Some(found),
+                        Some(found)
+                            if relation != Relation::Dependents && self.rights.sees_related(&of, &found.namespace) =>
+                        {
+                            Some(as_result(found)?)
+                        }
+                        _ => None,
+                    };
                 }
                 answer(Ok(page))
             }
@@ -119,8 +159,14 @@ impl Session<'_> {
             }
             Call::OldestReady { queues, limit } => {
                 self.require_own(&queues)?;
-                let jobs = store.oldest_ready(queues, limit.min(BATCH)).await?;
-                answer(jobs.into_iter().map(concealed).collect::<Result<Vec<_>>>())
+                let mut jobs = Vec::new();
+                // A summary needs only their times.
+                for found in store.oldest_ready(queues, limit.min(BATCH)).await? {
+                    let mut found = concealed(found)?;
+                    found.job.identity.id = JobId::new("concealed")?;
+                    jobs.push(found);
+                }
+                answer(Ok(jobs))
             }
             Call::Leftovers { queue, names } => {
                 self.rights.require(Right::Read, Scope::Queue(&queue))?;
@@ -144,13 +190,7 @@ impl Session<'_> {
                 self.require_own(&queues)?;
                 answer(store.handled_counts(queues).await)
             }
-            // A robot learns which limits keep it from claiming.
-            Call::LimitUsage { queue } => {
-                self.rights.require_read_own(Scope::Queue(&queue))?;
-                let (sees, mut usage) = (self.rights.sees(&queue), store.limit_usage(queue).await?);
-                usage.retain(|usage: &LimitUsage| sees || usage.is_blocking());
-                answer(Ok(usage))
-            }
+            Call::LimitUsage { queue } => answer(self.queue(Right::Read, &queue)?.limits().usage().await),
             Call::Trends { only, minutes } => {
                 self.require_own(only.as_slice())?;
                 let mut trends = store.trends(only.clone(), minutes).await?;

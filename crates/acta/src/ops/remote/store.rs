@@ -9,7 +9,7 @@ use acta_core::limit::LimitUsage;
 use acta_core::store::{
     Beat, Claim, ClaimAnswer, Claimant, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, FailurePage,
     FileStep, FileWrite, Finding, Found, Heartbeats, Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation,
-    Overview, Page, QueueFilter, Report, SettleAnswer, Wave,
+    Overview, Page, QueueFilter, Report, SettleAnswer, Settlement, Wave,
 };
 use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
@@ -17,7 +17,8 @@ use acta_core::{Attachment, AttachmentId, Error, JobId, Json, Label, Namespace, 
 use async_trait::async_trait;
 
 use super::Remote;
-use super::calls::{Call, MAX_LANES, Request, UploadStep};
+use super::api::MAX_REQUEST_BYTES;
+use super::calls::{Call, MAX_LANES, Request, UploadStep, frame};
 use crate::internal::random_hex;
 use crate::ops::ClaimRequest;
 
@@ -37,6 +38,25 @@ impl Remote {
     fn sign(&self, claimant: &mut Claimant) {
         claimant.robot = claimant.robot.take().or_else(|| self.worker.clone());
     }
+
+    /// Settles as much of a wave as it takes for the rest to fit one request. Returns those results, and the rest.
+    async fn settle_excess(
+        &self,
+        Wave { namespace, settlements }: Wave,
+    ) -> Result<(Vec<Result<SettleAnswer>>, Vec<Settlement>)> {
+        let (mut settled, mut rest, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for mut settlement in settlements {
+            if bytes > MAX_REQUEST_BYTES / 2 {
+                let wave = Wave { namespace: namespace.clone(), settlements: std::mem::take(&mut rest) };
+                settled.extend(self.call::<Vec<_>>(Call::Settle { wave }).await?);
+                bytes = 0;
+            }
+            self.sign(&mut settlement.claimant);
+            bytes += frame(&settlement, &[]).len();
+            rest.push(settlement);
+        }
+        Ok((settled, rest))
+    }
 }
 
 #[async_trait]
@@ -46,23 +66,23 @@ impl Store for Remote {
     }
 
     async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        let (Claim { namespace: queue, robot, count, lease, names, expect, why, .. }, mut settlements) =
-            (claim, wave.settlements);
-        for settlement in &mut settlements {
-            self.sign(&mut settlement.claimant);
-        }
+        let Claim { namespace: queue, robot, count, lease, names, expect, why, .. } = claim;
+        let (mut settled, settlements) = self.settle_excess(wave).await?;
         let earlier = lock(&self.unanswered).take();
         let key = earlier.map_or_else(|| Label::new("idempotency key", &random_hex::<16>()?), Ok)?;
         let request =
             ClaimRequest { robot, count, lease, names, expect, explain: why, idempotency_key: Some(key.clone()) };
         let answer = self.call(Call::Claim { queue, settlements, request }).await;
-        let (settled, outcome) = answer.inspect_err(|_| *lock(&self.unanswered) = Some(key))?;
+        let (rest, outcome): (Vec<_>, _) = answer.inspect_err(|_| *lock(&self.unanswered) = Some(key))?;
+        settled.extend(rest);
         Ok((settled, ClaimAnswer { outcome, trace: None }))
     }
 
-    async fn settle(&self, mut wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
-        wave.settlements.iter_mut().for_each(|settlement| self.sign(&mut settlement.claimant));
-        self.call(Call::Settle { wave }).await
+    async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
+        let namespace = wave.namespace.clone();
+        let (mut settled, settlements) = self.settle_excess(wave).await?;
+        settled.extend(self.call::<Vec<_>>(Call::Settle { wave: Wave { namespace, settlements } }).await?);
+        Ok(settled)
     }
 
     async fn heartbeat(&self, mut beats: Heartbeats) -> Result<Vec<Result<Beat>>> {

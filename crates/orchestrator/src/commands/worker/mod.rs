@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::{Context, Ledger, Worker};
+use acta_core::Namespace;
 use anyhow::Result;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -40,7 +41,7 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     // Before the first claim, which takes its lease from the definition.
     tokio::select! {
         biased;
-        registered = register(&ledger, printer, &jobdefs, settings.server().is_some() && !args.once) => registered?,
+        registered = register(&ledger, &namespace, printer, &jobdefs, settings.server().is_some() && !args.once) => registered?,
         () = interrupts.next(), if settings.server().is_some() => return Ok(Exit::Done),
     }
     let (news, mut events) = mpsc::unbounded_channel();
@@ -103,17 +104,24 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
 }
 
 /// If it `waits`, a server that is away is waited for without a limit, so that a robot may start before it.
-async fn register(ledger: &Ledger, printer: &Printer, jobdefs: &[Jobdef], waits: bool) -> Result<()> {
+async fn register(
+    ledger: &Ledger,
+    queue: &Namespace,
+    printer: &Printer,
+    jobdefs: &[Jobdef],
+    waits: bool,
+) -> Result<()> {
     for jobdef in jobdefs {
         while let Err(error) = ledger.register(jobdef.definition()).await {
             if error.is_forbidden() {
                 // If the token is of no use at all, the first claim says so.
-                if jobdef.has_job_defaults() {
+                if ledger.queue_at(queue).config().await.is_ok_and(|config| jobdef.differs_from(queue, &config)) {
+                    let (name, attempts) = (&jobdef.name, jobdef.stated_attempts().unwrap_or(1));
                     printer.complain(&format!(
-                        "warning: the attempts, back-off and lease of the jobdef {} are not registered: {error}",
-                        jobdef.name
+                        "warning: the attempts ({attempts}), back-off and lease of the jobdef {name} are not registered, \
+                         because the token is bound to queues; the queue's settings apply, unless the server has the jobdef"
                     ));
-                    printer.complain("hint: set them with `queues set`, or give the server this jobdef too");
+                    printer.complain("hint: make them the queue's with `queues set`");
                 }
                 break;
             }
@@ -144,7 +152,7 @@ fn set_up(ledger: &Ledger, runner: Runner, jobdefs: Vec<Jobdef>) -> Worker {
 }
 
 /// A worker for `serve`. It logs warnings and prints nothing per job.
-pub(super) fn local(ledger: &Ledger, namespace: acta_core::Namespace, jobdefs: Vec<Jobdef>) -> Result<Worker> {
+pub(super) fn local(ledger: &Ledger, namespace: Namespace, jobdefs: Vec<Jobdef>) -> Result<Worker> {
     let (news, mut events) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Some(event) = events.recv().await {

@@ -152,6 +152,7 @@ fn each_right_opens_only_its_commands_and_shows_no_payload() {
         "lanes pause a Q",
         "lanes skip a Q",
         "limits set l Q --concurrency 1",
+        "limits list Q",
         "schedules list",
         "schedules trigger t",
     ];
@@ -201,7 +202,8 @@ fn a_token_acts_only_for_itself_and_its_revocation_stops_its_worker() {
     Desktop::new(&office, &server.url, "ops --role operator").expect(0, "queues pause --queue work --reason night");
     let entry = &office.json("audit")[0];
     assert_eq!((entry["actor"].as_str(), entry["reason"].as_str()), (Some("ops/operator"), Some("night")));
-    one.folder.shell("true", r#", "maxAttempts": 3"#);
+    one.folder.shell("true", "");
+    office.ok("queues set --queue work --max-attempts 3");
     let worker =
         one.command("worker --queue work --jobdefs job.json --robots 1").stderr(Stdio::piped()).spawn().unwrap();
     until("the worker is listed", || office.json("queues show --queue work")[0]["workers"][0]["names"][0] == "work");
@@ -227,13 +229,61 @@ fn behind_a_proxy_that_loses_answers_nothing_happens_twice() {
     let desktop = Desktop::anonymous(&format!("http://{}/tools/acta/", listener.local_addr().unwrap()));
     runtime.spawn(async { axum::serve(listener, router).await });
     desktop.folder.write("in.txt", "x");
-    let ids = [(); 3].map(|()| desktop.expect(0, "buildout add --queue work --name work --attach in.txt"));
+    let ids = [(); 3].map(|()| {
+        let added = desktop.expect(0, "buildout add --queue work --name work --attach in.txt --json");
+        let added: serde_json::Value = serde_json::from_str(&added).unwrap();
+        assert_eq!(added["created"], true);
+        added["id"].as_str().unwrap().to_owned()
+    });
     assert!(desktop.expect(0, "buildout claim --queue work --robot r").contains(&ids[0]));
     desktop.expect(0, &format!("buildout complete {} --robot r --attach in.txt", ids[0]));
     assert!(desktop.expect(7, &format!("jobs cancel {}", ids[1])).contains("the outcome is unknown"));
     let states: Vec<_> =
         office.jobs().iter().map(|found| (found.job.standing.state.word(), found.job.standing.fence)).collect();
     assert_eq!(states, [("succeeded", 1), ("cancelled", 0), ("ready", 0)]);
+}
+
+#[test]
+fn results_that_pile_up_during_a_restart_may_exceed_one_request() {
+    const JOBS: usize = 20;
+    let (office, address) = (Fixture::new(), format!("127.0.0.1:{}", free_port()));
+    let serve = || Served::spawn(&mut office.command(&["serve", "--listen", &address]));
+    office.write("items.jsonl", &"{}\n".repeat(JOBS));
+    office.ok("buildout add --queue work --name work --from items.jsonl");
+    let (server, robot) = (serve(), Desktop::anonymous(&format!("http://{address}")));
+    // Each backslash doubles on its way.
+    robot.folder.write("result", &serde_json::to_string(&"\\".repeat(500_000)).unwrap());
+    robot.folder.shell(
+        r#"echo >> started; until [ -e go ]; do sleep 0.1; done; cp result "$ACTA_RESULT_FILE"; echo >> ended"#,
+        "",
+    );
+    let mut worker = robot.command(&format!("worker --queue work --jobdefs job.json --robots {JOBS}"));
+    let _worker = Running(worker.stderr(Stdio::null()).spawn().unwrap());
+    until("all run", || robot.folder.read("started").len() == JOBS);
+    drop(server);
+    robot.folder.write("go", "");
+    until("all have ended", || robot.folder.read("ended").len() == JOBS);
+    let _server = serve();
+    until("all are settled", || office.json("queues list")[0]["states"]["succeeded"] == JOBS);
+}
+
+#[test]
+fn a_robot_that_may_only_consume_gets_the_results_of_dependencies_and_children() {
+    let office = Fixture::new();
+    let first = office.ok("buildout add --queue other --payload 1").trim().to_owned();
+    office.ok("buildout claim --queue other --robot r");
+    office.ok(&format!("buildout complete {first} --robot r --output 42"));
+    office.ok(&format!("buildout add --queue work --name work --payload 0 --after {first}"));
+    let server = Served::start(&office, &[]);
+    let robot = Desktop::new(&office, &server.url, "desk --grant consume=jobs/work --grant add=jobs/work");
+    let script = r#"case $(cat)$ACTA_PHASE in
+        01) cp "$ACTA_DEPENDENCIES_FILE" dependencies; echo '{"name": "work", "payload": 7}' > "$ACTA_SPAWN_FILE";;
+        02) cp "$ACTA_CHILDREN_FILE" children;;
+        *) echo 43 > "$ACTA_RESULT_FILE";; esac"#;
+    robot.folder.shell(script, "");
+    robot.expect(0, "worker --queue work --jobdefs job.json --robots 1 --once");
+    let output = |name| serde_json::from_str::<serde_json::Value>(&robot.folder.read(name)).unwrap()["output"].take();
+    assert_eq!([output("dependencies"), output("children")], [42, 43]);
 }
 
 #[test]
@@ -250,6 +300,7 @@ fn a_wrong_set_up_names_its_fix() {
         (2, "queues list --server localhost:7878".into(), "https://HOST"),
         (2, "queues list --server https://me:acta_secret@localhost".into(), "put the token in ACTA_TOKEN"),
         (2, format!("queues list --server {url} --provider sqlite"), "two ledgers"),
+        (2, "queues list --root elsewhere".into(), "two ledgers"),
         (7, format!("queues list --server {url}/ui"), "check the URL"),
         (7, format!("queues list --server {}", url.replace("http", "https")), "start with http://"),
         (
@@ -266,4 +317,7 @@ fn a_wrong_set_up_names_its_fix() {
     }
     assert!(desktop.expect(0, "config show").contains(url));
     assert!(desktop.run("queues list --provider sqlite").err.contains("there is no ledger"));
+    let empty =
+        ["ORCHESTRATOR_SERVER", "ORCHESTRATOR_SERVER_WAIT", "ACTA_TOKEN_FILE", "ACTA_CA_FILE"].map(|name| (name, ""));
+    assert!(office.command(&["queues", "list"]).envs(empty).status().unwrap().success());
 }
