@@ -39,6 +39,7 @@ async fn call(
             let answer = app.config.shutdown.run_until_cancelled(app.remote.answer(caller.rights(), request)).await;
             answer.ok_or_else(|| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the server is shutting down"))?
         }
+        Ok(request) if request.is_atomic() => app.remote.answer(caller.rights(), request).await,
         // In a task of its own, so that an operation of several writes goes on if the client disconnects.
         Ok(request) => tokio::spawn(async move { app.remote.answer(caller.rights(), request).await })
             .await

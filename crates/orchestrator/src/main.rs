@@ -2,6 +2,7 @@
 
 mod args;
 mod commands;
+mod detached;
 mod exit;
 mod files;
 mod http;

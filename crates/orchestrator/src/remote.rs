@@ -117,11 +117,9 @@ impl Transport for Connection {
         &self.0.place
     }
 
-    /// On a thread of its own, since the runtime would wait for a blocking task, such as a long poll, when the process ends.
     async fn send(&self, message: Arc<[u8]>, timeout: Duration) -> Result<Vec<u8>, Undelivered> {
-        let ((sender, receiver), endpoint) = (tokio::sync::oneshot::channel(), Arc::clone(&self.0));
-        std::thread::Builder::new()
-            .spawn(move || sender.send(endpoint.post(&message, timeout)))
+        let endpoint = Arc::clone(&self.0);
+        let receiver = crate::detached::run(move || endpoint.post(&message, timeout))
             .map_err(|error| Undelivered::NotSent(format!("cannot start a thread: {error}")))?;
         receiver.await.unwrap_or_else(|_| Err(Undelivered::Unanswered("the request was aborted".into())))
     }

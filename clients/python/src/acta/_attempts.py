@@ -3,7 +3,6 @@
 import logging
 import random
 import time
-import uuid
 from collections.abc import Callable
 from functools import cache
 from typing import Any
@@ -92,9 +91,6 @@ class Attempts:
             raise CallTimedOut(f"the call timed out: {error}")
         if not self._retry_while():
             raise error
-        if self._request.may_change_key and (self._has_failed or isinstance(outcome, httpx.Response)):
-            # The server refuses the key of an upload that it gave up on, until maintenance has removed the remains.
-            self._request.headers["Idempotency-Key"] = uuid.uuid4().hex
         if not self._has_failed:
             self._has_failed = True
             logger.warning("%s; retrying", error)
@@ -122,7 +118,7 @@ def _error_of(outcome: httpx.Response | httpx.TransportError, host: str) -> Exce
     status = outcome.status_code
     problem = outcome.json() if outcome.headers.get("content-type", "").startswith("application/problem+json") else {}
     detail = problem.get("detail", f"HTTP {status} from {host} is not an Acta response; check the URL")
-    if status >= 500 and "does not match its digest" in detail:  # It has the code of an outage, but does not pass.
+    if status == 409 and "does not match its digest" in detail:
         return BadAttachment(detail)
     if status in _TRANSIENT:
         unavailable = Unavailable(detail)

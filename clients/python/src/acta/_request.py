@@ -33,8 +33,6 @@ class Request:
     # The file that is the request's body, or that takes the response's.
     source: Source | None = None
     sink: Sink | None = None
-    # Whether a repeat may have another idempotency key.
-    may_change_key: bool = False
 
 
 @dataclass

@@ -27,7 +27,7 @@ def upload_inputs(queue_path: str, batch: list[dict[str, Any]], idempotency_key:
             for source in sorted(sources[index], key=lambda source: source.name):
                 request = yield from _request(f"{queue_path}/uploads", source)
                 key = hashlib.sha256(encode([idempotency_key or uuid.uuid4().hex, index, source.name])).hexdigest()
-                request.headers["Idempotency-Key"], request.may_change_key = key, not idempotency_key
+                request.headers["Idempotency-Key"] = key
                 item.setdefault("attachments", []).append((yield request)["id"])
 
 

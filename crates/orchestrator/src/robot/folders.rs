@@ -16,19 +16,21 @@ use crate::files::{self, LocalFile};
 const CODE: &str = "bad-attachment";
 
 /// They are deleted when the attempt ends.
-pub(super) struct Folders(TempDir);
+pub(super) struct Folders {
+    input: TempDir,
+    output: TempDir,
+}
 
 impl Folders {
     /// Downloads the inputs. A damaged one gives a failure, since no other machine could do better.
     pub(super) async fn fill(ledger: &Ledger, job: &Job) -> Result<Result<Self, Outcome>> {
         const FAILED: &str = "cannot create the job's folders";
-        let folders = Self(private_folder().context(FAILED)?);
-        [folders.input(), folders.output()].iter().try_for_each(std::fs::create_dir).context(FAILED)?;
+        let folders = Self { input: private_folder().context(FAILED)?, output: private_folder().context(FAILED)? };
         let (jobs, id, expected) = (ledger.jobs(), &job.identity.id, &job.identity.attributes().attachments);
         let stored = if expected.is_empty() { Vec::new() } else { jobs.attachments(id).await? };
         for wanted in expected {
             let downloaded = match stored.iter().find(|file| file.id == *wanted) {
-                Some(file) => files::download(&jobs, id, file, &folders.input()).await,
+                Some(file) => files::download(&jobs, id, file, folders.input.path()).await,
                 None => Err(Error::not_found("attachment", wanted.as_str()).into()),
             };
             match downloaded.as_ref().map_err(anyhow::Error::downcast_ref::<Error>) {
@@ -41,17 +43,9 @@ impl Folders {
         Ok(Ok(folders))
     }
 
-    fn input(&self) -> PathBuf {
-        self.0.path().join("input")
-    }
-
-    fn output(&self) -> PathBuf {
-        self.0.path().join("output")
-    }
-
     pub(super) fn variables(&self) -> [(&'static str, String); 2] {
-        [("ACTA_INPUT_DIR", self.input()), ("ACTA_OUTPUT_DIR", self.output())]
-            .map(|(name, path)| (name, path.display().to_string()))
+        [("ACTA_INPUT_DIR", &self.input), ("ACTA_OUTPUT_DIR", &self.output)]
+            .map(|(name, folder)| (name, folder.path().display().to_string()))
     }
 
     /// Attaches what it can of the output folder, and returns the outcome. A success needs all of its files.
@@ -62,7 +56,7 @@ impl Folders {
         mut log: impl FnMut(&str),
     ) -> Outcome {
         let (queue, mut found, mut errors) = (ledger.queue_at(queue), Vec::new(), Vec::new());
-        errors.extend(find(&self.output(), "", &mut found).err());
+        errors.extend(find(self.output.path(), "", &mut found).err());
         for (path, name) in found {
             let attach = async || {
                 let uploaded = LocalFile::named(path.clone(), name.clone())?.upload(&queue).await?;

@@ -25,7 +25,7 @@ fn files(fixture: &Fixture, id: &str) -> Vec<String> {
 fn a_program_reads_its_inputs_and_leaves_results_in_folders_that_are_then_deleted() {
     let fixture = Fixture::new();
     std::fs::write(fixture.path().join("März.pdf"), document()).unwrap();
-    let script = r#"echo "$ACTA_INPUT_DIR" > folder; stat -c %a "$ACTA_INPUT_DIR/.." > mode; cd "$ACTA_OUTPUT_DIR"; mkdir shots; cp "$ACTA_INPUT_DIR"/*.pdf copy.pdf
+    let script = r#"echo "$ACTA_INPUT_DIR" > folder; stat -c %a "$ACTA_INPUT_DIR" "$ACTA_OUTPUT_DIR" > mode; cd "$ACTA_OUTPUT_DIR"; mkdir shots; cp "$ACTA_INPUT_DIR"/*.pdf copy.pdf
         echo 1 > shots/a.png; echo 2 > shots_a.png; echo 3 > 'what?.txt'"#;
     fixture.shell(script, "");
     let id = add(&fixture, "--attach März.pdf");
@@ -35,7 +35,7 @@ fn a_program_reads_its_inputs_and_leaves_results_in_folders_that_are_then_delete
         ["März.pdf null", "copy.pdf 1", "shots_a-2.png 1", "shots_a.png 1", "what_.txt 1"]
     );
     assert!(!std::path::Path::new(fixture.read("folder").trim()).exists());
-    assert_eq!(fixture.read("mode"), "700\n");
+    assert_eq!(fixture.read("mode"), "700\n700\n");
     let save = ["jobs", "attachments", &id, "--save", "saved", "copy.pdf"];
     assert_eq!(fixture.run(&save).code, Some(0));
     assert!(std::fs::read(fixture.path().join("saved/copy.pdf")).unwrap() == document());

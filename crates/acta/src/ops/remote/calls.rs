@@ -168,6 +168,11 @@ impl Request {
         Ok(Self { call, author, chunk: chunk.to_vec() })
     }
 
+    /// Whether it takes one write or none, and so may be dropped at any point. A claim has its idempotency key.
+    pub fn is_atomic(&self) -> bool {
+        self.call.is_of_worker_loop() || matches!(self.call, Call::Report { .. } | Call::AppendLog { .. })
+    }
+
     /// Whether it is a long poll.
     pub fn waits(&self) -> bool {
         matches!(self.call, Call::Changed { .. })
