@@ -69,6 +69,8 @@ pub(crate) struct WorkerLoop {
     task_kinds: HashMap<Id, TaskKind>,
     /// The stop signals of running handlers.
     stop_signal: HashMap<Ticket, Arc<StopSignal>>,
+    /// The handlers that have completed their job in a transaction, and have returned since the state machine's last step.
+    completed: Vec<Ticket>,
     /// Each handler holds a receiver until it starts.
     beginning: watch::Sender<()>,
     /// The last change token. The next fields record whether a watch is running and whether the last one failed.
@@ -118,6 +120,7 @@ impl WorkerLoop {
             tasks: JoinSet::new(),
             task_kinds: HashMap::new(),
             stop_signal: HashMap::new(),
+            completed: Vec::new(),
             beginning: watch::Sender::default(),
             seen: None,
             is_watching: false,
@@ -150,6 +153,7 @@ impl WorkerLoop {
                 }
                 self.act(action, &mut events);
             }
+            self.completed.clear();
             self.start_handlers();
             let timed = self.prefetched.remove_timed(self.stop_signal.len());
             events.extend(timed.into_iter().map(|ticket| Event::Returned(ticket, Outcome::Release)));
@@ -249,8 +253,10 @@ impl WorkerLoop {
         };
         match output {
             TaskOutput::Event(event) => {
-                if let Event::Returned(ticket, _) = &event {
-                    self.stop_signal.remove(ticket);
+                if let Event::Returned(ticket, _) = &event
+                    && self.stop_signal.remove(ticket).is_some_and(|signal| signal.completion().is_some())
+                {
+                    self.completed.push(ticket.clone());
                 }
                 events.push(event);
             }
@@ -315,7 +321,8 @@ impl WorkerLoop {
                 admission::notice(&self.ledger, &error);
             }
             Action::Note(Note::Lost(ticket, _))
-                if self.stop_signal.get(&ticket).is_some_and(|signal| signal.completion().is_some()) => {}
+                if self.completed.contains(&ticket)
+                    || self.stop_signal.get(&ticket).is_some_and(|signal| signal.completion().is_some()) => {}
             Action::Note(note) => {
                 self.tell(&note);
                 if let Some(listener) = &self.listener {
