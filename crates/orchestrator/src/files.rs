@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::exit::{CliError, Exit};
 
-/// A file that can become an attachment, as far as can be told without reading it.
+/// A file that can become an attachment, judging by its name, kind and size.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalFile {
     path: PathBuf,

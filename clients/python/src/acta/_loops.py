@@ -20,7 +20,7 @@ _ADVICE = "use `await AsyncClient.result(...)` or a task's `result_async`"
 
 @dataclass(eq=False)
 class Run:
-    """One call of a handler. `main` is told whether it has a loop to itself."""
+    """One call of a handler. `main` learns whether it has a loop to itself."""
 
     job_id: str
     # The queue and the job name.

@@ -110,6 +110,7 @@ fn migration_preserves_a_sqlite_ledger() {
         ALTER TABLE acta_ledger DROP COLUMN format; ALTER TABLE acta_ledger DROP COLUMN oldest_format;
         DROP INDEX acta_details_handled; DROP INDEX acta_details_failed; ALTER TABLE acta_details DROP COLUMN handled_in;
         ALTER TABLE acta_lanes DROP COLUMN held_by; DROP TABLE acta_links; DROP TABLE acta_notices;
+        DROP TABLE acta_attachments; DROP TABLE acta_attachment_chunks;
         DELETE FROM acta_migrations WHERE version > 1;
         CREATE VIEW payloads AS SELECT payload FROM acta_jobs;
         CREATE TABLE orders (job INTEGER REFERENCES acta_jobs ON DELETE CASCADE);

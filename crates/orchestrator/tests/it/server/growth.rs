@@ -22,7 +22,7 @@ fn overviews_and_maintenance_send_no_statement_per_queue() {
         block_on(meter.take());
         let server = Served::start(&fixture, &[]);
         server.ok(&format!("GET {path}"), "");
-        let maintained = "SELECT 1 FROM pg_stat_statements WHERE query ~ 'SELECT acta._purge'";
+        let maintained = "SELECT 1 FROM pg_stat_statements WHERE query ~ 'SELECT.*acta._purge[(]'";
         until("maintenance has run", || !sql(&url, maintained).unwrap().is_empty());
         let work = block_on(meter.take());
         assert!(work.statements < 200, "{path}: {work:?}");
