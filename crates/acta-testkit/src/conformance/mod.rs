@@ -21,7 +21,7 @@ pub mod settling;
 pub mod spawning;
 pub mod watching;
 
-/// Like [`conformance!`], for the rules of attachments, which the in-memory model does not have.
+/// Like [`conformance!`](crate::conformance!), for the rules of attachments, which the in-memory model does not have.
 #[macro_export]
 macro_rules! attachment_conformance {
     ($provider:path) => {
