@@ -23,6 +23,7 @@ def test_the_packages_run_the_example_the_demo_and_the_test_server(machine, regi
     program = machine.script("start.mjs", START_SERVER)
     other = machine.script("programs/orchestrator", "#!/bin/sh\necho the other one >&2")
     assert machine.run("node", program).stdout.startswith("http://127.0.0.1:")
+    assert machine.run("node", program, ORCHESTRATOR_SERVER=registry).stdout.startswith("http://127.0.0.1:")
     assert "the other one" in machine.run("node", program, ACTA_ORCHESTRATOR=other, status=1).stderr
     assert "the other one" in machine.run("node", program, other, ACTA_ORCHESTRATOR="absent", status=1).stderr
 

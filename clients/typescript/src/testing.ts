@@ -64,7 +64,7 @@ export async function startServer(options: TestServerOptions = {}): Promise<Test
     ["--root", root, "--json", "serve", "--listen", `127.0.0.1:${port}`, ...args],
     {
       cwd: root,
-      env: { ...process.env, TS_QUEUE_PROVIDER: "sqlite", DATABASE_URL: undefined },
+      env: { ...process.env, TS_QUEUE_PROVIDER: "sqlite", DATABASE_URL: undefined, ORCHESTRATOR_SERVER: undefined },
       stdio: ["ignore", "pipe", "pipe"],
     },
   );
