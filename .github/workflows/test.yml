@@ -14,6 +14,8 @@ concurrency:
 
 env:
   RUSTUP_TOOLCHAIN: "1.95"
+  # Nothing is built twice, and a hosted runner has little disk space.
+  CARGO_INCREMENTAL: "0"
 
 defaults:
   run:
