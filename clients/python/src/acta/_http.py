@@ -41,7 +41,7 @@ class Http:
 
     def run(self, operation: Operation[T], retry_while: Callable[[], bool] | None = None) -> T:
         """With `retry_while` the requests are a robot's, which have no deadline."""
-        reply, unblock = None, None
+        reply, wait, waits = None, None, loops.get()
         try:
             while True:
                 try:
@@ -49,17 +49,17 @@ class Http:
                 except StopIteration as end:
                     return cast(T, end.value)
                 if isinstance(step, Pause):
-                    if step.job_id and not unblock:
-                        unblock = loops.get().block(step.job_id, step.is_endless)
-                    time.sleep(step.seconds)
+                    if step.job_id and not wait:
+                        wait = waits.begin_wait(step.job_id, step.is_endless)
+                    waits.sleep(wait, step)
                 elif isinstance(step, Local):
                     reply = step.work()
                 else:
                     attempts = Attempts(self.endpoint, step, retry_while) if retry_while else self._attempts(step)
                     reply = _json(self._perform(attempts))
         finally:
-            if unblock:
-                unblock()
+            if wait:
+                waits.end_wait(wait)
             operation.close()
 
     async def run_async(self, operation: Operation[T]) -> T:

@@ -11,10 +11,16 @@ from dataclasses import dataclass, field
 
 from ._errors import ActaError
 from ._process import PerProcess
+from ._request import Pause
+from ._suspendable import can_suspend, make_suspendable, suspend
 
 logger = logging.getLogger("acta")
 
 _WARNING_INTERVAL = 60.0
+# How long a blocking `result` pauses the other handlers of the background loop. One of them might block on a thread
+# lock that the caller holds, but one might also have the slot, lane or connection that the awaited job needs.
+_HOLD = 30.0
+_HOLD_IF_UNCLAIMED = 2.0
 _ADVICE = "use `await AsyncClient.result(...)` or a task's `result_async`"
 
 
@@ -27,6 +33,22 @@ class Run:
     handler: tuple[str, str | None]
     main: Callable[[bool], Awaitable[None]]
     context: Context = field(default_factory=copy_context)
+    is_running: bool = False
+
+
+@dataclass(eq=False)
+class Wait:
+    """One call of a blocking `result`, on any thread."""
+
+    job_id: str
+    is_endless: bool
+    # The job whose async handler has made the call.
+    caller: str | None
+    blocks_background: bool
+    is_suspended: bool
+    holds_others: bool = True
+    since: float = field(default_factory=time.monotonic)
+    last_seen_claimed: float = field(default_factory=time.monotonic)
 
 
 _current_run: ContextVar[Run] = ContextVar("acta.run")
@@ -39,7 +61,9 @@ class Loops:
         self._lock = threading.Lock()
         # The loop of the other workers. Their handlers may share connections, from run to run.
         self._background: asyncio.AbstractEventLoop | None = None
-        self._is_blocked = False
+        self._waits: set[Wait] = set()
+        # What the paused tasks of the background loop await.
+        self._held: list[asyncio.Future[None]] = []
         self._blocking_handlers: set[tuple[str, str | None]] = set()
         # The runs that the background loop has not begun, and that can therefore still go elsewhere.
         self._pending: set[Run] = set()
@@ -52,39 +76,73 @@ class Loops:
         """From any thread. Without `loop`, use the background loop unless `result` has blocked it or would."""
         if loop is None:
             with self._lock:
-                loop = self._background = self._background or _start_background_loop()
-                apart = {run for run in runs if self._is_blocked or run.handler in self._blocking_handlers}
+                loop = self._background = self._background or self._start_background()
+                is_blocked = any(wait.blocks_background for wait in self._waits)
+                apart = {run for run in runs if is_blocked or run.handler in self._blocking_handlers}
                 runs = [run for run in runs if run not in apart]
                 self._pending.update(runs)
             for run in apart:
                 self._start_apart(run)
         loop.call_soon_threadsafe(self._create_tasks, runs)
 
-    def block(self, job_id: str, is_endless: bool) -> Callable[[], None]:
-        """Note that this thread waits for a job. Call the returned function when it no longer does."""
+    def begin_wait(self, job_id: str, is_endless: bool) -> Wait:
+        """Note that this thread waits for a job, until `end_wait`."""
         try:
             loop = asyncio.get_running_loop()
         except RuntimeError:
-            return lambda: None
-        if loop is not self._background and loop not in self.borrowed:
-            return lambda: None
-        if loop is self._background and (run := _current_run.get(None)):
+            loop = None
+        run = _current_run.get(None) if loop else None
+        on_background = loop is not None and loop is self._background
+        wait = Wait(job_id, is_endless, run.job_id if run else None, on_background, on_background and can_suspend())
+        if on_background and run:
             self._blocking_handlers.add(run.handler)
-        if is_endless and self._loop_of_job.get(job_id) is loop:
-            raise ActaError(f"result() would wait for ever, because it blocks the event loop of {job_id}; {_ADVICE}")
-        if loop is not self._background:
+        if is_endless and loop and self._loop_of_job.get(job_id) is loop:
+            if not wait.is_suspended:
+                raise ActaError(
+                    f"result() would wait for ever, because it blocks the event loop of {job_id}; {_ADVICE}"
+                )
+            if self._is_circular(wait):
+                raise ActaError(f"result() would wait for ever, because {job_id} cannot finish before this handler")
+        if on_background:
+            self.warn("result() is blocking the shared event loop, so handlers start on loops of their own; " + _ADVICE)
+        elif loop in self.borrowed:
             self.warn(
                 "result() is blocking a worker's event loop, so no async handler can run on it, "
                 "not even that of %s; " + _ADVICE,
                 job_id,
             )
-            return lambda: None
-        self.warn("result() is blocking the shared event loop, so handlers start on loops of their own; " + _ADVICE)
+        moved: set[Run] = set()
         with self._lock:
-            self._is_blocked, moved, self._pending = True, self._pending, set()
-        for run in moved:
-            self._start_apart(run)
-        return self._unblock
+            self._waits.add(wait)
+            if on_background:
+                moved, self._pending = self._pending, set()
+        try:
+            for run in moved:
+                self._start_apart(run)
+        except BaseException:
+            self.end_wait(wait)
+            raise
+        return wait
+
+    def sleep(self, wait: Wait | None, pause: Pause) -> None:
+        """Pass the time between two polls. The background loop meanwhile runs the handlers of awaited jobs."""
+        if not (wait and wait.is_suspended):
+            time.sleep(pause.seconds)
+            return
+        now = time.monotonic()
+        if pause.is_claimed:
+            wait.last_seen_claimed = now
+        # The pause before a timeout names no job.
+        if pause.job_id and (now - wait.since > _HOLD or now - wait.last_seen_claimed > _HOLD_IF_UNCLAIMED):
+            wait.holds_others = False
+        self._wake_held()
+        suspend(pause.seconds)
+
+    def end_wait(self, wait: Wait) -> None:
+        with self._lock:
+            self._waits.remove(wait)
+        if wait.is_suspended:
+            self._wake_held()
 
     def warn(self, message: str, *arguments: object) -> None:
         """Log each kind of warning once in a while."""
@@ -93,8 +151,43 @@ class Loops:
             self._warned_at[message] = now
             logger.warning(message, *arguments)
 
-    def _unblock(self) -> None:
-        self._is_blocked = False
+    def _is_circular(self, wait: Wait) -> bool:
+        with self._lock:
+            endless = [other for other in self._waits if other.is_endless]
+        reached = {wait.job_id}
+        while further := {other.job_id for other in endless if other.caller in reached} - reached:
+            reached |= further
+        return wait.caller in reached
+
+    def _hold(self) -> asyncio.Future[None] | None:
+        """Pause the current task of the background loop while `result` waits there for other jobs than the task's."""
+        if not self._waits or not (run := _current_run.get(None)) or not run.is_running:
+            return None
+        with self._lock:
+            holds = [wait.holds_others for wait in self._waits if wait.is_suspended]
+            if not holds or not all(holds) or any(wait.job_id == run.job_id for wait in self._waits):
+                return None
+        self._held.append(asyncio.get_running_loop().create_future())
+        return self._held[-1]
+
+    def _wake_held(self) -> None:
+        """Have the paused tasks ask again whether they may go on."""
+        held, self._held = self._held, []
+        for future in held:
+            if not future.done():
+                future.set_result(None)
+
+    def _start_background(self) -> asyncio.AbstractEventLoop:
+        def main() -> None:
+            while not loop.is_closed():
+                # A handler's own task may raise these, and they then reach the handler too.
+                with suppress(SystemExit, KeyboardInterrupt):
+                    loop.run_forever()
+
+        loop = asyncio.new_event_loop()
+        make_suspendable(loop, self._hold)
+        threading.Thread(target=main, name="acta-loop", daemon=True).start()
+        return loop
 
     def _create_tasks(self, runs: list[Run]) -> None:
         for run in runs:
@@ -119,23 +212,13 @@ class Loops:
 
     async def _run(self, run: Run, is_apart: bool) -> None:
         _current_run.set(run)
+        run.is_running = True
         self._loop_of_job[run.job_id] = asyncio.get_running_loop()
         try:
             await run.main(is_apart)
         finally:
+            run.is_running = False
             self._loop_of_job.pop(run.job_id, None)
-
-
-def _start_background_loop() -> asyncio.AbstractEventLoop:
-    def main() -> None:
-        while not loop.is_closed():
-            # A handler's own task may raise these, and they then reach the handler too.
-            with suppress(SystemExit, KeyboardInterrupt):
-                loop.run_forever()
-
-    loop = asyncio.new_event_loop()
-    threading.Thread(target=main, name="acta-loop", daemon=True).start()
-    return loop
 
 
 loops = PerProcess(Loops)

@@ -61,7 +61,7 @@ def result(job_id: str, timeout: Duration) -> Operation[Any]:
         if left <= _LAST_READ:
             yield Pause(max(left, 0))
             raise TimeoutError(f"{job_id} is still {found.status}")
-        yield Pause(min(pause, left - _LAST_READ), job_id, limit == FOREVER)
+        yield Pause(min(pause, left - _LAST_READ), job_id, limit == FOREVER, found.state in ("claimed", "running"))
         pause = min(pause * 1.5, 1.0)
 
 

@@ -38,9 +38,10 @@ class Request:
 @dataclass
 class Pause:
     seconds: float
-    # The job that the caller is waiting for, and whether it would wait for ever.
+    # The job that the caller is waiting for, whether it would wait for ever, and whether a robot has the job.
     job_id: str | None = None
     is_endless: bool = False
+    is_claimed: bool = False
 
 
 @dataclass
