@@ -1,4 +1,5 @@
 import json
+import sqlite3
 import subprocess
 from contextlib import closing
 from datetime import datetime, timedelta, timezone
@@ -64,3 +65,49 @@ def test_an_item_stands_for_a_time_without_waiting_for_it(client, queue, year):
 def test_scheduled_at_is_a_point_in_time(queue, value, message):
     with pytest.raises(ValueError, match=f"scheduled_at {message}"):
         queue.enqueue(scheduled_at=value)
+
+
+def test_a_job_has_its_progress_text(client, queue):
+    job, seen = queue.enqueue(backoff="none"), []
+    assert client.job(job.id).progress_text is None
+    for item in queue.items():
+        with item:
+            item.progress(f"attempt {item.attempts}")
+            seen.append((item.progress_text, client.job(job.id).progress_text))
+            assert item.attempts == 2
+    assert seen == [(None, "attempt 1"), ("attempt 1", "attempt 2")]
+    assert next(queue.find()).progress_text == "attempt 2"
+
+
+@pytest.mark.parametrize(
+    "backoff",
+    [
+        1000,
+        999.5,
+        timedelta(seconds=1000),
+        {"initial": 1000, "max": timedelta(hours=1)},
+        {"initial": 5000, "max": "1000s"},
+        {"initial": "1000s", "max": "1h"},
+    ],
+    ids=str,
+)
+def test_a_backoff_takes_durations(client, queue, backoff):
+    job = queue.enqueue(backoff=backoff)
+    for item in queue.items():
+        item.fail("again")
+    delay = queue.remainder.next_at - parse_time(client.job(job.id).raw["createdAt"])
+    assert 890 < delay.total_seconds() < 1100 + TIMEOUT
+
+
+@pytest.mark.parametrize("backoff", [-1, True, acta.FOREVER, float("nan"), {"initial": 1, "max": None}], ids=str)
+def test_a_backoff_that_is_no_duration_is_refused(queue, backoff):
+    with pytest.raises(ValueError, match=r"backoff.* must be"):
+        queue.enqueue(backoff=backoff)
+
+
+def test_an_outbox_takes_a_backoff_in_seconds(queue, tmp_path):
+    with closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
+        connection.execute("CREATE TABLE acta_outbox (namespace, name, payload, lane, dedup_key, options)")
+        queue.enqueue_in(connection, backoff={"initial": 0.5, "max": 60})
+        (options,) = connection.execute("SELECT options FROM acta_outbox").fetchone()
+    assert json.loads(options)["backoff"] == {"initial": "500ms", "max": "60000ms"}

@@ -135,3 +135,20 @@ def test_a_payload_never_holds_a_masked_secret(queue):
     with pytest.raises(ValueError, match="holds a secret"):
         queue.enqueue({"logins": Page[Login](rows=[LOGIN])})
     queue.enqueue(Animal(name="*" * 10))
+
+
+def test_a_declared_secret_is_stored_in_plain_text(client, queue):
+    worker, echo = echo_task(queue, Login)
+    added = echo.enqueue(LOGIN)
+    worker.run(wait=0)
+    job = client.job(added.id)
+    assert job.payload["value"]["password"] == job.output["password"] == "hunter2"
+    assert _step_values.freeze(LOGIN)["typed"]["password"] == "hunter2"
+
+
+@pytest.mark.parametrize("secret", [SecretStr("hunter2"), SecretBytes(b"hunter2")], ids=name_of)
+def test_an_undeclared_secret_is_refused(queue, secret):
+    for store in (queue.enqueue, echo_task(queue, Any)[1].enqueue, _step_values.freeze):
+        with pytest.raises((TypeError, ValueError)) as refusal:
+            store(secret)
+        assert "hunter2" not in str(refusal.value)

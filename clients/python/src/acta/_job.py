@@ -1,6 +1,6 @@
 """The data that requests and responses carry."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Literal, TypedDict
@@ -37,7 +37,7 @@ class ItemOptions(TypedDict, total=False):
     max_delay: Duration | None
     max_attempts: int
     retryable: bool
-    backoff: Literal["none"] | dict[Literal["initial", "max"], str]
+    backoff: Literal["none"] | Duration | Mapping[Literal["initial", "max"], Duration | str]
     traceparent: str | None
     after: "str | Added | Staged | Job | Iterable[str | Added | Staged | Job] | None"
     always: bool
@@ -106,6 +106,8 @@ class Job:
         self.key: str | None = raw.get("key")
         self.lane: str | None = raw.get("lane")
         self.output: Any = raw.get("output")
+        # Not `progress`, which is the method of an `Item` that sets it.
+        self.progress_text: str | None = raw.get("progress")
         self.after: list[str] = raw.get("after", [])
         self.always: bool = raw.get("always", False)
         self.ref: str | None = raw.get("ref")

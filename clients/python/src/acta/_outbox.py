@@ -43,7 +43,7 @@ _RULES: dict[str, tuple[Callable[[Any], bool], str]] = {
     "timeout": _POSITIVE,
     "priority": (lambda value: type(value) is int and 0 <= value <= 100, "an integer from 0 to 100"),
     "maxAttempts": (lambda value: type(value) is int and 1 <= value < 2**31, "an integer of at least 1"),
-    "backoff": (_is_backoff, '"none", or like {"initial": "1s", "max": "5m"}'),
+    "backoff": (_is_backoff, '"none", a duration, or like {"initial": 1, "max": 300}'),
     "onDuplicate": (lambda value: value in ("skip", "replace"), '"skip" or "replace"'),
     "traceparent": (_matches(r"[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}"), "a W3C trace context"),
     "after": (lambda ids: all(map(_matches(r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,199}"), ids)), "job ids"),

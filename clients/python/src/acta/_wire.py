@@ -36,6 +36,23 @@ def duration(name: str, value: Duration) -> str:
     return f"{math.ceil(seconds(name, value) * 1000)}ms"
 
 
+def backoff(value: object) -> object:
+    """One duration is a constant delay. Text is the server's own form, which the server checks."""
+    if isinstance(value, Mapping):
+        return {
+            key: span if isinstance(span, str) else _delay(f"backoff[{key!r}]", span) for key, span in value.items()
+        }
+    if isinstance(value, int | float | timedelta):
+        return dict.fromkeys(("initial", "max"), _delay("backoff", value))
+    return value
+
+
+def _delay(name: str, value: Duration) -> str:
+    if isinstance(value, bool):  # `backoff=True` does not mean one second.
+        raise ValueError(f"{name} must be a number of seconds or a timedelta, not {value}")
+    return duration(name, value)
+
+
 def timestamp(name: str, value: datetime | Duration) -> str:
     """Format a time, or a duration that the server measures from its own clock."""
     if not isinstance(value, datetime):
@@ -62,6 +79,8 @@ def fields(options: Mapping[str, Any]) -> dict[str, Any]:
             value = duration(name, value)
         elif name in ("run_at", "expires_at", "scheduled_at", "since", "until"):
             value = timestamp(name, value)
+        elif name == "backoff":
+            value = backoff(value)
         first, *rest = name.split("_")
         result[first + "".join(map(str.title, rest))] = value
     return result
