@@ -99,3 +99,19 @@ pub async fn claims_and_other_queues_do_not_wake_watchers(fixture: Fixture) {
     fixture.add_one("transactions/other", new_job()).await;
     assert_eq!(fixture.store.changed(namespace(Q), None).await, Ok(before));
 }
+
+/// The end of a job makes no other claimable, unless it frees a slot.
+pub async fn a_settle_wakes_watchers_only_under_a_limit(fixture: Fixture) {
+    fixture.add(Q, vec![new_job(); 3]).await;
+    let held = fixture.claim(Q, "r", 2).await;
+    let before = fixture.store.changed(namespace(Q), None).await.unwrap();
+    fixture.done(Q, &held[0]).await;
+    // PostgreSQL does not say what a wave has promoted, so it always wakes the workers of its own process.
+    if !fixture.store.is_parallel() {
+        assert_eq!(fixture.store.changed(namespace(Q), None).await, Ok(before));
+    }
+    fixture.configure(Q, r#"{"limits": [{"name": "all", "concurrency": 1}]}"#).await;
+    let waiter = Waiter::begin(&fixture.store, namespace(Q)).await;
+    fixture.done(Q, &held[1]).await;
+    waiter.assert_woken("a free slot").await;
+}

@@ -9,10 +9,12 @@ pub mod claiming;
 pub mod controls;
 pub mod delivering;
 pub mod depending;
+pub mod edges;
 pub mod extending;
 pub mod input;
 pub mod keys;
 pub mod leases;
+pub mod limiting;
 pub mod operating;
 pub mod ordering;
 pub mod reasons;
@@ -70,6 +72,7 @@ macro_rules! conformance {
                 a_child_cannot_wait_for_its_parent,
                 a_held_lane_of_children_keeps_the_parent_waiting_until_it_is_resolved,
                 generations_are_limited,
+                pages_of_children_are_bounded,
                 children_stay_while_their_parent_can_run_again,
             ],
             amending: [
@@ -114,6 +117,26 @@ macro_rules! conformance {
                 the_oldest_ready_jobs_of_several_queues_are_read_at_once,
                 every_queue_with_work_is_due,
                 a_traced_claim_on_a_missing_queue_ends,
+            ],
+            limiting: [
+                a_rate_allows_its_burst_and_then_spaces_the_starts,
+                an_uneven_interval_is_rounded_up,
+                an_overall_limit_and_that_of_a_name_both_hold,
+                a_new_pointer_applies_to_the_jobs_that_are_there,
+                a_slot_held_under_another_name_gives_the_time_to_look_again,
+                a_parked_job_keeps_its_place_around_a_large_backlog,
+                turns_reach_a_tenant_behind_a_large_backlog,
+                the_turn_is_kept_for_a_day,
+            ],
+            edges: [
+                a_time_that_is_now_is_no_delay,
+                a_wait_reports_its_deadline_and_only_it_times_out,
+                a_cancelled_attempt_says_why_it_ended,
+                a_repeated_pause_or_resume_leaves_no_trace,
+                texts_and_calls_are_accepted_up_to_their_limits,
+                names_in_one_batch_may_not_differ_by_case,
+                a_lost_lease_names_the_stale_fence,
+                a_trace_tells_other_names_from_pauses_and_is_bounded,
             ],
             reasons: [
                 a_slot_held_in_a_paused_lane_is_reported_as_leased,
@@ -191,6 +214,7 @@ macro_rules! conformance {
                 stale_change_counter_returns_immediately,
                 retry_resume_and_signal_wake_watchers,
                 claims_and_other_queues_do_not_wake_watchers,
+                a_settle_wakes_watchers_only_under_a_limit,
             ],
             operating: [
                 c032_only_success_overrides_a_cancel_request,
@@ -286,6 +310,8 @@ mod tests {
             include_str!("extending.rs"),
             include_str!("input.rs"),
             include_str!("keys.rs"),
+            include_str!("edges.rs"),
+            include_str!("limiting.rs"),
             include_str!("leases.rs"),
             include_str!("operating.rs"),
             include_str!("ordering.rs"),

@@ -185,6 +185,7 @@ pub async fn generations_are_limited(fixture: Fixture) {
     let mut spawn = fixture.spawn_of(&last, "a", "q", vec![plain()]).await;
     let error = fixture.store.spawn(spawn.clone()).await.unwrap_err();
     assert!(error.is_invalid() && error.to_string().contains("spawn the jobs detached"), "{error}");
+    assert!(error.to_string().contains(r#"depth "17" is more than the 16 allowed"#), "{error}");
     spawn.detached = true;
     fixture.store.spawn(spawn).await.unwrap();
     fixture.spawn(&fixture.claim_one("q", "r").await, "a", "q", vec![plain()]).await.unwrap();
@@ -213,4 +214,24 @@ pub async fn children_stay_while_their_parent_can_run_again(fixture: Fixture) {
         (new.children, fixture.related(&parent, Relation::Children).await),
         (1, vec![(new.ids[0].clone(), LinkStatus::Unfinished)])
     );
+}
+
+/// A page of children ends at its limit or its byte budget, and can leave out the payloads and the later children.
+pub async fn pages_of_children_are_bounded(fixture: Fixture) {
+    let large = plain().with(|job| job.payload = json(&format!("\"{}\"", "x".repeat(1_000_000))));
+    let (parent, children) = fixture.family("rows", vec![large; 18]).await;
+    let query = || LinkQuery::new(parent.clone(), Relation::Children);
+    for (query, count, has_more) in [
+        (query(), 17, true),
+        (query().limit(2), 2, true),
+        (query().limit(0), 1, true),
+        (query().first(Some(3)), 3, false),
+        (query().without_payloads(), 18, false),
+    ] {
+        let page = fixture.store.links(query.clone()).await.unwrap();
+        assert!(page.links.iter().map(|link| &link.id).eq(&children[..count]), "{query:?}: {}", page.links.len());
+        assert_eq!(page.next.is_some(), has_more, "{query:?}");
+    }
+    let advice = fixture.store.diagnose(parent).await.unwrap().causes.remove(0).message;
+    assert_eq!(advice, format!("it is waiting for its children, starting with {}", children[0]));
 }
