@@ -98,6 +98,9 @@ impl FileName {
 
     /// The nearest valid name, with underscores for what a name may not have.
     pub fn nearest(text: &str) -> Self {
+        if let Ok(name) = Self::new(text) {
+            return name;
+        }
         let mut name = text.replace(is_forbidden, "_");
         // The end has the extension.
         name.drain(..name.ceil_char_boundary(name.len().saturating_sub(MAX_NAME_BYTES - 1)));
@@ -165,6 +168,7 @@ mod tests {
             assert!(FileName::new(bad).is_err(), "{bad}");
             assert!(FileName::new(FileName::nearest(bad).as_str()).is_ok(), "{bad}");
         }
+        assert_eq!(FileName::nearest(&"x".repeat(MAX_NAME_BYTES)).as_str().len(), MAX_NAME_BYTES);
         assert_eq!(FileName::nearest("shots/10:30.png").as_str(), "shots_10_30.png");
         assert_eq!(FileName::nearest(&long).as_str().rsplit('.').next(), Some("pdf"));
     }

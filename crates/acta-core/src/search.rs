@@ -24,7 +24,7 @@ impl Search {
         let field = text.split_once('=').map(|(name, value)| {
             let value = value.trim();
             let unquoted = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(value);
-            (name.trim().to_owned(), unquoted.to_owned())
+            (name.trim().to_owned(), unquoted.trim().to_owned())
         });
         (!text.is_empty()).then_some(Self { text, field })
     }
@@ -109,5 +109,16 @@ fn has_member(json: &str, path: &str, name: &str, wanted: &str) -> bool {
             elements.iter().any(|element| has_member(element.get(), path, name, wanted))
         }
         _ => path.strip_suffix(name).is_some_and(|start| start.ends_with('.')) && folded(scalar(json).trim()) == wanted,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quoted_value_finds_itself_with_the_spaces_around_it() {
+        let (name, value) = Search::new(r#"note=" a b ""#).unwrap().field.unwrap();
+        assert!(has_member(r#"{"note": " a b "}"#, "", &name, &value));
     }
 }

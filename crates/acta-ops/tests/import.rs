@@ -69,6 +69,7 @@ fn doubtful_input_is_read_correctly_or_refused() {
         ("key,a\r\n\r\n1,\"x\r\ny\"\r\n2,3,4\r\n", "line 5: cell 3 has no heading"),
         ("key,a\n1,x\nkey,a\n", r#"[["1",null,{"a":"x"}]]"#),
         ("a;b,c\n1;2,3\n", "--delimiter"),
+        ("sep=\r\nx\r\ny\r\n", r#"[[null,null,{"sep=":"x"}],[null,null,{"sep=":"y"}]]"#),
         ("runAt\n03/04/31\n", "--date-format"),
         ("runAt\n2031-10-26 02:30\n", "clock change"),
         ("Name,Priority\nAda,High\n", r#"{"Name":"Ada","Priority":"High"}"#),

@@ -17,9 +17,11 @@ pub(super) fn read(start: &[u8], input: impl Read, collector: &mut Collector<'_>
         [b's' | b'S', b'e' | b'E', b'p' | b'P', b'=', delimiter, b'\r' | b'\n' | b'"', ..] => Some(*delimiter),
         _ => None,
     };
+    let is_usable = |delimiter: &u8| !b"\"\r\n".contains(delimiter);
+    let declared = declared.filter(is_usable);
     let delimiter = match (options.delimiter.as_deref().map(str::as_bytes), declared) {
         (Some(b"tab" | br"\t"), _) => b'\t',
-        (Some(&[delimiter]), _) | (None, Some(delimiter)) if !b"\"\r\n".contains(&delimiter) => delimiter,
+        (Some(&[delimiter]), _) | (None, Some(delimiter)) if is_usable(&delimiter) => delimiter,
         (Some(_), _) => {
             return Err(ImportError(format!(
                 "{} must be one character, like ';', or tab",
