@@ -92,7 +92,11 @@ impl Upload {
     }
 }
 
-fn located(path: &str, detail: String) -> Problem {
+fn located(path: &str, mut detail: String) -> Problem {
+    // The name of a Rust type means nothing to the caller.
+    if let Some((start, rest)) = detail.rsplit_once(", expected struct ") {
+        detail = format!("{start}, expected an object{}", rest.trim_start_matches(char::is_alphanumeric));
+    }
     let missing = detail.strip_prefix("missing field `").and_then(|rest| rest.split('`').next()).unwrap_or_default();
     match format!("{path}.{missing}").trim_matches(['.', '?']) {
         "" => Problem::invalid("body", detail),

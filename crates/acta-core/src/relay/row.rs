@@ -237,6 +237,7 @@ mod tests {
             (Row { lane: Some("a\0".into()), ..row() }, "lane"),
             (Row { name: Some(String::new()), ..row() }, "name"),
             (Row { options: Some("{\"color\": 1}".into()), ..row() }, "color"),
+            (Row { options: Some("{\"timeOut\": 1}".into()), ..row() }, "`timeout`"),
             (Row { options: Some("{\"priority\": 5}".into()), ..row() }, "priority"),
             (Row { options: Some("[]".into()), ..row() }, "options"),
         ] {

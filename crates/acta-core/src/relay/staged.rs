@@ -56,9 +56,15 @@ impl Options {
             // The text gives a better error: it has positions, and keeps duplicates.
             let options =
                 if rest.len() == count { serde_json::from_str(text) } else { serde_json::from_value(rest.into()) };
-            Ok((options?, attributes))
+            Ok((options.map_err(|error| naming_attributes(&error))?, attributes))
         })
     }
+}
+
+/// Adds the attributes to the fields that the error about an unknown one lists.
+fn naming_attributes(error: &serde_json::Error) -> serde_json::Error {
+    let list = format!("expected one of `{}`, ", Attributes::NAMES.join("`, `"));
+    serde::de::Error::custom(error.to_string().replace("expected one of ", &list))
 }
 
 /// The values that an application inserts into the outbox.

@@ -147,6 +147,11 @@ async fn add(
     let mut outcome = queue.add(request).await?;
     if intent.remember && caller.rights().may_remember_mapping(&queue).await {
         outcome.warnings.extend(imported.remember(&queue, &mapping).await);
+    } else if intent.remember
+        && !imported.columns.is_empty()
+        && queue.mapping().await.is_ok_and(|kept| kept.as_ref() != Some(&mapping))
+    {
+        outcome.warnings.push("the mapping was not remembered: only an operator may replace the queue's".into());
     }
     outcome.warnings.splice(..0, imported.warnings);
     Ok(Json(outcome))

@@ -58,7 +58,7 @@ pub(super) fn counts(queues: &[QueueSummary]) -> [Count; 7] {
         Count { value: claimed + running, ..count("Active", "claimed or running", busiest) },
         count("Blocked", "behind a lane's head", State::Blocked),
         count("Scheduled", "delayed or retrying", State::Scheduled),
-        count("Waiting", "for a signal", State::Waiting),
+        count("Waiting", "for a signal or jobs", State::Waiting),
         Count {
             value: queues.iter().map(QueueSummary::open_failures).sum(),
             hides_handled: queues.iter().any(|queue| queue.handled > 0),

@@ -98,6 +98,12 @@ pub(super) fn of_database(place: &str, family: Option<Family>, server_error: &Se
             let why = format!("{message}; run `orchestrator migrate` to create or upgrade the ledger");
             Error::Unreadable { place, why }
         }
+        SqlState::INSUFFICIENT_PRIVILEGE if message.ends_with("schema acta") || message.ends_with("table ledger") => {
+            let why = format!(
+                "{message}; connect as the ledger's owner, who can admit a role with SELECT acta.grant_to('ROLE')"
+            );
+            Error::misconfigured(place, why)
+        }
         // Authentication, an unknown database, privileges and schema mismatches.
         _ if matches!(class, "28" | "3D" | "42") => Error::misconfigured(place, message),
         SqlState::LOCK_NOT_AVAILABLE | SqlState::T_R_DEADLOCK_DETECTED => {

@@ -109,6 +109,12 @@ fn check_server(session: &Session) -> Result<Vec<Finding>> {
             "set fsync to on: without it a crash may destroy the whole database",
         );
     }
+    if !get::<bool>(&row, 4)? {
+        report(
+            "autovacuum does not run: the tables grow, and claims slow down",
+            "set autovacuum and track_counts to on",
+        );
+    }
     if oldest > 600 {
         report(
             &format!("a transaction has been open for {oldest} s and blocks vacuum"),

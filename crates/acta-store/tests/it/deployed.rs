@@ -128,3 +128,12 @@ fn doctor_finds_the_damage_of_a_cutover_and_a_dropped_index() {
         assert!(findings(&store).await.contains(&index));
     });
 }
+
+#[test]
+fn doctor_reports_that_autovacuum_does_not_run() {
+    for setting in ["autovacuum=off", "track_counts=off"] {
+        let server = Server::start(&[setting]);
+        let found = block_on(async { findings(&open(&server.url("postgres")).await).await });
+        assert!(found.contains("autovacuum does not run"), "{setting}: {found}");
+    }
+}

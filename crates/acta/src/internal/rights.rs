@@ -27,15 +27,20 @@ impl<'t> Rights<'t> {
     }
 
     pub fn require(self, right: Right, scope: Scope<'_>) -> Result<()> {
-        let place = match scope {
+        self.require_on(right, scope, " on this queue")
+    }
+
+    /// `queue` describes the queue of the scope. It is not named, because the token may not know it.
+    fn require_on(self, right: Right, scope: Scope<'_>, queue: &str) -> Result<()> {
+        let (place, condition) = match scope {
             _ if self.may(right, scope) => return Ok(()),
-            Scope::SomeQueue => "",
-            Scope::Queue(_) => " on this queue",
-            Scope::AllQueues | Scope::Ledger => " on the whole ledger",
+            Scope::SomeQueue => ("", ""),
+            Scope::Queue(_) => (queue, ""),
+            Scope::AllQueues | Scope::Ledger => (" on the whole ledger", ", not bound to queues"),
         };
         let (name, role, right) = (self.name(), right.role().name(), right.name());
         Err(Error::forbidden(format!(
-            "the token {name} lacks the {right} right{place}; use one with that grant or the {role} role"
+            "the token {name} lacks the {right} right{place}; use one with that grant or the {role} role{condition}"
         )))
     }
 
@@ -110,7 +115,7 @@ impl<'t> Rights<'t> {
                 of => of?,
             };
             if may_claim || !self.may(Right::Add, Scope::Queue(&of.namespace)) {
-                self.require(Right::Read, Scope::Queue(&of.namespace))?;
+                self.require_on(Right::Read, Scope::Queue(&of.namespace), " on the queue of a dependency")?;
             }
         }
         Ok(())

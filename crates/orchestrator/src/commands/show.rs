@@ -70,8 +70,8 @@ fn lines(namespace: &str, item: &Item) -> Vec<(&'static str, String)> {
     add("id", Some(item.id.to_string()));
     add("queue", Some(namespace.to_owned()));
     let status = match item.state {
-        Some(state) => format!("{} ({state})", item.status),
-        None => item.status.to_owned(),
+        Some(state) if state.word() != item.status => format!("{} ({state})", item.status),
+        _ => item.status.to_owned(),
     };
     add("status", Some(status));
     add("flags", flags(item));

@@ -115,10 +115,12 @@ fn roles_keep_their_privileges(fixture: &Fixture) {
     assert_eq!(privileges(reader), ["SELECT"]);
     assert_eq!(privileges(visitor), [""; 0]);
 
-    sql(&url, &format!("SELECT acta.grant_read_to('{visitor}')")).unwrap();
     let run = |role: &str, line: &str| {
         fixture.run(&format!("{line} --database-url {url}?user={role}").split(' ').collect::<Vec<_>>())
     };
+    let refusal = run(visitor, "jobs list").err;
+    assert!(refusal.contains("acta.grant_to"), "{refusal}");
+    sql(&url, &format!("SELECT acta.grant_read_to('{visitor}')")).unwrap();
     let id = fixture.jobs()[4].job.identity.id.clone();
     for line in [
         "jobs list",

@@ -134,7 +134,7 @@ fn obstacle(lane: &LaneView, now: Timestamp) -> Option<String> {
         _ if lane.paused => "The lane is paused".into(),
         (State::Failed, _) => "Its head has failed and holds the lane".into(),
         _ if head.paused => "Its head is paused".into(),
-        (State::Waiting, _) => "Its head is waiting for a signal".into(),
+        (State::Waiting, _) => "Its head is waiting for a signal or for other jobs".into(),
         (State::Scheduled, Some(at)) if at.since_ms(now) > SHORT_DELAY_MS => {
             format!("Its head is due {}", at.relative(now))
         }

@@ -262,8 +262,8 @@ impl Run<'_> {
             Outcome::Failed(failure) => failure.message.clone(),
             _ => "the job was requeued".into(),
         };
-        let when = settled.run_at.map_or_else(|| "now".into(), |at| at.to_string());
-        self.printer.complain(&format!("failed: {why}; next attempt at {when}"));
+        let when = settled.run_at.map_or_else(|| "now".into(), |at| format!("at {at}"));
+        self.printer.complain(&format!("failed: {why}; next attempt {when}"));
     }
 
     /// Waits out the back-off; true if interrupted.

@@ -51,6 +51,8 @@ fn an_item_is_added_worked_cancelled_and_restarted() {
         let leases = json!({ "robot": "r", "items": [{ "id": id, "fence": 1 }, { "id": id, "fence": 7 }] });
         let beats = server.ok("POST Q/heartbeat", &leases.to_string())["results"].take();
         assert_eq!(json!([beats[0]["cancelRequested"], beats[1]["fault"]]), json!([true, "lease-lost"]));
+        let refused = server.send("POST Q/heartbeat", &[], r#"{"robot": "r", "items": [], "worker": true}"#).json;
+        assert!(refused["detail"].as_str().unwrap().contains("expected an object at line"), "{refused}");
         let settle =
             json!({ "robot": "r", "settlements": [{ "id": id, "fence": 1, "outcome": "cancelled" }], "claim": {} });
         assert_eq!(server.ok("POST Q/settle", &settle.to_string())["items"][0]["id"], first[1]["id"]);

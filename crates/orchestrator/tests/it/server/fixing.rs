@@ -153,7 +153,8 @@ fn a_restricted_token_sees_and_fixes_only_its_own_failures() {
     for (token, column, remembered) in [(&producer, "a", "key=a"), (&producer, "b", "key=a"), (&operator, "b", "key=b")]
     {
         let headers = [("authorization", token.as_str()), ("content-type", "text/csv")];
-        server.send(&format!("POST Q/items?remember=true&map=key={column}"), &headers, "a,b\n1,2");
+        let added = server.send(&format!("POST Q/items?remember=true&map=key={column}"), &headers, "a,b\n1,2");
+        assert_eq!(added.json.to_string().contains("was not remembered"), !remembered.ends_with(column));
         assert_eq!(send(token, "GET Q/items/mapping", "").json["map"], json!([remembered]));
     }
 }

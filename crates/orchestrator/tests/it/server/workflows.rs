@@ -83,7 +83,8 @@ fn a_link_shows_nothing_of_a_queue_that_a_token_may_not_read() {
         assert!(answer.status == 200 && !answer.text.contains("confidential"), "{line}: {answer:?}");
     }
     let after = json!([{"payload": 1, "after": [secret], "always": true}]);
-    assert_eq!(send("POST Q/items", json!({"items": after})).status, 403);
+    let refused = send("POST Q/items", json!({"items": after}));
+    assert!(refused.status == 403 && refused.json.to_string().contains("queue of a dependency"), "{}", refused.json);
     let shadowing = json!([{"payload": 1, "key": "k", "ref": secret}, {"payload": 1, "key": "n", "after": [secret]}]);
     assert_eq!(send("POST Q/items?replaceFailed=true", json!({"items": shadowing})).status, 403);
     assert_eq!(ids(&send("POST Q/claim", json!({"robot": "r"})).json), [parent.as_str()]);

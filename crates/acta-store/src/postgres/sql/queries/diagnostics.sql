@@ -12,7 +12,8 @@ WHERE s.due_at IS DISTINCT FROM
 SELECT current_setting('server_version_num')::integer, current_setting('synchronous_commit'), current_setting('fsync'),
        coalesce((SELECT max(extract(epoch FROM clock_timestamp() - a.xact_start))::bigint
                  FROM pg_stat_activity a
-                 WHERE a.datname = current_database() AND a.backend_type = 'client backend'), 0)
+                 WHERE a.datname = current_database() AND a.backend_type = 'client backend'), 0),
+       current_setting('autovacuum')::boolean AND current_setting('track_counts')::boolean
 
 -- name: needs_repair
 SELECT EXISTS (SELECT FROM acta._lagging_sequences()) OR EXISTS (SELECT FROM acta._stranded())
