@@ -6,6 +6,7 @@ mod common;
 mod contention;
 mod deployed;
 mod encrypted;
+mod extremes;
 mod file;
 mod files;
 mod interleaved;

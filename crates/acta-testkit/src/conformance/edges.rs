@@ -4,12 +4,13 @@ use acta_core::State::{Cancelled, Ready, Waiting};
 use acta_core::job::FailureKind;
 use acta_core::policy::MAX_PER_CALL;
 use acta_core::store::{
-    Action, Claim, Claimant, Failure, Heartbeats, Hold, JobUpdate, LeftOut, NewJob, Outcome, SettleAnswer, Settlement,
-    Wave,
+    Action, Amendment, Claim, Claimant, Failure, Heartbeats, Hold, JobUpdate, LeftOut, NewJob, Outcome, SettleAnswer,
+    Settlement, Wave,
 };
 use acta_core::workflow::{DEPENDENCIES_SIGNAL, MAX_DEPENDENCIES};
 use acta_core::{Error, JobId, Name, OnDuplicate};
 
+use super::amending::amend;
 use crate::fixture::{Fixture, in_lane, json, label, namespace, new_job};
 use crate::workflows::{Options as _, after, plain};
 
@@ -142,4 +143,47 @@ pub async fn a_trace_tells_other_names_from_pauses_and_is_bounded(fixture: Fixtu
     assert_eq!(reasons().await, [vec![LeftOut::Paused], vec![LeftOut::OtherName; 99]].concat());
     fixture.store.hold(pause(None)).await.unwrap();
     assert_eq!(reasons().await, [vec![LeftOut::Leased; 3], vec![LeftOut::Paused; 97]].concat());
+}
+
+/// A later duplicate is compared with the payload that the job has now.
+pub async fn a_replacement_changes_what_counts_as_the_same_payload(fixture: Fixture) {
+    let job = |payload| plain().unique("k").with(|job| job.payload = json(payload));
+    let replacing = job("2").with(|job| job.attributes.on_duplicate = Some(OnDuplicate::Replace));
+    fixture.link("q", [job("1"), replacing]).await;
+    for (payload, differs) in [("1", true), ("2", false)] {
+        let answer = fixture.try_link("q", vec![job(payload)]).await.unwrap().remove(0);
+        assert_eq!((answer.created, answer.payload_differs), (false, differs));
+    }
+}
+
+/// Only a successor that has never run passes on the lane that it shared with its predecessor.
+pub async fn a_finished_job_leaves_no_lane_to_its_replacement(fixture: Fixture) {
+    let replacing = || plain().unique("k").with(|job| job.attributes.on_duplicate = Some(OnDuplicate::Replace));
+    let [cancelled] = fixture.link("q", [replacing().lane("own")]).await;
+    fixture.act("q", &cancelled, Action::Cancel { force: false }).await.unwrap();
+    fixture.link("q", [replacing()]).await;
+    let first = fixture.claim_one("q", "r").await;
+    assert_eq!(first.identity.lane, None);
+    fixture.link("q", [replacing()]).await;
+    fixture.done("q", &first).await;
+    fixture.done("q", &fixture.claim_one("q", "r").await).await;
+    fixture.link("q", [replacing()]).await;
+    assert_eq!(fixture.claim_one("q", "r").await.identity.lane, None);
+}
+
+/// From then on, the same key sends another signal.
+pub async fn the_key_of_a_signal_is_kept_for_a_day(fixture: Fixture) {
+    let id = fixture.add_one("q", new_job()).await;
+    for (passed_ms, is_sent) in [(0, true), (86_399_999, false), (1, true)] {
+        fixture.clock.advance_ms(passed_ms);
+        let signal = Amendment::SignalOnce { name: Name::trusted("paid"), payload: json("1"), key: label("k") };
+        assert_eq!(amend(&fixture, &id, signal).await.unwrap().changed, is_sent);
+    }
+}
+
+/// Without dependencies, a job there cannot make the parent wait for itself.
+pub async fn a_lane_of_children_refuses_only_jobs_with_dependencies(fixture: Fixture) {
+    let [id] = fixture.link("q", [plain().lane("child:parent:a")]).await;
+    let error = fixture.try_link("q", vec![after(&[&id]).lane("child:parent:a")]).await.unwrap_err();
+    assert!(error.is_invalid(), "{error}");
 }

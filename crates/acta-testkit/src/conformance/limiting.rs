@@ -144,3 +144,12 @@ pub async fn the_turn_is_kept_for_a_day(fixture: Fixture) {
         fixture.pass(86_400);
     }
 }
+
+/// So an idle queue leaves nothing behind, and its next round starts with the first tenant.
+pub async fn the_turn_is_forgotten_after_two_days(fixture: Fixture) {
+    fixture.configure("q", r#"{"fairBy": "/t"}"#).await;
+    let all = fixture.add("q", [1, 1, 2].map(of_tenant).into()).await;
+    fixture.done("q", &fixture.claim_one("q", "r").await).await;
+    fixture.pass(2 * 86_400);
+    assert_eq!(fixture.claim_one("q", "r").await.identity.id, all[1]);
+}

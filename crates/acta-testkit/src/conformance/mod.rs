@@ -127,6 +127,7 @@ macro_rules! conformance {
                 a_parked_job_keeps_its_place_around_a_large_backlog,
                 turns_reach_a_tenant_behind_a_large_backlog,
                 the_turn_is_kept_for_a_day,
+                the_turn_is_forgotten_after_two_days,
             ],
             edges: [
                 a_time_that_is_now_is_no_delay,
@@ -137,6 +138,10 @@ macro_rules! conformance {
                 names_in_one_batch_may_not_differ_by_case,
                 a_lost_lease_names_the_stale_fence,
                 a_trace_tells_other_names_from_pauses_and_is_bounded,
+                a_replacement_changes_what_counts_as_the_same_payload,
+                a_finished_job_leaves_no_lane_to_its_replacement,
+                the_key_of_a_signal_is_kept_for_a_day,
+                a_lane_of_children_refuses_only_jobs_with_dependencies,
             ],
             reasons: [
                 a_slot_held_in_a_paused_lane_is_reported_as_leased,
