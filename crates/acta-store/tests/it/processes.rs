@@ -21,10 +21,14 @@ fn child() {
     if role == "everything" {
         return block_on(everything(Path::new(&ledger)));
     }
+    if role == "claim" {
+        // The clock stands still, because on a slow machine the first leases would expire before the last claim.
+        let store = open_at(Path::new(&ledger), Arc::new(ManualClock::new(SystemClock.now())));
+        return block_on(claim_repeatedly(store.as_ref()));
+    }
     let store = open(Path::new(&ledger));
     block_on(async {
         match role.as_str() {
-            "claim" => claim_repeatedly(store.as_ref()).await,
             "mix" => mix(store.as_ref()).await,
             "toil" => work_forever(store).await,
             other => panic!("no role {other}"),
