@@ -4,14 +4,15 @@ use std::fmt::Write;
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 
 use log::{LevelFilter, Log, Metadata, Record};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Database settings that send every plan to the client as a notice.
-pub(crate) const SETTINGS: [&str; 6] = [
+pub(crate) const SETTINGS: [&str; 7] = [
     "session_preload_libraries = 'auto_explain'",
     "auto_explain.log_min_duration = 0",
     "auto_explain.log_nested_statements = on",
     "auto_explain.log_format = json",
+    "auto_explain.log_settings = on",
     "client_min_messages = log",
     "log_min_messages = fatal",
 ];
@@ -100,14 +101,27 @@ impl Plan {
     }
 
     /// The nodes that access tables or sort. Joins are omitted, since any strategy is acceptable.
+    ///
+    /// For a few rows, a bitmap scan and a plain scan of the same index cost almost the same, and the choice depends on
+    /// where concurrent transactions left the rows. Both are therefore shown as plain scans, and a last line records
+    /// whether the statement's settings allow that choice.
     fn lines(&self) -> Vec<String> {
-        let mut lines = Vec::new();
+        let mut lines: Vec<String> = Vec::new();
         self.walk(&mut |node| {
-            let is_told = ["Relation Name", "Index Name"].iter().any(|key| node.text(key).is_some());
-            if is_told || node.kind() == "Sort" {
+            let is_shown = ["Relation Name", "Index Name"].iter().any(|key| node.text(key).is_some());
+            if is_shown || node.kind() == "Sort" {
                 lines.push(node.line());
             }
         });
+        lines.dedup_by(|index, heap| {
+            let parts = heap.strip_prefix("Bitmap Heap Scan").zip(index.strip_prefix("Bitmap Index Scan"));
+            let Some((table, index)) = parts else { return false };
+            *heap = format!("Index Scan{table}{index}");
+            true
+        });
+        if self.0["Settings"]["enable_bitmapscan"] != "off" && lines.iter().any(|line| line.starts_with("Index")) {
+            lines.push("Bitmap scans are allowed".to_owned());
+        }
         lines
     }
 }
@@ -184,4 +198,17 @@ pub(crate) fn golden(verbs: &[Verb]) -> String {
         golden.push('\n');
     }
     golden
+}
+
+#[test]
+fn a_snapshot_shows_whether_bitmap_scans_are_allowed_but_not_whether_one_was_chosen() {
+    let lines = |plan: &Value, settings| Plan(json!({ "Plan": plan, "Settings": settings })).lines();
+    let plain = json!({ "Node Type": "Index Scan", "Relation Name": "t", "Index Name": "i", "Index Cond": "(a = $1)" });
+    let index = json!({ "Node Type": "Bitmap Index Scan", "Index Name": "i", "Index Cond": "(a = $1)" });
+    let bitmap = json!({ "Node Type": "Bitmap Heap Scan", "Relation Name": "t", "Plans": [index] });
+
+    let scan = "Index Scan of t by i (a = ?)";
+    assert_eq!(lines(&plain, json!({})), [scan, "Bitmap scans are allowed"]);
+    assert_eq!(lines(&bitmap, json!({})), [scan, "Bitmap scans are allowed"]);
+    assert_eq!(lines(&plain, json!({ "enable_bitmapscan": "off" })), [scan]);
 }
