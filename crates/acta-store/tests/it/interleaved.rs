@@ -69,6 +69,40 @@ async fn a_blocked_claim_sees_a_concurrent_queue_pause() {
     assert_eq!(rest.len(), 2);
 }
 
+/// A claim waits for the lanes of pending jobs, and on a queue that takes turns, for other claims.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_claim_takes_nothing_from_a_queue_that_was_paused_while_it_waited() {
+    for obstacle in ["lane", "claim"] {
+        let database = ledger();
+        let (store, session, other) =
+            (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
+        let jobs = vec![in_lane("a"), new_job()];
+        store.enqueue(Enqueue { namespace: namespace("q"), jobs }).await.unwrap();
+        if obstacle == "lane" {
+            session.run("SELECT acta.enqueue('q', '1', lane => 'a')").await;
+            session.run("BEGIN; SELECT 1 FROM acta.lanes FOR UPDATE").await;
+        } else {
+            let before = store.config(namespace("q")).await.unwrap();
+            let mut after = before.clone();
+            after.fair_by = Some("/tenant".into());
+            store.swap_config(namespace("q"), before, after).await.unwrap();
+            session.run("BEGIN; SELECT acta.claim('q', 'other')").await;
+        }
+        let claim = || Claim { count: 10, ..Claim::one(namespace("q"), label("r")) };
+        let claiming = Arc::clone(&store);
+        let claimed = tokio::spawn(async move { claiming.claim(claim()).await });
+        until_blocked(&other).await;
+        let hold = |paused| Hold { namespace: namespace("q"), lane: None, paused, actor: None, reason: None };
+        store.hold(hold(true)).await.unwrap();
+        session.run("ROLLBACK").await;
+        let answer = claimed.await.unwrap().unwrap();
+        assert!(matches!(answer.outcome, ClaimOutcome::Nothing(_)), "{obstacle}: {answer:?}");
+        store.hold(hold(false)).await.unwrap();
+        let ClaimOutcome::Claimed(rest) = store.claim(claim()).await.unwrap().outcome else { panic!("{obstacle}") };
+        assert_eq!(rest.len(), 2, "{obstacle}");
+    }
+}
+
 /// A session that has locked the first row can also lock the second, while a batch that lists them in reverse waits.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_locks_jobs_in_the_global_order() {
