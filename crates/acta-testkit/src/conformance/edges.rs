@@ -156,6 +156,23 @@ pub async fn a_replacement_changes_what_counts_as_the_same_payload(fixture: Fixt
     }
 }
 
+/// Only a name that a job has is refused in another case, whatever else the duplicate's batch does.
+pub async fn a_skipped_duplicate_reserves_no_name(fixture: Fixture) {
+    let named = |name| plain().with(|job| job.name = Some(Name::trusted(name)));
+    let replacing =
+        |name, key| named(name).unique(key).with(|job| job.attributes.on_duplicate = Some(OnDuplicate::Replace));
+    fixture.link("q", [plain().unique("k"), named("plain").unique("k")]).await;
+    fixture.link("q", [replacing("first", "new"), named("twin").unique("new")]).await;
+    fixture.link("q", [named("held").unique("k"), replacing("successor", "k"), named("added")]).await;
+    for name in ["Plain", "Twin", "Held"] {
+        assert!(fixture.try_link("q", vec![named(name)]).await.unwrap()[0].created, "{name}");
+    }
+    for name in ["Successor", "Added"] {
+        let error = fixture.try_link("q", vec![named(name)]).await.unwrap_err();
+        assert!(error.to_string().contains("only by case"), "{name}: {error}");
+    }
+}
+
 /// Only a successor that has never run passes on the lane that it shared with its predecessor.
 pub async fn a_finished_job_leaves_no_lane_to_its_replacement(fixture: Fixture) {
     let replacing = || plain().unique("k").with(|job| job.attributes.on_duplicate = Some(OnDuplicate::Replace));

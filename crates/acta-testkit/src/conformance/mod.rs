@@ -139,6 +139,7 @@ macro_rules! conformance {
                 a_lost_lease_names_the_stale_fence,
                 a_trace_tells_other_names_from_pauses_and_is_bounded,
                 a_replacement_changes_what_counts_as_the_same_payload,
+                a_skipped_duplicate_reserves_no_name,
                 a_finished_job_leaves_no_lane_to_its_replacement,
                 the_key_of_a_signal_is_kept_for_a_day,
                 a_lane_of_children_refuses_only_jobs_with_dependencies,

@@ -110,7 +110,12 @@ BEGIN
                                                  is_debounced => true);
         RETURN;
     END IF;
-    PERFORM acta._ensure_names(names);
+    -- Names are locked before lanes. A skipped duplicate registers none.
+    IF EXISTS (SELECT FROM unnest(names) w WHERE w IS NOT NULL AND NOT EXISTS (SELECT FROM acta.names k WHERE k.name = w)) THEN
+        PERFORM acta._ensure_names(ARRAY(
+            SELECT i.name FROM unnest(names, attribute_sets, acta._duplicates(space.ns, payloads, dedup_keys, acta._now(now_ms))) i (name, attributes)
+            WHERE i.attributes ~ {REPLACES} OR i.payload_differs IS NULL));
+    END IF;
     locked := acta._lock_replaced(
         space.ns, own, ARRAY(SELECT i.key FROM unnest(dedup_keys, attribute_sets) i (key, attributes) WHERE i.attributes ~ {REPLACES}),
         lanes || ARRAY(SELECT n.lane FROM acta.names n WHERE n.name = ANY (names)));
