@@ -7,7 +7,7 @@ use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueue, Hold, NewJob, Out
 use acta_core::{Error, Name, Store};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::fixture::{in_lane, json, label, namespace, new_job};
-use acta_testkit::postgres::{Database, Server};
+use acta_testkit::postgres::{Database, Server, sql};
 
 fn open(database: &Database) -> Arc<PostgresStore> {
     Arc::new(PostgresStore::new(&database.url().parse().unwrap(), postgres::Options::default()).unwrap())
@@ -123,6 +123,26 @@ async fn a_batch_locks_jobs_in_the_global_order() {
     until_blocked(&other).await;
     session.run(&format!("SELECT 1 FROM acta.standing WHERE job = {} FOR UPDATE NOWAIT; COMMIT", jobs[1].row)).await;
     assert!(settled.await.unwrap().unwrap().iter().all(Result::is_ok));
+}
+
+/// An English collation puts "a" before "B". Calls that mixed it with byte order would deadlock.
+#[tokio::test(flavor = "multi_thread")]
+async fn lanes_are_locked_in_byte_order_whatever_the_collation() {
+    let server = Server::shared_url();
+    let version: u32 = sql(server, "SHOW server_version_num").unwrap()[0].parse().unwrap();
+    let database =
+        Database::speaking(server, if version >= 150_000 { "LOCALE_PROVIDER icu ICU_LOCALE 'en'" } else { "" });
+    let (store, session, other) =
+        (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
+    store.create_or_accept().await.unwrap();
+    let both = || Enqueue { namespace: namespace("q"), jobs: vec![in_lane("a"), in_lane("B")] };
+    store.enqueue(both()).await.unwrap();
+    session.run("BEGIN; SELECT 1 FROM acta.lanes WHERE name = 'B' FOR UPDATE").await;
+    let second = both();
+    let added = tokio::spawn(async move { store.enqueue(second).await });
+    until_blocked(&other).await;
+    session.run("SELECT 1 FROM acta.lanes WHERE name = 'a' FOR UPDATE NOWAIT; COMMIT").await;
+    added.await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
