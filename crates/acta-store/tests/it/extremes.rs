@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use acta_core::policy::MAX_PER_CALL;
-use acta_core::store::{Action, Claimant, JobUpdate, Operation, Settlement, Wave};
+use acta_core::store::{Action, Claimant, Heartbeats, JobUpdate, Operation, Settlement, Wave};
 use acta_core::workflow::MAX_CHILDREN;
-use acta_core::{Job, State};
+use acta_core::{Job, JobId, State};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::fixture::{Fixture, ids, json, namespace};
 use acta_testkit::postgres::sql;
@@ -110,4 +110,19 @@ async fn a_storage_failure_fails_the_whole_batch_and_changes_nothing() {
     }
     edit("DROP TRIGGER broken");
     assert!(settle().await.unwrap().into_iter().all(|answer| answer.unwrap().state == State::Failed));
+}
+
+/// A worker gives up a job for which a heartbeat returns an error.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_storage_failure_in_a_heartbeat_is_no_lost_lease() {
+    let (fixture, edit) = on_sqlite();
+    let held = claimed::<1>(&fixture).await.remove(0).identity.id;
+    // An imported id is looked up on its own, after the batch has been read.
+    let beats = [held, JobId::trusted("imported")].map(|id| (id, Claimant::fence(1))).to_vec();
+    let beats = Heartbeats { namespace: namespace("q"), beats, lease: None, worker: None };
+    let answers = fixture.store.heartbeat(beats.clone()).await.unwrap();
+    assert_eq!(answers.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, false]);
+    edit("ALTER TABLE acta.jobs RENAME is_foreign TO broken");
+    let error = fixture.store.heartbeat(beats).await.unwrap_err();
+    assert!(error.to_string().contains("is_foreign"), "{error}");
 }
