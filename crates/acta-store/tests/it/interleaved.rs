@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use crate::common::session::{Session, ledger};
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueue, Hold, NewJob, Outcome, Settlement, Wave};
-use acta_core::{Error, Name, Store};
+use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueue, Hold, JobBatch, NewJob, Outcome, Settlement, Wave};
+use acta_core::{Error, Name, OnDuplicate, Store};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::fixture::{in_lane, json, label, namespace, new_job};
 use acta_testkit::postgres::{Database, Server, sql};
+use acta_testkit::workflows::{Options as _, plain};
 
 fn open(database: &Database) -> Arc<PostgresStore> {
     Arc::new(PostgresStore::new(&database.url().parse().unwrap(), postgres::Options::default()).unwrap())
@@ -143,6 +144,23 @@ async fn lanes_are_locked_in_byte_order_whatever_the_collation() {
     until_blocked(&other).await;
     session.run("SELECT 1 FROM acta.lanes WHERE name = 'a' FOR UPDATE NOWAIT; COMMIT").await;
     added.await.unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_waits_for_a_new_name_before_it_locks_a_lane() {
+    let database = ledger();
+    let (store, session, other) =
+        (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
+    let job = plain().lane("a").unique("k");
+    store.add(JobBatch::new(namespace("q"), vec![job.clone()])).await.unwrap();
+    let replacing = job.with(|job| {
+        (job.name, job.attributes.on_duplicate) = (Some(Name::trusted("new")), Some(OnDuplicate::Replace));
+    });
+    session.run("BEGIN; INSERT INTO acta.names (name) VALUES ('new')").await;
+    let added = tokio::spawn(async move { store.add(JobBatch::new(namespace("q"), vec![replacing])).await });
+    until_blocked(&other).await;
+    session.run("SELECT 1 FROM acta.lanes FOR UPDATE NOWAIT; COMMIT").await;
+    assert!(added.await.unwrap().unwrap()[0].created);
 }
 
 #[tokio::test(flavor = "multi_thread")]
