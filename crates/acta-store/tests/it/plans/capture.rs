@@ -103,8 +103,8 @@ impl Plan {
     /// The nodes that access tables or sort. Joins are omitted, since any strategy is acceptable.
     ///
     /// For a few rows, a bitmap scan and a plain scan of the same index cost almost the same, and the choice depends on
-    /// where concurrent transactions left the rows. Both are therefore shown as plain scans, and a last line records
-    /// whether the statement's settings allow that choice.
+    /// where concurrent transactions left the rows. If the statement's settings allow that choice, both are shown as
+    /// plain scans, and a last line says so.
     fn lines(&self) -> Vec<String> {
         let mut lines: Vec<String> = Vec::new();
         self.walk(&mut |node| {
@@ -113,13 +113,16 @@ impl Plan {
                 lines.push(node.line());
             }
         });
+        if self.0["Settings"]["enable_bitmapscan"] == "off" {
+            return lines;
+        }
         lines.dedup_by(|index, heap| {
             let parts = heap.strip_prefix("Bitmap Heap Scan").zip(index.strip_prefix("Bitmap Index Scan"));
             let Some((table, index)) = parts else { return false };
             *heap = format!("Index Scan{table}{index}");
             true
         });
-        if self.0["Settings"]["enable_bitmapscan"] != "off" && lines.iter().any(|line| line.starts_with("Index")) {
+        if lines.iter().any(|line| line.starts_with("Index")) {
             lines.push("Bitmap scans are allowed".to_owned());
         }
         lines
@@ -201,7 +204,7 @@ pub(crate) fn golden(verbs: &[Verb]) -> String {
 }
 
 #[test]
-fn a_snapshot_shows_whether_bitmap_scans_are_allowed_but_not_whether_one_was_chosen() {
+fn a_snapshot_shows_a_bitmap_scan_only_where_it_is_not_allowed() {
     let lines = |plan: &Value, settings| Plan(json!({ "Plan": plan, "Settings": settings })).lines();
     let plain = json!({ "Node Type": "Index Scan", "Relation Name": "t", "Index Name": "i", "Index Cond": "(a = $1)" });
     let index = json!({ "Node Type": "Bitmap Index Scan", "Index Name": "i", "Index Cond": "(a = $1)" });
@@ -211,4 +214,5 @@ fn a_snapshot_shows_whether_bitmap_scans_are_allowed_but_not_whether_one_was_cho
     assert_eq!(lines(&plain, json!({})), [scan, "Bitmap scans are allowed"]);
     assert_eq!(lines(&bitmap, json!({})), [scan, "Bitmap scans are allowed"]);
     assert_eq!(lines(&plain, json!({ "enable_bitmapscan": "off" })), [scan]);
+    assert_eq!(lines(&bitmap, json!({ "enable_bitmapscan": "off" }))[0], "Bitmap Heap Scan of t");
 }
