@@ -98,6 +98,8 @@ LANGUAGE plpgsql AS $$
 DECLARE
     unused_stems constant jsonb := to_jsonb(stems);
     added integer := 0;
+    checked_at bigint;
+    skipped boolean[];
     locked text[];
     item record;
     behind_in text;
@@ -110,20 +112,21 @@ BEGIN
                                                  is_debounced => true);
         RETURN;
     END IF;
-    -- Names are locked before lanes. A skipped duplicate registers none.
+    -- Names are locked before lanes. A skipped duplicate registers none, so it stays one if its key expires meanwhile.
     IF EXISTS (SELECT FROM unnest(names) w WHERE w IS NOT NULL AND NOT EXISTS (SELECT FROM acta.names k WHERE k.name = w)) THEN
-        PERFORM acta._ensure_names(ARRAY(
-            SELECT i.name FROM unnest(names, attribute_sets, acta._duplicates(space.ns, payloads, dedup_keys, acta._now(now_ms))) i (name, attributes)
-            WHERE i.attributes ~ {REPLACES} OR i.payload_differs IS NULL));
+        checked_at := acta._now(now_ms);
+        skipped := ARRAY(SELECT i.payload_differs IS NOT NULL AND (i.attributes ~ {REPLACES}) IS NOT TRUE
+                         FROM unnest(attribute_sets, acta._duplicates(space.ns, payloads, dedup_keys, checked_at)) i (attributes));
+        PERFORM acta._ensure_names(ARRAY(SELECT CASE WHEN NOT i.is_skipped THEN i.name END FROM unnest(names, skipped) i (name, is_skipped)));
     END IF;
     locked := acta._lock_replaced(
         space.ns, own, ARRAY(SELECT i.key FROM unnest(dedup_keys, attribute_sets) i (key, attributes) WHERE i.attributes ~ {REPLACES}),
         lanes || ARRAY(SELECT n.lane FROM acta.names n WHERE n.name = ANY (names)));
     now_ms := acta._now(now_ms);
     FOR item IN SELECT * FROM unnest(payloads, names, lanes, priorities, run_ats, expiries, leases, keys, dedup_keys, while_live, budgets,
-                                     retryables, backoffs, traceparents, attribute_sets)
+                                     retryables, backoffs, traceparents, attribute_sets, skipped)
                      i (payload, name, lane, priority, run_at, expires_at, lease, key, dedup_key, is_while_live, budget, retryable, backoff,
-                        traceparent, attributes)
+                        traceparent, attributes, is_skipped)
     LOOP
         id := NULL;
         behind_in := NULL;
@@ -138,7 +141,8 @@ BEGIN
             FROM acta._enqueue(space.path, own, ARRAY[item.payload], ARRAY[item.name], ARRAY[item.lane], ARRAY[item.priority], ARRAY[item.run_at],
                                ARRAY[item.expires_at], ARRAY[item.lease], ARRAY[item.key], ARRAY[item.dedup_key], ARRAY[item.is_while_live],
                                ARRAY[item.budget], ARRAY[item.retryable], ARRAY[item.backoff], ARRAY[item.traceparent], ARRAY[item.attributes],
-                               now_ms, CASE WHEN stems IS NOT NULL THEN ARRAY[unused_stems ->> added] END, is_debounced => true);
+                               CASE WHEN item.is_skipped THEN checked_at ELSE now_ms END,
+                               CASE WHEN stems IS NOT NULL THEN ARRAY[unused_stems ->> added] END, is_debounced => true);
             added := added + created::integer;
         END IF;
         RETURN NEXT;

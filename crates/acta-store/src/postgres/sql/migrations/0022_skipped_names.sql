@@ -1,0 +1,1 @@
+-- Only functions change: a duplicate that is skipped beside a replacement registers no job name.
