@@ -27,14 +27,14 @@ const MIXED: Product = Product::Acta("Mixed", "10s");
 
 /// Each row ends with the rate at which its search begins.
 const ROWS: [(&str, &str, Product, u32); 8] = [
-    ("Acta on PostgreSQL", "mixed", MIXED, 5_000),
-    ("Acta on PostgreSQL", "empty", Product::Acta("Empty", "10s"), 17_000),
-    ("Acta on PostgreSQL", "empty, success retention 0", Product::Acta("Empty", "0s"), 17_000),
-    ("graphile-worker", "empty", Product::Node("sustained/graphile.mjs"), 22_000),
-    ("Awa", "empty", Product::Awa, 3_000),
-    ("BullMQ on PostgreSQL", "empty", Product::Node("sustained/bullmq.mjs"), 1_000),
-    ("Acta on SQLite", "mixed", MIXED, 11_000),
-    ("Acta on SQLite", "empty", Product::Acta("Empty", "10s"), 28_000),
+    ("Acta on PostgreSQL", "mixed", MIXED, 4_000),
+    ("Acta on PostgreSQL", "empty", Product::Acta("Empty", "10s"), 11_000),
+    ("Acta on PostgreSQL", "empty, success retention 0", Product::Acta("Empty", "0s"), 12_000),
+    ("graphile-worker", "empty", Product::Node("sustained/graphile.mjs"), 13_000),
+    ("Awa", "empty", Product::Awa, 2_200),
+    ("BullMQ on PostgreSQL", "empty", Product::Node("sustained/bullmq.mjs"), 600),
+    ("Acta on SQLite", "mixed", MIXED, 8_000),
+    ("Acta on SQLite", "empty", Product::Acta("Empty", "10s"), 16_000),
 ];
 
 /// Storage before a trial, its stored jobs, and the bytes per job if it has a history.
