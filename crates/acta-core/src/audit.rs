@@ -41,6 +41,8 @@ pub async fn check_queues(store: &dyn Store, now: Timestamp, progress: &(dyn Fn(
         findings.extend(invariants.finish(&queue.namespace, (!is_stale).then_some(&counters)));
         findings.extend(warnings.finish(&queue));
     }
+    // The graph of waiters can use this memory.
+    drop(uniqueness);
     findings.extend(waiters.finish(store).await?);
     Ok(findings)
 }

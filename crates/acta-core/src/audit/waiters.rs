@@ -1,6 +1,7 @@
 //! Finds jobs that wait for others and will never be woken.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
 
 use super::MAX_REPORTED;
 use crate::memory::Contents;
@@ -8,8 +9,11 @@ use crate::store::{Finding, Store};
 use crate::workflow::{LinkQuery, LinkStatus, Relation};
 use crate::{JobId, Label, Namespace, Result, State};
 
-/// Whether a member of a lane is blocked, its position and its number.
-type Member = (bool, u64, usize);
+/// Stands for a job's id, to save memory. The key is random, so a chance collision does not repeat.
+type IdHash = u64;
+
+/// Whether a member of a lane is blocked, its position and its id.
+type Member = (bool, u64, IdHash);
 
 struct Waiter {
     id: JobId,
@@ -22,10 +26,11 @@ struct Waiter {
 /// The unfinished jobs of a ledger, and what each waits for.
 #[derive(Default)]
 pub(super) struct Waiters {
-    /// Each job's number in the graph.
-    numbers: HashMap<JobId, usize>,
+    hasher: RandomState,
+    /// `finish` sorts these, and a job's index is then its number in the graph.
+    unfinished: Vec<IdHash>,
     waiting: Vec<Waiter>,
-    children: HashMap<JobId, Vec<usize>>,
+    children: HashMap<IdHash, Vec<IdHash>>,
     lanes: HashMap<(Namespace, Label), Vec<Member>>,
 }
 
@@ -33,14 +38,13 @@ impl Waiters {
     pub(super) fn add(&mut self, part: &Contents) {
         let queue = &part.queue.namespace;
         for job in part.jobs.values().filter(|job| !job.standing.state.is_final()) {
-            let (identity, standing, next) = (&job.identity, &job.standing, self.numbers.len());
-            let id = JobId::trusted(identity.id.as_str());
-            let number = *self.numbers.entry(id.clone()).or_insert(next);
+            let (identity, standing, hash) = (&job.identity, &job.standing, self.hash(&job.identity.id));
+            self.unfinished.push(hash);
             if let Some(parent) = identity.awaiting_parent() {
-                self.children.entry(parent.clone()).or_default().push(number);
+                self.children.entry(self.hash(parent)).or_default().push(hash);
             }
             if let Some(lane) = identity.lane.clone().filter(|_| standing.lane.is_some()) {
-                let member = (standing.state == State::Blocked, standing.place, number);
+                let member = (standing.state == State::Blocked, standing.place, hash);
                 self.lanes.entry((queue.clone(), lane)).or_default().push(member);
             }
             let (relation, after) = if job.detail.awaits_dependencies() {
@@ -50,27 +54,44 @@ impl Waiters {
             } else {
                 continue;
             };
+            let id = JobId::trusted(identity.id.as_str());
             self.waiting.push(Waiter { id, queue: queue.clone(), fence: standing.fence, relation, after });
         }
     }
 
-    fn awaited(&self, waiter: &Waiter) -> Vec<usize> {
+    fn hash(&self, id: &JobId) -> IdHash {
+        self.hasher.hash_one(id.as_str())
+    }
+
+    /// The job's number in the graph, if it is unfinished.
+    fn number(&self, job: IdHash) -> Option<usize> {
+        self.unfinished.binary_search(&job).ok()
+    }
+
+    /// The unfinished jobs that `waiter` waits for.
+    fn awaited(&self, waiter: &Waiter) -> Vec<IdHash> {
         match waiter.relation {
-            Relation::Children => self.children.get(&waiter.id).cloned().unwrap_or_default(),
-            _ => waiter.after.iter().filter_map(|id| self.numbers.get(id)).copied().collect(),
+            Relation::Children => self.children.get(&self.hash(&waiter.id)).cloned().unwrap_or_default(),
+            _ => waiter.after.iter().map(|id| self.hash(id)).filter(|job| self.number(*job).is_some()).collect(),
         }
     }
 
     pub(super) async fn finish(mut self, store: &dyn Store) -> Result<Vec<Finding>> {
         let mut found = Vec::new();
+        if self.waiting.is_empty() {
+            return Ok(found);
+        }
+        self.unfinished.sort_unstable();
+        self.unfinished.dedup();
         for waiter in self.waiting.iter().filter(|waiter| self.awaited(waiter).is_empty()) {
             if found.len() < MAX_REPORTED && is_stranded(store, waiter).await? {
                 let fix = format!("`jobs resume {}` makes the ledger look at them again", waiter.id);
                 found.push(Finding::new(&waiter.id, "is stranded: the jobs that it waits for have finished", fix));
             }
         }
-        let blocked = self.deadlocked();
-        for waiter in self.waiting.iter().filter(|waiter| blocked[self.numbers[&waiter.id]] > 0).take(MAX_REPORTED) {
+        let waits = self.deadlocked();
+        let is_deadlocked = |waiter: &&Waiter| self.number(self.hash(&waiter.id)).is_some_and(|job| waits[job] > 0);
+        for waiter in self.waiting.iter().filter(is_deadlocked).take(MAX_REPORTED) {
             let fix = format!("`jobs graph {}` shows them; cancel the job that heads their lane", waiter.id);
             found.push(Finding::new(&waiter.id, "is stranded: it depends on jobs that wait for each other", fix));
         }
@@ -79,21 +100,29 @@ impl Waiters {
 
     /// For each job, how many jobs it would still wait for after all that can run have finished.
     fn deadlocked(&mut self) -> Vec<usize> {
-        let (mut waits, mut followers) = (vec![0; self.numbers.len()], vec![Vec::new(); self.numbers.len()]);
-        let mut link = |job: usize, awaited: usize| {
-            waits[job] += 1;
-            followers[awaited].push(job);
-        };
         for members in self.lanes.values_mut() {
-            members.sort_unstable();
-            members.windows(2).for_each(|pair| link(pair[1].2, pair[0].2));
+            // Members of a damaged lane may share a position; they keep the order in which they were read.
+            members.sort_by_key(|&(is_blocked, position, _)| (is_blocked, position));
         }
-        for waiter in &self.waiting {
-            self.awaited(waiter).into_iter().for_each(|awaited| link(self.numbers[&waiter.id], awaited));
+        let in_lanes = self.lanes.values().flat_map(|members| members.windows(2)).map(|pair| (pair[0].2, pair[1].2));
+        let in_workflows = self.waiting.iter().flat_map(|waiter| {
+            let follower = self.hash(&waiter.id);
+            self.awaited(waiter).into_iter().map(move |awaited| (awaited, follower))
+        });
+        // Each edge leads from a job to one that waits for it.
+        let mut edges: Vec<_> = in_lanes
+            .chain(in_workflows)
+            .filter_map(|(awaited, follower)| self.number(awaited).zip(self.number(follower)))
+            .collect();
+        edges.sort_unstable();
+        let mut waits = vec![0; self.unfinished.len()];
+        for &(_, follower) in &edges {
+            waits[follower] += 1;
         }
         let mut free: Vec<_> = (0..waits.len()).filter(|job| waits[*job] == 0).collect();
         while let Some(job) = free.pop() {
-            for &follower in &followers[job] {
+            let first = edges.partition_point(|edge| edge.0 < job);
+            for &(_, follower) in edges[first..].iter().take_while(|edge| edge.0 == job) {
                 waits[follower] -= 1;
                 free.extend((waits[follower] == 0).then_some(follower));
             }

@@ -1,5 +1,6 @@
 //! Workflows under concurrent transactions, copies, backups and damage.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use acta_core::store::{Action, Outcome, copy};
@@ -248,21 +249,40 @@ fn a_stranded_waiter_is_found_and_repaired_on_postgres() {
     }));
 }
 
+/// Makes `waiter` depend on `awaited` in the file of the queue `q`, and returns the jobs that are then found deadlocked.
+fn deadlocked_by_edit(fixture: &Fixture, root: &Path, waiter: &JobId, awaited: &JobId) -> Vec<String> {
+    let check = || block_on(audit::check_queues(&*fixture.store, fixture.clock.now(), &|_| {})).unwrap();
+    assert_eq!(check(), []);
+    let mut files =
+        std::fs::read_dir(root).unwrap().flat_map(|entry| std::fs::read_dir(entry.unwrap().path())).flatten();
+    let path = files.find(|entry| entry.as_ref().unwrap().file_name() == "q.json").unwrap().unwrap().path();
+    let mut file: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    file["ledger"][waiter.as_str()]["attributes"]["after"][0] = awaited.as_str().into();
+    std::fs::write(&path, file.to_string()).unwrap();
+    check()
+        .into_iter()
+        .filter(|finding| finding.what.contains("wait for each other"))
+        .map(|found| found.place)
+        .collect()
+}
+
 #[test]
 fn jobs_that_were_edited_to_wait_for_each_other_are_found() {
     let folder = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(|given| (open_at(folder.path(), given.clock), Box::new(())));
     let [_, second, third] =
         block_on(fixture.link("jobs/q", [plain().named("a"), after(&["a"]).named("b"), after(&["b"])]));
-    let mut files =
-        std::fs::read_dir(folder.path()).unwrap().flat_map(|entry| std::fs::read_dir(entry.unwrap().path())).flatten();
-    let path = files.find(|entry| entry.as_ref().unwrap().file_name() == "q.json").unwrap().unwrap().path();
-    let mut file: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-    file["ledger"][second.as_str()]["attributes"]["after"][0] = third.as_str().into();
-    std::fs::write(&path, file.to_string()).unwrap();
-    let found = block_on(audit::check_queues(&*fixture.store, fixture.clock.now(), &|_| {})).unwrap();
-    let stranded = found.iter().filter(|finding| finding.what.contains("wait for each other"));
-    assert_eq!(stranded.map(|finding| &finding.place).collect::<Vec<_>>(), [second.as_str(), third.as_str()]);
+    assert_eq!(deadlocked_by_edit(&fixture, folder.path(), &second, &third), [second.as_str(), third.as_str()]);
+}
+
+#[test]
+fn a_job_that_was_edited_to_wait_for_one_behind_it_in_its_lane_is_found() {
+    let folder = tempfile::tempdir().unwrap();
+    let fixture = Fixture::open(|given| (open_at(folder.path(), given.clock), Box::new(())));
+    let in_lane = || plain().lane("l");
+    let jobs = [plain().named("a"), after(&["a"]).lane("l"), in_lane(), in_lane(), after(&["a"]), after(&["a"])];
+    let [_, head, _, last, ..] = block_on(fixture.link("jobs/q", jobs));
+    assert_eq!(deadlocked_by_edit(&fixture, folder.path(), &head, &last), [head.as_str()]);
 }
 
 /// Admitting the late job gives the jobs behind it new positions.
