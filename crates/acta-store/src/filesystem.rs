@@ -55,19 +55,61 @@ pub(crate) fn refuse_existing(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Renames `from` to `to`, unless `to` exists.
+/// Renames the file or folder `from` to `to`, unless `to` exists. If that fails, `from` is removed.
 #[cfg(any(feature = "sqlite", feature = "file"))]
 pub(crate) fn rename_new(from: &Path, to: &Path) -> Result<()> {
-    refuse_existing(to)?;
-    platform::rename_new(from, to)
-        .map_err(|error| Error::Unavailable { place: to.display().to_string(), why: error.to_string() })
+    let renamed = refuse_existing(to).and_then(|()| {
+        platform::rename_new(from, to).or_else(|error| {
+            // Another process may have taken the path since the first check.
+            refuse_existing(to)?;
+            Err(Error::Unavailable { place: to.display().to_string(), why: error.to_string() })
+        })
+    });
+    if renamed.is_err() {
+        // The caller needs the reason for the failed rename, not that for a failed removal.
+        drop(if from.is_dir() { std::fs::remove_dir_all(from) } else { std::fs::remove_file(from) });
+    }
+    renamed
 }
 
 /// A unique temporary path next to `path`.
 #[cfg(any(feature = "sqlite", feature = "file"))]
 pub(crate) fn beside(path: &Path) -> PathBuf {
-    static NEXT: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
+    use std::hash::{BuildHasher as _, RandomState};
+
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let number = NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-    path.with_file_name(format!(".{name}.{}-{number}.partial", std::process::id()))
+    // Containers that share a volume can have the same process id.
+    let random = RandomState::new().hash_one(std::process::id());
+    path.with_file_name(format!(".{name}.{random:016x}.partial"))
+}
+
+// Only Linux renames without replacing.
+#[cfg(test)]
+#[cfg(all(target_os = "linux", any(feature = "sqlite", feature = "file")))]
+mod tests {
+    use std::sync::Barrier;
+    use std::thread::ScopedJoinHandle;
+
+    use super::{beside, make_parents, rename_new};
+
+    #[test]
+    fn the_loser_of_a_race_for_a_path_is_refused_and_leaves_nothing() {
+        for is_folder in [false, true].repeat(300) {
+            let (folder, start) = (tempfile::tempdir().unwrap(), Barrier::new(2));
+            let to = folder.path().join("backup");
+            let race = || {
+                let from = beside(&to);
+                let file = if is_folder { from.join("file") } else { from.clone() };
+                make_parents(&file).unwrap();
+                std::fs::write(file, "content").unwrap();
+                start.wait();
+                rename_new(&from, &to)
+            };
+            let results =
+                std::thread::scope(|scope| [scope.spawn(race), scope.spawn(race)].map(ScopedJoinHandle::join));
+            let errors: Vec<_> = results.into_iter().filter_map(|result| result.unwrap().err()).collect();
+            assert!(matches!(&errors[..], [error] if error.is_invalid()), "{errors:?}");
+            assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+        }
+    }
 }
