@@ -6,11 +6,10 @@ the worker from start to exit. All systems keep their finished jobs, and every r
 
 import argparse
 import asyncio
-import json
 import logging
+import os
 import statistics
 import subprocess
-import tempfile
 import time
 import uuid
 from contextlib import contextmanager
@@ -21,6 +20,7 @@ import procrastinate
 import psycopg
 
 import acta
+from acta.testing import Server
 
 PREFETCH = 100
 TYPESCRIPT_CLIENT = Path(__file__).resolve().parents[2] / "clients/typescript"
@@ -43,18 +43,6 @@ def database(server_url):
         execute(server_url, f"DROP DATABASE {name} WITH (FORCE)")
 
 
-@contextmanager
-def serve(binary, url):
-    with tempfile.TemporaryDirectory() as root:
-        command = [binary, "--root", root, "--provider", "postgres", "--database-url", url, "--json"]
-        subprocess.run([*command, "migrate"], check=True, stdout=subprocess.DEVNULL)
-        with subprocess.Popen([*command, "serve", "--listen", "127.0.0.1:0"], stdout=subprocess.PIPE) as server:
-            try:
-                yield json.loads(server.stdout.readline())["url"]
-            finally:
-                server.kill()
-
-
 def checked(args, seconds, seen, succeeded):
     if sorted(seen) != list(range(args.jobs)) or succeeded != args.jobs:
         raise SystemExit(f"of {args.jobs} jobs, {len(seen)} ran and {succeeded} succeeded")
@@ -71,12 +59,12 @@ def drain_node(args, url, system, address, *options):
 
 
 def drain_typescript(args, url, prefetch):
-    with serve(args.orchestrator, url) as address:
-        return drain_node(args, url, TYPESCRIPT_CLIENT, address, prefetch)
+    with Server(database_url=url) as server:
+        return drain_node(args, url, TYPESCRIPT_CLIENT, server.url, prefetch)
 
 
 def drain_python(args, url, prefetch, is_async):
-    with serve(args.orchestrator, url) as address, acta.Client(address) as client:
+    with Server(database_url=url) as server, acta.Client(server.url) as client:
         queue, seen = client.queue("plain/bench"), []
         worker = acta.Worker(queue, concurrency=args.concurrency, prefetch=prefetch)
         queue.enqueue_many({"name": "noop", "payload": {"n": n}} for n in range(args.jobs))
@@ -126,6 +114,7 @@ def main():
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--only", default="", help="run only the workers whose names contain this")
     args = parser.parse_args()
+    os.environ["ACTA_ORCHESTRATOR"] = args.orchestrator
     logging.getLogger("procrastinate").setLevel(logging.ERROR)
 
     languages = [

@@ -9,19 +9,23 @@ import json
 import os
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tests"))
+from support import Server
 
 MIB = 1 << 20
 
 
 class Bench:
     def __init__(self, binary: str, folder: Path, database: str | None) -> None:
-        self.binary, self.folder = binary, folder
+        self.binary, self.folder, self.database = binary, folder, database
         self.local = ["--provider", "postgres", "--database-url", database] if database else []
         self.run("migrate")
         self.token = self.run("tokens", "create", "bench", "--role", "operator").strip()
@@ -36,13 +40,9 @@ class Bench:
 
     @contextmanager
     def serve(self) -> Iterator[tuple[str, int]]:
-        command = [self.binary, *self.local, "--json", "serve", "--listen", "127.0.0.1:0"]
-        with subprocess.Popen(command, cwd=self.folder, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as server:
-            assert server.stdout
-            try:
-                yield json.loads(server.stdout.readline())["url"].removeprefix("http://"), server.pid
-            finally:
-                server.kill()
+        options = {"binary": self.binary, "database_url": self.database, "stderr": subprocess.DEVNULL}
+        with closing(Server(self.folder / ".orchestrator", maintenance=True, **options)) as server:
+            yield server.url.removeprefix("http://"), server.process.pid
 
     def drain(self, jobs: int, robots: int, address: str | None) -> float:
         (self.folder / "items.jsonl").write_text("{}\n" * jobs)

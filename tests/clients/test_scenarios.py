@@ -13,11 +13,11 @@ import pytest
 
 import acta
 from databases import PostgresServer, create_outbox, database, execute
-from gateway import Gateway
-from support import TIMEOUT, Proxy, Server, eventually, run
+from support import TIMEOUT, Server, eventually, run, tool
+from support.proxy import Proxy
 
 HERE = Path(__file__).parent
-PROGRAMS = {"python": [sys.executable, HERE / "app.py"], "typescript": ["node", HERE / "app.mjs"]}
+PROGRAMS = {"python": [sys.executable, HERE / "app.py"], "typescript": [tool("node"), HERE / "app.mjs"]}
 QUEUE = "plain/q"
 LARGE = 2**64 + 1
 
@@ -98,7 +98,7 @@ def test_restart(stage, language):
     stage.server.close()
     stage.let_go()
     producer = stage.start(language, "enqueue")
-    with socket.create_server(("127.0.0.1", int(stage.server.url.rpartition(":")[2]))) as stand_in:
+    with socket.create_server(("127.0.0.1", stage.server.port)) as stand_in:
         stand_in.settimeout(TIMEOUT)
         for _ in range(8):  # Until the clients have tried several times.
             stand_in.accept()[0].close()
@@ -108,7 +108,7 @@ def test_restart(stage, language):
 
 
 def test_lost_responses(stage, stack, language):
-    gateway, lost = stack.enter_context(closing(Gateway(stage.server.url))), set()
+    gateway, lost = stack.enter_context(closing(Proxy(stage.server.url))), set()
 
     def drops_the_first_of_its_kind(exchange):
         is_first = exchange.operation not in lost and (exchange.operation != "claim" or exchange.response.content)

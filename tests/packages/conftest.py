@@ -3,7 +3,13 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
+from support import restore_signals
+
 from .machine import Machine
+
+
+def pytest_configure():
+    restore_signals()
 
 
 @pytest.fixture

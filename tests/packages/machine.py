@@ -2,15 +2,14 @@
 
 import json
 import os
-import shutil
 import signal
 import subprocess
 import sys
 import urllib.request
 from contextlib import contextmanager
-from pathlib import Path
 
-REPOSITORY = Path(__file__).resolve().parents[2]
+from support import REPOSITORY, tool
+
 DIST = REPOSITORY / os.environ.get("ACTA_TEST_DIST", "dist")
 EXAMPLE = REPOSITORY / "examples/invoices/job.json"
 LEGAL = {"LICENSE-APACHE", "LICENSE-MIT", "THIRD-PARTY-NOTICES.txt"}
@@ -29,7 +28,7 @@ class Machine:
         programs = folder / "programs"
         programs.mkdir()
         for name in _PROGRAMS:
-            (programs / name).symlink_to(shutil.which(name))
+            (programs / name).symlink_to(tool(name))
         self.env = {"PATH": str(programs), "HOME": str(folder), "TMPDIR": str(folder)}
 
     def run(self, *command, status=0, input="", **env):

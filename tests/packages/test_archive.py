@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from support import tool
+
 from .machine import DIST, LEGAL, REPOSITORY, package
 
 # The debug binary is linked with this machine's glibc, and has the features of the whole workspace.
@@ -17,6 +19,7 @@ release_only = pytest.mark.skipif("ACTA_TEST_PREBUILT" in os.environ, reason="./
 
 
 def output(*command):
+    tool(command[0])
     return subprocess.run(command, cwd=REPOSITORY, check=True, stdout=subprocess.PIPE, text=True).stdout
 
 

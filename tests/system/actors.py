@@ -10,9 +10,10 @@ import uuid
 from concurrent import futures
 from pathlib import Path
 
+from support.postgres import SqlError, sql
+
 from . import workload
 from .api import Api
-from .databases import SqlError, sql
 from .history import read, record
 
 HERE = Path()

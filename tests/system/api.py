@@ -6,19 +6,11 @@ import time
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException
 
+from support import DEADLINE_S, wait_for  # noqa: F401 (for tests/upgrade)
+
 from .history import record
 
-DEADLINE_S = 120
 SERVERS = "server-1", "server-2"
-
-
-def wait_for(what, condition, interval_s=0.05):
-    deadline = time.monotonic() + DEADLINE_S
-    while not (value := condition()):
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"waited {DEADLINE_S} s for {what}")
-        time.sleep(interval_s)
-    return value
 
 
 class Conflict(Exception):

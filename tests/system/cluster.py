@@ -4,8 +4,10 @@ import signal
 import subprocess
 from pathlib import Path
 
-from .api import DEADLINE_S, Api, wait_for
-from .databases import ENVIRONMENT, Postgres, sql
+from support import DEADLINE_S, ENVIRONMENT, wait_for
+from support.postgres import Postgres, sql
+
+from .api import Api
 from .history import read, record
 
 

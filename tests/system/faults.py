@@ -4,8 +4,9 @@ import random
 import signal
 import time
 
-from .api import wait_for
-from .databases import sql
+from support import wait_for
+from support.postgres import sql
+
 from .history import record
 from .workload import LEASE_S
 

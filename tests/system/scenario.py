@@ -4,10 +4,12 @@ import json
 import signal
 import sys
 
+from support import wait_for
+from support.postgres import sql
+
 from . import faults, workload
 from .actors import STOP
-from .api import SERVERS, wait_for
-from .databases import sql
+from .api import SERVERS
 from .history import Evidence, read, record
 from .workload import CONTROLLED, CORRECTED, DRAINED, FLOWS, LIMITED, MIXED, PRUNED, QUEUES, flag, name
 

@@ -8,8 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from support import tool
+
 BINARY = Path(os.environ["ACTA_TEST_ORCHESTRATOR"]).resolve()
-LAUNCHER = [] if sys.platform == "win32" else ["wine"]
+LAUNCHER = [] if sys.platform == "win32" else [tool("wine")]
 
 
 class Machine:

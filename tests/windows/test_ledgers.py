@@ -9,7 +9,8 @@ import urllib.request
 from pathlib import Path
 
 import pytest
-from waiting import wait_for
+
+from support import wait_for
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 
@@ -69,7 +70,7 @@ def test_the_server_runs_a_job_from_its_api_and_shows_it(any_ledger):
             return response.read().decode()
 
     (item,) = json.loads(call("/queues/jobs/work/items", b'{"items": [{"name": "work", "payload": 1}]}'))["items"]
-    assert wait_for(lambda: json.loads(call(f"/jobs/{item['id']}")).get("output")) == 4711
+    assert wait_for("the output", lambda: json.loads(call(f"/jobs/{item['id']}")).get("output")) == 4711
     assert "4711" in call(f"/ui/jobs/{item['id']}")
 
 

@@ -5,7 +5,8 @@ import socket
 from urllib.parse import urlsplit
 
 import pytest
-from waiting import wait_for
+
+from support import wait_for
 
 # A grandchild of the job, whose port shows whether it lives.
 SERVE = '"%BINARY%" --json serve --listen 127.0.0.1:0 >server.json'
@@ -13,7 +14,7 @@ SERVE = '"%BINARY%" --json serve --listen 127.0.0.1:0 >server.json'
 
 def port_of_grandchild(machine):
     path = machine.folder / "robot/server.json"
-    wait_for(lambda: path.exists() and path.read_text().endswith("\n"))
+    wait_for(f"a line in {path}", lambda: path.exists() and path.read_text().endswith("\n"))
     return urlsplit(json.loads(path.read_text())["url"]).port
 
 
@@ -86,7 +87,7 @@ def test_a_timeout_ends_the_process_tree(machine):
     run = machine.start("run", "robot/job.json")
     port = port_of_grandchild(machine)
     assert "exceeded its timeout" in machine.finish(run, code=1)
-    wait_for(lambda: not is_listening(port))
+    wait_for("the port to close", lambda: not is_listening(port))
 
 
 def test_a_killed_worker_takes_the_process_tree_with_it(machine):
@@ -95,4 +96,4 @@ def test_a_killed_worker_takes_the_process_tree_with_it(machine):
     port = port_of_grandchild(machine)
     assert is_listening(port)
     run.kill()
-    wait_for(lambda: not is_listening(port))
+    wait_for("the port to close", lambda: not is_listening(port))

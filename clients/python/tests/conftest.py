@@ -7,9 +7,13 @@ import pytest
 
 import acta
 import robots
-from gateway import Gateway
-from support import Proxy, Server
+from support import Server, restore_signals
+from support.proxy import Proxy
 from tls import TlsServer
+
+
+def pytest_configure():
+    restore_signals()
 
 
 @pytest.fixture(scope="session")
@@ -57,15 +61,13 @@ def proxied(proxy, queue):
 
 
 @pytest.fixture
-def gateway(server):
-    with closing(Gateway(server.url)) as gateway:
-        yield gateway
+def gateway(proxy):
+    return proxy
 
 
 @pytest.fixture
-def gated(gateway, queue):
-    with acta.Client(gateway.url) as client:
-        yield client.queue(queue.name)
+def gated(proxied):
+    return proxied
 
 
 @pytest.fixture

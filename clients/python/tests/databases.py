@@ -62,10 +62,7 @@ def create_outbox(url, *options):
 
 class PostgresServer(Server):
     def __init__(self, root, url):
-        self.command = [BINARY, "--root", root, "--provider", "postgres", "--database-url", url, "--json"]
-        run(*self.command, "migrate")
-        self.url = "http://127.0.0.1:0"
-        self.start()
+        super().__init__(root, "--migrate", database_url=url)
 
 
 def sqlalchemy_url(url, drivers):

@@ -12,8 +12,8 @@ import httpx
 import pytest
 
 import acta
-from gateway import Gateway
 from support import TIMEOUT, background, eventually
+from support.proxy import Proxy
 
 
 def fork():
@@ -104,7 +104,7 @@ def a_fork_while_steps_load_inherits_no_lock(client, queue):
 
     queue.enqueue()
     next(queue.items())  # Only a later claim loads steps.
-    with closing(Gateway(os.environ["ACTA_URL"])) as gateway:
+    with closing(Proxy(os.environ["ACTA_URL"])) as gateway:
         forked = threading.Event()
         gateway.on_first("steps", forked.wait)
         loading = background(lambda: work(acta.Client(gateway.url).queue(queue.name)))

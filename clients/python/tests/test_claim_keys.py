@@ -1,4 +1,3 @@
-import shutil
 import signal
 import threading
 from datetime import datetime, timezone
@@ -7,7 +6,7 @@ import pytest
 
 import acta
 from acta._wire import parse_time
-from support import REPOSITORY, TIMEOUT, eventually, run
+from support import REPOSITORY, TIMEOUT, eventually, run, tool
 
 
 def claims(queue):
@@ -88,8 +87,9 @@ def test_a_late_repeat_does_not_slow_the_heartbeats(client, queue, gateway, gate
     assert round(next(gated.items())._lease) <= 600
 
 
-@pytest.mark.skipif(not all(map(shutil.which, ("sh", "curl", "jq"))), reason="needs sh, curl and jq")
 def test_the_curl_robot_repeats_a_lost_claim(queue, gateway):
+    tool("curl")
+    tool("jq")
     queue.enqueue_many([{"payload": {"amount": 1}}] * 101)
     gateway.on_first("claim", drop=True)
     run("sh", REPOSITORY / "examples/robots/curl-robot.sh", f"{gateway.url}/queues/{queue.name}")

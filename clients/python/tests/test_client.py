@@ -4,7 +4,7 @@ from datetime import datetime, timedelta, timezone
 import pytest
 
 import acta
-from support import check_guide
+from guide import check_guide
 
 
 def test_the_guide_prints_what_it_says(server):

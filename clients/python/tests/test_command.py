@@ -2,14 +2,14 @@ import os
 import signal
 import subprocess
 import sys
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
 
 from databases import database
-from support import BINARY, TIMEOUT, eventually, run
+from support import BINARY, REPOSITORY, TIMEOUT, eventually, run
 
 COMMAND = Path(sys.executable).with_name("acta-worker")
 APP = """
@@ -43,7 +43,8 @@ def started(*arguments):
     try:
         yield process
     finally:
-        subprocess.run(["kill", "-KILL", "--", f"-{process.pid}"], capture_output=True)
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
         process.wait()
 
 
@@ -238,7 +239,8 @@ def test_hold(acta_server):
     assert [job.state for job in worker._queue.find()] == ["succeeded"]
 """)
     with database(place.replace("ledger", "postgres"), tmp_path) as url:
-        settings = {"PLACE": place, "URL": url, "PYTHONPATH": str(Path(__file__).parent)}
+        helpers = f"{Path(__file__).parent}{os.pathsep}{REPOSITORY / 'tests'}"
+        settings = {"PLACE": place, "URL": url, "PYTHONPATH": helpers}
         run(sys.executable, "-m", "pytest", "-p", "no:cacheprovider", ACTA_ORCHESTRATOR=str(BINARY), **settings)
 
 

@@ -4,7 +4,7 @@ import sys
 import pytest
 
 import fork_scenarios as scenarios
-from support import run
+from support import REPOSITORY, run
 
 pytestmark = pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
 
@@ -22,6 +22,11 @@ ROBOTS = [
     scenarios.children_run_a_worker_of_the_parent,
     scenarios.a_child_leaves_robocorp_inputs_and_outputs,
 ]
+
+
+@pytest.fixture(autouse=True)
+def importable_support(monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(REPOSITORY / "tests"))
 
 
 @pytest.mark.parametrize("scenario", CONNECTIONS + ROBOTS)

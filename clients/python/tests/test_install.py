@@ -11,7 +11,8 @@ import pytest
 
 import acta
 from databases import PostgresServer, database, execute
-from support import REPOSITORY, TIMEOUT, check_guide, eventually, run
+from guide import check_guide
+from support import REPOSITORY, TIMEOUT, eventually, run
 
 pytestmark = pytest.mark.long
 

@@ -1,6 +1,5 @@
 import json
 import sqlite3
-import subprocess
 from contextlib import closing
 from datetime import datetime, timedelta, timezone
 
@@ -9,20 +8,6 @@ import pytest
 import acta
 from acta._wire import parse_time
 from support import TIMEOUT, Server
-
-
-class Scheduler(Server):
-    def __init__(self, folder):
-        self.jobdefs = folder / "jobdefs"
-        self.jobdefs.mkdir()
-        jobdef = {"name": "tick", "command": ["true"], "schedule": "@every 1s"}
-        (self.jobdefs / "tick.json").write_text(json.dumps(jobdef))
-        super().__init__(folder / "ledger")
-
-    def start(self):
-        arguments = ["serve", "--listen", "127.0.0.1:0", "--robots", "0", "--jobdefs", self.jobdefs]
-        self.process = subprocess.Popen([*self.command, *arguments], stdout=subprocess.PIPE)
-        self.url = json.loads(self.process.stdout.readline())["url"]
 
 
 def test_a_duplicate_says_whether_its_payload_differs(queue):
@@ -38,7 +23,10 @@ def test_a_differing_payload_survives_a_lost_response(queue, gateway, gated):
 
 
 def test_a_scheduled_job_has_its_tick(tmp_path):
-    with closing(Scheduler(tmp_path)) as server, acta.Client(server.url) as client:
+    jobdef = tmp_path / "tick.json"
+    jobdef.write_text(json.dumps({"name": "tick", "command": ["true"], "schedule": "@every 1s"}))
+    server = Server(tmp_path / "ledger", "--robots", "0", "--jobdefs", jobdef, maintenance=True)
+    with closing(server), acta.Client(server.url) as client:
         item = next(client.queue("jobs/tick").items(wait=TIMEOUT))
         assert item.scheduled_at.microsecond == 0
         assert client.job(item.id).scheduled_at == item.scheduled_at <= parse_time(item.raw["createdAt"])

@@ -72,8 +72,8 @@ def test_a_robot_is_told_that_another_took_its_job(client, queue, proxy, proxied
             break
         if call in ("check", "heartbeat"):
             eventually(lambda: "heartbeat failed" in caplog.text)
-            seen = len(proxy.seen)
-            eventually(lambda seen=seen: len(proxy.seen) > seen + 4)
+            seen = len(proxy.operations)
+            eventually(lambda seen=seen: len(proxy.operations) > seen + 4)
             proxy.blocked = set()
         if call == "heartbeat":
             eventually(lambda item=item: item.lost)

@@ -90,7 +90,7 @@ def test_outputs_are_added_before_the_input_is_settled(proxy, context, queue, mo
     queue.enqueue()
     with context.reserve_input() as item:
         emit(item, 1)
-    assert proxy.seen.index("items") < proxy.seen.index("settle")
+    assert proxy.operations.index("items") < proxy.operations.index("settle")
 
 
 def test_a_lost_input_adds_no_outputs(context, client, queue, outputs):

@@ -86,8 +86,8 @@ def test_loopback_requests_bypass_a_proxy(server, proxy, monkeypatch, host):
     url = server.url.replace("127.0.0.1", host)
     acta.Client(url).queue("q").enqueue()
     asyncio.run(acta.AsyncClient(url).queue("q").enqueue())
-    assert proxy.seen == []
+    assert proxy.operations == []
     proxy.blocked = {"items"}
     with pytest.raises(acta.Unavailable):
         acta.Client("http://acta.invalid", retry_for=0).queue("q").enqueue()
-    assert proxy.seen == ["items"]
+    assert proxy.operations == ["items"]

@@ -12,8 +12,8 @@ import pytest
 from test_secrets import report
 
 import acta
-from gateway import Wire
 from support import TIMEOUT, background
+from support.proxy import Proxy
 
 CONTENT = os.urandom(3_000_000)
 HALF = len(CONTENT) // 2
@@ -21,7 +21,7 @@ HALF = len(CONTENT) // 2
 
 @pytest.fixture
 def wire(own_server):
-    with closing(Wire(own_server.url)) as wire:
+    with closing(Proxy(own_server.url)) as wire:
         yield wire
 
 
@@ -75,14 +75,13 @@ def test_an_upload_whose_response_is_lost_is_stored_once(gateway, gated):
 
 
 def test_an_upload_that_the_server_gave_up_on_gets_a_new_key(own_server, wire):
-    def spoil(data, _):
-        if b"/uploads" in data and not keys:
-            keys.append(data.split(b"Idempotency-Key: ")[1].split()[0].decode())
+    def spoil(operation, key):
+        if operation.startswith("uploads") and not keys:
+            keys.append(key)
             url = f"{own_server.url}/queues/transactions/q/uploads?name=a&sha256={'0' * 64}"
             httpx.post(url, headers={"Idempotency-Key": keys[0], "Content-Type": "application/octet-stream"})
-        return data
 
-    wire.on_sent, keys = spoil, []
+    wire.on_request, keys = spoil, []
     assert acta.Client(wire.url).queue("q").enqueue(attachments={"a": b"1"}).created
     assert keys
 

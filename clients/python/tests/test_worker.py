@@ -15,7 +15,7 @@ def test_handlers_run_concurrently_and_settles_carry_the_next_claim(queue, proxy
 
     @worker.handler
     def meet(item):
-        claims.add(proxy.seen.count("claim"))
+        claims.add(proxy.operations.count("claim"))
         barrier.wait(TIMEOUT)
         return threading.current_thread().name
 

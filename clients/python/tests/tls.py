@@ -1,8 +1,5 @@
 """A real server behind a private CA."""
 
-import json
-import subprocess
-
 from support import Server, run
 
 
@@ -11,11 +8,9 @@ class TlsServer(Server):
 
     def __init__(self, folder):
         self.certificate, self.key = folder / "server.pem", folder / "server.key"
-        super().__init__(folder / "ledger")
+        super().__init__(folder / "ledger", "--tls-cert", self.certificate, "--tls-key", self.key, maintenance=True)
 
     def start(self):
         request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=acta-test"
         run(*request.split(), "-addext", "subjectAltName=IP:127.0.0.1", "-out", self.certificate, "-keyout", self.key)
-        arguments = ["--listen", self.url.partition("://")[2], "--tls-cert", self.certificate, "--tls-key", self.key]
-        self.process = subprocess.Popen([*self.command, "serve", *arguments], stdout=subprocess.PIPE)
-        self.url = json.loads(self.process.stdout.readline())["url"]
+        super().start()

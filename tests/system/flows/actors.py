@@ -8,8 +8,10 @@ from concurrent import futures
 from pathlib import Path
 from typing import Any
 
+from support import wait_for
+
 from ..actors import STOP, Actor
-from ..api import Conflict, wait_for
+from ..api import Conflict
 from ..workload import FLOWS, LEASE_S
 from . import plans
 

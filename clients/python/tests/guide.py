@@ -1,0 +1,13 @@
+"""Runs the examples in the Python guide."""
+
+import re
+
+from support import REPOSITORY, run
+
+
+def check_guide(python, url):
+    guide = (REPOSITORY / "docs/PYTHON.md").read_text(encoding="utf-8")
+    examples = re.findall(r"```python\n(.*?)```\n\n```text\n(.*?)```", guide, re.DOTALL)
+    assert len(examples) == guide.count("```python") > 0
+    for code, output in examples:
+        assert run(python, "-I", "-c", code, ACTA_URL=url) == output

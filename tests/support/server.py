@@ -1,0 +1,57 @@
+"""A real server, which a test can stop and start again at the same address."""
+
+import json
+import socket
+import subprocess
+import weakref
+
+from .processes import BINARY, run, spawn, tool
+from .waiting import DEADLINE_S, background
+
+
+class Server:
+    """`orchestrator serve` with `arguments`, on the ledger in `root` or at `database_url`.
+
+    `options` are those of `Popen`. `command` runs other commands on the same ledger.
+    """
+
+    def __init__(
+        self, root, *arguments, binary=BINARY, provider="sqlite", database_url=None, maintenance=False, **options
+    ):
+        tool(binary, "run `cargo build`, or set ACTA_TEST_ORCHESTRATOR")
+        ledger = ["postgres", "--database-url", database_url] if database_url else [provider]
+        self.command = [binary, "--root", root, "--provider", *ledger, "--json"]
+        # Without maintenance only a claim takes over an expired lease, so a stalled test keeps its items.
+        self.arguments = [*arguments] if maintenance else [*arguments, "--no-maintenance"]
+        self.options = options
+        self.port = self._reserve_port()
+        self.start()
+
+    def _reserve_port(self):
+        """Keeps the port while the server is down, so that no other test's server can answer in its place.
+
+        Linux gives a bound port to nobody who asks for a free one. With SO_REUSEADDR the server may still listen on it.
+        """
+        holder = socket.socket()
+        weakref.finalize(self, holder.close)
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+        return holder.getsockname()[1]
+
+    def start(self):
+        """Returns once the server listens."""
+        command = [*self.command, "serve", "--listen", f"127.0.0.1:{self.port}", *self.arguments]
+        self.process = spawn(command, stdout=subprocess.PIPE, **self.options)
+        output = self.process.stdout
+        line = background(output.readline).result(DEADLINE_S)
+        assert b'"url"' in line, f"{command} did not start: {line}"
+        self.url = json.loads(line)["url"]
+        # A full pipe would block the server.
+        background(output.read).add_done_callback(lambda _: output.close())
+
+    def close(self):
+        self.process.kill()
+        self.process.wait()
+
+    def token(self, name, role):
+        return json.loads(run(*self.command, "tokens", "create", name, "--role", role))["token"]
