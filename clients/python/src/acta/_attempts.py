@@ -33,7 +33,9 @@ class Attempts:
         self._request = request
         self._content = None if request.body is None else encode(request.body)
         self._retry_while = retry_while
-        self._patience = request.patience
+        self._patience = min(request.patience + len(self._content or b"") / _BYTES_PER_SECOND, MAX_PATIENCE)
+        # A slow server gets more time with each attempt, but a long outage must not delay the recovery.
+        self._max_patience = min(self._patience * 3, MAX_PATIENCE)
         self._deadline = FOREVER
         self._pause = 0.05
         self._has_failed = False
@@ -47,10 +49,10 @@ class Attempts:
             retry_end = cache(lambda: time.monotonic() + retry_for)
             self = cls(endpoint, request, lambda: time.monotonic() < retry_end())
             self._deadline = FOREVER if timeout is None else start + timeout
+            self._max_patience = self._patience
             return self
         retry_until = start + retry_for if request.deadline is None else request.deadline
         self = cls(endpoint, request, lambda: request.is_repeatable and time.monotonic() < retry_until)
-        self._patience = min(self._patience + len(self._content or b"") / _BYTES_PER_SECOND, MAX_PATIENCE)
         if request.deadline is not None:
             self._deadline = min(request.deadline, FOREVER if timeout is None else start + timeout)
         else:
@@ -95,7 +97,7 @@ class Attempts:
             self._has_failed = True
             logger.warning("%s; retrying", error)
         if isinstance(outcome, httpx.ReadTimeout) and self._deadline != FOREVER:
-            self._patience = min(self._patience * 2, MAX_PATIENCE)
+            self._patience = min(self._patience * 2, self._max_patience)
         pause = error._retry_after + random.uniform(self._pause / 2, self._pause)
         self._pause = min(self._pause * 2, _MAX_PAUSE)
         if pause >= left and self._deadline != self._request.deadline:
@@ -115,7 +117,10 @@ def _error_of(outcome: httpx.Response | httpx.TransportError, host: str) -> Exce
         if "CERTIFICATE_VERIFY_FAILED" in str(outcome):
             return ActaError(f"{host} is not trusted ({outcome}); set SSL_CERT_FILE to its CA")
         return Unavailable(f"no response from `orchestrator serve` at {host}: {outcome!r}")
-    status = outcome.status_code
+    if (status := outcome.status_code) == 407:
+        return ApiError(
+            f"HTTP 407 from {host}; check the user and password in the proxy's URL", status, "unexpected", None
+        )
     problem = outcome.json() if outcome.headers.get("content-type", "").startswith("application/problem+json") else {}
     detail = problem.get("detail", f"HTTP {status} from {host} is not an Acta response; check the URL")
     if status == 409 and "does not match its digest" in detail:

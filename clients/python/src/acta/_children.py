@@ -11,7 +11,7 @@ from ._batch import encode_items
 from ._errors import LeaseLost
 from ._job import NewItem
 from ._outcome import Suspend
-from ._request import MAX_PATIENCE, Listing
+from ._request import LONG_PATIENCE, Listing
 from ._tracing import trace_headers
 from ._uploads import upload_inputs
 from ._wire import job_path, queue_path, split_queue
@@ -26,6 +26,8 @@ WAIT_PREFIX = "acta.children:"
 CHILDREN_SIGNAL = "acta.children"
 RESERVED_SIGNALS = (CHILDREN_SIGNAL, "acta.dependencies")
 
+# The slowest server that a spawn waits for.
+_SPAWNED_PER_SECOND = 100
 _MAX_SPAWNED = 5000
 
 
@@ -57,11 +59,12 @@ def spawn(item: Item, step: str, items: Iterable[NewItem], queue: str | BaseQueu
         if queue is not None:
             body["queue"] = "/".join(split_queue(queue)) if isinstance(queue, str) else queue.name
         item._run(upload_inputs(queue_path(body["queue"]) if "queue" in body else item._session.path, batch, None))
+        patience = LONG_PATIENCE + len(batch) / _SPAWNED_PER_SECOND
         # The step's name makes a repeat harmless.
         with item._explaining_refusals():
             try:
                 response = item._session.post(
-                    f"{job_path(item.id)}/children", body, headers=trace_headers(), timeout=MAX_PATIENCE
+                    f"{job_path(item.id)}/children", body, headers=trace_headers(), timeout=patience
                 )
             except LeaseLost as error:
                 if item._outcome is None:

@@ -10,8 +10,6 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from functools import cache
-from pathlib import Path
 from typing import Any
 from weakref import WeakSet
 
@@ -20,11 +18,12 @@ import httpx
 from ._endpoint import Endpoint
 from ._process import PerProcess, at_fork
 from ._transfers import exchange, exchange_async
-from ._trust import ReloadingContext, Verify, resolve
+from ._trust import Verify, create_context
 from ._wire import FOREVER
 
 # No connection limit: a heartbeat must never wait behind other requests.
-_LIMITS = httpx.Limits(max_connections=None)
+# Idle connections expire before a request gives up on a silent one, so its repeat does not get another of them.
+_LIMITS = httpx.Limits(max_connections=None, keepalive_expiry=5.0)
 # A burst of coroutines waits its turn rather than using up the process's file descriptors.
 _ASYNC_REQUESTS = 20
 
@@ -34,17 +33,13 @@ _request = threading.local()
 
 class Connections:
     def __init__(self, endpoint: Endpoint, verify: Verify) -> None:
-        trusted = resolve(verify)
-
-        @cache
-        def context() -> Any:
-            return ReloadingContext(trusted) if isinstance(trusted, Path) else httpx.create_ssl_context(trusted)
+        # Without TLS the environment's certificates are not needed, and may be missing.
+        context = create_context(endpoint.url.startswith("https:") if verify is True else verify)
+        proxy = endpoint.proxy(lambda: create_context(True))
 
         def create(client: Callable[..., Any], transport: Callable[..., Any]) -> Any:
-            settings = {"verify": context(), "limits": _LIMITS}
-            # A client that is given a transport ignores HTTP_PROXY, which cannot reach this machine's loopback.
-            direct = transport(**settings) if endpoint.is_loopback else None
-            return client(headers=endpoint.headers(), transport=direct, **settings)
+            # A client that is given a transport does not read the proxy variables itself.
+            return client(transport=transport(verify=context, proxy=proxy, limits=_LIMITS), headers=endpoint.headers())
 
         self._create = create
         self._clients: PerProcess[httpx.Client] = PerProcess(lambda: create(httpx.Client, httpx.HTTPTransport))

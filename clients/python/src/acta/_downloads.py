@@ -10,7 +10,7 @@ from pathlib import Path
 from . import _file_rules
 from ._attachment import Attachment, FilePath, Writable
 from ._errors import BadAttachment
-from ._request import TRANSFER_PATIENCE, Operation, Request
+from ._request import LONG_PATIENCE, Operation, Request
 from ._sink import Sink
 from ._wire import job_path, segment
 
@@ -83,4 +83,4 @@ class Downloads:
 
 def _request(attachment: Attachment, stream: Writable) -> Request:
     path = f"{job_path(attachment.job_id)}/attachments/{segment('file id', attachment.id)}"
-    return Request("GET", path, patience=TRANSFER_PATIENCE, sink=Sink(attachment, stream))
+    return Request("GET", path, patience=LONG_PATIENCE, sink=Sink(attachment, stream))

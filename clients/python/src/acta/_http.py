@@ -14,7 +14,7 @@ from ._attempts import Attempts
 from ._connections import Connections
 from ._endpoint import Endpoint
 from ._loops import loops
-from ._request import Listing, Local, Operation, Pause, Request
+from ._request import LONG_PATIENCE, Listing, Local, Operation, Pause, Request
 from ._transfers import is_file
 from ._trust import Verify
 
@@ -104,7 +104,7 @@ class Http:
         *,
         params: dict[str, Any] | None = None,
         headers: dict[str, str] | None = None,
-        timeout: float = 30.0,
+        timeout: float = LONG_PATIENCE,
         retry_while: Callable[[], bool] = lambda: False,
     ) -> httpx.Response:
         """Make a robot's request, which has no deadline. `timeout` is how long the server may be silent."""

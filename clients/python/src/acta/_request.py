@@ -11,9 +11,10 @@ from ._wire import fields
 T = TypeVar("T")
 
 PATIENCE = 10.0
+# For a robot's requests and for files. A failover can leave a connection open but silent, and this replaces it.
+LONG_PATIENCE = 30.0
 # Longer than the server's own limit, so that a large write is not sent again while it is running.
 MAX_PATIENCE = 130.0
-TRANSFER_PATIENCE = 60.0
 
 _PAGE_SIZE = 200
 

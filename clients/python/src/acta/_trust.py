@@ -6,30 +6,43 @@ import ssl
 from pathlib import Path
 from typing import Any
 
+import httpx
+
 Verify = ssl.SSLContext | bool | str | os.PathLike[str]
 
 logger = logging.getLogger("acta")
 
 
-def resolve(verify: Verify) -> ssl.SSLContext | bool | Path:
+def create_context(verify: Verify) -> ssl.SSLContext:
     """Apply the environment and the working directory, which may change before the next connection."""
-    if verify is True:
-        verify = os.environ.get("SSL_CERT_FILE") or True
-    return Path(verify).absolute() if isinstance(verify, str | os.PathLike) else verify
+    if isinstance(verify, str | os.PathLike):
+        return ReloadingContext([Path(verify).absolute()], has_defaults=False)
+    if verify is not True:
+        return httpx.create_ssl_context(verify)
+    file, folders, bundle = (os.environ.get(name, "") for name in ("SSL_CERT_FILE", "SSL_CERT_DIR", "CURL_CA_BUNDLE"))
+    paths = [file] if file else []
+    # curl would trust its bundle alone, but one that was set for other hosts must not lock out this server.
+    for name, path in [("CURL_CA_BUNDLE", bundle), *(("SSL_CERT_DIR", path) for path in folders.split(os.pathsep))]:
+        if os.path.exists(path):
+            paths.append(path)
+        elif path:
+            logger.warning("%s names %s, which does not exist", name, path)
+    return ReloadingContext([Path(path).absolute() for path in dict.fromkeys(paths)], not (file or folders))
 
 
 class ReloadingContext(ssl.SSLContext):
-    """Verifies each connection against what a CA file or folder holds at that time.
+    """Verifies each connection against what some CA files and folders hold at that time.
 
     A context cannot forget a certificate, so this one hands its connections to another, which it replaces.
     """
 
-    def __new__(cls, path: Path) -> "ReloadingContext":
+    def __new__(cls, paths: list[Path], has_defaults: bool) -> "ReloadingContext":
         return super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
-        self._loaded = self._load()
+    def __init__(self, paths: list[Path], has_defaults: bool) -> None:
+        self._paths = paths
+        self._has_defaults = has_defaults
+        self._loaded = self._read(), self._load()
 
     def wrap_socket(self, *args: Any, **options: Any) -> ssl.SSLSocket:
         return self._current().wrap_socket(*args, **options)
@@ -39,13 +52,31 @@ class ReloadingContext(ssl.SSLContext):
 
     def _current(self) -> ssl.SSLContext:
         try:
-            if self._path.is_dir() or self._path.read_bytes() != self._loaded[0]:
-                self._loaded = self._load()
-        except OSError as error:  # The file may be missing or half written while it is replaced.
-            logger.warning("cannot load %s, so its previous certificates stay in use: %s", self._path, error)
+            if (contents := self._read()) != self._loaded[0]:
+                self._loaded = contents, self._load()
+        except OSError as error:  # A file may be missing or half written while it is replaced.
+            logger.warning("the previous certificates stay in use: %s", error)
         return self._loaded[1]
 
-    def _load(self) -> tuple[bytes | None, ssl.SSLContext]:
-        if self._path.is_dir():
-            return None, ssl.create_default_context(capath=self._path)
-        return self._path.read_bytes(), ssl.create_default_context(cafile=self._path)
+    def _read(self) -> list[object]:
+        """A value that changes with the certificates. A folder's entries are usually links, which `stat` follows."""
+        return [_stamps(path) if path.is_dir() else path.read_bytes() for path in self._paths]
+
+    def _load(self) -> ssl.SSLContext:
+        if self._has_defaults:
+            context = httpx.create_ssl_context(trust_env=False)
+            context.load_default_certs()
+        else:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        for path in self._paths:
+            try:
+                context.load_verify_locations(*((None, path) if path.is_dir() else (path, None)))
+            except ssl.SSLError as error:
+                raise ssl.SSLError(error.errno, f"{path} must hold PEM certificates ({error.reason})") from None
+        # As in curl, any certificate may end a chain, and a CA from `openssl req -x509` needs no key usage.
+        context.verify_flags = context.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
+        return context
+
+
+def _stamps(folder: Path) -> dict[Path, int]:
+    return {entry: entry.stat().st_ctime_ns for entry in folder.glob("*.[0-9]") if entry.exists()}

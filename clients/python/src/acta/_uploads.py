@@ -9,7 +9,7 @@ from typing import Any
 from . import _file_rules
 from ._attachment import Attachment
 from ._json import encode
-from ._request import TRANSFER_PATIENCE, Local, Operation, Request
+from ._request import LONG_PATIENCE, Local, Operation, Request
 from ._source import Source, name_file, open_sources
 from ._wire import job_path
 
@@ -51,4 +51,4 @@ def _open_all(items: dict[int, dict[str, Any]], cleanup: ExitStack) -> dict[int,
 def _request(path: str, source: Source, **params: Any) -> Operation[Request]:
     params = {**params, "name": source.name, "sha256": (yield Local(source.digest))}
     headers = {"Content-Type": "application/octet-stream", "Content-Length": str(source.size)}
-    return Request("POST", path, params=params, headers=headers, patience=TRANSFER_PATIENCE, source=source)
+    return Request("POST", path, params=params, headers=headers, patience=LONG_PATIENCE, source=source)
