@@ -5,7 +5,7 @@ import { bounded, CALL_OPTIONS, type CallOptions, pause } from "./bounds.js";
 import { checkDefinition, type JobDefinition } from "./definition.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 import { JobFailedError, refuseUnknown } from "./errors.js";
-import { BATCH_TRY_MS, get, Http, type Page, paged } from "./http.js";
+import { get, Http, type Page, paged } from "./http.js";
 import type { Item, JobOptions, WithPayload } from "./items.js";
 import type { ChildCounts, Graph, Job, JobRef, LinkedJob, LinkStatus, Retried } from "./job.js";
 import { toChildCounts, toJob, toLinkedJob } from "./job.js";
@@ -18,7 +18,7 @@ import { deleteSchedule, putSchedule, type Schedule, type ScheduleOptions, toSch
 import type { Fixed } from "./schema.js";
 import { type Duration, limitMs } from "./time.js";
 import { checkTable } from "./transaction/outbox.js";
-import { Transport } from "./transport.js";
+import { MAX_TRY_MS, Transport } from "./transport.js";
 import type { Wire } from "./wire.js";
 import { Worker, type WorkerOptions } from "./worker/worker.js";
 
@@ -27,7 +27,7 @@ export interface ClientOptions {
   url?: string | URL | undefined;
   /** By default `ACTA_TOKEN`. */
   token?: string | undefined;
-  /** The PEM certificates to trust instead of the public authorities. */
+  /** The PEM certificates to trust instead of Node's authorities and those of the environment. */
   ca?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined;
   /** Bounds each call that has no `timeout` of its own; 30 seconds by default. */
   timeout?: Duration | undefined;
@@ -63,8 +63,9 @@ export class Client {
     refuseUnknown(options, ["url", "token", "ca", "timeout", "outbox", "wake", "logger"]);
     const { url = process.env.ACTA_URL || "http://127.0.0.1:7878", token = process.env.ACTA_TOKEN ?? "" } = options;
     const { ca, timeout = "30s", outbox, wake = false, logger } = options;
-    const transport = new Transport(url, token, ca === undefined ? ca : [ca].flat().map((pem) => Buffer.from(pem)));
-    this.#http = new Http(transport, limitMs("timeout", timeout), guard(logger));
+    const pems = ca === undefined ? ca : [ca].flat().map((pem) => Buffer.from(pem));
+    const guarded = guard(logger);
+    this.#http = new Http(new Transport(url, token, pems, guarded), limitMs("timeout", timeout), guarded);
     this.#producer = new Producer(
       this.#http,
       outbox === undefined ? outbox : checkTable(outbox),
@@ -256,7 +257,7 @@ export class Client {
     refuseUnknown(options, ["reason", ...flags, ...CALL_OPTIONS]);
     const body = JSON.stringify(options, ["reason", ...flags]);
     return this.#http.call(
-      { method: "POST", path: `${jobPath(job)}/${action}`, body, unrepeatable: true, tryMs: BATCH_TRY_MS },
+      { method: "POST", path: `${jobPath(job)}/${action}`, body, unrepeatable: true, tryMs: MAX_TRY_MS },
       options,
     );
   }

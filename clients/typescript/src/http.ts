@@ -4,7 +4,7 @@ import { bounded, type CallOptions, pause, type Scope } from "./bounds.js";
 import { ActaError, ApiError, LeaseLostError, UnavailableError } from "./errors.js";
 import { decode } from "./json.js";
 import type { Logger } from "./logger.js";
-import type { Exchange, RawResponse, Transport } from "./transport.js";
+import { type Exchange, type RawResponse, type Transport, TRY_MS } from "./transport.js";
 import type { Wire } from "./wire.js";
 
 export interface Request extends Exchange {
@@ -23,8 +23,8 @@ export interface Reply<Body> {
 
 export type Send = <Body>(request: Request, scope: Scope) => Promise<Reply<Body>>;
 
-/** Longer than the server's own limit, so that a large batch is not sent again while it is being written. */
-export const BATCH_TRY_MS = 130_000;
+/** The time for one try at adding `count` items. */
+export const batchTryMs = (count: number): number => TRY_MS + count * 10;
 
 const TRANSIENT = new Set([408, 429, 502, 503, 504]);
 const FIRST_PAUSE_MS = 50;
@@ -98,7 +98,9 @@ export class Http {
     const said = (value: unknown) => (typeof value === "string" ? this.#transport.redact(value) : undefined);
     const heading = `HTTP ${status} from ${this.#transport.host}`;
     if (TRANSIENT.has(status)) throw new UnavailableError(said(problem.detail) ?? heading);
-    const detail = said(problem.detail) ?? `${heading} is not an Acta response; check the URL`;
+    const advice =
+      status === 407 ? "; check the user and password in the proxy's URL" : " is not an Acta response; check the URL";
+    const detail = said(problem.detail) ?? heading + advice;
     if (problem.code === "lease-lost") throw new LeaseLostError(detail);
     throw new ApiError(detail, status, said(problem.code) ?? "unexpected", said(problem.field));
   }

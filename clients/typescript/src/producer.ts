@@ -6,7 +6,7 @@ import { type Batch, prepare, type Target } from "./batch.js";
 import { bounded, CALL_OPTIONS, checkSignal, type Scope } from "./bounds.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 import { refuseUnknown, ValidationError } from "./errors.js";
-import { BATCH_TRY_MS, type Http } from "./http.js";
+import { batchTryMs, type Http } from "./http.js";
 import { type CheckedItem, formatItems, JOB_OPTIONS, type NamedItem } from "./items.js";
 import { checkFlag, keyHeader } from "./names.js";
 import { limitMs } from "./time.js";
@@ -91,7 +91,7 @@ export class Producer {
         path: `/queues/${queue}/items`,
         body: `{"items":${formatItems(items)}}`,
         headers,
-        tryMs: BATCH_TRY_MS,
+        tryMs: batchTryMs(items.length),
       },
       scope,
     );

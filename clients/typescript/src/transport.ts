@@ -5,8 +5,11 @@ import https from "node:https";
 import { urlToHttpOptions } from "node:url";
 import { onAbort } from "./bounds.js";
 import { ActaError, UnavailableError, ValidationError } from "./errors.js";
+import type { Logger } from "./logger.js";
+import { findProxy, tunnel } from "./proxy.js";
 import { BYTES, readBody, type Sink, type Upload, writeBody } from "./streaming.js";
 import { Countdown } from "./time.js";
+import { createTrust } from "./trust.js";
 import { VERSION } from "./version.js";
 
 export interface Exchange {
@@ -18,7 +21,7 @@ export interface Exchange {
   /** Called when a response with a file begins, for the sink that takes it. */
   receive?: (() => Sink) | undefined;
   headers?: Record<string, string> | undefined;
-  /** The longest time for one try, from connecting to the last byte. For a file, it is the longest pause. */
+  /** The longest time for one try, from connecting to the last byte. For a file, it is the longest pause. A large body adds to it. */
   tryMs?: number | undefined;
   /** A repeat could apply the request twice, so it gets a new connection, which cannot be stale. */
   unrepeatable?: boolean;
@@ -38,7 +41,10 @@ export interface NoResponse {
   why: "unsent" | "stale" | "unknown";
 }
 
-const TRY_MS = 30_000;
+export const TRY_MS = 30_000;
+/** Longer than the server's own limit, so that a large batch is not sent again while it is being written. */
+export const MAX_TRY_MS = 130_000;
+const BYTES_PER_MS = 100;
 const CONNECT_MS = 5000;
 // The server drops a connection after 75 s without a request.
 const IDLE_MS = 55_000;
@@ -54,7 +60,7 @@ export class Transport {
   readonly #pooled: http.Agent;
   readonly #fresh: http.Agent;
 
-  constructor(address: string | URL, token: string, ca: Buffer[] | undefined) {
+  constructor(address: string | URL, token: string, ca: Buffer[] | undefined, logger: Logger) {
     const url = parseUrl(String(address));
     if (typeof token !== "string" || !/^[\x21-\x7e]*$/.test(token.trim())) {
       throw new ValidationError("the token has invalid characters; use one from `orchestrator tokens create`");
@@ -63,17 +69,24 @@ export class Transport {
       throw new ValidationError("ca must be the contents of a PEM file, not its path");
     }
     const { hostname, port } = urlToHttpOptions(url);
-    this.host = url.host;
+    const proxy = findProxy(url);
+    const isSecure = url.protocol === "https:";
+    // A proxy forwards plain HTTP itself, and gives HTTPS a tunnel.
+    const forwarder = isSecure ? undefined : proxy;
+    this.host = proxy ? `${url.host} through the proxy ${proxy.host}` : url.host;
     this.#token = token.trim();
-    this.#prefix = url.pathname.replace(/\/+$/, "");
-    this.#module = url.protocol === "https:" ? https : http;
-    this.#target = { hostname, port };
+    this.#prefix = (forwarder ? url.origin : "") + url.pathname.replace(/\/+$/, "");
+    this.#module = isSecure || forwarder?.isSecure ? https : http;
+    this.#target = forwarder?.target ?? { hostname, port };
     this.#headers = { "user-agent": `acta-typescript/${VERSION}`, "content-type": "application/json" };
+    if (forwarder) Object.assign(this.#headers, { host: url.host }, forwarder.headers);
     if (this.#token) this.#headers.authorization = `Bearer ${this.#token}`;
-    const trust = ca === undefined ? {} : { ca };
+    const proxyTrust = proxy?.isSecure ? createTrust(undefined, logger) : undefined;
+    const secureContext = isSecure ? createTrust(ca, logger) : proxyTrust;
     // An agent unreferences its idle sockets, so they do not keep the process alive.
-    this.#pooled = new this.#module.Agent({ keepAlive: true, timeout: IDLE_MS, ...trust });
-    this.#fresh = new this.#module.Agent(trust);
+    this.#pooled = new this.#module.Agent({ keepAlive: true, timeout: IDLE_MS, secureContext });
+    this.#fresh = new this.#module.Agent({ secureContext });
+    if (proxy && isSecure) for (const agent of [this.#pooled, this.#fresh]) tunnel(agent, url, proxy, proxyTrust);
   }
 
   /** Removes the token from text that a server or proxy has written. */
@@ -97,11 +110,12 @@ export class Transport {
         headers: { ...this.#headers, ...fileHeaders, ...exchange.headers },
         agent: exchange.unrepeatable ? this.#fresh : this.#pooled,
       });
-      let connected = true;
+      let connected = false;
       let receiving = false;
       let connectTimer: NodeJS.Timeout | undefined;
       const finish = () => {
         timer.end();
+        answerTimer.end();
         clearTimeout(connectTimer);
         forget();
       };
@@ -109,6 +123,7 @@ export class Transport {
       const fail = (code: string, stale = false) => {
         finish();
         request.destroy();
+        if (code === "HTTP 407") return resolve({ status: 407, headers: {}, text: "" });
         if (TLS_FAULT.test(code)) {
           reject(
             new ActaError(
@@ -123,19 +138,32 @@ export class Transport {
         finish();
         reject(reason);
         request.destroy();
+        // A caller with a short timeout never lets a try reach its own.
+        if (signal.aborted) this.closeIdle();
       };
-      const timer = new Countdown(exchange.tryMs ?? TRY_MS, () => fail("timed out"));
+      // After a failover the other kept-alive sockets are as silent, and each would cost another try.
+      const giveUp = () => {
+        this.closeIdle();
+        fail("timed out");
+      };
+      const tryMs = Math.min((exchange.tryMs ?? TRY_MS) + (exchange.body?.length ?? 0) / BYTES_PER_MS, MAX_TRY_MS);
+      const timer = new Countdown(tryMs, giveUp);
+      // A kept-alive socket must begin to answer sooner, which leaves the call time for a try on a new one.
+      const answerTimer = new Countdown(Math.max(tryMs, TRY_MS) / 3 + (upload?.size ?? 0) / BYTES_PER_MS, giveUp);
       timer.restart();
       const forget = onAbort(signal, () => abort(signal.reason as Error));
 
       request.on("socket", (socket) => {
-        if (!socket.connecting || request.destroyed) return;
-        connected = false;
+        connected = !socket.connecting;
+        if (connected || request.destroyed) return;
         connectTimer = setTimeout(fail, CONNECT_MS, "timed out while connecting");
         socket.once("connect", () => {
           connected = true;
           clearTimeout(connectTimer);
         });
+      });
+      request.on("finish", () => {
+        if (request.reusedSocket) answerTimer.restart();
       });
       request.on("error", ({ code = "connection failed" }: NodeJS.ErrnoException) => {
         // A repeat must not begin while the sink is busy, so `readBody` reports this.
@@ -143,6 +171,7 @@ export class Transport {
         fail(code, request.reusedSocket && (code === "ECONNRESET" || code === "EPIPE"));
       });
       request.on("response", (response) => {
+        answerTimer.end();
         const succeed = (text?: string) => {
           finish();
           resolve({ status: response.statusCode ?? 0, headers: response.headersDistinct, text });

@@ -3,7 +3,7 @@
 import { uploadInputs } from "../attachments/upload.js";
 import { prepare, type Target } from "../batch.js";
 import { bounded } from "../bounds.js";
-import { BATCH_TRY_MS, paged, type Query } from "../http.js";
+import { batchTryMs, paged, type Query } from "../http.js";
 import { type CheckedItem, formatItems, type NamedItem } from "../items.js";
 import { type ChildCounts, type LinkedJob, toChildCounts, toLinkedJob } from "../job.js";
 import { traceHeaders } from "../tracing.js";
@@ -29,7 +29,7 @@ export class Family {
       const { items, validating } = prepare(target, given, MAX_SPAWNED);
       await validating;
       if (items.some(({ files }) => files)) await this.#upload(target.queue, items);
-      const options = { headers: traceHeaders(), tryMs: BATCH_TRY_MS };
+      const options = { headers: traceHeaders(), tryMs: batchTryMs(items.length) };
       return journal.post("children", { step, queue: target.queue, detached }, ["items", formatItems(items)], options);
     });
     this.#spawns.push(spawned);
