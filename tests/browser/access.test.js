@@ -4,8 +4,9 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 
+import { target } from "../support/tools.mjs";
 import { button, PAGES, populate, shopServer } from "./fixtures.js";
-import { assertAccessible, assertFitsPhone, Server, target, useBrowser } from "./harness.js";
+import { assertAccessible, assertFitsPhone, Server, useBrowser } from "./harness.js";
 
 const open = await useBrowser();
 

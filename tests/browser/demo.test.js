@@ -1,15 +1,15 @@
 import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
-import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { Server, target } from "./harness.js";
+import { BINARY, tool } from "../support/tools.mjs";
+import { Server } from "./harness.js";
 
 /** A demo whose temporary files go to the server's folder. */
 function demo(t) {
   const server = new Server({ command: "env" });
-  server.args = [`TMPDIR=${server.folder}`, join(target, "debug", "orchestrator"), "demo"];
+  server.args = [`TMPDIR=${server.folder}`, tool(BINARY), "demo"];
   t.after(() => server.dispose());
   return server;
 }

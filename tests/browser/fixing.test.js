@@ -9,6 +9,8 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 
+import { listen } from "../../clients/typescript/test/proxy.mjs";
+import { tool } from "../support/tools.mjs";
 import { button, csv, Queue, shell, shopServer, times } from "./fixtures.js";
 import { assertAccessible, assertFitsPhone, Server, useBrowser } from "./harness.js";
 
@@ -24,10 +26,8 @@ async function receiver(t, secret) {
     events.push({ ...JSON.parse(body), isSigned: request.headers["webhook-signature"] === `v1,${signature}` });
     server.emit(events.at(-1).type);
   });
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  t.after(() => server.close());
   const next = (type) => once(server, type, { signal: AbortSignal.timeout(100_000) });
-  return { url: `http://127.0.0.1:${server.address().port}`, events, next };
+  return { url: await listen(t, server), events, next };
 }
 
 const BOOK = `
@@ -41,7 +41,8 @@ const BOOK = `
 test("300 rows with three causes of failure end with no open failure, and every key booked once", async (t) => {
   const secret = randomBytes(32);
   const hook = await receiver(t, secret);
-  const server = new Server({ jobdefs: [shell("book", "jq -c --unbuffered -f ../book.jq | tee -a ../booked")] });
+  const book = shell("book", `"${tool("jq")}" -c --unbuffered -f ../book.jq | tee -a ../booked`);
+  const server = new Server({ jobdefs: [book] });
   writeFileSync(join(server.folder, "book.jq"), BOOK);
   writeFileSync(
     join(server.folder, "orchestrator.toml"),

@@ -2,6 +2,7 @@
 
 import { execFileSync } from "node:child_process";
 
+import { tool } from "../support/tools.mjs";
 import { Server } from "./harness.js";
 
 export const PAGES = ["", "/queues", "/jobs", "/failures", "/schedules", "/workers", "/drains", "/outbox", "/audit"];
@@ -76,7 +77,7 @@ export class Queue {
 
 export function sql(server, file, script) {
   const program = "import sqlite3, sys; sqlite3.connect(sys.argv[1]).executescript(sys.stdin.read())";
-  execFileSync("python3", ["-c", program, file], { cwd: server.folder, input: script });
+  execFileSync(tool("python3"), ["-c", program, file], { cwd: server.folder, input: script });
 }
 
 /** A server with job definitions, schedules, and an outbox with two rows that are not JSON. */

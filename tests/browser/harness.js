@@ -3,29 +3,29 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { delimiter, join, resolve } from "node:path";
+import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { after } from "node:test";
-import { fileURLToPath } from "node:url";
 
 import axe from "axe-core";
 import { chromium } from "playwright-core";
 
-export const target = resolve(process.env.CARGO_TARGET_DIR ?? fileURLToPath(new URL("../../target", import.meta.url)));
-const orchestrator = join(target, "debug", "orchestrator");
+import { reservePort } from "../support/ports.mjs";
+import { BINARY, find, tool } from "../support/tools.mjs";
 
 export class Server {
   folder = mkdtempSync(join(tmpdir(), "acta-browser-"));
-  url = "http://127.0.0.1:0";
+  url;
   token;
   #child;
+  #port;
   // Nothing else is inherited, so that the developer's settings cannot select a real ledger.
   #options = { cwd: this.folder, env: { PATH: process.env.PATH } };
 
   /** `command` and `args` start a program that prints its URL. It is given `--listen`. */
-  constructor({ command = orchestrator, args = ["serve"], jobdefs = [] } = {}) {
+  constructor({ command = BINARY, args = ["serve"], jobdefs = [] } = {}) {
     this.command = command;
     this.args = jobdefs.length ? [...args, "--jobdefs", "jobdefs"] : args;
     mkdirSync(join(this.folder, "jobdefs"));
@@ -34,9 +34,10 @@ export class Server {
     }
   }
 
-  /** Starts on a free port the first time, and on the same port afterwards. */
+  /** Starts on the same port every time. */
   async start() {
-    this.#child = spawn(this.command, [...this.args, "--listen", new URL(this.url).host], this.#options);
+    this.#port ??= await reservePort();
+    this.#child = spawn(tool(this.command), [...this.args, "--listen", `127.0.0.1:${this.#port}`], this.#options);
     let errors = "";
     this.#child.stderr.on("data", (text) => (errors += text));
     this.url = await new Promise((found, failed) => {
@@ -60,7 +61,7 @@ export class Server {
 
   /** Runs the command line on this server's ledger, and returns its output. */
   cli(...args) {
-    return execFileSync(orchestrator, args, { ...this.#options, encoding: "utf8", stdio: "pipe" }).trim();
+    return execFileSync(tool(BINARY), args, { ...this.#options, encoding: "utf8", stdio: "pipe" }).trim();
   }
 
   async api(method, path, body) {
@@ -76,10 +77,7 @@ export class Server {
 }
 
 export function launch() {
-  const candidates = process.env.PATH.split(delimiter).flatMap((folder) =>
-    ["google-chrome", "chromium", "chromium-browser"].map((name) => join(folder, name)),
-  );
-  const executablePath = process.env.CHROMIUM ?? candidates.find(existsSync);
+  const executablePath = process.env.CHROMIUM ?? find("google-chrome") ?? find("chromium") ?? find("chromium-browser");
   assert.ok(executablePath, "Chromium is not on PATH; install it or set CHROMIUM");
   return chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
 }

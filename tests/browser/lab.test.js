@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { createServer, get } from "node:http";
 import { test } from "node:test";
 
+import { startProxy } from "../../clients/typescript/test/proxy.mjs";
 import { assertAccessible, assertFitsPhone, useBrowser } from "./harness.js";
 import { tours } from "./lab-tours.js";
 
@@ -123,14 +122,8 @@ test("the lab", async (t) => {
   });
 
   await t.test("it works under a path prefix", async (t) => {
-    const proxy = createServer((request, response) => {
-      if (!request.url.startsWith("/acta/")) return response.writeHead(404).end();
-      const forward = (answer) => answer.pipe(response.writeHead(answer.statusCode, answer.headers));
-      get(server.url + request.url.slice("/acta".length), forward);
-    });
-    t.after(() => proxy.close().closeAllConnections());
-    await once(proxy.listen(0, "127.0.0.1"), "listening");
-    await page.goto(`http://127.0.0.1:${proxy.address().port}/acta/ui/lab?step=14`);
+    const proxy = await startProxy(t, server, undefined, "/acta");
+    await page.goto(`${proxy.url}/ui/lab?step=14`);
     await page.click("#next");
     await page.waitForURL("**/acta/ui/lab/outbox");
     for (const move of ["commit", "relay"]) await press(page, `button[value=${move}]`);

@@ -3,8 +3,9 @@
 
 import { join } from "node:path";
 
+import { target } from "../support/tools.mjs";
 import { button, csv, PAGES, populate, Queue, shopServer, sql, times } from "./fixtures.js";
-import { launch, Server, target } from "./harness.js";
+import { launch, Server } from "./harness.js";
 
 const VARIANTS = [
   ["phone", "light", 375],

@@ -1,16 +1,11 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { first, startProxy } from "./proxy.mjs";
-import { all, api, eventually, fixture, gate, sharedServer, start, test } from "./support.mjs";
+import { all, api, eventually, fixture, gate, restartableServer, sharedServer, test } from "./support.mjs";
 
 const server = await sharedServer();
 
 test("a worker rides out a restart of the server", async (context) => {
-  const root = mkdtempSync(join(tmpdir(), "acta-restart-"));
-  let own = await start({ root });
-  context.after(() => own.stop().then(() => rmSync(root, { recursive: true })));
+  const own = await restartableServer(context);
   const { client, queue, worker, warnings } = fixture(own);
   const [started, down] = [gate(), gate()];
   const before = await queue.enqueue("before");
@@ -25,7 +20,7 @@ test("a worker rides out a restart of the server", async (context) => {
   down.open();
   const during = queue.enqueue("during");
   await eventually(() => warnings.some((line) => line.endsWith("retrying")));
-  own = await start({ root, port: Number(new URL(own.url).port) });
+  await own.start();
   assert.deepEqual([await client.result(before), await client.result(await during), calls], ["before", "during", 2]);
   await Promise.all([working.stop(), run]);
 });

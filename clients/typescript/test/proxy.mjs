@@ -17,47 +17,49 @@ export async function listen(context, server) {
   return `http://127.0.0.1:${server.address().port}`;
 }
 
+/** Gives `relay` each exchange: `pass()` lets it through, and `forward()` only opens the real request. */
+async function relayTo(context, target, relay, prefix = "") {
+  const server = http.createServer((incoming, outgoing) => {
+    const path = incoming.url.startsWith(prefix) ? incoming.url.slice(prefix.length) : "/outside";
+    const cut = () => incoming.socket.destroy();
+    const forward = () => {
+      const headers = { ...incoming.headers, host: new URL(target.url).host };
+      return http.request(target.url + path, { method: incoming.method, agent: false, headers }).on("error", cut);
+    };
+    const pass = async () => {
+      const [response] = await once(incoming.pipe(forward()), "response");
+      pipeline(response, outgoing.writeHead(response.statusCode, response.headers), () => undefined);
+    };
+    relay({ incoming, outgoing, path, forward, pass }).catch(cut);
+  });
+  return (await listen(context, server)) + prefix;
+}
+
 /**
  * `disturb(request)` may return `"drop"` to lose the request, `"lose"` to lose the response, `"hang"` to withhold the
  * response, or a status to answer with.
  */
 export async function startProxy(context, target, disturb = () => undefined, prefix = "") {
   const requests = [];
-  const forward = async (incoming, outgoing) => {
+  const relay = async ({ incoming, outgoing, path, forward }) => {
     const bytes = await buffer(incoming);
-    const path = incoming.url.startsWith(prefix) ? incoming.url.slice(prefix.length) : "/outside";
     const { method, headers, socket } = incoming;
     const route = path.split("?")[0].split("/").at(-1);
-    const request = {
-      method,
-      route,
-      headers,
-      socket,
-      size: bytes.length,
-      url: path,
-      body: bytes.length > 0 && headers["content-type"] === "application/json" ? JSON.parse(bytes) : undefined,
-    };
+    const body = bytes.length > 0 && headers["content-type"] === "application/json" ? JSON.parse(bytes) : undefined;
+    const request = { method, route, headers, socket, size: bytes.length, url: path, body };
     requests.push(request);
     const fault = await disturb(request);
     if (fault === "drop") return socket.destroy();
     if (typeof fault === "number")
       return outgoing.writeHead(fault, { "content-type": "text/html" }).end("<h1>proxy</h1>");
-    const sent = http.request(target.url + path, {
-      method,
-      agent: false,
-      headers: { ...headers, host: new URL(target.url).host },
-    });
-    const [response] = await once(sent.end(bytes), "response");
-    const body = await buffer(response);
+    const [response] = await once(forward().end(bytes), "response");
+    const answer = await buffer(response);
     request.applied = true;
     if (fault === "lose") socket.destroy();
     else if (fault !== "hang")
-      outgoing.writeHead(response.statusCode, { ...response.headers, connection: "keep-alive" }).end(body);
+      outgoing.writeHead(response.statusCode, { ...response.headers, connection: "keep-alive" }).end(answer);
   };
-  const server = http.createServer((incoming, outgoing) =>
-    forward(incoming, outgoing).catch(() => incoming.socket.destroy()),
-  );
-  const url = (await listen(context, server)) + prefix;
+  const url = await relayTo(context, target, relay, prefix);
   return { url, requests, sent: (route) => requests.filter((request) => request.route === route) };
 }
 
@@ -67,20 +69,10 @@ export function first(fault, ...routes) {
   return ({ route }) => (left.delete(route) ? fault : undefined);
 }
 
-/** A proxy that streams. `relay` gets each upload and download: `pass()` lets it through, and `forward()` only opens the real request. */
-export function startFileProxy(context, target, relay) {
-  const server = http.createServer((incoming, outgoing) => {
-    const forward = () => {
-      const headers = { ...incoming.headers, host: new URL(target.url).host };
-      const sent = http.request(target.url + incoming.url, { method: incoming.method, agent: false, headers });
-      return sent.on("error", () => incoming.socket.destroy());
-    };
-    const pass = () =>
-      incoming.pipe(forward()).on("response", (response) => {
-        pipeline(response, outgoing.writeHead(response.statusCode, response.headers), () => undefined);
-      });
-    if (!/\/uploads\?|\/attachments[/?]/.test(incoming.url)) return pass();
-    relay({ incoming, outgoing, forward, pass }).catch(() => incoming.socket.destroy());
-  });
-  return listen(context, server).then((url) => ({ url }));
+/** Leaves each upload and download to `relay`, and lets the rest through. */
+export async function startFileProxy(context, target, relay) {
+  const isTransfer = ({ path }) => /\/uploads\?|\/attachments[/?]/.test(path);
+  return {
+    url: await relayTo(context, target, (exchange) => (isTransfer(exchange) ? relay(exchange) : exchange.pass())),
+  };
 }

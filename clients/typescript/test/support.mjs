@@ -6,23 +6,28 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { join } from "node:path";
 import { after, test as nodeTest } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { Client } from "acta-client";
 import { startServer } from "acta-client/testing";
+import { reservePort } from "../../../tests/support/ports.mjs";
+import { BINARY, tool } from "../../../tests/support/tools.mjs";
+
+export { BINARY };
 
 export const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
-export const BINARY = resolve(process.env.ACTA_TEST_ORCHESTRATOR ?? `${PACKAGE}/../../target/debug/orchestrator`);
 // Only a failing test waits this long.
 const TIMEOUT_MS = 60_000;
 
 delete process.env.ACTA_URL;
 delete process.env.ACTA_TOKEN;
 
-export const execute = promisify(execFile);
+export async function execute(command, ...rest) {
+  return promisify(execFile)(tool(command), ...rest);
+}
 
 export function test(name, options, body) {
   return nodeTest(name, { timeout: 2 * TIMEOUT_MS, ...(body && options) }, body ?? options);
@@ -30,7 +35,16 @@ export function test(name, options, body) {
 
 /** Without maintenance only a claim takes over an expired lease, so a stalled test keeps its jobs. */
 export function start({ args = ["--no-maintenance"], ...options } = {}) {
-  return startServer({ binary: BINARY, args, ...options });
+  return startServer({ binary: tool(BINARY), args, ...options });
+}
+
+/** A server for one test, which `start` brings back after `stop` with the same ledger and address. */
+export async function restartableServer(context) {
+  let running;
+  context.after(() => running?.stop());
+  const options = { root: temporaryFolder(context), port: await reservePort() };
+  const startAgain = async () => (running = await start(options));
+  return { url: (await startAgain()).url, start: startAgain, stop: () => running.stop() };
 }
 
 /** A server for all tests of a file. */

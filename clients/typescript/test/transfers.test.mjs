@@ -10,7 +10,17 @@ import { buffer } from "node:stream/consumers";
 import { inspect } from "node:util";
 import Database from "better-sqlite3";
 import { first, listen, startFileProxy, startProxy } from "./proxy.mjs";
-import { all, eventually, fixture, gate, program, sharedServer, start, temporaryFolder, test } from "./support.mjs";
+import {
+  all,
+  eventually,
+  fixture,
+  gate,
+  program,
+  restartableServer,
+  sharedServer,
+  temporaryFolder,
+  test,
+} from "./support.mjs";
 
 const server = await sharedServer();
 const data = randomBytes(2_000_000);
@@ -67,11 +77,8 @@ for (const fault of ["lose", "drop", 503]) {
 }
 
 test("an upload and a download go on through a restart of the server", async (context) => {
-  let own;
-  context.after(() => own.stop());
-  const root = temporaryFolder(context);
-  own = await start({ root });
-  const restart = () => own.stop().then(async () => (own = await start({ root, port: Number(new URL(own.url).port) })));
+  const own = await restartableServer(context);
+  const restart = () => own.stop().then(own.start);
   const { client, queue, warnings } = fixture(own);
   // More than the sockets can hold, so that the restart cuts the download.
   const large = randomBytes(40_000_000);
