@@ -1,1 +1,1 @@
-"""Rehearses an upgrade with the binaries of two releases. `./test upgrade` builds them and runs this."""
+"""Rehearses an upgrade with the binaries and clients of two releases. `./test upgrade` builds them and runs this."""

@@ -10,8 +10,8 @@ import time
 from contextlib import closing
 from http.client import HTTPConnection
 
-from system.api import DEADLINE_S, wait_for
-from system.databases import ENVIRONMENT, Postgres, sql
+from support import DEADLINE_S, ENVIRONMENT, Server, spawn, wait_for
+from support.postgres import Postgres, sql
 
 QUEUE = "jobs/work"
 OLD_JOBS = {"postgres": 200_000, "sqlite": 200_000, "file": 50}
@@ -25,17 +25,21 @@ class Fleet:
         self.provider, self.folder = provider, folder
         self.environment = {**ENVIRONMENT, "TS_QUEUE_PROVIDER": provider, "TMPDIR": str(folder)}
         self.postgres = Postgres(folder / "postgres.log") if provider == "postgres" else None
+        self.owner = None
         self.processes, self.producers, self.failures = [], [], []
         # The keys that each producer has added, in order.
         self.added = {}
         self.stopping, self.server_lock = threading.Event(), threading.Lock()
 
-    def create(self, binary):
+    def create_empty(self, binary):
         if self.postgres:
             self.postgres.create()
             self.owner = self.environment["DATABASE_URL"] = self.postgres.url("postgres")
         self.cli(binary, "migrate")
-        self.add_old_jobs(binary)
+
+    def create(self, binary, old_jobs=None):
+        self.create_empty(binary)
+        self.add_old_jobs(binary, old_jobs or OLD_JOBS[self.provider])
         self.cli(binary, "limits", "set", "tenants", f"--queue={QUEUE}", "--concurrency=4")
         self.token = self.cli(binary, "tokens", "create", "shop", f"--grant=add={QUEUE}").stdout.strip()
         (self.folder / "job.json").write_text(json.dumps({"name": "work", "command": ["sh", "-c", JOB]}))
@@ -45,15 +49,14 @@ class Fleet:
             sql(self.owner, "CREATE ROLE shop LOGIN; SELECT acta.grant_to('shop')")
             self.environment["DATABASE_URL"] = self.owner.replace("user=postgres", "user=shop")
 
-    def add_old_jobs(self, binary):
-        count = OLD_JOBS[self.provider]
+    def add_old_jobs(self, binary, count):
         for first in range(0, count, 50_000):
             rows = (f"{number}\n" for number in range(first, min(first + 50_000, count)))
             (self.folder / "old.csv").write_text("number\n" + "".join(rows))
             self.cli(binary, "buildout", "add", "--queue=jobs/old", "--from=old.csv")
 
     def command(self, binary, *arguments):
-        is_owner = self.postgres and ("migrate" in arguments or "--migrate" in arguments)
+        is_owner = self.postgres and "migrate" in arguments
         return [binary, *arguments, *([f"--database-url={self.owner}"] if is_owner else [])]
 
     def cli(self, binary, *arguments, expected=0, **variables):
@@ -65,14 +68,19 @@ class Fleet:
     def format_of(self, binary):
         return int(re.search(r"this release has format (\d+)", self.cli(binary, "migrate", "--dry-run").stderr)[1])
 
-    def start(self, binary, *arguments):
-        log = self.folder / f"{arguments[0]}-{len(self.processes)}.log"
-        with open(log, "w") as output:
-            command = ["setpriv", "--pdeathsig=KILL", *self.command(binary, *arguments)]
-            process = subprocess.Popen(command, cwd=self.folder, env=self.environment, stdout=output, stderr=output)
+    def new_log(self, name):
+        return self.folder / f"{name}-{len(self.processes)}.log"
+
+    def watch(self, process, log):
         process.log = log
         self.processes.append(process)
         return process
+
+    def start(self, binary, *arguments):
+        log = self.new_log(arguments[0])
+        with open(log, "w") as output:
+            options = {"cwd": self.folder, "env": self.environment, "stdout": output, "stderr": output}
+            return self.watch(spawn(self.command(binary, *arguments), **options), log)
 
     def start_worker(self, binary):
         """Returns once it has run a job."""
@@ -83,11 +91,14 @@ class Fleet:
 
     def start_server(self, binary, *flags):
         """Later requests go to this server."""
-        server = self.start(binary, "serve", "--listen=127.0.0.1:0", *flags)
-        address = wait_for("a server", lambda: re.search(r"listening on \S+:(\d+)", server.log.read_text()))
+        log = self.new_log("serve")
+        ledger = {"provider": self.provider, "database_url": self.owner if "--migrate" in flags else None}
+        with open(log, "w") as errors:
+            options = {"cwd": self.folder, "env": self.environment, "stderr": errors}
+            server = Server(".orchestrator", *flags, binary=binary, maintenance=True, **ledger, **options)
         with self.server_lock:
-            self.port = int(address[1])
-        return server
+            self.server = server
+        return self.watch(server.process, log)
 
     def stop(self, process):
         process.send_signal(signal.SIGTERM)
@@ -115,7 +126,7 @@ class Fleet:
     def add_by_http(self, key, lane):
         body = json.dumps({"items": [{"name": "work", "payload": key, "lane": lane}]})
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json"}
-        with self.server_lock, closing(HTTPConnection("127.0.0.1", self.port, timeout=DEADLINE_S)) as connection:
+        with self.server_lock, closing(HTTPConnection("127.0.0.1", self.server.port, timeout=DEADLINE_S)) as connection:
             connection.request("POST", f"/queues/{QUEUE}/items", body, headers)
             response = connection.getresponse()
             assert response.status < 300, response.read()
@@ -135,7 +146,7 @@ class Fleet:
     def run_some_jobs(self):
         before = len(self.ran())
         wait_for("jobs to run", lambda: self.failures or len(self.ran()) >= before + 10)
-        assert self.failures == []
+        assert not self.failures, self.failures
 
     def stop_producing(self):
         self.stopping.set()

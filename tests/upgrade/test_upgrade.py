@@ -2,23 +2,17 @@
 
 import itertools
 import json
-import os
 import re
 import signal
 from collections import Counter
-from contextlib import closing
 
 import pytest
-from system.api import DEADLINE_S, wait_for
-from system.databases import sql
 
-from .fleet import OLD_JOBS, QUEUE, Fleet, kill_after
+from support import DEADLINE_S, wait_for
+from support.postgres import sql
 
-
-@pytest.fixture(params=["postgres", "sqlite", "file"])
-def fleet(request, tmp_path):
-    with closing(Fleet(request.param, tmp_path)) as fleet:
-        yield fleet
+from .fleet import OLD_JOBS, QUEUE, kill_after
+from .releases import UPGRADES, binaries
 
 
 def migrate_with_kills(fleet, binary):
@@ -32,9 +26,9 @@ def migrate_with_kills(fleet, binary):
             return
 
 
-@pytest.mark.parametrize("releases", ["PREVIOUS CURRENT", "CURRENT NEXT"])
+@pytest.mark.parametrize("releases", UPGRADES)
 def test_a_fleet_is_upgraded_without_stopping(fleet, releases):
-    old, new = (os.environ[f"ACTA_TEST_{release}"] for release in releases.split())
+    old, new = binaries(releases)
     fleet.create(old)
     server = fleet.start_server(old)
     fleet.produce(old)

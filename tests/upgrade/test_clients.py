@@ -1,0 +1,80 @@
+"""Runs the previous release's client tests against the new server: with its own clients, and with the new ones."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from support import REPOSITORY, run
+
+from .releases import binaries, extract_previous
+
+SUITE_TIMEOUT_S = 1200
+# Files that test a client's private modules.
+PRIVATE_PYTHON_FILES = ["test_blocked_loops.py"]
+PRIVATE_TYPESCRIPT_FILES = ["json.test.mjs"]
+# Tests that cannot hold across releases, each with its reason.
+OBSOLETE_TYPESCRIPT_TESTS = [
+    # It compares a generated file with the server's description, which may grow.
+    "the wire types are those that the server describes",
+]
+
+
+@pytest.fixture
+def release(tmp_path):
+    return extract_previous(tmp_path)
+
+
+def run_suite(*command, cwd, **variables):
+    (binary,) = binaries("CURRENT")
+    environment = os.environ | {"ACTA_TEST_ORCHESTRATOR": binary} | variables
+    # Pytest captures the output, and shows it after a failure.
+    assert subprocess.run(command, cwd=cwd, env=environment, timeout=SUITE_TIMEOUT_S).returncode == 0
+
+
+def run_python_tests(release, python, *options, **variables):
+    run_suite(python, "-m", "pytest", "--quiet", "--tb=short", *options, cwd=release / "clients/python", **variables)
+
+
+def run_typescript_tests(package, left_out=()):
+    (package / "node_modules").symlink_to(REPOSITORY / "clients/typescript/node_modules")
+    run("npm", "run", "build", "--", "--noCheck", cwd=package)
+    files = [path for path in sorted(package.glob("test/*.test.mjs")) if path.name not in left_out]
+    # Node.js 20 has no pattern for skipping. It runs a test if its name or an ancestor's matches, even the root's.
+    obsolete = "|".join(map(re.escape, ["<root>", *OBSOLETE_TYPESCRIPT_TESTS]))
+    options = ["--test-concurrency=3", "--test-reporter=spec", f"--test-name-pattern=^(?!{obsolete})"]
+    assert files
+    run_suite("node", "--test", *options, *files, cwd=package)
+
+
+def test_the_old_python_client_works_with_the_new_server(release):
+    python = release / "venv/bin/python"
+    run(sys.executable, "-m", "venv", release / "venv")
+    run(python, "-m", "pip", "install", "--no-compile", "./clients/python[robocorp,dev]", cwd=release)
+    run_python_tests(release, python)
+
+
+def test_the_new_python_client_passes_the_old_tests(release):
+    # This interpreter has the new client. Without the old source, no test can import that by accident.
+    shutil.rmtree(release / "clients/python/src")
+    ignored = [f"--ignore=tests/{name}" for name in PRIVATE_PYTHON_FILES]
+    plugins = Path(__file__).with_name("plugins")
+    run_python_tests(release, sys.executable, "-p", "public_api", *ignored, PYTHONPATH=str(plugins))
+
+
+def test_the_old_typescript_client_works_with_the_new_server(release):
+    run_typescript_tests(release / "clients/typescript")
+
+
+def test_the_new_typescript_client_passes_the_old_tests(release):
+    old, new = release / "clients/typescript", REPOSITORY / "clients/typescript"
+    for folder in ["src", "scripts"]:
+        shutil.rmtree(old / folder)
+        shutil.copytree(new / folder, old / folder)
+    for file in ["package.json", "tsconfig.json"]:
+        shutil.copy(new / file, old)
+    run_typescript_tests(old, left_out=PRIVATE_TYPESCRIPT_FILES)
