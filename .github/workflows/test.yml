@@ -36,6 +36,11 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
+      # ./test fetches actionlint, shellcheck and cargo-deny with it.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - run: ./test
 

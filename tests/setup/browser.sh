@@ -15,9 +15,8 @@ ensure_browser() {
     fi
 }
 
+# Needs the debug binary and the examples.
 test_browser() {
-    # The same features as the Rust tests, so that nothing is built twice.
-    cargo build --quiet --workspace --all-features --bins --examples
     npm run --silent lint
     npm test --silent
 }

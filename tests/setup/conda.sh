@@ -6,7 +6,7 @@ conda_environment() {
     local folder
     folder=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/$1")
     if [ ! -d "$folder/bin" ]; then
-        command -v micromamba >/dev/null || { echo "error: micromamba is needed to install ${*:2}" >&2 && exit 2; }
+        command -v micromamba >/dev/null || { echo "error: install micromamba, which is needed to fetch ${*:2}" >&2 && exit 2; }
         micromamba create --quiet --yes --prefix "$folder" --channel conda-forge "${@:2}" >&2 || exit 2
     fi
     echo "$folder"

@@ -19,9 +19,10 @@ test_fuzz() {
         count=0
         # A seed is one line, with ¶ for a line break.
         while IFS= read -r seed; do
-            printf %s "${seed//¶/$'\n'}" >"$work/corpus/$name/seed-$((count += 1))"
+            count=$((count + 1))
+            printf %s "${seed//¶/$'\n'}" >"$work/corpus/$name/seed-$count"
         done <"crates/acta-fuzz/seeds/$name.txt"
-        ACTA_FUZZ=$name "$work"/*/release/acta-fuzz "$work/corpus/$name" -artifact_prefix="$work/failures/$name-" \
+        env ACTA_FUZZ="$name" "$work"/*/release/acta-fuzz "$work/corpus/$name" -artifact_prefix="$work/failures/$name-" \
             -max_total_time="${ACTA_FUZZ_SECONDS:-600}" -max_len=1024 -timeout=10 -verbosity=0 -print_funcs=0 -print_final_stats=1 ||
             failed+=("$name")
     done

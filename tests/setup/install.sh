@@ -20,7 +20,9 @@ install_quietly() {
         as_root mkdir -p "$(dirname "$clusters")"
         echo 'create_main_cluster = false' | as_root tee "$clusters" >/dev/null
     fi
-    as_root apt-get update -qq || true
+    if [ -z "${has_package_lists:-}" ] && as_root apt-get update -qq; then
+        has_package_lists=1
+    fi
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
         -o Dpkg::Options::=--force-confold "$@" >/dev/null || status=$?
     [ ${#made[@]} -eq 0 ] || as_root rm -f "${made[@]}"

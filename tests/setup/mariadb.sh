@@ -19,7 +19,7 @@ as_mysql() {
 
 # Starts the server, in memory if there is room, and exports ACTA_TEST_MYSQL; `stop_mariadb` stops it.
 start_mariadb() {
-    local place=${TMPDIR:-/tmp} port attempt waited pid
+    local place=${TMPDIR:-/tmp} port attempt pid
     if [ "$(df --output=avail -k /dev/shm 2>/dev/null | tail -n 1)" -gt 2000000 ] 2>/dev/null; then
         place=/dev/shm
     fi
@@ -38,7 +38,7 @@ start_mariadb() {
             --performance-schema=OFF --innodb-buffer-pool-size=64M --innodb-flush-log-at-trx-commit=2 \
             --max-connections=300 --skip-log-bin </dev/null >/dev/null 2>&1 {watched_mariadb}>&- &
         pid=$!
-        for waited in $(seq 600); do
+        for _ in $(seq 600); do
             # If the port is taken, the server exits and the loop tries another.
             kill -0 "$pid" 2>/dev/null || break
             if [ -S "$mariadb/socket" ] && grep -q "ready for connections" "$mariadb/log.err" 2>/dev/null; then

@@ -1,12 +1,15 @@
 # shellcheck shell=bash
-# The release packages, the hosted workflows and the dependency policy.
+# The release packages, the lints of scripts and workflows, and the dependency policy.
+
+ensure_binutils() {
+    require "readelf, objdump and strip" binutils sh -c 'command -v readelf && command -v objdump && command -v strip'
+}
 
 # Usage: test_packages [BINARY]. With a binary, packages it under the target directory; without, builds dist/.
-# Needs ensure_python_client and ensure_browser.
+# Needs ensure_python_client, ensure_browser and ensure_binutils.
 test_packages() {
     local python=${python_client:?}/bin/python config=clients/python/pyproject.toml out=dist
     local ruff=(--no-cache --config "$config" package packaging tests/packages)
-    require "readelf, objdump and strip" binutils sh -c 'command -v readelf && command -v objdump && command -v strip'
     [ $# -eq 0 ] || out=$(realpath -m "${CARGO_TARGET_DIR:-target}/tmp/dist")
     "$python" -m ruff check "${ruff[@]}" &&
         "$python" -m ruff format --check "${ruff[@]}" &&
@@ -16,18 +19,14 @@ test_packages() {
         env ACTA_TEST_DIST="$out" ${1:+ACTA_TEST_PREBUILT=1} "$python" -m pytest --quiet tests/packages
 }
 
-# actionlint runs shellcheck on the workflows' scripts. Skipped where neither they nor micromamba are installed.
-check_workflows() {
+# The hosted workflows, and the scripts that run the tests.
+check_scripts() {
     local path=$PATH folder
     if ! command -v actionlint >/dev/null || ! command -v shellcheck >/dev/null; then
-        if ! command -v micromamba >/dev/null; then
-            say "skipped: the workflows; install actionlint and shellcheck, or micromamba"
-            return
-        fi
         folder=$(conda_environment workflow-lints actionlint shellcheck) || return
         path=$folder/bin:$PATH
     fi
-    PATH=$path actionlint .github/workflows/*.yml && PATH=$path shellcheck tests/setup/packages.sh
+    PATH=$path actionlint .github/workflows/*.yml && PATH=$path shellcheck test .ci/run tests/setup/*.sh tests/upgrade/build
 }
 
 # Licences, bans and sources. Advisories are left out, because their result changes without any commit.

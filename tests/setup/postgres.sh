@@ -6,7 +6,7 @@ oldest=14
 # Prints the binary directory of the newest supported PostgreSQL installation.
 postgres_binaries() {
     local folder version
-    for folder in $(ls -d /usr/lib/postgresql/*/bin 2>/dev/null | sort -t/ -k5 -n -r) $(tr ':' ' ' <<<"$PATH"); do
+    for folder in $(printf '%s\n' /usr/lib/postgresql/*/bin | sort -t/ -k5 -n -r) $(tr ':' ' ' <<<"$PATH"); do
         [ -x "$folder/initdb" ] && [ -x "$folder/postgres" ] || continue
         version=$("$folder/postgres" --version 2>/dev/null | grep -o '[0-9]*' | head -n 1)
         [ "${version:-0}" -lt "$oldest" ] || { echo "$folder" && return; }
@@ -16,18 +16,12 @@ postgres_binaries() {
 
 ensure_postgres() { require "PostgreSQL server, version $oldest or later" postgresql postgres_binaries; }
 
-# Installs PgBouncer if possible. One test needs it.
+pgbouncer_program() { PATH=$PATH:/usr/sbin command -v pgbouncer; }
+
 ensure_pgbouncer() {
-    local found
-    if ! PATH=$PATH:/usr/sbin command -v pgbouncer >/dev/null && may_install; then
-        say "installing PgBouncer"
-        install_quietly pgbouncer || true
-    fi
-    if found=$(PATH=$PATH:/usr/sbin command -v pgbouncer); then
-        export ACTA_TEST_PGBOUNCER=$found
-    else
-        say "skipped: the ledger through PgBouncer; on Debian or Ubuntu: apt-get install pgbouncer"
-    fi
+    require PgBouncer pgbouncer pgbouncer_program
+    ACTA_TEST_PGBOUNCER=$(pgbouncer_program)
+    export ACTA_TEST_PGBOUNCER
 }
 
 # PostgreSQL refuses to run as root.
@@ -69,6 +63,7 @@ start_postgres() {
 # Starts a watchdog that stops the server when this shell's pipe closes, even if the shell is killed. The server must
 # not inherit the pipe.
 watch_postgres() {
+    # shellcheck disable=SC2034 # The descriptor only has to stay open.
     exec {watched}> >(
         trap '' INT TERM HUP
         exec >/dev/null 2>&1

@@ -2,9 +2,8 @@
 # The checks of the Python client, and their virtual environment under the target folder.
 
 ensure_python_client() {
-    local target wanted
-    target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-    python_client=$target/tools/python-client
+    local wanted
+    python_client=${target:?}/tools/python-client
     export ACTA_TEST_ORCHESTRATOR=$target/debug/orchestrator
     require OpenSSL openssl command -v openssl
     # The install is editable, so it depends on the checkout's path as well as on the dependencies.
@@ -20,12 +19,12 @@ ensure_python_client() {
     fi
 }
 
-# Needs ensure_python_client, the debug binary, PostgreSQL and MariaDB. Arguments go to pytest.
+# Needs ensure_python_client, the debug binary, PostgreSQL and MariaDB.
 test_python_client() {
     local python=$python_client/bin/python config=clients/python/pyproject.toml
     local ruff=(--no-cache --config "$config" --config 'extend-exclude = ["target", "*.md"]')
     "$python" -m ruff check "${ruff[@]}" . &&
         "$python" -m ruff format --check "${ruff[@]}" . &&
         "$python" -m mypy --config-file "$config" --cache-dir "$python_client/mypy-cache" clients/python/src &&
-        "$python" -m pytest --quiet clients/python "$@"
+        "$python" -m pytest --quiet clients/python
 }

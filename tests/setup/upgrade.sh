@@ -1,12 +1,18 @@
 # shellcheck shell=bash
-# The rehearsal of an upgrade in tests/upgrade.
+# The rehearsal of an upgrade in tests/upgrade. Both functions need ensure_python_client.
 
-# Usage: test_upgrade BINARY [PYTEST ARGUMENTS]. Needs ensure_python_client, and an installed PostgreSQL.
+# Usage: test_upgrade BINARY [PYTEST ARGUMENTS]. Needs an installed PostgreSQL, and prepare_clients for test_clients.py.
 test_upgrade() {
     local previous next
     require "git and Perl" "git perl" sh -c 'command -v git && command -v perl'
     previous=$(tests/upgrade/build previous)
     next=$(tests/upgrade/build next)
     ACTA_TEST_PREVIOUS=$previous ACTA_TEST_CURRENT=$(realpath "$1") ACTA_TEST_NEXT=$next \
-        "$python_client/bin/python" -m pytest --quiet tests/upgrade "${@:2}"
+        "${python_client:?}/bin/python" -m pytest --quiet tests/upgrade "${@:2}"
+}
+
+# Usage: test_previous_clients BINARY. Needs prepare_clients, and no other release's binary.
+test_previous_clients() {
+    require git git command -v git
+    ACTA_TEST_CURRENT=$(realpath "$1") "$python_client/bin/python" -m pytest --quiet tests/upgrade/test_clients.py
 }

@@ -24,5 +24,5 @@ test_windows() {
     trap 'wineserver --kill' EXIT
     wine wineboot >/dev/null 2>&1
     ACTA_TEST_ORCHESTRATOR=$(realpath "${CARGO_TARGET_DIR:-target}/$windows_target/debug/orchestrator.exe") \
-        "$python_client/bin/python" -m pytest --quiet tests/windows "$@"
+        "${python_client:?}/bin/python" -m pytest --quiet tests/windows "$@"
 }

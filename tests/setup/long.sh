@@ -1,0 +1,86 @@
+# shellcheck shell=bash
+# The parts of ./test long. Each must take at most 40 minutes on two cores, including its builds. Only `soaks` needs
+# `build` to have run for that.
+
+model_shares=10
+long_parts="build features soaks $(seq -s ' ' -f 'model-%g' $model_shares) store library orchestrator other-crates"
+long_parts+=" ignored silence system client-packages upgrade previous-clients newest-postgres"
+
+# Filters for nextest. Every Rust test is in `soaks`, the model's shares, `silence`, `ignored` or its package's part.
+soak_tests='test(memory_stays_flat)'
+model_tests='(test(random_operations) or test(waves_under_limits) or test(random_promises))'
+silence_tests='test(silent_)'
+other_tests="not $soak_tests and not $model_tests"
+
+long_part() {
+    local binary=${target:?}/release/orchestrator newest
+    case $1 in
+    build) build_workspace --release --tests ;;
+    features) check_each_feature ;;
+    soaks) run_long_tests all "$soak_tests" ;;
+    model-*) ACTA_SHARES=$model_shares run_long_tests all "$model_tests" ;;
+    store) run_long_tests default "$other_tests and package(=acta-store)" ;;
+    library) run_long_tests default "$other_tests and package(=acta)" ;;
+    orchestrator) run_long_tests default "$other_tests and package(=orchestrator)" ;;
+    other-crates) run_long_tests default "$other_tests and not (package(=acta-store) or package(=acta) or package(=orchestrator))" ;;
+    ignored)
+        ensure_python_client
+        "${python_client:?}/bin/pip" install --quiet schemathesis==4.32.5
+        ACTA_TEST_SCHEMATHESIS=$python_client/bin/schemathesis run_long_tests only "$other_tests and not $silence_tests"
+        ;;
+    silence)
+        prepare
+        run_nextest --run-ignored only -E "$other_tests and $silence_tests"
+        ;;
+    system)
+        ensure_postgres
+        ensure_python_client
+        build_workspace --release
+        ACTA_LONG=1 test_system "$binary"
+        ;;
+    client-packages)
+        prepare_clients
+        build_workspace --release
+        ACTA_TEST_ORCHESTRATOR=$binary test_client_packages
+        ;;
+    upgrade)
+        ensure_postgres
+        ensure_python_client
+        build_workspace --release
+        test_upgrade "$binary" --ignore tests/upgrade/test_clients.py
+        ;;
+    previous-clients)
+        prepare_clients
+        build_workspace --release
+        test_previous_clients "$binary"
+        ;;
+    newest-postgres)
+        newest=$(conda_environment postgres 'postgresql>=18')
+        ACTA_TEST_POSTGRES_BIN=$newest/bin prepare
+        run_tests postgres:: sql:: sql_settle:: interleaved:: workflows:: blocking:: contention:: migrations:: deployed:: rivals::
+        ;;
+    *) return 2 ;;
+    esac
+}
+
+run_nextest() {
+    ensure_cargo_tool nextest
+    cargo nextest run --workspace --all-features --profile long "$@"
+}
+
+# Usage: run_long_tests default|only|all FILTER. The first argument says whether ignored tests run.
+run_long_tests() {
+    prepare
+    ACTA_LONG=1 run_nextest --release --run-ignored "$1" -E "$2"
+}
+
+check_each_feature() {
+    local feature
+    for feature in "" file sqlite postgres mysql; do
+        cargo check --quiet -p acta-store --no-default-features --features "$feature"
+    done
+    for feature in "" mysql-async rusqlite sqlx-mysql sqlx-postgres sqlx-sqlite tokio-postgres; do
+        cargo check --quiet -p acta --no-default-features --features "$feature"
+    done
+    cargo check --quiet --workspace
+}
