@@ -16,6 +16,20 @@ def pytest_configure():
     restore_signals()
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_report_to_serializable():
+    """pytest-xdist cannot send a report that has a lone surrogate, which some tests log."""
+    return escape_surrogates((yield))
+
+
+def escape_surrogates(value):
+    if isinstance(value, dict):
+        return {name: escape_surrogates(member) for name, member in value.items()}
+    if isinstance(value, list | tuple):
+        return type(value)(map(escape_surrogates, value))
+    return value.encode(errors="backslashreplace").decode() if isinstance(value, str) else value
+
+
 @pytest.fixture(scope="session")
 def server(tmp_path_factory):
     with closing(Server(tmp_path_factory.mktemp("ledger"))) as server:
@@ -33,6 +47,8 @@ def environment(server, monkeypatch):
     for name in list(os.environ):
         if name.startswith(("ACTA_", "RC_")):
             monkeypatch.delenv(name)
+    # Without its bytecode cache, Robocorp spends seconds of every run on instrumenting the same modules.
+    monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
     monkeypatch.setenv("ACTA_URL", server.url)
     monkeypatch.setenv("no_proxy", "127.0.0.1," + os.environ.get("no_proxy", os.environ.get("NO_PROXY", "")))
 
