@@ -58,11 +58,14 @@ class Producer(Actor):
         for number, items in self.batches("added"):
             while self.api.unfinished(self.queue) > BACKLOG and not STOP.exists():
                 time.sleep(0.2)
-            answers = self.post("items", {"items": items}, f"{self.name}-{number}")["items"]
+            answers = self.add(number, items)
             # A producer that is killed here has to send the batch again.
             self.pass_trap(answers[0]["id"])
             added = [{**item, "id": answer["id"]} for item, answer in zip(items, answers, strict=True)]
             self.record("added", items=added)
+
+    def add(self, number, items):
+        return self.post("items", {"items": items}, f"{self.name}-{number}")["items"]
 
 
 class Application(Actor):

@@ -6,11 +6,12 @@ import time
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException
 
-from support import DEADLINE_S, wait_for  # noqa: F401 (for tests/upgrade)
+from support import DEADLINE_S
 
 from .history import record
 
 SERVERS = "server-1", "server-2"
+BYTES = "application/octet-stream"
 
 
 class Conflict(Exception):
@@ -43,14 +44,18 @@ class Api:
         raise TimeoutError(f"no server accepted {path} in {DEADLINE_S} s")
 
     def send(self, path, body=None, key=None, timeout_s=DEADLINE_S):
-        """One attempt, at the next server."""
+        """One attempt, at the next server. The body and the answer are JSON values, or the bytes of a file."""
         port = int((self.folder / f"{next(self.servers)}.port").read_text())
-        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json"}
+        is_file = isinstance(body, bytes)
+        content = body if is_file or body is None else json.dumps(body).encode()
+        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": BYTES if is_file else "application/json"}
         if key:
             headers["Idempotency-Key"] = key
         with closing(HTTPConnection("127.0.0.1", port, timeout=timeout_s)) as connection:
-            connection.request("POST" if body else "GET", path, body and json.dumps(body).encode(), headers)
+            connection.request("GET" if body is None else "POST", path, content, headers)
             response = connection.getresponse()
+            if response.getheader("Content-Type") == BYTES:
+                return response.status, response.read()
             return response.status, json.loads(response.read() or "{}")
 
     def unfinished(self, queue):

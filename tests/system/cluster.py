@@ -1,20 +1,23 @@
-"""The databases and processes of one run. A process is named ROLE-SUFFIX, and writes to logs/NAME.PID.*."""
+"""The databases and processes of one run. A process is named ROLE-SUFFIX, and writes to files in logs/."""
 
+import itertools
 import signal
 import subprocess
+from contextlib import ExitStack
 from pathlib import Path
 
-from support import DEADLINE_S, ENVIRONMENT, wait_for
+from support import DEADLINE_S, ENVIRONMENT, Server, spawn, wait_for
 from support.postgres import Postgres, sql
 
 from .api import Api
-from .history import read, record
+from .history import record
 
 
 class Cluster:
     def __init__(self, binary, provider, folder):
         self.binary, self.folder = binary, folder
-        self.commands, self.processes = {}, {}
+        self.servers, self.commands, self.processes = {}, {}, {}
+        self.logs, self.starts, self.server_logs = {}, itertools.count(), ExitStack()
         self.environment = {**ENVIRONMENT, "TS_QUEUE_PROVIDER": provider, "PYTHONPATH": str(Path(__file__).parents[1])}
         # Killed workers leave their temporary files behind.
         self.environment["TMPDIR"] = str(folder / "scratch")
@@ -45,48 +48,54 @@ class Cluster:
     def token(self, name, *rights):
         return self.cli("tokens", "create", name, *rights).stdout.strip()
 
+    def names(self):
+        return [*self.servers, *self.commands]
+
     def named(self, *roles):
-        return [name for name in self.commands if name.split("-")[0] in roles]
+        return [name for name in self.names() if name.split("-")[0] in roles]
 
     def name_of(self, pid):
         return next((name for name, process in self.processes.items() if process.pid == int(pid)), None)
 
-    def log(self, name, stream):
-        return self.folder / f"logs/{name}.{self.processes[name].pid}.{stream}"
+    def add_server(self, name, *arguments):
+        """Starts a server, which keeps its address through restarts."""
+        self.logs[name] = self.folder / f"logs/{name}.err"
+        log = self.server_logs.enter_context(self.logs[name].open("ab"))
+        options = {"provider": self.environment["TS_QUEUE_PROVIDER"], "cwd": self.folder, "env": self.environment}
+        server = Server(".orchestrator", *arguments, binary=self.binary, maintenance=True, stderr=log, **options)
+        self.servers[name], self.processes[name] = server, server.process
+        (self.folder / f"{name}.port").write_text(str(server.port))
 
     def start(self, *names):
         """Waits until they are up, because a process may exit if its database is down when it starts."""
-        # The kernel kills them if the test dies. Their jobs' programs end with them.
-        wrapper = "setpriv", "--pdeathsig=KILL", "sh", "-c", 'exec "$@" </dev/null >"logs/$0.$$.out" 2>"logs/$0.$$.err"'
         for name in names:
-            command = [*wrapper, name, *self.commands[name]]
-            self.processes[name] = subprocess.Popen(command, cwd=self.folder, env=self.environment)
+            self.processes[name] = self.launch(name)
         for name in names:
-            wait_for(f"{name} to start", lambda name=name: self.log(name, "err").exists() and self.is_up(name))
+            wait_for(f"{name} to start", lambda name=name: self.is_up(name))
+
+    def launch(self, name):
+        if server := self.servers.get(name):
+            server.start()
+            return server.process
+        log = self.logs[name] = self.folder / f"logs/{name}.{next(self.starts)}.err"
+        with log.with_suffix(".out").open("wb") as output, log.open("wb") as errors:
+            return spawn(self.commands[name], cwd=self.folder, env=self.environment, stdout=output, stderr=errors)
 
     def is_up(self, name):
-        assert self.processes[name].poll() is None, f"{name} exited: {self.log(name, 'err').read_text()}"
-        if name in self.named("server"):
-            if lines := read(self.log(name, "out")):
-                draft = self.folder / "port"
-                draft.write_text(lines[0]["url"].rpartition(":")[2])
-                draft.rename(self.folder / f"{name}.port")
-            return bool(lines)
+        assert self.processes[name].poll() is None, f"{name} exited: {self.logs[name].read_text()}"
         if name in self.named("library"):
             return any(worker["pid"] == self.processes[name].pid for worker in self.api.call("/workers")["items"])
-        return name not in self.named("relay") or "relaying" in self.log(name, "err").read_text()
+        return name not in self.named("relay") or "relaying" in self.logs[name].read_text()
 
     def stop(self, *names, how=signal.SIGKILL):
         for name in names:
-            # Another program may get the port.
-            (self.folder / f"{name}.port").unlink(missing_ok=True)
             self.processes[name].send_signal(how)
         self.join(*names, expected=-how if how == signal.SIGKILL else 0)
 
     def join(self, *names, expected=0):
         for name in names:
             if (code := self.processes[name].wait(DEADLINE_S)) != expected:
-                record(self.folder, "error", what=f"{name} exited with {code}: {self.log(name, 'err').read_text()}")
+                record(self.folder, "error", what=f"{name} exited with {code}: {self.logs[name].read_text()}")
             del self.processes[name]
 
     def release_caught(self):
@@ -98,5 +107,6 @@ class Cluster:
             self.stop(*self.processes)
             self.release_caught()
         finally:
+            self.server_logs.close()
             if self.postgres:
                 self.postgres.close()

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from support import BINARY
+
 from . import scenario
 from .cluster import Cluster
 
@@ -20,10 +22,9 @@ folders = []
 
 @pytest.fixture(scope="session", params=["sqlite", "postgres"])
 def run(request):
-    binary = os.path.abspath(os.environ["ACTA_TEST_ORCHESTRATOR"])
     folder = Path(tempfile.mkdtemp(prefix=f"acta-system-{request.param}-"))
     folders.append(folder)
-    with closing(Cluster(binary, request.param, folder)) as cluster:
+    with closing(Cluster(BINARY, request.param, folder)) as cluster:
         evidence = scenario.run(cluster, SEED, ROUNDS)
     (folder / "evidence.json").write_text(json.dumps(vars(evidence)))
     return evidence

@@ -7,14 +7,15 @@ import time
 from support import wait_for
 from support.postgres import sql
 
-from .history import record
+from .history import read, record
 from .workload import LEASE_S
 
-WORKERS = "http", "library", "server"
+WORKERS = "http", "library", "server", "remote"
 FAULTS = [
-    *(("kill", role) for role in (*WORKERS, "relay", "producer", "flow")),
+    *(("kill", role) for role in (*WORKERS, "relay", "producer", "sender", "flow")),
     *(("freeze", role) for role in (*WORKERS, "relay")),
     ("crash", "library"),
+    ("disconnect", "remote"),
 ]
 RELAY_HOLD_S = 1
 DRAIN_TAKEOVER_S = 5
@@ -30,7 +31,7 @@ def inject(cluster, kind, role, delay_s):
     find = find_relay if role == "relay" else trap
     victim, work = wait_for(f"work in flight in the role {role}", lambda: find(cluster, role, delay_s))
     record(cluster.folder, "fault", kind=kind, role=role, victim=victim, at_ms=time.time() * 1000, **work)
-    {"kill": kill, "freeze": freeze, "crash": crash}[kind](cluster, victim, work)
+    {"kill": kill, "freeze": freeze, "crash": crash, "disconnect": disconnect}[kind](cluster, victim, work)
     cluster.release_caught()
 
 
@@ -43,7 +44,7 @@ def trap(cluster, role, delay_s):
     time.sleep(delay_s)
     victim, work = cluster.name_of(pid), {"id": job, "fence": int(fence)}
     # The trap may have caught a zombie of an earlier fault.
-    return victim and (role == "producer" or is_held(cluster, work)) and (victim, work)
+    return victim and (role in ("producer", "sender") or is_held(cluster, work)) and (victim, work)
 
 
 def find_relay(cluster, _role, delay_s):
@@ -66,8 +67,28 @@ def kill(cluster, victim, _work):
 
 
 def freeze(cluster, victim, work):
-    role = victim.split("-")[0]
     cluster.processes[victim].send_signal(signal.SIGSTOP)
+    if victim in cluster.named("remote"):
+        overtake(cluster, work)
+    else:
+        outlast_lease(cluster, victim, work)
+    cluster.processes[victim].send_signal(signal.SIGCONT)
+
+
+def overtake(cluster, work):
+    """Ends the frozen worker's program after another has started the job, so that it wakes up with stale results."""
+
+    def is_taken():
+        starts = (event for event in read(cluster.folder / "history.jsonl") if event["event"] == "start")
+        return any(start["id"] == work["id"] and start["fence"] > work["fence"] for start in starts)
+
+    wait_for("another worker to take the job", is_taken, 0.2)
+    cluster.release_caught()
+    time.sleep(LEASE_S / 4)
+
+
+def outlast_lease(cluster, victim, work):
+    role = victim.split("-")[0]
     # A frozen worker's programs run on.
     if role != "http":
         cluster.release_caught()
@@ -75,7 +96,15 @@ def freeze(cluster, victim, work):
     # On SQLite, a frozen process may have the write lock, and then nobody can take its job.
     if role == "http" or (cluster.postgres and role in WORKERS):
         wait_for(f"the frozen {victim} to lose its lease", lambda: not is_held(cluster, work))
-    cluster.processes[victim].send_signal(signal.SIGCONT)
+
+
+def disconnect(cluster, victim, _work):
+    """The program ends while its worker's server is down, so the results have to wait for the restart."""
+    server = victim.replace("remote", "server")
+    cluster.stop(server)
+    cluster.release_caught()
+    time.sleep(LEASE_S / 8)
+    cluster.start(server)
 
 
 def crash(cluster, _victim, _work):
@@ -85,5 +114,5 @@ def crash(cluster, _victim, _work):
         time.sleep(LEASE_S / 2)
         cluster.postgres.start()
     else:
-        cluster.stop(*cluster.commands)
-        cluster.start(*cluster.commands)
+        cluster.stop(*cluster.names())
+        cluster.start(*cluster.names())

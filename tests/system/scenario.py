@@ -10,15 +10,17 @@ from support.postgres import sql
 from . import faults, workload
 from .actors import STOP
 from .api import SERVERS
+from .files.actors import stored_files
 from .history import Evidence, read, record
-from .workload import CONTROLLED, CORRECTED, DRAINED, FLOWS, LIMITED, MIXED, PRUNED, QUEUES, flag, name
+from .workload import CONTROLLED, CORRECTED, DRAINED, FLOWS, LIMITED, MIXED, PRUNED, QUEUES, SCANS, flag, name
 
 
 def run(cluster, seed, rounds):
     cluster.create_databases()
     configure_queues(cluster)
+    for server in SERVERS:
+        cluster.add_server(server, "--jobdefs=server", "--robots=2")
     define_processes(cluster, seed)
-    cluster.start(*SERVERS)
 
     # The drain must not count the first item. It has to wait for the second, and so meets every fault.
     complete(cluster, add_and_claim(cluster, "before-the-drain"))
@@ -27,14 +29,14 @@ def run(cluster, seed, rounds):
     assert status < 300, drain
     drain_path = f"/queues/{DRAINED}/drains/{drain['id']}"
     before = wait_for("the schedules", lambda: schedules(cluster))
-    cluster.start(*(process for process in cluster.commands if process not in SERVERS))
+    cluster.start(*cluster.commands)
 
     for fault in faults.plan(seed, rounds):
         faults.inject(cluster, *fault)
 
     after = stop_schedules(cluster)
     (cluster.folder / STOP).touch()
-    cluster.join(*cluster.named("producer", "application", "repeater", "corrector", "controller", "planner"))
+    cluster.join(*cluster.named("producer", "sender", "application", "repeater", "corrector", "controller", "planner"))
     add_last_items(cluster)
     complete(cluster, anchor)
     try:
@@ -53,6 +55,8 @@ def configure_queues(cluster):
         # A slow machine loses leases even without faults, which must not end a job.
         cluster.cli("queues", "set", flag(queue), "--backoff=50ms", "--max-lost-leases=100")
     cluster.cli("queues", "set", flag(PRUNED), "--success-retention=0s")
+    # A remote worker with one queue's rights cannot register its jobdef's policy.
+    cluster.cli("queues", "set", flag(SCANS), f"--lease={workload.LEASE_S}s", f"--max-attempts={workload.MAX_ATTEMPTS}")
     cluster.cli("queues", "set", flag(CORRECTED), "--unique-keys=true")
     controls = f"--timeout={workload.TIMEOUT_S}s", "--on-lane-failure=hold", "--fair-by=/tenant", "--max-attempts=100"
     cluster.cli("queues", "set", flag(CONTROLLED), *controls)
@@ -77,7 +81,11 @@ def define_processes(cluster, seed):
         cluster.commands[process] = [sys.executable, "-m", f"system.{module}", role, process, seed, queue, access]
 
     for server in SERVERS:
-        orchestrator(server, "serve", "--listen=127.0.0.1:0", "--jobdefs=server", "--robots=2", "--json")
+        process = server.replace("server", "remote")
+        (cluster.folder / f"{process}.token").write_text(cluster.token(process, f"--grant=consume={SCANS}"))
+        access = f"--server={cluster.servers[server].url}", f"--token-file={process}.token"
+        worker = cluster.binary, "worker", *access, flag(SCANS), "--jobdefs=remote", "--robots=2", "--json"
+        cluster.commands[process] = ["env", "-u", "DATABASE_URL", "-u", "TS_QUEUE_PROVIDER", *worker]
     for queue in MIXED, LIMITED:
         orchestrator(f"library-{name(queue)}", "worker", flag(queue), "--jobdefs=library", "--robots=3", "--json")
         actor("http", queue, "consume")
@@ -85,6 +93,7 @@ def define_processes(cluster, seed):
         orchestrator(relay, "outbox", "relay", f"--source={cluster.shop}", f"--hold={faults.RELAY_HOLD_S}s")
     for queue in workload.FED:
         actor("producer", queue, "add", "read")
+    actor("sender", SCANS, "add", "read", module="files.actors")
     actor("application", MIXED)
     actor("repeater", PRUNED, "add", "consume", "read")
     actor("corrector", CORRECTED, "operate")
@@ -127,7 +136,7 @@ def stop_schedules(cluster):
     wait_for("another tick", lambda: all(now["next"] > last[job]["next"] for job, now in schedules(cluster).items()))
     for server in SERVERS:
         cluster.stop(server, how=signal.SIGTERM)
-        cluster.commands[server].append("--no-scheduler")
+        cluster.servers[server].arguments.append("--no-scheduler")
         cluster.start(server)
     return last
 
@@ -157,17 +166,19 @@ def with_history(cluster, queue):
 
 
 def collect(cluster, **facts):
-    cluster.stop(*cluster.named("library", "relay"), how=signal.SIGTERM)
+    cluster.stop(*cluster.named("library", "remote", "relay"), how=signal.SIGTERM)
     cluster.stop(*cluster.named("http", "flow"))
     jobs = {job["id"]: job for queue in QUEUES for job in with_history(cluster, queue)}
     corrected, failures = list(with_history(cluster, CORRECTED)), cluster.api.call(f"/failures?queue={CORRECTED}")
     controlled = list(with_history(cluster, CONTROLLED))
     flows = {job["id"]: job for queue in FLOWS for job in with_history(cluster, queue)}
+    files = {job["id"]: stored_files(cluster.api, job["id"]) for job in jobs.values() if job["queue"] == SCANS}
     cluster.stop(*SERVERS, how=signal.SIGTERM)
     events = read(cluster.folder / "history.jsonl")
-    # A library worker prints the ledger's answers to its settles. No check depends on their position.
-    for log in cluster.folder.glob("logs/library-*.out"):
-        events += [line | {"event": "settled", "role": "library"} for line in read(log) if line.get("event") == "ended"]
+    # These workers print the ledger's answers to their settles. No check depends on their position.
+    for role in "library", "remote":
+        for log in cluster.folder.glob(f"logs/{role}-*.out"):
+            events += [line | {"event": "settled", "role": role} for line in read(log) if line.get("event") == "ended"]
     doctor = cluster.cli("doctor", "--json", check=False)
     return Evidence(
         events=events,
@@ -177,6 +188,7 @@ def collect(cluster, **facts):
         failures=failures,
         controlled=controlled,
         flows=flows,
+        files=files,
         orders=sql(cluster.shop, "SELECT name FROM orders"),
         outbox_rows=outbox_rows(cluster),
         doctor={"code": doctor.returncode, "findings": doctor.stdout},

@@ -4,7 +4,8 @@ import pytest
 
 from .checks import CHECKS
 from .corruptions import CORRUPTIONS
-from .flows import corruptions  # noqa: F401 (registers the checks and corruptions of workflows)
+from .files import corruptions as of_files  # noqa: F401 (registers the checks and corruptions)
+from .flows import corruptions as of_flows  # noqa: F401
 
 
 @pytest.mark.parametrize("check", CHECKS)

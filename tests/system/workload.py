@@ -6,8 +6,10 @@ from pathlib import Path
 LEASE_S = 2
 MAX_ATTEMPTS = 3
 
-# Library and HTTP workers compete for the first two queues. The servers work the other two.
-MIXED, LIMITED, DRAINED, TICKS = QUEUES = "plain/mixed", "transactions/limited", "transactions/drained", "jobs/ticks"
+# Library and HTTP workers compete for the first two queues, and the servers work the next two. The items of the last
+# have files, and its workers reach the ledger only through a server.
+QUEUES = "plain/mixed", "transactions/limited", "transactions/drained", "jobs/ticks", "transactions/scans"
+MIXED, LIMITED, DRAINED, TICKS, SCANS = QUEUES
 FED = MIXED, LIMITED, DRAINED
 # It keeps no successes, so it has a client and a check of its own.
 PRUNED = "transactions/pruned"
@@ -94,7 +96,7 @@ def jobdef(job, queue, role, **fields):
 
 def jobdefs():
     """Yields each jobdef with the role that runs it."""
-    for queue, role in (MIXED, "library"), (LIMITED, "library"), (DRAINED, "server"):
+    for queue, role in (MIXED, "library"), (LIMITED, "library"), (DRAINED, "server"), (SCANS, "remote"):
         yield role, jobdef(name(queue), queue, role)
     for job, (overlap, seconds) in SCHEDULES.items():
         script = {"script": f"{seconds} succeeded succeeded"}
