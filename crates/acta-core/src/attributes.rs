@@ -2,7 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::internal::bounded;
 use crate::policy::check_timeout;
+use crate::workflow::MAX_EDGES;
 use crate::{Attachment, AttachmentId, Error, Format, Job, JobId, Label, Name, Result, Span, State, Timestamp};
 
 /// Optional values that are set at enqueue. Every provider stores them as one JSON object, so a new one needs no new
@@ -26,7 +28,7 @@ pub struct Attributes {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_delay: Option<Span>,
     /// The jobs that must finish first: their ids, or the `ref` of earlier items of the same call.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "bounded::list::<MAX_EDGES, _, _>")]
     pub after: Vec<JobId>,
     /// With `after`: run even if one of them has not succeeded. Otherwise the job is then cancelled.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -36,7 +38,10 @@ pub struct Attributes {
     #[serde(rename = "ref", skip_serializing_if = "Option::is_none")]
     pub reference: Option<Name>,
     /// The finished uploads that are the job's input files. The job takes them as it is added.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounded::list::<{ Attachment::MAX_COUNT }, _, _>"
+    )]
     pub attachments: Vec<AttachmentId>,
     /// See [`Identity::parent`](crate::Identity::parent).
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,7 +65,7 @@ pub struct Attributes {
 pub enum OnDuplicate {
     /// Nothing is added. This is the default.
     Skip,
-    /// A job that has not started gets the new payload, start time and expiry. Otherwise a new job runs after it.
+    /// A job that has not started gets the new payload and options. Otherwise a new job runs after it.
     Replace,
 }
 

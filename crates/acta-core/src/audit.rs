@@ -1,5 +1,6 @@
 //! Invariant checks and operator warnings for a namespace.
 
+mod files;
 mod waiters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,11 +28,13 @@ pub async fn check_queues(store: &dyn Store, now: Timestamp, progress: &(dyn Fn(
     let mut waiters = waiters::Waiters::default();
     for (queue, counters) in store.queues(QueueFilter::default()).await?.queues {
         let (mut invariants, mut warnings) = (Invariants::default(), Warnings::default());
+        let mut files = files::Files::default();
         parts::read(store, &queue.namespace, None, |part| {
             findings.extend(uniqueness.add(part));
             invariants.add(part);
             warnings.add(part, now);
             waiters.add(part);
+            files.add(part);
             progress(part.jobs.len() as u64);
         })
         .await?;
@@ -40,6 +43,7 @@ pub async fn check_queues(store: &dyn Store, now: Timestamp, progress: &(dyn Fn(
             && !store.queues(QueueFilter::default()).await?.queues.contains(&(queue.clone(), counters.clone()));
         findings.extend(invariants.finish(&queue.namespace, (!is_stale).then_some(&counters)));
         findings.extend(warnings.finish(&queue));
+        findings.extend(files.finish(store, &queue.namespace).await?);
     }
     // The graph of waiters can use this memory.
     drop(uniqueness);

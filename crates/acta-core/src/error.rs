@@ -195,6 +195,11 @@ impl Error {
         Self::misconfigured("the store", format!("does not support {what}"))
     }
 
+    /// Whether a store lacks the method that was called.
+    pub fn is_unsupported(&self) -> bool {
+        matches!(self, Self::Misconfigured { place, why } if place == "the store" && why.starts_with("does not support"))
+    }
+
     /// The database at `place` is not set up for the call.
     pub fn misconfigured(place: impl Into<String>, why: impl Into<String>) -> Self {
         Self::Misconfigured { place: place.into(), why: why.into() }

@@ -28,10 +28,10 @@ impl Default for Format {
 
 impl Format {
     /// The format of this release.
-    pub const CURRENT: u32 = 8;
+    pub const CURRENT: u32 = 9;
     /// This release's format, and the oldest one that can work beside it. A migration stops admitting older ones.
     #[doc(hidden)]
-    pub const RELEASE: Self = Self::of(Self::CURRENT, 3);
+    pub const RELEASE: Self = Self::of(Self::CURRENT, 8);
     /// The first format with timeouts, debouncing, held lanes and turns.
     pub(crate) const CONTROLS: u32 = 5;
     /// The first format with dependencies and children.
@@ -40,6 +40,8 @@ impl Format {
     pub(crate) const STORED_SCHEDULES: u32 = 6;
     /// The first format with attachments.
     pub(crate) const ATTACHMENTS: u32 = 7;
+    /// The first format that records when a job became claimable, and which job last held a released key.
+    pub(crate) const TRACES: u32 = 9;
     /// Stands for the ledgers of 0.1, which record no format.
     #[doc(hidden)]
     pub const UNRECORDED: Self = Self::of(2, 1);

@@ -103,7 +103,8 @@ pub struct JobState {
     pub run_at: Option<Timestamp>,
     /// The deadline for the first claim, after which the job expires.
     pub expires_at: Option<Timestamp>,
-    /// The deadline of the wait for a signal or, while the job is claimed, [of the attempt](JobState::timeout_at).
+    /// The deadline of the wait for a signal. While the job is claimed, it is [that of the attempt](JobState::timeout_at),
+    /// and while the job is ready, [the start of that](JobState::ready_since).
     pub wait_until: Option<Timestamp>,
     /// When the current lease expires.
     pub lease_expires_at: Option<Timestamp>,
@@ -242,6 +243,11 @@ impl JobState {
         self.wait_until.filter(|_| self.state.is_held())
     }
 
+    /// When a ready job became claimable, unless it has been so since its enqueue.
+    pub fn ready_since(&self) -> Option<Timestamp> {
+        self.wait_until.filter(|_| self.state == State::Ready)
+    }
+
     /// The timeout of the current attempt.
     pub fn timeout(&self) -> Option<Span> {
         Some(Span::from_millis(self.timeout_at()?.since_ms(self.claimed_at?)))
@@ -251,6 +257,11 @@ impl JobState {
     /// never been claimed.
     pub fn is_replaceable(&self) -> bool {
         self.fence == 0 && !self.state.is_final()
+    }
+
+    /// Whether the job has a deduplication key and has not given it up by finishing.
+    pub fn reserves_key(&self) -> bool {
+        self.key_hold == KeyHold::Kept || (self.key_hold == KeyHold::WhileLive && !self.state.is_final())
     }
 
     /// Whether the job has failed and holds up its lane. Only such a job has no date for pruning.

@@ -10,7 +10,7 @@ use crate::{Error, Identity, JobId, Label, Name, QueueConfig, Result, Span, Time
 
 const MAX_NUMBER: u32 = 1_000_000;
 const MAX_PERIOD_MS: i64 = 31 * 86_400_000;
-const MAX_LIMITS: usize = 100;
+pub(crate) const MAX_LIMITS: usize = 100;
 const MAX_OVERRIDES: usize = 1_000;
 /// How many holders of a partition a message names.
 pub(crate) const MAX_NAMED: usize = 5;
@@ -152,7 +152,7 @@ struct StoredLimit {
     concurrency: Option<u32>,
     rate: Option<Rate>,
     burst: Option<u32>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "crate::internal::bounded::map::<MAX_OVERRIDES, _, _, _>")]
     partitions: BTreeMap<String, Quota>,
 }
 

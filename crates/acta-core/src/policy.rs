@@ -213,13 +213,6 @@ pub(crate) fn asked_delay_ms(asked: Span, random: &mut dyn Random) -> i64 {
 }
 
 #[derive(Serialize, Deserialize)]
-#[serde(untagged, expecting = "\"none\" or an object like {\"initial\": \"1s\", \"max\": \"5m\"}")]
-enum BackoffText {
-    Word(String),
-    Doubling(DoublingText),
-}
-
-#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct DoublingText {
     initial: Span,
@@ -229,20 +222,40 @@ struct DoublingText {
 impl Serialize for Backoff {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match *self {
-            Self::None => BackoffText::Word("none".into()),
-            Self::Doubling { initial, max } => BackoffText::Doubling(DoublingText { initial, max }),
+            Self::None => serializer.serialize_str("none"),
+            Self::Doubling { initial, max } => DoublingText { initial, max }.serialize(serializer),
         }
-        .serialize(serializer)
+    }
+}
+
+/// An untagged enum would first read any value, however large, into memory.
+struct BackoffVisitor;
+
+impl<'de> serde::de::Visitor<'de> for BackoffVisitor {
+    type Value = Backoff;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(r#""none" or an object like {"initial": "1s", "max": "5m"}"#)
+    }
+
+    fn visit_str<E: serde::de::Error>(self, word: &str) -> Result<Backoff, E> {
+        if word == "none" {
+            Ok(Backoff::None)
+        } else {
+            Err(E::custom("the only string allowed as a back-off is \"none\""))
+        }
+    }
+
+    fn visit_map<A: serde::de::MapAccess<'de>>(self, members: A) -> Result<Backoff, A::Error> {
+        let DoublingText { initial, max } =
+            DoublingText::deserialize(serde::de::value::MapAccessDeserializer::new(members))?;
+        Ok(Backoff::Doubling { initial, max })
     }
 }
 
 impl<'de> Deserialize<'de> for Backoff {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        match BackoffText::deserialize(deserializer)? {
-            BackoffText::Word(word) if word == "none" => Ok(Self::None),
-            BackoffText::Word(_) => Err(serde::de::Error::custom("the only string allowed as a back-off is \"none\"")),
-            BackoffText::Doubling(DoublingText { initial, max }) => Ok(Self::Doubling { initial, max }),
-        }
+        deserializer.deserialize_any(BackoffVisitor)
     }
 }
 

@@ -6,10 +6,13 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::internal::bounded;
+use crate::limit::MAX_LIMITS;
 use crate::policy::{MAX_LOST_LEASES, check_budget, check_lease, check_timeout};
 use crate::store::{Dedup, JobSpec};
-use crate::{Backoff, Error, Name, Result, Span};
+use crate::{Backoff, Definition, Error, Name, Result, Span};
 
+const MAX_JOBDEFS: usize = 1_000;
 const MAX_WEIGHTS: usize = 1_000;
 const MAX_WEIGHT: u32 = 1_000;
 
@@ -70,13 +73,19 @@ pub struct QueueConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fair_by: Option<String>,
     /// How many jobs these tenants start in a turn, from 1 to 1,000. The others start one.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "bounded::map::<MAX_WEIGHTS, _, _, _>")]
     #[cfg_attr(feature = "openapi", schema(nullable))]
     pub fair_weights: BTreeMap<String, u32>,
     /// Concurrency and rate limits. They also apply to jobs that are already queued.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "bounded::list::<MAX_LIMITS, _, _>")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub limits: Vec<crate::limit::Limit>,
+    /// The attempts, back-off and lease that a worker has registered for this queue only. They apply where
+    /// neither the definition nor the queue has a value.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "bounded::map::<MAX_JOBDEFS, _, _, _>")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub jobdefs: BTreeMap<Name, Definition>,
 }
 
 impl QueueConfig {
@@ -102,6 +111,11 @@ impl QueueConfig {
         check_lease(self.lease)?;
         check_budget(self.max_attempts)?;
         check_timeout(self.timeout)?;
+        crate::rules::check_size("number of jobdefs", self.jobdefs.len(), MAX_JOBDEFS)?;
+        for jobdef in self.jobdefs.values() {
+            check_lease(jobdef.lease)?;
+            check_budget(jobdef.max_attempts)?;
+        }
         self.check_fairness()?;
         self.check_limits()
     }
@@ -158,7 +172,8 @@ impl QueueConfig {
 
     /// Resets all settings. The limits stay.
     pub fn reset(&mut self) {
-        *self = Self { limits: std::mem::take(&mut self.limits), ..Self::default() };
+        let Self { limits, jobdefs, .. } = std::mem::take(self);
+        *self = Self { limits, jobdefs, ..Self::default() };
     }
 
     /// [`QueueConfig::max_lost_leases`], or its default of five.

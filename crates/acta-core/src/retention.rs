@@ -50,12 +50,16 @@ pub fn is_request_key(key: &Label) -> bool {
     digest.is_some_and(|(digest, _)| digest.len() == REQUEST_DIGITS)
 }
 
+/// How long a repeated request is recognised.
+pub fn request_retention(config: &QueueConfig) -> Span {
+    config.key_retention.map_or(REQUEST_RETENTION, |kept| kept.max(MIN_REQUEST_RETENTION))
+}
+
 /// The record that makes a repeat of this delivery add nothing.
 pub fn delivery_record(config: &QueueConfig, key: &Label, answer: &Delivered, now: Timestamp) -> Option<KeyRecord> {
     let mut record = answer.record(now)?;
     if is_request_key(key) {
-        let retention = config.key_retention.map_or(REQUEST_RETENTION, |kept| kept.max(MIN_REQUEST_RETENTION));
-        record.expires_at = Some(now.plus_ms(retention.as_millis()));
+        record.expires_at = Some(now.plus_ms(request_retention(config).as_millis()));
     }
     Some(record)
 }

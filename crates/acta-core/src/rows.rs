@@ -54,6 +54,16 @@ pub struct KeyRecord {
     pub expires_at: Option<Timestamp>,
 }
 
+impl KeyRecord {
+    /// Takes the place of the digest when a debounced job gives up a while-live key.
+    pub(crate) const RELEASED: i64 = 1;
+
+    /// Whether the key is free again. The record then only tells which job held it last.
+    pub fn is_released(&self) -> bool {
+        self.digest == Self::RELEASED
+    }
+}
+
 /// How many jobs there are of each [`Tally`].
 pub type Tallies = BTreeMap<Tally, u64>;
 
@@ -111,6 +121,10 @@ pub trait Rows {
     fn save_payload(&mut self, row: u64, payload: &Json) -> Result<()> {
         let _ = (row, payload);
         Err(crate::Error::unsupported("corrections"))
+    }
+    /// Like [`Rows::save_payload`], with the business key, back-off, lease, trace context and attributes too.
+    fn save_identity(&mut self, row: u64, identity: &Identity) -> Result<()> {
+        self.save_payload(row, &identity.payload)
     }
     /// Sets or removes the mark of the failed job in `row`, which has a detail.
     fn save_handled(&mut self, row: u64, mark: Option<&crate::Handled>) -> Result<()> {
@@ -229,12 +243,22 @@ pub trait Rows {
 
     /// Appends to the history.
     fn record(&mut self, entry: &Entry) -> Result<()>;
+    /// The history of one claim of the job in `row`, oldest first. Without it, a repeated settlement is recognised only
+    /// until the next claim.
+    fn history_of_claim(&mut self, row: u64, fence: u64) -> Result<Vec<Entry>> {
+        let _ = (row, fence);
+        Ok(Vec::new())
+    }
     /// Saves a signal for the job in `row`.
     fn push_signal(&mut self, row: u64, name: &Name, payload: &Json) -> Result<()>;
     /// Takes the oldest saved signal of that name.
     fn pop_signal(&mut self, row: u64, name: &Name) -> Result<Option<Json>>;
     /// The results of the job's steps, by name.
     fn steps(&mut self, row: u64) -> Result<Vec<(String, Json)>>;
+    /// The names of the job's steps.
+    fn step_names(&mut self, row: u64) -> Result<Vec<String>> {
+        Ok(self.steps(row)?.into_iter().map(|(name, _)| name).collect())
+    }
     /// Saves a step's result.
     fn save_step(&mut self, row: u64, name: &str, value: &Json) -> Result<()>;
     /// Removes the job's steps and signals, and so its links to its children.

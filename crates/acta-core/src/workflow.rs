@@ -46,6 +46,11 @@ impl Detail {
         self.wait.as_ref().is_some_and(|signal| signal.as_str() == DEPENDENCIES_SIGNAL)
     }
 
+    /// Whether the ledger has cancelled the job because a dependency did not succeed.
+    pub fn is_cancelled_by_dependency(&self) -> bool {
+        self.exception.as_ref().is_some_and(|exception| exception.code.as_deref() == Some(DEPENDENCY_FAILED))
+    }
+
     /// Whether the job waits for its children.
     pub fn awaits_children(&self) -> bool {
         self.wait.as_ref().is_some_and(|signal| signal.as_str() == CHILDREN_SIGNAL)
@@ -164,6 +169,11 @@ impl LinkStatus {
     /// That of a job in this state.
     pub fn of(state: State) -> Self {
         Self::from_code(state.code().into())
+    }
+
+    /// Whether the job has ended, or is gone, without a success.
+    pub(crate) fn is_failure(self) -> bool {
+        !matches!(self, Self::Unfinished | Self::Succeeded)
     }
 
     /// Its name.

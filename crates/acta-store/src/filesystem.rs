@@ -47,7 +47,7 @@ pub(crate) fn unwritable(path: &Path) -> Option<Finding> {
 
 /// Fails if the path exists.
 #[cfg(any(feature = "sqlite", feature = "file"))]
-pub(crate) fn refuse_existing(path: &Path) -> Result<()> {
+fn refuse_existing(path: &Path) -> Result<()> {
     if std::fs::symlink_metadata(path).is_ok() {
         let why = "already exists; choose a new path for the backup";
         return Err(Error::invalid("path", &path.display().to_string(), why));
@@ -55,26 +55,29 @@ pub(crate) fn refuse_existing(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Renames the file or folder `from` to `to`, unless `to` exists. If that fails, `from` is removed.
+/// Lets `write` create a file or folder at a temporary path, and renames it to `to`, which must not exist. A failure
+/// leaves nothing behind.
 #[cfg(any(feature = "sqlite", feature = "file"))]
-pub(crate) fn rename_new(from: &Path, to: &Path) -> Result<()> {
-    let renamed = refuse_existing(to).and_then(|()| {
-        platform::rename_new(from, to).or_else(|error| {
-            // Another process may have taken the path since the first check.
+pub(crate) fn create_whole(to: &Path, write: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+    refuse_existing(to)?;
+    let from = beside(to);
+    let created = write(&from).and_then(|()| refuse_existing(to)).and_then(|()| {
+        platform::rename_new(&from, to).or_else(|error| {
+            // Another process may have taken the path since the last check.
             refuse_existing(to)?;
             Err(Error::Unavailable { place: to.display().to_string(), why: error.to_string() })
         })
     });
-    if renamed.is_err() {
-        // The caller needs the reason for the failed rename, not that for a failed removal.
-        drop(if from.is_dir() { std::fs::remove_dir_all(from) } else { std::fs::remove_file(from) });
+    if created.is_err() {
+        // The caller needs the reason for the first failure, not that for a failed removal.
+        drop(if from.is_dir() { std::fs::remove_dir_all(&from) } else { std::fs::remove_file(&from) });
     }
-    renamed
+    created
 }
 
 /// A unique temporary path next to `path`.
 #[cfg(any(feature = "sqlite", feature = "file"))]
-pub(crate) fn beside(path: &Path) -> PathBuf {
+fn beside(path: &Path) -> PathBuf {
     use std::hash::{BuildHasher as _, RandomState};
 
     let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -90,26 +93,37 @@ mod tests {
     use std::sync::Barrier;
     use std::thread::ScopedJoinHandle;
 
-    use super::{beside, make_parents, rename_new};
+    use super::{create_whole, make_parents};
 
     #[test]
     fn the_loser_of_a_race_for_a_path_is_refused_and_leaves_nothing() {
         for is_folder in [false, true].repeat(300) {
             let (folder, start) = (tempfile::tempdir().unwrap(), Barrier::new(2));
             let to = folder.path().join("backup");
-            let race = || {
-                let from = beside(&to);
-                let file = if is_folder { from.join("file") } else { from.clone() };
+            let write = |from: &std::path::Path| {
+                let file = if is_folder { from.join("file") } else { from.into() };
                 make_parents(&file).unwrap();
                 std::fs::write(file, "content").unwrap();
                 start.wait();
-                rename_new(&from, &to)
+                Ok(())
             };
+            let race = || create_whole(&to, write);
             let results =
                 std::thread::scope(|scope| [scope.spawn(race), scope.spawn(race)].map(ScopedJoinHandle::join));
             let errors: Vec<_> = results.into_iter().filter_map(|result| result.unwrap().err()).collect();
             assert!(matches!(&errors[..], [error] if error.is_invalid()), "{errors:?}");
             assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
         }
+    }
+
+    #[test]
+    fn a_failed_write_leaves_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        let fail = |from: &std::path::Path| {
+            std::fs::write(from, "the first half").unwrap();
+            Err(acta_core::Error::conflict("the disk is full"))
+        };
+        assert!(create_whole(&folder.path().join("backup"), fail).is_err());
+        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
     }
 }

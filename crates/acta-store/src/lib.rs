@@ -13,6 +13,8 @@ macro_rules! query {
 mod address;
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
+#[cfg(feature = "postgres")]
+mod certificate;
 #[cfg(feature = "rusqlite")]
 mod compat;
 pub mod failpoint;

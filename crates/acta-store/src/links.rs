@@ -37,3 +37,9 @@ pub(crate) fn page(db: &mut impl Searchable, query: &LinkQuery, links: Vec<LinkR
     }
     Ok(page)
 }
+
+/// What `doctor` reports for `count` jobs whose links are incomplete. `id` is one of them.
+pub(crate) fn missing(place: &str, count: i64, id: &str, fix: &str) -> acta_core::store::Finding {
+    let what = format!("the index of dependencies and children is incomplete for {id} and {} more jobs", count - 1);
+    acta_core::store::Finding::new(place, what, fix)
+}

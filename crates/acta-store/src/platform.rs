@@ -49,7 +49,16 @@ pub(crate) fn rename_new(from: &Path, to: &Path) -> Result<()> {
         Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOSYS) => {}
         renamed => return Ok(renamed?),
     }
-    std::fs::rename(from, to)
+    link_new(from, to)
+}
+
+/// A new link fails if its name is taken. A folder cannot be linked, but neither does it replace one that has contents.
+fn link_new(from: &Path, to: &Path) -> Result<()> {
+    match std::fs::hard_link(from, to) {
+        Ok(()) => std::fs::remove_file(from),
+        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => Err(error),
+        Err(_) => std::fs::rename(from, to),
+    }
 }
 
 /// Makes a folder's entries durable. Windows cannot open a folder for that.
@@ -102,6 +111,17 @@ fn network_name(magic: impl Into<i128> + Copy) -> Option<&'static str> {
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_portable_rename_replaces_no_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let [first, second, target] = ["first", "second", "target"].map(|name| folder.path().join(name));
+        std::fs::write(&first, "first").unwrap();
+        std::fs::write(&second, "second").unwrap();
+        link_new(&first, &target).unwrap();
+        assert_eq!(link_new(&second, &target).unwrap_err().kind(), std::io::ErrorKind::AlreadyExists);
+        assert_eq!((first.exists(), std::fs::read_to_string(target).unwrap().as_str()), (false, "first"));
+    }
 
     #[test]
     fn c145_network_file_systems_are_known_by_their_numbers() {

@@ -23,3 +23,16 @@ pub use fixture::{Fixture, block_on};
 pub fn scaled<T>(short: T, long: T) -> T {
     if std::env::var_os("ACTA_LONG").is_some() { long } else { short }
 }
+
+/// This run's share of a test's random cases, which `ACTA_SHARES` runs divide among them.
+pub fn share_of(cases: u32) -> u32 {
+    cases.div_ceil(std::env::var("ACTA_SHARES").map_or(1, |shares| shares.parse().expect("ACTA_SHARES is a number")))
+}
+
+/// The seed of a random test: `ACTA_SEED`, or a new one. It is printed.
+pub fn seed() -> u64 {
+    let seed = std::env::var("ACTA_SEED").ok().and_then(|seed| seed.parse().ok());
+    let seed = seed.unwrap_or_else(|| u64::from(std::process::id()) ^ 0x5eed);
+    println!("seed {seed}: ACTA_SEED={seed} runs the same sequences again");
+    seed
+}

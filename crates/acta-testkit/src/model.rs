@@ -53,11 +53,9 @@ pub fn compare_workflows(providers: &[Provider], cases: u32, most: usize) {
 }
 
 fn compare_sequences(providers: &[Provider], cases: u32, sequences: &impl Strategy<Value = Vec<Step>>) {
-    let seed = std::env::var("ACTA_SEED").ok().and_then(|seed| seed.parse().ok());
-    let seed: u64 = seed.unwrap_or_else(|| u64::from(std::process::id()) ^ 0x5eed);
-    println!("seed {seed}: ACTA_SEED={seed} runs the same sequences again");
+    let seed = crate::seed();
     let config = Config {
-        cases,
+        cases: crate::share_of(cases),
         max_shrink_iters: 4_000,
         max_shrink_time: 20_000,
         failure_persistence: None,
@@ -414,7 +412,12 @@ async fn ledger(store: &dyn Store) -> String {
         let _ = writeln!(
             text,
             "{item} {place:?} {:?}",
-            (found.job.standing.prune_at, found.job.standing.timeout_at(), found.job.handled())
+            (
+                found.job.standing.prune_at,
+                found.job.standing.timeout_at(),
+                found.job.standing.ready_since(),
+                found.job.handled()
+            )
         );
         // Three more calls for each job of a large ledger would take most of the time.
         if jobs.len() > 150 && index % crate::scaled(16, 1) > 0 {
@@ -428,6 +431,7 @@ async fn ledger(store: &dyn Store) -> String {
         }
     }
     let _ = writeln!(text, "{:?}", store.queues(QueueFilter { namespace: None, activity: Some(1_440) }).await);
+    let _ = writeln!(text, "{:?}", store.cancelled_dependents().await);
     for path in PATHS {
         let _ = writeln!(text, "{:?}", store.lanes(LaneFilter::all(namespace(path))).await);
         let _ = writeln!(text, "{:?}", store.limit_usage(namespace(path)).await);
@@ -462,7 +466,11 @@ fn policy(bits: u8) -> acta_core::QueuePolicy {
         Some(r#"{"name": "each", "by": "/tenant", "concurrency": 1, "partitions": {"1": {"concurrency": 3}}}"#),
         Some(r#"{"name": "each", "by": "/tenant", "concurrency": 3, "rate": "1/5s", "burst": 2}"#),
     ];
-    let rest = ["", "", r#""maxLostLeases": 0, "maxAttempts": 2,"#, r#""backoff": "none", "uniqueKeys": true,"#];
+    let jobdef = format!(
+        r#""jobdefs": {{"{0}": {{"name": "{0}", "maxAttempts": 3, "retryable": true, "backoff": "none", "lease": "7s"}}}},"#,
+        name(0)
+    );
+    let rest = ["", &jobdef, r#""maxLostLeases": 0, "maxAttempts": 2,"#, r#""backoff": "none", "uniqueKeys": true,"#];
     let retention = [
         "",
         "",

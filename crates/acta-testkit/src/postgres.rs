@@ -4,7 +4,7 @@
 
 use std::fs::{self, Permissions};
 use std::io::Read;
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -299,11 +299,19 @@ pub fn not_root(program: &Path) -> Command {
     command
 }
 
-/// An unused port on 127.0.0.1.
+/// A port on 127.0.0.1 that no other test gets while this process runs, even while no server listens on it.
+///
+/// An open connection holds it. Linux then gives it to nobody who asks for any free port, but lets a server name it.
 pub fn free_port() -> u16 {
-    let port =
-        TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).map(|address| address.port());
-    port.unwrap_or_else(|error| panic!("no free port: {error}"))
+    static HELD: Mutex<Vec<[TcpStream; 2]>> = Mutex::new(Vec::new());
+    let reserve = || {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let address = listener.local_addr()?;
+        let ends = [TcpStream::connect(address)?, listener.accept()?.0];
+        HELD.lock().unwrap_or_else(std::sync::PoisonError::into_inner).push(ends);
+        Ok(address.port())
+    };
+    reserve().unwrap_or_else(|error: std::io::Error| panic!("no free port: {error}"))
 }
 
 /// A directory on a RAM disk, if one has enough space.

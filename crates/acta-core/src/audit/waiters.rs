@@ -133,15 +133,23 @@ impl Waiters {
 
 /// The queues were read one after another, so this checks again, in the order in which a healthy ledger would act.
 async fn is_stranded(store: &dyn Store, waiter: &Waiter) -> Result<bool> {
-    let query = LinkQuery::new(waiter.id.clone(), waiter.relation).status(LinkStatus::Unfinished).without_payloads();
+    let query = LinkQuery::new(waiter.id.clone(), waiter.relation).without_payloads();
     let check = async {
-        let mut awaited = store.links(query).await?.links.into_iter().filter_map(|link| link.found);
+        let unfinished = store.links(query.clone().status(LinkStatus::Unfinished)).await?;
+        let mut awaited = unfinished.links.into_iter().filter_map(|link| link.found);
         if awaited.any(|found| !found.job.standing.state.is_final())
             || store.notified_queues().await?.contains(&waiter.queue)
         {
             return Ok(false);
         }
         let job = store.outline(waiter.id.clone()).await?.job;
+        let may_hold_lane = waiter.relation == Relation::Dependencies
+            && job.identity.lane.is_some()
+            && !job.identity.attributes().always
+            && store.config(waiter.queue.clone()).await?.holds_lanes();
+        if may_hold_lane && store.links(query).await?.links.iter().any(|link| link.status.is_failure()) {
+            return Ok(false);
+        }
         Ok(job.standing.fence == waiter.fence && (job.detail.awaits_dependencies() || job.detail.awaits_children()))
     };
     check.await.or_else(|error: crate::Error| if error.is_not_found() { Ok(false) } else { Err(error) })

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use crate::workflow::LinkStatus;
-use crate::{JobId, Json, Result, Timestamp};
+use crate::{JobId, Json, Name, Result, Span, Timestamp};
 
 /// Why a name in `after` is refused.
 pub const UNKNOWN_DEPENDENCY: &str = "is neither the id of an existing job nor the ref of an earlier item";
@@ -21,6 +21,25 @@ impl Peer {
         let attributes: crate::Attributes = stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         Self { parent: attributes.depth.and(attributes.parent) }
     }
+}
+
+/// How many jobs [`Store::cancelled_dependents`](crate::Store::cancelled_dependents) lists.
+pub const MAX_LISTED_DEPENDENTS: usize = 1_000;
+
+/// How many unsuccessful jobs in a row [`Links::needs`] follows.
+pub const MAX_HOPS: usize = 16;
+
+/// A job that waited for another, has not succeeded, and has a date for pruning.
+#[derive(Clone, Debug)]
+pub struct EndedWaiter {
+    /// That date.
+    pub prune_at: Timestamp,
+    /// When it ended.
+    pub finished_at: Timestamp,
+    /// The name of its definition.
+    pub name: Option<Name>,
+    /// The current retention of its queue.
+    pub queue_retention: Option<Span>,
 }
 
 /// An index of the links that jobs' attributes and steps describe, each with the status of the job that it leads to.
@@ -49,9 +68,14 @@ pub trait Links {
     fn cancelled_parent(&mut self, row: u64) -> Result<Option<JobId>>;
     /// Whether a link leads to or from the job.
     fn is_linked(&mut self, row: u64) -> Result<bool>;
-    /// Why these finished jobs are still needed. A job that waited for one of them and has not succeeded gives its own date
-    /// for pruning, if it has one. An unfinished job that one of them waited for gives `None`.
-    fn needs(&mut self, rows: &[u64]) -> Result<Vec<(u64, Option<Timestamp>)>>;
+    /// The job's first child that would make a new job with its deduplication key a duplicate.
+    fn keyed_child(&mut self, row: u64) -> Result<Option<JobId>>;
+    /// The oldest job of another queue that waits or waited for one of this queue, and has not succeeded.
+    fn outside_waiter(&mut self) -> Result<Option<JobId>>;
+    /// Why these finished jobs are still needed: each job that waited for one of them and has not succeeded, and the same
+    /// again for those that have ended. `None` stands for one without a date for pruning, or for an unfinished job that
+    /// one of them waited for.
+    fn needs(&mut self, rows: &[u64]) -> Result<Vec<(u64, Option<EndedWaiter>)>>;
 
     /// The job's number of steps, and the value of one.
     fn step(&mut self, row: u64, name: &str) -> Result<(usize, Option<Json>)>;

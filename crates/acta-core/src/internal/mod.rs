@@ -1,8 +1,10 @@
 //! Plumbing that the other Acta crates share. It is not offered to applications, and may change in any release.
 
+pub mod bounded;
 pub mod links;
 pub mod log;
 pub mod receipt;
+pub mod successor_lanes;
 pub mod unknown;
 pub mod wire;
 
@@ -10,8 +12,8 @@ use sha2::{Digest, Sha256};
 
 pub use crate::compat::settings::swap_policy;
 pub use crate::grouping::Signature;
-pub use crate::retention::{SCHEDULE_PREFIX, delivery_record, is_request_key, request_key};
-pub use crate::rules::{TURN_PREFIX, timed_out};
+pub use crate::retention::{SCHEDULE_PREFIX, delivery_record, is_request_key, request_key, request_retention};
+pub use crate::rules::{TURN_PREFIX, is_replaced_by, timed_out};
 pub use crate::store::scan::Scan;
 use crate::store::{EmptyClaim, EmptyReason};
 use crate::{Attributes, Identity, Job, Json, QueueConfig, QueueSettings, Timestamp};
@@ -126,4 +128,10 @@ pub fn check_size(what: &'static str, size: usize, most: usize) -> crate::Result
 /// Rejects a batch of deliveries that exceeds the size limit.
 pub fn check_deliveries(count: usize) -> crate::Result<()> {
     crate::rules::check_size("number of deliveries", count, crate::policy::MAX_ENQUEUED)
+}
+
+/// What a store answers, or nothing if it lacks the method. This is for what is only shown, never for what is copied or
+/// decided on.
+pub fn if_supported<T: Default>(answer: crate::Result<T>) -> crate::Result<T> {
+    answer.or_else(|error| if error.is_unsupported() { Ok(T::default()) } else { Err(error) })
 }

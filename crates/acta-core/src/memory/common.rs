@@ -41,16 +41,6 @@ impl Common {
         Arc::make_mut(&mut self.records).insert((record.kind.clone(), record.key.clone()), record);
     }
 
-    pub(crate) fn remove_records(&mut self, of_kind: &str, prefix: &str) {
-        let start = (of_kind.to_owned(), prefix.to_owned());
-        while let Some(found) = self.records.range(&start..).next().map(|(key, _)| key.clone())
-            && found.0 == of_kind
-            && found.1.starts_with(prefix)
-        {
-            Arc::make_mut(&mut self.records).remove(&found);
-        }
-    }
-
     pub(crate) fn remove_expired_records(&mut self, now: Timestamp) {
         Arc::make_mut(&mut self.records).retain(|_, record| record.expires_at > now);
     }

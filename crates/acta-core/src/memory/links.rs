@@ -1,25 +1,34 @@
 //! Links in memory. They are derived from the jobs each time, so there are no notices to lose.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::RangeInclusive;
 
 use super::{Contents, MemoryQueue};
-use crate::internal::links::{Links, Peer};
+use crate::internal::links::{EndedWaiter, Links, MAX_HOPS, Peer};
+use crate::rows::Queue;
 use crate::workflow::{LinkStatus, SPAWN_PREFIX, Spawned};
-use crate::{Job, JobId, Json, Result, State, Timestamp};
+use crate::{Job, JobId, Json, Result, State};
 
 /// What the rules need to know about a job.
 #[derive(Clone, Debug)]
 struct Summary {
+    row: u64,
     state: State,
-    prune_at: Option<Timestamp>,
+    has_key: bool,
+    ended: Option<EndedWaiter>,
     peer: Peer,
 }
 
 impl Summary {
-    fn of(job: &Job) -> Self {
-        let peer = Peer { parent: job.identity.awaiting_parent().cloned() };
-        Self { state: job.standing.state, prune_at: job.standing.prune_at, peer }
+    fn of(Job { row, identity, standing, .. }: &Job, queue: &Queue) -> Self {
+        let ended = standing.prune_at.zip(standing.finished_at).map(|(prune_at, finished_at)| EndedWaiter {
+            prune_at,
+            finished_at,
+            name: identity.name.clone(),
+            queue_retention: queue.settings.retention,
+        });
+        let peer = Peer { parent: identity.awaiting_parent().cloned() };
+        Self { row: *row, state: standing.state, has_key: standing.reserves_key(), ended, peer }
     }
 }
 
@@ -29,7 +38,7 @@ pub(crate) struct Edges {
     pub(crate) dependencies: HashMap<JobId, Vec<JobId>>,
     pub(crate) children: HashMap<JobId, Vec<JobId>>,
     pub(crate) dependents: HashMap<JobId, Vec<JobId>>,
-    parents: HashMap<JobId, JobId>,
+    parents: HashMap<JobId, Vec<JobId>>,
 }
 
 impl Edges {
@@ -43,7 +52,7 @@ impl Edges {
             for (_, value) in spawns(contents, job.row) {
                 for child in Spawned::from_step(value).iter().filter(|step| !step.detached).flat_map(Spawned::created) {
                     self.children.entry(id.clone()).or_default().push(child.clone());
-                    self.parents.insert(child.clone(), id.clone());
+                    self.parents.insert(child.clone(), vec![id.clone()]);
                 }
             }
         }
@@ -74,13 +83,15 @@ impl MemoryQueue {
             return;
         };
         self.surroundings.others.add(other);
-        self.surroundings.jobs.extend(other.jobs.values().map(|job| (job.identity.id.clone(), Summary::of(job))));
+        let summary = |job: &Job| (job.identity.id.clone(), Summary::of(job, &other.queue));
+        self.surroundings.jobs.extend(other.jobs.values().map(summary));
     }
 
     /// Lets new jobs depend on one that is not loaded.
     #[doc(hidden)]
     pub fn assume_exists(&mut self, id: JobId) {
-        self.surroundings.jobs.insert(id, Summary { state: State::Ready, prune_at: None, peer: Peer::default() });
+        let summary = Summary { row: 0, state: State::Ready, has_key: false, ended: None, peer: Peer::default() };
+        self.surroundings.jobs.insert(id, summary);
     }
 
     /// The unfinished jobs that the end of another job can affect.
@@ -97,7 +108,9 @@ impl MemoryQueue {
     }
 
     fn summary(&self, id: &JobId) -> Option<Summary> {
-        self.job(id).map(Summary::of).or_else(|| self.surroundings.jobs.get(id).cloned())
+        self.job(id)
+            .map(|job| Summary::of(job, &self.contents.queue))
+            .or_else(|| self.surroundings.jobs.get(id).cloned())
     }
 
     fn status(&self, id: &JobId) -> LinkStatus {
@@ -105,37 +118,43 @@ impl MemoryQueue {
         self.summary(id).map_or(unknown, |job| LinkStatus::of(job.state))
     }
 
-    /// The jobs that `relation` lists for the one in `row`.
-    fn related<T: AsRef<[JobId]>>(
-        &mut self,
-        row: u64,
-        relation: fn(&Edges, &JobId) -> Option<T>,
-    ) -> Result<Vec<JobId>> {
-        let id = self.at(row)?.identity.id.clone();
+    /// The jobs that `relation` lists for this one, in any queue.
+    fn related(&mut self, id: &JobId, relation: fn(&Edges) -> &HashMap<JobId, Vec<JobId>>) -> Vec<JobId> {
         let own = self.surroundings.own.get_or_insert_with(|| {
             let mut edges = Edges::default();
             edges.add(&self.contents);
             edges
         });
-        let lists = [&*own, &self.surroundings.others].map(|edges| relation(edges, &id));
-        Ok(lists.iter().flatten().flat_map(AsRef::as_ref).cloned().collect())
+        [&*own, &self.surroundings.others]
+            .iter()
+            .filter_map(|edges| relation(edges).get(id))
+            .flatten()
+            .cloned()
+            .collect()
+    }
+
+    fn id_of(&self, row: u64) -> Result<JobId> {
+        Ok(self.at(row)?.identity.id.clone())
     }
 
     fn children(&mut self, row: u64) -> Result<Vec<JobId>> {
-        self.related(row, |edges, id| edges.children.get(id).cloned())
+        Ok(self.related(&self.id_of(row)?, |edges| &edges.children))
     }
 
-    fn parent(&mut self, row: u64) -> Result<Option<JobId>> {
-        Ok(self.related(row, |edges, id| edges.parents.get(id).map(|parent| [parent.clone()]))?.pop())
+    /// The jobs that wait for this one.
+    fn waiters(&mut self, id: &JobId) -> Vec<JobId> {
+        [self.related(id, |edges| &edges.dependents), self.related(id, |edges| &edges.parents)].concat()
     }
 
-    /// The jobs that wait for the one in `row`, and those that it waits for.
-    fn neighbours(&mut self, row: u64) -> Result<(Vec<JobId>, Vec<JobId>)> {
-        let (mut waiters, mut awaited) =
-            (self.related(row, |edges, id| edges.dependents.get(id).cloned())?, self.children(row)?);
-        waiters.extend(self.parent(row)?);
-        awaited.extend_from_slice(&self.at(row)?.identity.attributes().after);
-        Ok((waiters, awaited))
+    /// Those of them that exist and have not succeeded.
+    fn unsuccessful_waiters(&mut self, id: &JobId) -> Vec<(JobId, Summary)> {
+        let found = self.waiters(id).into_iter().filter_map(|id| self.summary(&id).map(|job| (id, job)));
+        found.filter(|(_, job)| job.state != State::Succeeded).collect()
+    }
+
+    /// The jobs that the one in `row` waits for.
+    fn awaited(&mut self, row: u64) -> Result<Vec<JobId>> {
+        Ok([&self.children(row)?[..], &self.at(row)?.identity.attributes().after].concat())
     }
 }
 
@@ -166,7 +185,7 @@ impl Links for MemoryQueue {
 
     fn failed_dependency(&mut self, row: u64) -> Result<Option<(JobId, LinkStatus)>> {
         let mut all = self.at(row)?.identity.attributes().after.iter().map(|id| (id.clone(), self.status(id)));
-        Ok(all.find(|(_, status)| !matches!(status, LinkStatus::Unfinished | LinkStatus::Succeeded)))
+        Ok(all.find(|(_, status)| status.is_failure()))
     }
 
     fn unfinished(&mut self, row: u64, are_children: bool, limit: usize) -> Result<Vec<JobId>> {
@@ -179,20 +198,38 @@ impl Links for MemoryQueue {
     }
 
     fn cancelled_parent(&mut self, row: u64) -> Result<Option<JobId>> {
-        Ok(self.parent(row)?.filter(|id| self.status(id) == LinkStatus::Cancelled))
+        let parent = self.related(&self.id_of(row)?, |edges| &edges.parents).pop();
+        Ok(parent.filter(|id| self.status(id) == LinkStatus::Cancelled))
     }
 
     fn is_linked(&mut self, row: u64) -> Result<bool> {
-        self.neighbours(row).map(|(waiters, awaited)| !waiters.is_empty() || !awaited.is_empty())
+        Ok(!self.waiters(&self.id_of(row)?).is_empty() || !self.awaited(row)?.is_empty())
     }
 
-    fn needs(&mut self, rows: &[u64]) -> Result<Vec<(u64, Option<Timestamp>)>> {
+    fn keyed_child(&mut self, row: u64) -> Result<Option<JobId>> {
+        Ok(self.children(row)?.into_iter().find(|id| self.summary(id).is_some_and(|child| child.has_key)))
+    }
+
+    fn outside_waiter(&mut self) -> Result<Option<JobId>> {
+        let own: Vec<_> = self.ids.keys().cloned().collect();
+        let waiters: Vec<_> = own.iter().flat_map(|id| self.unsuccessful_waiters(id)).collect();
+        let outside = waiters.into_iter().filter(|(id, _)| self.job(id).is_none());
+        Ok(outside.min_by_key(|(_, job)| job.row).map(|(id, _)| id))
+    }
+
+    fn needs(&mut self, rows: &[u64]) -> Result<Vec<(u64, Option<EndedWaiter>)>> {
         let mut needs = Vec::new();
         for &row in rows {
-            let (waiters, awaited) = self.neighbours(row)?;
-            let waiters = waiters.iter().filter_map(|id| self.summary(id)).filter(|job| job.state != State::Succeeded);
-            needs.extend(waiters.map(|job| (row, job.prune_at)));
-            needs.extend(awaited.iter().any(|id| self.status(id) == LinkStatus::Unfinished).then_some((row, None)));
+            let mut ended = HashSet::from([self.id_of(row)?]);
+            for _ in 0..MAX_HOPS {
+                let waiters: Vec<_> = ended.drain().flat_map(|id| self.unsuccessful_waiters(&id)).collect();
+                for (id, job) in waiters {
+                    ended.extend(job.state.is_final().then_some(id));
+                    needs.push((row, job.ended));
+                }
+            }
+            let awaits = self.awaited(row)?.iter().any(|id| self.status(id) == LinkStatus::Unfinished);
+            needs.extend(awaits.then_some((row, None)));
         }
         Ok(needs)
     }

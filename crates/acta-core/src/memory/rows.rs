@@ -110,6 +110,11 @@ impl Rows for MemoryQueue {
         Ok(())
     }
 
+    fn save_identity(&mut self, row: u64, identity: &Identity) -> Result<()> {
+        self.at_mut(row)?.identity = identity.clone();
+        Ok(())
+    }
+
     fn save_lane_name(&mut self, row: u64, lane: &Label) -> Result<()> {
         self.at_mut(row)?.identity.lane = Some(lane.clone());
         Ok(())
@@ -364,6 +369,10 @@ impl Rows for MemoryQueue {
         Ok(())
     }
 
+    fn history_of_claim(&mut self, row: u64, fence: u64) -> Result<Vec<Entry>> {
+        Ok(self.history(row).filter(|entry| entry.fence == Some(fence)).cloned().collect())
+    }
+
     fn push_signal(&mut self, row: u64, name: &Name, payload: &Json) -> Result<()> {
         self.changed().signals.entry(row).or_default().push_back((name.clone(), payload.clone()));
         Ok(())
@@ -389,9 +398,6 @@ impl Rows for MemoryQueue {
         self.changed().signals.remove(&row);
         self.contents.steps.remove(&row);
         self.surroundings.own = None;
-        if let Some(job) = self.contents.jobs.get(&row) {
-            self.common.remove_records(crate::snapshot::SPAWN_INTENT, &format!("{} ", job.identity.id));
-        }
         Ok(())
     }
 }

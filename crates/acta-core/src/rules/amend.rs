@@ -117,7 +117,7 @@ impl<R: Rows> Rules<'_, R> {
             return Err(refused(id, standing, "it is marked as handled; reopen it first"));
         }
         let mut identity = job.identity;
-        self.check_restart(row, standing, &identity)?;
+        self.check_restart(row, standing, &identity, *keep_steps)?;
         let payload = payload.as_ref().filter(|payload| **payload != identity.payload);
         let previous = payload.map(|payload| std::mem::replace(&mut identity.payload, payload.clone()));
         if let Some(key) = &identity.dedup_key {

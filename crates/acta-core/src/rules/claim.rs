@@ -128,7 +128,8 @@ impl<R: Rows> Rules<'_, R> {
         Ok(ClaimOutcome::Claimed(jobs))
     }
 
-    /// The first lease duration set by the claim, the job, its definition, its queue or the kind of queue.
+    /// The first lease duration set by the claim, the job, its definition, its queue, a worker's jobdef there or the kind of
+    /// queue.
     pub(super) fn lease_of(&mut self, asked: Option<Span>, identity: &Identity) -> Result<Span> {
         if let Some(lease) = asked.or(identity.lease) {
             return Ok(lease);
@@ -138,9 +139,11 @@ impl<R: Rows> Rules<'_, R> {
         {
             return Ok(lease);
         }
-        let queue = self.rows.queue();
+        let policy = self.policy()?;
+        let (queue, jobdef) = (self.rows.queue(), identity.name.as_ref().and_then(|name| policy.jobdefs.get(name)));
         let family = queue.namespace.family();
-        Ok(queue.settings.lease.unwrap_or_else(|| Span::from_millis(family.lease_ms())))
+        let lease = queue.settings.lease.or(jobdef.and_then(|jobdef| jobdef.lease));
+        Ok(lease.unwrap_or_else(|| Span::from_millis(family.lease_ms())))
     }
 
     /// Whether a claim would find something that is ready.

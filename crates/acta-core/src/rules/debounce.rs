@@ -2,16 +2,21 @@
 
 use super::Rules;
 use super::enqueue::{Lanes, digest};
+use crate::internal::successor_lanes;
 use crate::rows::{KeyRecord, Rows};
 use crate::store::{Dedup, Enqueued, JobSpec};
-use crate::{Identity, JobState, Label, Result, Timestamp};
+use crate::{Identity, Job, JobState, Label, Result, Timestamp};
 
-/// The lane that a successor shares with a job that had none is this and that job's id.
-const LANE_PREFIX: &str = "after:";
+/// Whether `new` takes the place of the job that has its key. Otherwise it follows that job. One that a parent awaits, or
+/// that has dependencies or files, is tied to its sender and so stays as it is.
+pub fn is_replaced_by(identity: &Identity, job: &JobState, new: &JobSpec) -> bool {
+    let attributes = identity.attributes();
+    let is_tied = attributes.depth.is_some() || !attributes.after.is_empty() || !attributes.attachments.is_empty();
+    job.is_replaceable() && identity.name == new.name && !is_tied
+}
 
 impl<R: Rows> Rules<'_, R> {
-    /// Changes the key's job if it has never been claimed and has the same name. Otherwise a new job takes the key,
-    /// behind it in a lane.
+    /// Replaces the key's job, or adds a job that takes the key and runs behind it in a lane.
     pub(super) fn debounce(&mut self, new: &JobSpec, dedup: &Dedup, lanes: &mut Lanes) -> Result<Enqueued> {
         let due_by = |added_at: Timestamp| {
             let latest = new.attributes.max_delay.map(|delay| added_at.plus_ms(delay.as_millis()));
@@ -25,21 +30,33 @@ impl<R: Rows> Rules<'_, R> {
         let identity = self.rows.outline(row)?;
         if holder.state.is_final() {
             // A successor that was cancelled or has expired may have left its predecessor running.
-            let shared = identity.lane.filter(|lane| holder.fence == 0 && lane.as_str().starts_with(LANE_PREFIX));
-            added.lane = shared.or(added.lane);
+            if let Some(lane) = identity.lane.filter(|_| holder.fence == 0)
+                && self.is_led_by(&lane, &dedup.key)?
+            {
+                added.lane = Some(lane);
+            }
             return self.insert(&added, Some(dedup), lanes);
-        } else if !holder.is_replaceable() || identity.name != new.name {
+        } else if !is_replaced_by(&identity, &holder, new) {
             added.lane = Some(self.lane_behind(row, identity, &mut holder, lanes)?);
             return self.insert(&added, Some(dedup), lanes);
         }
-        let run_at = due_by(identity.created_at);
-        holder.expires_at = new.expires_at;
+        // Nothing of the earlier sender stays, except the job's place in its queue and lane.
+        let Job { identity: fresh, standing, .. } = self.draft(new, Some(dedup), record.id.clone(), row)?;
+        let JobState { priority, max_attempts, retryable, expires_at, key_hold, .. } = standing;
+        holder = JobState { priority, max_attempts, retryable, expires_at, key_hold, ..holder };
         lanes.turn_keys.remove(&row);
-        self.rows.save_payload(row, &new.payload)?;
-        self.reschedule(row, &mut holder, run_at)?;
+        self.rows.save_identity(row, &Identity { lane: identity.lane, created_at: identity.created_at, ..fresh })?;
+        self.reschedule(row, &mut holder, due_by(identity.created_at))?;
         let id = record.id.clone();
         self.rows.save_key(&dedup.key, &KeyRecord { digest: digest(&new.payload), ..record })?;
         Ok(Enqueued { id, created: false, state: holder.state, payload_differs: false })
+    }
+
+    /// Whether a lane's head has this deduplication key.
+    fn is_led_by(&mut self, lane: &Label, key: &Label) -> Result<bool> {
+        let Some(lane) = self.rows.lane(lane)? else { return Ok(false) };
+        let Some((head, _)) = self.rows.lane_head(lane.number)? else { return Ok(false) };
+        Ok(self.rows.outline(head)?.dedup_key.as_ref() == Some(key))
     }
 
     /// The lane of a job that gets a successor. One that has none becomes the head of a lane of its own.
@@ -47,7 +64,10 @@ impl<R: Rows> Rules<'_, R> {
         if let Some(lane) = identity.lane {
             return Ok(lane);
         }
-        let name = Label::trusted(format!("{LANE_PREFIX}{}", identity.id));
+        let mut name = successor_lanes::first(&identity.id);
+        while self.is_in_use(&name, lanes)? {
+            name = successor_lanes::next(&name);
+        }
         let lane = self.joined_lane(&name, lanes)?;
         (job.lane, lane.live) = (Some(lane.number), lane.live + 1);
         self.rows.save_lane_name(row, &name)?;

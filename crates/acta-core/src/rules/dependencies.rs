@@ -15,6 +15,8 @@ use crate::transition::Event;
 use crate::workflow::{DEPENDENCIES_SIGNAL, LANE_PREFIX, MAX_DEPENDENCIES, MAX_EDGES};
 use crate::{Error, Format, Identity, JobId, JobState, Name, Result, Rows, State, Timestamp};
 
+const PRUNED_FAILURE: &str = "has ended without success and was pruned; give its item a new key to run it again";
+
 /// The jobs that earlier items of a call stand for, by their `ref`.
 pub(super) type References = BTreeMap<String, Enqueued>;
 
@@ -67,31 +69,59 @@ impl<R: Rows> Rules<'_, R> {
         Err(Error::invalid("after", id.as_str(), why))
     }
 
-    /// The job with ids in place of references. A reference to a duplicate stands for the existing job.
+    /// The job with ids in place of references. A reference to a duplicate stands for the existing job, and is left out if
+    /// that job was pruned after an end that satisfies it.
     pub(super) fn resolved<'j>(&mut self, job: &'j JobSpec, references: &References) -> Result<Cow<'j, JobSpec>> {
-        let mut resolved = Cow::Borrowed(job);
-        for (index, name) in job.attributes.after.iter().enumerate() {
-            let Some(earlier) = references.get(name.as_str()) else { continue };
-            if !earlier.created {
-                self.check_dependency(&earlier.id, job.attributes.depth.and(job.attributes.parent.as_ref()))?;
-            }
-            resolved.to_mut().attributes.after[index] = earlier.id.clone();
+        let attributes = &job.attributes;
+        if !attributes.after.iter().any(|name| references.contains_key(name.as_str())) {
+            return Ok(Cow::Borrowed(job));
         }
-        Ok(resolved)
+        let mut after = Vec::with_capacity(attributes.after.len());
+        for name in &attributes.after {
+            match references.get(name.as_str()) {
+                None => after.push(name.clone()),
+                Some(earlier) if earlier.created => after.push(earlier.id.clone()),
+                Some(earlier) if self.links()?.peer(&earlier.id)?.is_some() => {
+                    self.check_dependency(&earlier.id, attributes.depth.and(attributes.parent.as_ref()))?;
+                    after.push(earlier.id.clone());
+                }
+                Some(earlier) if earlier.state == State::Succeeded || attributes.always => {}
+                Some(earlier) => return Err(Error::invalid("after", earlier.id.as_str(), PRUNED_FAILURE)),
+            }
+        }
+        let mut resolved = job.clone();
+        (resolved.attributes.always, resolved.attributes.after) = (attributes.always && !after.is_empty(), after);
+        Ok(Cow::Owned(resolved))
     }
 
-    /// Refuses to restart a job that would be cancelled again at once.
-    pub(super) fn check_restart(&mut self, row: u64, job: &JobState, identity: &Identity) -> Result<()> {
-        if !identity.attributes().are_linked() {
-            return Ok(());
-        }
+    /// Refuses to restart a job that would be cancelled again at once, or that would await none of its children.
+    pub(super) fn check_restart(
+        &mut self,
+        row: u64,
+        job: &JobState,
+        identity: &Identity,
+        keeps_steps: bool,
+    ) -> Result<()> {
         let id = &identity.id;
-        match self.obstacle(row, identity, !job.holds_lane())? {
-            Some((_, why)) => {
-                Err(refused(id, job, &format!("{why}; if that job can be restarted, `jobs retry` on it restarts both")))
-            }
-            None => Ok(()),
+        if identity.attributes().are_linked()
+            && let Some((_, why)) = self.obstacle(row, identity, !job.holds_lane())?
+        {
+            return Err(refused(
+                id,
+                job,
+                &format!("{why}; if that job can be restarted, `jobs retry` on it restarts both"),
+            ));
         }
+        if let Some(links) = self.rows.links().filter(|_| !keeps_steps && job.fence > 0)
+            && let Some(child) = links.keyed_child(row)?
+        {
+            let why = format!(
+                "its child {child} keeps a unique key, so a new spawn would skip it and not wait for it; restart it with \
+                 --keep-steps, or use `jobs retry {id}`, which also restarts its failed children"
+            );
+            return Err(refused(id, job, &why));
+        }
+        Ok(())
     }
 
     /// Makes a job that was just restarted wait for its dependencies again.

@@ -87,7 +87,7 @@ impl<R: Rows> Rules<'_, R> {
                 let message = "cancelled; the lease expired".to_owned();
                 self.end_with(row, standing, event, "cancelled", message)
             }
-            Event::Due if standing.wait_until.is_some() => {
+            Event::Due if standing.state == crate::State::Waiting => {
                 self.note(row, EventKind::WaitTimedOut, |_| {})?;
                 self.end_wait(row, standing, None)?;
                 self.advance(row, standing, event, &Facts::at(self.now))
@@ -113,7 +113,7 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Saves the step for a finished wait: the signal's payload, or a timeout.
     pub(super) fn keep_wait(&mut self, row: u64, signal: &str, payload: Option<&Json>) -> Result<()> {
-        let earlier = self.rows.steps(row)?.iter().filter(|(name, _)| name.starts_with("wait:")).count();
+        let earlier = self.rows.step_names(row)?.iter().filter(|name| name.starts_with("wait:")).count();
         let value = match payload {
             Some(payload) => format!(r#"{{"signal":"{signal}","payload":{payload}}}"#),
             None => format!(r#"{{"signal":"{signal}","timedOut":true}}"#),

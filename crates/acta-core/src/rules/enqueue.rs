@@ -86,18 +86,13 @@ impl<R: Rows> Rules<'_, R> {
         self.insert(new, new.dedup.as_ref(), lanes)
     }
 
-    /// Adds a job whose deduplication key, if any, is free.
-    pub(super) fn insert(&mut self, new: &JobSpec, dedup: Option<&Dedup>, lanes: &mut Lanes) -> Result<Enqueued> {
-        let new = &*self.resolved(new, &lanes.references)?;
+    /// A ready job outside any lane, with the options of its item, its definition or its queue.
+    pub(super) fn draft(&mut self, new: &JobSpec, dedup: Option<&Dedup>, id: JobId, row: u64) -> Result<Job> {
         let definition = self.definition_of(new)?;
         let definition = definition.as_ref();
-        let policy = self.policy()?;
-        let row = self.rows.next_number()?;
-        let queue = self.rows.queue();
-        let family = queue.namespace.family();
-        let id = JobId::of_row(queue.namespace.name(), self.now, row, self.random);
-        let lane = new.lane.clone().or_else(|| definition.and_then(|definition| definition.lane.clone()));
-        let mut standing = JobState {
+        let (policy, family) = (self.policy()?, self.rows.queue().namespace.family());
+        let jobdef = new.name.as_ref().and_then(|name| policy.jobdefs.get(name));
+        let standing = JobState {
             state: State::Ready,
             place: row,
             priority: new.priority.or(definition.and_then(|of| of.priority)).unwrap_or(DEFAULT_PRIORITY),
@@ -110,8 +105,13 @@ impl<R: Rows> Rules<'_, R> {
                 .max_attempts
                 .or(definition.and_then(|of| of.max_attempts))
                 .or(policy.max_attempts)
+                .or(jobdef.and_then(|of| of.max_attempts))
                 .unwrap_or(family.max_attempts()),
-            retryable: new.retryable.or(definition.and_then(|of| of.retryable)).unwrap_or(true),
+            retryable: new
+                .retryable
+                .or(definition.and_then(|of| of.retryable))
+                .or(jobdef.and_then(|of| of.retryable))
+                .unwrap_or(true),
             fence: 0,
             lost_leases: 0,
             run_at: new.run_at,
@@ -132,7 +132,32 @@ impl<R: Rows> Rules<'_, R> {
             },
             has_detail: !new.attributes.after.is_empty(),
         };
-        if let Some(name) = &lane {
+        let identity = Identity {
+            id,
+            name: new.name.clone(),
+            lane: new.lane.clone().or_else(|| definition.and_then(|definition| definition.lane.clone())),
+            key: new.key.clone(),
+            dedup_key: dedup.map(|dedup| dedup.key.clone()),
+            payload: new.payload.clone(),
+            created_at: self.now,
+            backoff: new
+                .backoff
+                .or(definition.and_then(|of| of.backoff))
+                .or(policy.backoff)
+                .or(jobdef.and_then(|of| of.backoff)),
+            lease: new.lease,
+            traceparent: new.traceparent.clone(),
+        };
+        Ok(Job { row, identity: identity.with_attributes(new.attributes.clone()), standing, detail: Detail::default() })
+    }
+
+    /// Adds a job whose deduplication key, if any, is free.
+    pub(super) fn insert(&mut self, new: &JobSpec, dedup: Option<&Dedup>, lanes: &mut Lanes) -> Result<Enqueued> {
+        let new = &*self.resolved(new, &lanes.references)?;
+        let row = self.rows.next_number()?;
+        let id = JobId::of_row(self.rows.queue().namespace.name(), self.now, row, self.random);
+        let Job { identity, mut standing, .. } = self.draft(new, dedup, id.clone(), row)?;
+        if let Some(name) = &identity.lane {
             join(self.joined_lane(name, lanes)?, &mut standing);
         }
         if standing.state == State::Ready && standing.has_detail {
@@ -140,29 +165,15 @@ impl<R: Rows> Rules<'_, R> {
         } else if standing.state == State::Ready && is_ahead(new.run_at, self.now) {
             standing.state = State::Scheduled;
         }
+        let state = standing.state;
         if let Some(dedup) = dedup {
-            let record =
-                KeyRecord { id: id.clone(), state: standing.state, digest: digest(&new.payload), expires_at: None };
+            let record = KeyRecord { id: id.clone(), state, digest: digest(&new.payload), expires_at: None };
             self.rows.save_key(&dedup.key, &record)?;
         }
-        let state = standing.state;
-        let identity = Identity {
-            id: id.clone(),
-            name: new.name.clone(),
-            lane,
-            key: new.key.clone(),
-            dedup_key: dedup.map(|dedup| dedup.key.clone()),
-            payload: new.payload.clone(),
-            created_at: self.now,
-            backoff: new.backoff.or(definition.and_then(|of| of.backoff)).or(policy.backoff),
-            lease: new.lease,
-            traceparent: new.traceparent.clone(),
-        }
-        .with_attributes(new.attributes.clone());
         if standing.may_be_claimed() {
             self.rows.wake();
         }
-        if let Some(pointer) = policy.fair_by.as_ref().filter(|_| standing.is_candidate()) {
+        if let Some(pointer) = self.policy()?.fair_by.as_ref().filter(|_| standing.is_candidate()) {
             lanes.turn_keys.insert(row, super::turns::turn_key(pointer, standing.priority, &new.payload));
         }
         self.rows.insert(Job { row, identity, standing, detail: Detail::default() })?;
@@ -193,6 +204,11 @@ impl<R: Rows> Rules<'_, R> {
         })
     }
 
+    /// Whether a lane has unfinished jobs or is paused.
+    pub(super) fn is_in_use(&mut self, name: &Label, lanes: &Lanes) -> Result<bool> {
+        Ok(lanes.joined.contains_key(name) || self.rows.lane(name)?.is_some())
+    }
+
     /// Puts a job at the end of a lane.
     pub(super) fn join_lane(&mut self, name: &Label, standing: &mut JobState) -> Result<()> {
         let mut lane = self.lane_to_join(name)?;
@@ -221,7 +237,7 @@ impl<R: Rows> Rules<'_, R> {
     /// The result for a job whose deduplication key is taken.
     fn duplicate(&mut self, dedup: &Dedup, payload: &Json) -> Result<Option<Enqueued>> {
         let Some(record) = self.rows.key(&dedup.key)? else { return Ok(None) };
-        if record.expires_at.is_some_and(|expires| expires <= self.now) {
+        if record.is_released() || record.expires_at.is_some_and(|expires| expires <= self.now) {
             return Ok(None);
         }
         let state = match record.expires_at {

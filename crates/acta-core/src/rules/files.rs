@@ -7,7 +7,7 @@ use crate::store::{Claimant, FileStep, FileWrite, Found, Openness};
 use crate::{Attachment, AttachmentId, Error, FileName, Format, JobId, Namespace, Result, Timestamp};
 
 /// How long an upload waits for a job. A repeated request with an idempotency key is recognised for as long.
-const UPLOAD_MS: i64 = 86_400_000;
+pub const UPLOAD_MS: i64 = 86_400_000;
 
 /// An upload or an attachment as a store keeps it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

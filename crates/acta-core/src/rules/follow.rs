@@ -20,10 +20,18 @@ const MAX_NAMED: usize = 10;
 enum Verdict {
     /// With the exception's code, and the cause.
     Cancel(&'static str, String),
+    /// It goes on waiting for a dependency that has not succeeded, and so holds up its lane. With the cause.
+    Hold(String),
     /// Its dependencies no longer keep it from starting.
     Release,
     /// Its children have finished.
     Wake,
+}
+
+impl Verdict {
+    fn changes_job(&self) -> bool {
+        !matches!(self, Self::Hold(_))
+    }
 }
 
 impl<R: Rows> Rules<'_, R> {
@@ -38,7 +46,7 @@ impl<R: Rows> Rules<'_, R> {
             let mut verdicts = Vec::new();
             for row in notified {
                 let job = self.rows.standing(row)?;
-                verdicts.extend(self.verdict(row, &job)?.map(|verdict| (row, verdict)));
+                verdicts.extend(self.verdict(row, &job)?.filter(Verdict::changes_job).map(|verdict| (row, verdict)));
             }
             for (row, verdict) in verdicts {
                 let mut job = self.rows.standing(row)?;
@@ -56,7 +64,7 @@ impl<R: Rows> Rules<'_, R> {
     pub(crate) fn is_notified(&mut self) -> Result<bool> {
         for row in self.links()?.take_notices(usize::MAX)? {
             let job = self.rows.standing(row)?;
-            if self.verdict(row, &job)?.is_some() {
+            if self.verdict(row, &job)?.as_ref().is_some_and(Verdict::changes_job) {
                 return Ok(true);
             }
         }
@@ -69,7 +77,8 @@ impl<R: Rows> Rules<'_, R> {
         }
         let (identity, detail) = (self.rows.outline(row)?, self.rows.detail(row)?);
         if let Some((code, cause)) = self.obstacle(row, &identity, detail.awaits_dependencies())? {
-            return Ok(Some(Verdict::Cancel(code, cause)));
+            let holds_lane = code == DEPENDENCY_FAILED && identity.lane.is_some() && self.policy()?.holds_lanes();
+            return Ok(Some(if holds_lane { Verdict::Hold(cause) } else { Verdict::Cancel(code, cause) }));
         }
         let verdict = if detail.awaits_dependencies() { Verdict::Release } else { Verdict::Wake };
         Ok(self.awaited(row, job, 1)?.filter(|(_, jobs)| jobs.is_empty()).map(|_| verdict))
@@ -126,6 +135,7 @@ impl<R: Rows> Rules<'_, R> {
                 self.note(row, EventKind::Cancelled, |_| {})?;
                 return self.end_with(row, job, Event::Cancel, code, format!("cancelled: {cause}"));
             }
+            Verdict::Hold(_) => return Ok(()),
             Verdict::Release => self.promotion(job),
             Verdict::Wake => Event::SignalAwaited,
         };
@@ -139,6 +149,9 @@ impl<R: Rows> Rules<'_, R> {
         let whom = if code == CauseCode::WaitingForChildren { "children" } else { "dependencies" };
         let message = match (self.verdict(row, job)?, blockers.as_slice()) {
             (Some(Verdict::Cancel(_, cause)), _) => format!("{cause}; the next claim in its queue cancels it"),
+            (Some(Verdict::Hold(cause)), _) => {
+                format!("{cause}; it holds up its lane until it is cancelled or its dependencies succeed")
+            }
             (_, []) => format!("its {whom} have finished; the next claim in its queue ends the wait"),
             (_, [only]) => format!("it is waiting for the last of its {whom}, {only}"),
             (_, [first, ..]) => format!("it is waiting for its {whom}, starting with {first}"),

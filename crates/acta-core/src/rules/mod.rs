@@ -23,6 +23,7 @@ mod operate;
 mod overview;
 mod pause;
 mod prune;
+mod repeats;
 mod report;
 mod settle;
 mod signals;
@@ -30,6 +31,8 @@ mod spawn;
 mod timeouts;
 mod turns;
 
+#[doc(hidden)]
+pub use debounce::is_replaced_by;
 pub(crate) use enqueue::check_batch_size;
 pub use enqueue::digest;
 pub use fencing::Refusal;
@@ -41,11 +44,11 @@ pub use turns::TURN_PREFIX;
 
 use std::sync::Arc;
 
-use crate::QueueConfig;
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::history::{Entry, EventKind};
 use crate::id::JobId;
+use crate::internal::links::Links;
 use crate::job::{Detail, Exception, Facts, FailureKind, Job, JobState, KeyHold};
 use crate::job::{LaneNumber, Tally};
 use crate::json::Json;
@@ -55,6 +58,7 @@ use crate::rows::{KeyRecord, Lane, Rows};
 use crate::stats::{Flow, minute_of};
 use crate::transition::{Effect, Event, transition};
 use crate::trend::Measures;
+use crate::{Format, QueueConfig, State};
 
 /// Rejects a size above its limit.
 pub(crate) fn check_size(what: &'static str, size: usize, most: usize) -> Result<()> {
@@ -71,13 +75,15 @@ pub struct Rules<'a, R: Rows> {
     random: &'a mut dyn Random,
     /// Read on first use.
     policy: Option<Arc<QueueConfig>>,
+    /// Read on first use.
+    format: Option<Format>,
     is_cut_short: bool,
 }
 
 impl<'a, R: Rows> Rules<'a, R> {
     /// The operations over `rows` at the time `now`.
     pub fn new(rows: &'a mut R, now: Timestamp, random: &'a mut dyn Random) -> Self {
-        Self { rows, now, random, policy: None, is_cut_short: false }
+        Self { rows, now, random, policy: None, format: None, is_cut_short: false }
     }
 
     /// Continues at another time.
@@ -94,17 +100,21 @@ impl<'a, R: Rows> Rules<'a, R> {
         }
     }
 
-    /// Refuses to delete a queue that has unfinished jobs, unless `force` is set.
+    /// Refuses to delete a queue that has unfinished jobs or that a job elsewhere needs, unless `force` is set.
     pub fn check_deletion(&mut self, force: bool) -> Result<()> {
-        let live: u64 =
-            self.rows.tallies()?.iter().filter(|(tally, _)| !tally.0.is_final()).map(|(_, count)| count).sum();
-        if force || live == 0 {
+        if force {
             return Ok(());
         }
-        let queue = &self.rows.queue().namespace;
-        Err(Error::conflict(format!(
-            "{queue} has unfinished jobs ({live}); finish or cancel them, or force the deletion"
-        )))
+        let live: u64 =
+            self.rows.tallies()?.iter().filter(|(tally, _)| !tally.0.is_final()).map(|(_, count)| count).sum();
+        let why = if live > 0 {
+            format!("has unfinished jobs ({live}); finish or cancel them")
+        } else if let Some(waiter) = self.rows.links().map_or(Ok(None), Links::outside_waiter)? {
+            format!("has a job that {waiter} in another queue waits for; let that job succeed or be pruned")
+        } else {
+            return Ok(());
+        };
+        Err(Error::conflict(format!("{} {why}, or force the deletion", self.rows.queue().namespace)))
     }
 
     /// Loads a job.
@@ -118,12 +128,13 @@ impl<'a, R: Rows> Rules<'a, R> {
     /// The job that owns a deduplication key, unless it has been pruned.
     pub fn key_holder(&mut self, key: &Label) -> Result<Option<JobId>> {
         let record = self.rows.key(key)?;
-        Ok(record.filter(|record| record.expires_at.is_none()).map(|record| record.id))
+        Ok(record.filter(|record| record.expires_at.is_none() && !record.is_released()).map(|record| record.id))
     }
 
     /// The owner of each deduplication key, pruned or not.
     pub fn key_records(&mut self, keys: &[Label]) -> Result<Vec<Option<KeyRecord>>> {
-        self.rows.keys(&keys.iter().collect::<Vec<_>>())
+        let records = self.rows.keys(&keys.iter().collect::<Vec<_>>())?;
+        Ok(records.into_iter().map(|record| record.filter(|record| !record.is_released())).collect())
     }
 
     /// The saved results of a job's steps and waits.
@@ -143,12 +154,18 @@ impl<'a, R: Rows> Rules<'a, R> {
             let why = format!("{event:?} is not possible in this state");
             return Err(Error::Refused { id, state: standing.state, why });
         };
-        let before = standing.tally();
+        let (before, was_candidate, due_at) = (standing.tally(), standing.is_candidate(), standing.due_at());
+        if before.0 == State::Ready && step.to != State::Ready && event != Event::Claim {
+            standing.wait_until = None;
+        }
         standing.apply(step, facts);
+        if standing.state == State::Ready && (before.0 != State::Ready || (standing.is_candidate() && !was_candidate)) {
+            self.note_ready(standing, due_at)?;
+        }
         let mut ended_lane = None;
         if step.effects.contains(&Effect::Finish) {
             ended_lane = self.finish(row, standing)?;
-            let has_failed_attempt = before.0.is_held() && standing.state == crate::State::Failed;
+            let has_failed_attempt = before.0.is_held() && standing.state == State::Failed;
             if has_failed_attempt
                 && self.policy()?.holds_lanes()
                 && let Some(lane) = ended_lane.take()
@@ -180,6 +197,18 @@ impl<'a, R: Rows> Rules<'a, R> {
         }
     }
 
+    /// Whether every release that the ledger admits knows what [`Format::TRACES`] adds.
+    fn keeps_traces(&mut self) -> Result<bool> {
+        let format = self.format.map_or_else(|| self.rows.format(), Ok)?;
+        Ok(self.format.insert(format).oldest >= Format::TRACES)
+    }
+
+    /// Records that a job has become claimable: now, or at `due_at` if that has passed.
+    fn note_ready(&mut self, standing: &mut JobState, due_at: Option<Timestamp>) -> Result<()> {
+        standing.wait_until = self.keeps_traces()?.then(|| due_at.map_or(self.now, |at| at.min(self.now)));
+        Ok(())
+    }
+
     /// Moves one job between counters and records the change in the current throughput bucket.
     fn count(&mut self, from: Option<Tally>, to: Option<Tally>) {
         self.rows.count(from, to);
@@ -193,14 +222,21 @@ impl<'a, R: Rows> Rules<'a, R> {
     fn finish(&mut self, row: u64, standing: &mut JobState) -> Result<Option<LaneNumber>> {
         standing.prune_at = Some(self.kept_until(self.now, standing.state, standing.retention)?);
         if standing.key_hold == KeyHold::WhileLive {
-            let identity = self.rows.outline(row)?;
-            if let Some(key) = identity.dedup_key
-                && self.rows.key(&key)?.is_some_and(|record| record.id == identity.id)
-            {
-                self.rows.remove_key(&key)?;
-            }
+            self.release_key(row)?;
         }
         Ok(standing.lane.take())
+    }
+
+    /// Frees the key of the job in `row`. That of a debounced job is remembered, so that its payloads stay in order.
+    fn release_key(&mut self, row: u64) -> Result<()> {
+        let identity = self.rows.outline(row)?;
+        let Some(key) = &identity.dedup_key else { return Ok(()) };
+        let Some(record) = self.rows.key(key)?.filter(|record| record.id == identity.id) else { return Ok(()) };
+        if identity.attributes().replaces() && self.keeps_traces()? {
+            self.rows.save_key(key, &KeyRecord { digest: KeyRecord::RELEASED, expires_at: None, ..record })
+        } else {
+            self.rows.remove_key(key)
+        }
     }
 
     /// Removes a member from a lane. If it was the head, promotes the next job.

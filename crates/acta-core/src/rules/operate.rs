@@ -59,6 +59,10 @@ impl<R: Rows> Rules<'_, R> {
         let (row, mut standing) = self.find(id)?;
         let before = standing.clone();
         match &operation.action {
+            Action::Cancel { .. } if standing.state == State::Cancelled => {
+                let changed = self.confirm_cancellation(row, &mut standing, operation)?;
+                return Ok(Operated { state: State::Cancelled, changed, cancel_requested: false });
+            }
             Action::Cancel { force } => self.cancel(id, row, &mut standing, *force, operation)?,
             Action::Skip if standing.holds_lane() => {
                 self.release_lane(row, &mut standing, (operation.actor.clone(), operation.reason.clone()))?;
@@ -73,9 +77,9 @@ impl<R: Rows> Rules<'_, R> {
             Action::Pause if standing.paused => {}
             Action::Pause => self.mark(id, row, &mut standing, Event::Pause, EventKind::Paused, operation)?,
             Action::Resume if !standing.paused && !standing.state.is_final() => {
-                // This repairs a stranded waiter.
-                if self.awaiting_cause(row, &standing)?.is_some() {
-                    self.links()?.index(row..=row, None)?;
+                // This repairs a stranded waiter, and links that are missing.
+                if let Some(links) = self.rows.links().filter(|_| standing.has_detail || standing.fence > 0) {
+                    links.index(row..=row, None)?;
                 }
             }
             Action::Resume => self.mark(id, row, &mut standing, Event::Resume, EventKind::Resumed, operation)?,
@@ -149,16 +153,20 @@ impl<R: Rows> Rules<'_, R> {
         if event == Event::RequestCancel {
             return self.mark(id, row, standing, event, EventKind::CancelRequested, operation);
         }
-        let message = match &operation.reason {
-            Some(reason) => format!("cancelled: {reason}"),
-            None => "cancelled".into(),
-        };
-        let exception = Exception { kind: FailureKind::System, message, code: Some("cancelled".into()), details: None };
         self.change_detail(row, standing, |detail| {
-            detail.exception = Some(exception);
-            detail.wait = None;
+            (detail.exception, detail.wait) = (Some(cancellation(operation)), None);
         })?;
         self.mark(id, row, standing, event, EventKind::Cancelled, operation)
+    }
+
+    /// Makes a cancellation for a failed dependency the operator's own, so that no alert or retry takes the job up again.
+    /// Returns whether it was one.
+    fn confirm_cancellation(&mut self, row: u64, standing: &mut JobState, operation: &Operation) -> Result<bool> {
+        if !self.rows.detail(row)?.is_cancelled_by_dependency() {
+            return Ok(false);
+        }
+        self.change_detail(row, standing, |detail| detail.exception = Some(cancellation(operation)))?;
+        self.note(row, EventKind::Cancelled, |entry| sign(entry, operation)).map(|()| true)
     }
 
     fn mark(
@@ -191,6 +199,11 @@ impl<R: Rows> Rules<'_, R> {
         }
         self.advance(row, standing, event, facts)
     }
+}
+
+fn cancellation(operation: &Operation) -> Exception {
+    let message = operation.reason.as_ref().map_or_else(|| "cancelled".into(), |reason| format!("cancelled: {reason}"));
+    Exception { kind: FailureKind::System, message, code: Some("cancelled".into()), details: None }
 }
 
 fn impossible(id: &JobId, standing: &JobState) -> Error {

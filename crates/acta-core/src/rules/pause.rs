@@ -63,6 +63,9 @@ impl<R: Rows> Rules<'_, R> {
         // The head carries the pause too, so that the claim scan never steps over paused lanes.
         if let Some((row, mut head)) = self.rows.lane_head(lane.number)? {
             head.lane_paused = paused;
+            if head.is_candidate() {
+                self.note_ready(&mut head, None)?;
+            }
             self.rows.save(row, &head)?;
         }
         self.rows.save_lane(&Lane { paused, ..lane })?;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::Rules;
 use crate::error::Result;
-use crate::policy::{MINUTES_KEPT, WORKER_KEPT};
+use crate::internal::links::EndedWaiter;
+use crate::policy::{MINUTES_KEPT, RETENTION, WORKER_KEPT};
 use crate::rows::{KeyRecord, Rows};
 use crate::stats::first_minute;
 use crate::{Identity, JobId, JobState, Span, State, Timestamp};
@@ -76,16 +77,25 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Until when their workflows need these jobs. One that is needed by unfinished jobs is looked at ever less often.
     fn needed_until(&mut self, jobs: &[(u64, JobState)]) -> Result<BTreeMap<u64, Timestamp>> {
-        let (mut until, Some(links)) = (BTreeMap::new(), self.rows.links().filter(|_| !jobs.is_empty())) else {
-            return Ok(BTreeMap::new());
-        };
+        let mut until = BTreeMap::new();
+        let Some(links) = self.rows.links().filter(|_| !jobs.is_empty()) else { return Ok(until) };
         let ends: BTreeMap<_, _> = jobs.iter().map(|(row, job)| (*row, job.finished_at.unwrap_or(self.now))).collect();
-        for (row, date) in links.needs(&ends.keys().copied().collect::<Vec<_>>())? {
+        for (row, waiter) in links.needs(&ends.keys().copied().collect::<Vec<_>>())? {
             let age = ends.get(&row).map_or(0, |end| self.now.since_ms(*end));
-            let date = date.unwrap_or_else(|| self.now.plus_ms(age.clamp(RECHECK_MS.0, RECHECK_MS.1)));
+            let date = match waiter {
+                Some(waiter) => self.end_of_waiter(&waiter)?,
+                None => self.now.plus_ms(age.clamp(RECHECK_MS.0, RECHECK_MS.1)),
+            };
             until.entry(row).and_modify(|latest| *latest = date.max(*latest)).or_insert(date);
         }
         Ok(until)
+    }
+
+    /// When a waiter will be pruned. Its retention may have been raised since it got its date.
+    fn end_of_waiter(&mut self, waiter: &EndedWaiter) -> Result<Timestamp> {
+        let definition = waiter.name.as_ref().map(|name| self.rows.definition(name)).transpose()?.flatten();
+        let retention = definition.and_then(|definition| definition.retention).or(waiter.queue_retention);
+        Ok(waiter.prune_at.max(waiter.finished_at.plus_ms(retention.unwrap_or(RETENTION).as_millis())))
     }
 
     /// The second half of [`Rules::prune`].

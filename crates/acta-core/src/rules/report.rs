@@ -80,12 +80,12 @@ impl<R: Rows> Rules<'_, R> {
                 self.advance(row, &mut standing, Event::Touch, &Facts::at(now))
             }
             JobUpdate::Step { name, value } => {
-                let steps = self.rows.steps(row)?;
-                let is_kept = steps.iter().any(|(kept, _)| kept == name);
-                if !is_kept {
-                    super::check_size("number of steps", steps.len() + 1, MAX_PER_CALL)?;
+                let names = self.rows.step_names(row)?;
+                if names.contains(name) {
+                    return Ok(());
                 }
-                if is_kept { Ok(()) } else { self.rows.save_step(row, name, value) }
+                super::check_size("number of steps", names.len() + 1, MAX_PER_CALL)?;
+                self.rows.save_step(row, name, value)
             }
         }
     }

@@ -59,6 +59,9 @@ impl<R: Rows> Rules<'_, R> {
         outcome.check()?;
         let (row, mut standing) = self.find(id)?;
         let mark = outcome.mark();
+        if let Some(answer) = self.earlier_answer(row, &standing, settlement)? {
+            return Ok(answer);
+        }
         if let Ownership::HasSettled = claim_status(id, &standing, claimant)? {
             return match standing.settled {
                 Some(settled) if settled.mark == mark => {
@@ -201,7 +204,7 @@ impl<R: Rows> Rules<'_, R> {
             self.change_detail(row, standing, |detail| detail.exception = Some(exception.clone()))?;
         }
         let Some(event_kind) = event_kind else { return Ok(()) };
-        let exception = exception.and_then(|exception| serde_json::to_string(&exception).ok()).map(Json::trusted);
+        let exception = exception.as_ref().and_then(in_history);
         self.note(row, event_kind, |entry| {
             entry.fence = Some(fence);
             entry.actor = actor;
@@ -209,6 +212,11 @@ impl<R: Rows> Rules<'_, R> {
             entry.exception = exception;
         })
     }
+}
+
+/// An exception as a history entry has it.
+pub(super) fn in_history(exception: &Exception) -> Option<Json> {
+    serde_json::to_string(exception).ok().map(Json::trusted)
 }
 
 fn check_wave(settlements: &[Settlement]) -> Result<()> {

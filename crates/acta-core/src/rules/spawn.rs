@@ -73,8 +73,15 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Saves the result as the parent's step.
     pub fn end_spawn(&mut self, spawn: &Spawn, spawned: &Spawned) -> Result<()> {
-        let ((row, _), name) = (self.find(&spawn.id)?, spawn.step_name());
-        self.rows.save_step(row, &name, &Json::trusted(serde_json::to_string(spawned).unwrap_or_default()))?;
-        self.links()?.index(row..=row, Some(&name))
+        self.save_spawn(&spawn.id, &spawn.step_name(), spawned)
+    }
+
+    /// A step that is saved already stays as it is.
+    pub(crate) fn save_spawn(&mut self, parent: &JobId, step: &str, spawned: &Spawned) -> Result<()> {
+        let (row, _) = self.find(parent)?;
+        if self.links()?.step(row, step)?.1.is_none() {
+            self.rows.save_step(row, step, &Json::trusted(serde_json::to_string(spawned).unwrap_or_default()))?;
+        }
+        self.links()?.index(row..=row, Some(step))
     }
 }

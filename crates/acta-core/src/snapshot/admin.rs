@@ -50,7 +50,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     }
 
     pub(super) fn delete_queue(&mut self, namespace: &Namespace, force: bool) -> Result<()> {
-        self.on(namespace, |rules| rules.check_deletion(force))?;
+        self.on_linked(namespace, (false, !force), |rules| rules.check_deletion(force))?;
         for job in self.load(namespace)?.contents().jobs.values() {
             self.keeper.remove_log(&job.identity.id)?;
             self.doubt_files(&job.identity.id)?;
@@ -94,10 +94,6 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
             record.kind == kind && key.is_none_or(|key| record.key == key) && record.expires_at > now
         };
         Ok(self.keeper.common()?.records().filter(is_wanted).cloned().collect())
-    }
-
-    pub(super) fn record(&mut self, kind: &str, key: &str) -> Result<Option<Record>> {
-        Ok(self.records(kind, Some(key))?.pop())
     }
 
     pub(super) fn swap_record(&mut self, expected: Option<&Json>, record: Record) -> Result<bool> {

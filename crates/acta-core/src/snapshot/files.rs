@@ -46,8 +46,11 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     pub(super) fn attachment_chunk(&mut self, id: &JobId, file: &AttachmentId, nth: u32) -> Result<Vec<u8>> {
         let is_attached = self.attachments(id)?.iter().any(|attachment| attachment.id == *file);
-        let chunk = if is_attached { self.files()?.chunk(file, nth)? } else { None };
-        chunk.ok_or_else(|| Error::not_found("attachment", file.as_str()))
+        if is_attached { self.upload_chunk(file, nth) } else { Err(Error::not_found("attachment", file.as_str())) }
+    }
+
+    pub(super) fn upload_chunk(&mut self, file: &AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        self.files()?.chunk(file, nth)?.ok_or_else(|| Error::not_found("attachment", file.as_str()))
     }
 
     pub(super) fn jobs_with_attachments(&mut self, namespace: &Namespace) -> Result<Vec<JobId>> {

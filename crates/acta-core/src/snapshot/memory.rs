@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::{Access, Shared, SnapshotBackend, SnapshotStore};
+use super::memory_files::MemoryFiles;
+use super::{Access, FileKeeper, Shared, SnapshotBackend, SnapshotStore};
 use crate::JobId;
 use crate::changes::Changes;
 use crate::clock::Clock;
@@ -32,6 +33,7 @@ pub struct Memory {
     logs: BTreeMap<JobId, String>,
     vitals: BTreeMap<Namespace, Vitals>,
     measures: BTreeMap<Namespace, MeasuresByMinute>,
+    files: MemoryFiles,
 }
 
 impl MemoryStore {
@@ -112,6 +114,10 @@ impl SnapshotBackend for Memory {
     fn remove_log(&mut self, id: &JobId) -> Result<()> {
         self.logs.remove(id);
         Ok(())
+    }
+
+    fn files(&mut self) -> Option<&mut dyn FileKeeper> {
+        Some(&mut self.files)
     }
 
     fn place(&self) -> String {

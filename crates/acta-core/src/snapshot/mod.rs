@@ -3,13 +3,12 @@
 mod admin;
 mod files;
 mod memory;
+mod memory_files;
 mod receipts;
 mod shared;
 mod stats;
 mod transfer;
 mod workflows;
-
-pub(crate) use workflows::SPAWN_INTENT;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -189,6 +188,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     ) -> Result<T> {
         let before = loaded.common().clone();
         before.openness.check(self.keeper.place())?;
+        receipts::remove_void(&mut loaded);
         let answer = verb(&mut Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()))?;
         self.save(loaded, &before, is_new)?;
         Ok(answer)

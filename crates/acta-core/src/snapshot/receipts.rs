@@ -2,12 +2,10 @@
 
 use super::{SnapshotBackend, SnapshotStore};
 use crate::internal::receipt::{self, Receipt};
-use crate::store::{Claim, ClaimAnswer, Record, SettleAnswer, Wave};
-use crate::{MemoryQueue, Result, Rules, Timestamp};
+use crate::store::{Claim, ClaimAnswer, Record, RecordKind, SettleAnswer, Wave};
+use crate::{JobId, MemoryQueue, Result, Rows as _, Rules, Timestamp};
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
-    /// The receipt is saved before the jobs. After a crash between the two, it lists claims that do not exist, which
-    /// its reader must expect anyway.
     pub(super) fn exchange_once(
         &mut self,
         wave: &Wave,
@@ -15,13 +13,14 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         key: &str,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         receipt::check_same_queue(wave, claim)?;
-        let is_repeat = self.record(receipt::KIND, key)?.is_some();
         let Some(mut loaded) = self.find(&wave.namespace)? else {
             return Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim)));
         };
         self.introduce(&mut loaded, super::awaits_children(wave))?;
         let (before, now) = (loaded.common().clone(), self.clock.now());
         before.openness.check(self.keeper.place())?;
+        remove_void(&mut loaded);
+        let is_repeat = loaded.shared(RecordKind::Receipt, key, now)?.is_some();
         let mut rules = Rules::new(&mut loaded, now, self.random.as_mut());
         let (settled, answer) = if is_repeat {
             (rules.settle(&wave.settlements)?, receipt::REPEATED)
@@ -40,6 +39,20 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         }
         self.save(loaded, &before, false)?;
         Ok((settled, answer))
+    }
+}
+
+/// Removes the receipts of claims that were never saved. A receipt is saved before its jobs, so a crash can leave one, and the
+/// next claim of such a job would get the fence that it lists.
+pub(super) fn remove_void(queue: &mut MemoryQueue) {
+    let is_ahead = |(id, fence): &(JobId, u64)| queue.job(id).is_some_and(|job| job.standing.fence < *fence);
+    let is_void = |record: &&Record| {
+        record.kind == receipt::KIND && record.decode::<Receipt>().is_ok_and(|claims| claims.iter().any(is_ahead))
+    };
+    let void: Vec<_> = queue.common().records().filter(is_void).cloned().collect();
+    for record in void {
+        queue.common_mut().put_record(record.expiring(Timestamp::MIN));
+        queue.common_mut().remove_expired_records(Timestamp::MIN);
     }
 }
 

@@ -55,6 +55,7 @@ async fn change<S: Shared, T: Send + 'static>(
 ) -> Result<T> {
     let checked = |store: &mut SnapshotStore<S::Keeper>| {
         store.keeper.common()?.format.check_admitted(store.keeper.place())?;
+        store.finish_spawns()?;
         operation(store)
     };
     shared.run(Access::Change, checked).await
@@ -293,6 +294,10 @@ impl<S: Shared> Store for S {
         self.run(Access::Look, move |store| store.attachment_chunk(&id, &file, nth)).await
     }
 
+    async fn upload_chunk(&self, file: crate::AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        self.run(Access::Look, move |store| store.upload_chunk(&file, nth)).await
+    }
+
     async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
         self.run(Access::Look, move |store| store.jobs_with_attachments(&namespace)).await
     }
@@ -312,6 +317,10 @@ impl<S: Shared> Store for S {
 
     async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
         self.run(Access::Look, move |store| store.child_counts(&id, first)).await
+    }
+
+    async fn cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
+        self.run(Access::Look, SnapshotStore::cancelled_dependents).await
     }
 
     async fn notified_queues(&self) -> Result<Vec<Namespace>> {

@@ -3,14 +3,15 @@
 use std::collections::HashMap;
 
 use super::{SnapshotBackend, SnapshotStore};
+use crate::internal::links::MAX_LISTED_DEPENDENTS;
 use crate::memory::{Contents, Edges};
 use crate::store::{Found, Record};
-use crate::workflow::{ChildCounts, LinkPage, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
-use crate::{Error, JobId, Json, MemoryQueue, Namespace, Result, Rules, Timestamp};
+use crate::workflow::{ChildCounts, LinkPage, LinkQuery, LinkStatus, Relation, SPAWN_PREFIX, Spawn, Spawned};
+use crate::{Error, JobId, Json, MemoryQueue, Namespace, Result, Rules, State, Timestamp};
 
-/// The kind of the record that lets a repeat finish a spawn which a crash has interrupted. Its key is the parent's id, a space
-/// and the step.
-pub(crate) const SPAWN_INTENT: &str = "spawn";
+/// The kind of the record that lets the next write finish a spawn which a crash has interrupted. Its key is the parent's id, a
+/// space and the step.
+const SPAWN_INTENT: &str = "spawn";
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
     /// Tells a loaded queue about the others, if the operation needs that or the queue has unfinished linked jobs.
@@ -48,64 +49,97 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     }
 
     /// Two queues cannot be saved together. The result is therefore recorded first, then the children are saved, and last
-    /// the parent's step. A repeat that finds the record and the children only saves the step.
+    /// the parent's step.
     pub(super) fn spawn(&mut self, spawn: &Spawn) -> Result<Spawned> {
-        let key = format!("{} {}", spawn.id, spawn.step);
-        let spawned = match self.on(&spawn.namespace, |rules| rules.begin_spawn(spawn))? {
-            Err(saved) => saved,
-            Ok(lineage) if spawn.namespace == spawn.children.namespace => {
-                return self.on_linked(&spawn.namespace, (false, true), |rules| {
-                    let spawned = rules.add_children(&spawn.children.jobs, &lineage)?;
-                    rules.end_spawn(spawn, &spawned).map(|()| spawned)
-                });
-            }
-            Ok(lineage) => {
-                let (mut children, is_new) = self.find_or_new(&spawn.children.namespace)?;
-                let intent = self.record(SPAWN_INTENT, &key)?.map(|record| record.decode::<Spawned>()).transpose()?;
-                let is_saved = |intent: &Spawned| intent.created().any(|id| children.job(id).is_some());
-                let spawned = if let Some(intent) = intent.filter(is_saved) {
-                    intent
-                } else {
-                    self.introduce(&mut children, true)?;
-                    let before = children.common().clone();
-                    let spawned = Rules::new(&mut children, self.clock.now(), self.random.as_mut())
-                        .add_children(&spawn.children.jobs, &lineage)?;
-                    children.common_mut().put_record(Record::new(SPAWN_INTENT, &key, &spawned)?);
-                    self.save(children, &before, is_new)?;
-                    spawned
-                };
-                self.on(&spawn.namespace, |rules| rules.end_spawn(spawn, &spawned))?;
-                spawned
-            }
+        let lineage = match self.on(&spawn.namespace, |rules| rules.begin_spawn(spawn))? {
+            Ok(lineage) => lineage,
+            Err(saved) => return Ok(saved),
         };
-        if let Some(intent) = self.record(SPAWN_INTENT, &key)? {
-            self.swap_record(Some(&intent.value), intent.clone().expiring(Timestamp::MIN))?;
+        if spawn.namespace == spawn.children.namespace {
+            return self.on_linked(&spawn.namespace, (false, true), |rules| {
+                let spawned = rules.add_children(&spawn.children.jobs, &lineage)?;
+                rules.end_spawn(spawn, &spawned).map(|()| spawned)
+            });
         }
-        Ok(spawned)
+        let (mut children, is_new) = self.find_or_new(&spawn.children.namespace)?;
+        self.introduce(&mut children, true)?;
+        let before = children.common().clone();
+        let spawned = Rules::new(&mut children, self.clock.now(), self.random.as_mut())
+            .add_children(&spawn.children.jobs, &lineage)?;
+        let intent = Record::new(SPAWN_INTENT, &format!("{} {}", spawn.id, spawn.step), &spawned)?;
+        children.common_mut().put_record(intent.clone());
+        self.save(children, &before, is_new)?;
+        self.on(&spawn.namespace, |rules| rules.end_spawn(spawn, &spawned))?;
+        self.swap_record(Some(&intent.value), intent.clone().expiring(Timestamp::MIN)).map(|_| spawned)
     }
 
-    /// Runs `read` on all queues. It fails if a job that it needs may be in one that cannot be read.
-    fn read_all<T>(&mut self, id: &JobId, read: impl FnOnce(&Graph<'_>) -> T) -> Result<T> {
-        let namespaces = self.keeper.namespaces()?;
+    /// Completes the spawns that a crash has interrupted, before anything else can happen to their jobs.
+    pub(super) fn finish_spawns(&mut self) -> Result<()> {
+        for intent in self.records(SPAWN_INTENT, None)? {
+            match self.finish_spawn(&intent) {
+                Err(error @ Error::Unavailable { .. }) => return Err(error),
+                // The calls for a queue that cannot be read report that. The others go on.
+                Err(error) if !error.is_not_found() => {}
+                _ => drop(self.swap_record(Some(&intent.value), intent.clone().expiring(Timestamp::MIN))?),
+            }
+        }
+        Ok(())
+    }
+
+    /// Saves the parent's step. Fails as not found if the children were not saved.
+    fn finish_spawn(&mut self, intent: &Record) -> Result<()> {
+        let spawned: Spawned = intent.decode()?;
+        let Some(child) = spawned.created().next() else { return Ok(()) };
+        let child = self.job(child)?.job.identity;
+        let Some(parent) = child.parent() else { return Ok(()) };
+        let step = intent.key.replacen(&format!("{parent} "), SPAWN_PREFIX, 1);
+        let queue = self.locate(parent)?;
+        self.run(queue, false, |rules| rules.save_spawn(parent, &step, &spawned))
+    }
+
+    /// Runs `read` on all queues, with the error of one that cannot be read.
+    fn read_graph<T>(&mut self, read: impl FnOnce(&Graph<'_>, Option<Error>) -> Result<T>) -> Result<T> {
         let (mut queues, mut unreadable) = (Vec::new(), None);
-        for namespace in &namespaces {
-            match self.keeper.load(namespace) {
+        for namespace in self.keeper.namespaces()? {
+            match self.keeper.load(&namespace) {
                 Ok(loaded) => queues.extend(loaded),
                 Err(error) => unreadable = Some(error),
             }
         }
-        let graph = Graph::of(&queues);
-        let mut awaited =
-            [&graph.edges.children, &graph.edges.dependencies].into_iter().filter_map(|of| of.get(id)).flatten();
-        let result = match unreadable {
-            Some(error) if !graph.jobs.contains_key(id) || awaited.any(|id| !graph.jobs.contains_key(id)) => Err(error),
-            _ if graph.jobs.contains_key(id) => Ok(read(&graph)),
-            _ => Err(Error::not_found("job", id.as_str())),
-        };
+        let result = read(&Graph::of(&queues), unreadable);
         for queue in queues {
             self.keeper.put_back(queue);
         }
         result
+    }
+
+    /// Like `read_graph`, for one job. It fails if a job that it needs may be in a queue that cannot be read.
+    fn read_all<T>(&mut self, id: &JobId, read: impl FnOnce(&Graph<'_>) -> T) -> Result<T> {
+        self.read_graph(|graph, unreadable| {
+            let mut awaited =
+                [&graph.edges.children, &graph.edges.dependencies].into_iter().filter_map(|of| of.get(id)).flatten();
+            match unreadable {
+                Some(error) if !graph.jobs.contains_key(id) || awaited.any(|id| !graph.jobs.contains_key(id)) => {
+                    Err(error)
+                }
+                _ if graph.jobs.contains_key(id) => Ok(read(graph)),
+                _ => Err(Error::not_found("job", id.as_str())),
+            }
+        })
+    }
+
+    pub(super) fn cancelled_dependents(&mut self) -> Result<Vec<(Namespace, JobId)>> {
+        self.read_graph(|graph, _| {
+            let mut jobs: Vec<_> = graph.jobs.values().copied().collect();
+            jobs.retain(|(_, job)| {
+                job.standing.state == State::Cancelled
+                    && job.detail.is_cancelled_by_dependency()
+                    && !job.identity.attributes().after.iter().any(|id| graph.status(id).is_failure())
+            });
+            jobs.sort_by_key(|(_, job)| job.row);
+            jobs.truncate(MAX_LISTED_DEPENDENTS);
+            Ok(jobs.into_iter().map(|(queue, job)| (queue.clone(), job.identity.id.clone())).collect())
+        })
     }
 
     pub(super) fn links(&mut self, query: &LinkQuery) -> Result<LinkPage> {

@@ -185,8 +185,8 @@ pub trait Store: Send + Sync {
         Err(Error::unsupported("limit_usage"))
     }
 
-    /// Deletes a queue with its jobs, keys and logs. Unfinished jobs prevent that unless `force` is set. The queue is
-    /// gone at once, but its storage may be left to [`Store::purge`].
+    /// Deletes a queue with its jobs, keys and logs. Unfinished jobs, and jobs of other queues that need its jobs, prevent
+    /// that unless `force` is set. The queue is gone at once, but its storage may be left to [`Store::purge`].
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
         let _ = (namespace, force);
         Err(Error::unsupported("delete_queue"))
@@ -329,7 +329,7 @@ pub trait Store: Send + Sync {
 
     /// The number of failures that are marked as handled in each of these queues, in order.
     async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
-        Ok(vec![0; queues.len()])
+        failures::count_handled(self, &queues).await
     }
 
     /// Adds children of a claimed job and saves their ids as its step, atomically.
@@ -341,18 +341,23 @@ pub trait Store: Send + Sync {
     /// A page of a job's dependencies, children or dependents.
     async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
         let _ = query;
-        Ok(LinkPage::default())
+        Err(Error::unsupported("links"))
     }
 
     /// Counts a job's children, or only the `first` ones.
     async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
         let _ = (id, first);
-        Ok(ChildCounts::default())
+        Err(Error::unsupported("child_counts"))
     }
 
     /// The queues in which [`Store::recover`] has jobs to look at because a related job has changed.
     async fn notified_queues(&self) -> Result<Vec<Namespace>> {
-        Ok(Vec::new())
+        Err(Error::unsupported("notified_queues"))
+    }
+
+    /// The oldest 1,000 jobs that were cancelled for a failed dependency which has been restarted since.
+    async fn cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
+        Err(Error::unsupported("cancelled_dependents"))
     }
 
     /// Uploads a file or attaches it to a job, and returns it as it is afterwards.
@@ -363,19 +368,26 @@ pub trait Store: Send + Sync {
 
     /// A job's files: its inputs, then the results of each claim, by name.
     async fn attachments(&self, id: JobId) -> Result<Vec<Attachment>> {
-        self.outline(id).await.map(|_| Vec::new())
+        let _ = id;
+        Err(Error::unsupported("attachments"))
     }
 
     /// A chunk of one of a job's files.
     async fn attachment_chunk(&self, id: JobId, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
-        let _ = (id, nth);
-        Err(Error::not_found("attachment", file.as_str()))
+        let _ = (id, file, nth);
+        Err(Error::unsupported("attachment_chunk"))
+    }
+
+    /// A chunk of an upload, whether or not it is finished.
+    async fn upload_chunk(&self, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        let _ = (file, nth);
+        Err(Error::unsupported("upload_chunk"))
     }
 
     /// The jobs of a queue that have files.
     async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
         let _ = namespace;
-        Ok(Vec::new())
+        Err(Error::unsupported("jobs_with_attachments"))
     }
 
     /// The last `minutes` of one queue or of all, up to one day. The default has no [`Measures`](crate::trend::Measures).

@@ -24,15 +24,15 @@ pub enum RecordKind {
     Process,
     /// What a claim with an idempotency key has taken.
     Receipt,
-    /// The digests of requests with an idempotency key.
+    /// The digests of requests with an idempotency key, and what is known of recent uploads.
     Request,
     /// Schedules, by name.
     Schedule,
-    /// Marks a schedule that running schedulers must not register again.
+    /// Marks a schedule that running schedulers must not register again, or that was withdrawn while paused.
     ScheduleRemoved,
     /// Access tokens, by name.
     Token,
-    /// Marks a ledger that has had tokens.
+    /// Marks a ledger that has had tokens, and the names that were revoked.
     TokensRequired,
     /// The tenant whose turn it is, by queue, job names and priority.
     Turn,

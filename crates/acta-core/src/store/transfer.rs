@@ -167,8 +167,11 @@ pub async fn check_copy_source(from: &dyn Store, now: Timestamp) -> Result<()> {
             found.extend(whole.add(part));
         })
         .await?;
-        // A store that cannot list logs must be refused before it is closed.
+        // A store that cannot list logs or files must be refused before it is closed.
         from.logged_jobs(queue.namespace.clone()).await?;
+        if let Some(job) = from.jobs_with_attachments(queue.namespace.clone()).await?.pop() {
+            from.attachments(job).await?;
+        }
         if held.is_some() {
             let to = Mark::Leaving { to: String::new() };
             Openness::Open.after(&to, &CopyPreconditions { held, is_used: true }, &queue.namespace)?;

@@ -1,6 +1,6 @@
 //! Loads and saves namespaces as files under one directory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -53,6 +53,8 @@ pub struct Files {
     stamps: BTreeMap<Namespace, Option<Stamp>>,
     /// The statistics last read or written, with their serialised form.
     vitals: BTreeMap<Namespace, (Vec<u8>, stats::Stats)>,
+    /// The folders of files that were read since another process replaced them.
+    unsynced: BTreeSet<PathBuf>,
     pub(super) traffic: Traffic,
 }
 
@@ -88,6 +90,7 @@ impl Files {
             seen: BTreeMap::new(),
             stamps: BTreeMap::new(),
             vitals: BTreeMap::new(),
+            unsynced: BTreeSet::new(),
             traffic: Traffic::default(),
         }
     }
@@ -114,6 +117,14 @@ impl Files {
         let taken = turn.take(|| WriteLock::take(&self.root));
         self.turn = Some(turn);
         self.tick = Some(taken.inspect_err(|error| self.lock_failure = Some((Instant::now(), error.clone())))?);
+        Ok(())
+    }
+
+    /// Makes what was read durable. Its writer may have died before it synced the folder, and a repeat of that write
+    /// would be acknowledged without another.
+    pub(super) fn sync_read(&mut self) -> Result<()> {
+        self.unsynced.iter().filter(|folder| folder.is_dir()).try_for_each(|folder| disk::sync_folder(folder))?;
+        self.unsynced.clear();
         Ok(())
     }
 
@@ -163,6 +174,7 @@ impl Files {
                 Some(bytes) => parse_common(&self.root, bytes)?,
                 None => (self.rebuild_common()?, Unknown::default()),
             };
+            self.unsynced.extend(text.is_some().then(|| self.root.clone()));
             self.common = Some(CachedCommon { text, common, unknown, is_ahead: false });
         }
         self.common.as_mut().ok_or_else(|| unavailable(&self.root, "the ledger's metadata is not loaded"))
@@ -292,6 +304,7 @@ impl SnapshotBackend for Files {
             cached.is_ahead = true;
         }
         let is_repaired = !repairs.is_empty();
+        self.unsynced.extend(path.parent().map(Path::to_owned));
         self.seen.insert(namespace.clone(), CachedNamespace { text, contents: None, kept, is_repaired });
         Ok(Some(contents))
     }
@@ -323,6 +336,7 @@ impl SnapshotBackend for Files {
         let text = document::write(&contents, &kept).map_err(|error| unavailable(&path, error))?;
         let replaced = disk::stamp(&path);
         self.write(&path, &text)?;
+        self.unsynced.retain(|folder| Some(folder.as_path()) != path.parent());
         if let Some(stamp) = self.stamps.get_mut(&namespace).filter(|stamp| **stamp == replaced) {
             // This process's own writes already notify waiters.
             *stamp = disk::stamp(&path);

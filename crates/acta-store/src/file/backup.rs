@@ -12,9 +12,12 @@ use super::disk::{self, unavailable};
 ///
 /// Writes to a temporary sibling directory and renames it when the copy is complete.
 pub(super) fn copy(root: &Path, files: &[PathBuf], to: &Path) -> Result<()> {
-    crate::filesystem::refuse_existing(to)?;
-    let beside = crate::filesystem::beside(to);
-    disk::make_folder(&beside)?;
+    crate::filesystem::create_whole(to, |beside| copy_into(root, files, beside))?;
+    disk::sync_folder(to.parent().unwrap_or(Path::new(".")))
+}
+
+fn copy_into(root: &Path, files: &[PathBuf], beside: &Path) -> Result<()> {
+    disk::make_folder(beside)?;
     for file in files {
         let mut source = match File::open(file) {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
@@ -22,12 +25,11 @@ pub(super) fn copy(root: &Path, files: &[PathBuf], to: &Path) -> Result<()> {
         };
         let below = file.strip_prefix(root).map_err(|error| unavailable(file, error))?;
         let copied = beside.join(below);
-        disk::make_folder(copied.parent().unwrap_or(&beside))?;
+        disk::make_folder(copied.parent().unwrap_or(beside))?;
         File::create(&copied)
             .and_then(|mut target| std::io::copy(&mut source, &mut target).and_then(|_| target.sync_all()))
             .map_err(|error| unavailable(&copied, error))?;
-        disk::sync_folder(copied.parent().unwrap_or(&beside))?;
+        disk::sync_folder(copied.parent().unwrap_or(beside))?;
     }
-    crate::filesystem::rename_new(&beside, to)?;
-    disk::sync_folder(to.parent().unwrap_or(Path::new(".")))
+    Ok(())
 }

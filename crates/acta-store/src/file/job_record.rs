@@ -114,6 +114,9 @@ pub(super) fn read(
     if job.standing != before {
         repairs.push(format!("{id}: filled in the fields that its status requires"));
     }
+    if job.standing.state == State::Ready {
+        job.standing.wait_until = aside.ready_since;
+    }
     Ok(job)
 }
 
@@ -254,6 +257,7 @@ pub(super) fn aside(queue: &Queue, job: &Job) -> JobMetadata {
         retention: standing.retention,
         prune_at: standing.prune_at.filter(|_| standing.prune_at != prune_at(queue, standing)),
         timeout_at: standing.timeout_at(),
+        ready_since: standing.ready_since(),
         holds_lane: standing.holds_lane(),
         key_hold: Some(standing.key_hold).filter(|&hold| hold != key_hold(identity)).map(Into::into),
         settled: standing.settled.filter(|_| standing.settled != settled(standing.state)).map(Into::into),

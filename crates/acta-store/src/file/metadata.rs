@@ -27,6 +27,8 @@ pub(super) struct JobMetadata {
     pub(super) prune_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) timeout_at: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) ready_since: Option<Timestamp>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) holds_lane: bool,
     /// It heads its lane although a job with an earlier position has been restarted behind it.

@@ -190,7 +190,10 @@ impl Shared for FileStore {
             if sender.is_closed() {
                 return;
             }
-            let result = is_ready.and_then(|()| operation(store));
+            let mut result = is_ready.and_then(|()| operation(store));
+            if access == Access::Change {
+                result = result.and_then(|answer| store.keeper.sync_read().map(|()| answer));
+            }
             // The caller may have stopped waiting.
             let _ = sender.send(result);
         };

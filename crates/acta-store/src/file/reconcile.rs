@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use acta_core::job::{KeyHold, LaneNumber};
+use acta_core::job::LaneNumber;
 use acta_core::memory::{Common, Contents};
 use acta_core::policy::TOMBSTONE;
 use acta_core::relay::is_delivery_key;
@@ -83,7 +83,12 @@ pub(super) fn keys(
     let Contents { jobs, keys, .. } = contents;
     keys.retain(|key, record| {
         let holder = rows.get(&record.id).and_then(|row| jobs.get(row));
-        let is_held = record.expires_at.is_some() || holder.is_some_and(holds);
+        let is_held = record.expires_at.is_some()
+            || holder.is_some_and(|job| job.standing.reserves_key() || record.is_released());
+        if let Some(job) = holder.filter(|job| record.is_released() && job.standing.reserves_key()) {
+            // A manual edit has restarted it.
+            record.digest = digest(&job.identity.payload);
+        }
         if !is_held && is_delivery_key(key) {
             record.expires_at = Some(now.plus_ms(TOMBSTONE.as_millis()));
             return true;
@@ -95,7 +100,7 @@ pub(super) fn keys(
     });
     for job in contents.jobs.values() {
         let Some(key) = &job.identity.dedup_key else { continue };
-        if holds(job) && !passed.contains(&job.row) && !contents.keys.contains_key(key) {
+        if job.standing.reserves_key() && !passed.contains(&job.row) && !contents.keys.contains_key(key) {
             repairs.push(format!("{}: acquired the key {:?}", job.identity.id, key.as_str()));
             let record = KeyRecord {
                 id: job.identity.id.clone(),
@@ -107,15 +112,6 @@ pub(super) fn keys(
         }
     }
     repairs
-}
-
-/// Whether a job still holds its deduplication key.
-fn holds(job: &Job) -> bool {
-    match job.standing.key_hold {
-        KeyHold::None => false,
-        KeyHold::WhileLive => !job.standing.state.is_final(),
-        KeyHold::Kept => true,
-    }
 }
 
 /// Rebuilds the lanes, so that each has one head and its other unfinished jobs are blocked. The jobs in `leaders` stay heads.
@@ -167,7 +163,9 @@ pub(super) fn lanes(
             let before = job.standing.state;
             match before {
                 State::Blocked if head == Some(*row) => unblock(job, now),
-                State::Ready | State::Scheduled if head != Some(*row) => job.standing.state = State::Blocked,
+                State::Ready | State::Scheduled if head != Some(*row) => {
+                    (job.standing.state, job.standing.wait_until) = (State::Blocked, None);
+                }
                 State::Waiting if head != Some(*row) && job.detail.awaits_dependencies() => {
                     job.standing.state = State::Blocked;
                 }
@@ -191,5 +189,5 @@ fn unblock(job: &mut Job, now: Timestamp) {
 /// Whether a debounced successor has taken the job's key.
 pub(super) fn has_passed_key(contents: &Contents, job: &Job) -> bool {
     let is_own = |key| contents.keys.get(key).is_some_and(|record| record.id == job.identity.id);
-    holds(job) && job.identity.dedup_key.as_ref().is_some_and(|key| !is_own(key))
+    job.standing.reserves_key() && job.identity.dedup_key.as_ref().is_some_and(|key| !is_own(key))
 }

@@ -3,4 +3,6 @@
 pub mod batcher;
 pub mod health;
 
+#[cfg(feature = "postgres")]
+pub use crate::certificate::https_config;
 pub use crate::platform::host_name;

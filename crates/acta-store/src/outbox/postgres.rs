@@ -47,7 +47,7 @@ impl PostgresOutbox {
 
     async fn all(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<tokio_postgres::Row>> {
         let client = self.db.get().await?;
-        client.attend(client.query_typed(sql, params)).await.map_err(|error| {
+        client.attend(client.watch(client.query_typed(sql, params))).await.map_err(|error| {
             client.detect_failover(&error);
             let mut why =
                 error.as_db_error().map_or_else(|| error.to_string(), |db_error| db_error.message().to_owned());

@@ -134,8 +134,10 @@ pub(super) fn swap_config(
     new: &QueueConfig,
 ) -> Result<bool> {
     let changes_only_quotas = !expected.limits.is_empty() && new.is_partitioned_like(expected);
-    if (new.limits != expected.limits && !changes_only_quotas) || new.fair_by != expected.fair_by {
-        // A write in progress has read the old settings, and may park jobs by them.
+    if (new.limits != expected.limits && !changes_only_quotas)
+        || (&new.fair_by, new.on_lane_failure) != (&expected.fair_by, expected.on_lane_failure)
+    {
+        // A write in progress has read the old settings, and may park or hold jobs by them.
         attempts.bound_next(session)?;
         session.all(statement!("lock_out_claims"), &[])?;
     }
@@ -146,6 +148,9 @@ pub(super) fn swap_config(
         return Ok(false);
     }
     write_config(session, namespace, new.clone())?;
+    if new.on_lane_failure != expected.on_lane_failure {
+        session.execute(statement!("notify_held_waiters"), params![ns => INT4])?;
+    }
     if !new.is_partitioned_like(expected) {
         session.execute(statement!("recount_slots"), params![ns => INT4])?;
         session.all(statement!("unpark"), params![ns => INT4])?;

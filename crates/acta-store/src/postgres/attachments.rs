@@ -87,6 +87,11 @@ pub(super) fn chunk(session: &Session, id: &JobId, file: &AttachmentId, nth: u32
     get(&row.ok_or_else(|| Error::not_found("attachment", file.as_str()))?, 0)
 }
 
+pub(super) fn upload_chunk(session: &Session, file: &AttachmentId, nth: u32) -> Result<Vec<u8>> {
+    let row = session.first(statement!("upload_chunk"), params![file.as_str() => TEXT, count_of(nth) => INT4])?;
+    get(&row.ok_or_else(|| Error::not_found("attachment", file.as_str()))?, 0)
+}
+
 pub(super) fn jobs(session: &Session, queue: &Namespace) -> Result<Vec<JobId>> {
     let rows = session.all(statement!("jobs_with_files"), params![queue.to_string() => TEXT])?;
     rows.iter().map(|row| get::<&str>(row, 0).map(JobId::trusted)).collect()

@@ -41,9 +41,10 @@ impl Call {
         matches!(self, Self::Urgent | Self::Heartbeat)
     }
 
-    /// The value of the setting `acta.format`, by which the functions decide whether the caller is admitted.
+    /// The value of the setting `acta.format`, by which the functions decide whether the caller is admitted. Any value
+    /// also tells them that the transaction is the library's own.
     pub(super) fn declared_format(self) -> String {
-        if matches!(self, Self::Heartbeat | Self::Result) { String::new() } else { Format::CURRENT.to_string() }
+        if matches!(self, Self::Heartbeat | Self::Result) { i32::MAX.to_string() } else { Format::CURRENT.to_string() }
     }
 }
 

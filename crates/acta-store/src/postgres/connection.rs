@@ -3,6 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use acta_core::{Error, Family, Result};
 use deadpool::managed::{Object, Pool, PoolError, QueueMode};
@@ -41,6 +42,28 @@ impl Client {
         let result = work.await;
         guard.0 = None;
         result
+    }
+
+    /// Awaits a statement, which fails if the connection turns out to be silent.
+    pub(crate) async fn watch<T>(&self, statement: impl Future<Output = T>) -> T {
+        self.watch_since(Instant::now(), statement).await
+    }
+
+    /// The same for more rows of a statement that was `sent` earlier.
+    pub(super) async fn watch_since<T>(&self, sent: Instant, statement: impl Future<Output = T>) -> T {
+        let mut statement = std::pin::pin!(statement);
+        let silence = async {
+            match Object::pool(&self.0.0) {
+                Some(pool) => self.traffic.silence(pool.manager(), sent).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            result = &mut statement => return result,
+            () = silence => self.abandon(),
+        }
+        statement.await
     }
 }
 
@@ -147,7 +170,8 @@ impl Connections {
         let sql = &format!("SELECT * FROM ({sql}) q WHERE (SELECT {settings}) <> ''");
         Box::pin(self.bounded(call, |client, lock_timeout| async move {
             let params = [params, &[(&lock_timeout, Type::TEXT)]].concat();
-            client.attend(self.query(&client, sql, &params)).await.map_err(|error| client.commit_error(family, &error))
+            let rows = client.attend(client.watch(self.query(&client, sql, &params))).await;
+            rows.map_err(|error| client.commit_error(family, &error))
         }))
         .await
     }

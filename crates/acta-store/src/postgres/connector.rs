@@ -1,21 +1,25 @@
 //! Opens connections to the first suitable host, and retires them after a failover.
 
+use std::future::poll_fn;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::task::Context;
 use std::time::{Duration, Instant};
 
 use acta_core::{Error, Family, Random as _, Result};
 use deadpool::managed::{Manager, Metrics, RecycleError, RecycleResult};
 use deadpool_postgres::ClientWrapper;
+use tokio::task::AbortHandle;
 use tokio_postgres::config::{LoadBalanceHosts, SslMode};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::tls::MakeTlsConnect;
-use tokio_postgres::{Client, Config, Socket};
+use tokio_postgres::{AsyncMessage, Client, Config, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::codec::get;
 use super::errors;
+use super::silence::Traffic;
 use super::url::{CONNECT_TIMEOUT, Url};
 use crate::internal::health::Health;
 use crate::random::system_random;
@@ -42,7 +46,7 @@ pub(crate) struct Connector {
     place: String,
     /// The last host that worked. Trying it first avoids a timeout on every new connection.
     preferred: AtomicUsize,
-    /// Incremented when a server turns out to be read-only. Older connections are not reused.
+    /// Incremented when a server turns out to be read-only or silent. Older connections are not reused.
     generation: Arc<AtomicUsize>,
 }
 
@@ -143,6 +147,26 @@ async fn connect_to(mut host: Config, tls: &MakeRustlsConnect) -> Result<(Client
     second.map_err(|second| if is_refusal(&second) { first } else { second })
 }
 
+/// Runs a connection until it fails, which the next call on its client reports.
+///
+/// A commit whose wait for a standby is cancelled succeeds with a warning. That ends the connection too, so that the caller
+/// sees an unknown outcome.
+async fn drive(mut transport: Transport, traffic: Traffic) {
+    let mut next = |context: &mut Context<'_>| {
+        traffic.note();
+        transport.poll_message(context)
+    };
+    while let Some(Ok(message)) = poll_fn(&mut next).await {
+        if let AsyncMessage::Notice(notice) = message {
+            // Where the driver would have put it.
+            log::info!(target: "tokio_postgres::connection", "{}: {}", notice.severity(), notice.message());
+            if notice.routine() == Some("SyncRepWaitForLSN") {
+                return;
+            }
+        }
+    }
+}
+
 impl Manager for Connector {
     type Type = Connection;
     type Error = Error;
@@ -150,8 +174,9 @@ impl Manager for Connector {
     async fn create(&self) -> Result<Connection> {
         let opened_in = self.generation.load(Relaxed);
         let (client, transport) = self.connect(None).await?;
-        // A failure of the transport reaches the next call on the client.
-        let client = ClientWrapper::new(client, tokio::spawn(async move { drop(transport.await) }));
+        let traffic = Traffic::new();
+        let task = tokio::spawn(drive(transport, traffic.clone()));
+        let (transport, client) = (task.abort_handle(), ClientWrapper::new(client, task));
         let isolation =
             tokio::time::timeout(CONNECT_TIMEOUT, client.query_typed_one("SHOW default_transaction_isolation", &[]))
                 .await
@@ -160,6 +185,8 @@ impl Manager for Connector {
         let is_read_committed = get::<&str>(&isolation, 0)? == "read committed";
         Ok(Connection {
             client,
+            transport,
+            traffic,
             tls: self.credentials.lock().unwrap_or_else(PoisonError::into_inner).tls.clone(),
             is_cancelled: AtomicBool::new(false),
             full_at: Arc::clone(&self.full_at),
@@ -183,6 +210,8 @@ impl Manager for Connector {
 
 pub(crate) struct Connection {
     client: ClientWrapper,
+    transport: AbortHandle,
+    pub(super) traffic: Traffic,
     tls: MakeRustlsConnect,
     /// A cancel request can arrive late and hit another statement, so the connection is not used again.
     is_cancelled: AtomicBool,
@@ -214,6 +243,13 @@ impl Connection {
             idle.await
         };
         let _ = tokio::time::timeout(CONNECT_TIMEOUT, Box::pin(cancel)).await;
+    }
+
+    /// Ends a silent connection. The others of its generation lead to the same server, so they are not used again.
+    pub(super) fn abandon(&self) {
+        tracing::warn!(url = self.place, "a connection has gone silent; opening new ones");
+        self.generation.fetch_max(self.opened_in + 1, Relaxed);
+        self.transport.abort();
     }
 
     /// Makes the pool look for the primary again if the error comes from a read-only server.

@@ -14,9 +14,12 @@ use super::session::{Session, params, statement};
 /// The output of the query `schema_objects` on a new ledger. A test keeps it current.
 const EXPECTED_SCHEMA: &str = include_str!("sql/schema_objects.txt");
 
+const REPAIR: &str = "run `SELECT acta.repair()` as the schema's owner";
+
 /// More than the free space that a table usually has, so that it must grow.
 const THOROUGH_PROBE_BYTES: i32 = 4 << 20;
 const PROBE_BYTES: i32 = 8 << 10;
+const LONG_TRANSACTION_SECONDS: i64 = 600;
 
 impl PostgresStore {
     /// The first probe is thorough, and so are those after a failure. Frequent ones must be small, and may then fit into
@@ -78,17 +81,20 @@ fn check_rows(session: &Session) -> Result<Vec<Finding>> {
         let what = format!("{drifted} jobs have timestamps that do not match their state");
         findings.push(Finding::new(session.place(), what, "unless the rows were edited by hand, report this as a bug"));
     }
+    let unlinked = session.one(statement!("unlinked"), &[])?;
+    if let Some(id) = get(&unlinked, 1)? {
+        findings.push(crate::links::missing(session.place(), get(&unlinked, 0)?, id, REPAIR));
+    }
     if get(&session.one(statement!("needs_repair"), &[])?, 0)? {
         let what = "sequences or claim watermarks do not match the data, as after a logical-replication cutover";
-        findings.push(Finding::new(session.place(), what, "run `SELECT acta.repair()` as the schema's owner"));
+        findings.push(Finding::new(session.place(), what, REPAIR));
     }
     Ok(findings)
 }
 
 fn check_server(session: &Session) -> Result<Vec<Finding>> {
     let row = session.one(statement!("examine"), &[])?;
-    let (version, synchronous_commit, fsync, oldest): (i32, &str, &str, i64) =
-        (get(&row, 0)?, get(&row, 1)?, get(&row, 2)?, get(&row, 3)?);
+    let (version, synchronous_commit, fsync): (i32, &str, &str) = (get(&row, 0)?, get(&row, 1)?, get(&row, 2)?);
     let mut findings = Vec::new();
     let mut report = |what: &str, fix| findings.push(Finding::new(session.place(), what, fix));
     if version < 140_000 {
@@ -109,17 +115,17 @@ fn check_server(session: &Session) -> Result<Vec<Finding>> {
             "set fsync to on: without it a crash may destroy the whole database",
         );
     }
-    if !get::<bool>(&row, 4)? {
+    if !get::<bool>(&row, 3)? {
         report(
             "autovacuum does not run: the tables grow, and claims slow down",
             "set autovacuum and track_counts to on",
         );
     }
-    if oldest > 600 {
-        report(
-            &format!("a transaction has been open for {oldest} s and blocks vacuum"),
-            "find it in pg_stat_activity by its xact_start, and end it",
-        );
+    for row in session.all(statement!("long_transactions"), params![LONG_TRANSACTION_SECONDS => INT8])? {
+        let (holder, command): (&str, &str) = (get(&row, 0)?, get(&row, 1)?);
+        let what =
+            format!("a transaction has been open for over {LONG_TRANSACTION_SECONDS} s and blocks vacuum: {holder}");
+        findings.push(Finding::new(session.place(), what, format!("let it finish, or end it with `{command}`")));
     }
     Ok(findings)
 }

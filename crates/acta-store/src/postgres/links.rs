@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use acta_core::internal::links::{Links, Peer};
+use acta_core::internal::links::{EndedWaiter, Links, MAX_LISTED_DEPENDENTS, Peer};
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
-use acta_core::{Error, JobId, Json, Label, Namespace, Result, Timestamp};
+use acta_core::{Error, JobId, Json, Label, Namespace, Result};
 use tokio_postgres::Row;
 
 use super::PostgresStore;
@@ -55,6 +55,14 @@ impl PostgresStore {
             let ((_, job), last) = (locate(session, &id)?, links::last_position(first));
             let rows = session.all(statement!("child_counts"), params![job => INT8, last => INT8])?;
             rows.iter().map(|row| Ok((LinkStatus::from_code(get(row, 0)?), codec::number(row, 1)?))).collect()
+        })
+        .await
+    }
+
+    pub(super) async fn list_cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
+        self.read_in_order(|session| {
+            let rows = session.all(statement!("cancelled_dependents"), params![most(MAX_LISTED_DEPENDENTS) => INT8])?;
+            rows.iter().map(|row| Ok((get::<&str>(row, 0)?.parse()?, JobId::trusted(get::<&str>(row, 1)?)))).collect()
         })
         .await
     }
@@ -180,7 +188,15 @@ impl Links for PgRows<'_> {
         self.of_job(statement!("is_linked"), row)?.first().map_or(Ok(false), |row| get(row, 0))
     }
 
-    fn needs(&mut self, _rows: &[u64]) -> Result<Vec<(u64, Option<Timestamp>)>> {
+    fn keyed_child(&mut self, row: u64) -> Result<Option<JobId>> {
+        self.of_job(statement!("keyed_child"), row)?.first().map(id_in).transpose()
+    }
+
+    fn outside_waiter(&mut self) -> Result<Option<JobId>> {
+        self.session.first(statement!("outside_waiter"), params![self.ns => INT4])?.as_ref().map(id_in).transpose()
+    }
+
+    fn needs(&mut self, _rows: &[u64]) -> Result<Vec<(u64, Option<EndedWaiter>)>> {
         in_sql()
     }
 

@@ -17,7 +17,9 @@ use crate::internal::health::Health;
 use crate::random::system_random;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-const PROBE_INTERVAL: Duration = Duration::from_secs(30);
+const PROBE_INTERVAL: Duration = Duration::from_secs(15);
+/// Ends an attempt whose connection has gone silent.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(25);
 const RETRY_BEHIND_POOLER: Duration = Duration::from_mins(1);
 const RETRY_AFTER_LOSS: Duration = Duration::from_secs(1);
 
@@ -32,7 +34,7 @@ pub(super) async fn run(notifier: Weak<Notifier>, place: String) {
     let mut health = Health::new(format!("LISTEN on {place}"));
     let mut is_pooler_reported = false;
     loop {
-        let end = match Listener::open(&notifier).await {
+        let end = match timeout(OPEN_TIMEOUT, Listener::open(&notifier)).await.unwrap_or(Err(End::Lost)) {
             Ok(mut listener) => {
                 health.succeeded();
                 while timeout(PROBE_INTERVAL, listener.forward_until(None)).await.is_err()
@@ -64,7 +66,7 @@ pub(super) async fn run(notifier: Weak<Notifier>, place: String) {
 
 /// Enables prepared statements if there is no pooler.
 pub(super) async fn probe_once(notifier: Weak<Notifier>) {
-    drop(Listener::open(&notifier).await);
+    drop(timeout(OPEN_TIMEOUT, Listener::open(&notifier)).await);
 }
 
 struct Listener {
@@ -106,7 +108,7 @@ impl Listener {
         for _ in 0..4 {
             let other = db.get().await.ok()?;
             if backend(&self.client).await? != own
-                || backend(&other).await? == own
+                || other.watch(backend(&other)).await? == own
                 || backend(&self.client).await? != own
             {
                 return Some(true);

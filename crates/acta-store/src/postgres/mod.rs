@@ -9,7 +9,6 @@ mod attachments;
 mod caller;
 mod capacity;
 mod cells;
-mod certificate;
 mod claim;
 mod claimants;
 mod codec;
@@ -38,6 +37,7 @@ mod report;
 mod rows;
 mod session;
 mod settle;
+mod silence;
 mod stats;
 mod tls;
 mod transaction;
@@ -494,6 +494,10 @@ impl Store for PostgresStore {
         self.read_rows(move |session| attachments::chunk(session, &id, &file, nth)).await
     }
 
+    async fn upload_chunk(&self, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        self.read_rows(move |session| attachments::upload_chunk(session, &file, nth)).await
+    }
+
     async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
         self.read(move |session| attachments::jobs(session, &namespace)).await
     }
@@ -551,6 +555,10 @@ impl Store for PostgresStore {
 
     async fn notified_queues(&self) -> Result<Vec<Namespace>> {
         self.list_notified_queues().await
+    }
+
+    async fn cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
+        self.list_cancelled_dependents().await
     }
 
     fn is_parallel(&self) -> bool {

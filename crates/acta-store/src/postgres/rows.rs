@@ -180,6 +180,10 @@ impl Rows for PgRows<'_> {
         self.session.policy(&self.queue.namespace)
     }
 
+    fn format(&mut self) -> Result<acta_core::Format> {
+        codec::format(&self.session.one(statement!("format"), &[])?)
+    }
+
     fn queue(&self) -> &Queue {
         &self.queue
     }
@@ -499,6 +503,14 @@ impl Rows for PgRows<'_> {
     fn steps(&mut self, row: u64) -> Result<Vec<(String, Json)>> {
         let found = self.session.all(statement!("steps"), params![row.cast_signed() => INT8])?;
         found.iter().map(|row| Ok((get(row, 0)?, codec::json(row, 1)?))).collect()
+    }
+
+    fn step_names(&mut self, row: u64) -> Result<Vec<String>> {
+        self.session
+            .all(statement!("step_names"), params![row.cast_signed() => INT8])?
+            .iter()
+            .map(|row| get(row, 0))
+            .collect()
     }
 
     fn save_step(&mut self, row: u64, name: &str, value: &Json) -> Result<()> {

@@ -50,15 +50,17 @@ impl Session {
         &self.place
     }
 
-    /// Runs a command that has no parameters and returns no rows.
-    pub(super) fn command(&self, sql: &str) -> Result<()> {
-        self.handle.block_on(self.client.batch_execute(sql)).map_err(|error| self.client.error(None, &error))
+    fn wait<T>(&self, statement: impl Future<Output = T>) -> T {
+        self.handle.block_on(self.client.watch(statement))
     }
 
-    pub(super) fn commit(&self) -> Result<()> {
-        self.handle
-            .block_on(self.client.batch_execute("COMMIT"))
-            .map_err(|error| self.client.commit_error(None, &error))
+    /// Runs a command that has no parameters and returns no rows.
+    pub(super) fn command(&self, sql: &str) -> Result<()> {
+        self.wait(self.client.batch_execute(sql)).map_err(|error| self.client.error(None, &error))
+    }
+
+    pub(super) fn commit(&self, sql: &str) -> Result<()> {
+        self.wait(self.client.batch_execute(sql)).map_err(|error| self.client.commit_error(None, &error))
     }
 
     /// Streams a statement's rows.
@@ -68,11 +70,10 @@ impl Session {
         params: &[Param<'_>],
         mut visit: impl FnMut(&Row) -> Result<()>,
     ) -> Result<()> {
-        let failed = |error| self.client.error(None, &error);
-        let mut rows = std::pin::pin!(
-            self.handle.block_on(self.client.query_typed_raw(sql, params.iter().cloned())).map_err(failed)?
-        );
-        while let Some(row) = self.handle.block_on(rows.try_next()).map_err(failed)? {
+        let (failed, sent) = (|error| self.client.error(None, &error), std::time::Instant::now());
+        let mut rows =
+            std::pin::pin!(self.wait(self.client.query_typed_raw(sql, params.iter().cloned())).map_err(failed)?);
+        while let Some(row) = self.handle.block_on(self.client.watch_since(sent, rows.try_next())).map_err(failed)? {
             visit(&row)?;
         }
         Ok(())
@@ -85,7 +86,7 @@ impl Session {
     /// Like `all`, for a statement whose errors depend on the kind of queue.
     pub(super) fn all_in(&self, family: Option<Family>, sql: &str, params: &[Param<'_>]) -> Result<Vec<Row>> {
         let run = self.client.query_typed(sql, params);
-        self.handle.block_on(run).map_err(|error| self.client.error(family, &error))
+        self.wait(run).map_err(|error| self.client.error(family, &error))
     }
 
     /// The statement's first row, if any.
@@ -101,7 +102,7 @@ impl Session {
     /// Runs a statement and returns the number of rows affected.
     pub(super) fn execute(&self, sql: &str, params: &[Param<'_>]) -> Result<u64> {
         let run = self.client.execute_typed(sql, params);
-        self.handle.block_on(run).map_err(|error| self.client.error(None, &error))
+        self.wait(run).map_err(|error| self.client.error(None, &error))
     }
 
     /// The error for stored data that cannot be decoded.

@@ -24,6 +24,10 @@ const IN_INDEX_ORDER: &str = "SET LOCAL enable_bitmapscan = off; SET LOCAL enabl
 const BEGIN_READ: &str =
     "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL jit = off; SET LOCAL lock_timeout = '5s'";
 
+const COMMIT: &str = "COMMIT";
+/// A write that finds its work done must be as durable as the one that did it.
+const COMMIT_WRITE: &str = "SELECT acta._await_standbys(); COMMIT";
+
 /// The operation's time, from the injected clock or else the database.
 pub(super) fn now(session: &Session, clock: Option<&dyn Clock>) -> Result<Timestamp> {
     match clock {
@@ -60,13 +64,13 @@ impl PostgresStore {
         begin: &'static str,
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        self.transaction_on(self.db.get().await?, begin.into(), work).await
+        self.transaction_on(self.db.get().await?, (begin.into(), COMMIT), work).await
     }
 
     async fn transaction_on<T: Send + 'static>(
         &self,
         client: Client,
-        begin: String,
+        (begin, commit): (String, &'static str),
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let session = Session::new(Handle::current(), client.clone(), self.db.place());
@@ -77,10 +81,10 @@ impl PostgresStore {
                     // A panic must not return an open transaction to the pool.
                     Err(super::errors::unavailable(session.place(), "the operation panicked".into()))
                 });
-            match &result {
-                Ok(_) => session.commit()?,
+            let result = result.and_then(|value| session.commit(commit).map(|()| value));
+            if result.is_err() {
                 // If the rollback fails, the connection is gone and the server has rolled back.
-                Err(_) => session.command("ROLLBACK").unwrap_or_default(),
+                session.command("ROLLBACK").unwrap_or_default();
             }
             result
         };
@@ -105,7 +109,7 @@ impl PostgresStore {
         let attempt = |client, lock_timeout| {
             let settings = format!("SET LOCAL lock_timeout = {lock_timeout}; SET LOCAL acta.format = '{format}'");
             let (work, begin) = (Arc::clone(&work), format!("{BEGIN_WRITE}; {NO_SCANS}; {settings}"));
-            self.transaction_on(client, begin, move |session| work(session))
+            self.transaction_on(client, (begin, COMMIT_WRITE), move |session| work(session))
         };
         self.db.bounded(call, attempt).await
     }
@@ -115,7 +119,8 @@ impl PostgresStore {
         &self,
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        self.transaction_on(self.db.get().await?, format!("{BEGIN_READ}; {NO_SCANS}; {ROW_BY_ROW}"), work).await
+        let begin = format!("{BEGIN_READ}; {NO_SCANS}; {ROW_BY_ROW}");
+        self.transaction_on(self.db.get().await?, (begin, COMMIT), work).await
     }
 
     /// Like [`PostgresStore::read`], for searches.
@@ -123,7 +128,8 @@ impl PostgresStore {
         &self,
         work: impl FnOnce(&Session) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        self.transaction_on(self.db.get().await?, format!("{BEGIN_READ}; {NO_SCANS}; {IN_INDEX_ORDER}"), work).await
+        let begin = format!("{BEGIN_READ}; {NO_SCANS}; {IN_INDEX_ORDER}");
+        self.transaction_on(self.db.get().await?, (begin, COMMIT), work).await
     }
 
     /// A read-only transaction on one snapshot.

@@ -26,9 +26,11 @@ pub(super) fn swap_config(
     let stored: Option<String> = session.db.first(statement!("policy"), [namespace.to_string()], |row| row.get(0))?;
     let text = unknown::rewrite(stored.as_deref(), &policy).map_err(|error| session.db.unreadable("policy", error))?;
     session.db.execute(statement!("save_policy"), (namespace.to_string(), text))?;
-    if !policy.is_partitioned_like(expected)
-        && let Some((ns, queue)) = session.namespace(namespace)?
-    {
+    let Some((ns, queue)) = session.namespace(namespace)? else { return Ok(true) };
+    if policy.on_lane_failure != expected.on_lane_failure {
+        session.notify(statement!("notify_held_waiters"), [ns])?;
+    }
+    if !policy.is_partitioned_like(expected) {
         SqlRows::new(session, ns, queue).change_limits(&policy)?;
     }
     Ok(true)

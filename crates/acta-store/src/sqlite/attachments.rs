@@ -72,6 +72,11 @@ pub(super) fn chunk(session: &mut Session<'_>, id: &JobId, file: &AttachmentId, 
     chunk.ok_or_else(|| Error::not_found("attachment", file.as_str()))
 }
 
+pub(super) fn upload_chunk(db: &Db, file: &AttachmentId, nth: u32) -> Result<Vec<u8>> {
+    let chunk = db.first(statement!("upload_chunk"), (file.as_str(), nth), |row| row.get(0))?;
+    chunk.ok_or_else(|| Error::not_found("attachment", file.as_str()))
+}
+
 pub(super) fn jobs(db: &Db, queue: &Namespace) -> Result<Vec<JobId>> {
     db.all(statement!("jobs_with_files"), [queue.to_string()], |row| row.get::<_, String>(0).map(JobId::trusted))
 }

@@ -124,7 +124,7 @@ pub(super) fn standing(row: &impl Columns, from: usize) -> Result<JobState> {
         lost_leases: if was_claimed { row.get(at(8))? } else { 0 },
         run_at: instant(row, at(9))?,
         expires_at: instant(row, at(10))?,
-        wait_until: instant_of_claim(at(11))?,
+        wait_until: instant(row, at(11))?,
         lease_expires_at: instant_of_claim(at(12))?,
         claimed_by: if was_claimed { label(row, at(13))? } else { None },
         claimed_at: instant_of_claim(at(14))?,
@@ -196,6 +196,26 @@ pub(super) fn identity(row: &impl Columns, from: usize) -> Result<Identity> {
             .map(Traceparent::trusted),
     };
     Ok(acta_core::internal::with_stored_attributes(identity, attributes))
+}
+
+/// The parameters of `save_identity`. `texts` are those of [`identity_texts`].
+pub(super) fn identity_cells<'i>(row: u64, job: &'i Identity, texts: &'i [Option<String>; 2]) -> [Cell<'i>; 7] {
+    let text = |text: Option<&'i str>| text.map_or(Cell::Null, Cell::Text);
+    [
+        Cell::Integer(row.cast_signed()),
+        Cell::Text(job.payload.as_str()),
+        text(job.key.as_ref().map(Label::as_str)),
+        job.lease.map_or(Cell::Null, |lease| Cell::Integer(lease.as_millis())),
+        text(job.traceparent.as_ref().map(Traceparent::as_str)),
+        text(texts[0].as_deref()),
+        text(texts[1].as_deref()),
+    ]
+}
+
+/// A job's back-off and attributes as they are stored.
+pub(super) fn identity_texts(job: &Identity) -> [Option<String>; 2] {
+    let backoff = job.backoff.and_then(|backoff| serde_json::to_string(&backoff).ok());
+    [backoff, acta_core::internal::encode_attributes(job.attributes())]
 }
 
 /// A borrowed database value.

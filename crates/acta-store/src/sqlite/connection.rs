@@ -136,7 +136,21 @@ impl Db {
             Ok(())
         };
         prepare().map_err(|error| db.fault(&error))?;
+        if writes && synchronous == Synchronous::Full {
+            db.sync_log()?;
+        }
         Ok(db)
+    }
+
+    /// A process may have died between writing a commit and syncing it. Recovery makes that commit visible, and a repeat of
+    /// it would then be acknowledged without a write. SQLite holds no lock on this file that closing it could release.
+    fn sync_log(&self) -> Result<()> {
+        let path = format!("{}-wal", self.raw.path().unwrap_or_default());
+        if std::fs::metadata(&path).is_ok_and(|log| log.len() > 0) {
+            let synced = std::fs::File::options().write(true).open(&path).and_then(|log| log.sync_data());
+            synced.map_err(|error| Error::Unavailable { place: path, why: error.to_string() })?;
+        }
+        Ok(())
     }
 
     /// The ledger's name, for errors.

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use acta_core::internal::links::{Links, Peer};
+use acta_core::internal::links::{EndedWaiter, Links, MAX_HOPS, MAX_LISTED_DEPENDENTS, Peer};
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
-use acta_core::{Attributes, JobId, Json, Namespace, Result, Timestamp};
+use acta_core::{Attributes, JobId, Json, Name, Namespace, Result};
 use rusqlite::Row;
 
 use super::codec::{self, NamespaceNumber};
@@ -62,7 +62,7 @@ impl Session<'_> {
     }
 
     /// Runs a statement that adds notices, and wakes their queues.
-    fn notify(&mut self, statement: Statement, params: impl rusqlite::Params) -> Result<()> {
+    pub(super) fn notify(&mut self, statement: Statement, params: impl rusqlite::Params) -> Result<()> {
         let queues: BTreeSet<NamespaceNumber> = self.db.all(statement, params, |row| row.get(0))?.into_iter().collect();
         for ns in queues {
             let path: Option<String> = self.db.first(statement!("path_of"), [ns], |row| row.get(0))?;
@@ -110,6 +110,12 @@ pub(super) fn child_counts(session: &mut Session<'_>, id: &JobId, first: Option<
         columns.map(|(column, status)| Ok((status, codec::number(row, column)?))).collect()
     };
     Ok(session.db.all(statement!("child_counts"), (job, links::last_position(first)), read)?.pop().unwrap_or_default())
+}
+
+pub(super) fn cancelled_dependents(session: &mut Session<'_>) -> Result<Vec<(Namespace, JobId)>> {
+    let read = |row: &Row<'_>| Ok((row.get::<_, String>(0)?, codec::id(row, 1)?));
+    let found = session.db.all(statement!("cancelled_dependents"), [MAX_LISTED_DEPENDENTS.cast_signed()], read)?;
+    found.into_iter().map(|(path, id)| Ok((path.parse()?, id))).collect()
 }
 
 pub(super) fn notified_queues(session: &mut Session<'_>) -> Result<Vec<Namespace>> {
@@ -204,9 +210,24 @@ impl Links for SqlRows<'_, '_> {
         Ok(self.linked(statement!("is_linked"), [row.cast_signed()], |row| row.get(0))?.pop() == Some(true))
     }
 
-    fn needs(&mut self, rows: &[u64]) -> Result<Vec<(u64, Option<Timestamp>)>> {
-        let read = |row: &Row<'_>| Ok((codec::number(row, 0)?, codec::instant(row, 1)?));
-        self.linked(statement!("needs"), [serde_json::Value::from(rows).to_string()], read)
+    fn keyed_child(&mut self, row: u64) -> Result<Option<JobId>> {
+        Ok(self.linked(statement!("keyed_child"), [row.cast_signed()], |row| codec::id(row, 0))?.pop())
+    }
+
+    fn outside_waiter(&mut self) -> Result<Option<JobId>> {
+        Ok(self.linked(statement!("outside_waiter"), [self.ns], |row| codec::id(row, 0))?.pop())
+    }
+
+    fn needs(&mut self, rows: &[u64]) -> Result<Vec<(u64, Option<EndedWaiter>)>> {
+        let read = |row: &Row<'_>| {
+            let name = row.get::<_, Option<String>>(3)?.map(Name::trusted);
+            let queue_retention = row.get::<_, Option<String>>(4)?.and_then(|text| text.parse().ok());
+            let ended = codec::instant(row, 1)?.zip(codec::instant(row, 2)?);
+            let waiter =
+                ended.map(|(prune_at, finished_at)| EndedWaiter { prune_at, finished_at, name, queue_retention });
+            Ok((codec::number(row, 0)?, waiter))
+        };
+        self.linked(statement!("needs"), (serde_json::Value::from(rows).to_string(), MAX_HOPS.cast_signed()), read)
     }
 
     fn step(&mut self, row: u64, name: &str) -> Result<(usize, Option<Json>)> {

@@ -514,6 +514,10 @@ impl Store for SqliteStore {
         self.reader.run(move |session| attachments::chunk(session, &id, &file, nth)).await
     }
 
+    async fn upload_chunk(&self, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        self.reader.run(move |session| attachments::upload_chunk(session.db, &file, nth)).await
+    }
+
     async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
         self.reader.run(move |session| attachments::jobs(session.db, &namespace)).await
     }
@@ -564,6 +568,10 @@ impl Store for SqliteStore {
 
     async fn notified_queues(&self) -> Result<Vec<Namespace>> {
         self.reader.run(links::notified_queues).await
+    }
+
+    async fn cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
+        self.reader.run(links::cancelled_dependents).await
     }
 
     fn is_parallel(&self) -> bool {

@@ -43,6 +43,8 @@ fn sized_statements() -> Vec<String> {
 const MAY_SCAN: &[&str] = &[
     "logged_jobs",
     "jobs_with_files",
+    "notify_held_waiters",  // a partial index, when a queue stops holding lanes
+    "cancelled_dependents", // a partial index of only those jobs
     "schema_objects",
     "export_records",
     "namespaces", // one row per queue
@@ -64,7 +66,9 @@ const MAY_SCAN: &[&str] = &[
     "export_foreign",
     "has_links",          // the first rows, if there are any
     "notify_of_deletion", // once, when a queue is deleted
+    "outside_waiter",
     "unlink_sources",
+    "unlinked", // doctor
     "unlink_waiters",
     "delete_queue, acta_foreign", // has rows only after a copy from edited files
 ];

@@ -226,16 +226,15 @@ fn import_foreign(db: &Db, ns: NamespaceNumber, contents: &Contents) -> Result<(
 
 /// Writes the ledger as it is now to another file.
 pub(super) fn backup(from: &Path, to: &Path) -> Result<()> {
-    filesystem::refuse_existing(to)?;
     filesystem::make_parents(to)?;
     let unavailable =
         |error: std::io::Error| Error::Unavailable { place: to.display().to_string(), why: error.to_string() };
-    let beside = filesystem::beside(to);
-    // A separate connection copies one snapshot without blocking writers.
-    let db = Db::open(from, Synchronous::Full, true)?;
-    db.execute(statement!("vacuum_into"), [beside.display().to_string()])?;
-    File::options().write(true).open(&beside).and_then(|file| file.sync_all()).map_err(unavailable)?;
-    filesystem::rename_new(&beside, to)?;
+    filesystem::create_whole(to, |beside| {
+        // A separate connection copies one snapshot without blocking writers.
+        let db = Db::open(from, Synchronous::Full, true)?;
+        db.execute(statement!("vacuum_into"), [beside.display().to_string()])?;
+        File::options().write(true).open(beside).and_then(|file| file.sync_all()).map_err(unavailable)
+    })?;
     let folder = to.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     crate::platform::sync_folder(folder).map_err(unavailable)
 }
@@ -255,6 +254,13 @@ pub(super) fn examine(session: &mut Session<'_>, path: &Path) -> Result<Vec<Find
         findings.push(Finding::new(&place, format!("its journal mode is {}, not wal", mode.join(" ")), fix));
     }
     findings.extend(super::migrate::schema_differences(session.db)?);
+    if findings.is_empty()
+        && let Some((count, Some(id))) =
+            session.db.first(statement!("unlinked"), [], |row| <(i64, Option<String>)>::try_from(row))?
+    {
+        let fix = "`jobs resume` restores it for an unfinished job, and `orchestrator copy` to a new file for all";
+        findings.push(crate::links::missing(&place, count, &id, fix));
+    }
     findings.extend(filesystem::unwritable(path));
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     findings.extend(filesystem::unwritable(folder));

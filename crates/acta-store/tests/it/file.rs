@@ -3,7 +3,6 @@
 use crate::common;
 
 acta_testkit::conformance!(crate::common::files);
-acta_testkit::attachment_conformance!(crate::common::files);
 
 /// For any sequence of operations, the file store, SQLite and the reference model give the same results and items.
 #[test]

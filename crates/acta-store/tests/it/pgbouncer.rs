@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,9 +25,11 @@ struct Bouncer {
 }
 
 impl Bouncer {
-    /// Starts `PgBouncer` in front of the test server, if it is installed.
-    fn start() -> Option<Self> {
-        let program = program()?;
+    /// Starts `PgBouncer` in front of the test server.
+    fn start() -> Self {
+        let program =
+            std::env::var_os("ACTA_TEST_PGBOUNCER").map_or_else(|| "/usr/sbin/pgbouncer".into(), PathBuf::from);
+        assert!(program.exists(), "PgBouncer is not installed; ./test installs it, or set ACTA_TEST_PGBOUNCER");
         let folder = tempfile::tempdir().unwrap();
         let port = free_port();
         let server = Server::shared_url().rsplit_once('/').unwrap().0.rsplit_once(':').unwrap().1;
@@ -43,7 +45,7 @@ impl Bouncer {
         let bouncer = Self { process: command.spawn().unwrap(), port, _folder: folder };
         for _ in 0..100_000 {
             if TcpStream::connect(("127.0.0.1", port)).is_ok() {
-                return Some(bouncer);
+                return bouncer;
             }
             std::thread::yield_now();
         }
@@ -56,11 +58,6 @@ impl Drop for Bouncer {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
-}
-
-fn program() -> Option<PathBuf> {
-    let named = std::env::var_os("ACTA_TEST_PGBOUNCER").map(PathBuf::from);
-    named.or_else(|| Some(PathBuf::from("/usr/sbin/pgbouncer"))).filter(|path| Path::exists(path))
 }
 
 /// Runs a mix of producer, worker and operator calls. Returns the number of jobs settled.
@@ -101,10 +98,7 @@ async fn work(store: Arc<PostgresStore>, task: usize) -> usize {
 
 #[test]
 fn sixteen_tasks_share_four_client_and_two_server_connections() {
-    let Some(bouncer) = Bouncer::start() else {
-        eprintln!("skipped: PgBouncer is not installed; ./test installs it where it may");
-        return;
-    };
+    let bouncer = Bouncer::start();
     let database = ledger();
     let url = database.url();
     let name = url.rsplit_once('/').unwrap().1;

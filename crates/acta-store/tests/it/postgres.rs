@@ -3,7 +3,6 @@
 use crate::common;
 
 acta_testkit::conformance!(crate::common::postgres);
-acta_testkit::attachment_conformance!(crate::common::postgres);
 
 /// For any sequence of operations, PostgreSQL gives the same results and state as the reference model.
 #[test]

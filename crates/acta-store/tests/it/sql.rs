@@ -49,6 +49,7 @@ fn every_function_is_documented_and_runs_as_its_caller() {
             "complete",
             "dependencies",
             "enqueue",
+            "enqueue_jobs",
             "enqueue_many",
             "fail",
             "grant_read_to",
@@ -400,5 +401,15 @@ fn a_ledger_can_be_published() {
         let later = "floor(extract(epoch FROM now() + interval '1 year') * 1000)::bigint";
         assert_eq!(session.lines(&format!("SELECT pruned FROM acta._prune('q', 10, {later})")).await, ["1"]);
         assert_eq!(session.lines("SELECT count(*) FROM acta.changes WHERE ns > 0").await, ["1"]);
+    });
+}
+
+#[test]
+fn a_batch_says_which_jobs_it_has_replaced() {
+    with_ledger(async |_, session| {
+        let item = r#"{"payload": 1, "dedupKey": "k", "onDuplicate": "replace"}"#;
+        let batch =
+            format!("SELECT created, replaced FROM acta.enqueue_jobs('q', '[{item}, {{\"payload\": 2}}, {item}]')");
+        assert_eq!(session.lines(&batch).await, ["t|f", "t|f", "f|t"]);
     });
 }

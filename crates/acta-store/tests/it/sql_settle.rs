@@ -93,8 +93,9 @@ fn settling_is_idempotent_across_sql_and_rust() {
     with_ledger(|url, session| async move {
         let store = store(&url);
         let kept = |id: &str| {
-            let whole =
-                "SELECT w.state, w.settled, w.output, w.exception, w.wait, w.wait_until, w.attempts FROM acta.whole w";
+            // That of a ready job is the time of its settle.
+            let whole = "SELECT w.state, w.settled, w.output, w.exception, w.wait,
+                CASE WHEN w.state = 1 THEN sign(w.wait_until) ELSE w.wait_until END, w.attempts FROM acta.whole w";
             format!("{whole} WHERE id = '{id}'")
         };
         for (call, outcome) in outcomes() {

@@ -3,7 +3,6 @@
 use crate::common;
 
 acta_testkit::conformance!(crate::common::sqlite);
-acta_testkit::attachment_conformance!(crate::common::sqlite);
 
 /// For any sequence of operations, SQLite gives the same results and state as the reference model.
 #[test]

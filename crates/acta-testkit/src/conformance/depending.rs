@@ -125,7 +125,7 @@ pub async fn a_reference_to_a_duplicate_stands_for_the_existing_job(fixture: Fix
 }
 
 /// None of these ends its wait for its dependencies early.
-pub async fn a_waiter_can_expire_be_postponed_and_be_replaced(fixture: Fixture) {
+pub async fn a_waiter_can_expire_be_postponed_and_get_a_successor(fixture: Fixture) {
     let [first] = fixture.link("other", [plain()]).await;
     let expiring = after(&[&first]).lane("l").with(|job| job.expires_at = Some(Fixture::at(5)));
     let [expires, postponed, replaced] =
@@ -138,9 +138,10 @@ pub async fn a_waiter_can_expire_be_postponed_and_be_replaced(fixture: Fixture) 
     let newer = plain()
         .unique("k")
         .with(|job| (job.payload, job.attributes.on_duplicate) = (json("2"), Some(OnDuplicate::Replace)));
-    assert_eq!(fixture.try_link("q", vec![newer]).await.unwrap()[0].state, Waiting);
+    assert_eq!(fixture.try_link("q", vec![newer]).await.unwrap()[0].state, acta_core::State::Blocked);
     fixture.run("other", &first, DONE).await;
     assert_eq!(fixture.settled([&postponed, &replaced]).await, [Scheduled, Ready]);
+    fixture.run("q", &replaced, DONE).await;
     assert_eq!(fixture.claim_one("q", "r").await.identity.payload, json("2"));
     fixture.pass(15);
     fixture.run("q", &postponed, DONE).await;

@@ -6,6 +6,7 @@ pub mod attaching;
 pub mod bounding;
 pub mod changes;
 pub mod claiming;
+pub mod combining;
 pub mod controls;
 pub mod delivering;
 pub mod depending;
@@ -23,23 +24,6 @@ pub mod settling;
 pub mod spawning;
 pub mod watching;
 
-/// Like [`conformance!`](crate::conformance!), for the rules of attachments, which the in-memory model does not have.
-#[macro_export]
-macro_rules! attachment_conformance {
-    ($provider:path) => {
-        $crate::each_rule! { $provider,
-            attaching: [
-                a_batch_takes_its_files_or_adds_nothing,
-                an_upload_serves_one_job_of_its_queue,
-                a_repeated_upload_step_changes_nothing,
-                results_are_fenced_and_those_of_earlier_claims_stay,
-                an_upload_that_no_job_takes_expires,
-                files_go_with_a_pruned_job_and_a_deleted_queue,
-            ],
-        }
-    };
-}
-
 /// Generates one test per rule for a provider: `conformance!(my_provider);`
 #[macro_export]
 macro_rules! conformance {
@@ -52,17 +36,40 @@ macro_rules! conformance {
                 records_are_compared_and_swapped,
                 every_combination_of_filters_pages_through_its_matches,
             ],
+            attaching: [
+                a_batch_takes_its_files_or_adds_nothing,
+                an_upload_serves_one_job_of_its_queue,
+                a_repeated_upload_step_changes_nothing,
+                results_are_fenced_and_those_of_earlier_claims_stay,
+                an_upload_that_no_job_takes_expires,
+                files_go_with_a_pruned_job_and_a_deleted_queue,
+            ],
             depending: [
                 a_job_keeps_its_lane_position_until_its_dependencies_succeed,
                 a_failure_cancels_what_follows_unless_it_runs_always,
                 a_long_chain_is_cancelled_to_its_end,
                 bad_dependencies_are_refused_with_their_place,
                 a_reference_to_a_duplicate_stands_for_the_existing_job,
-                a_waiter_can_expire_be_postponed_and_be_replaced,
+                a_waiter_can_expire_be_postponed_and_get_a_successor,
                 a_restarted_job_never_lands_behind_its_waiter,
                 the_holder_of_a_lane_runs_first_even_if_its_dependency_is_behind_it,
                 a_dependency_is_pruned_only_when_it_is_no_longer_needed,
                 a_deleted_queue_strands_no_job_of_another,
+            ],
+            combining: [
+                a_replacement_follows_a_child_and_does_not_change_it,
+                a_replaced_job_has_only_the_options_of_its_replacement,
+                the_last_debounced_payload_runs_last,
+                a_successor_keeps_to_the_lane_of_the_running_job,
+                a_debounced_job_takes_the_lane_of_a_cancelled_one_only_behind_its_own_key,
+                a_successor_gets_a_lane_that_no_other_job_uses,
+                a_plan_can_be_sent_again_after_its_first_jobs_were_pruned,
+                a_raised_retention_keeps_the_dependencies_of_a_failed_job,
+                a_dependency_stays_while_a_later_job_keeps_its_waiter,
+                a_parent_of_unique_children_restarts_only_with_its_steps,
+                a_failed_dependency_holds_the_lane_of_its_waiter,
+                a_queue_that_others_wait_for_is_deleted_only_by_force,
+                a_repeated_settlement_is_acknowledged_after_the_next_claim,
             ],
             spawning: [
                 a_spawn_is_fenced_and_a_replay_gets_the_same_ids,
@@ -309,6 +316,7 @@ mod tests {
             include_str!("bounding.rs"),
             include_str!("changes.rs"),
             include_str!("claiming.rs"),
+            include_str!("combining.rs"),
             include_str!("amending.rs"),
             include_str!("controls.rs"),
             include_str!("depending.rs"),

@@ -90,7 +90,9 @@ pub async fn settle_is_idempotent(fixture: Fixture) {
         assert_eq!(fixture.found(&id).await, before, "{outcome:?}");
         if first.state == State::Ready {
             let next = fixture.claim_one(&path, "s").await;
-            assert!(fixture.settle(&path, &job, outcome.clone()).await.unwrap_err().is_lease_lost(), "{outcome:?}");
+            assert_eq!(fixture.settle(&path, &job, outcome.clone()).await, Ok(first), "{outcome:?}");
+            assert!(fixture.settle(&path, &job, Outcome::Succeeded(None)).await.unwrap_err().is_lease_lost());
+            assert_eq!(fixture.found(&id).await.job.standing, next.standing, "{outcome:?}");
             fixture.done(&path, &next).await;
         }
     }

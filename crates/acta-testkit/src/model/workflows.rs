@@ -92,7 +92,9 @@ pub(super) async fn finish(fixture: &Fixture) -> String {
                 .wait
                 .clone()
                 .filter(|signal| job.state == State::Waiting && !signal.as_str().starts_with("acta."));
+            let causes = store.diagnose(found.job.identity.id.clone()).await.unwrap().causes;
             let action = match signal {
+                _ if causes.iter().any(|cause| cause.message.contains("; it holds up its lane")) => Some(Action::Skip),
                 _ if job.holds_lane() => Some(Action::Skip),
                 _ if job.paused => Some(Action::Resume),
                 signal => signal.map(|name| Action::Signal { name, payload: acta_core::Json::null() }),

@@ -94,7 +94,7 @@ macro_rules! work_guards {
             $crate::work::is_flat(small.total, large.total)
         }, nothing_reads_the_history_or_the_backlog);
         $crate::work_guards!($open, [100, 1_000_000], |small, large| large.bytes < small.bytes + 500_000,
-            counts_and_explanations_read_no_payloads);
+            counts_and_explanations_read_no_payloads, saving_a_step_reads_no_other_value);
     };
     ($open:path, $sizes:expr, $is_flat:expr, $($scenario:ident),*) => {
         $(#[test]

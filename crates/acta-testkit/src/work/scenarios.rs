@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, EmptyReason, JobQuery, LaneFilter, NewJob, Outcome, QueueFilter, Settlement,
-    Wave,
+    Action, Claim, ClaimOutcome, Claimant, EmptyReason, JobQuery, JobUpdate, LaneFilter, NewJob, Outcome, QueueFilter,
+    Settlement, Wave,
 };
 use acta_core::{Job, Name, Random as _, Seeded, State};
 
@@ -128,11 +128,7 @@ pub async fn nothing_reads_the_history_or_the_backlog(rig: &mut Rig, size: usize
 
 /// Running, parked and finished jobs have payloads of `size` bytes, and the finished ones such outputs too.
 pub async fn counts_and_explanations_read_no_payloads(rig: &mut Rig, size: usize) {
-    let (mut random, mut filling, queue) = (Seeded::new(1), String::new(), || namespace("q"));
-    // Text that does not compress.
-    while filling.len() < size {
-        write!(filling, "{:016x}", random.next_u64()).unwrap();
-    }
+    let (filling, queue) = (filling(size), || namespace("q"));
     let payload = |tenant: usize| json(&format!(r#"{{"tenant": {tenant}, "filling": "{filling}"}}"#));
     let fixture = &rig.fixture;
     fixture.configure("q", ONE_PER_TENANT).await;
@@ -155,4 +151,24 @@ pub async fn counts_and_explanations_read_no_payloads(rig: &mut Rig, size: usize
     rig.measure("a list", async |fixture| assert_eq!(fixture.store.search(query).await.unwrap().jobs.len(), 4)).await;
     rig.measure("a heartbeat", async |fixture| fixture.heartbeat("q", &held[0], 600).await.unwrap()).await;
     rig.measure("a pause", async |fixture| fixture.act("q", &all[14], Action::Pause).await.unwrap()).await;
+}
+
+/// Text that does not compress.
+fn filling(size: usize) -> String {
+    let (mut random, mut filling) = (Seeded::new(1), String::new());
+    while filling.len() < size {
+        write!(filling, "{:016x}", random.next_u64()).unwrap();
+    }
+    filling
+}
+
+/// A job has saved steps of `size` bytes each.
+pub async fn saving_a_step_reads_no_other_value(rig: &mut Rig, size: usize) {
+    let step = |name: &str, value: &str| JobUpdate::Step { name: name.into(), value: json(&format!("{value:?}")) };
+    rig.fixture.add_one("q", new_job()).await;
+    let job = rig.fixture.claim_one("q", "r").await;
+    for number in 0..30 {
+        rig.fixture.report("q", &job, step(&number.to_string(), &filling(size))).await.unwrap();
+    }
+    rig.measure("a small step", async |fixture| fixture.report("q", &job, step("small", "x")).await.unwrap()).await;
 }

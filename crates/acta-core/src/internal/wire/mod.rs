@@ -12,10 +12,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
+use super::{bounded, check_size};
 use crate::policy::MAX_ENQUEUED;
+use crate::workflow::MAX_EDGES;
 use crate::{Error, Result};
 
 const NULL: &str = "null";
+const MAX_FIELDS: usize = 200;
 
 /// A value that can be sent.
 pub trait Wire: Sized {
@@ -23,6 +26,10 @@ pub trait Wire: Sized {
     fn encode(&self, out: &mut String);
     /// Reads one JSON value.
     fn decode(text: &str) -> Result<Self>;
+    /// How many dependencies it names. Those of a whole list are limited too.
+    fn dependencies(&self) -> usize {
+        0
+    }
 }
 
 /// The error for a message that cannot be read.
@@ -90,7 +97,7 @@ pub struct Fields<'t>(BTreeMap<&'t str, &'t RawValue>);
 impl<'t> Fields<'t> {
     /// Splits an object.
     pub fn of(text: &'t str) -> Result<Self> {
-        serde_json::from_str(text).map(Self).map_err(malformed)
+        bounded::map::<MAX_FIELDS, _, _, _>(&mut serde_json::Deserializer::from_str(text)).map(Self).map_err(malformed)
     }
 
     /// Reads a field.
@@ -129,6 +136,10 @@ macro_rules! wire_structs {
             fn decode(text: &str) -> $crate::Result<Self> {
                 let fields = $crate::internal::wire::Fields::of(text)?;
                 Ok(Self { $($field: fields.get(stringify!($field))?),+ })
+            }
+
+            fn dependencies(&self) -> usize {
+                0 $(+ $crate::internal::wire::Wire::dependencies(&self.$field))+
             }
         }
     )+};
@@ -211,9 +222,15 @@ impl<T: Wire> Wire for Vec<T> {
     }
 
     fn decode(text: &str) -> Result<Self> {
-        let values: Vec<&RawValue> = serde_json::from_str::<Option<_>>(text).map_err(malformed)?.unwrap_or_default();
-        crate::rules::check_size("length of a list", values.len(), MAX_ENQUEUED)?;
-        values.into_iter().map(|value| T::decode(value.get())).collect()
+        let values =
+            bounded::optional_list::<MAX_ENQUEUED, _, &RawValue>(&mut serde_json::Deserializer::from_str(text));
+        let mut edges = 0;
+        let decode = |value: &RawValue| {
+            let value = T::decode(value.get())?;
+            edges += value.dependencies();
+            check_size("number of dependencies", edges, MAX_EDGES).map(|()| value)
+        };
+        values.map_err(malformed)?.unwrap_or_default().into_iter().map(decode).collect()
     }
 }
 

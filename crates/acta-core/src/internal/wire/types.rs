@@ -187,6 +187,10 @@ impl Wire for Attributes {
         let given: Option<Self> = super::decode_by_serde(text)?;
         Ok(Self { parent: None, depth: None, handled: None, ..given.unwrap_or_default() })
     }
+
+    fn dependencies(&self) -> usize {
+        self.after.len()
+    }
 }
 
 /// Only a server sends it. As from a store, a damaged payload or attribute does not fail the whole claim or page.

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use super::bound::{Param, bound};
 
 /// How long a server may take to answer before the connection counts as lost.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The attempts after a lock conflict, and the pause between them, which grows with each attempt.
 const TRIES: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(10);
@@ -168,7 +168,13 @@ impl Connections {
                     sleep(PAUSE * tries).await;
                     tries += 1;
                 }
-                Err(error) => return Err(self.unavailable(&error)),
+                Err(error) => {
+                    if matches!(error, SessionError::Timeout) {
+                        // The idle connections lead to the same silent server.
+                        self.idle().clear();
+                    }
+                    return Err(self.unavailable(&error));
+                }
             }
         }
     }

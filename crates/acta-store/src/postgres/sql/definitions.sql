@@ -21,6 +21,7 @@
 \set KEY_KEPT             64
 \set KEY_WHILE_LIVE       128
 \set FRESH                256
+\set OPTION_FLAGS         ({NOT_RETRYABLE} | {KEY_KEPT} | {KEY_WHILE_LIVE})
 
 -- Outcomes of a settlement.
 \set SUCCESS              0
@@ -51,11 +52,13 @@
 \set CONTROLS_FORMAT      5
 \set WORKFLOWS_FORMAT     6
 \set ATTACHMENTS_FORMAT   7
+\set TRACES_FORMAT        9
 \set MAX_DEPENDENCIES     1000
 \set MAX_EDGES            100000
 \set MAX_SPAWNED          5000
 \set MAX_CHILDREN         1000000
 \set MAX_DEPTH            16
+\set MAX_HOPS             16
 \set LEDGER_LOCK          1633907809
 \set RECORD_LOCK          1633907810
 \set CLAIM_LOCK           1633907811
@@ -74,6 +77,9 @@
 
 -- Matches the stored attributes of a job that replaces its duplicate.
 \set REPLACES             '"onDuplicate": ?"replace"'
+
+-- In place of the digest of a key that is free again (acta-core: KeyRecord::is_released).
+\set RELEASED             1
 
 -- The outcome of an attempt that has passed its deadline, which a held job has in `wait_until` (acta-core: rules::timeouts).
 \set TIMED_OUT            the attempt did not finish within its timeout
@@ -100,8 +106,8 @@
 -- Part of every update of a row `z` of acta.lane_sizes. A new key needs an index entry, and an old one collects dead versions.
 \set COUNT_WRITE          writes = z.writes + 1, turn = (z.writes + 1) / 8
 
--- A condition on the row `g` of acta.ledger. The library declares its format in the setting `acta.format`, except to finish jobs
--- that it holds. Callers of the documented functions declare none.
+-- A condition on the row `g` of acta.ledger. The library declares its format in the setting `acta.format`, or the highest one to
+-- finish jobs that it holds. Callers of the documented functions declare none.
 \set IS_ADMITTED          (g.oldest_format > nullif(current_setting('acta.format', true), '')::integer) IS NOT TRUE
 
 -- A deleted queue keeps its row, under the path `/<ns>`, until its data is purged. Valid paths sort after that.

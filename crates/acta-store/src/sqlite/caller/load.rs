@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use acta_core::internal::feature_of_definition;
+use acta_core::internal::{feature_of_definition, successor_lanes};
 use acta_core::job::LaneNumber;
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::{KeyRecord, Lane, Queue};
@@ -139,6 +139,27 @@ impl Snapshot {
         Ok(job)
     }
 
+    /// Loads a job that may get a successor, with the lanes whose names that would have to avoid. For one that has ended
+    /// unclaimed, it loads the head of its lane, which may be its predecessor.
+    async fn load_replaced(&mut self, executor: &mut impl SqlExecutor, id: &JobId) -> Result<()> {
+        let Job { identity, standing, .. } = self.load_job(executor, id).await?;
+        let lane_left = identity.lane.as_ref().filter(|_| standing.state.is_final() && standing.fence == 0);
+        if let Some(lane) = self.contents.lanes.values().find(|lane| Some(&lane.name) == lane_left)
+            && let Some(head) =
+                first(executor, statement!("lane_head"), &[Cell::Integer(lane.number.0.cast_signed())]).await?
+        {
+            self.load_row(executor, number(&head, 0)?).await?;
+        }
+        if identity.lane.is_none() {
+            let mut name = successor_lanes::first(id);
+            while let Some(taken) = lane(executor, self.ns, &name).await? {
+                self.contents.lanes.insert(taken.number, taken);
+                name = successor_lanes::next(&name);
+            }
+        }
+        Ok(())
+    }
+
     async fn load_row(&mut self, executor: &mut impl SqlExecutor, row: i64) -> Result<Job> {
         let (params, invalid) = ([Cell::Integer(row), Cell::Integer(1)], |error| unreadable("a job", error));
         let found = one(executor, statement!("load"), &params).await?;
@@ -160,7 +181,7 @@ impl Snapshot {
         let id = JobId::trusted(text(&row, 0)?);
         let (state, expires_at) = match cell(&row, 3)? {
             Value::Integer(at) => (number(&row, 1)?, Some(Timestamp::from_millis(*at))),
-            _ if with_job => self.load_job(executor, &id).await.and(number(&row, 1)).map(|state| (state, None))?,
+            _ if with_job => self.load_replaced(executor, &id).await.and(number(&row, 1)).map(|state| (state, None))?,
             _ => {
                 let row = id.row().map_or(Cell::Null, |row| Cell::Integer(row.cast_signed()));
                 let holder = one(executor, statement!("state"), &[row, Cell::Text(id.as_str()), ns]).await?;

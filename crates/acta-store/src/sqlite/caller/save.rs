@@ -126,8 +126,9 @@ async fn update(executor: &mut impl SqlExecutor, before: &Job, job: &Job) -> Res
     if job != before {
         executor.ask(statement!("replace_standing"), &[&codec::state_cells(standing)[..], &[row]].concat()).await?;
     }
-    if identity.payload != before.identity.payload {
-        executor.ask(statement!("save_payload"), &[row, Cell::Text(identity.payload.as_str())]).await?;
+    if *identity != before.identity {
+        let texts = codec::identity_texts(identity);
+        executor.ask(statement!("save_identity"), &codec::identity_cells(job.row, identity, &texts)).await?;
     }
     if let Some(lane) = identity.lane.as_ref().filter(|_| before.identity.lane.is_none()) {
         executor.ask(statement!("save_lane_name"), &[row, Cell::Text(lane.as_str())]).await?;

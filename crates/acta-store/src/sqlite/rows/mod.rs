@@ -239,6 +239,12 @@ impl Rows for SqlRows<'_, '_> {
         self.session.db.execute(statement!("save_payload"), (row.cast_signed(), payload.as_str())).map(drop)
     }
 
+    fn save_identity(&mut self, row: u64, identity: &Identity) -> Result<()> {
+        self.session.db.execute(statement!("unpark_job"), [row.cast_signed()])?;
+        let texts = codec::identity_texts(identity);
+        self.session.db.execute(statement!("save_identity"), codec::identity_cells(row, identity, &texts)).map(drop)
+    }
+
     fn save_handled(&mut self, row: u64, mark: Option<&acta_core::Handled>) -> Result<()> {
         let text = mark.map(|mark| serde_json::json!(mark).to_string());
         self.session.db.execute(statement!("save_handled"), (row.cast_signed(), text))?;
@@ -420,6 +426,17 @@ impl Rows for SqlRows<'_, '_> {
         history::record(self, entry)
     }
 
+    fn history_of_claim(&mut self, row: u64, fence: u64) -> Result<Vec<Entry>> {
+        let params = (row.cast_signed(), fence.cast_signed());
+        Ok(self
+            .session
+            .db
+            .all(statement!("history_of_claim"), params, codec::known_entry)?
+            .into_iter()
+            .flatten()
+            .collect())
+    }
+
     fn push_signal(&mut self, row: u64, name: &Name, payload: &Json) -> Result<()> {
         history::push_signal(self, row, name, payload)
     }
@@ -430,6 +447,10 @@ impl Rows for SqlRows<'_, '_> {
 
     fn steps(&mut self, row: u64) -> Result<Vec<(String, Json)>> {
         history::steps(self, row)
+    }
+
+    fn step_names(&mut self, row: u64) -> Result<Vec<String>> {
+        self.session.db.all(statement!("step_names"), [row.cast_signed()], |row| row.get(0))
     }
 
     fn save_step(&mut self, row: u64, name: &str, value: &Json) -> Result<()> {

@@ -119,8 +119,8 @@ COMMENT ON FUNCTION acta.enqueue(text, json, text, text, integer, timestamptz, t
 IS 'Adds a job in the caller''s transaction. The job becomes visible at commit; workers do not wait for it.';
 
 -- Adds a JSON array of up to `most` jobs. `lineage` is as for acta._enqueue.
-CREATE OR REPLACE FUNCTION acta._enqueue_json(queue text, jobs json, most integer, lineage jsonb)
-RETURNS TABLE (id text, created boolean, state text, payload_differs boolean)
+CREATE OR REPLACE FUNCTION acta._enqueue_items(queue text, jobs json, most integer, lineage jsonb)
+RETURNS TABLE (id text, created boolean, state text, payload_differs boolean, replaced boolean)
 LANGUAGE plpgsql
 SET search_path = acta, pg_temp AS $$
 #variable_conflict use_column
@@ -163,20 +163,30 @@ BEGIN
     INTO a
     FROM generate_series(1, supplied.size) n LEFT JOIN each e ON e.nth = n;
     RETURN QUERY
-    SELECT e.id, e.created, e.state, e.payload_differs
-    FROM _enqueue_checked(queue, 'jobs[%s].', a.payloads, a.names, a.lanes, a.priorities, a.run_ats, a.expiries, a.leases,
-                          a.keys, a.dedup_keys, a.while_live, a.budgets, a.retryables, a.backoffs, a.traceparents, a.attribute_sets,
-                          lineage) e;
+    SELECT e.id, e.created, e.state, e.payload_differs, NOT e.created AND (e.attributes ~ {REPLACES}) IS TRUE
+    FROM ROWS FROM (_enqueue_checked(queue, 'jobs[%s].', a.payloads, a.names, a.lanes, a.priorities, a.run_ats, a.expiries, a.leases,
+                                     a.keys, a.dedup_keys, a.while_live, a.budgets, a.retryables, a.backoffs, a.traceparents,
+                                     a.attribute_sets, lineage),
+                    unnest(a.attribute_sets)) e (id, created, state, payload_differs, attributes);
 END $$;
+
+CREATE OR REPLACE FUNCTION acta.enqueue_jobs(queue text, jobs json)
+RETURNS TABLE (id text, created boolean, state text, payload_differs boolean, replaced boolean)
+LANGUAGE sql
+SET search_path = acta, pg_temp AS $$
+    SELECT * FROM _enqueue_items(queue, jobs, 250000, NULL)
+$$;
+COMMENT ON FUNCTION acta.enqueue_jobs(text, json)
+IS 'Adds a JSON array of jobs atomically in the caller''s transaction. Returns one row per job, in order.';
 
 CREATE OR REPLACE FUNCTION acta.enqueue_many(queue text, jobs json)
 RETURNS TABLE (id text, created boolean, state text, payload_differs boolean)
 LANGUAGE sql
 SET search_path = acta, pg_temp AS $$
-    SELECT * FROM _enqueue_json(queue, jobs, 250000, NULL)
+    SELECT e.id, e.created, e.state, e.payload_differs FROM _enqueue_items(queue, jobs, 250000, NULL) e
 $$;
 COMMENT ON FUNCTION acta.enqueue_many(text, json)
-IS 'Adds a JSON array of jobs atomically in the caller''s transaction. Returns one row per job, in order.';
+IS 'Like acta.enqueue_jobs, without the column replaced.';
 
 CREATE OR REPLACE FUNCTION acta.wake(queue text) RETURNS void
 LANGUAGE plpgsql

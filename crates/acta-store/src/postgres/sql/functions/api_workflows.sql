@@ -23,7 +23,7 @@ BEGIN
     saved := begun.saved;
     IF saved IS NULL THEN
         SELECT array_agg(e.id) AS ids, array_agg(e.created) AS are_new INTO added
-        FROM _enqueue_json(coalesce(child_queue, queue), jobs, {MAX_SPAWNED}, begun.lineage) e;
+        FROM _enqueue_items(coalesce(child_queue, queue), jobs, {MAX_SPAWNED}, begun.lineage) e;
         -- A settle in this transaction needs the parent's key and lane, which are locked before its row.
         PERFORM FROM keys k WHERE (k.ns, k.key) = (SELECT j.ns, j.dedup_key FROM jobs j WHERE j.job = claim.job) FOR UPDATE;
         PERFORM FROM lanes l WHERE l.lane = (SELECT s.lane FROM standing s WHERE s.job = claim.job) FOR UPDATE;

@@ -87,7 +87,7 @@ LANGUAGE plpgsql {INDEX_PLANS} AS $$
 #variable_conflict use_column
 DECLARE
     space namespaces := _open(queue, required => false);
-    default_lease bigint := coalesce(space.lease_ms, _lease_of(queue));
+    default_lease bigint := _lease_of(queue);
     default_timeout bigint;
     -- Concurrent claims may lock some of the first candidates, so read more than are wanted.
     reach bigint := most + most / 4 + 8;
@@ -184,7 +184,7 @@ BEGIN
                   FROM unnest(picked, limit_keys) p (at, limit_key) CROSS JOIN LATERAL (
                       SELECT j.*, least({MAX_TIME}, now_ms + coalesce(lease, j.lease_ms,
                           ((SELECT jsonb_object_agg(n.name, n.lease_ms) FROM names n WHERE n.lease_ms IS NOT NULL) ->> j.name)::bigint,
-                          default_lease)) AS until,
+                          space.lease_ms, _span_of(space.policy -> 'jobdefs' -> j.name ->> 'lease'), default_lease)) AS until,
                           now_ms + coalesce(CASE WHEN strpos(j.attributes, '"timeout"') > 0 THEN _span_of(j.attributes::json ->> 'timeout') END,
                           ((SELECT jsonb_object_agg(n.name, n.timeout_ms) FROM names n WHERE n.timeout_ms IS NOT NULL) ->> j.name)::bigint,
                           default_timeout) AS deadline

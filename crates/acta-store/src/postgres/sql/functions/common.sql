@@ -82,6 +82,23 @@ LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN path LIKE 'queues/%' THEN 1 WHEN path LIKE 'transactions/%' THEN 3 ELSE 15 END
 $$;
 
+-- A count from a queue's settings, which may exceed an integer.
+CREATE OR REPLACE FUNCTION acta._integer_of(given jsonb) RETURNS integer
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN given IS NOT NULL THEN least(given::bigint, 2147483647)::integer END
+$$;
+
+CREATE OR REPLACE FUNCTION acta._default_attempts(space acta.namespaces) RETURNS integer
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT coalesce(acta._integer_of(space.policy -> 'maxAttempts'), acta._attempts_of(space.path))
+$$;
+
+-- A setting of a queue, or else what a worker has registered there for this job name (acta-core: QueueConfig::jobdefs).
+CREATE OR REPLACE FUNCTION acta._setting(policy jsonb, job_name text, setting text) RETURNS jsonb
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT coalesce(policy -> setting, policy -> 'jobdefs' -> job_name -> setting)
+$$;
+
 CREATE OR REPLACE FUNCTION acta._lease_of(path text) RETURNS bigint
 LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN path LIKE 'queues/%' THEN 600000 WHEN path LIKE 'transactions/%' THEN 300000 ELSE 180000 END::bigint

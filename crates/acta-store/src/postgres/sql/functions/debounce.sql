@@ -25,44 +25,79 @@ BEGIN
     RETURN array_to_string(attribute_sets, '') ~ {REPLACES};
 END $$;
 
--- Changes the key's job if it has never been claimed and has the same name, and returns its id and state. Otherwise it frees
--- the key, and returns the lane in which the new job must follow an unfinished one. The caller has locked what this changes.
-CREATE OR REPLACE FUNCTION acta._debounce(space acta.namespaces, own boolean, of_key text, new_name text, new_payload text, new_run_at bigint,
-                                          new_expiry bigint, max_delay bigint, now_ms bigint,
-                                          OUT replaced text, OUT new_state smallint, OUT behind_in text)
+-- Whether a lane's head has this deduplication key.
+CREATE OR REPLACE FUNCTION acta._is_led_by(of_ns integer, of_lane text, of_key text) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM acta.lanes l,
+            LATERAL (SELECT s.job FROM acta.standing s WHERE s.lane = l.lane AND s.state BETWEEN {READY} AND {WAITING} LIMIT 1) head
+        WHERE l.ns = of_ns AND l.name = of_lane AND (SELECT j.dedup_key FROM acta.jobs j WHERE j.job = head.job) = of_key);
+END $$;
+
+-- Gives the key's job the new times if it can be replaced, and returns its row and state. Otherwise it frees the key, and returns
+-- the lane in which the new job must follow an unfinished one. The caller has locked what this changes.
+CREATE OR REPLACE FUNCTION acta._debounce_key(space acta.namespaces, own boolean, of_key text, new_name text, new_run_at bigint,
+                                              new_expiry bigint, max_delay bigint, now_ms bigint,
+                                              OUT replaced bigint, OUT new_state smallint, OUT behind_in text)
 LANGUAGE plpgsql AS $$
 DECLARE
     holder record;
 BEGIN
-    SELECT j.job, j.id, j.name, j.lane, j.created_at, s.state, s.fence INTO holder
+    SELECT j.job, j.id, j.name, j.lane, j.created_at, s.state, s.fence, (j.attributes ~ '"(depth|after|attachments)":') IS TRUE AS is_tied
+    INTO holder
     FROM acta.keys k, LATERAL (SELECT * FROM acta.jobs o WHERE o.job = k.job LIMIT 1) j,
          LATERAL (SELECT * FROM acta.standing o WHERE o.job = k.job LIMIT 1) s
     WHERE k.ns = space.ns AND k.key = of_key AND k.expires_at IS NULL
-      AND (s.state < {SUCCEEDED} OR (s.fence = 0 AND j.lane LIKE 'after:%'));
-    IF holder.fence = 0 AND holder.state < {SUCCEEDED} AND holder.name IS NOT DISTINCT FROM new_name THEN
+      AND (s.state < {SUCCEEDED} OR (s.fence = 0 AND acta._is_led_by(space.ns, j.lane, of_key)));
+    IF holder.fence = 0 AND holder.state < {SUCCEEDED} AND holder.name IS NOT DISTINCT FROM new_name AND NOT holder.is_tied THEN
         new_run_at := CASE WHEN new_run_at IS NOT NULL THEN least(new_run_at, holder.created_at + max_delay) END;
-        new_state := CASE WHEN holder.state IN ({BLOCKED}, {WAITING}) THEN holder.state WHEN new_run_at > now_ms THEN {SCHEDULED} ELSE {READY} END;
-        UPDATE acta.jobs j SET payload = new_payload WHERE j.job = holder.job;
+        new_state := CASE WHEN holder.state = {BLOCKED} THEN {BLOCKED} WHEN new_run_at > now_ms THEN {SCHEDULED} ELSE {READY} END;
         UPDATE acta.standing s
         SET state = new_state, run_at = new_run_at, expires_at = new_expiry, flags = s.flags & ~{FRESH}, limit_key = NULL,
+            wait_until = CASE WHEN new_state <> {READY} THEN NULL WHEN s.state = {READY} THEN s.wait_until
+                              ELSE acta._ready_since(least(s.run_at, new_expiry), now_ms) END,
             due_at = least(CASE WHEN new_state = {SCHEDULED} THEN new_run_at END, new_expiry), generation = space.generation
         WHERE s.job = holder.job;
-        UPDATE acta.keys k SET digest = acta._digest(new_payload) WHERE k.ns = space.ns AND k.key = of_key;
         PERFORM acta._count(space.ns, now_ms, ARRAY[holder.state], ARRAY[new_state]);
         PERFORM acta._lower_due_from(space.ns, new_expiry) WHERE own AND new_expiry IS NOT NULL;
-        replaced := holder.id;
+        replaced := holder.job;
         RETURN;
     END IF;
     UPDATE acta.keys k SET id = '', job = NULL WHERE k.ns = space.ns AND k.key = of_key;
     behind_in := coalesce(holder.lane, 'after:' || holder.id);
     IF holder.job IS NOT NULL AND holder.lane IS NULL THEN
+        WHILE acta._is_lane_in_use(space.ns, behind_in) LOOP
+            behind_in := behind_in || '+';
+        END LOOP;
         UPDATE acta.jobs j SET lane = behind_in WHERE j.job = holder.job;
         UPDATE acta.standing s SET lane = (SELECT n.numbers[1] FROM acta._join_lanes(space.ns, ARRAY[behind_in], NULL, now_ms) n)
         WHERE s.job = holder.job;
     END IF;
 END $$;
 
--- Locks the jobs that `replaced` keys belong to, where acta._debounce changes them, after their lanes. It returns the lanes that
+-- Gives a job the payload and the options of its replacement, which is an item of acta._enqueue_replacing. Returns its id.
+CREATE OR REPLACE FUNCTION acta._replace(space acta.namespaces, of_job bigint, item record, OUT replaced text)
+LANGUAGE plpgsql AS $$
+DECLARE
+    own record;
+BEGIN
+    SELECT coalesce(item.priority, n.priority, {DEFAULT_PRIORITY}) AS priority,
+           coalesce(item.budget, n.max_attempts, acta._integer_of(acta._setting(space.policy, item.name, 'maxAttempts')),
+                    acta._default_attempts(space)) AS max_attempts,
+           coalesce(item.backoff, n.backoff, acta._setting(space.policy, item.name, 'backoff')::text) AS backoff,
+           CASE WHEN coalesce(item.retryable, n.retryable, acta._setting(space.policy, item.name, 'retryable')::boolean, true) THEN 0 ELSE {NOT_RETRYABLE} END
+               | CASE WHEN item.is_while_live THEN {KEY_WHILE_LIVE} ELSE {KEY_KEPT} END AS flags
+    INTO own FROM (SELECT) one LEFT JOIN acta.names n ON n.name = item.name;
+    UPDATE acta.jobs j
+    SET payload = item.payload, key = item.key, lease_ms = item.lease, backoff = own.backoff, traceparent = item.traceparent, attributes = item.attributes
+    WHERE j.job = of_job RETURNING j.id INTO replaced;
+    UPDATE acta.standing s SET priority = own.priority, max_attempts = own.max_attempts, flags = s.flags & ~{OPTION_FLAGS} | own.flags
+    WHERE s.job = of_job AND (s.priority, s.max_attempts, s.flags & {OPTION_FLAGS}) <> (own.priority, own.max_attempts, own.flags);
+    UPDATE acta.keys k SET digest = acta._digest(item.payload) WHERE k.ns = space.ns AND k.key = item.dedup_key;
+END $$;
+
+-- Locks the jobs that `replaced` keys belong to, where acta._debounce_key changes them, after their lanes. It returns the lanes that
 -- it has locked. In a caller's transaction, a job that has started and has a lane needs no lock.
 CREATE OR REPLACE FUNCTION acta._lock_replaced(of_ns integer, own boolean, replaced text[], new_lanes text[]) RETURNS text[]
 LANGUAGE plpgsql AS $$
@@ -102,6 +137,7 @@ DECLARE
     skipped boolean[];
     locked text[];
     item record;
+    replaced bigint;
     behind_in text;
 BEGIN
     run_ats := ARRAY(SELECT CASE WHEN i.run_at IS NOT NULL THEN least(i.run_at, acta._now(now_ms) + acta._span_of(i.attributes::json ->> 'maxDelay')) END
@@ -131,9 +167,10 @@ BEGIN
         id := NULL;
         behind_in := NULL;
         IF item.attributes ~ {REPLACES} THEN
-            SELECT d.replaced, false, d.new_state, false, d.behind_in INTO id, created, state, payload_differs, behind_in
-            FROM acta._debounce(space, own, item.dedup_key, item.name, item.payload, item.run_at, item.expires_at,
-                                acta._span_of(item.attributes::json ->> 'maxDelay'), now_ms) d;
+            SELECT d.replaced, false, d.new_state, false, d.behind_in INTO replaced, created, state, payload_differs, behind_in
+            FROM acta._debounce_key(space, own, item.dedup_key, item.name, item.run_at, item.expires_at,
+                                    acta._span_of(item.attributes::json ->> 'maxDelay'), now_ms) d;
+            id := CASE WHEN replaced IS NOT NULL THEN acta._replace(space, replaced, item) END;
         END IF;
         IF id IS NULL THEN
             item.lane := coalesce(behind_in, item.lane);

@@ -115,19 +115,28 @@ BEGIN
         RETURN;
     END IF;
     -- Subscripting a text array takes linear time, and a jsonb array constant time.
-    WITH resolved AS (
+    WITH named AS (
         SELECT e.nth, e.item, e.position, coalesce((SELECT to_jsonb(added.ids)) ->> e.item::integer - 1, e.name) AS id
         FROM unnest(edges.nths, edges.names, edges.items) WITH ORDINALITY e (nth, name, item, position) WHERE added.are_new[e.nth]
+    ), resolved AS (
+        -- A reference to a duplicate stands for the existing job, and is left out if that was pruned.
+        SELECT n.*, CASE WHEN NOT added.are_new[n.item] THEN NOT EXISTS (SELECT FROM _peer(n.id, _row_of(n.id))) ELSE false END AS is_pruned
+        FROM named n
     ), lists AS (
-        SELECT _row_of((SELECT to_jsonb(added.ids)) ->> r.nth::integer - 1) AS job, jsonb_agg(r.id ORDER BY r.position) AS ids,
-               bool_or(r.item IS NOT NULL) AS has_references
+        SELECT _row_of((SELECT to_jsonb(added.ids)) ->> r.nth::integer - 1) AS job,
+               jsonb_agg(r.id ORDER BY r.position) FILTER (WHERE NOT r.is_pruned) AS ids, bool_or(r.item IS NOT NULL) AS has_references
         FROM resolved r GROUP BY r.nth
     ), saved AS (
-        UPDATE jobs j SET attributes = jsonb_set(j.attributes::jsonb, '{after}', l.ids) FROM lists l WHERE j.job = l.job AND l.has_references
+        UPDATE jobs j SET attributes = coalesce(jsonb_set(j.attributes::jsonb, '{after}', l.ids), nullif(j.attributes::jsonb - '{after,always}'::text[], '{}'))
+        FROM lists l WHERE j.job = l.job AND l.has_references
     )
-    SELECT ARRAY(SELECT l.job FROM lists l) AS waiters, array_agg(r.id ORDER BY r.position) AS ids, array_agg(r.nth ORDER BY r.position) AS nths
+    SELECT ARRAY(SELECT l.job FROM lists l WHERE l.ids IS NOT NULL) AS waiters,
+           array_agg(r.id ORDER BY r.position) FILTER (WHERE NOT r.is_pruned) AS ids,
+           array_agg(r.nth ORDER BY r.position) FILTER (WHERE NOT r.is_pruned) AS nths,
+           (SELECT _refuse_link('after', f.id, 'has ended without success and was pruned; give its item a new key to run it again', f.nth - 1)
+            FROM (SELECT * FROM resolved o WHERE o.is_pruned AND added.states[o.item] <> {SUCCEEDED} AND (sets[o.nth] -> 'always' = 'true') IS NOT TRUE
+                  ORDER BY o.position LIMIT 1) f)::text AS refusal
     INTO edges FROM resolved r WHERE NOT added.are_new[r.item];
-    -- A reference to a duplicate stands for the existing job.
     PERFORM _hold_dependencies(edges.ids, edges.nths, parent) WHERE edges.ids IS NOT NULL;
     waiters := edges.waiters;
     PERFORM _await_dependencies(space.ns, waiters, _now(now_ms));

@@ -109,7 +109,8 @@ BEGIN
             LEFT JOIN LATERAL (
                 SELECT o.id, o.digest,
                        CASE WHEN o.expires_at IS NULL THEN (SELECT s.state FROM acta.standing s WHERE s.job = o.job) ELSE o.state END AS state
-                FROM acta.keys o WHERE o.ns = of_ns AND o.key = i.key AND o.id <> '' AND (o.expires_at <= now_ms) IS NOT TRUE LIMIT 1) k ON true
+                FROM acta.keys o WHERE o.ns = of_ns AND o.key = i.key AND o.id <> '' AND o.digest <> {RELEASED}
+                  AND (o.expires_at <= now_ms) IS NOT TRUE LIMIT 1) k ON true
         ), numbered AS (
             SELECT *, count(*) FILTER (WHERE is_new) OVER (ORDER BY nth) AS created FROM asked
         )
@@ -144,12 +145,13 @@ LANGUAGE plpgsql {STABLE_PLANS} AS $$
 DECLARE
     has_begun boolean := _begin(own);
     space namespaces := _ensure_namespace(queue);
-    default_attempts integer := least(coalesce((space.policy ->> 'maxAttempts')::bigint, _attempts_of(queue)), 2147483647);
+    default_attempts integer := _default_attempts(space);
     fair_by text := CASE WHEN own THEN space.policy ->> 'fairBy' END;
     named record;
     replaces boolean := false;
     new_keys integer;
     duplicates answered[];
+    new_names text[];
     numbers bigint[];
     ids text[];
     states smallint[];
@@ -189,6 +191,8 @@ BEGIN
     IF new_keys < cardinality(array_remove(dedup_keys, NULL)) THEN
         now_ms := _now(now_ms);
         duplicates := _duplicates(space.ns, payloads, dedup_keys, now_ms);
+        -- Each at its index in the call, which an error names.
+        new_names := ARRAY(SELECT CASE WHEN i.payload_differs IS NULL THEN i.name END FROM unnest(names, duplicates) i (name));
         SELECT array_agg(payload), array_agg(name), array_agg(lane), array_agg(priority), array_agg(run_at), array_agg(expires_at),
                array_agg(lease), array_agg(key), array_agg(dedup_key), array_agg(is_while_live), array_agg(budget),
                array_agg(retryable), array_agg(backoff), array_agg(traceparent), array_agg(attributes)
@@ -201,7 +205,7 @@ BEGIN
         WHERE i.payload_differs IS NULL;
     END IF;
     IF NOT named.are_known THEN
-        PERFORM _ensure_names(names);
+        PERFORM _ensure_names(coalesce(new_names, names));
     END IF;
     IF NOT named.are_known OR named.lane IS NOT NULL THEN
         lanes := ARRAY(SELECT coalesce(i.lane, (SELECT n.lane FROM names n WHERE n.name = i.name)) FROM unnest(names, lanes) i (name, lane));
@@ -220,8 +224,9 @@ BEGIN
     ids := _ids(queue, now_ms, numbers, stems);
     WITH new AS (
         SELECT i.*, coalesce(n.number, 0) AS number, coalesce(i.own_priority, n.priority, {DEFAULT_PRIORITY}) AS priority, n.retention_ms,
-               coalesce(i.budget, n.max_attempts, default_attempts) AS max_attempts, coalesce(i.may_retry, n.retryable, true) AS retryable,
-               coalesce(i.own_backoff, n.backoff, (space.policy -> 'backoff')::text) AS backoff,
+               coalesce(i.budget, n.max_attempts, _integer_of(_setting(space.policy, i.name, 'maxAttempts')), default_attempts) AS max_attempts,
+               coalesce(i.may_retry, n.retryable, _setting(space.policy, i.name, 'retryable')::boolean, true) AS retryable,
+               coalesce(i.own_backoff, n.backoff, _setting(space.policy, i.name, 'backoff')::text) AS backoff,
                coalesce(i.lane_state, CASE WHEN i.lane IS NOT NULL THEN {BLOCKED} WHEN i.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END) AS state
         FROM unnest(numbers, ids, payloads, names, lanes, lane_numbers, lane_pauses, states, priorities, run_ats, expiries, leases, keys,
                     dedup_keys, while_live, budgets, retryables, backoffs, traceparents, attribute_sets)

@@ -5,6 +5,14 @@ LANGUAGE sql STABLE AS $$
     SELECT z.ctid, z.live, z.floor FROM acta.lane_sizes z WHERE z.lane = of_lane ORDER BY z.turn DESC LIMIT 1
 $$;
 
+-- Whether a lane has unfinished or pending jobs, or is paused.
+CREATE OR REPLACE FUNCTION acta._is_lane_in_use(of_ns integer, of_name text) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM acta.sized_lanes l WHERE l.ns = of_ns AND l.name = of_name AND (l.live > 0 OR l.paused))
+        OR EXISTS (SELECT FROM acta.standing s WHERE s.ns = of_ns AND s.arriving = of_name);
+END $$;
+
 -- Locks these lanes in name order, creating the missing ones. To avoid deadlocks, call it before locking any job row.
 CREATE OR REPLACE FUNCTION acta._lock_lanes(of_ns integer, names text[]) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -210,6 +218,7 @@ BEGIN
         UPDATE acta.standing s
         SET state = CASE WHEN j.waits THEN {WAITING} WHEN s.run_at > now_ms THEN {SCHEDULED} ELSE {READY} END, generation = space.generation,
             limit_key = CASE WHEN fair_by IS NOT NULL AND NOT j.waits AND (s.run_at > now_ms) IS NOT TRUE THEN acta._turn_key_of(fair_by, s.priority, s.job) END,
+            wait_until = CASE WHEN NOT j.waits AND (s.run_at > now_ms) IS NOT TRUE THEN acta._ready_since(s.due_at, now_ms) END,
             due_at = least(CASE WHEN s.run_at > now_ms AND NOT j.waits THEN s.run_at END, s.due_at),
             flags = s.flags | CASE WHEN j.paused THEN {LANE_PAUSED} ELSE 0 END
         FROM shrunk j WHERE s.ctid = j.next

@@ -18,11 +18,14 @@ LANGUAGE sql STABLE AS $$
     WHERE (SELECT n.path >= {FIRST_PATH} FROM acta.namespaces n WHERE n.ns = j.ns) LIMIT 1
 $$;
 
--- Wakes the workers of these queues at the commit.
+-- Wakes the workers of these queues at the commit. A transaction that has notified cannot be prepared, so where the server allows
+-- that, an application's transaction leaves the workers to their next poll.
 CREATE OR REPLACE FUNCTION acta._wake(spaces integer[]) RETURNS void
 LANGUAGE plpgsql STRICT AS $$
 BEGIN
-    PERFORM pg_notify('acta', n.path) FROM acta.namespaces n WHERE n.ns = ANY (spaces) AND n.path >= {FIRST_PATH};
+    IF current_setting('acta.format', true) <> '' OR current_setting('max_prepared_transactions') = '0' THEN
+        PERFORM pg_notify('acta', n.path) FROM acta.namespaces n WHERE n.ns = ANY (spaces) AND n.path >= {FIRST_PATH};
+    END IF;
 END $$;
 
 -- Indexes the links of these jobs, or only those of one step, and notifies the jobs.
@@ -62,7 +65,7 @@ BEGIN
     FROM found WHERE of_step IS NULL;
 END $$;
 
--- Indexes all links, at the end of a copy.
+-- Indexes all links, at the end of a copy or in a repair.
 CREATE OR REPLACE FUNCTION acta._index_all_links() RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -158,6 +161,8 @@ BEGIN
             WHERE s.wait = {FOR_DEPENDENCIES} AND l.job = s.job AND NOT l.is_child AND l.status > {SUCCEEDED}
               AND (SELECT j.attributes::json ->> 'always' FROM acta.jobs j WHERE j.job = s.job) IS DISTINCT FROM 'true'
             ORDER BY l.position LIMIT 1) f ON true
+        -- Under a hold, a job in a lane goes on waiting for a dependency that has not succeeded.
+        WHERE (p.id IS NULL AND f.status IS NOT NULL AND s.lane IS NOT NULL AND space.policy ->> 'onLaneFailure' = 'hold') IS NOT TRUE
     )
     SELECT array_agg(ROW(NULL, s.at, s.job, s.lane, s.flags, s.state,
                          CASE WHEN s.exception IS NOT NULL THEN {CANCELLED} WHEN s.starts_at IS NULL THEN {READY} ELSE {SCHEDULED} END,
@@ -253,12 +258,22 @@ CREATE OR REPLACE FUNCTION acta._needed_until(of_job bigint, finished_at bigint,
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     recheck_at constant bigint := now_ms + least(greatest(now_ms - finished_at, 60000), 86400000);
+    for_waiters bigint;
 BEGIN
-    RETURN greatest(
-        (SELECT max(coalesce(s.prune_at, recheck_at))
-         FROM acta.links l, LATERAL (SELECT o.prune_at FROM acta.standing o WHERE o.job = l.job AND o.state <> {SUCCEEDED} LIMIT 1) s
-         WHERE l.source = of_job),
-        (SELECT recheck_at FROM acta.links l WHERE l.job = of_job AND l.status = {UNFINISHED} ORDER BY l.is_child DESC, l.position DESC LIMIT 1));
+    IF (SELECT true FROM acta.links l WHERE l.source = of_job LIMIT 1) THEN
+        WITH RECURSIVE waiters (job, hops, has_ended, until) AS (
+            SELECT of_job, 0, true, NULL::bigint
+            UNION
+            SELECT s.job, w.hops + 1, s.state > {SUCCEEDED}, CASE WHEN s.prune_at IS NULL THEN recheck_at ELSE greatest(s.prune_at, (
+                       SELECT k.until FROM acta.namespaces n, acta._kept_until(s.finished_at, s.state, s.name, NULL, acta._queue_retention(n, false)) k
+                       WHERE n.ns = s.ns)) END
+            FROM waiters w, LATERAL (SELECT o.job FROM acta.links o WHERE o.source = w.job OFFSET 0) l,
+                 LATERAL (SELECT * FROM acta.standing o WHERE o.job = l.job AND o.state <> {SUCCEEDED} LIMIT 1) s
+            WHERE w.has_ended AND w.hops < {MAX_HOPS})
+        SELECT max(w.until) INTO for_waiters FROM waiters w;
+    END IF;
+    RETURN greatest(for_waiters, (
+        SELECT recheck_at FROM acta.links l WHERE l.job = of_job AND l.status = {UNFINISHED} ORDER BY l.is_child DESC, l.position DESC LIMIT 1));
 END $$;
 
 -- Removes the links of jobs that are being deleted.

@@ -109,6 +109,7 @@ BEGIN
     UPDATE tide SET number = 0, running = '{}';
     UPDATE lines SET floor = 0;
     UPDATE standing SET generation = 0 WHERE job = ANY (ARRAY(SELECT _stranded()));
+    PERFORM _index_all_links();
 END $$;
 COMMENT ON FUNCTION acta.repair()
-IS 'Advances the sequences and resets the claim watermarks. Run it as the owner after a logical-replication cutover.';
+IS 'Advances the sequences, resets the claim watermarks and restores missing links. Run it as the owner after a logical-replication cutover.';

@@ -27,17 +27,33 @@ BEGIN
     PERFORM acta._remove_expired_records(now_ms);
 END $$;
 
+-- Makes the commit wait for synchronous standbys even if the transaction has changed nothing. An answer such as "already done"
+-- rests on an earlier commit, whose own wait may have been cut short.
+CREATE OR REPLACE FUNCTION acta._await_standbys() RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF pg_current_xact_id_if_assigned() IS NULL AND current_setting('synchronous_standby_names') <> '' THEN
+        PERFORM acta._write_nothing(0);
+    END IF;
+END $$;
+
 -- Writes and deletes text that does not compress.
-CREATE OR REPLACE FUNCTION acta._try_write(bytes integer) RETURNS void
+CREATE OR REPLACE FUNCTION acta._write_nothing(bytes integer) RETURNS void
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
     written tid;
 BEGIN
-    PERFORM _begin(true);
-    -- Checks the privilege.
-    UPDATE standing SET flags = flags WHERE false;
     INSERT INTO records (kind, key, value, expires_at)
     SELECT 'probe', pg_backend_pid(), string_agg(encode(sha512(int4send(n)), 'hex'), ''), 0 FROM generate_series(0, bytes / 128) n
     RETURNING ctid INTO written;
     DELETE FROM records WHERE ctid = written;
+END $$;
+
+CREATE OR REPLACE FUNCTION acta._try_write(bytes integer) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM acta._begin(true);
+    -- Checks the privilege.
+    UPDATE acta.standing SET flags = flags WHERE false;
+    PERFORM acta._write_nothing(bytes);
 END $$;

@@ -79,9 +79,12 @@ BEGIN
              WHEN event = 'cancelled' THEN _system_exception('cancelled', 'cancelled; the robot stopped') END,
         CASE WHEN event = 'waited' THEN text END)::transition FROM timed)
     INTO moves;
-    -- A job without a lane may have been given one since, for its successor; see acta._debounce.
+    -- A job without a lane may have been given one since, for its successor; see acta._debounce_key.
     PERFORM FROM unnest(moves) m, LATERAL (SELECT FROM lanes l WHERE l.lane = m.lane FOR UPDATE) l WHERE m.lane IS NOT NULL AND NOT had_lanes[m.nth];
     PERFORM _apply(space, moves, now_ms);
+    IF cardinality(moves) < cardinality(ids) THEN
+        PERFORM _await_standbys();
+    END IF;
 
     -- The settlements that changed nothing are repeats or are refused.
     RETURN QUERY
@@ -90,14 +93,31 @@ BEGIN
                (m.event = 'retried' AND coalesce(m.due_at, times[m.nth]) IS NOT NULL) IS TRUE AS drew
         FROM unnest(moves) m
         UNION ALL
-        SELECT i.nth, f.fault, CASE WHEN f.fault IS NULL THEN (s.settled & 15)::smallint ELSE s.state END, s.settled_run_at,
-               s.fence, s.claimed_by, false
-        FROM unnest(rows, fences, robots, digests) WITH ORDINALITY i (job, fence, robot, digest, nth)
+        SELECT i.nth, CASE WHEN e.state IS NULL THEN f.fault END,
+               coalesce(e.state, CASE WHEN f.fault IS NULL THEN (s.settled & 15)::smallint ELSE s.state END),
+               CASE WHEN e.state IS NULL THEN s.settled_run_at ELSE e.run_at END, s.fence, s.claimed_by, false
+        FROM unnest(rows, fences, robots, digests, outcomes, texts, times) WITH ORDINALITY i (job, fence, robot, digest, outcome, text, time, nth)
         LEFT JOIN LATERAL (SELECT * FROM standing o WHERE o.job = i.job LIMIT 1) s ON true
+        LEFT JOIN LATERAL _earlier_answer(CASE WHEN i.fence < s.fence THEN i.job END, i.fence, i.robot, i.outcome, i.text, i.time) e ON true
         CROSS JOIN LATERAL (SELECT coalesce(_fence_fault(s.fence, s.claimed_by, i.fence, i.robot),
             CASE WHEN s.settled >> 4 = i.digest THEN NULL WHEN s.settled >> 4 <> {TIMED_OUT_MARK} THEN 'other' ELSE 'lost' END) AS fault) f
         WHERE cardinality(moves) < cardinality(ids) AND i.nth NOT IN (SELECT m.nth FROM unnest(moves) m)) r
     ORDER BY r.nth;
+END $$;
+
+-- The answer to the settlement of an earlier claim, if the history shows that it ended in this way (acta-core: rules::repeats).
+CREATE OR REPLACE FUNCTION acta._earlier_answer(of_job bigint, of_fence bigint, robot text, outcome smallint, supplied text, until bigint,
+                                                OUT state smallint, OUT run_at bigint)
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    SELECT CASE WHEN e.kind = 'failed' THEN {FAILED} WHEN e.kind = 'waited' THEN {WAITING} WHEN e.run_at IS NULL THEN {READY} ELSE {SCHEDULED} END,
+           CASE WHEN e.kind = 'waited' THEN until ELSE e.run_at END
+    INTO state, run_at FROM acta.events e
+    WHERE e.job = of_job AND e.fence = of_fence AND (robot IS NULL OR e.actor = robot) AND CASE
+        WHEN outcome IN ({SYSTEM_FAILURE}, {BUSINESS_FAILURE}) THEN e.kind IN ('failed', 'retried') AND e.exception = supplied
+        WHEN outcome = {WAIT} AND supplied IS NOT NULL THEN e.kind = 'waited'
+        WHEN outcome IN ({WAIT}, {SNOOZE}) THEN e.kind = 'snoozed'
+        WHEN outcome = {RELEASE} THEN e.kind = 'released' END;
 END $$;
 
 -- Consumes a signal that arrived before its wait, if there is one.

@@ -27,6 +27,7 @@ BEGIN
     PERFORM _require_workflows();
     saved := (SELECT t.value FROM steps t WHERE t.job = parent AND t.name = step_name);
     IF saved IS NOT NULL THEN
+        PERFORM _await_standbys();
         RETURN;
     END IF;
     SELECT jsonb_strip_nulls(jsonb_build_object(

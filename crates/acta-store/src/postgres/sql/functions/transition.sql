@@ -6,6 +6,27 @@ LANGUAGE sql IMMUTABLE AS $$
     SELECT coalesce(CASE WHEN has_succeeded THEN acta._span(space.policy ->> 'successRetention') END, space.retention_ms, {RETENTION})
 $$;
 
+-- What a ready job has in `wait_until` (acta-core: Rules::note_ready).
+CREATE OR REPLACE FUNCTION acta._ready_since(due_at bigint, now_ms bigint) RETURNS bigint
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT least(due_at, now_ms) FROM acta.ledger g WHERE g.one AND g.oldest_format >= {TRACES_FORMAT});
+END $$;
+
+-- Frees the keys of these jobs (acta-core: Rules::release_key).
+CREATE OR REPLACE FUNCTION acta._release_keys(of_ns integer, of_jobs bigint[]) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    WITH owned AS (
+        SELECT (SELECT o.ctid FROM acta.keys o WHERE o.ns = of_ns AND o.key = j.dedup_key AND o.id = j.id) AS at,
+               (j.attributes ~ {REPLACES} AND (SELECT g.oldest_format FROM acta.ledger g WHERE g.one) >= {TRACES_FORMAT}) IS TRUE AS is_remembered
+        FROM acta.jobs j WHERE j.job = ANY (of_jobs)
+    ), remembered AS (
+        UPDATE acta.keys k SET digest = {RELEASED} WHERE k.ctid = ANY (ARRAY(SELECT o.at FROM owned o WHERE o.is_remembered))
+    )
+    DELETE FROM acta.keys k WHERE k.ctid = ANY (ARRAY(SELECT o.at FROM owned o WHERE NOT o.is_remembered));
+END $$;
+
 -- Applies transitions, with their details, history, counters, retention, keys, links and lanes. The caller has locked the rows,
 -- and the lanes and keys of the jobs that end.
 CREATE OR REPLACE FUNCTION acta._apply(space acta.namespaces, moves acta.transition[], now_ms bigint) RETURNS void
@@ -21,7 +42,7 @@ BEGIN
             attempts = greatest(s.attempts - m.refund::integer, 0),
             lost_leases = CASE WHEN m.digest IS NULL THEN s.lost_leases + ({IS_HELD})::integer ELSE 0 END,
             run_at = CASE WHEN m.event IN ('retried', 'snoozed') THEN m.due_at ELSE s.run_at END,
-            wait_until = CASE WHEN m.to_state = {WAITING} THEN m.due_at END,
+            wait_until = CASE m.to_state WHEN {WAITING} THEN m.due_at WHEN {READY} THEN acta._ready_since(s.due_at, now_ms) END,
             due_at = CASE WHEN s.fence = 0 AND m.to_state = {READY} THEN s.expires_at ELSE m.due_at END,
             settled = coalesce(m.digest << 4 | m.to_state, s.settled),
             settled_run_at = CASE WHEN m.digest IS NULL THEN s.settled_run_at ELSE m.due_at END,
@@ -76,9 +97,7 @@ BEGIN
         PERFORM acta._announce(ARRAY(SELECT m.job FROM unnest(moves) m WHERE m.to_state >= {SUCCEEDED}), needs.parents, coalesce(needs.cancelled, '{}'));
     END IF;
     IF needs.keys IS NOT NULL THEN
-        DELETE FROM acta.keys k WHERE k.ctid = ANY (ARRAY(
-            SELECT (SELECT o.ctid FROM acta.keys o WHERE o.ns = space.ns AND o.key = j.dedup_key AND o.id = j.id)
-            FROM acta.jobs j WHERE j.job = ANY (needs.keys)));
+        PERFORM acta._release_keys(space.ns, needs.keys);
     END IF;
     IF needs.lanes AND space.policy ->> 'onLaneFailure' = 'hold' THEN
         moves := acta._hold_lanes(moves);

@@ -28,6 +28,9 @@ SELECT coalesce(sum(octet_length(bytes)), 0) FROM acta.attachment_chunks WHERE i
 -- name: read_chunk
 SELECT bytes FROM acta.attachment_chunks WHERE id = $2 AND nth = $3 AND (SELECT a.job FROM acta.attachments a WHERE a.id = $2) = $1
 
+-- name: upload_chunk
+SELECT bytes FROM acta.attachment_chunks WHERE id = $1 AND nth = $2
+
 -- name: jobs_with_files
 SELECT j.id FROM acta.jobs j JOIN acta.namespaces n ON n.ns = j.ns
 WHERE n.path = $1 AND j.job IN (SELECT job FROM acta.attachments WHERE queue = $1) ORDER BY j.job

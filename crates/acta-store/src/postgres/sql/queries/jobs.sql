@@ -154,6 +154,9 @@ WHERE s.job = $1
 -- name: steps
 SELECT name, value FROM acta.steps WHERE job = $1 ORDER BY step
 
+-- name: step_names
+SELECT name FROM acta.steps WHERE job = $1
+
 -- name: maintain
 SELECT acta._maintain($1, $2)
 

@@ -35,6 +35,29 @@ WHERE l.source = $1 AND l.is_child AND (SELECT s.state FROM acta.standing s WHER
 -- name: is_linked
 SELECT EXISTS (SELECT FROM acta.links WHERE source = $1) OR EXISTS (SELECT FROM acta.links WHERE job = $1)
 
+-- name: keyed_child
+SELECT l.source_id FROM acta.links l
+WHERE l.job = $1 AND l.is_child AND (
+    SELECT s.flags & {KEY_KEPT} <> 0 OR (s.flags & {KEY_WHILE_LIVE} <> 0 AND s.state < {SUCCEEDED}) FROM acta.standing s WHERE s.job = l.source)
+ORDER BY l.position LIMIT 1
+
+-- name: outside_waiter
+SELECT j.id FROM acta.jobs j WHERE j.job = (
+    SELECT min(l.job) FROM acta.links l
+    WHERE l.source_ns = $1 AND l.ns <> $1 AND (SELECT s.state FROM acta.standing s WHERE s.job = l.job) <> {SUCCEEDED})
+
+-- name: notify_held_waiters
+INSERT INTO acta.notices (ns, job) SELECT DISTINCT l.ns, l.job FROM acta.links l
+WHERE NOT l.is_child AND l.status > {SUCCEEDED} AND l.ns = $1 AND (SELECT s.state FROM acta.standing s WHERE s.job = l.job) < {SUCCEEDED}
+
+-- name: cancelled_dependents
+SELECT n.path, (SELECT j.id FROM acta.jobs j WHERE j.job = d.job)
+FROM acta.details d, LATERAL (SELECT o.ns FROM acta.standing o WHERE o.job = d.job AND o.state = {CANCELLED} LIMIT 1) s,
+     LATERAL (SELECT o.path FROM acta.namespaces o WHERE o.ns = s.ns AND o.path >= {FIRST_PATH} LIMIT 1) n
+WHERE strpos(d.exception, '"code":"dependency-failed"') > 0
+  AND (SELECT true FROM acta.links l WHERE l.job = d.job AND NOT l.is_child AND l.status > {SUCCEEDED} LIMIT 1) IS NULL
+ORDER BY d.job LIMIT $1
+
 -- name: awaited_jobs
 SELECT l.position::bigint, l.source_id, l.status, l.source,
        coalesce((SELECT true FROM acta.links o WHERE o.source = l.source AND NOT o.is_child ORDER BY o.job LIMIT 1),

@@ -19,6 +19,9 @@ SELECT coalesce(sum(length(bytes)), 0) FROM acta_attachment_chunks WHERE id = ?1
 -- name: read_chunk
 SELECT c.bytes FROM acta_attachments a CROSS JOIN acta_attachment_chunks c WHERE a.id = ?2 AND +a.job = ?1 AND c.id = ?2 AND c.nth = ?3
 
+-- name: upload_chunk
+SELECT bytes FROM acta_attachment_chunks WHERE id = ?1 AND nth = ?2
+
 -- name: jobs_with_files
 SELECT id FROM acta_jobs WHERE job IN (SELECT job FROM acta_attachments WHERE queue = ?1)
 AND +ns = (SELECT ns FROM acta_namespaces WHERE path = ?1) ORDER BY job

@@ -28,6 +28,9 @@ FROM acta_events
 WHERE job = ?1
 ORDER BY event
 
+-- name: history_of_claim
+SELECT job, at, kind, lane, fence, actor, reason, run_at, exception FROM acta_events WHERE job = ?1 AND fence = ?2 ORDER BY event
+
 -- name: hold_last_number
 -- A no-op update that takes the database's write lock.
 UPDATE acta_counters SET value = value WHERE ns = 0 AND counter = 0 RETURNING value
@@ -105,6 +108,12 @@ WHERE ((j.job = ?1 AND j.id = ?2) OR (j.is_foreign = 1 AND j.id = ?2)) AND +s.ns
 
 -- name: steps
 SELECT name, value FROM acta_steps WHERE job = ?1 ORDER BY step
+
+-- name: step_names
+SELECT name FROM acta_steps WHERE job = ?1
+
+-- name: save_identity
+UPDATE acta_jobs SET payload = ?2, key = ?3, lease_ms = ?4, traceparent = ?5, backoff = ?6, attributes = ?7 WHERE job = ?1
 
 -- name: save_payload
 UPDATE acta_jobs SET payload = ?2 WHERE job = ?1

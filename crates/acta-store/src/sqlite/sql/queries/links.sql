@@ -74,11 +74,41 @@ WHERE l.source = ?1 AND l.is_child = 1 AND s.state = 8
 -- name: is_linked
 SELECT EXISTS (SELECT 1 FROM acta_links WHERE source = ?1) OR EXISTS (SELECT 1 FROM acta_links WHERE job = ?1)
 
+-- name: keyed_child
+SELECT l.source_id FROM acta_links l CROSS JOIN acta_standing s ON s.job = l.source
+WHERE l.job = ?1 AND l.is_child = 1 AND (s.flags & 64 <> 0 OR (s.flags & 128 <> 0 AND s.state < 6)) ORDER BY l.position LIMIT 1
+
+-- name: outside_waiter
+SELECT j.id FROM acta_links l CROSS JOIN acta_standing s ON s.job = l.job CROSS JOIN acta_jobs j ON j.job = l.job
+WHERE l.source_ns = ?1 AND l.ns <> ?1 AND s.state <> 6 ORDER BY l.job LIMIT 1
+
+-- name: notify_held_waiters
+INSERT OR IGNORE INTO acta_notices (ns, job)
+SELECT l.ns, l.job FROM acta_links l INDEXED BY acta_links_failed CROSS JOIN acta_standing s ON s.job = l.job
+WHERE l.is_child = 0 AND l.status > 6 AND l.ns = ?1 AND s.state < 6
+RETURNING ns
+
+-- name: cancelled_dependents
+SELECT n.path, j.id
+FROM acta_details d INDEXED BY acta_details_dependents CROSS JOIN acta_standing s ON s.job = d.job
+CROSS JOIN acta_namespaces n ON n.ns = s.ns CROSS JOIN acta_jobs j ON j.job = d.job
+WHERE instr(d.exception, '"code":"dependency-failed"') > 0 AND s.state = 8 AND {IS_PRESENT}
+  AND NOT EXISTS (SELECT 1 FROM acta_links l INDEXED BY acta_links_failed WHERE l.job = d.job AND l.is_child = 0 AND l.status > 6)
+ORDER BY d.job LIMIT ?1
+
 -- name: needs
-SELECT DISTINCT l.source, s.prune_at
-FROM json_each(?1) e CROSS JOIN acta_links l ON l.source = e.value CROSS JOIN acta_standing s ON s.job = l.job WHERE s.state <> 6
+-- The latest dates among the waiters of each queue and name. Those that have no date form groups of their own.
+WITH RECURSIVE waiters (needed, job, hops, has_ended) AS (
+    SELECT value, value, 0, 1 FROM json_each(?1)
+    UNION
+    SELECT w.needed, s.job, w.hops + 1, s.state > 6
+    FROM waiters w CROSS JOIN acta_links l ON l.source = w.job CROSS JOIN acta_standing s ON s.job = l.job
+    WHERE w.has_ended AND w.hops < ?2 AND s.state <> 6)
+SELECT w.needed, max(s.prune_at), max(s.finished_at), (SELECT name FROM acta_names WHERE number = s.name),
+       (SELECT settings ->> 'retention' FROM acta_namespaces WHERE ns = s.ns)
+FROM waiters w CROSS JOIN acta_standing s ON s.job = w.job WHERE w.hops > 0 GROUP BY w.needed, s.ns, s.name, s.prune_at IS NULL
 UNION ALL
-SELECT e.value, NULL FROM json_each(?1) e
+SELECT e.value, NULL, NULL, NULL, NULL FROM json_each(?1) e
 WHERE EXISTS (SELECT 1 FROM acta_links l INDEXED BY acta_links_open WHERE l.job = e.value AND l.status = 0)
 
 -- name: step

@@ -1,27 +1,40 @@
-//! Verifies a server's certificate by the rules of libpq, which accepts more than a browser does.
+//! Verifies a server's certificate by the rules of libpq and curl, which accept more than a browser does.
+
+use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use x509_cert::der::Decode as _;
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::{Certificate, TbsCertificate};
 
 #[derive(Debug)]
-pub(super) struct Verifier {
-    pub(super) algorithms: WebPkiSupportedAlgorithms,
+pub(crate) struct Verifier {
+    pub(crate) algorithms: WebPkiSupportedAlgorithms,
     /// The trusted issuers. Without them, any certificate is accepted.
-    pub(super) roots: Option<RootCertStore>,
-    /// The certificates in `sslrootcert`. The server may present one of them as its own.
-    pub(super) own_roots: Vec<CertificateDer<'static>>,
-    pub(super) checks_host: bool,
+    pub(crate) roots: Option<RootCertStore>,
+    /// The certificates that the user has named. The server may present one of them as its own.
+    pub(crate) own_roots: Vec<CertificateDer<'static>>,
+    pub(crate) checks_host: bool,
     /// The server must prove that it owns the certificate's key. Where any certificate is accepted and channel binding
     /// is optional, this proves nothing, and skipping it admits X.509 v1 and P-521, which `ring` cannot check.
-    pub(super) checks_key: bool,
+    pub(crate) checks_key: bool,
+}
+
+/// The settings of an HTTPS client that trusts these certificates, as issuers or as the server's own.
+#[allow(deprecated, reason = "ring builds wherever a C compiler does")]
+pub fn https_config(trusted: Vec<CertificateDer<'static>>) -> Result<ClientConfig, Error> {
+    let (provider, mut roots) = (Arc::new(rustls::crypto::ring::default_provider()), RootCertStore::empty());
+    roots.add_parsable_certificates(trusted.iter().cloned());
+    let algorithms = provider.signature_verification_algorithms;
+    let verifier = Verifier { algorithms, roots: Some(roots), own_roots: trusted, checks_host: true, checks_key: true };
+    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
 }
 
 fn decode(certificate: &CertificateDer<'_>) -> Result<TbsCertificate, Error> {

@@ -1,0 +1,35 @@
+//! Settlements that are repeated after the job was claimed again, as when an answer was lost.
+
+use super::Rules;
+use super::settle::in_history;
+use crate::history::{Entry, EventKind};
+use crate::store::{Outcome, SettleAnswer, Settlement};
+use crate::{JobState, Result, Rows, State};
+
+impl<R: Rows> Rules<'_, R> {
+    /// The answer to the settlement of an earlier claim, if the history shows that the claim ended in this way.
+    pub(super) fn earlier_answer(
+        &mut self,
+        row: u64,
+        job: &JobState,
+        Settlement { claimant, outcome, .. }: &Settlement,
+    ) -> Result<Option<SettleAnswer>> {
+        let Some(fence) = claimant.fence.filter(|fence| *fence < job.fence) else { return Ok(None) };
+        let is_own = |entry: &&Entry| claimant.robot.is_none() || claimant.robot == entry.actor;
+        Ok(self.rows.history_of_claim(row, fence)?.iter().filter(is_own).find_map(|entry| answer_of(entry, outcome)))
+    }
+}
+
+fn answer_of(entry: &Entry, outcome: &Outcome) -> Option<SettleAnswer> {
+    let requeued = if entry.run_at.is_some() { State::Scheduled } else { State::Ready };
+    let (state, run_at) = match (outcome, entry.event) {
+        (Outcome::Failed(failure), _) if entry.exception != in_history(&failure.exception()) => return None,
+        (Outcome::Failed(_), EventKind::Failed) => (State::Failed, None),
+        (Outcome::Wait { signal: Some(_), until }, EventKind::Waited) => (State::Waiting, *until),
+        (Outcome::Failed(_), EventKind::Retried)
+        | (Outcome::Snooze(_) | Outcome::Wait { signal: None, .. }, EventKind::Snoozed)
+        | (Outcome::Release, EventKind::Released) => (requeued, entry.run_at),
+        _ => return None,
+    };
+    Some(SettleAnswer { state, run_at })
+}
