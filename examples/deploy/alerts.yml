@@ -17,31 +17,31 @@ groups:
 
       - alert: ActaQueueIsBehind
         expr: >
-          max by (namespace) (acta_oldest_eligible_age_seconds) > 900
-          unless on (namespace) acta_queue_paused == 1
+          max by (queue) (acta_oldest_eligible_age_seconds) > 900
+          unless on (queue) acta_queue_paused == 1
         for: 5m
         annotations:
-          summary: "A job in {{ $labels.namespace }} has waited over 15 minutes; run orchestrator jobs explain"
+          summary: "A job in {{ $labels.queue }} has waited over 15 minutes; run orchestrator jobs explain"
 
       - alert: ActaFailureRate
         expr: >
-          max by (namespace) (acta_recent_attempts{outcome="failed"})
-            >= 0.1 * sum by (namespace) (max by (namespace, outcome) (acta_recent_attempts{outcome=~"failed|succeeded"}))
-          and max by (namespace) (acta_recent_attempts{outcome="failed"}) >= 5
-          and max by (namespace) (acta_open_failures) >= 5
+          max by (queue) (acta_recent_attempts{outcome="failed"})
+            >= 0.1 * sum by (queue) (max by (queue, outcome) (acta_recent_attempts{outcome=~"failed|succeeded"}))
+          and max by (queue) (acta_recent_attempts{outcome="failed"}) >= 5
+          and max by (queue) (acta_open_failures) >= 5
         for: 1m
         annotations:
-          summary: "A tenth or more of the recent jobs in {{ $labels.namespace }} failed; run orchestrator jobs failures"
+          summary: "A tenth or more of the recent jobs in {{ $labels.queue }} failed; run orchestrator jobs failures"
 
       - alert: ActaRetryStorm
         expr: >
-          max by (namespace) (acta_recent_attempts{outcome="retried"})
-            >= 0.5 * sum by (namespace) (max by (namespace, outcome) (acta_recent_attempts))
-          and max by (namespace) (acta_recent_attempts{outcome="retried"}) >= 10
-          and max by (namespace) (acta_jobs{state!~"succeeded|failed|cancelled"}) > 0
+          max by (queue) (acta_recent_attempts{outcome="retried"})
+            >= 0.5 * sum by (queue) (max by (queue, outcome) (acta_recent_attempts))
+          and max by (queue) (acta_recent_attempts{outcome="retried"}) >= 10
+          and max by (queue) (acta_jobs{state!~"succeeded|failed|cancelled"}) > 0
         for: 1m
         annotations:
-          summary: "Half or more of the recent attempts in {{ $labels.namespace }} were retried; run orchestrator jobs failures"
+          summary: "Half or more of the recent attempts in {{ $labels.queue }} were retried; run orchestrator jobs failures"
 
       - alert: ActaScheduleFailed
         expr: max by (schedule) (acta_schedule_failed) == 1

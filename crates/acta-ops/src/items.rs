@@ -1,11 +1,13 @@
 //! Items to add, as people and programs write them.
 
+use acta_core::internal::bounded;
 use acta_core::store::{Dedup, JobSpec};
+use acta_core::workflow::MAX_EDGES;
 use acta_core::{
-    AttachmentId, Attributes, Backoff, Error, JobId, Json, Label, Name, OnDuplicate, Result, Span, Timestamp,
-    Traceparent,
+    Attachment, AttachmentId, Attributes, Backoff, Error, JobId, Json, Label, Name, OnDuplicate, Result, Span,
+    Timestamp, Traceparent,
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::openapi::schema::AnyOfBuilder;
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
@@ -55,7 +57,7 @@ pub struct NewItem {
     /// How long an attempt may take, such as `5m`.
     #[schema(value_type = Option<Span>)]
     pub timeout: Option<String>,
-    /// With `replace`, a job that has the deduplication key and has not started gets this payload, `runAt` and `expiresAt`.
+    /// With `replace`, a job that has the deduplication key and has not started gets this payload and these options.
     /// Otherwise this item is added, and runs after it.
     #[schema(inline)]
     pub on_duplicate: Option<OnDuplicate>,
@@ -63,6 +65,7 @@ pub struct NewItem {
     #[schema(value_type = Option<Span>)]
     pub max_delay: Option<String>,
     /// The jobs that must finish first: their ids, or the `ref` of earlier items of the same request.
+    #[serde(default, deserialize_with = "bounded::optional_list::<MAX_EDGES, _, _>")]
     #[schema(value_type = Option<Vec<JobId>>)]
     pub after: Option<Vec<String>>,
     /// With `after`: run even if one of them has not succeeded. Otherwise the item is then cancelled.
@@ -72,6 +75,7 @@ pub struct NewItem {
     #[schema(value_type = Option<Name>)]
     pub reference: Option<String>,
     /// The ids of up to 100 uploads, which become its input files.
+    #[serde(default, deserialize_with = "bounded::optional_list::<{ Attachment::MAX_COUNT }, _, _>")]
     pub attachments: Option<Vec<AttachmentId>>,
 }
 
@@ -101,6 +105,11 @@ pub fn label(what: &'static str, text: Option<&str>) -> Result<Option<Label>> {
 }
 
 impl NewItem {
+    /// Reads at most `MAX` items, and stops at the first that is past a limit.
+    pub fn list<'de, const MAX: usize, D: Deserializer<'de>>(input: D) -> Result<Vec<Self>, D::Error> {
+        bounded::jobs(input, MAX, |item: &Self| item.after.as_ref().map_or(0, Vec::len))
+    }
+
     /// Fills the fields that are not set from `defaults`.
     pub fn or(self, defaults: &Self) -> Self {
         let defaults = defaults.clone();
@@ -129,6 +138,12 @@ impl NewItem {
             reference: self.reference,
             attachments: self.attachments,
         }
+    }
+
+    /// Why an option has no effect.
+    pub fn warning(&self) -> Option<&'static str> {
+        (self.while_live == Some(true) && self.dedup_key.is_none() && self.unique != Some(true))
+            .then_some("ignored whileLive: it needs a deduplication key; set dedupKey, or a key and unique")
     }
 
     pub fn into_job(self, now: Timestamp) -> Result<JobSpec> {

@@ -9,7 +9,7 @@
 //   data-done, data-then     the message to show or the page to open afterwards
 
 import { api, parseExactly, root } from "./api.js";
-import { count, find, onClick, toast, whileBusy } from "./dom.js";
+import { count, find, onClick, toast, toastDone, whileBusy } from "./dom.js";
 import { refresh } from "./live.js";
 import { clearSelection, selectedIds } from "./selection.js";
 
@@ -44,7 +44,7 @@ async function post(button) {
   const result = await api("POST", path, { ...parseExactly(body), ...confirmed });
   if (result?.cancelRequested && path.endsWith("/cancel")) toast(`${done.replace(/ cancelled$/, "")}: the robot was asked to stop`);
   else if (path.endsWith("/retry")) toast(retried(done, result));
-  else toast(done);
+  else toastDone(done, result);
   await refresh();
 }
 

@@ -85,3 +85,13 @@ export function download(content, name) {
   element("a", { href, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(href), 60_000);
 }
+
+/**
+ * Reports an action. A restart has a hint if the jobs that its failure cancelled stay so.
+ * @param {string} message
+ * @param {unknown} result
+ */
+export function toastDone(message, result) {
+  if (result instanceof Object && "hint" in result) toast(`${message}. Retry the workflow to restart the jobs that depend on it.`, "warn");
+  else toast(message);
+}

@@ -1,7 +1,7 @@
 // Dialogs, and the forms in them.
 
 import { api, Problem, request, root } from "./api.js";
-import { download, find, messageOf, onClick, toast, whileBusy } from "./dom.js";
+import { download, find, messageOf, onClick, toast, toastDone, whileBusy } from "./dom.js";
 import { refresh } from "./live.js";
 import { upload } from "./upload.js";
 
@@ -106,8 +106,9 @@ function clearError(form) {
 async function submit(form) {
   const { kind = "", path = "" } = form.dataset;
   clearError(form);
+  let result;
   try {
-    await senders[kind](form, path);
+    result = await senders[kind](form, path);
   } catch (error) {
     const name = error instanceof Problem && error.field?.split(".").at(-1);
     const field = name && form.elements.namedItem(name);
@@ -124,7 +125,7 @@ async function submit(form) {
   }
   form.closest("dialog")?.close();
   if (form.dataset.done) {
-    toast(form.dataset.done);
+    toastDone(form.dataset.done, result);
     await refresh();
   }
 }

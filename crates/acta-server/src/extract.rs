@@ -1,6 +1,5 @@
 //! Extractors that report errors as problems, and that check access to the queue in the path.
 
-use std::marker::PhantomData;
 use std::sync::Arc;
 
 use acta::ops::JobView;
@@ -10,7 +9,7 @@ use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
-use serde::de::{DeserializeOwned, Error as _, SeqAccess, Visitor};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 
 use crate::app::App;
@@ -92,7 +91,8 @@ impl Upload {
     }
 }
 
-fn located(path: &str, mut detail: String) -> Problem {
+fn located(path: &str, detail: String) -> Problem {
+    let (path, mut detail) = (abridged(path.into()), abridged(detail));
     // The name of a Rust type means nothing to the caller.
     if let Some((start, rest)) = detail.rsplit_once(", expected struct ") {
         detail = format!("{start}, expected an object{}", rest.trim_start_matches(char::is_alphanumeric));
@@ -104,6 +104,15 @@ fn located(path: &str, mut detail: String) -> Problem {
     }
 }
 
+/// A parser's message may repeat a text of any length. Its end has the place.
+fn abridged(mut text: String) -> String {
+    const KEPT_BYTES: usize = 1_000;
+    if text.len() > 2 * KEPT_BYTES {
+        text.replace_range(text.floor_char_boundary(KEPT_BYTES)..text.ceil_char_boundary(text.len() - KEPT_BYTES), "…");
+    }
+    text
+}
+
 pub(crate) struct Body<T>(pub(crate) T);
 
 impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Body<T> {
@@ -112,32 +121,6 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Body<T> {
     async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
         Upload::from_request(request, state).await?.json().map(Self)
     }
-}
-
-/// Deserializes a list, and stops as soon as it has more than `MAX` elements.
-pub(crate) fn at_most<'de, const MAX: usize, D: Deserializer<'de>, T: Deserialize<'de>>(
-    input: D,
-) -> Result<Vec<T>, D::Error> {
-    struct List<T>(usize, PhantomData<T>);
-    impl<'de, T: Deserialize<'de>> Visitor<'de> for List<T> {
-        type Value = Vec<T>;
-
-        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("an array")
-        }
-
-        fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Vec<T>, A::Error> {
-            let mut list = Vec::new();
-            while let Some(element) = elements.next_element()? {
-                if list.len() == self.0 {
-                    return Err(A::Error::custom(format!("more than the {} elements allowed", self.0)));
-                }
-                list.push(element);
-            }
-            Ok(list)
-        }
-    }
-    input.deserialize_seq(List(MAX, PhantomData))
 }
 
 /// The query string. Empty values count as absent, as forms send them.

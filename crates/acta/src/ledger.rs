@@ -209,7 +209,7 @@ impl Ledger {
     /// Registers the defaults for jobs of one name that have no Rust type.
     pub async fn register(&self, definition: Definition) -> Result<()> {
         if let Some(remote) = self.remote() {
-            return remote.call(Call::Register { definition }).await;
+            return remote.call(Call::Register { definition, queue: None }).await;
         }
         self.require(feature_of_definition(&definition)).await?;
         self.inner.store.define(Define::Job(definition)).await

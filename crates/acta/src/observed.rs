@@ -36,9 +36,9 @@ use tracing::Instrument as _;
 /// | `acta_call_errors_total` | counter | `verb` |
 /// | `acta_call_failures_total` | counter | `verb` |
 /// | `acta_call_seconds` | histogram | `verb` |
-/// | `acta_jobs_enqueued_total` | counter | `namespace` |
-/// | `acta_jobs_claimed_total` | counter | `namespace` |
-/// | `acta_jobs_settled_total` | counter | `namespace`, `outcome` |
+/// | `acta_jobs_enqueued_total` | counter | `namespace`, `queue` |
+/// | `acta_jobs_claimed_total` | counter | `namespace`, `queue` |
+/// | `acta_jobs_settled_total` | counter | `namespace`, `queue`, `outcome` |
 ///
 /// Errors include refused requests, such as one for an unknown job. Failures are only those of the ledger itself.
 /// Waiting for changes ([`Store::changed`]) is not counted.
@@ -101,8 +101,13 @@ async fn call<T>(
     answer
 }
 
+/// The labels of a queue. Kubernetes scrapes overwrite `namespace`.
+pub(crate) fn labels(queue: &Namespace) -> Vec<(&'static str, String)> {
+    vec![("namespace", queue.to_string()), ("queue", queue.path())]
+}
+
 fn count_enqueued(namespace: &Namespace, created: usize) {
-    metrics::counter!("acta_jobs_enqueued_total", "namespace" => namespace.to_string()).increment(created as u64);
+    metrics::counter!("acta_jobs_enqueued_total", &labels(namespace)).increment(created as u64);
 }
 
 async fn added(queue: &Namespace, add: impl Future<Output = Result<Vec<Enqueued>>> + Send) -> Result<Vec<Enqueued>> {
@@ -146,14 +151,14 @@ fn count_settled(namespace: &Namespace, labels: &[&'static str], answers: &[Resu
         *counts.entry(label).or_default() += 1;
     }
     for (label, count) in counts {
-        let tags = [("namespace", namespace.to_string()), ("outcome", label.to_owned())];
+        let tags = [self::labels(namespace), vec![("outcome", label.to_owned())]].concat();
         metrics::counter!("acta_jobs_settled_total", &tags).increment(count);
     }
 }
 
 fn count_claimed(namespace: &Namespace, answer: &ClaimAnswer) {
     if let ClaimOutcome::Claimed(jobs) = &answer.outcome {
-        let counter = metrics::counter!("acta_jobs_claimed_total", "namespace" => namespace.to_string());
+        let counter = metrics::counter!("acta_jobs_claimed_total", &labels(namespace));
         counter.increment(jobs.len() as u64);
     }
 }
@@ -404,6 +409,10 @@ impl Store for Observed {
         call("attachment_chunk", None, self.store.attachment_chunk(id, file, nth)).await
     }
 
+    async fn upload_chunk(&self, file: acta_core::AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        call("upload_chunk", None, self.store.upload_chunk(file, nth)).await
+    }
+
     async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
         call("jobs_with_attachments", None, self.store.jobs_with_attachments(namespace)).await
     }
@@ -454,6 +463,10 @@ impl Store for Observed {
 
     async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
         call("child_counts", None, self.store.child_counts(id, first)).await
+    }
+
+    async fn cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
+        call("cancelled_dependents", None, self.store.cancelled_dependents()).await
     }
 
     async fn notified_queues(&self) -> Result<Vec<Namespace>> {

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use acta_core::internal::if_supported;
 use acta_core::snapshot::MemoryStore;
 use acta_core::store::{Claim, ClaimOutcome, Claimant, JobFilter, Outcome, Settlement, Wave};
 use acta_core::worker::Ticket;
@@ -102,7 +103,7 @@ impl TestLedger {
             for worker in workers {
                 ran.extend(self.run(worker).await?);
             }
-            if ran.len() == before && self.ledger.store().notified_queues().await?.is_empty() {
+            if ran.len() == before && if_supported(self.ledger.store().notified_queues().await)?.is_empty() {
                 return Ok(ran);
             }
             assert!(ran.len() <= MAX_JOBS, "{MAX_JOBS} jobs have run, and there are more");

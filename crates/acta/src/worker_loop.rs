@@ -362,7 +362,7 @@ impl WorkerLoop {
                     %namespace, job = %ticket.id, fence = ticket.fence, ?outcome, %fault,
                     "a result could not be settled and is dropped"
                 );
-                metrics::counter!("acta_results_dropped_total", "namespace" => namespace.to_string()).increment(1);
+                metrics::counter!("acta_results_dropped_total", &crate::observed::labels(namespace)).increment(1);
             }
             Note::Failing(fault, again_in_ms) => {
                 tracing::warn!(%namespace, %fault, again_in_ms, "the ledger is unavailable; retrying");

@@ -18,6 +18,7 @@ use std::io::{Cursor, Read};
 use acta::ops::{AddRequest, Exported, ImportMapping, Queue};
 use acta_core::policy::MAX_ENQUEUED;
 use acta_core::store::JobSpec;
+use acta_core::workflow::MAX_EDGES;
 use acta_core::{Family, Namespace, Timestamp};
 use serde::Deserialize;
 use utoipa::ToSchema;
@@ -191,6 +192,7 @@ struct Collector<'o> {
     now: Timestamp,
     dates: dates::Dates,
     bytes: usize,
+    dependencies: usize,
     imported: Imported,
 }
 
@@ -212,11 +214,19 @@ impl Collector<'_> {
                 })?;
             }
         }
-        let job = item.or(&self.options.defaults).into_job(self.now).map_err(|error| error.to_string())?;
+        let item = item.or(&self.options.defaults);
+        if let Some(warning) = item.warning().filter(|new| !self.imported.warnings.iter().any(|old| old == new)) {
+            self.warn(warning);
+        }
+        let job = item.into_job(self.now).map_err(|error| error.to_string())?;
         job.check(self.family, None).map_err(|error| error.to_string())?;
         self.bytes += job.payload.as_str().len();
         if self.bytes > MAX_TOTAL_BYTES {
             return Err(format!("the payloads exceed {} MiB in total; split the file", MAX_TOTAL_BYTES >> 20));
+        }
+        self.dependencies += job.attributes.after.len();
+        if self.dependencies > MAX_EDGES {
+            return Err(format!("the items have more than {MAX_EDGES} dependencies in total; split the file"));
         }
         self.imported.jobs.push(job);
         Ok(())
@@ -248,8 +258,15 @@ fn sample<R: Read>(mut input: R) -> Result<(Vec<u8>, impl Read + use<R>)> {
 
 /// Reads the items for a queue of `family`. Relative times count from `now`.
 pub fn read(input: &mut dyn Read, options: &Options, family: Family, now: Timestamp) -> Result<Imported> {
-    let mut collector =
-        Collector { options, family, now, dates: dates::Dates::new(options)?, bytes: 0, imported: Imported::default() };
+    let mut collector = Collector {
+        options,
+        family,
+        now,
+        dates: dates::Dates::new(options)?,
+        bytes: 0,
+        dependencies: 0,
+        imported: Imported::default(),
+    };
     let (start, input) = sample(input)?;
     if start.starts_with(&[0xd0, 0xcf, 0x11, 0xe0]) {
         return Err(ImportError(
@@ -276,6 +293,7 @@ pub fn read(input: &mut dyn Read, options: &Options, family: Family, now: Timest
         json::read_array(input, &mut collector)?;
     } else {
         json::read_lines(input, &mut collector)?;
+        report::link_copies(&mut collector.imported);
     }
     Ok(collector.imported)
 }

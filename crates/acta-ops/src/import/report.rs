@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use acta::ops::Exported;
-use acta_core::{JobId, Json};
+use acta_core::{JobId, Json, Name};
 use indexmap::IndexMap;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::Options;
 use super::table::Row;
+use super::{Imported, Options};
 use crate::items::NewItem;
 use crate::report::{FIXED, TRUNCATED, TYPES, unguarded};
 
@@ -38,11 +38,30 @@ pub(super) fn of_json(line: &str) -> Option<Reported> {
         dedup_key: Option<String>,
         lane: Option<String>,
         name: Option<String>,
+        after: Option<Vec<String>>,
+        always: Option<bool>,
     }
-    let Line { id, finished_at, payload, key, dedup_key, lane, name, .. } = serde_json::from_str(line).ok()?;
+    let Line { id, finished_at, payload, key, dedup_key, lane, name, after, always, .. } =
+        serde_json::from_str(line).ok()?;
     let unique = (key.is_some() && key == dedup_key).then_some(true);
     let origin = exported(id.as_deref(), finished_at.as_deref()).ok()?;
-    Some((NewItem { payload: Some(payload), key, unique, lane, name, ..NewItem::default() }, origin))
+    Some((NewItem { payload: Some(payload), key, unique, lane, name, after, always, ..NewItem::default() }, origin))
+}
+
+/// Makes a row whose dependency is an earlier row wait for that row's job, which may be a copy.
+pub(super) fn link_copies(Imported { jobs, origins, .. }: &mut Imported) {
+    let mut rows = HashMap::<&JobId, usize>::new();
+    for (index, origin) in origins.iter().enumerate() {
+        for nth in 0..jobs[index].attributes.after.len() {
+            if let Some(&row) = rows.get(&jobs[index].attributes.after[nth])
+                && let Ok(reference) = JobId::new(&format!("row{}", row + 1))
+            {
+                jobs[row].attributes.reference = Some(Name::trusted(reference.as_str()));
+                jobs[index].attributes.after[nth] = reference;
+            }
+        }
+        rows.extend(origin.as_ref().map(|origin| (&origin.id, index)));
+    }
 }
 
 /// The columns of a report.

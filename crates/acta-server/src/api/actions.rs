@@ -75,7 +75,7 @@ struct ActionRequest {
     /// In bulk: at least one condition.
     filter: Option<Filter>,
     /// In bulk, instead of a filter: up to 1,000 jobs.
-    #[serde(default, deserialize_with = "crate::extract::at_most::<MAX_IDS, _, _>")]
+    #[serde(default, deserialize_with = "acta_core::internal::bounded::list::<MAX_IDS, _, _>")]
     ids: Vec<JobId>,
     /// The earlier name of `filter.group`.
     failure_group: Option<String>,
@@ -91,6 +91,9 @@ struct ActionResult {
     /// The request's fields that do not apply to this action and had no effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ignored: Vec<&'static str>,
+    /// After `restart`: present if jobs that depend on this one stay cancelled until its workflow is retried.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hint: Option<String>,
 }
 
 impl ActionRequest {
@@ -173,7 +176,8 @@ async fn one(
     };
     let ignored = request.ignored(&named.action);
     let operated = caller.acting(&app, request.reason.as_deref())?.jobs().apply(found.id(), &action).await?;
-    Ok(Json(ActionResult { operated, ignored }))
+    let hint = if named.action == "restart" { app.ledger.jobs().retry_hint(&[found.id().clone()]).await } else { None };
+    Ok(Json(ActionResult { operated, ignored, hint }))
 }
 
 #[derive(Serialize, ToSchema)]

@@ -59,7 +59,7 @@ pub(super) fn routes() -> Vec<Route> {
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct NewItems {
-    #[serde(deserialize_with = "crate::extract::at_most::<MAX_ENQUEUED, _, _>")]
+    #[serde(deserialize_with = "NewItem::list::<MAX_ENQUEUED, _>")]
     items: Vec<NewItem>,
 }
 
@@ -190,7 +190,7 @@ async fn read(
 ) -> Result<(Imported, ImportMapping), Problem> {
     let family = queue.namespace().family();
     let for_files = params.names().filter(|name| !["unique", "jobName"].contains(name));
-    let warnings = for_files.map(|name| format!("ignored {name}: it applies only to files")).collect();
+    let mut warnings: Vec<_> = for_files.map(|name| format!("ignored {name}: it applies only to files")).collect();
     let ImportParams {
         map,
         keep,
@@ -207,14 +207,10 @@ async fn read(
     let (defaults, now) = (NewItem { unique, name: job_name, ..defaults }, app.now());
     let format = match upload.media_type.as_str() {
         "application/json" if !upload.bytes.trim_ascii_start().starts_with(b"[") => {
-            let job =
-                |item: NewItem| item.or(&defaults).into_job(now).and_then(|job| job.check(family, None).map(|()| job));
-            let jobs = upload
-                .json::<NewItems>()?
-                .items
-                .into_iter()
-                .enumerate()
-                .map(|(index, item)| job(item).map_err(|error| error.at(index)));
+            let items: Vec<_> = upload.json::<NewItems>()?.items.into_iter().map(|item| item.or(&defaults)).collect();
+            warnings.extend(items.iter().find_map(NewItem::warning).map(String::from));
+            let job = |item: NewItem| item.into_job(now).and_then(|job| job.check(family, None).map(|()| job));
+            let jobs = items.into_iter().enumerate().map(|(index, item)| job(item).map_err(|error| error.at(index)));
             return Ok((
                 Imported { jobs: jobs.collect::<Result<_, _>>()?, warnings, ..Imported::default() },
                 ImportMapping::default(),

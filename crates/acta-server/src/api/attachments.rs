@@ -145,9 +145,19 @@ async fn attach(
     let (queue, claimant) = (app.ledger.queue_at(&found.namespace), claimant(&caller.robot(robot)?, fence));
     check_length(&file.name, &headers)?;
     // Before the body, so that a stale robot does not send it in vain.
-    acta_core::rules::files::check_claim(&found, &claimant)?;
-    let uploaded = receive(queue.upload(file.name.clone()).await?, &file, body).await?;
-    Ok(Json(queue.claims().attach(found.id(), claimant, &uploaded.id).await?))
+    let upload = queue.claims().upload(found.id(), &claimant, file.name.clone()).await?;
+    let (id, rights) = (upload.id().clone(), caller.rights());
+    if let Err(error) = rights.count_upload(&queue, &id).await {
+        upload.discard().await;
+        return Err(error.into());
+    }
+    let received = receive(upload, &file, body).await;
+    let attached = match received {
+        Ok(_) => Ok(Json(queue.claims().attach(found.id(), claimant, &id).await?)),
+        Err(problem) => Err(problem),
+    };
+    rights.forget_upload(&queue, &id).await?;
+    attached
 }
 
 async fn all(State(app): AppState, Job(found): Job) -> Reply<List<Attachment>> {

@@ -13,6 +13,11 @@ use crate::problem::Problem;
 
 type Samples = Vec<(String, u64)>;
 
+/// Kubernetes scrapes overwrite `namespace`.
+fn labels(queue: &acta_core::Namespace) -> String {
+    format!("namespace=\"{queue}\",queue=\"{}\"", queue.path())
+}
+
 /// Label values are validated names, so they need no escaping.
 pub(super) async fn render(State(app): AppState) -> Result<Response, Problem> {
     let (queues, outboxes) = (app.queues(SECOND).await?, app.outboxes(SECOND).await?);
@@ -26,11 +31,11 @@ pub(super) async fn render(State(app): AppState) -> Result<Response, Problem> {
     };
     let by_state = queues.queues.iter().flat_map(|queue| {
         acta_core::State::ALL.map(|state| {
-            (format!("namespace=\"{}\",state=\"{state}\"", queue.namespace), queue.count(|other| other == state))
+            (format!("{},state=\"{state}\"", labels(&queue.namespace)), queue.count(|other| other == state))
         })
     });
     let by_queue = |value: fn(&QueueSummary) -> u64| {
-        queues.queues.iter().map(|queue| (format!("namespace=\"{}\"", queue.namespace), value(queue))).collect()
+        queues.queues.iter().map(|queue| (labels(&queue.namespace), value(queue))).collect()
     };
     let by_outbox = |value: fn(&OutboxStatus) -> u64| {
         outboxes.iter().map(|outbox| (format!("outbox=\"{}\"", outbox.source), value(outbox))).collect()
@@ -40,7 +45,7 @@ pub(super) async fn render(State(app): AppState) -> Result<Response, Problem> {
     };
     gauge("ledger_writable", "1 if the ledger takes writes.", vec![(String::new(), is_writable.into())]);
     gauge("jobs", "Jobs by state.", by_state.collect());
-    gauge("oldest_eligible_age_seconds", "Age of the oldest job that could be claimed.", by_queue(age));
+    gauge("oldest_eligible_age_seconds", "For how long the oldest ready job has been claimable.", by_queue(age));
     gauge("queue_paused", "1 if the queue is paused.", by_queue(|queue| queue.paused.into()));
     gauge("workers", "Live workers.", by_queue(|queue| queue.workers().filter(|worker| !worker.lost).count() as u64));
     gauge(
@@ -78,7 +83,7 @@ async fn attempts(app: &App) -> Result<Samples, Problem> {
     for trend in app.trends(SECOND).await?.iter() {
         let RecentAttempts { succeeded, failed, retried, .. } = RecentAttempts::of(trend);
         for (outcome, count) in [("succeeded", succeeded), ("failed", failed), ("retried", retried)] {
-            samples.push((format!("namespace=\"{}\",outcome=\"{outcome}\"", trend.namespace), count));
+            samples.push((format!("{},outcome=\"{outcome}\"", labels(&trend.namespace)), count));
         }
     }
     Ok(samples)

@@ -80,7 +80,7 @@ async fn quarantine(
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct RowIds {
-    #[serde(deserialize_with = "crate::extract::at_most::<MAX_ROWS, _, _>")]
+    #[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_ROWS, _, _>")]
     ids: Vec<i64>,
     reason: Option<String>,
     /// To requeue one row with a corrected payload.

@@ -18,8 +18,10 @@ use super::route::{Route, route};
 use super::{List, OPERATOR, WithReason, list};
 use crate::app::AppState;
 use crate::auth::{Access, Caller};
-use crate::extract::{Body, Params, Path, Queue};
+use crate::extract::{Body, Params, Path, Queue, Upload};
 use crate::problem::{Problem, Reply};
+
+const MAX_SETTINGS_BYTES: usize = 1 << 20;
 
 pub(super) fn routes() -> Vec<Route> {
     let pausing = |route: Route| route.body::<WithReason>().returns::<Paused>();
@@ -78,8 +80,13 @@ async fn configure<const REPLACE: bool>(
     caller: Caller,
     queue: Queue,
     params: Params,
-    Body(patch): Body<serde_json::Map<String, serde_json::Value>>,
+    body: Upload,
 ) -> Reply<QueueSummary> {
+    // Parsed, they take many times the size of their text.
+    if body.bytes.len() > MAX_SETTINGS_BYTES {
+        return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "a queue's settings may have at most 1 MiB"));
+    }
+    let patch: serde_json::Map<String, serde_json::Value> = body.json()?;
     let Configuring { apply_retention, reason } = params.parse()?;
     let handle = caller.acting(&app, reason.as_deref())?.queue_at(&queue.0);
     let change = |config: &mut QueueConfig| {

@@ -99,7 +99,7 @@ impl ToSchema for NextClaim {}
 struct ClaimedItem;
 
 #[derive(Deserialize, ToSchema)]
-struct Names(#[serde(deserialize_with = "crate::extract::at_most::<MAX_NAMES, _, _>")] Vec<Name>);
+struct Names(#[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_NAMES, _, _>")] Vec<Name>);
 
 impl ClaimRequest {
     fn into_claim(self, claims: &Claims, robot: Label, key: Option<Label>) -> Result<ops::ClaimRequest, Problem> {
@@ -153,7 +153,7 @@ async fn claim(
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct SettleRequest {
     robot: Label,
-    #[serde(deserialize_with = "crate::extract::at_most::<MAX_PER_CALL, _, _>")]
+    #[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_PER_CALL, _, _>")]
     settlements: Vec<SettlementInput>,
     #[schema(value_type = Option<NextClaim>)]
     claim: Option<ClaimRequest>,
@@ -255,7 +255,7 @@ async fn settle(
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct HeartbeatRequest {
     robot: Label,
-    #[serde(default, deserialize_with = "crate::extract::at_most::<MAX_PER_CALL, _, _>")]
+    #[serde(default, deserialize_with = "acta_core::internal::bounded::list::<MAX_PER_CALL, _, _>")]
     items: Vec<Lease>,
     /// From now. A heartbeat never shortens a lease.
     lease: Option<Span>,

@@ -77,7 +77,7 @@ struct SpawnRequest {
     /// The children are not awaited, not cancelled with the parent, and keep their own lanes.
     #[serde(default)]
     detached: bool,
-    #[serde(deserialize_with = "crate::extract::at_most::<MAX_SPAWNED, _, _>")]
+    #[serde(deserialize_with = "NewItem::list::<MAX_SPAWNED, _>")]
     items: Vec<NewItem>,
 }
 

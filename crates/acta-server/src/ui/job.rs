@@ -1,6 +1,7 @@
 //! The page of one job.
 
 use acta::ops::{Amendment, Attachment, Cause, CauseCode, JobAction, JobView, SummaryOptions};
+use acta_core::internal::if_supported;
 use acta_core::store::{Action, Found};
 use acta_core::workflow::{DEPENDENCY_FAILED, PARENT_CANCELLED, SPAWN_PREFIX, WAIT_PREFIX};
 use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as LifecycleState, Timestamp};
@@ -37,6 +38,8 @@ struct JobPage {
     attachments: Vec<Attachment>,
     workflow: Option<Drawing>,
     children: Option<ChildList>,
+    /// The later job that has replaced it.
+    successor: Option<JobId>,
 }
 
 impl JobPage {
@@ -48,7 +51,11 @@ impl JobPage {
     fn offers_copy(&self) -> bool {
         self.page.may_add()
             && self.job.identity.attributes().attachments.is_empty()
-            && !JobAction::Operate(Action::Restart).applies_to(&self.job)
+            && (self.successor.is_some() || !JobAction::Operate(Action::Restart).applies_to(&self.job))
+    }
+
+    fn offers_restart(&self) -> bool {
+        self.allows(&Action::Restart) && self.successor.is_none()
     }
 
     /// The steps of the handler. The ledger's own are shown as children.
@@ -113,11 +120,12 @@ pub(super) async fn show(
     params: extract::Params,
 ) -> Rendered {
     let causes = causes(&app, &page, &found).await?;
+    let successor = app.ledger.jobs().successor(&found).await?;
     let Found { namespace, job } = found.into_stored();
     let id = &job.identity.id;
     let timeline = Timeline::new(&job, app.ledger.jobs().history(id).await?);
     let steps = app.ledger.jobs().steps(id).await?;
-    let attachments = app.ledger.jobs().attachments(id).await?;
+    let attachments = if_supported(app.ledger.jobs().attachments(id).await)?;
     let path = format!("/jobs/{}", encode(id.as_str()));
     let graph = app.ledger.jobs().graph(id, |queue| page.sees(queue)).await?;
     let children = match graph.nodes.iter().find(|node| node.id == *id).and_then(|node| node.children) {
@@ -137,6 +145,7 @@ pub(super) async fn show(
         attachments,
         workflow,
         children,
+        successor,
     })
 }
 

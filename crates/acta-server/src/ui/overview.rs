@@ -39,7 +39,7 @@ fn link(alert: &Alert) -> String {
         (AlertKind::StuckLane, ..) => format!("queues/{queue}#lanes"),
         (AlertKind::FailureRate | AlertKind::OpenFailures, ..) => format!("failures?queue={queue}"),
         (AlertKind::RetryStorm, ..) => format!("failures?queue={queue}#retrying"),
-        (AlertKind::ScheduleOverdue, ..) => "schedules".into(),
+        (AlertKind::ScheduleOverdue | AlertKind::ScheduleAbandoned, ..) => "schedules".into(),
         _ => format!("queues/{queue}"),
     }
 }

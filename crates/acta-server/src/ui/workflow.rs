@@ -45,6 +45,7 @@ impl Drawing {
         }
         let is_failure = |node: &GraphNode| {
             node.state == Some(State::Failed)
+                || node.is_cancelled_by_dependency
                 || node.children.is_some_and(|children| children.failed > 0)
                 || (node.state == Some(State::Cancelled) && node.id == *focus)
         };

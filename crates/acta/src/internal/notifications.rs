@@ -26,6 +26,8 @@ const CONFIRM_MS: i64 = 60_000;
 const ABANDONED_MS: i64 = 10 * CONFIRM_MS;
 /// They must fit one record.
 const MAX_CONDITIONS: usize = 500;
+/// Some chat tools refuse a longer message.
+const MAX_CHAT_CHARS: usize = 4_000;
 /// With a back-off from 5 s to an hour, they take about a day.
 const ATTEMPTS: u32 = 34;
 
@@ -98,9 +100,19 @@ fn condition_of(alert: &Alert) -> String {
     json!([alert.kind, alert.queue, subject]).to_string()
 }
 
-/// Chat tools would turn `<…>` into a link and `@name` into a mention.
+/// Chat tools would turn `<…>`, `[…](…)` and addresses into links, and `@name` into a mention.
 fn as_chat_text(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('@', "@\u{200b}")
+    const ESCAPES: [(&str, &str); 7] = [
+        ("&", "&amp;"),
+        ("<", "&lt;"),
+        (">", "&gt;"),
+        ("@", "@\u{200b}"),
+        ("](", "]\u{200b}("),
+        ("://", ":\u{200b}//"),
+        ("www.", "www\u{200b}."),
+    ];
+    let escaped = ESCAPES.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to));
+    escaped.chars().take(MAX_CHAT_CHARS).collect()
 }
 
 impl Condition {

@@ -2,12 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use acta_core::store::{Found, JobSpec};
-use acta_core::{Error, Label, Namespace, Result};
+use acta_core::rules::files::UPLOAD_MS;
+use acta_core::store::{Found, JobSpec, RecordKind};
+use acta_core::{AttachmentId, Error, Label, Namespace, Result};
 
 use super::grants::{Right, Scope};
+use super::records::Records;
 use super::tokens::Token;
 use crate::Ledger;
+use crate::ops::Queue;
+
+const UPLOADS: Records<bool> = Records::of(RecordKind::Request);
+const MAX_UPLOADS: usize = 1_000;
 
 /// What a caller may do. Without a token, on a server that allows that, it is everything.
 #[derive(Clone, Copy, Debug)]
@@ -77,10 +83,36 @@ impl<'t> Rights<'t> {
     }
 
     /// Whether it may store a queue's import mapping. A producer may store only the first.
-    pub async fn may_remember_mapping(self, queue: &crate::ops::Queue) -> bool {
+    pub async fn may_remember_mapping(self, queue: &Queue) -> bool {
         let scope = Scope::Queue(queue.namespace());
         self.may(Right::Operate, scope)
             || (self.may(Right::Add, scope) && queue.mapping().await.is_ok_and(|mapping| mapping.is_none()))
+    }
+
+    /// Counts an upload against a token that may only attach results, until it is [forgotten](Rights::forget_upload) or
+    /// has expired.
+    pub async fn count_upload(self, queue: &Queue, file: &AttachmentId) -> Result<()> {
+        let Some(prefix) = self.upload_prefix(queue) else { return Ok(()) };
+        let (ledger, key) = (&queue.ledger, format!("{prefix}{file}"));
+        let pending = UPLOADS.first(ledger, &prefix, MAX_UPLOADS).await?;
+        let earlier = pending.iter().find(|record| record.key == key).map(|record| record.version.clone());
+        if earlier.is_none() && pending.len() == MAX_UPLOADS {
+            return Err(Error::forbidden(format!(
+                "the token {} has {MAX_UPLOADS} uploads that no job has taken; each expires after a day",
+                self.name()
+            )));
+        }
+        UPLOADS.put(ledger, &key, earlier, &true, ledger.clock().now().plus_ms(UPLOAD_MS)).await.map(drop)
+    }
+
+    /// For an upload that was attached or discarded.
+    pub async fn forget_upload(self, queue: &Queue, file: &AttachmentId) -> Result<()> {
+        let Some(prefix) = self.upload_prefix(queue) else { return Ok(()) };
+        UPLOADS.withdraw(&queue.ledger, &format!("{prefix}{file}"), &true).await.map(drop)
+    }
+
+    fn upload_prefix(self, queue: &Queue) -> Option<String> {
+        (!self.may(Right::Add, Scope::Queue(queue.namespace()))).then(|| format!("upload {} ", self.name()))
     }
 
     /// A job can read its dependencies' outputs. A token that could run the job must therefore be allowed to read them too.

@@ -9,7 +9,7 @@ use super::grants::{Grant, Right, Scope};
 use super::records::Records;
 
 const TOKENS: Records<StoredToken> = Records::of(RecordKind::Token);
-/// The record that outlasts the last token.
+/// The records that outlast tokens: one without a key, and one for each name that was revoked.
 const CLOSED: Records<bool> = Records::of(RecordKind::TokensRequired);
 /// Precedes the digest of a token with grants or an expiry. A release that knows neither would let such a token read
 /// everything for ever; this way it does not recognise the token.
@@ -125,10 +125,20 @@ pub async fn list(ledger: &Ledger) -> Result<Vec<StoredToken>> {
 pub async fn revoke(ledger: &Ledger, name: &str) -> Result<()> {
     let record = TOKENS.get(ledger, name).await?.ok_or_else(|| Error::not_found("token", name))?;
     close(ledger).await?;
+    CLOSED.put(ledger, name, None, &true, Timestamp::MAX).await?;
     // Tokens never change, so a failed swap means that this one is already gone.
     TOKENS.remove(ledger, name, record.version).await?;
     ledger.audit(format!("revoke token {name}")).await;
     Ok(())
+}
+
+/// Whether `name` is that of a token which can no longer add to `queue`, because it has expired or was revoked.
+pub(crate) async fn has_lapsed(ledger: &Ledger, name: &str, queue: &Namespace) -> Result<bool> {
+    match TOKENS.get(ledger, name).await?.map(|record| record.value.token) {
+        Some(token) if token.is_expired(ledger.clock().now()) => Ok(true),
+        Some(token) if token.allows(Right::Add, Scope::Queue(queue)) => Ok(false),
+        _ => Ok(CLOSED.get(ledger, name).await?.is_some()),
+    }
 }
 
 async fn close(ledger: &Ledger) -> Result<()> {

@@ -176,6 +176,18 @@ impl Jobs {
         result.unwrap_or_else(|| Err(Error::not_found("job", id.as_str())))
     }
 
+    /// The later job that has replaced a debounced one, which therefore cannot be restarted.
+    #[doc(hidden)]
+    pub async fn successor(&self, ended: &JobView) -> Result<Option<JobId>> {
+        let Job { identity, standing, .. } = &ended.job;
+        let is_restartable = Action::Restart.applies_to(standing.state) && !standing.holds_lane();
+        let Some(key) = identity.dedup_key.as_ref().filter(|_| is_restartable) else { return Ok(None) };
+        let owner = self.ledger.store().key_holder(ended.namespace.clone(), key.clone()).await?;
+        let Some(owner) = owner.filter(|owner| owner != ended.id()) else { return Ok(None) };
+        let is_debounced = identity.attributes().replaces() || self.outline(&owner).await?.attributes().replaces();
+        Ok(is_debounced.then_some(owner))
+    }
+
     /// Shows the effect of an action on linked jobs at once. The action is saved, so a failure here is not its own.
     pub(super) async fn pass_on(&self, action: &JobAction) {
         static DELAYED: Recurring = Recurring::new("linked jobs will learn of an action only at their next claim");

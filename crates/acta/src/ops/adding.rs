@@ -37,7 +37,11 @@ impl AddRequest {
     ///
     /// A job stands for the one with its key, unless `origins` names one at its index, as a report does. The request
     /// takes up to 50,000 jobs. It is not atomic, but can be repeated.
-    pub fn replacing_failed(self, origins: Vec<Option<Exported>>) -> Self {
+    pub fn replacing_failed(mut self, origins: Vec<Option<Exported>>) -> Self {
+        // A job with an origin is never added, so its dependencies need not exist any more.
+        for (job, _) in self.jobs.iter_mut().zip(&origins).filter(|(_, origin)| origin.is_some()) {
+            (job.attributes.after, job.attributes.always) = (Vec::new(), false);
+        }
         Self { origins: Some(origins), ..self }
     }
 

@@ -1,13 +1,18 @@
 //! Uploading and reading the files of jobs, a chunk at a time.
 
-use acta_core::internal::{hex, sha256};
-use acta_core::store::{Claimant, FileStep, FileWrite};
+use acta_core::internal::{hex, request_retention, sha256};
+use acta_core::store::{Claimant, FileStep, FileWrite, RecordKind};
 use acta_core::{Attachment, AttachmentId, Error, FileName, JobId, Result};
 use sha2::{Digest, Sha256};
 
+use super::remote::{Call, UploadStep};
 use super::{Claims, Jobs, Queue};
 use crate::Ledger;
 use crate::internal::random_hex;
+use crate::internal::records::Records;
+
+/// The id that an idempotency key stands for, after its first has grown old.
+const LATER_IDS: Records<String> = Records::of(RecordKind::Request);
 
 /// A file on its way into the ledger. Once it is finished, put its id in a new job's
 /// [`attachments`](acta_core::Attributes::attachments), or [attach](Claims::attach) it as a result.
@@ -30,19 +35,30 @@ pub struct Upload {
 impl Queue {
     /// Begins the upload of a file for a job of this queue.
     pub async fn upload(&self, name: FileName) -> Result<Upload> {
-        self.begin_upload(name, &random_hex::<16>()?).await
-    }
-
-    /// Like [`Queue::upload`], but repeating the upload under the same `key` gives the same id.
-    pub async fn upload_once(&self, name: FileName, key: &str) -> Result<Upload> {
-        let upload = self.begin_upload(name, &sha256(format!("{} {key}", self.namespace))[..32]).await?;
-        Ok(Upload { is_keyed: true, ..upload })
-    }
-
-    async fn begin_upload(&self, name: FileName, id: &str) -> Result<Upload> {
-        let id = AttachmentId::new(id)?;
+        let id = AttachmentId::new(&random_hex::<16>()?)?;
         self.write_file(&id, FileStep::Begin(name.clone())).await?;
-        Ok(Upload {
+        Ok(self.begun(id, name))
+    }
+
+    /// Like [`Queue::upload`], but repeating the upload under the same `key` gives the same id, for as long as a repeated
+    /// [add](super::AddRequest::idempotent) is recognised.
+    pub async fn upload_once(&self, name: FileName, key: &str) -> Result<Upload> {
+        let (ledger, first) = (&self.ledger, sha256(format!("{} {key}", self.namespace))[..32].to_owned());
+        let (record, retention) = (format!("file {first}"), request_retention(&self.config().await?).as_millis());
+        loop {
+            let later = LATER_IDS.get(ledger, &record).await?.map(|record| record.value);
+            let id = AttachmentId::new(later.as_ref().unwrap_or(&first))?;
+            let (begun, now) = (self.write_file(&id, FileStep::Begin(name.clone())).await?, ledger.clock().now());
+            if later.is_some() || now.since_ms(begun.created_at) < retention {
+                return Ok(Upload { is_keyed: true, ..self.begun(id, name) });
+            }
+            // The first id may belong to a job, so a new job could not take it.
+            LATER_IDS.put(ledger, &record, None, &random_hex::<16>()?, now.plus_ms(retention)).await?;
+        }
+    }
+
+    fn begun(&self, id: AttachmentId, name: FileName) -> Upload {
+        Upload {
             queue: self.clone(),
             id,
             name,
@@ -51,7 +67,7 @@ impl Queue {
             size: 0,
             digest: Sha256::new(),
             is_keyed: false,
-        })
+        }
     }
 
     pub(super) async fn write_file(&self, id: &AttachmentId, step: FileStep) -> Result<Attachment> {
@@ -60,6 +76,11 @@ impl Queue {
 }
 
 impl Upload {
+    /// The id that the file will have.
+    pub fn id(&self) -> &AttachmentId {
+        &self.id
+    }
+
     /// Adds bytes to the file. After an error, begin again.
     pub async fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
         self.size += bytes.len() as u64;
@@ -107,6 +128,18 @@ impl Upload {
 }
 
 impl Claims {
+    /// Begins the upload of a result. A claim that is not the job's latest is refused before anything is sent.
+    pub async fn upload(&self, job: &JobId, claimant: &Claimant, name: FileName) -> Result<Upload> {
+        let Some(remote) = self.0.ledger.remote() else {
+            acta_core::rules::files::check_claim(&*self.0.ledger.jobs().outline(job).await?, claimant)?;
+            return self.0.upload(name).await;
+        };
+        let (queue, file) = (self.0.namespace.clone(), AttachmentId::new(&random_hex::<16>()?)?);
+        let (step, claim) = (UploadStep::Begin(name.clone()), Some((job.clone(), claimant.clone())));
+        let begun: Attachment = remote.call(Call::WriteFile { queue, file, step, claim }).await?;
+        Ok(self.0.begun(begun.id, name))
+    }
+
     /// Makes a finished upload a result of a job's latest claim, which may already have settled. It replaces a result of
     /// that claim with the same name.
     pub async fn attach(&self, id: &JobId, claimant: Claimant, upload: &AttachmentId) -> Result<Attachment> {

@@ -186,6 +186,9 @@ impl Claims {
 
     /// Appends to a job's log under its latest claim, which may already have settled.
     pub async fn append_log(&self, id: &JobId, claimant: &Claimant, text: String) -> Result<()> {
+        if let Some(remote) = self.0.ledger.remote() {
+            return remote.call(Call::AppendLog { id: id.clone(), text, fence: claimant.fence }).await;
+        }
         let found = self.0.ledger.jobs().outline(id).await?;
         let job = &found.job.standing;
         if found.namespace != self.0.namespace {

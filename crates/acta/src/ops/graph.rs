@@ -53,6 +53,9 @@ pub struct GraphNode {
     pub children: Option<ChildCounts>,
     /// It has too many children for the graph to hold them all.
     pub folded: bool,
+    /// It was cancelled because a dependency did not succeed.
+    #[serde(skip)]
+    pub is_cancelled_by_dependency: bool,
 }
 
 /// A link in a [`Graph`].
@@ -106,11 +109,13 @@ impl Jobs {
                 label: None,
                 children: None,
                 folded: false,
+                is_cancelled_by_dependency: false,
             };
             let row = found.as_ref().map_or(0, |found| found.job.row);
             if let Some(found) = found.filter(|found| sees(&found.namespace))
                 && let Err(error) = self.expand(&found, &mut node, &mut walk).await
                 && !error.is_not_found()
+                && !error.is_unsupported()
             {
                 return Err(error);
             }
@@ -129,6 +134,8 @@ impl Jobs {
         (node.queue, node.state, node.name) =
             (Some(namespace.clone()), Some(job.standing.state), identity.name.clone());
         node.label = label.or_else(|| identity.attributes().reference.as_ref().map(Name::to_string));
+        node.is_cancelled_by_dependency =
+            job.standing.state == State::Cancelled && job.detail.is_cancelled_by_dependency();
         let query = |relation, limit| LinkQuery::new(id.clone(), relation).limit(limit).without_payloads();
         if let Some(parent) = identity.awaiting_parent() {
             let found = if walk.seen.contains(parent) { None } else { self.find_parent(parent).await? };

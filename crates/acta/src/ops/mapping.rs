@@ -1,5 +1,6 @@
 //! How files are read into a queue, kept so that the next upload reads them alike.
 
+use acta_core::internal::bounded;
 use acta_core::store::RecordKind;
 use acta_core::{Error, Result, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -18,9 +19,11 @@ const MAX_BYTES: usize = 64 << 10;
 #[non_exhaustive]
 pub struct ImportMapping {
     /// Entries of the form `field=Column`.
+    #[serde(deserialize_with = "bounded::list::<MAX_BYTES, _, _>")]
     #[cfg_attr(feature = "openapi", schema(required))]
     pub map: Vec<String>,
     /// Columns that are only payload.
+    #[serde(deserialize_with = "bounded::list::<MAX_BYTES, _, _>")]
     #[cfg_attr(feature = "openapi", schema(required))]
     pub keep: Vec<String>,
     /// The form of dates.

@@ -114,7 +114,7 @@ impl Queue {
     async fn is_replaced(&self, holder: Option<acta_core::rows::KeyRecord>, new: &JobSpec) -> Result<bool> {
         let Some(holder) = holder else { return Ok(false) };
         let job = self.ledger.jobs().outline(&holder.id).await?.into_stored().job;
-        Ok(job.standing.is_replaceable() && job.identity.name == new.name)
+        Ok(acta_core::internal::is_replaced_by(&job.identity, &job.standing, new))
     }
 
     async fn repeated_keys_warning(&self, jobs: &[&JobSpec]) -> Result<Option<String>> {

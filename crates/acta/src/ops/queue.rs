@@ -12,7 +12,7 @@ use crate::maintenance::purge_step;
 /// The operations on one queue, which need not exist yet. See [`Ledger::queue`].
 #[derive(Clone, Debug)]
 pub struct Queue {
-    pub(super) ledger: Ledger,
+    pub(crate) ledger: Ledger,
     pub(super) namespace: Namespace,
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
+use acta_core::internal::if_supported;
 use acta_core::internal::links::UNKNOWN_DEPENDENCY;
 use acta_core::job::Exception;
 use acta_core::store::JobSpec;
@@ -171,7 +172,7 @@ impl Ledger {
         let start = Instant::now();
         while start.elapsed() < FOLLOW_FOR {
             let mut changed = 0;
-            for queue in self.store().notified_queues().await? {
+            for queue in if_supported(self.store().notified_queues().await)? {
                 changed += self
                     .store()
                     .recover(queue)

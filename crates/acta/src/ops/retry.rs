@@ -12,6 +12,8 @@ use super::{BATCH, BulkOutcome, Jobs, Target};
 
 /// A retry keeps the id of each job of the workflow in memory.
 const MAX_JOBS: usize = 2_000_000;
+/// How many jobs, and how many dependents of each, are searched for a hint.
+const MAX_HINTED: usize = 100;
 /// A parent must not run before its children are restarted. It is delayed this long, and this much more for each job, in case
 /// the retry is interrupted.
 const PARENT_DELAY_MS: (i64, i64) = (60_000, 20);
@@ -88,6 +90,25 @@ impl Jobs {
         }
         self.apply_all(delayed, &Action::Postpone(Timestamp::MIN)).await?;
         self.ledger.follow_links().await.map(|()| outcome)
+    }
+
+    /// After these jobs were restarted: what to do if their failure has cancelled others, which stay cancelled.
+    #[doc(hidden)]
+    pub async fn retry_hint(&self, restarted: &[JobId]) -> Option<String> {
+        let is_left = |found: &Found| {
+            found.job.standing.state == State::Cancelled && found.job.detail.is_cancelled_by_dependency()
+        };
+        for id in restarted.iter().take(MAX_HINTED) {
+            let query = LinkQuery::new(id.clone(), Relation::Dependents).without_payloads().limit(MAX_HINTED);
+            // The restart is saved, and an alert names these jobs too.
+            let page = self.ledger.store().links(query).await.ok()?;
+            if page.links.iter().filter_map(|link| link.found.as_ref()).any(is_left) {
+                return Some(format!(
+                    "the jobs that depend on {id} stay cancelled; `jobs retry {id}` restarts them too"
+                ));
+            }
+        }
+        None
     }
 
     async fn survey(&self, id: &JobId) -> Result<Survey> {

@@ -2,7 +2,7 @@
 
 use acta_core::limit::Limit;
 use acta_core::store::JobQuery;
-use acta_core::{Error, JobState, QueueConfig, Result, State};
+use acta_core::{Definition, Error, JobState, QueueConfig, Result, State};
 use serde_json::json;
 
 use super::remote::Call;
@@ -54,6 +54,26 @@ impl Queue {
         Err(Error::conflict(format!("other processes keep changing the settings of {}; try again", self.namespace)))
     }
 
+    /// Registers the definition of one of this queue's workers. Through a token that is bound to queues, it applies only to
+    /// this one, and only where the queue has no setting.
+    #[doc(hidden)]
+    pub async fn register(&self, definition: Definition) -> Result<()> {
+        match self.ledger.remote() {
+            Some(remote) => remote.call(Call::Register { definition, queue: Some(self.namespace.clone()) }).await,
+            None => self.ledger.register(definition).await,
+        }
+    }
+
+    pub(super) async fn register_here(&self, definition: Definition) -> Result<()> {
+        let Definition { name, max_attempts, retryable, backoff, lease, .. } = definition;
+        let own = Definition { max_attempts, retryable, backoff, lease, ..Definition::new(name) };
+        let keep = |config: &mut QueueConfig| {
+            config.jobdefs.insert(own.name.clone(), own.clone());
+            Ok(())
+        };
+        self.configure(keep).await.map(drop)
+    }
+
     /// Returns false if the settings are no longer those that the change started from.
     pub(super) async fn try_change(&self, change: &ConfigChange) -> Result<bool> {
         let ConfigChange { before, after } = change.clone();
@@ -92,6 +112,9 @@ impl Queue {
         let (queue, mut actions) = (&self.namespace, Vec::new());
         if is_notable || without_limits(before.clone()) != without_limits(after.clone()) {
             actions.push(format!("set queue {queue} to {}", json!(without_limits(after.clone()))));
+        }
+        for (name, jobdef) in after.jobdefs.iter().filter(|(name, new)| before.jobdefs.get(*name) != Some(new)) {
+            actions.push(format!("register jobdef {name} on {queue} as {}", json!(jobdef)));
         }
         let is_kept = |old: &&Limit| after.limits.iter().any(|new| new.name == old.name);
         actions.extend(
@@ -148,7 +171,9 @@ fn final_states() -> impl Iterator<Item = State> {
     State::ALL.into_iter().filter(|state| state.is_final())
 }
 
+/// Only what [`QueueConfig::SETTINGS`] names.
 pub(super) fn without_limits(mut config: QueueConfig) -> QueueConfig {
+    config.jobdefs.clear();
     config.limits.clear();
     config
 }

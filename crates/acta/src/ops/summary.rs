@@ -69,7 +69,7 @@ pub struct QueueActivity {
     pub minutes: Vec<Minute>,
     /// Up to 1,000 workers, by their start.
     pub workers: Vec<WorkerStatus>,
-    /// The time since the oldest ready job was created or became due.
+    /// The time since the oldest ready job became claimable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oldest_eligible_age_ms: Option<i64>,
 }
@@ -234,7 +234,8 @@ impl Ledger {
 
 fn note_eligible(earliest: &mut BTreeMap<Namespace, Timestamp>, Found { namespace, job }: Found) {
     if !job.standing.is_aside() {
-        let since = job.identity.created_at.max(job.standing.run_at.unwrap_or(Timestamp::MIN));
+        let since =
+            job.identity.created_at.max(job.standing.run_at.max(job.standing.ready_since()).unwrap_or(Timestamp::MIN));
         earliest.entry(namespace).and_modify(|earliest| *earliest = since.min(*earliest)).or_insert(since);
     }
 }

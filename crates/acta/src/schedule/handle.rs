@@ -95,6 +95,7 @@ impl ScheduleHandle {
         loop {
             let (mut status, loaded) = ScheduleStatus::load(&self.ledger, &self.name).await?;
             REMOVED.put(&self.ledger, &self.name, None, &true, Timestamp::MAX).await?;
+            self.remember_pause(false).await?;
             if SCHEDULES.remove(&self.ledger, &self.name, loaded).await? {
                 self.ledger.audit(format!("remove schedule {}", self.name)).await;
                 status.next_at = None;

@@ -1,14 +1,17 @@
 //! Schedules that the ledger keeps, for applications that cannot run a scheduler.
 
+use std::collections::btree_map::{BTreeMap, Entry};
+
 use acta_core::internal::STORED_SCHEDULES;
 use acta_core::{Error, Label, Namespace, Result, Timestamp};
 use acta_store::internal::health::Health;
 use futures_util::StreamExt;
 
 use super::clock::LedgerClock;
-use super::status::{SCHEDULES, SKEW_MS};
+use super::status::{REMOVED, SCHEDULES, SKEW_MS};
 use super::{Schedule, ScheduleHandle, ScheduleStatus, Scheduler, pause, report};
 use crate::Ledger;
+use crate::internal::tokens;
 
 /// Schedulers read all stored schedules every second, so their number and size are limited.
 const MAX_STORED: usize = 1_000;
@@ -25,13 +28,18 @@ impl Ledger {
         check(&schedule)?;
         self.require(Some(STORED_SCHEDULES)).await?;
         let name = schedule.name.as_str();
+        let author = self.author().actor.clone().unwrap_or_else(|| Label::trusted("application"));
         loop {
             let record = SCHEDULES.get(self, name).await?;
             let now = LedgerClock::default().now(self).await?;
             let (mut status, loaded) = if let Some(record) = record {
                 require_stored(&record.value, &schedule.queue)?;
-                if record.value.schedule == schedule {
-                    return Ok(record.value);
+                if record.value.schedule == schedule && record.value.stored_by.as_ref() == Some(&author) {
+                    // It may have been read before it was durable.
+                    if record.value.save(self, Some(record.version)).await? {
+                        return Ok(record.value);
+                    }
+                    continue;
                 }
                 (record.value, Some(record.version))
             } else {
@@ -40,16 +48,34 @@ impl Ledger {
                         "the ledger has {MAX_STORED} stored schedules; remove some first"
                     )));
                 }
-                (ScheduleStatus::new(&schedule, now)?, None)
+                let mut status = ScheduleStatus::new(&schedule, now)?;
+                if REMOVED.get(self, &pause_key(name)).await?.is_some() {
+                    (status.paused, status.next_at) = (true, None);
+                }
+                (status, None)
             };
             let is_blocked = status.due(now).is_some() && super::is_blocked(self, &status).await?;
             status.declare(&schedule, None, true, now, is_blocked)?;
-            status.stored_by = Some(self.author().actor.clone().unwrap_or_else(|| Label::trusted("application")));
+            status.stored_by = Some(author.clone());
             if status.save(self, loaded).await? {
                 self.audit(format!("store schedule {name}")).await;
                 return Ok(status);
             }
         }
+    }
+
+    /// The stored schedules whose token is revoked or has expired.
+    pub(crate) async fn abandoned_schedules(&self) -> Result<Vec<ScheduleStatus>> {
+        let (mut abandoned, mut known) = (Vec::new(), BTreeMap::new());
+        for status in self.stored_schedules().await? {
+            let (Some(token), queue) = (&status.stored_by, &status.schedule.queue) else { continue };
+            let has_lapsed = match known.entry((token.clone(), queue.clone())) {
+                Entry::Occupied(entry) => *entry.get(),
+                Entry::Vacant(entry) => *entry.insert(tokens::has_lapsed(self, token.as_str(), queue).await?),
+            };
+            abandoned.extend(has_lapsed.then_some(status));
+        }
+        Ok(abandoned)
     }
 
     async fn stored_schedules(&self) -> Result<Vec<ScheduleStatus>> {
@@ -58,17 +84,34 @@ impl Ledger {
 }
 
 impl ScheduleHandle {
-    /// Undoes [`Ledger::store_schedule`] for a schedule of this queue. Returns whether there was one.
+    /// Undoes [`Ledger::store_schedule`] for a schedule of this queue. Returns whether there was one. A paused one
+    /// is paused again if it is stored again.
     pub async fn withdraw(&self, queue: &Namespace) -> Result<bool> {
         while let Some(record) = SCHEDULES.get(&self.ledger, &self.name).await? {
             require_stored(&record.value, queue)?;
+            self.remember_pause(record.value.paused).await?;
             if SCHEDULES.remove(&self.ledger, &self.name, record.version).await? {
                 self.ledger.audit(format!("remove schedule {}", self.name)).await;
                 return Ok(true);
             }
         }
-        Ok(false)
+        // Only a write waits until an earlier removal is durable.
+        REMOVED.put(&self.ledger, "", None, &true, Timestamp::MIN).await.map(|_| false)
     }
+
+    pub(super) async fn remember_pause(&self, is_paused: bool) -> Result<()> {
+        let key = pause_key(&self.name);
+        match REMOVED.get(&self.ledger, &key).await? {
+            None if is_paused => REMOVED.put(&self.ledger, &key, None, &true, Timestamp::MAX).await.map(drop),
+            Some(mark) if !is_paused => REMOVED.remove(&self.ledger, &key, mark.version).await.map(drop),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Marks a schedule that was paused when it was withdrawn. No name has a space.
+fn pause_key(name: &str) -> String {
+    format!("paused {name}")
 }
 
 /// Refuses now what would fail at every tick.

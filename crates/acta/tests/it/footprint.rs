@@ -112,8 +112,8 @@ fn loaded() {
                 Ok(parcel.filling)
             });
         let working = tokio::spawn(worker.run(acta::shutdown_signal()));
-        // Enqueue 500 jobs per second, half of them individually.
-        let mut beats = tokio::time::interval(Duration::from_millis(100));
+        // Enqueue 1,000 jobs per second, half of them individually.
+        let mut beats = tokio::time::interval(Duration::from_millis(50));
         for round in 0_usize.. {
             beats.tick().await;
             if working.is_finished() {
@@ -138,7 +138,7 @@ fn resident(child: &Child) -> usize {
 fn stays_flat(url: &str) {
     let is_long = std::env::var_os("ACTA_LONG").is_some();
     let (warm_up, time) = if is_long {
-        (Duration::from_mins(5), Duration::from_hours(1))
+        (Duration::from_secs(150), Duration::from_mins(30))
     } else {
         (Duration::from_secs(10), Duration::from_secs(20))
     };
@@ -164,7 +164,7 @@ fn stays_flat(url: &str) {
         "{newest} jobs, {waiting} of them waiting; at most {early} KiB in the first third of {time:?}, {late} KiB in the rest"
     );
     assert!(late <= early + early / 20 + 2_048, "{early} KiB, then {late} KiB");
-    assert!(newest >= (warm_up + time).as_secs() * 100, "load too low: only {newest} jobs");
+    assert!(newest >= (warm_up + time).as_secs() * 200, "load too low: only {newest} jobs");
     assert!(waiting < 5_000.max(newest / 20), "the worker fell behind by {waiting} jobs");
 }
 

@@ -14,6 +14,7 @@ mod operating;
 mod partition;
 mod prefetching;
 mod processes;
+mod promises;
 mod registration;
 mod scheduling;
 mod shutting_down;

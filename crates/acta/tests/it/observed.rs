@@ -85,10 +85,10 @@ fn calls_errors_and_jobs_are_counted() {
             bench.ledger.job(&missing).await.unwrap_err();
         });
     });
-    assert_eq!(sums.of("acta_jobs_enqueued_total namespace=orders"), 4);
-    assert_eq!(sums.of("acta_jobs_claimed_total namespace=orders"), 4);
-    assert_eq!(sums.of("acta_jobs_settled_total namespace=orders outcome=succeeded"), 3);
-    assert_eq!(sums.of("acta_jobs_settled_total namespace=orders outcome=business-exception"), 1);
+    assert_eq!(sums.of("acta_jobs_enqueued_total namespace=orders queue=plain/orders"), 4);
+    assert_eq!(sums.of("acta_jobs_claimed_total namespace=orders queue=plain/orders"), 4);
+    assert_eq!(sums.of("acta_jobs_settled_total namespace=orders queue=plain/orders outcome=succeeded"), 3);
+    assert_eq!(sums.of("acta_jobs_settled_total namespace=orders queue=plain/orders outcome=business-exception"), 1);
     assert_eq!(sums.of("acta_calls_total verb=enqueue"), 1);
     assert_eq!(sums.of("acta_call_seconds verb=enqueue"), 1);
     assert_eq!(sums.of("acta_call_errors_total verb=enqueue"), 0);

@@ -185,3 +185,60 @@ async fn a_live_worker_keeps_its_names_beside_many_lost_ones() {
         queue.workers().await.unwrap().into_iter().filter(|worker| !worker.lost).map(|worker| worker.names).collect();
     assert_eq!(live, [Some(vec![Name::trusted("n1100")])]);
 }
+
+#[tokio::test]
+async fn the_age_of_a_ready_job_counts_from_when_it_became_claimable() {
+    use acta_testkit::fixture::{in_lane, json};
+
+    use crate::common::failing::{Failing, QUEUE, rejected};
+
+    let Failing { fixture, ledger, queue } = Failing::new();
+    let check = async |after: &str| {
+        fixture.pass(2);
+        let summary = queue.summary(acta::ops::SummaryOptions::default()).await.unwrap();
+        assert_eq!(summary.oldest_ready_ms(), Some(2_000), "after {after}");
+        let job = fixture.claim_for(QUEUE, "r", 1_000).await;
+        fixture.pass(500);
+        job
+    };
+    let ids = fixture.add(QUEUE, vec![in_lane("a"), in_lane("a")]).await;
+    fixture.done(QUEUE, &check("its enqueue").await).await;
+    fixture.settle(QUEUE, &check("its promotion").await, rejected(0)).await.unwrap();
+    ledger.jobs().restart(&ids[1]).await.unwrap();
+    let (job, name) = (check("a restart").await, acta::Name::trusted("go"));
+    fixture.settle(QUEUE, &job, acta::Outcome::Wait { until: None, signal: Some(name.clone()) }).await.unwrap();
+    fixture.pass(500);
+    fixture.act(QUEUE, &ids[1], acta_core::store::Action::Signal { name, payload: json("1") }).await.unwrap();
+    check("a signal").await;
+    fixture.pass(500);
+    ledger.maintain().await.unwrap();
+    check("a lost lease").await;
+}
+
+#[tokio::test]
+async fn an_upload_key_stands_for_a_new_file_once_its_add_is_forgotten() {
+    let crate::common::failing::Failing { fixture, queue, .. } = crate::common::failing::Failing::new();
+    let add = async || {
+        let mut upload = queue.upload_once(acta::ops::FileName::new("in.txt").unwrap(), "k").await.unwrap();
+        upload.write(b"text").await.unwrap();
+        let (file, mut job) = (upload.finish(None).await.unwrap().id, acta_testkit::workflows::plain());
+        job.attributes.attachments = vec![file.clone()];
+        queue.add(acta::ops::AddRequest::new(vec![job]).idempotent("k", file.as_str())).await.unwrap().items[0].created
+    };
+    for _day in 0..3 {
+        assert!(add().await);
+        fixture.pass(23 * 3_600);
+        assert!(!add().await);
+        fixture.pass(2 * 3_600);
+    }
+}
+
+#[tokio::test]
+async fn a_copy_through_a_store_without_attachments_is_refused() {
+    let crate::common::failing::Failing { fixture, .. } = crate::common::failing::Failing::new();
+    let id = fixture.add_one("q", acta_testkit::fixture::new_job()).await;
+    let wrapper: &dyn acta::Store = &crate::common::Outage::over(std::sync::Arc::clone(&fixture.store));
+    assert!(wrapper.attachments(id).await.unwrap_err().is_unsupported());
+    assert!(wrapper.jobs_with_attachments(acta_testkit::fixture::namespace("q")).await.unwrap_err().is_unsupported());
+    assert!(acta_core::store::check_copy_source(wrapper, acta::Timestamp::MIN).await.unwrap_err().is_unsupported());
+}

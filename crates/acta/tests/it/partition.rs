@@ -70,9 +70,7 @@ async fn take_over(ledger: &Ledger) -> acta_core::Job {
 }
 
 async fn cut_off(url: &str, recovery: Recovery) {
-    let port = url.split(['/', ':']).filter_map(|part| part.parse().ok()).next_back().expect("a port");
-    let proxy = Proxy::start(port).await;
-    let through = url.replacen(&format!(":{port}"), &format!(":{}", proxy.port()), 1);
+    let (proxy, through) = Proxy::before(url).await;
     let (direct, proxied) = (Ledger::open(url).await.unwrap(), Ledger::open(&through).await.unwrap());
 
     let (sender, mut messages) = mpsc::unbounded_channel();

@@ -13,8 +13,8 @@ use acta::{Context, Job, JobError, JobId, Ledger, State, Worker};
 use acta_core::store::{Enqueue, NewJob, QueueFilter};
 use acta_core::{Name, audit};
 use controls::{
-    a_chain_is_added_and_completed_in_transactions, job_succeeds_with_the_commit, lost_job_cannot_be_completed,
-    the_last_payload_survives_a_race_with_claims,
+    a_chain_is_added_and_completed_in_transactions, a_job_follows_the_predecessor_of_a_cancelled_successor,
+    job_succeeds_with_the_commit, lost_job_cannot_be_completed, the_last_payload_survives_a_race_with_claims,
 };
 use serde::{Deserialize, Serialize};
 use shop::{Shop, TestDb};
@@ -307,5 +307,6 @@ with_every_driver! {
     job_succeeds_with_the_commit,
     lost_job_cannot_be_completed,
     a_chain_is_added_and_completed_in_transactions,
+    a_job_follows_the_predecessor_of_a_cancelled_successor,
     the_last_payload_survives_a_race_with_claims,
 }

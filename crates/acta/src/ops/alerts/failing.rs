@@ -2,9 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use acta_core::internal::if_supported;
+use acta_core::internal::links::MAX_LISTED_DEPENDENTS;
 use acta_core::trend::Trend;
+use acta_core::{Result, State};
 
 use super::{Alert, AlertKind};
+use crate::Ledger;
 use crate::internal::text::CountExt;
 use crate::ops::QueueSummary;
 
@@ -73,4 +77,25 @@ fn of_queue(queue: &QueueSummary, recent: RecentAttempts) -> Vec<Alert> {
         );
     }
     alerts
+}
+
+pub(super) async fn of_dependents(ledger: &Ledger, queues: &[QueueSummary]) -> Result<Vec<Alert>> {
+    if queues.iter().all(|queue| queue.count(|state| state == State::Cancelled) == 0) {
+        return Ok(Vec::new());
+    }
+    let all = if_supported(ledger.store().cancelled_dependents().await)?;
+    let bound = if all.len() == MAX_LISTED_DEPENDENTS { "At least " } else { "" };
+    let alert = |queue: &QueueSummary| {
+        let mut ids = all.iter().filter(|(of, _)| *of == queue.namespace).map(|(_, id)| id);
+        let first = ids.next()?;
+        let count = (1 + ids.count() as u64).of("job");
+        let detail = format!(
+            "{bound}{count} stayed cancelled when a dependency was restarted. Retry the workflow, or cancel for good."
+        );
+        Some(Alert {
+            job: Some(first.clone()),
+            ..Alert::of_queue(AlertKind::CancelledDependents, &queue.namespace, detail)
+        })
+    };
+    Ok(queues.iter().filter_map(alert).collect())
 }

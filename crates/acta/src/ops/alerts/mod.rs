@@ -45,6 +45,10 @@ pub enum AlertKind {
     OutboxLag,
     /// An outbox has rows that could not be delivered.
     Quarantine,
+    /// Jobs were cancelled for a failed dependency, and stay so although it was restarted.
+    CancelledDependents,
+    /// A schedule still fires, but the token that stored it is revoked or has expired.
+    ScheduleAbandoned,
 }
 
 impl AlertKind {
@@ -62,6 +66,8 @@ impl AlertKind {
             Self::OutboxDown => "Outbox down",
             Self::OutboxLag => "Outbox lag",
             Self::Quarantine => "Quarantine",
+            Self::CancelledDependents => "Cancelled dependents",
+            Self::ScheduleAbandoned => "Schedule abandoned",
         }
     }
 }
@@ -88,14 +94,16 @@ pub struct Alert {
     /// The lane that is stuck.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lane: Option<Label>,
-    /// The job that has failed.
+    /// The job that has failed, or the first that was cancelled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<JobId>,
 }
 
 impl Alert {
     fn new(kind: AlertKind, subject: impl Into<String>, detail: String) -> Self {
-        let is_urgent = !matches!(kind, AlertKind::OpenFailures | AlertKind::QueuePaused | AlertKind::StuckLane);
+        use AlertKind::{CancelledDependents, OpenFailures, QueuePaused, ScheduleAbandoned, StuckLane};
+        let is_urgent =
+            !matches!(kind, OpenFailures | QueuePaused | StuckLane | CancelledDependents | ScheduleAbandoned);
         Self {
             kind,
             title: kind.title(),
@@ -145,6 +153,7 @@ impl Ledger {
     /// schedules.
     pub async fn alerts_of(&self, queues: &[QueueSummary], trends: &[Trend]) -> Result<Vec<Alert>> {
         let mut alerts = failing::alerts(queues, trends);
+        alerts.extend(failing::of_dependents(self, queues).await?);
         alerts.extend(waiting::alerts(self, queues).await?);
         alerts.extend(self.schedule_alerts().await?);
         Alert::sort(&mut alerts);

@@ -15,11 +15,19 @@ impl Ledger {
     /// Only the alerts of schedules.
     pub async fn schedule_alerts(&self) -> Result<Vec<Alert>> {
         let (mut alerts, now) = (Vec::new(), self.clock().now());
+        let abandoned = self.abandoned_schedules().await?;
         for status in self.schedules().await?.iter().filter(|status| !status.paused) {
             let alert = |kind, detail| Alert {
                 queue: Some(status.schedule.queue.clone()),
                 ..Alert::new(kind, status.schedule.name.as_str(), detail)
             };
+            if let Some(token) = &status.stored_by
+                && abandoned.iter().any(|other| other.schedule.name == status.schedule.name)
+            {
+                let detail =
+                    format!("Its token {token} is revoked or has expired. Remove it, or store it with another token.");
+                alerts.push(alert(AlertKind::ScheduleAbandoned, detail));
+            }
             if let Some(late) = status.overdue_ms(now) {
                 let detail = format!("It was due {} ago, and no scheduler has fired it.", late.duration());
                 alerts.push(alert(AlertKind::ScheduleOverdue, detail));

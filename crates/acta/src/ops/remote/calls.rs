@@ -44,17 +44,17 @@ calls! {
     Heartbeat { beats: Heartbeats }
     Report { report: Report }
     Changed { queue: Namespace, seen: BTreeMap<String, u64> }
-    AppendLog { id: JobId, text: String }
+    AppendLog { id: JobId, text: String, fence: Option<u64> }
     Spawn { spawn: Box<Spawn> }
     KeepWorkerNames { queue: Namespace, worker: Label, names: Vec<Name>, is_gone: bool }
-    Register { definition: Definition }
+    Register { definition: Definition, queue: Option<Namespace> }
 
     // A producer's.
     Add { queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>>, key: (String, String) }
     Preview { queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>> }
     Mapping { queue: Namespace }
     RememberMapping { queue: Namespace, mapping: ImportMapping }
-    WriteFile { queue: Namespace, file: AttachmentId, step: UploadStep }
+    WriteFile { queue: Namespace, file: AttachmentId, step: UploadStep, claim: Option<(JobId, Claimant)> }
 
     // An operator's.
     Operate { queue: Namespace, ids: Vec<JobId>, action: JobAction }
@@ -142,8 +142,17 @@ impl Call {
     pub(super) fn timeout(&self) -> Duration {
         match self {
             Self::Heartbeat { .. } => Duration::from_secs(10),
-            Self::Changed { .. } => WATCH + Duration::from_secs(10),
-            Self::Claim { .. } | Self::Settle { .. } | Self::Report { .. } => Duration::from_mins(1),
+            Self::Changed { .. }
+            | Self::Claim { .. }
+            | Self::Settle { .. }
+            | Self::Report { .. }
+            | Self::AppendLog { .. }
+            | Self::KeepWorkerNames { .. }
+            | Self::Register { .. }
+            | Self::Outline { .. }
+            | Self::Steps { .. }
+            | Self::Attachments { .. }
+            | Self::Chunk { .. } => WATCH + Duration::from_secs(5),
             _ => Duration::from_secs(130),
         }
     }

@@ -24,7 +24,7 @@ pub trait Transport: Send + Sync {
     /// The server's address, for errors.
     fn place(&self) -> &str;
 
-    /// Sends a message once, and returns the answer.
+    /// Sends a message once, and returns the answer, which must begin within `timeout`.
     async fn send(&self, message: Arc<[u8]>, timeout: Duration) -> Result<Vec<u8>, Undelivered>;
 }
 

@@ -2,12 +2,11 @@
 
 use acta_core::internal::check_size;
 use acta_core::internal::wire::Wire;
-use acta_core::rules::Refusal;
 use acta_core::stats::Presence;
-use acta_core::store::{Action, Amendment, Claimant, FileStep, Heartbeats, JobSpec, Report, Settlement};
-use acta_core::{AttachmentId, Error, JobId, Label, Namespace, Result};
+use acta_core::store::{Action, Amendment, Claimant, Heartbeats, JobSpec, Report, Settlement};
+use acta_core::{Error, JobId, Label, Namespace, Result};
 
-use super::calls::{Call, Request, ScheduleChange, UploadStep, WATCH, frame};
+use super::calls::{Call, Request, ScheduleChange, WATCH, frame};
 use crate::Ledger;
 use crate::internal::grants::{Right, Scope};
 use crate::internal::rights::Rights;
@@ -57,7 +56,9 @@ impl Host {
                 };
                 answer(Ok((self.instance.clone(), token)))
             }
-            Call::WriteFile { queue, file, step } => Box::pin(session.write_file(&queue, &file, step, chunk)).await,
+            Call::WriteFile { queue, file, step, claim } => {
+                answer(Box::pin(session.write_file(&queue, &file, step, claim, chunk)).await)
+            }
             call => Box::pin(session.for_robot(call)).await,
         }
     }
@@ -76,7 +77,7 @@ impl Session<'_> {
     }
 
     /// Binds a claimant to the token. One that gives only a fence stands for whichever of the token's robots has the job.
-    async fn claimant(&self, id: &JobId, Claimant { fence, robot }: Claimant) -> Result<Claimant> {
+    pub(super) async fn claimant(&self, id: &JobId, Claimant { fence, robot }: Claimant) -> Result<Claimant> {
         let robot = match robot {
             Some(robot) => Some(self.rights.robot(robot)?),
             None if fence.is_none() || self.rights.0.is_none() => None,
@@ -137,21 +138,12 @@ impl Session<'_> {
             Call::Report { report: Report { ref namespace, id, claimant, news } } => {
                 answer(claims(namespace)?.report(&id, self.claimant(&id, claimant).await?, news).await)
             }
-            Call::AppendLog { id, text } => {
+            Call::AppendLog { id, text, fence } => {
                 let found = self.ledger.jobs().outline(&id).await?;
-                self.rights.require(Right::Consume, Scope::Queue(&found.namespace))?;
-                if self.rights.0.is_some() && !self.rights.has_claimed(&found) {
-                    let (job, robot) = (&found.job.standing, Some(Label::new("robot", self.rights.name())?));
-                    let claimant = Claimant { fence: None, robot };
-                    return Err(Refusal::LeaseLost.error(
-                        &id,
-                        job.state,
-                        job.fence,
-                        job.claimed_by.as_ref(),
-                        &claimant,
-                    ));
-                }
-                answer(self.ledger.jobs().append_log(&id, text).await)
+                let claims = self.queue(Right::Consume, &found.namespace)?.claims();
+                // The robots of 0.2.0 send no fence.
+                let claimant = self.claimant(&id, Claimant::fence(fence.unwrap_or(found.job.standing.fence))).await?;
+                answer(claims.append_log(&id, &claimant, text).await)
             }
             Call::Spawn { mut spawn } => {
                 let (claims, children) = (self.queue(Right::Consume, &spawn.namespace)?.claims(), &spawn.children);
@@ -172,32 +164,20 @@ impl Session<'_> {
                     queue.keep_worker_names(&worker, &names).await
                 })
             }
-            // A definition applies to its name in every queue.
-            Call::Register { definition } => {
+            Call::Register { definition, queue: None } => {
                 self.rights.require(Right::Consume, Scope::AllQueues)?;
                 answer(self.ledger.register(definition).await)
             }
+            Call::Register { definition, queue: Some(queue) } => {
+                let queue = self.queue(Right::Consume, &queue)?;
+                answer(if self.rights.may(Right::Consume, Scope::AllQueues) {
+                    queue.register(definition).await
+                } else {
+                    queue.register_here(definition).await
+                })
+            }
             call => Box::pin(self.for_producer(call)).await,
         }
-    }
-
-    async fn write_file(
-        &self,
-        queue: &Namespace,
-        file: &AttachmentId,
-        step: UploadStep,
-        chunk: Vec<u8>,
-    ) -> Result<Vec<u8>> {
-        let is_robot = matches!(step, UploadStep::Attach(..)) || self.rights.may(Right::Consume, Scope::Queue(queue));
-        let queue = self.queue(if is_robot { Right::Consume } else { Right::Add }, queue)?;
-        let step = match step {
-            UploadStep::Begin(name) => FileStep::Begin(name),
-            UploadStep::Chunk(nth) => FileStep::Chunk(nth, chunk),
-            UploadStep::Finish(size, sha256) => FileStep::Finish(size, sha256),
-            UploadStep::Discard => FileStep::Discard,
-            UploadStep::Attach(job, claimant) => FileStep::Attach(job.clone(), self.claimant(&job, claimant).await?),
-        };
-        answer(queue.write_file(file, step).await)
     }
 
     async fn adding(
@@ -255,8 +235,12 @@ impl Session<'_> {
                 answer(self.queue(Right::Operate, &queue)?.set_paused(lane, paused).await)
             }
             Call::Configure { queue, before, after } => {
-                let change = ConfigChange { before: *before, after: *after };
-                answer(self.queue(Right::Operate, &queue)?.try_change(&change).await)
+                let queue = self.queue(Right::Operate, &queue)?;
+                let mut change = ConfigChange { before: *before, after: *after };
+                // The clients of 0.2.0 leave them out.
+                change.before.jobdefs = queue.config().await?.jobdefs;
+                change.after.jobdefs.clone_from(&change.before.jobdefs);
+                answer(queue.try_change(&change).await)
             }
             Call::ApplyRetention { queue } => answer(self.queue(Right::Operate, &queue)?.apply_retention().await),
             Call::Delete { queue, force } => answer(self.queue(Right::Operate, &queue)?.delete(force).await),

@@ -9,8 +9,9 @@ mod client;
 mod host;
 mod reading;
 mod store;
+mod uploads;
 
-pub(crate) use calls::{Call, ScheduleChange};
+pub(crate) use calls::{Call, ScheduleChange, UploadStep};
 pub(crate) use client::Remote;
 
 /// What the command line and the server need.

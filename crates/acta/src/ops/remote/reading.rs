@@ -30,12 +30,14 @@ fn concealed(Found { namespace, job }: Found) -> Result<Found> {
         lease: None,
         traceparent: None,
     };
+    let wait_until = job.standing.ready_since();
     let JobState { state, run_at, paused, lane_paused, .. } = job.standing;
     let standing = JobState {
         state,
         run_at,
         paused,
         lane_paused,
+        wait_until,
         place: 0,
         priority: 0,
         lane: None,
@@ -46,7 +48,6 @@ fn concealed(Found { namespace, job }: Found) -> Result<Found> {
         fence: 0,
         lost_leases: 0,
         expires_at: None,
-        wait_until: None,
         lease_expires_at: None,
         claimed_by: None,
         claimed_at: None,

@@ -127,7 +127,10 @@ impl Store for Remote {
             }
             _ => return Err(local_only("import")),
         };
-        Ok(self.send(Request { call: Call::WriteFile { queue, file, step }, author: None, chunk }).await?.0)
+        Ok(self
+            .send(Request { call: Call::WriteFile { queue, file, step, claim: None }, author: None, chunk })
+            .await?
+            .0)
     }
 
     async fn attachment_chunk(&self, id: JobId, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
@@ -149,7 +152,7 @@ impl Store for Remote {
     }
 
     async fn append_log(&self, id: JobId, text: String) -> Result<()> {
-        self.call(Call::AppendLog { id, text }).await
+        self.call(Call::AppendLog { id, text, fence: None }).await
     }
 
     async fn job(&self, id: JobId) -> Result<Found> {

@@ -247,6 +247,9 @@ impl Queue {
                 items.push((*index, item));
             }
         }
+        let restarted: Vec<_> =
+            items.iter().filter(|(_, item)| item.replaced).map(|(_, item)| item.id.clone()).collect();
+        warnings.extend(self.ledger.jobs().retry_hint(&restarted).await);
         if !new.is_empty() {
             let (indexes, jobs): (Vec<_>, _) = new.into_iter().unzip();
             let added = self.add_new(AddRequest { jobs, origins: None, key_and_digest: request.key_and_digest }).await;

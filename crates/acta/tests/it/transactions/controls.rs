@@ -114,6 +114,19 @@ fn debounced<'l>(ledger: &'l Ledger, job: &Ship) -> Prepared<'l, Ship> {
     ledger.prepare(job).dedup_key(&job.customer).on_duplicate(OnDuplicate::Replace)
 }
 
+pub(super) async fn a_job_follows_the_predecessor_of_a_cancelled_successor<S: Shop>(db: TestDb) {
+    let (ledger, mut shop) = (db.ledger().await, S::open(&db).await);
+    let version = |order, lane| debounced(&ledger, &ship("ada", order)).lane(lane);
+    version(1, "x").enqueue().await.unwrap();
+    let claims = ledger.queue("orders").unwrap().claims();
+    claims.claim(&acta::ops::ClaimRequest::new(acta_testkit::fixture::label("r"))).await.unwrap();
+    ledger.jobs().cancel(&version(2, "x").enqueue().await.unwrap().id).await.unwrap();
+    shop.begin().await;
+    let last = shop.enqueue_prepared(version(3, "y")).await.unwrap().0.id;
+    shop.commit().await;
+    assert_eq!(ledger.job(&last).await.unwrap().job.identity.lane.unwrap().as_str(), "x");
+}
+
 /// One producer uses transactions and another does not, while two workers claim.
 pub(super) async fn the_last_payload_survives_a_race_with_claims<S: Shop>(db: TestDb) {
     const LAST: u32 = 60;

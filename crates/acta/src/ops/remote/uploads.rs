@@ -1,0 +1,96 @@
+//! The server's side of uploads. It takes a client's word for neither the claim nor the digest.
+
+use acta_core::internal::hex;
+use acta_core::rules::files::check_claim;
+use acta_core::store::{Claimant, FileStep, JobQuery};
+use acta_core::{Attachment, AttachmentId, Error, JobId, Namespace, Result, State};
+use sha2::{Digest, Sha256};
+
+use super::calls::UploadStep;
+use super::host::Session;
+use crate::internal::grants::{Right, Scope};
+use crate::ops::BATCH;
+
+impl Session<'_> {
+    pub(super) async fn write_file(
+        &self,
+        namespace: &Namespace,
+        file: &AttachmentId,
+        step: UploadStep,
+        claim: Option<(JobId, Claimant)>,
+        chunk: Vec<u8>,
+    ) -> Result<Attachment> {
+        let scope = Scope::Queue(namespace);
+        let is_robot = matches!(step, UploadStep::Attach(..)) || self.rights.may(Right::Consume, scope);
+        let queue = self.queue(if is_robot { Right::Consume } else { Right::Add }, namespace)?;
+        let ends = matches!(step, UploadStep::Attach(..) | UploadStep::Discard);
+        let step = match step {
+            UploadStep::Begin(name) => {
+                if !self.rights.may(Right::Add, scope) {
+                    self.require_claim(namespace, claim).await?;
+                }
+                self.rights.count_upload(&queue, file).await?;
+                FileStep::Begin(name)
+            }
+            UploadStep::Chunk(nth) => FileStep::Chunk(nth, chunk),
+            UploadStep::Finish(size, sha256) => {
+                self.check_digest(file, size, &sha256).await?;
+                FileStep::Finish(size, sha256)
+            }
+            UploadStep::Discard => FileStep::Discard,
+            UploadStep::Attach(job, claimant) => FileStep::Attach(job.clone(), self.claimant(&job, claimant).await?),
+        };
+        let written = queue.write_file(file, step).await?;
+        // A finished upload cannot be discarded.
+        if ends && (written.fence.is_some() || written.sha256.is_empty()) {
+            self.rights.forget_upload(&queue, file).await?;
+        }
+        Ok(written)
+    }
+
+    /// The robots of 0.2.0 do not name their claim, so any that their token holds in the queue will do, or has
+    /// held on one of its newest jobs.
+    async fn require_claim(&self, queue: &Namespace, claim: Option<(JobId, Claimant)>) -> Result<()> {
+        if let Some((id, claimant)) = claim {
+            let found = self.ledger.jobs().outline(&id).await?;
+            if found.namespace == *queue {
+                return check_claim(&found, &self.claimant(&id, claimant).await?);
+            }
+        }
+        let newest = JobQuery::new().queue(queue).without_payloads().limit(BATCH);
+        for state in [State::Running, State::Claimed, State::Succeeded, State::Failed] {
+            let mut query = Some(newest.clone().state(state));
+            while let Some(next) = query {
+                let page = self.ledger.jobs().list(next.clone()).await?;
+                if page.jobs.iter().any(|job| self.rights.has_claimed(job)) {
+                    return Ok(());
+                }
+                query = page.next.filter(|_| state.is_held()).map(|row| next.after(Some(row)));
+            }
+        }
+        self.rights.require(Right::Add, Scope::Queue(queue))
+    }
+
+    async fn check_digest(&self, file: &AttachmentId, size: u64, sha256: &str) -> Result<()> {
+        let (mut digest, mut read, mut nth) = (Sha256::new(), 0, 0);
+        while read < size {
+            match self.ledger.store().upload_chunk(file.clone(), nth).await {
+                Ok(chunk) => {
+                    digest.update(&chunk);
+                    (read, nth) = (read + chunk.len() as u64, nth + 1);
+                }
+                // The ledger refuses a file that is missing or too short.
+                Err(error) if error.is_not_found() => return Ok(()),
+                Err(error) => return Err(error),
+            }
+        }
+        if hex(&digest.finalize()) == sha256 {
+            return Ok(());
+        }
+        Err(Error::invalid(
+            "sha256",
+            sha256,
+            format!("is not the digest of the {size} bytes that arrived; send the file again"),
+        ))
+    }
+}
