@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use acta::ops::{Attachment, FileName, Jobs, Queue};
+use acta::ops::{Attachment, Claims, FileName, Jobs, Queue, Upload};
 use acta_core::JobId;
+use acta_core::store::Claimant;
 use anyhow::{Context as _, Result};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -44,8 +45,18 @@ impl LocalFile {
     }
 
     pub(crate) async fn upload(&self, queue: &Queue) -> Result<Attachment> {
+        self.send(queue.upload(self.name.clone())).await
+    }
+
+    /// Uploads it as a result of a claim.
+    pub(crate) async fn attach(&self, claims: &Claims, job: &JobId, claimant: Claimant) -> Result<Attachment> {
+        let uploaded = self.send(claims.upload(job, &claimant, self.name.clone())).await?;
+        Ok(claims.attach(job, claimant, &uploaded.id).await?)
+    }
+
+    async fn send(&self, begin: impl Future<Output = acta::Result<Upload>>) -> Result<Attachment> {
         let mut file = tokio::fs::File::open(&self.path).await.map_err(|error| refused(&self.path, &error))?;
-        let (mut upload, mut buffer) = (queue.upload(self.name.clone()).await?, vec![0; Attachment::CHUNK_BYTES]);
+        let (mut upload, mut buffer) = (begin.await?, vec![0; Attachment::CHUNK_BYTES]);
         loop {
             match file.read(&mut buffer).await.map_err(|error| refused(&self.path, &error))? {
                 0 => return Ok(upload.finish(None).await?),

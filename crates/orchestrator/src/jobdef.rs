@@ -53,13 +53,6 @@ fn yes() -> bool {
 const LEASE_MS: i64 = 600_000;
 
 impl Jobdef {
-    /// Whether its jobs would be treated differently in a queue if its [definition](Jobdef::definition) were not registered.
-    pub(crate) fn differs_from(&self, queue: &Namespace, config: &acta::QueueConfig) -> bool {
-        self.stated_attempts().unwrap_or(1) != config.max_attempts.unwrap_or(queue.family().max_attempts())
-            || self.backoff.is_some_and(|backoff| Some(backoff) != config.backoff)
-            || self.lease.is_some_and(|lease| Some(lease.0) != config.lease)
-    }
-
     /// The number of attempts, if the file limits it explicitly.
     pub(crate) fn stated_attempts(&self) -> Option<u32> {
         if self.retryable { self.max_attempts.as_ref().map(|count| count.0) } else { Some(1) }

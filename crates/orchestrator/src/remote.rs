@@ -11,7 +11,6 @@ use acta::internal::remote::{self, Transport, Undelivered};
 use acta_core::{Clock, Error, Label};
 use anyhow::Result;
 use ureq::http::{HeaderValue, StatusCode, Uri};
-use ureq::tls::{Certificate, PemItem};
 use ureq::{Agent, Timeout};
 
 use crate::exit::{CliError, Exit};
@@ -20,6 +19,9 @@ use crate::http;
 const TOKEN_VARIABLE: &str = "ACTA_TOKEN";
 /// Bounds the memory that a wrong address can cost. A page of jobs is far smaller.
 const MAX_ANSWER_BYTES: u64 = 512 << 20;
+
+/// How much longer an answer that has begun may take.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// A server that stands in for the ledger.
 #[derive(Debug)]
@@ -58,7 +60,7 @@ impl ServerSettings {
             static WARNED: std::sync::Once = std::sync::Once::new();
             WARNED.call_once(|| tracing::warn!("the token goes to {} unencrypted; use https", self.url));
         }
-        let agent = http::agent(&url, self.ca_file.as_deref().map(authorities).transpose()?, self.patience);
+        let agent = http::agent(&url, self.ca_file.as_deref(), self.patience)?;
         let connection = Connection(Arc::new(Endpoint {
             place: self.url.clone(),
             url,
@@ -88,19 +90,6 @@ impl ServerSettings {
     }
 }
 
-fn authorities(path: &Path) -> Result<Vec<Certificate<'static>>> {
-    let (text, mut found) = (acta_ops::text::read(path).map_err(|error| unusable(path, error))?, Vec::new());
-    for item in ureq::tls::parse_pem(text.as_bytes()) {
-        if let PemItem::Certificate(certificate) = item.map_err(|error| unusable(path, error))? {
-            found.push(certificate);
-        }
-    }
-    if found.is_empty() {
-        return Err(unusable(path, "holds no certificate").hint("give the authority's certificate as PEM").into());
-    }
-    Ok(found)
-}
-
 struct Endpoint {
     place: String,
     url: Uri,
@@ -127,7 +116,14 @@ impl Transport for Connection {
 
 impl Endpoint {
     fn post(&self, message: &[u8], timeout: Duration) -> Result<Vec<u8>, Undelivered> {
-        let mut request = self.agent.post(&self.url).config().timeout_global(Some(timeout)).build();
+        let mut request = self
+            .agent
+            .post(&self.url)
+            .config()
+            .timeout_send_body(Some(timeout))
+            .timeout_recv_response(Some(timeout))
+            .timeout_global(Some(timeout + DOWNLOAD_TIMEOUT))
+            .build();
         if let Some(authorization) = &self.authorization {
             request = request.header("authorization", authorization);
         }

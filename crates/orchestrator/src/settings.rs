@@ -83,6 +83,22 @@ pub(crate) struct WebhookSettings {
     #[serde(default)]
     pub(crate) alerts: Vec<acta::ops::AlertKind>,
     pub(crate) delay: Option<acta_core::Span>,
+    pub(crate) format: Option<WebhookFormat>,
+    #[serde(default)]
+    pub(crate) headers: std::collections::BTreeMap<String, String>,
+    /// Headers, each with the environment variable that has its value.
+    #[serde(default)]
+    pub(crate) headers_env: std::collections::BTreeMap<String, String>,
+    pub(crate) ca_file: Option<PathBuf>,
+}
+
+/// The body of a webhook's requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum WebhookFormat {
+    Event,
+    /// Only the event's text. Mattermost and Google Chat refuse its other members.
+    Chat,
 }
 
 /// An outbox that `serve` relays.

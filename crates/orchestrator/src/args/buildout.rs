@@ -131,7 +131,7 @@ pub(crate) struct AddArgs {
     #[arg(long, value_name = "DURATION")]
     pub(crate) timeout: Option<String>,
 
-    /// With --unique: replace gives a job that has not started this payload and start time, or else runs after it
+    /// With --unique: replace gives a job that has not started this payload and these options, or else runs after it
     #[arg(long, value_name = "ACTION", value_parser = on_duplicate(), conflicts_with = "replace_failed")]
     pub(crate) on_duplicate: Option<OnDuplicate>,
 

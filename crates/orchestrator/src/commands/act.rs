@@ -43,14 +43,22 @@ pub(crate) async fn act(settings: &Settings, printer: &mut Printer, args: &ActAr
         printer.complain("nothing was changed");
         return Ok(Exit::Done);
     }
+    let is_restart = matches!(action, JobAction::Operate(Action::Restart) | JobAction::Amend(Amendment::Restart(_)));
+    let mut restarted = Vec::new();
     jobs.apply_each(targets, &action, |id, result| match result {
-        Ok(operated) => print_result(printer, &action, id, operated),
+        Ok(operated) => {
+            restarted.extend(is_restart.then(|| id.clone()));
+            print_result(printer, &action, id, operated)
+        }
         Err(error) => {
             exit = complain(printer, &error);
             Ok(())
         }
     })
     .await?;
+    if let Some(hint) = jobs.retry_hint(&restarted).await {
+        printer.complain(&format!("hint: {hint}"));
+    }
     Ok(exit)
 }
 

@@ -17,8 +17,10 @@ pub(super) async fn alerts(settings: &Settings, printer: &Printer) -> Result<Exi
         alerts.extend(OutboxStatus::read(name.as_str(), &*source).await.alerts());
     }
     Alert::sort(&mut alerts);
-    printer.list(&alerts, "nothing needs attention", &["ALERT", "SUBJECT", "DETAIL"], |alert| {
-        vec![alert.title.into(), alert.subject.clone(), alert.detail.clone()]
+    printer.list(&alerts, "nothing needs attention", &["ALERT", "SUBJECT", "QUEUE", "DETAIL"], |alert| {
+        let queue = alert.queue.as_ref().map_or_else(|| "-".into(), acta_core::Namespace::path);
+        let job = alert.job.as_ref().map(|id| format!(" See {id}.")).unwrap_or_default();
+        vec![alert.title.into(), alert.subject.clone(), queue, format!("{}{job}", alert.detail)]
     })
 }
 

@@ -130,7 +130,9 @@ fn flags(item: &Item) -> Option<String> {
 }
 
 fn describe_entry(HistoryEntry { entry, previous_payload, .. }: &HistoryEntry) -> String {
-    let mut text = format!("{} {}", entry.at, words(&format!("{:?}", entry.event)));
+    let is_made_due = entry.event == acta_core::history::EventKind::Postponed && entry.run_at.is_none();
+    let event = if is_made_due { "made due".into() } else { words(&format!("{:?}", entry.event)) };
+    let mut text = format!("{} {event}", entry.at);
     let mut add = |name: &str, value: Option<String>| {
         text.extend(value.map(|value| format!(", {name} {value}")));
     };

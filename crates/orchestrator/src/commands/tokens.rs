@@ -29,7 +29,16 @@ pub(crate) async fn tokens(settings: &Settings, printer: &Printer, command: Toke
             })
         }
         TokensCommand::Revoke { name, why } => {
-            tokens::revoke(&why.on(&settings.open(printer).await?)?, &name).await?;
+            let ledger = why.on(&settings.open(printer).await?)?;
+            tokens::revoke(&ledger, &name).await?;
+            for status in ledger.schedules().await? {
+                if status.stored_by.is_some_and(|token| token.as_str() == name) && !status.paused {
+                    let schedule = status.schedule.name;
+                    printer.complain(&format!(
+                        "warning: its schedule {schedule} still fires; `schedules remove {schedule}` ends it"
+                    ));
+                }
+            }
             printer.result(&serde_json::json!({ "name": name, "revoked": true }), &format!("revoked {name}"))
         }
     }

@@ -59,8 +59,8 @@ impl Folders {
         errors.extend(find(self.output.path(), "", &mut found).err());
         for (path, name) in found {
             let attach = async || {
-                let uploaded = LocalFile::named(path.clone(), name.clone())?.upload(&queue).await?;
-                Ok(queue.claims().attach(&job.identity.id, Claimant::fence(job.standing.fence), &uploaded.id).await?)
+                let file = LocalFile::named(path.clone(), name.clone())?;
+                file.attach(&queue.claims(), &job.identity.id, Claimant::fence(job.standing.fence)).await
             };
             errors.extend(patiently(attach).await.err());
         }

@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use acta::ops::Jobs;
-use acta_core::JobId;
-use acta_core::internal::log::MAX_BYTES;
+use acta::Ledger;
+use acta::ops::{Claims, Jobs};
+use acta_core::internal::log::{MAX_BYTES, fit};
+use acta_core::store::Claimant;
+use acta_core::{Job, JobId, Namespace, Result};
 use acta_store::internal::health::Health;
+use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -23,9 +26,17 @@ pub(super) struct JobLog {
 }
 
 impl JobLog {
-    pub(super) fn open(jobs: Jobs, id: &JobId) -> Self {
+    pub(super) fn open(ledger: &Ledger, queue: &Namespace, job: &Job) -> Self {
         let ((lines, receiver), finished) = (mpsc::unbounded_channel(), CancellationToken::new());
-        Self { lines, bytes: 0, writer: tokio::spawn(write(jobs, id.clone(), receiver, finished.clone())), finished }
+        let writer = Writer {
+            claims: ledger.queue_at(queue).claims(),
+            jobs: ledger.jobs(),
+            id: job.identity.id.clone(),
+            claimant: Claimant::fence(job.standing.fence),
+            length: 0,
+            digest: Sha256::new(),
+        };
+        Self { lines, bytes: 0, writer: tokio::spawn(writer.run(receiver, finished.clone())), finished }
     }
 
     pub(super) fn line(&mut self, line: &str) {
@@ -44,18 +55,46 @@ impl JobLog {
     }
 }
 
-async fn write(jobs: Jobs, id: JobId, mut lines: mpsc::UnboundedReceiver<String>, finished: CancellationToken) {
-    let mut health = Health::new(format!("writing the log of {id}"));
-    while let Some(mut text) = lines.recv().await {
-        finished.run_until_cancelled(sleep(FLUSH_INTERVAL)).await;
-        text.extend(std::iter::from_fn(|| lines.try_recv().ok()));
-        while let Err(error) = jobs.append_log(&id, text.clone()).await {
-            if error.is_permanent() || !error.is_unavailable() {
-                return tracing::warn!(%id, %error, "dropping the rest of a log");
+struct Writer {
+    claims: Claims,
+    jobs: Jobs,
+    id: JobId,
+    claimant: Claimant,
+    /// The length and the digest of this attempt's part of the log, with the text that is being sent.
+    length: usize,
+    digest: Sha256,
+}
+
+impl Writer {
+    async fn run(mut self, mut lines: mpsc::UnboundedReceiver<String>, finished: CancellationToken) {
+        let mut health = Health::new(format!("writing the log of {}", self.id));
+        while let Some(mut text) = lines.recv().await {
+            finished.run_until_cancelled(sleep(FLUSH_INTERVAL)).await;
+            text.extend(std::iter::from_fn(|| lines.try_recv().ok()));
+            let (text, mut may_have_arrived) = (fit(0, &text), false);
+            self.length += text.len();
+            self.digest.update(&text);
+            while let Err(error) = self.append(&text, may_have_arrived).await {
+                if error.is_permanent() || !error.is_unavailable() {
+                    return tracing::warn!(id = %self.id, %error, "dropping the rest of a log");
+                }
+                may_have_arrived |= error.is_outcome_unknown();
+                health.failed(&error);
+                sleep(Duration::from_secs(1)).await;
             }
-            health.failed(&error);
-            sleep(Duration::from_secs(1)).await;
+            health.succeeded();
         }
-        health.succeeded();
+    }
+
+    async fn append(&self, text: &str, may_have_arrived: bool) -> Result<()> {
+        if may_have_arrived {
+            let log = self.jobs.log(&self.id, 0).await?;
+            if Sha256::digest(&log.as_bytes()[log.len().saturating_sub(self.length)..])
+                == self.digest.clone().finalize()
+            {
+                return Ok(());
+            }
+        }
+        self.claims.append_log(&self.id, &self.claimant, text.into()).await
     }
 }

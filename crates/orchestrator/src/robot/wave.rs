@@ -54,7 +54,7 @@ async fn run_process(
     let mut process = work.start([], input)?;
     let mut open: HashSet<&JobId> = jobs.iter().map(|job| &job.identity.id).collect();
     let mut first_error = None;
-    let mut log = JobLog::open(work.ledger.jobs(), first);
+    let mut log = JobLog::open(work.ledger, work.namespace, &jobs[0]);
     let mut output = |line: &Line| {
         if line.is_error || !line.text.trim_start().starts_with('{') {
             log.line(&line.text);

@@ -114,7 +114,7 @@ impl Work<'_> {
                 )));
             }
         };
-        let mut log = JobLog::open(self.ledger.jobs(), &job.identity.id);
+        let mut log = JobLog::open(self.ledger, self.namespace, job);
         let mut output = |line: &Line| {
             log.line(&line.text);
             if let Some(printer) = show {

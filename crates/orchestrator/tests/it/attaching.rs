@@ -138,6 +138,15 @@ fn a_damaged_input_fails_its_attempt_and_is_never_saved() {
 
 /// Overwrites the first chunk of every file of a SQLite ledger.
 pub(crate) fn damage(fixture: &Fixture) {
+    if let Some(url) = fixture.database_url() {
+        let script = "UPDATE acta.attachment_chunks SET bytes = set_byte(bytes, 0, 0) WHERE nth = 0 RETURNING nth";
+        return assert!(!acta_testkit::postgres::sql(&url, script).unwrap().is_empty());
+    }
+    if fixture.provider() == "file" {
+        let script = r#"find root -ipath '*attachments*' -type f ! -name '*.json' -size +0 -print -exec sh -c 'printf "\0" 1<>"$0"' {} \;"#;
+        let found = std::process::Command::new("sh").args(["-c", script]).current_dir(fixture.path()).output().unwrap();
+        return assert!(!found.stdout.is_empty(), "{found:?}");
+    }
     let connection = rusqlite::Connection::open(fixture.path().join("root/acta.db")).unwrap();
     assert_ne!(
         connection

@@ -1,12 +1,12 @@
 //! Runs the commands in the documentation.
 
-use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
 
-use crate::common::{Fixture, PROVIDERS, Running, ended, repository};
+use crate::common::{Fixture, PROVIDERS, ended, repository};
+use crate::server::Served;
 
 fn read(page: &str) -> String {
     std::fs::read_to_string(repository(page)).unwrap()
@@ -110,10 +110,8 @@ fn the_invoice_example_prints_what_its_readme_shows() {
 #[test]
 fn the_server_guide_runs_and_every_route_is_documented() {
     let fixture = Fixture::on("sqlite");
-    let mut server = Running(fixture.start(&["serve", "--listen", "127.0.0.1:0", "--json"]));
-    let first_line = BufReader::new(server.0.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap();
-    let listening: Value = serde_json::from_str(&first_line).unwrap();
-    let url = listening["url"].as_str().unwrap();
+    let server = Served::start(&fixture, &["--json"]);
+    let url = server.url.as_str();
     check_page("docs/SERVER.md", fixture.path(), &[("ACTA_URL", url), ("ORCHESTRATOR_ROOT", "root")]);
 
     let response = Command::new("curl").arg(format!("{url}/openapi.json")).output().unwrap();

@@ -10,6 +10,7 @@ mod connecting;
 mod copying;
 mod crashes;
 mod docs;
+mod doctor;
 mod importing;
 mod layers;
 mod outage;

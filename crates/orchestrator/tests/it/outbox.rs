@@ -5,7 +5,7 @@ mod examples;
 mod grid;
 mod relay;
 mod reporting;
-mod shop;
+pub(crate) mod shop;
 mod stalled;
 
 use crate::common::until;

@@ -410,7 +410,8 @@ fn job_output_is_logged_verbatim_and_escaped_on_a_terminal() {
     let binary = env!("CARGO_BIN_EXE_orchestrator");
     let line = format!("{binary} --root root --provider {} jobs logs {id}", fixture.provider());
     script.envs(fixture.database_url().map(|url| ("DATABASE_URL", url)));
-    let Ok(output) = script.args(["-qec", &line, "/dev/null"]).current_dir(fixture.path()).output() else { return };
+    let output =
+        script.args(["-qec", &line, "/dev/null"]).current_dir(fixture.path()).output().expect("script is installed");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(text.contains("a\\u{1b}[2Jb") && !text.contains("\u{1b}[2J"), "{text:?}");
 }

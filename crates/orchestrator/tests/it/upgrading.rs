@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::common::{Fixture, PROVIDERS, repository, until, wait};
 use crate::server::Served;
 
-const RELEASES: [&str; 2] = ["tests/releases/2d09d3a", "tests/releases/9c48f7e"];
+const RELEASES: [&str; 3] = ["tests/releases/2d09d3a", "tests/releases/9c48f7e", "tests/releases/1e9f768"];
 
 /// A copy of the first release's ledger.
 pub(crate) fn released(provider: &'static str) -> Fixture {
@@ -68,8 +68,8 @@ fn released_ledgers_open_unchanged_and_their_jobs_finish() {
 
 #[test]
 fn released_tokens_schedules_logs_and_limits_are_kept() {
-    for provider in PROVIDERS {
-        let fixture = ledger_of(RELEASES[1], provider);
+    for (release, provider) in RELEASES[1..].iter().flat_map(|release| PROVIDERS.map(|provider| (release, provider))) {
+        let fixture = ledger_of(release, provider);
         fixture.ok("migrate");
         assert_eq!(fixture.json("tokens list")[0]["name"], "sample");
         let schedule = fixture.json("schedules list").remove(0);
@@ -77,6 +77,38 @@ fn released_tokens_schedules_logs_and_limits_are_kept() {
         let id = fixture.json("jobs list --queue report")[0]["id"].take();
         assert_ne!(fixture.ok(&format!("jobs logs {}", id.as_str().unwrap())), "");
         assert_eq!(fixture.json("buildout claim --queue sync --robot r --count 9").len(), 1);
+    }
+}
+
+#[test]
+fn released_attachments_dependencies_debounces_and_waits_go_on() {
+    for provider in PROVIDERS {
+        let fixture = ledger_of(RELEASES[2], provider);
+        fixture.ok("migrate");
+        let jobs = fixture.json("jobs list");
+        let find = |member: &str| jobs.iter().find(|job| !job[member].is_null()).unwrap();
+        let id = |member: &str| find(member)["id"].as_str().unwrap();
+        let claim = |queue: &str| fixture.json(&format!("buildout claim --queue {queue} --robot r --count 9"));
+
+        let file = fixture.json(&format!("jobs attachments {}", id("attachments"))).remove(0);
+        fixture.ok(&format!("jobs attachments {} --save .", id("attachments")));
+        assert_eq!(file["sha256"], acta_core::internal::sha256(fixture.read(file["name"].as_str().unwrap())));
+        for next in [id("attachments"), id("after")] {
+            assert_eq!(claim("jobs/flow").iter().map(|job| &job["id"]).collect::<Vec<_>>(), [next], "{provider}");
+            fixture.ok(&format!("buildout complete {next} --robot r"));
+        }
+
+        let [queue, key] = ["namespace", "dedupKey"].map(|member| find("onDuplicate")[member].as_str().unwrap());
+        let again = format!("buildout add --namespace {queue} --key {key} --unique --on-duplicate replace --payload 9");
+        assert_eq!(fixture.json(&again)[0]["id"], id("onDuplicate"));
+        assert_eq!(fixture.json(&format!("jobs show {}", id("onDuplicate")))[0]["payload"], 9);
+
+        let steps = || block_on(fixture.store().steps(acta::JobId::new(id("wait")).unwrap())).unwrap();
+        let saved = steps();
+        fixture.ok(&format!("jobs signal {} --name paid", id("wait")));
+        assert_eq!(claim("plain/trial")[0]["id"], id("wait"));
+        assert!(saved.len() > 1 && saved.iter().all(|step| steps().contains(step)), "{saved:?}");
+        fixture.ok("doctor");
     }
 }
 
@@ -182,6 +214,10 @@ fn address(fixture: &Fixture) -> String {
 fn assert_is_whole(fixture: &Fixture, release: &str) {
     let expected = repository(&format!("{release}/{}.expected.jsonl", fixture.provider()));
     assert_eq!(fixture.ok("jobs list --json"), std::fs::read_to_string(expected).unwrap());
+    if release == RELEASES[2] {
+        assert_eq!(block_on(fixture.store().format()), Ok(Format::RELEASE), "that release may go on");
+        fixture.ok("migrate --finalize --force");
+    }
     assert_eq!(block_on(fixture.store().format()), Ok(Format::default()), "after a stop, every feature is on");
 }
 

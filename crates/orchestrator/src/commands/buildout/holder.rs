@@ -63,8 +63,7 @@ pub(crate) async fn settle(
 }
 
 async fn attach_one(ledger: &Ledger, found: &JobView, claimant: &Claimant, file: &LocalFile) -> Result<Attachment> {
-    let queue = ledger.queue_at(&found.namespace);
-    Ok(queue.claims().attach(found.id(), claimant.clone(), &file.upload(&queue).await?.id).await?)
+    file.attach(&ledger.queue_at(&found.namespace).claims(), found.id(), claimant.clone()).await
 }
 
 /// Adds files as results.

@@ -12,22 +12,26 @@ use anyhow::Result;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use hmac::{Hmac, KeyInit as _, Mac as _};
+use percent_encoding::percent_decode_str;
 use sha2::Sha256;
 use ureq::Agent;
-use ureq::http::Uri;
+use ureq::http::{HeaderMap, HeaderName, Uri};
 
 use crate::exit::{CliError, Exit};
-use crate::settings::WebhookSettings;
+use crate::settings::{WebhookFormat, WebhookSettings, with_home};
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 const DELAY_MS: i64 = 30_000;
 const MIN_SECRET_BYTES: usize = 24;
 const MAX_RETRY_AFTER_S: i64 = 3_600;
+const CHAT_HOSTS: [&str; 2] = ["chat.googleapis.com", "hooks.slack.com"];
 
 /// Its URL may be a secret too, so it appears in no message and never in the ledger.
 pub(super) struct Webhook {
     pub(super) subscription: Subscription,
     url: Uri,
+    headers: HeaderMap,
+    is_chat: bool,
     /// Several while the secret is being replaced.
     keys: Vec<Hmac<Sha256>>,
     agent: Agent,
@@ -54,13 +58,7 @@ impl Webhook {
         let url = settings.url.parse().ok().filter(is_complete).ok_or("url must be like https://HOST/PATH")?;
         let secrets = match (&settings.secret, &settings.secret_env) {
             (Some(secret), None) => secret.clone(),
-            (None, Some(name)) => {
-                // A secret may have been pasted here by mistake.
-                let is_name =
-                    name.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_');
-                let shown = if is_name { name } else { "that secret_env names" };
-                std::env::var(name).map_err(|_| format!("the environment variable {shown} is not set"))?
-            }
+            (None, Some(name)) => variable(name, "secret_env")?,
             _ => return Err("set either secret or secret_env".into()),
         };
         let key = |secret: &str| {
@@ -76,7 +74,11 @@ impl Webhook {
             delay: settings.delay.unwrap_or(Span::from_millis(DELAY_MS)),
         };
         subscription.job_name().map_err(|error| error.to_string())?;
-        Ok(Self { subscription, agent: crate::http::agent(&url, None, TIMEOUT), url, keys })
+        let ca_file = settings.ca_file.as_deref().map(with_home);
+        let agent = crate::http::agent(&url, ca_file.as_deref(), TIMEOUT).map_err(|error| error.to_string())?;
+        let is_chat_host = url.host().is_some_and(|host| CHAT_HOSTS.iter().any(|chat| host.eq_ignore_ascii_case(chat)));
+        let is_chat = settings.format.map_or(is_chat_host, |format| format == WebhookFormat::Chat);
+        Ok(Self { subscription, headers: headers(settings, &url)?, is_chat, url, keys, agent })
     }
 
     /// Shows that a server with one of these secrets wrote an event. It is not a valid signature, which starts with the id.
@@ -112,6 +114,10 @@ impl Webhook {
     }
 
     fn post(&self, Delivery { id, body, .. }: &Delivery, seconds: i64) -> Outcome {
+        let body = match serde_json::from_str::<serde_json::Value>(body.as_str()) {
+            Ok(event) if self.is_chat => serde_json::json!({ "text": event["text"] }).to_string(),
+            _ => body.as_str().to_owned(),
+        };
         let request = self
             .agent
             .post(&self.url)
@@ -119,12 +125,16 @@ impl Webhook {
             .header("webhook-id", id)
             .header("webhook-timestamp", seconds)
             .header("webhook-signature", self.signature(id, seconds, body.as_str()));
+        let request = self.headers.iter().fold(request, |request, (name, value)| request.header(name, value));
         let failure = match request.send(body.as_str()) {
             Ok(response) if response.status().is_success() => return Outcome::Succeeded(None),
             Ok(response) => {
                 let status = response.status();
-                let hint =
-                    if status.is_redirection() { "; redirects are not followed, so correct the URL" } else { "" };
+                let hint = match status.as_u16() {
+                    300..=399 => "; redirects are not followed, so correct the URL",
+                    400 if !self.is_chat => "; if it is a chat tool, set format = \"chat\"",
+                    _ => "",
+                };
                 // The specification reserves 410 for a receiver that wants no more.
                 let kind = if status == 410 { FailureKind::Business } else { FailureKind::System };
                 let asked =
@@ -146,6 +156,38 @@ impl Webhook {
         tracing::warn!(webhook = %self.subscription.name, error = failure.message, "an alert was not delivered");
         Outcome::Failed(failure)
     }
+}
+
+/// The value of the environment variable that a setting names.
+fn variable(name: &str, setting: &str) -> Result<String, String> {
+    // A secret may have been pasted here by mistake.
+    let is_name = name.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_');
+    let shown = if is_name { name.into() } else { format!("that {setting} names") };
+    std::env::var(name).map_err(|_| format!("the environment variable {shown} is not set"))
+}
+
+/// The headers of the settings. Unless they have an authorisation, it comes from the URL's user and password.
+fn headers(settings: &WebhookSettings, url: &Uri) -> Result<HeaderMap, String> {
+    let mut given = Vec::new();
+    if let Some((credentials, _)) = url.authority().and_then(|authority| authority.as_str().rsplit_once('@')) {
+        let separator = if credentials.contains(':') { "" } else { ":" };
+        let decoded: Vec<u8> = percent_decode_str(&format!("{credentials}{separator}")).collect();
+        given.push(("authorization", format!("Basic {}", BASE64_STANDARD.encode(decoded))));
+    }
+    given.extend(settings.headers.iter().map(|(name, value)| (name.as_str(), value.clone())));
+    for (name, source) in &settings.headers_env {
+        given.push((name, variable(source, "headers_env")?));
+    }
+    let mut headers = HeaderMap::new();
+    for (name, value) in given {
+        let name: HeaderName = name.parse().map_err(|_| "write headers like { X-Api-Key = \"VALUE\" }")?;
+        if ["content-", "webhook-", "transfer-"].iter().any(|prefix| name.as_str().starts_with(prefix)) {
+            return Err(format!("the header {name} is set by the server; remove it"));
+        }
+        let value = value.trim().parse().map_err(|_| format!("the header {name} must be one line of text"))?;
+        headers.insert(name, value);
+    }
+    Ok(headers)
 }
 
 fn sealed(id: &str, body: &str) -> String {

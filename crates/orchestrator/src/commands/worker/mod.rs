@@ -112,16 +112,14 @@ async fn register(
     waits: bool,
 ) -> Result<()> {
     for jobdef in jobdefs {
-        while let Err(error) = ledger.register(jobdef.definition()).await {
+        while let Err(error) = ledger.queue_at(queue).register(jobdef.definition()).await {
             if error.is_forbidden() {
                 // If the token is of no use at all, the first claim says so.
-                if ledger.queue_at(queue).config().await.is_ok_and(|config| jobdef.differs_from(queue, &config)) {
-                    let (name, attempts) = (&jobdef.name, jobdef.stated_attempts().unwrap_or(1));
+                if ledger.queue_at(queue).config().await.is_ok() {
+                    let name = &jobdef.name;
                     printer.complain(&format!(
-                        "warning: the attempts ({attempts}), back-off and lease of the jobdef {name} are not registered, \
-                         because the token is bound to queues; the queue's settings apply, unless the server has the jobdef"
+                        "warning: the queue's settings apply instead of the jobdef {name}: {error}"
                     ));
-                    printer.complain("hint: make them the queue's with `queues set`");
                 }
                 break;
             }
@@ -132,7 +130,23 @@ async fn register(
             tokio::time::sleep(RECONNECT_PAUSE).await;
         }
     }
+    let config = ledger.queue_at(queue).config().await.unwrap_or_default();
+    for own in jobdefs.iter().filter_map(|jobdef| config.jobdefs.get(&jobdef.name)) {
+        if differ(own.max_attempts, config.max_attempts)
+            || differ(own.backoff, config.backoff)
+            || differ(own.lease, config.lease)
+        {
+            let name = &own.name;
+            printer.complain(&format!(
+                "warning: the queue's attempts, back-off and lease override those of the jobdef {name}, because the token is bound to queues"
+            ));
+        }
+    }
     Ok(())
+}
+
+fn differ<T: PartialEq>(one: Option<T>, other: Option<T>) -> bool {
+    one.zip(other).is_some_and(|(one, other)| one != other)
 }
 
 fn set_up(ledger: &Ledger, runner: Runner, jobdefs: Vec<Jobdef>) -> Worker {

@@ -69,7 +69,7 @@ fn an_item_is_added_worked_cancelled_and_restarted() {
             server
                 .send("GET /metrics", &[], "")
                 .text
-                .contains("acta_jobs{namespace=\"transactions/t\",state=\"blocked\"} 1")
+                .contains("acta_jobs{namespace=\"transactions/t\",queue=\"transactions/t\",state=\"blocked\"} 1")
         );
         assert_eq!(
             ["DELETE Q", "DELETE Q?force=true", "GET Q"].map(|line| server.send(line, &[], "").status),

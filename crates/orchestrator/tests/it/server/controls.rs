@@ -79,3 +79,24 @@ fn a_process_is_killed_by_the_timeout_of_its_queue() {
         );
     }
 }
+
+#[test]
+fn a_job_that_was_replaced_offers_no_restart_and_a_key_option_needs_a_key() {
+    let fixture = Fixture::new();
+    let server = Served::start(&fixture, &[]);
+    let add = || {
+        server.ok("POST Q/items", r#"{"items": [{"dedupKey": "k", "onDuplicate": "replace"}]}"#)["items"][0]["id"]
+            .take()
+    };
+    let id = add().as_str().unwrap().to_owned();
+    fixture.ok(&format!("jobs run-now {id}"));
+    assert!(fixture.ok(&format!("jobs show {id}")).contains("made due"));
+    fixture.ok(&format!("jobs cancel {id}"));
+    let offers_restart = || server.send(&format!("GET /ui/jobs/{id}"), &[], "").text.contains("/restart");
+    assert!(offers_restart());
+    add();
+    assert!(!offers_restart());
+    for body in [r#"{"items": [{"key": "k", "whileLive": true}]}"#, r#"[{"whileLive": true}]"#] {
+        assert!(server.ok("POST Q/items", body)["warnings"].to_string().contains("ignored whileLive"), "{body}");
+    }
+}

@@ -4,9 +4,11 @@ mod access;
 mod api;
 mod attachments;
 mod blocking;
+mod bounds;
 mod connections;
 mod controls;
 mod drains;
+mod durability;
 mod failover;
 mod fixing;
 mod grants;
@@ -16,9 +18,11 @@ mod idempotency;
 mod limits;
 mod operations;
 mod remote;
+mod remote_rights;
 mod retention;
 mod schedules;
 mod shortages;
+mod silence;
 mod survival;
 mod totals;
 mod webhooks;
@@ -61,9 +65,15 @@ impl Served {
     }
 
     fn spawn(command: &mut Command) -> Self {
-        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-        let line = BufReader::new(child.stdout.take().unwrap()).lines().next().expect("the server starts").unwrap();
-        Self { process: Running(child), url: line.strip_prefix("listening on ").unwrap().into() }
+        Self::try_spawn(command).expect("the server starts")
+    }
+
+    fn try_spawn(command: &mut Command) -> Option<Self> {
+        let mut process = Running(command.stdout(Stdio::piped()).spawn().unwrap());
+        let line = BufReader::new(process.0.stdout.take().unwrap()).lines().next()?.unwrap();
+        let json: Value = serde_json::from_str(&line).unwrap_or_default();
+        let url = line.strip_prefix("listening on ").or(json["url"].as_str()).unwrap();
+        Some(Self { process, url: url.into() })
     }
 
     /// `line` is a method and a path, where `Q` stands for the test's queue.

@@ -16,20 +16,20 @@ use crate::attaching::document;
 use crate::common::{Ended, Fixture, Running, ended, until, wait};
 
 /// Another machine: a folder without a ledger.
-struct Desktop {
-    folder: Fixture,
+pub(super) struct Desktop {
+    pub(super) folder: Fixture,
     url: String,
-    token: String,
+    pub(super) token: String,
 }
 
 impl Desktop {
-    fn anonymous(url: &str) -> Self {
+    pub(super) fn anonymous(url: &str) -> Self {
         Self { folder: Fixture::on("sqlite"), url: url.into(), token: String::new() }
     }
 
     /// `token` has the arguments of `tokens create`.
-    fn new(office: &Fixture, url: &str, token: &str) -> Self {
-        Self { token: office.ok(&format!("tokens create {token}")), ..Self::anonymous(url) }
+    pub(super) fn new(office: &Fixture, url: &str, token: &str) -> Self {
+        Self { token: office.ok(&format!("tokens create {token}")).trim().into(), ..Self::anonymous(url) }
     }
 
     fn command(&self, line: &str) -> Command {
@@ -38,12 +38,12 @@ impl Desktop {
         command
     }
 
-    fn run(&self, line: &str) -> Ended {
+    pub(super) fn run(&self, line: &str) -> Ended {
         ended(self.command(line).output().unwrap())
     }
 
     #[track_caller]
-    fn expect(&self, code: i32, line: &str) -> String {
+    pub(super) fn expect(&self, code: i32, line: &str) -> String {
         let ended = self.run(line);
         assert_eq!(ended.code, Some(code), "{line}: {ended:?}");
         assert!(!self.folder.path().join("root").exists() && !ended.err.contains("acta_"), "{line}: {ended:?}");
@@ -113,6 +113,28 @@ fn a_robot_with_a_least_token_processes_a_document_over_tls_through_a_server_kil
     let job = &office.json(&format!("jobs show {id}"))[0];
     assert_eq!((job["claimedBy"].as_str(), job["attempts"].as_u64()), (Some("desk/r"), Some(1)), "{job}");
     until("the log arrives", || office.run(&["jobs", "logs", &id]).out == "stamped\n");
+}
+
+#[test]
+fn the_certificate_that_openssl_makes_for_a_server_can_be_trusted_as_it_is() {
+    let office = Fixture::new();
+    let make = |name: &str| {
+        let line = format!("req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -keyout {name}.key -out {name}.pem");
+        assert!(
+            Command::new("openssl").args(line.split(' ')).current_dir(office.path()).output().unwrap().status.success()
+        );
+        office.path().join(format!("{name}.pem")).display().to_string()
+    };
+    let (own, other) = (make("own"), make("other"));
+    let server = Served::start(&office, &["--tls-cert", "own.pem", "--tls-key", "own.key"]);
+    let desktop = Desktop::anonymous(&server.url.replace("127.0.0.1", "localhost"));
+    desktop.expect(0, &format!("queues list --ca-file {own}"));
+    for variable in ["CURL_CA_BUNDLE", "SSL_CERT_FILE"] {
+        let status = desktop.command("queues list").env_remove("CURL_CA_BUNDLE").env(variable, &own).status().unwrap();
+        assert!(status.success(), "{variable}");
+    }
+    assert!(desktop.expect(7, &format!("queues list --ca-file {other}")).contains("certificate"));
+    assert!(desktop.expect(7, &format!("queues list --ca-file {own} --server {}", server.url)).contains("host name"));
 }
 
 #[test]
@@ -203,13 +225,12 @@ fn a_token_acts_only_for_itself_and_its_revocation_stops_its_worker() {
     let entry = &office.json("audit")[0];
     assert_eq!((entry["actor"].as_str(), entry["reason"].as_str()), (Some("ops/operator"), Some("night")));
     one.folder.shell("true", "");
-    office.ok("queues set --queue work --max-attempts 3");
     let worker =
         one.command("worker --queue work --jobdefs job.json --robots 1").stderr(Stdio::piped()).spawn().unwrap();
     until("the worker is listed", || office.json("queues show --queue work")[0]["workers"][0]["names"][0] == "work");
     office.ok("tokens revoke one");
     let Ended { code, err, .. } = wait(worker);
-    assert!(code == Some(5) && err.contains("revoked") && err.contains("are not registered"), "{err}");
+    assert!(code == Some(5) && err.contains("revoked"), "{err}");
 }
 
 #[test]
@@ -241,6 +262,9 @@ fn behind_a_proxy_that_loses_answers_nothing_happens_twice() {
     let states: Vec<_> =
         office.jobs().iter().map(|found| (found.job.standing.state.word(), found.job.standing.fence)).collect();
     assert_eq!(states, [("succeeded", 1), ("cancelled", 0), ("ready", 0)]);
+    desktop.folder.shell("for line in 1 2 3; do echo same; sleep 0.4; done", "");
+    desktop.expect(0, "worker --queue work --jobdefs job.json --robots 1 --once");
+    assert_eq!(office.ok(&format!("jobs logs {}", ids[2])), "same\n".repeat(3));
 }
 
 #[test]

@@ -83,3 +83,31 @@ fn a_stored_schedule_carries_no_command_and_replaces_only_its_own_kind() {
         assert_eq!(fixture.json(&format!("jobs show {id}"))[0]["maxAttempts"], attempts);
     }
 }
+
+#[test]
+fn a_producer_cannot_undo_a_pause_and_its_schedule_is_noticed_when_its_token_ends() {
+    let fixture = Fixture::new();
+    let [shop, next] = ["shop", "next"].map(|name| token(&fixture, &format!("{name} --grant add")));
+    let server = Served::start(&fixture, &[]);
+    let store =
+        |token: &str| server.send("PUT Q/schedules/s", &[("authorization", token)], r#"{"schedule": "@yearly"}"#).json;
+    let is_paused_again = || {
+        for _ in 0..2 {
+            assert_eq!(server.send("DELETE Q/schedules/s", &[("authorization", &shop)], "").status, 204);
+        }
+        store(&shop)["paused"] == true
+    };
+    store(&shop);
+    for (actions, is_paused) in [("pause", true), ("resume", false), ("pause", true), ("remove", false)] {
+        fixture.ok(&format!("schedules {actions} s"));
+        assert_eq!(is_paused_again(), is_paused, "after {actions}");
+    }
+
+    let alerts = || fixture.json("alerts").iter().map(|alert| alert["kind"].clone()).collect::<Vec<_>>();
+    assert!(alerts().is_empty());
+    assert!(fixture.run(&["tokens", "revoke", "shop"]).err.contains("schedules remove s"));
+    assert_eq!(alerts(), ["schedule-abandoned"]);
+    assert!(fixture.ok("alerts").contains("transactions/t"));
+    assert_eq!(store(&next)["storedBy"], "next");
+    assert!(alerts().is_empty());
+}

@@ -157,6 +157,8 @@ fn a_wrong_webhook_stops_the_server_without_showing_its_secrets() {
         ("url = 'http://localhost/hunter2'\nsecret = 'hunter2'".into(), "at least 24 bytes"),
         ("url = 'http://localhost/hunter2'\nsecret_env = 'ACTA_UNSET'".into(), "ACTA_UNSET is not set"),
         ("url = 'http://localhost/'\nsecret_env = 'whsec_hunter2'".into(), "that secret_env names is not set"),
+        (format!("url = 'http://localhost/'\nsecret = '{SECRET}'\nheaders.A = \"hunter2\\nB: c\""), "one line"),
+        (format!("url = 'http://localhost/'\nsecret = '{SECRET}'\nheaders.Content-Length = '1'"), "set by the server"),
         ("url = 'http://localhost/hunter2'".into(), "either secret or secret_env"),
         ("url = 'http://localhost/hunter2'\nalerts = ['failures']".into(), "expected one of `failure-rate`"),
     ] {
@@ -164,4 +166,21 @@ fn a_wrong_webhook_stops_the_server_without_showing_its_secrets() {
         let ended = fixture.run(&super::SERVE);
         assert!(ended.code == Some(2) && ended.err.contains(expected) && !ended.err.contains("hunter2"), "{ended:?}");
     }
+}
+
+#[test]
+fn a_chat_tool_gets_only_the_text_with_the_credentials_and_headers_of_the_settings() {
+    let (fixture, (url, requests)) = (Fixture::new(), receiver(&[]));
+    configure(&fixture, &url.replace("://", "://ops%40corp:p%3Ass@"));
+    let more = "format = 'chat'\nheaders = { X-Team = 'night' }\nheaders_env = { X-Api-Key = 'HOOK_KEY' }";
+    fixture.write("orchestrator.toml", &format!("{}\n{more}", fixture.read("orchestrator.toml")));
+    let server = Served::spawn(fixture.command(&super::SERVE).env("HOOK_KEY", "k\n"));
+    reject(&server, "Q", 5);
+    until("it is delivered", || requests.lock().unwrap().len() == 1);
+    let request = requests.lock().unwrap().remove(0);
+    assert!(request.body.starts_with(r#"{"text":"Failure rate"#) && !request.body.contains("data"), "{request:?}");
+    let headers =
+        ["authorization", "x-team", "x-api-key", "webhook-signature"].map(|name| request.headers[name].as_str());
+    // `ops@corp:p:ss`
+    assert_eq!(headers, ["Basic b3BzQGNvcnA6cDpzcw==", "night", "k", &signature(&fixture, &request)]);
 }

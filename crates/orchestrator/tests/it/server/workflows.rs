@@ -193,3 +193,50 @@ fn a_crash_at_any_write_of_a_spawn_neither_loses_nor_repeats_a_child() {
         fixture.ok("doctor");
     }
 }
+
+#[test]
+fn a_correction_offers_the_retry_of_the_dependents_which_need_attention_until_then() {
+    for fixture in PROVIDERS.map(Fixture::on) {
+        let server = Served::start(&fixture, &[]);
+        let plan = r#"{"items": [{"ref": "a", "key": "a", "payload": 1}, {"after": ["a"]}, {"after": ["a"]}]}"#;
+        let added = server.ok("POST Q/items", plan);
+        let [first, second, third] = ids(&added)[..] else { panic!("{added}") };
+        let reject = || {
+            let fence = server.ok("POST Q/claim", r#"{"robot": "r"}"#)["items"][0]["fence"].take();
+            let failure = json!({ "id": first, "fence": fence, "outcome": "failed", "kind": "business" });
+            server.ok("POST Q/settle", &json!({ "robot": "r", "settlements": [failure], "claim": {} }).to_string());
+        };
+        let alert = || fixture.json("alerts").into_iter().find(|alert| alert["kind"] == "cancelled-dependents");
+        let offer = format!("jobs retry {first}");
+        reject();
+        assert_eq!(alert(), None, "the failure has its own alert");
+        assert!(fixture.run(&["jobs", "restart", first, "--payload", "2"]).err.contains(&offer));
+        reject();
+        assert!(
+            server
+                .ok("POST Q/items?replaceFailed=true", r#"{"items": [{"key": "a", "payload": 3}]}"#)
+                .to_string()
+                .contains(&offer)
+        );
+        reject();
+        assert!(server.ok(&format!("POST /jobs/{first}/restart"), "")["hint"].as_str().unwrap().contains(&offer));
+        assert!(server.send(&format!("GET /ui/jobs/{first}"), &[], "").text.contains("Retry workflow"));
+        assert_eq!(alert().unwrap()["job"], second);
+        fixture.ok(&format!("jobs cancel {second}"));
+        assert_eq!(alert().unwrap()["job"], third);
+        fixture.ok(&offer);
+        assert_eq!(alert(), None);
+        assert_eq!([1, 2].map(|index| fixture.jobs()[index].job.standing.state.word()), ["cancelled", "waiting"]);
+    }
+}
+
+#[test]
+fn the_copies_of_a_report_keep_their_dependencies() {
+    let fixture = Fixture::new();
+    let first = fixture.ok("buildout add --queue old --payload 1");
+    fixture.ok(&format!("buildout add --queue old --payload 2 --always --after {}", first.trim()));
+    fixture.ok("jobs export --queue old --output report.jsonl");
+    fixture.ok("buildout add --queue new --from report.jsonl");
+    let copies = fixture.json("jobs list --queue new");
+    assert_eq!((&copies[0]["after"], &copies[0]["always"]), (&json!([copies[1]["id"]]), &json!(true)));
+}

@@ -1,0 +1,123 @@
+//! What a token that may only consume can do through `--server`, with calls that our own client would not make too.
+
+use acta::internal::remote::MEDIA_TYPE;
+use acta_core::internal::sha256;
+use serde_json::{Value, json};
+
+use super::Served;
+use super::remote::Desktop;
+use crate::common::{Fixture, PROVIDERS};
+
+const QUEUE: &str = "queues/work";
+
+/// A server with a job, and the token of a robot.
+struct Office {
+    server: Served,
+    robot: Desktop,
+    id: String,
+    fixture: Fixture,
+}
+
+impl Office {
+    fn new(fixture: Fixture) -> Self {
+        let id = fixture.ok("buildout add --queue work --name work").trim().to_owned();
+        let server = Served::start(&fixture, &[]);
+        let robot = Desktop::new(&fixture, &server.url, "desk --grant consume=jobs/work");
+        Self { server, robot, id, fixture }
+    }
+
+    /// The error of a call, as text. It is empty for a success.
+    fn call(&self, call: &Value, chunk: &str) -> String {
+        let headers = [("content-type", MEDIA_TYPE), ("authorization", &format!("Bearer {}", self.robot.token))];
+        let answer = self.server.send("POST /remote/1", &headers, &format!("{}{chunk}", json!([call, null])));
+        assert!(answer.json.is_object(), "{answer:?}");
+        answer.json.get("error").map(Value::to_string).unwrap_or_default()
+    }
+
+    fn upload(&self, file: usize, step: &Value, chunk: &str) -> String {
+        self.call(&json!({ "is": "WriteFile", "queue": QUEUE, "file": format!("{file:032x}"), "step": step }), chunk)
+    }
+
+    fn claim(&self) {
+        self.robot.expect(0, "buildout claim --queue work --robot r");
+    }
+}
+
+#[test]
+fn an_upload_needs_a_claim_and_counts_against_a_quota() {
+    let (office, begin) = (Office::new(Fixture::on("sqlite")), json!({ "is": "Begin", "name": "f" }));
+    assert!(office.upload(0, &begin, "").contains("lacks the add right"));
+    office.claim();
+    for file in 0..1_000 {
+        assert_eq!(office.upload(file, &begin, ""), "");
+    }
+    assert!(office.upload(1_000, &begin, "").contains("1000 uploads"));
+    let token = format!("Bearer {}", office.robot.token);
+    let line = format!("POST /jobs/{}/attachments?name=f&robot=r&fence=1", office.id);
+    let attach = || office.server.send(&line, &[("authorization", &token)], "x").status;
+    assert_eq!(attach(), 403);
+    assert_eq!(office.upload(0, &json!({ "is": "Discard" }), ""), "");
+    assert_eq!([attach(), attach()], [200, 200], "a result that is attached no longer counts");
+}
+
+#[test]
+fn a_result_is_accepted_after_its_claim_has_settled() {
+    let office = Office::new(Fixture::new());
+    office.claim();
+    office.robot.folder.write("shot", "x");
+    office.robot.expect(0, &format!("buildout complete {} --fence 1", office.id));
+    office.robot.expect(0, &format!("buildout attach {} --fence 1 shot", office.id));
+    assert_eq!(office.upload(0, &json!({ "is": "Begin", "name": "f" }), ""), "", "as a robot of 0.2.0 begins it");
+}
+
+#[test]
+fn the_server_checks_the_digest_of_an_upload() {
+    for office in PROVIDERS.map(Fixture::on).map(Office::new) {
+        office.claim();
+        office.upload(1, &json!({ "is": "Begin", "name": "f" }), "");
+        office.upload(1, &json!({ "is": "Chunk", "nth": 0 }), "text");
+        let finish = |text| office.upload(1, &json!({ "is": "Finish", "size": 4, "sha256": sha256(text) }), "");
+        assert!(finish("else").contains("is not the digest"));
+        assert_eq!(finish("text"), "");
+    }
+}
+
+#[test]
+fn an_earlier_claim_cannot_append_to_the_log() {
+    let office = Office::new(Fixture::new());
+    office.claim();
+    office.robot.expect(0, &format!("buildout release {} --robot r", office.id));
+    office.claim();
+    let append = |fence: u64| {
+        office.call(&json!({ "is": "AppendLog", "id": office.id, "text": fence.to_string(), "fence": fence }), "")
+    };
+    assert!(append(1).contains("LeaseLost") && append(2).is_empty());
+    assert_eq!(office.fixture.ok(&format!("jobs logs {}", office.id)).trim(), "2");
+}
+
+#[test]
+fn its_jobdef_applies_to_its_own_queue_where_that_has_no_setting() {
+    for Office { robot, fixture, server: _server, .. } in PROVIDERS.map(Fixture::on).map(Office::new) {
+        let worker = "worker --queue work --jobdefs job.json --robots 1 --once";
+        robot.folder.shell("true", r#", "maxAttempts": 4, "lease": "77s""#);
+        robot.expect(0, worker);
+        let options = |queue: &str| {
+            fixture.ok(&format!("buildout add --queue {queue} --name work"));
+            let id = fixture.json(&format!("buildout claim --queue {queue} --robot r"))[0]["id"].take();
+            let job =
+                fixture.jobs().into_iter().find(|found| id == found.job.identity.id.as_str()).unwrap().job.standing;
+            (job.max_attempts, job.lease_expires_at.unwrap().since_ms(job.claimed_at.unwrap()) / 1_000)
+        };
+        assert_eq!(options("work"), (4, 77));
+        assert_eq!(options("other").1, 600);
+        assert!(!fixture.ok("queues show --queue work --json").contains("jobdefs"));
+
+        fixture.ok("queues set --queue work --max-attempts 9");
+        assert_eq!(options("work"), (9, 77));
+        assert!(robot.run(worker).err.contains("override those of the jobdef work"));
+
+        fixture.shell("true", r#", "maxAttempts": 2, "lease": "50s""#);
+        fixture.run(&worker.split(' ').collect::<Vec<_>>());
+        assert_eq!([options("work"), options("other")], [(2, 50); 2]);
+    }
+}
