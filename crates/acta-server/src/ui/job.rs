@@ -93,7 +93,11 @@ impl JobPage {
         }
         let identity = &self.job.identity;
         match serde_json::from_str::<Run>(identity.payload.as_str()) {
-            Ok(run) if identity.dedup_key.as_ref() == Some(&run.job_id) => run.input,
+            Ok(run)
+                if identity.payload.as_str().starts_with('{') && identity.dedup_key.as_ref() == Some(&run.job_id) =>
+            {
+                run.input
+            }
             _ => identity.payload.clone(),
         }
     }

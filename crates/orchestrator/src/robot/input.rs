@@ -29,8 +29,10 @@ impl JobInput {
     /// input is the whole payload and the job id is the item id.
     pub(crate) fn of(identity: &Identity) -> Self {
         let key = identity.dedup_key.as_ref().map(acta_core::Label::as_str);
+        // Serde reads a struct from an array too.
+        let is_object = identity.payload.as_str().starts_with('{');
         match serde_json::from_str::<Payload>(identity.payload.as_str()) {
-            Ok(Payload { job_id, input }) if key == Some(&job_id) => Self { job_id, input },
+            Ok(Payload { job_id, input }) if is_object && key == Some(&job_id) => Self { job_id, input },
             Ok(_) | Err(_) => Self { job_id: identity.id.to_string(), input: identity.payload.clone() },
         }
     }
@@ -66,6 +68,7 @@ mod tests {
         let text = run.payload().unwrap().to_string();
         assert_eq!(given(&text, Some("job-a-1-2")), ("job-a-1-2".into(), "{ \"total\": 1.10 }".into()));
         let own = |text: &str| ("a-item-1".to_owned(), text.to_owned());
+        assert_eq!(given(r#"["doc", 7]"#, Some("doc")), own(r#"["doc", 7]"#));
         for other in [&text, r#"{"jobId":"job-a-1-2","input":1,"more":2}"#, r#"{"input":1}"#, "[1, 2]", "null"] {
             assert_eq!(given(other, None), own(other));
             assert_eq!(given(other, Some("another key")), own(other));
