@@ -21,6 +21,8 @@ PRIVATE_TYPESCRIPT_FILES = ["json.test.mjs"]
 OBSOLETE_TYPESCRIPT_TESTS = [
     # It compares a generated file with the server's description, which may grow.
     "the wire types are those that the server describes",
+    # It expects the warning that such a settle cannot be confirmed. The server now confirms it.
+    "a repeated settle that finds its job claimed again does not report it as lost",
 ]
 
 

@@ -45,13 +45,13 @@ for (const fault of ["lose", "drop", 503]) {
   });
 }
 
-test("a repeated settle that finds its job claimed again does not report it as lost", async (context) => {
+test("a repeated settle that finds its job claimed again is confirmed", async (context) => {
   const proxy = await startProxy(context, server, first("lose", "settle"));
   const { client, queue, drain, warnings } = fixture(proxy);
   const added = await queue.enqueue(null, { backoff: "none" });
   await drain((job) => (job.attempts === 1 ? assert.fail() : job.fence));
   assert.equal(await client.result(added), 2);
-  assert.match(warnings.at(-1), /^cannot confirm/);
+  assert.doesNotMatch(warnings.join("\n"), /cannot confirm|lease/);
 });
 
 test("a proxy's error pages end a worker only before it has reached the server", async (context) => {
