@@ -29,11 +29,8 @@ impl<R: Rows> Rules<'_, R> {
         let (row, mut holder) = self.find(&record.id)?;
         let identity = self.rows.outline(row)?;
         if holder.state.is_final() {
-            // A successor that was cancelled or has expired may have left its predecessor running.
-            if let Some(lane) = identity.lane.filter(|_| holder.fence == 0)
-                && self.is_led_by(&lane, &dedup.key)?
-            {
-                added.lane = Some(lane);
+            if self.has_left_predecessor(&identity, &holder)? {
+                added.lane = identity.lane;
             }
             return self.insert(&added, Some(dedup), lanes);
         } else if !is_replaced_by(&identity, &holder, new) {
@@ -52,8 +49,9 @@ impl<R: Rows> Rules<'_, R> {
         Ok(Enqueued { id, created: false, state: holder.state, payload_differs: false })
     }
 
-    /// Whether a lane's head has this deduplication key.
-    fn is_led_by(&mut self, lane: &Label, key: &Label) -> Result<bool> {
+    /// Whether a finished job was cancelled or expired unclaimed, while the head of its lane has the same deduplication key.
+    pub(super) fn has_left_predecessor(&mut self, identity: &Identity, job: &JobState) -> Result<bool> {
+        let (0, Some(lane), Some(key)) = (job.fence, &identity.lane, &identity.dedup_key) else { return Ok(false) };
         let Some(lane) = self.rows.lane(lane)? else { return Ok(false) };
         let Some((head, _)) = self.rows.lane_head(lane.number)? else { return Ok(false) };
         Ok(self.rows.outline(head)?.dedup_key.as_ref() == Some(key))

@@ -12,7 +12,7 @@ use crate::{Identity, JobId, JobState, Span, State, Timestamp};
 
 /// How many batches one call reads while it finds only jobs whose retention was raised.
 const MAX_ROUNDS: usize = 10;
-/// The shortest and the longest time for which a job is kept because its workflow is unfinished.
+/// The shortest and the longest time for which a job is kept because unfinished jobs need it.
 const RECHECK_MS: (i64, i64) = (60_000, 86_400_000);
 
 pub(crate) type Finished = (u64, JobState, Identity);
@@ -61,7 +61,10 @@ impl<R: Rows> Rules<'_, R> {
             let needed = self.needed_until(&due)?;
             for (row, standing) in due {
                 let identity = self.rows.outline(row)?;
-                let prune_at = self.current_end(&standing, &identity)?.max(needed.get(&row).copied());
+                let mut prune_at = self.current_end(&standing, &identity)?.max(needed.get(&row).copied());
+                if self.guides_next_successor(&standing, &identity)? {
+                    prune_at = prune_at.max(standing.finished_at.map(|ended| self.recheck_at(ended)));
+                }
                 if prune_at > Some(self.now) {
                     self.rows.save(row, &JobState { prune_at, ..standing })?;
                 } else {
@@ -75,16 +78,27 @@ impl<R: Rows> Rules<'_, R> {
         Ok(ended)
     }
 
-    /// Until when their workflows need these jobs. One that is needed by unfinished jobs is looked at ever less often.
+    /// Whether the next debounced job needs this one to find the lane of its unfinished predecessor.
+    fn guides_next_successor(&mut self, standing: &JobState, identity: &Identity) -> Result<bool> {
+        let Some(key) = &identity.dedup_key else { return Ok(false) };
+        Ok(self.has_left_predecessor(identity, standing)?
+            && self.rows.key(key)?.is_some_and(|record| record.id == identity.id))
+    }
+
+    /// A job that unfinished jobs need is looked at ever less often.
+    fn recheck_at(&self, ended: Timestamp) -> Timestamp {
+        self.now.plus_ms(self.now.since_ms(ended).clamp(RECHECK_MS.0, RECHECK_MS.1))
+    }
+
+    /// Until when their workflows need these jobs.
     fn needed_until(&mut self, jobs: &[(u64, JobState)]) -> Result<BTreeMap<u64, Timestamp>> {
         let mut until = BTreeMap::new();
         let Some(links) = self.rows.links().filter(|_| !jobs.is_empty()) else { return Ok(until) };
         let ends: BTreeMap<_, _> = jobs.iter().map(|(row, job)| (*row, job.finished_at.unwrap_or(self.now))).collect();
         for (row, waiter) in links.needs(&ends.keys().copied().collect::<Vec<_>>())? {
-            let age = ends.get(&row).map_or(0, |end| self.now.since_ms(*end));
             let date = match waiter {
                 Some(waiter) => self.end_of_waiter(&waiter)?,
-                None => self.now.plus_ms(age.clamp(RECHECK_MS.0, RECHECK_MS.1)),
+                None => self.recheck_at(ends.get(&row).copied().unwrap_or(self.now)),
             };
             until.entry(row).and_modify(|latest| *latest = date.max(*latest)).or_insert(date);
         }

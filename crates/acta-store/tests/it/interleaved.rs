@@ -164,6 +164,23 @@ async fn a_replacement_waits_for_a_new_name_before_it_locks_a_lane() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_name_that_is_registered_meanwhile_in_another_case_is_reported_at_its_place_in_the_batch() {
+    let database = ledger();
+    let (store, session, other) =
+        (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
+    let duplicate = plain().unique("k");
+    store.add(JobBatch::new(namespace("q"), vec![duplicate.clone()])).await.unwrap();
+    session.run("BEGIN; INSERT INTO acta.names (name) VALUES ('Mail')").await;
+    let named = plain().with(|job| job.name = Some(Name::trusted("mail")));
+    let batch = JobBatch::new(namespace("q"), vec![duplicate, named]);
+    let added = tokio::spawn(async move { store.add(batch).await });
+    until_blocked(&other).await;
+    session.run("COMMIT").await;
+    let error = added.await.unwrap().unwrap_err();
+    assert!(matches!(error, Error::At { index: 1, .. }) && error.to_string().contains("only by case"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pending_jobs_are_left_to_the_session_that_locked_their_lane() {
     let database = ledger();
     let (session, other) = (Session::open(&database.url()).await, Session::open(&database.url()).await);

@@ -100,6 +100,28 @@ pub async fn a_successor_keeps_to_the_lane_of_the_running_job(fixture: Fixture) 
     assert_eq!(fixture.state(&third).await, Blocked);
 }
 
+/// Only the latest one stays, and only until its predecessor has ended.
+pub async fn a_cancelled_successor_outlives_its_retention_while_its_predecessor_is_live(fixture: Fixture) {
+    for (path, while_live) in [("kept", false), ("live", true)] {
+        let [first] = fixture.link(path, [debounced("1", while_live)]).await;
+        let running = fixture.claim_one(path, "r").await;
+        fixture.settle(path, &running, Outcome::Release).await.unwrap();
+        for payload in ["2", "3"] {
+            let [successor] = fixture.link(path, [debounced(payload, while_live)]).await;
+            fixture.act(path, &successor, CANCEL).await.unwrap();
+        }
+        fixture.pass(31 * 86_400);
+        assert_eq!(prune(&fixture, path).await, 1, "{path}");
+        let [last] = fixture.link(path, [debounced("4", while_live)]).await;
+        assert_eq!(fixture.state(&last).await, Blocked, "{path}");
+        for id in [&first, &last] {
+            fixture.run(path, id, DONE).await;
+        }
+        fixture.pass(2 * 86_400);
+        assert_eq!(prune(&fixture, path).await, 1, "{path}");
+    }
+}
+
 /// The user's lane and the successor both go on.
 pub async fn a_successor_gets_a_lane_that_no_other_job_uses(fixture: Fixture) {
     let [first] = fixture.link("q", [debounced("1", false)]).await;

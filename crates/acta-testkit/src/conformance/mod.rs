@@ -61,6 +61,7 @@ macro_rules! conformance {
                 a_replaced_job_has_only_the_options_of_its_replacement,
                 the_last_debounced_payload_runs_last,
                 a_successor_keeps_to_the_lane_of_the_running_job,
+                a_cancelled_successor_outlives_its_retention_while_its_predecessor_is_live,
                 a_debounced_job_takes_the_lane_of_a_cancelled_one_only_behind_its_own_key,
                 a_successor_gets_a_lane_that_no_other_job_uses,
                 a_plan_can_be_sent_again_after_its_first_jobs_were_pruned,

@@ -257,7 +257,7 @@ $$;
 CREATE OR REPLACE FUNCTION acta._needed_until(of_job bigint, finished_at bigint, now_ms bigint) RETURNS bigint
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    recheck_at constant bigint := now_ms + least(greatest(now_ms - finished_at, 60000), 86400000);
+    recheck_at constant bigint := acta._recheck_at(finished_at, now_ms);
     for_waiters bigint;
 BEGIN
     IF (SELECT true FROM acta.links l WHERE l.source = of_job LIMIT 1) THEN

@@ -28,6 +28,23 @@ LANGUAGE sql STABLE AS $$
         CASE state WHEN {SUCCEEDED} THEN success_ms ELSE other_ms END))
 $$;
 
+-- A job that unfinished jobs need is looked at ever less often.
+CREATE OR REPLACE FUNCTION acta._recheck_at(finished_at bigint, now_ms bigint) RETURNS bigint
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT now_ms + least(greatest(now_ms - finished_at, 60000), 86400000)
+$$;
+
+-- Whether the next debounced job needs this one, which ended unclaimed, to find the lane of its unfinished predecessor.
+CREATE OR REPLACE FUNCTION acta._guides_next_successor(of_job bigint) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    ended record;
+BEGIN
+    SELECT j.ns, j.lane, j.dedup_key INTO ended FROM acta.jobs j WHERE j.job = of_job;
+    RETURN ended.lane IS NOT NULL AND acta._is_led_by(ended.ns, ended.lane, ended.dedup_key)
+       AND EXISTS (SELECT FROM acta.keys k WHERE k.ns = ended.ns AND k.key = ended.dedup_key AND k.job = of_job);
+END $$;
+
 -- Gives finished jobs, which the caller has locked, the current retention.
 CREATE OR REPLACE FUNCTION acta._redate(space acta.namespaces, of_jobs bigint[]) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -78,8 +95,8 @@ BEGIN
 END $$;
 
 -- Deletes a limited number of jobs past their retention and of expired keys, and returns how many. A job whose retention was
--- raised after it finished, or that its workflow needs, gets a new date instead. Locked rows are skipped until a later call, so the order of the locks
--- does not matter.
+-- raised after it finished, or that other jobs need, gets a new date instead. Locked rows are skipped until a later call, so
+-- the order of the locks does not matter.
 CREATE OR REPLACE FUNCTION acta._prune(queue text, most bigint, now_ms bigint, OUT pruned integer, OUT freed integer)
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
@@ -112,10 +129,12 @@ BEGIN
                array_agg(s.state) FILTER (WHERE s.has_key AND k.until <= now_ms) AS states,
                array_agg(s.finished_at) FILTER (WHERE s.has_key AND k.until <= now_ms) AS ends
         INTO due
-        FROM (SELECT o.ctid AS at, o.job, o.state, o.flags, o.name, o.finished_at, o.flags & ({KEY_KEPT} | {KEY_WHILE_LIVE}) <> 0 AS has_key
+        FROM (SELECT o.ctid AS at, o.job, o.state, o.flags, o.name, o.fence, o.finished_at, o.flags & ({KEY_KEPT} | {KEY_WHILE_LIVE}) <> 0 AS has_key
               FROM standing o WHERE o.ns = space.ns AND o.prune_at BETWEEN since AND now_ms AND (is_alone OR o.job = ANY (free))
               ORDER BY o.prune_at, o.job LIMIT most FOR UPDATE SKIP LOCKED) s,
-             LATERAL (SELECT greatest(r.until, CASE WHEN has_links THEN _needed_until(s.job, s.finished_at, now_ms) END) AS until
+             LATERAL (SELECT greatest(r.until, CASE WHEN has_links THEN _needed_until(s.job, s.finished_at, now_ms) END,
+                                      CASE WHEN s.fence = 0 AND s.has_key AND _guides_next_successor(s.job)
+                                           THEN _recheck_at(s.finished_at, now_ms) END) AS until
                       FROM _kept_until(s.finished_at, s.state, s.name, success_ms, other_ms) r LIMIT 1) k;
         EXIT WHEN due.kept IS NULL;
         UPDATE standing s SET prune_at = k.until FROM unnest(due.kept, due.dates) k (job, until) WHERE s.job = k.job;
