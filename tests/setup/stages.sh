@@ -27,12 +27,14 @@ stage() {
         ;;
     rust) run_tests ;;
     robots)
+        # The tests of the worker's state machine use no provider.
+        local skipped=(--skip worker::tests --skip worker::properties)
         for provider in file postgres; do
             say "robots on $provider"
-            ACTA_TEST_PROVIDER=$provider run_tests run:: worker:: --skip worker::tests
+            ACTA_TEST_PROVIDER=$provider run_tests run:: worker:: "${skipped[@]}"
         done
         say "robots through a server"
-        ACTA_TEST_PROVIDER=server run_tests worker:: importing:: attaching:: --skip worker::tests
+        ACTA_TEST_PROVIDER=server run_tests worker:: importing:: attaching:: "${skipped[@]}"
         ;;
     browser) test_browser ;;
     python) test_python_client ;;

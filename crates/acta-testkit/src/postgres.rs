@@ -225,15 +225,35 @@ impl Database {
         Self::made(server, &format!("TEMPLATE {}", template.map_or("template0", |template| &template.name)))
     }
 
+    /// A template that all test processes of one run share. The first that needs it calls `fill` with its URL.
+    ///
+    /// It stays until the shared server stops. One for each process would leave hundreds for autovacuum to visit.
+    pub fn shared_template(fill: impl FnOnce(&str)) -> &'static Self {
+        static TEMPLATE: OnceLock<Database> = OnceLock::new();
+        TEMPLATE.get_or_init(|| {
+            let server = Server::shared_url();
+            let run = std::env::var("NEXTEST_RUN_ID").map_or_else(|_| unique_name(), |id| id.replace('-', "_"));
+            let name = format!("template_{run}");
+            let find = format!("SELECT 1 FROM pg_database WHERE datname = '{name}'");
+            let exists = || sql(server, &find).is_ok_and(|rows| !rows.is_empty());
+            if !exists() {
+                let draft = Self::new(server, None);
+                fill(&draft.url());
+                // It fails if another process was faster.
+                let renamed = sql(server, &format!("ALTER DATABASE {} RENAME TO {name}", draft.name));
+                assert!(exists(), "{renamed:?}");
+            }
+            Self { server: server.to_owned(), name }
+        })
+    }
+
     /// Creates an empty database with these `CREATE DATABASE` encoding and locale options.
     pub fn speaking(server: &str, options: &str) -> Self {
         Self::made(server, &format!("TEMPLATE template0 {options}"))
     }
 
     fn made(server: &str, options: &str) -> Self {
-        // Process ids repeat, and a killed test leaves its database behind.
-        let seconds = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        let name = format!("acta_{}_{}_{seconds}", std::process::id(), next());
+        let name = unique_name();
         let create = format!("CREATE DATABASE {name} {options}");
         let began = Instant::now();
         // Another connection to the template may still be closing.
@@ -255,6 +275,12 @@ impl Drop for Database {
     fn drop(&mut self) {
         let _ = sql(&self.server, &format!("DROP DATABASE IF EXISTS {} WITH (FORCE)", self.name));
     }
+}
+
+/// Process ids repeat, and a killed test leaves its database behind.
+fn unique_name() -> String {
+    let seconds = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    format!("acta_{}_{}_{seconds}", std::process::id(), next())
 }
 
 /// Runs a script on a new connection and returns the first column as text.

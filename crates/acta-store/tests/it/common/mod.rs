@@ -1,7 +1,7 @@
 //! Store providers for the testkit, and shared test helpers.
 
 use std::any::Any;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use acta_core::Store;
 use acta_store::sqlite::{Options, Synchronous};
@@ -48,23 +48,13 @@ impl Drop for Checked {
 
 /// A template database with an empty ledger.
 pub(crate) fn template() -> &'static Database {
-    static TEMPLATE: OnceLock<Database> = OnceLock::new();
-    TEMPLATE.get_or_init(|| {
-        let database = Database::new(Server::shared_url(), None);
-        let url = database.url();
+    Database::shared_template(|url| {
+        let url = url.parse().unwrap();
+        let migrate = async move {
+            PostgresStore::new(&url, postgres::Options::default()).unwrap().create_or_accept().await.unwrap();
+        };
         // Use a separate thread, because the caller may already be in a runtime.
-        std::thread::spawn(move || {
-            acta_testkit::block_on(async {
-                PostgresStore::new(&url.parse().unwrap(), postgres::Options::default())
-                    .unwrap()
-                    .create_or_accept()
-                    .await
-                    .unwrap();
-            });
-        })
-        .join()
-        .unwrap();
-        database
+        std::thread::spawn(|| acta_testkit::block_on(migrate)).join().unwrap();
     })
 }
 
