@@ -4,7 +4,9 @@
 #[cfg_attr(windows, path = "windows.rs")]
 mod system;
 
-pub(crate) use system::{Group, INHERITED_VARIABLES, Interrupts, full_path, raise_open_file_limit, signal_of, spawn};
+pub(crate) use system::{
+    Group, INHERITED_VARIABLES, Interrupts, full_path, raise_open_file_limit, shares_interrupt, signal_of, spawn,
+};
 
 /// Whether this machine lacks something for the moment: file descriptors, processes, memory or disk space, or a program
 /// that is being replaced. That is no fault of the job.

@@ -4,12 +4,15 @@ use std::io::{Result, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
+use std::sync::LazyLock;
+use std::time::Duration;
 
 use futures_util::future::select_all;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::sync::CancellationToken;
 
 /// The environment variables that a job's process inherits.
 pub(crate) const INHERITED_VARIABLES: &[&str] = &["PATH", "HOME", "USER", "LANG", "LC_ALL", "TZ", "TMPDIR", "SHELL"];
@@ -65,7 +68,22 @@ impl Interrupts {
 
     pub(crate) async fn next(&mut self) {
         select_all(self.0.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
+        INTERRUPTED.cancel();
     }
+}
+
+/// Cancelled once this process has been told to stop.
+static INTERRUPTED: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
+/// How much later than its child this process may get a signal that was sent to both.
+const SIGNAL_SPREAD: Duration = Duration::from_secs(2);
+
+/// Whether a child was ended by a signal that also stops this process, as systemd sends it to a whole service.
+pub(crate) async fn shares_interrupt(status: ExitStatus) -> bool {
+    // Shells and the JVM exit with 128 plus the signal's number.
+    let number = status.signal().or(status.code().map(|code| code - 128));
+    let signals = [Signal::INT, Signal::TERM, Signal::QUIT, Signal::HUP];
+    signals.iter().any(|signal| Some(signal.as_raw()) == number)
+        && tokio::time::timeout(SIGNAL_SPREAD, INTERRUPTED.cancelled()).await.is_ok()
 }
 
 /// Each long poll holds a socket, and the usual soft limit of 1,024 is below what the server admits.

@@ -82,6 +82,11 @@ impl Interrupts {
     }
 }
 
+/// A job's process group does not get the console's Ctrl+C.
+pub(crate) fn shares_interrupt(_status: ExitStatus) -> impl Future<Output = bool> {
+    std::future::ready(false)
+}
+
 /// Windows has no such limit on sockets.
 pub(crate) fn raise_open_file_limit() {}
 

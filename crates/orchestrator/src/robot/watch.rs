@@ -1,5 +1,6 @@
 //! Supervises a job's process until its group has exited.
 
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use acta_core::Span;
@@ -140,6 +141,9 @@ impl<O: Orders> Watch<'_, O> {
         if stop.is_some() || !status.success() {
             clear(process).await;
         }
+        if stop.is_none() {
+            stop = self.shutdown_behind(status).await;
+        }
         for line in process.last_lines().await {
             self.keep(&line, &mut last_words);
         }
@@ -148,6 +152,16 @@ impl<O: Orders> Watch<'_, O> {
             _ => AttemptResult::Exited(status),
         };
         Ok(Watched { ending, stop, last_words })
+    }
+
+    /// The reason to stop, if the process has ended by a signal that was meant for its robot too.
+    async fn shutdown_behind(&mut self, status: ExitStatus) -> Option<Stop> {
+        tokio::select! {
+            biased;
+            is_shared = crate::platform::shares_interrupt(status) => is_shared.then_some(Stop::ShutDown),
+            // `run` receives its signals only here.
+            Order::Stop(stop) | Order::Kill(stop) = self.orders.next() => Some(stop),
+        }
     }
 
     fn keep(&mut self, line: &Line, last_words: &mut Option<String>) {

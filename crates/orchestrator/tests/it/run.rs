@@ -122,6 +122,7 @@ fn failures_have_their_kind_and_exit_code_1() {
         ("echo 'no such customer' >&2; exit 65", "", "business exception: no such customer"),
         ("echo 'disk on fire' >&2; exit 3", "", "system exception: disk on fire"),
         ("kill -9 $$", "", "system exception: killed by signal 9"),
+        ("kill -TERM $$", "", "system exception: killed by signal 15"),
         ("sleep 60 & sleep 60", r#", "timeout": "200ms""#, "system exception: the job exceeded its timeout of 200ms"),
         ("echo '{' > $ACTA_RESULT_FILE", "", "system exception: invalid result file"),
     ];

@@ -450,6 +450,22 @@ fn shutdown_stops_claiming_and_lets_jobs_finish() {
 }
 
 #[test]
+fn a_signal_for_the_worker_and_its_job_together_releases_the_job() {
+    for (trap, is_job_first) in [("", true), ("", false), ("trap 'exit 143' TERM;", true)] {
+        let shop = Shop::new();
+        let there = shop.pipe("there");
+        shop.define("waits", &format!("{trap} echo $$ > ../../there; sleep 600 & wait"), "");
+        let id = shop.put("waits", "null");
+        let worker = shop.start(&["--robots", "1", "--grace", "10m"]);
+        let mut processes = [worker.child.id().to_string(), Shop::hear(&there).trim().to_owned()];
+        processes.rotate_left(is_job_first.into());
+        assert!(Command::new("kill").args(processes).status().unwrap().success());
+        let ((status, said), job) = (worker.end(), shop.job(&id).standing);
+        assert_eq!((status.code(), job.state, job.attempts), (Some(0), State::Ready, 0), "{said}");
+    }
+}
+
+#[test]
 fn after_the_grace_period_the_group_is_killed_before_the_job_is_released() {
     let shop = Shop::new();
     let there = shop.pipe("there");
