@@ -1,89 +1,19 @@
 """One list of scenarios, which each client plays against a real server. Its side of them is app.py or app.mjs."""
 
 import json
-import os
 import signal
 import socket
 import subprocess
-import sys
-from contextlib import ExitStack, closing
-from pathlib import Path
+from contextlib import closing
 
 import pytest
+from stage import QUEUE, Stage
 
-import acta
 from databases import PostgresServer, create_outbox, database, execute
-from support import TIMEOUT, Server, eventually, run, tool
+from support import TIMEOUT, Server, eventually, run
 from support.proxy import Proxy
 
-HERE = Path(__file__).parent
-PROGRAMS = {"python": [sys.executable, HERE / "app.py"], "typescript": [tool("node"), HERE / "app.mjs"]}
-QUEUE = "plain/q"
 LARGE = 2**64 + 1
-
-
-class Stage:
-    """A server, and the programs of one scenario in its folder."""
-
-    def __init__(self, stack, folder, server):
-        self.stack, self.folder, self.server = stack, folder, stack.enter_context(closing(server))
-        self.client = acta.Client(server.url)
-        self.queue = self.client.queue(QUEUE)
-
-    def start(self, language, command, url=None, env=None, **options):
-        process = subprocess.Popen(
-            [*PROGRAMS[language], command, json.dumps({"queue": QUEUE, **options})],
-            cwd=self.folder,
-            env=os.environ | {"ACTA_URL": url or self.server.url, "ACTA_TOKEN": ""} | (env or {}),
-            stdout=subprocess.PIPE,
-        )
-        self.stack.enter_context(process)
-        self.stack.callback(process.kill)
-        return process
-
-    def call(self, language, command, **options):
-        process = self.start(language, command, **options)
-        output = process.communicate(timeout=TIMEOUT)[0]
-        assert process.returncode == 0
-        return json.loads(output)
-
-    def count(self, event):
-        log = self.folder / "events"
-        return log.read_text().split().count(event) if log.exists() else 0
-
-    def wait_for(self, event, times=1):
-        eventually(lambda: self.count(event) >= times)
-
-    def let_go(self):
-        (self.folder / "go").touch()
-
-    def ended(self, added):
-        def look():
-            job = self.client.job(added.id)
-            return job.state in ("succeeded", "failed", "cancelled") and job
-
-        return eventually(look)
-
-
-@pytest.fixture
-def stack():
-    with ExitStack() as stack:
-        yield stack
-
-
-@pytest.fixture
-def stage(stack, tmp_path):
-    return Stage(stack, tmp_path, Server(tmp_path / "ledger"))
-
-
-@pytest.fixture(params=PROGRAMS)
-def language(request):
-    return request.param
-
-
-@pytest.fixture
-def other(language):
-    return next(name for name in PROGRAMS if name != language)
 
 
 def test_a_job_is_worked_in_the_other_language(stage, language, other):

@@ -17,7 +17,7 @@ Exchange = namedtuple("Exchange", "operation key response")
 class Proxy(ThreadingHTTPServer):
     """An operation is the last segment of a request's path. The faults apply in this order:
 
-    - `blocked`: these operations get status 503, and do not reach the server.
+    - `blocked`: these operations get `blocked_status`, and do not reach the server.
     - `on_request(operation, key)` is called before the server sees the request.
     - `on_sent(piece, earlier_bytes)` returns the bytes of the request's body to pass on, or None to cut it.
     - `drop`: one response to each of these operations is lost.
@@ -30,6 +30,7 @@ class Proxy(ThreadingHTTPServer):
         self.upstream = httpx.Client(base_url=target, timeout=TIMEOUT, trust_env=False, verify=False)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.blocked, self.drop = set(), set()
+        self.blocked_status = 503
         self.on_request = self.drops = lambda *_: None
         self.on_sent = self.on_received = lambda piece, _: piece
         # The operations of all requests, and the exchanges that the server has answered.
@@ -82,7 +83,7 @@ class Forwarder(BaseHTTPRequestHandler):
         size = int(self.headers.get("content-length", 0))
         if operation in proxy.blocked:
             self.rfile.read(size)
-            self.send_error(503)
+            self.send_error(proxy.blocked_status)
             return
         proxy.on_request(operation, key)
         body = pieces(self.rfile, size, proxy.on_sent) if size else None

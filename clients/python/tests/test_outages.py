@@ -53,6 +53,31 @@ def test_a_worker_rides_out_a_restart(own_server, caplog):
     assert client.job(before.id).raw["fence"] == 1
 
 
+@pytest.mark.parametrize("status", [404, 500, 521])
+def test_a_proxy_error_stops_a_worker_only_at_its_start(client, queue, proxy, proxied, status):
+    worker = acta.Worker(proxied, concurrency=2)
+    operations = {"claim", "logs", "settle"}
+    proxy.blocked, proxy.blocked_status = {*operations, "heartbeat"}, status
+
+    @worker.handler
+    def deploy(item):
+        proxy.blocked = set(operations)
+        item.log("begun")
+
+    with pytest.raises(acta.ApiError, match="check the URL"):
+        worker.run()
+    proxy.blocked = set()
+    job, running = queue.enqueue(max_attempts=1), background(worker.run)
+    for operation in ("logs", "settle", "claim"):
+        eventually(lambda: proxy.blocked)
+        seen = proxy.operations.count(operation)
+        eventually(lambda operation=operation, seen=seen: proxy.operations.count(operation) > seen + 1)
+        proxy.blocked.remove(operation)
+    assert client.result(job.id, TIMEOUT) is None
+    worker.stop()
+    running.result(TIMEOUT)
+
+
 def test_a_robot_keeps_a_job_longer_than_its_lease(client, queue):
     job, expiries = queue.enqueue(lease=0.3), set()
     for item in queue.items():

@@ -1,12 +1,16 @@
+import asyncio
+import gc
 import signal
 import sys
 import threading
+import weakref
+from contextlib import suppress
 
 import httpx
 import pytest
 
 import acta
-from support import TIMEOUT, eventually
+from support import TIMEOUT, background, eventually
 
 
 def test_handlers_run_concurrently_and_settles_carry_the_next_claim(queue, proxy, proxied):
@@ -86,6 +90,55 @@ def test_a_stuck_handler_keeps_its_lease_and_does_not_block_shutdown(queue, monk
     worker.handler(lambda _: worker.stop() or done.wait(TIMEOUT))
     worker.run()
     assert [job.state for job in queue.find()] == ["claimed"]
+    done.set()
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_an_idle_worker_keeps_no_finished_job(queue, is_async):
+    worker, items = acta.Worker(queue, concurrency=2), []
+
+    def note(item):
+        items.append(weakref.ref(item))
+
+    async def note_async(item):
+        note(item)
+
+    worker.handler(note_async if is_async else note)
+    queue.enqueue_many([{}] * 4)
+    running = background(worker.run)
+    eventually(lambda: len(items) == 4 and gc.collect() >= 0 and not any(item() for item in items))
+    worker.stop()
+    running.result(TIMEOUT)
+
+
+def test_an_async_handler_that_ignores_its_timeout_gives_up_its_slot(client, queue, monkeypatch):
+    monkeypatch.setattr("acta._in_process._PATIENCE", 0)
+    stubborn, healthy = queue.enqueue_many([{"payload": True, "timeout": 1, "max_attempts": 1}, {"payload": False}])
+    worker, done = acta.Worker(queue), threading.Event()
+
+    @worker.handler
+    async def ignore(item):
+        while item.payload and not done.is_set():
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(0.01)
+
+    worker.run(wait=0)
+    done.set()
+    assert (client.job(stubborn.id).failure.code, client.job(healthy.id).state) == ("timeout", "succeeded")
+
+
+def test_a_worker_whose_event_loop_is_stuck_stops(queue, monkeypatch):
+    for name in ("_in_process._LOOP_PATIENCE", "_pool._ABORT_TIMEOUT"):
+        monkeypatch.setattr(f"acta.{name}", 0)
+    queue.enqueue(timeout=3)
+    worker, done = acta.Worker(queue, grace=0), threading.Event()
+
+    @worker.handler
+    async def block(_):
+        done.wait(TIMEOUT)
+
+    with pytest.raises(acta.ActaError, match="its event loop is stuck"):
+        worker.run()
     done.set()
 
 

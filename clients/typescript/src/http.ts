@@ -4,7 +4,7 @@ import { bounded, type CallOptions, pause, type Scope } from "./bounds.js";
 import { ActaError, ApiError, LeaseLostError, UnavailableError } from "./errors.js";
 import { decode } from "./json.js";
 import type { Logger } from "./logger.js";
-import { type Exchange, type RawResponse, type Transport, TRY_MS } from "./transport.js";
+import { type Address, type Exchange, type RawResponse, type Transport, TRY_MS } from "./transport.js";
 import type { Wire } from "./wire.js";
 
 export interface Request extends Exchange {
@@ -79,6 +79,10 @@ export class Http {
       const backoffMs = Math.min(FIRST_PAUSE_MS * 2 ** (tries++ - 1), MAX_PAUSE_MS);
       await pause(Math.min(retryAfterMs, MAX_PAUSE_MS) + backoffMs * (0.5 + Math.random() / 2), scope.signal);
     }
+  }
+
+  address(): Address {
+    return this.#transport.address();
   }
 
   closeIdle(): void {

@@ -34,4 +34,5 @@ export type { Duration, Time } from "./time.js";
 export type { Connection, Dialect, QueryFunction } from "./transaction/connection.js";
 export type { ActiveJob, Children, Spawned, SpawnOptions } from "./worker/active-job.js";
 export type { Remainder } from "./worker/intake.js";
+export type { Isolation } from "./worker/isolation/options.js";
 export type { Handler, Worker, WorkerOptions, WorkerRunOptions } from "./worker/worker.js";

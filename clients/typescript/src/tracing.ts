@@ -28,6 +28,12 @@ export function traceHeaders(): Record<string, string> {
   return traceparent ? { traceparent } : {};
 }
 
+/** Sends the spans that the application's provider has collected. */
+export async function flushSpans(): Promise<void> {
+  const proxy = api?.trace.getTracerProvider() as { getDelegate?(): { forceFlush?(): Promise<void> } } | undefined;
+  await proxy?.getDelegate?.().forceFlush?.();
+}
+
 export interface JobSpan {
   within<T>(work: () => T): T;
   /** With a message, the span has failed. */

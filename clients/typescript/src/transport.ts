@@ -1,4 +1,4 @@
-// One HTTP exchange. Only this file sees the token.
+// One HTTP exchange. Only this file uses the token.
 
 import http from "node:http";
 import https from "node:https";
@@ -50,8 +50,16 @@ const CONNECT_MS = 5000;
 const IDLE_MS = 55_000;
 const TLS_FAULT = /CERT|^UNABLE_TO_|^ERR_TLS_|^ERR_SSL_|^EPROTO$/;
 
+/** What another thread needs to reach the same server. */
+export interface Address {
+  url: string;
+  token: string;
+  ca: string[] | undefined;
+}
+
 export class Transport {
   readonly host: string;
+  readonly #address: Address;
   readonly #token: string;
   readonly #prefix: string;
   readonly #module: typeof http | typeof https;
@@ -74,6 +82,7 @@ export class Transport {
     // A proxy forwards plain HTTP itself, and gives HTTPS a tunnel.
     const forwarder = isSecure ? undefined : proxy;
     this.host = proxy ? `${url.host} through the proxy ${proxy.host}` : url.host;
+    this.#address = { url: url.href, token, ca: ca?.map(String) };
     this.#token = token.trim();
     this.#prefix = (forwarder ? url.origin : "") + url.pathname.replace(/\/+$/, "");
     this.#module = isSecure || forwarder?.isSecure ? https : http;
@@ -87,6 +96,11 @@ export class Transport {
     this.#pooled = new this.#module.Agent({ keepAlive: true, timeout: IDLE_MS, secureContext });
     this.#fresh = new this.#module.Agent({ secureContext });
     if (proxy && isSecure) for (const agent of [this.#pooled, this.#fresh]) tunnel(agent, url, proxy, proxyTrust);
+  }
+
+  /** A method, so that printing a client cannot show the token. */
+  address(): Address {
+    return this.#address;
   }
 
   /** Removes the token from text that a server or proxy has written. */

@@ -18,6 +18,7 @@ from ._errors import (
     Unavailable,
     UnsavableResult,
 )
+from ._isolation import Isolation
 from ._item import Item, current_item
 from ._job import Added, Failure, ItemOptions, Job, NewItem, Staged
 from ._queue import Queue
@@ -51,6 +52,7 @@ __all__ = [
     "Graph",
     "GraphEdge",
     "GraphNode",
+    "Isolation",
     "Item",
     "ItemOptions",
     "Job",

@@ -18,11 +18,14 @@ from ._wire import FOREVER
 
 logger = logging.getLogger("acta")
 
+REFUSED_BODY = {400, 413}
 _TRANSIENT = {408, 429, 502, 503, 504}
 _CONNECT_TIMEOUT = 5.0
 _MAX_PAUSE = 2.0
 # A large body gets the time that it takes at this rate.
 _BYTES_PER_SECOND = 100_000
+# An internal error that a request itself causes would otherwise hold up its job for ever.
+_MAX_INTERNAL_ERRORS = 8
 
 
 class Attempts:
@@ -39,6 +42,15 @@ class Attempts:
         self._deadline = FOREVER
         self._pause = 0.05
         self._has_failed = False
+        self._is_of_robot = False
+        self._internal_errors = 0
+
+    @classmethod
+    def of_robot(cls, endpoint: Endpoint, request: Request, retry_while: Callable[[], bool]) -> "Attempts":
+        """For a robot's request, which has no deadline."""
+        self = cls(endpoint, request, retry_while)
+        self._is_of_robot = True
+        return self
 
     @classmethod
     def of_call(cls, endpoint: Endpoint, request: Request, retry_for: float, timeout: float | None) -> "Attempts":
@@ -80,11 +92,14 @@ class Attempts:
     def judge(self, outcome: httpx.Response | httpx.TransportError) -> httpx.Response | float:
         """Return a successful response, or the seconds to wait before the next attempt."""
         if isinstance(outcome, httpx.Response) and (is_file(outcome) if self._request.sink else _is_success(outcome)):
+            self._endpoint.has_answered = True
             return outcome
         error = _error_of(outcome, self._endpoint.host)
         if self._request.source and isinstance(error, ApiError) and error.field == "attachments":
             # The server noticed late that an earlier attempt was cut, and removed the upload that both share.
             error = Unavailable(f"the upload of {self._request.source.name} was interrupted")
+        if self._may_pass(error):
+            error = Unavailable(str(error))
         if not isinstance(error, Unavailable):
             raise error
         left = self._deadline - time.monotonic()
@@ -103,6 +118,18 @@ class Attempts:
         if pause >= left and self._deadline != self._request.deadline:
             raise CallTimedOut(f"the call timed out: {error}")
         return min(pause, left)
+
+    def _may_pass(self, error: Exception) -> bool:
+        """A wrong URL or CA is an error at the start. Later, the same symptoms come from a proxy or a deployment."""
+        if not (self._is_of_robot and self._endpoint.has_answered):
+            return False
+        if not isinstance(error, ApiError):
+            return type(error) is ActaError  # An untrusted certificate.
+        if error.code == "internal":
+            self._internal_errors += 1
+            # A claim serves no job yet.
+            return self._internal_errors < _MAX_INTERNAL_ERRORS or self._request.path.endswith("/claim")
+        return error.status >= 500 or (error.code == "unexpected" and error.status not in REFUSED_BODY)
 
 
 def _is_success(response: httpx.Response) -> bool:

@@ -2,7 +2,6 @@
 
 import argparse
 import importlib
-import logging
 import os
 import sys
 import threading
@@ -13,6 +12,7 @@ from functools import partial
 
 from ._errors import ApiError, Unavailable
 from ._http import logger
+from ._logging import configure_logging
 from ._shutdown import Shutdown
 from ._supervisor import FAILED, MISCONFIGURED, supervise
 from ._version import __version__
@@ -28,7 +28,7 @@ def main() -> int:
     try:
         if arguments.processes == 1:
             return _work(arguments, lambda: False, MISCONFIGURED)
-        _configure_logging(arguments.log_level)
+        configure_logging(arguments.log_level)
         return supervise(partial(_work, arguments), arguments.processes, arguments.until_idle)
     except KeyboardInterrupt:
         return _INTERRUPTED
@@ -64,14 +64,6 @@ def _positive(text: str) -> int:
     return int(text)
 
 
-def _configure_logging(level: str) -> None:
-    """The application's own configuration wins."""
-    logging.basicConfig(level=level.upper(), format="%(asctime)s %(levelname)s [%(process)d] %(name)s: %(message)s")
-    logger.setLevel(logger.level or level.upper())
-    for name in ("httpx", "httpcore"):  # They would log each poll.
-        logging.getLogger(name).setLevel(logging.getLogger(name).level or logging.WARNING)
-
-
 class _NotAWorker(Exception):
     pass
 
@@ -103,6 +95,7 @@ def _work(arguments: argparse.Namespace, is_dismissed: Callable[[], bool], load_
         workers = list(dict.fromkeys(map(_load, arguments.workers)))
         for worker in workers:
             worker._set_size(arguments.concurrency or worker._concurrency, worker._prefetch)
+            worker._log_level = arguments.log_level
             worker._check_run(0)
     except _NotAWorker as error:
         print(f"acta-worker: error: {error}", file=sys.stderr)
@@ -110,7 +103,7 @@ def _work(arguments: argparse.Namespace, is_dismissed: Callable[[], bool], load_
     except (Exception, SystemExit):
         traceback.print_exc()
         return load_failure
-    _configure_logging(arguments.log_level)
+    configure_logging(arguments.log_level)
     statuses = []
 
     def run(worker: Worker) -> None:

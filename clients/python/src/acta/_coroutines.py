@@ -7,6 +7,7 @@ import time
 import traceback
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
+from contextvars import Context
 
 from ._errors import ActaError, AttemptTimedOut
 from ._item import Item
@@ -17,7 +18,7 @@ from ._shutdown import Shutdown
 _WATCH_INTERVAL = 0.05
 _LONG_BLOCK = 2.0
 
-Finish = Callable[[Item, BaseException | None], None]
+Finish = Callable[[Item, BaseException | None], object]
 
 
 class Coroutines:
@@ -52,16 +53,23 @@ class Coroutines:
         if (error := end.result()) is not None:
             raise error
 
-    def warn_if_blocked(self) -> None:
-        """From another thread than the loop's."""
+    def watch_loop(self) -> float:
+        """From another thread than the loop's: warn if that is blocked, and return for how long it has been."""
         if (seen := self._watcher.last_seen) and (blocked_for := time.monotonic() - seen[0]) > _LONG_BLOCK:
-            frame = sys._current_frames().get(seen[1])
             self._loops.warn(
                 "the event loop has been blocked for %.0f s, which holds up every async handler; "
                 "use `item.aio` and `asyncio.to_thread`, or a plain `def` handler. It is at:\n%s",
                 blocked_for,
-                "".join(traceback.format_stack(frame, limit=8)).rstrip() if frame else "an unknown place",
+                place_of(seen[1]),
             )
+            return blocked_for
+        return 0
+
+
+def place_of(thread: int) -> str:
+    """The innermost calls of a running thread."""
+    frame = sys._current_frames().get(thread)
+    return "".join(traceback.format_stack(frame, limit=8)).rstrip() if frame else "an unknown place"
 
 
 class _Watcher:
@@ -99,7 +107,7 @@ class _Watcher:
 
     def _set_timer(self) -> None:
         self.last_seen = time.monotonic(), threading.get_ident()
-        asyncio.get_running_loop().call_later(_WATCH_INTERVAL, self._watch)
+        asyncio.get_running_loop().call_later(_WATCH_INTERVAL, self._watch, context=Context())
 
     def _watch(self) -> None:
         for item, task in list(self._watched.items()):

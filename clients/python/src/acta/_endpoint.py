@@ -22,6 +22,7 @@ class Endpoint:
 
     def __init__(self, url: str | None, token: str | None) -> None:
         self.is_from_environment = not url
+        self.has_answered = False
         self._token = token or os.environ.get("ACTA_TOKEN") or ""
         self._proxy: httpx.URL | None = None
         self._fault = self._read(url or os.environ.get("ACTA_URL") or DEFAULT_URL)

@@ -2,11 +2,13 @@
 
 import asyncio
 import inspect
+import pickle
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any
 
 from . import _django
+from ._http import logger
 from ._item import Item, Processing
 
 Handler = Callable[[Item], Any]
@@ -53,6 +55,25 @@ class Handlers:
         item._refuse_repeat()
         with Processing(item):
             await _await_handler(item, lambda: self._of(item)[0](item))
+
+    def conclude(self, item: Item, error: BaseException | None) -> None:
+        """Give the item the outcome of its handler, unless that has settled it."""
+        if item._outcome is None:
+            item._conclude(error)
+        elif error and not item.lost:
+            logger.error("the handler raised after it had settled %s", item.id, exc_info=error)
+
+    def pickled(self) -> bytes:
+        """For another process, which imports each function by its name."""
+        for name, (handler, _) in self._by_name.items():
+            try:
+                pickle.loads(pickle.dumps(handler))
+            except Exception as error:
+                raise ValueError(
+                    f"with isolation, a child process must import the handler for {name or 'all jobs'}; "
+                    f"define it with `def` at the top level of a module ({error})"
+                ) from None
+        return pickle.dumps(self)
 
     def _of(self, item: Item) -> tuple[Handler, bool]:
         return self._by_name.get(item.name) or self._by_name[None]

@@ -32,6 +32,7 @@ class Http:
         self.retry_for = retry_for
         self.timeout = timeout
         self.endpoint = endpoint
+        self.verify = verify
         self.connections = Connections(endpoint, verify)
         instances.add(self)
 
@@ -55,8 +56,7 @@ class Http:
                 elif isinstance(step, Local):
                     reply = step.work()
                 else:
-                    attempts = Attempts(self.endpoint, step, retry_while) if retry_while else self._attempts(step)
-                    reply = _json(self._perform(attempts))
+                    reply = _json(self._perform(self._attempts(step, retry_while)))
         finally:
             if wait:
                 waits.end_wait(wait)
@@ -108,11 +108,11 @@ class Http:
         retry_while: Callable[[], bool] = lambda: False,
     ) -> httpx.Response:
         """Make a robot's request, which has no deadline. `timeout` is how long the server may be silent."""
-        return self._perform(
-            Attempts(self.endpoint, Request(method, path, body, params, headers or {}, timeout), retry_while)
-        )
+        return self._perform(self._attempts(Request(method, path, body, params, headers or {}, timeout), retry_while))
 
-    def _attempts(self, request: Request) -> Attempts:
+    def _attempts(self, request: Request, retry_while: Callable[[], bool] | None = None) -> Attempts:
+        if retry_while:
+            return Attempts.of_robot(self.endpoint, request, retry_while)
         return Attempts.of_call(self.endpoint, request, self.retry_for, self.timeout)
 
     def _perform(self, attempts: Attempts) -> httpx.Response:

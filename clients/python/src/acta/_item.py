@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import datetime, timedelta
 from pathlib import Path
+from subprocess import CalledProcessError
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from typing_extensions import Self
@@ -304,12 +305,17 @@ class Item(Job):
             logger.warning("%s failed: %s", self.id, TIMED_OUT["message"])
         elif isinstance(error, Cancelled):
             self._outcome = RELEASE if self._session.aborting else {"outcome": "cancelled"}
-        elif isinstance(error, KeyboardInterrupt) or (self.lost and isinstance(error, LeaseLost)):
+        elif self._is_interruption(error) or (self.lost and isinstance(error, LeaseLost)):
             self._outcome = RELEASE
         else:
             self._outcome = from_exception(error)
             trace = None if isinstance(error, BusinessException) else error
             logger.warning("%s failed: %s", self.id, self._outcome["message"], exc_info=trace)
+
+    def _is_interruption(self, error: BaseException) -> bool:
+        if isinstance(error, CalledProcessError) and self._session.shutdown:
+            return self._session.shutdown.has_ended(error.returncode)
+        return isinstance(error, KeyboardInterrupt)
 
     def _settle(self, outcome: Outcome) -> None:
         self._session.owner.require(self.id)

@@ -1,25 +1,21 @@
-"""The threads and tasks of a running worker.
+"""The slots of a running worker.
 
 Each claimed item occupies a slot, and waits there until the concurrency lets it run. The settler sends finished items
 as one wave and refills their slots in the same request. The poller long-polls for the slots that stayed empty, so a
 result never waits behind a poll.
 """
 
-import asyncio
 import threading
 import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from queue import Empty, SimpleQueue
+from typing import Protocol
 
-from ._coroutines import Coroutines
-from ._handlers import Handlers
-from ._http import logger
 from ._intake import Intake
 from ._item import Item
-from ._outcome import RELEASE
-from ._process import exit_child
+from ._outcome import RELEASE, Outcome
 from ._session import Session
 from ._shutdown import Shutdown
 from ._wire import FOREVER
@@ -33,53 +29,91 @@ _ABORT_TIMEOUT = 5.0
 _IDLE_CHECK = 0.25
 
 
+class Runner(Protocol):
+    """Runs the handlers. It ends each item with the pool's `finish`, or with `vacate` if the handler has settled it."""
+
+    def start(self, items: list[Item]) -> None:
+        """From any thread."""
+
+    def watch(self) -> None:
+        """Called many times a second."""
+
+    def close(self) -> None: ...
+
+
 class Pool:
-    def __init__(
-        self,
-        session: Session,
-        shutdown: Shutdown,
-        handlers: Handlers,
-        loop: asyncio.AbstractEventLoop | None,
-        concurrency: int,
-        prefetch: int,
-    ) -> None:
-        self._session = session
-        self._shutdown = shutdown
-        self._handlers = handlers
-        self._coroutines = Coroutines(loop, shutdown)
-        self._concurrency = concurrency
+    def __init__(self, session: Session, shutdown: Shutdown, concurrency: int, prefetch: int) -> None:
+        self.session = session
+        self.shutdown = shutdown
+        self.concurrency = concurrency
         self._slots = concurrency + prefetch
         self._changed = threading.Condition()
         self._occupied = 0
         self._waiting: deque[Item] = deque()
         self._running = 0
-        self._threads = 0
         self._polling = True
-        # None tells a thread to exit.
-        self._ready: SimpleQueue[Item | None] = SimpleQueue()
+        # None tells the settler to exit.
         self._finished: SimpleQueue[Item | None] = SimpleQueue()
         self._error: BaseException | None = None
 
-    def run(self, intake: Intake, grace: float) -> None:
+    def run(self, runner: Runner, intake: Intake, grace: float) -> None:
+        self._runner = runner
         try:
-            self._spawn("settler", self._settle)
-            self._spawn("poller", lambda: self._poll(intake))
+            self.spawn("settler", self._settle)
+            self.spawn("poller", lambda: self._poll(intake))
             self._wait_for(lambda: self._stopping() or not self._polling, FOREVER)
             self._dispatch()
             if not self._wait_for(self._drained, grace):
-                self._session.aborting = True
+                self.session.aborting = True
                 self._wait_for(self._drained, _ABORT_TIMEOUT)
         finally:
-            self._shutdown.requested = self._session.aborting = True
-            self._coroutines.close()
+            self.shutdown.requested = self.session.aborting = True
             self._finished.put(None)
-            for _ in range(self._threads):
-                self._ready.put(None)
+            runner.close()
         if self._error:
             raise self._error
 
+    def spawn(self, name: str, target: Callable[[], None]) -> threading.Thread:
+        """Start a thread whose error stops the worker."""
+
+        def guarded() -> None:
+            try:
+                target()
+            except BaseException as error:
+                self.fail(error)
+
+        thread = threading.Thread(target=guarded, name=f"acta-{name}", daemon=True)
+        thread.start()
+        return thread
+
+    def fail(self, error: BaseException) -> None:
+        """Shut down, and then raise this."""
+        self._error = self._error or error
+        self.shutdown.requested = True
+
+    def finish(self, item: Item, outcome: Outcome | None = None) -> None:
+        """Settle a running item with this outcome, unless it has one."""
+        item._outcome = item._outcome or outcome
+        with self._changed:
+            self._running -= 1
+        self._finished.put(item)
+        if self._waiting:
+            self._dispatch()
+
+    def withhold(self) -> None:
+        """Keep one handler's slot empty until `vacate`."""
+        with self._changed:
+            self._running += 1
+            self._occupied += 1
+
+    def vacate(self) -> None:
+        """Free a handler's slot without a settle."""
+        with self._changed:
+            self._running -= 1
+        self._refill(1, [])
+
     def _stopping(self) -> bool:
-        return self._shutdown.requested
+        return self.shutdown.requested
 
     def _drained(self) -> bool:
         return not self._polling and not self._occupied
@@ -89,22 +123,9 @@ class Pool:
         deadline = time.monotonic() + timeout
         while not condition() and time.monotonic() < deadline:
             time.sleep(_TICK)
-            self._session.owner.require("this run of the worker")  # A signal handler may have forked.
-            self._coroutines.warn_if_blocked()
+            self.session.owner.require("this run of the worker")  # A signal handler may have forked.
+            self._runner.watch()
         return condition()
-
-    def _spawn(self, name: str, target: Callable[[], None]) -> None:
-        def guarded() -> None:
-            try:
-                target()
-            except BaseException as error:
-                self._fail(error)
-
-        threading.Thread(target=guarded, name=f"acta-{name}", daemon=True).start()
-
-    def _fail(self, error: BaseException) -> None:
-        self._error = self._error or error
-        self._shutdown.requested = True
 
     def _release(self, item: Item) -> None:
         item._outcome = RELEASE
@@ -116,8 +137,8 @@ class Pool:
             if len(items) < freed:
                 self._changed.notify()
             # A timeout counts from the claim, so such items must not wait for a handler.
-            if self._slots > self._concurrency and any(item.timeout_at for item in items):
-                self._slots = self._concurrency
+            if self._slots > self.concurrency and any(item.timeout_at for item in items):
+                self._slots = self.concurrency
             starting = len(items) - (self._occupied - self._slots)
             for index, item in enumerate(items):
                 if index >= starting and item.timeout_at:
@@ -128,22 +149,15 @@ class Pool:
 
     def _dispatch(self) -> None:
         """Start as many waiting items as the concurrency allows. During a shutdown, release them all."""
-        coroutines = []
+        starting = []
         with self._changed:
             while self._waiting and self._stopping():
                 self._release(self._waiting.popleft())
-            while self._waiting and self._running < self._concurrency:
-                item = self._waiting.popleft()
+            while self._waiting and self._running < self.concurrency:
+                starting.append(self._waiting.popleft())
                 self._running += 1
-                if self._handlers.is_async(item):
-                    coroutines.append(item)
-                    continue
-                if self._threads < self._running:
-                    self._spawn(f"handler-{self._threads}", self._work)
-                    self._threads += 1
-                self._ready.put(item)
-        if coroutines:
-            self._coroutines.start(coroutines, self._handlers.call_async, self._finish)
+        if starting:
+            self._runner.start(starting)
 
     def _room_after(self, freed: int) -> int:
         with self._changed:
@@ -161,39 +175,13 @@ class Pool:
                         continue
                     free, idle = self._slots - self._occupied, not self._occupied
                 if not idle and intake.wait != FOREVER:
-                    items = self._session.claim(free, _IDLE_CHECK, self._stopping)
+                    items = self.session.claim(free, _IDLE_CHECK, self._stopping)
                 elif not (items := intake.claim(free, self._stopping)):
                     return
                 self._refill(0, items)
+                del items  # A finished job must not stay in memory while the worker is idle.
         finally:
             self._polling = False
-
-    def _work(self) -> None:
-        while item := self._ready.get():
-            error = None
-            try:
-                self._handlers.call(item, self._coroutines.wait)
-            except BaseException as raised:
-                error = raised
-            self._finish(item, error)
-
-    def _finish(self, item: Item, error: BaseException | None) -> None:
-        if self._session.owner.forked:
-            exit_child(error)
-        with self._changed:
-            self._running -= 1
-        try:
-            if item._outcome is None:
-                item._conclude(error)
-                self._finished.put(item)
-            else:
-                if error and not item.lost:
-                    logger.error("the handler raised after it had settled %s", item.id, exc_info=error)
-                self._refill(1, [])
-            if self._waiting:
-                self._dispatch()
-        except BaseException as unexpected:  # In a task, nothing else would notice.
-            self._fail(unexpected)
 
     def _settle(self) -> None:
         while item := self._finished.get():
@@ -205,7 +193,8 @@ class Pool:
                     wave.append(item)
             claimed = []
             try:
-                claimed = self._session.settle(wave, 0 if self._stopping() else self._room_after(len(wave)))
+                claimed = self.session.settle(wave, 0 if self._stopping() else self._room_after(len(wave)))
             except Exception as error:
-                self._fail(error)
+                self.fail(error)
             self._refill(len(wave), claimed)
+            del item, wave, claimed

@@ -101,7 +101,10 @@ class Queue(BaseQueue):
         After Ctrl+C or SIGTERM the current item finishes, the others are released, and the loop raises SystemExit(0).
         """
         wait = seconds("wait", wait)
-        with Shutdown() as shutdown, closing(Session(self._http, self._path, robot, lease, names)) as session:
+        with (
+            Shutdown() as shutdown,
+            closing(Session(self._http, self._path, robot, lease, names, shutdown=shutdown)) as session,
+        ):
             intake = Intake(self, session, wait, wait_for_limits)
             while items := intake.claim(wave, lambda: shutdown.requested):
                 # A timeout counts from the claim, so such an item must not wait for the others of its wave.

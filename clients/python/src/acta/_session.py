@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 import httpx
 
+from ._attempts import REFUSED_BODY
 from ._claim import Claim
 from ._errors import ActaError, ApiError, Unavailable
 from ._http import Http, logger
@@ -19,6 +20,7 @@ from ._outcome import REFUSED_CODE, RELEASE, failure
 from ._process import Owner
 from ._remainder import suggest
 from ._request import Operation
+from ._shutdown import Shutdown
 from ._version import __version__
 from ._wire import Duration, fields, parse_time
 
@@ -42,9 +44,11 @@ class Session:
         lease: Duration | None = None,
         names: list[str] | None = None,
         concurrency: int = 1,
+        shutdown: Shutdown | None = None,
     ) -> None:
         host, pid = socket.gethostname(), os.getpid()
         self.owner = Owner()
+        self.shutdown = shutdown
         self.aborting = False
         # The headers of the latest empty claim.
         self.empty_claim = httpx.Headers()
@@ -68,9 +72,7 @@ class Session:
         self._items: set[Item] = set()
         self._unanswered: set[Claim] = set()
         self._next_heartbeat = 0.0
-        self._thread = threading.Thread(target=self._send_heartbeats, name="acta-heartbeat", daemon=True)
-        self._thread.start()
-        atexit.register(self.close)
+        self._sign_on()
 
     @property
     def other_queues(self) -> tuple[str, ...]:
@@ -114,7 +116,7 @@ class Session:
         try:
             return self._settle(items, claim)
         except ApiError as error:
-            if error.status not in (400, 413):
+            if error.status not in REFUSED_BODY:
                 raise
             # One invalid outcome, such as an oversized output, makes the server refuse the whole wave.
             if len(items) > 1:
@@ -130,7 +132,7 @@ class Session:
     def renew(self, items: list[Item], **options: Any) -> None:
         """Send one heartbeat, and mark the items that were lost or cancelled."""
         leases = [{"id": item.id, "fence": item.fence} for item in items]
-        body = {"items": leases, "worker": {**self._worker, "stopped": self.is_closed}, **self._lease}
+        body = {"items": leases, "worker": self._presence(), **self._lease}
         sent = time.monotonic()
         reply = self.post(f"{self.path}/heartbeat", body, timeout=_HEARTBEAT_TIMEOUT, **options).json()
         for item, result in zip(items, reply["results"], strict=True):
@@ -173,6 +175,14 @@ class Session:
             logger.debug("could not sign off: %s", error)
         if self._items:
             logger.warning("%d unsettled items will run again when their leases expire", len(self._items))
+
+    def _sign_on(self) -> None:
+        self._thread = threading.Thread(target=self._send_heartbeats, name="acta-heartbeat", daemon=True)
+        self._thread.start()
+        atexit.register(self.close)
+
+    def _presence(self) -> dict[str, Any] | None:
+        return {**self._worker, "stopped": self.is_closed}
 
     def _settle(self, items: list[Item], claim: int) -> list[Item]:
         body = {
@@ -245,6 +255,7 @@ class Session:
                 if items and not warned:
                     logger.warning("a heartbeat failed: %s", error)
                     warned = True
+            del items
 
 
 def _heartbeat_due(items: list[Item]) -> float:

@@ -2,6 +2,7 @@
 
 import signal
 import threading
+import time
 from contextlib import suppress
 from typing import Any
 
@@ -10,6 +11,8 @@ from typing_extensions import Self
 from ._process import at_fork
 
 _SIGNALS = [getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGBREAK") if hasattr(signal, name)]
+# How much later than its child this process may get a signal that was sent to both.
+_SIGNAL_SPREAD = 2.0
 
 
 class Shutdown:
@@ -36,6 +39,15 @@ class Shutdown:
             _blocks.remove(self)
         if not _blocks:
             _restore_handlers()
+
+    def has_ended(self, status: int) -> bool:
+        """Whether a child got this exit status from a signal that stops this process too, as under systemd."""
+        if not any(status in (-number, 128 + number) for number in _SIGNALS):
+            return False
+        deadline = time.monotonic() + _SIGNAL_SPREAD
+        while not self.requested and time.monotonic() < deadline:
+            time.sleep(0.01)
+        return self.requested
 
     def add_worker(self) -> None:
         """Have a signal reach this worker on any thread, even one that came just before it started."""

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import copy
 import inspect
+import pickle
+import pkgutil
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import update_wrapper
-from typing import Any, Generic, ParamSpec, TypeVar, cast, overload
+from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from typing_extensions import Self, Unpack
 
@@ -90,19 +92,44 @@ class Task(Generic[P, R]):
         return self._signature.to_result(await self._queue._http.run_async(_operations.result(job_id, timeout)))
 
     def _handler(self) -> Handler:
-        function = cast(Callable[..., Any], self._function)
+        caller = _Caller(self._function, self._signature, self.name)
+        return caller.call_async if inspect.iscoroutinefunction(self._function) else caller.call
 
-        def handle(item: Item) -> Any:
-            result = function(**self._signature.to_arguments(item.payload))
-            return finish(result) if inspect.iscoroutine(result) else self._signature.to_output(result)
 
-        async def finish(work: Awaitable[Any]) -> Any:
-            return self._signature.to_output(await work)
+class _Caller:
+    """Calls a task's function with the arguments in a payload."""
 
-        async def handle_async(item: Item) -> Any:
-            return await handle(item)
+    def __init__(self, function: Callable[..., Any], signature: Signature, name: str) -> None:
+        self._function = function
+        self._signature = signature
+        self._name = name
 
-        return handle_async if inspect.iscoroutinefunction(function) else handle
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Pickle would not find the function, whose name the decorator has given to the task."""
+        path = f"{self._function.__module__}:{self._function.__qualname__}"
+        if _import_function(path) != self._function:
+            raise pickle.PicklingError(f"{path} is not the task's function")
+        return _import_caller, (path, self._name)
+
+    def call(self, item: Item) -> Any:
+        result = self._function(**self._signature.to_arguments(item.payload))
+        return self._finish(result) if inspect.iscoroutine(result) else self._signature.to_output(result)
+
+    async def call_async(self, item: Item) -> Any:
+        return await self.call(item)
+
+    async def _finish(self, work: Awaitable[Any]) -> Any:
+        return self._signature.to_output(await work)
+
+
+def _import_function(path: str) -> Any:
+    found = pkgutil.resolve_name(path)
+    return found._function if isinstance(found, Task) else found
+
+
+def _import_caller(path: str, name: str) -> _Caller:
+    function = _import_function(path)
+    return _Caller(function, Signature(function, name), name)
 
 
 def _reusable(options: ItemOptions) -> ItemOptions:

@@ -1,4 +1,4 @@
-"""A worker that runs decorated handlers on threads and on an event loop."""
+"""A worker that runs decorated handlers on threads and an event loop, or in child processes."""
 
 import asyncio
 import threading
@@ -9,11 +9,15 @@ from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from typing_extensions import Self, Unpack
 
+from . import _django
+from ._child_process import SetUp, refuse_while_loading
 from ._handlers import Handler, Handlers
 from ._http import logger
+from ._in_process import InProcess
 from ._intake import Intake
+from ._isolation import Isolated, Isolation, check_isolation
 from ._job import ItemOptions
-from ._pool import Pool
+from ._pool import Pool, Runner
 from ._process import PerProcess
 from ._queue import BaseQueue
 from ._session import Session
@@ -30,7 +34,10 @@ _MAX_CLAIMED = 10_000
 
 
 class Worker:
-    """Runs up to `concurrency` handlers at once, and claims `prefetch` more items ahead of them."""
+    """Runs up to `concurrency` handlers at once, and claims `prefetch` more items ahead of them.
+
+    With `isolation`, each runs in a child process, so that one that hangs or crashes harms no other job.
+    """
 
     def __init__(
         self,
@@ -41,12 +48,18 @@ class Worker:
         lease: Duration | None = None,
         grace: Duration = 25,
         robot: str | None = None,
+        isolation: bool | Isolation = False,
     ) -> None:
+        if not isinstance(isolation, bool | Isolation):
+            raise TypeError(f"isolation must be True, False or an acta.Isolation, not {isolation!r}")
         self._set_size(concurrency, prefetch)
         self._queue = queue
         self._lease = lease
         self._grace = seconds("grace", grace)
         self._robot = robot
+        self._isolation = Isolation() if isolation is True else isolation or None
+        # That of `acta-worker`, for the children.
+        self._log_level: str | None = None
         self._handlers = Handlers()
         self._shutdown = PerProcess(Shutdown)
 
@@ -118,11 +131,15 @@ class Worker:
         self._concurrency, self._prefetch = concurrency, prefetch
 
     def _check_run(self, wait: Duration) -> float:
+        refuse_while_loading()
         if not self._handlers:
             raise ValueError("the worker has no handlers; decorate a function with @worker.handler or @worker.task")
         for name in self._handlers.names or []:
             if not is_name(name):
                 raise ValueError(f"a handler has the invalid job name {name!r}: use {NAME_RULE}")
+        if self._isolation:
+            check_isolation(self._queue._http.verify)
+            self._handlers.pickled()
         return seconds("wait", wait)
 
     def _start(self, shutdown: Shutdown, wait: float, wait_for_limits: bool) -> asyncio.Future[None]:
@@ -144,17 +161,33 @@ class Worker:
     def _work(
         self, shutdown: Shutdown, loop: asyncio.AbstractEventLoop | None, wait: float, wait_for_limits: bool
     ) -> None:
-        queue = self._queue
-        session = Session(queue._http, queue._path, self._robot, self._lease, self._handlers.names, self._concurrency)
+        queue, names = self._queue, self._handlers.names
+        session = Session(queue._http, queue._path, self._robot, self._lease, names, self._concurrency, shutdown)
         try:
             shutdown.add_worker()
-            pool = Pool(session, shutdown, self._handlers, loop, self._concurrency, self._prefetch)
-            pool.run(Intake(queue, session, wait, wait_for_limits), self._grace)
+            pool = Pool(session, shutdown, self._concurrency, self._prefetch)
+            pool.run(self._runner(pool, loop), Intake(queue, session, wait, wait_for_limits), self._grace)
         finally:
             shutdown.remove_worker()
             self._shutdown.set(Shutdown())
             # A thread cannot be killed, so an item that is still running must not be offered to others yet.
             session.close(release=False)
+
+    def _runner(self, pool: Pool, loop: asyncio.AbstractEventLoop | None) -> Runner:
+        if not self._isolation:
+            return InProcess(pool, self._handlers, loop)
+        set_up = SetUp(
+            handlers=self._handlers.pickled(),
+            endpoint=self._queue._http.endpoint,
+            verify=self._queue._http.verify,
+            path=self._queue._path,
+            robot=pool.session.robot,
+            lease=self._lease,
+            uses_django=_django.is_in_use(),
+            log_level=self._log_level,
+            reports_memory=self._isolation.max_memory is not None,
+        )
+        return Isolated(pool, self._isolation, set_up)
 
 
 class _Running(Generic[W]):

@@ -16,6 +16,8 @@ export class Attempt {
   lost = false;
   /** Set when the handler has ended, or will not start. */
   outcome: Outcome | undefined;
+  /** Hears every reason to stop, also those after the first. */
+  onStop: ((reason: ActaError) => void) | undefined;
   #stopReason: ActaError | undefined;
   #thrown = false;
   #controller: AbortController | undefined;
@@ -62,8 +64,13 @@ export class Attempt {
     return performance.now() + this.#clockOffsetMs;
   }
 
+  get stopReason(): ActaError | undefined {
+    return this.#stopReason;
+  }
+
   /** The first reason stays. */
   stop(reason: ActaError): void {
+    this.onStop?.(reason);
     if (this.#stopReason) return;
     this.#stopReason = reason;
     if (!this.outcome) this.#controller?.abort(reason);

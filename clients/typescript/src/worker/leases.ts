@@ -6,6 +6,7 @@ import { VERSION } from "../version.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
 import { type Link, NO_RETRY } from "./link.js";
+import type { Standby } from "./standby.js";
 
 export interface Terms {
   lease: string | undefined;
@@ -18,34 +19,46 @@ export interface Terms {
 const MAX_INTERVAL_MS = 5000;
 const MIN_INTERVAL_MS = 20;
 // A heartbeat that hangs must leave time for another before the lease ends.
-const MIN_TRY_MS = 2000;
-const MAX_PER_REQUEST = 10_000;
+export const MIN_TRY_MS = 2000;
+export const MAX_PER_REQUEST = 10_000;
 
 /** The jobs that a worker holds, and the heartbeats that keep them. One timer serves all. */
 export class Leases {
   readonly held = new Set<Attempt>();
   readonly #link: Link;
   readonly #lease: string | undefined;
-  readonly #worker: Wire<"WorkerInfo">;
+  #worker: Wire<"WorkerInfo"> | undefined;
+  #standby: Standby | undefined;
   #timer: NodeJS.Timeout | undefined;
   #dueAtMs = Infinity;
   #beating = false;
   #warned = false;
 
-  constructor(link: Link, { lease, names, concurrency }: Terms) {
+  constructor(link: Link, lease: string | undefined) {
     this.#link = link;
     this.#lease = lease;
+  }
+
+  /** Lists the worker, and begins the heartbeats. A child process leaves that to its parent. */
+  start({ names, concurrency }: Terms, standby: Standby): void {
+    this.#standby = standby;
     this.#worker = { host: hostname(), pid: process.pid, version: `typescript-${VERSION}`, concurrency, names };
     this.#schedule(performance.now());
   }
 
   hold(attempts: readonly Attempt[]): void {
     for (const attempt of attempts) this.held.add(attempt);
-    this.#schedule(performance.now() + intervalMs(attempts));
+    const interval = intervalMs(attempts);
+    this.#standby?.add(attempts, interval);
+    this.#schedule(performance.now() + interval);
+  }
+
+  drop(attempt: Attempt): void {
+    if (this.held.delete(attempt)) this.#standby?.remove(attempt);
   }
 
   lose(attempt: Attempt, detail: string): void {
-    this.held.delete(attempt);
+    this.drop(attempt);
     if (attempt.lost) return;
     this.#link.logger.warn(`lost ${attempt.id}, so its outcome will not be recorded: ${detail}`);
     attempt.lose(detail);
@@ -62,7 +75,7 @@ export class Leases {
       robot,
       items: attempts.map(({ id, fence }) => ({ id, fence })),
       lease: this.#lease,
-      worker: { ...this.#worker, stopped: closed },
+      worker: this.#worker && { ...this.#worker, stopped: closed },
     };
     const sentAtMs = performance.now();
     const request: Request = {
@@ -87,6 +100,7 @@ export class Leases {
 
   stop(): void {
     clearTimeout(this.#timer);
+    this.#standby?.close();
   }
 
   #schedule(dueAtMs: number): void {

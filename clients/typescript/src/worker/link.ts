@@ -12,13 +12,15 @@ export class Link {
   readonly #http: Http;
   readonly #lifetime = new AbortController();
   readonly #scope: Scope = { signal: this.#lifetime.signal };
-  #reached = false;
+  #reached: boolean;
 
   constructor(
     http: Http,
     readonly queue: string,
     readonly robot: string,
+    reached = false,
   ) {
+    this.#reached = reached;
     this.#http = http;
     this.logger = http.logger;
   }

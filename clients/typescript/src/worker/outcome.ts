@@ -1,7 +1,14 @@
 // How a claim ends, in the form that a settle takes.
 
 import { inspect } from "node:util";
-import { BusinessError, messageOf, SystemError } from "../errors.js";
+import {
+  type ActaError,
+  AttemptTimeoutError,
+  BusinessError,
+  CancelledError,
+  messageOf,
+  SystemError,
+} from "../errors.js";
 import { clip, encode, withMember } from "../json.js";
 import type { Wire } from "../wire.js";
 
@@ -29,7 +36,7 @@ export function plain(fields: Pick<Wire<"SettlementInput">, "outcome" | "until" 
 }
 
 export const RELEASE = plain({ outcome: "release" });
-export const CANCELLED = plain({ outcome: "cancelled" });
+const CANCELLED = plain({ outcome: "cancelled" });
 const EMPTY_SUCCESS = plain({ outcome: "succeeded" });
 /** The ledger writes the same failure, so whichever comes second is a repeat. */
 export const TIMED_OUT = failed({
@@ -37,6 +44,12 @@ export const TIMED_OUT = failed({
   message: "the attempt did not finish within its timeout",
   code: "timeout",
 });
+
+/** The outcome of a handler that has stopped, or was stopped, for this reason. */
+export function stopped(reason: ActaError): Outcome {
+  if (reason instanceof AttemptTimeoutError) return TIMED_OUT;
+  return reason instanceof CancelledError ? CANCELLED : RELEASE;
+}
 
 export function succeeded(output: unknown): Outcome {
   if (output === undefined) return EMPTY_SUCCESS;

@@ -25,19 +25,28 @@ export interface PoolOptions {
   concurrency: number;
   prefetch: number;
   graceMs: number;
-  /** Runs a handler, sets the attempt's outcome, and then calls `done`, never synchronously. */
-  execute: (attempt: Attempt, done: (attempt: Attempt) => void) => void;
+  runner: (pool: Pool) => Runner;
+}
+
+export interface Runner {
+  /** Runs a handler, sets the attempt's outcome, and then calls the pool's `finish`, never synchronously. */
+  execute(attempt: Attempt): void;
+  /** Called first, before any claim. */
+  open?(): void;
+  close?(): Promise<void>;
 }
 
 export class Pool {
   readonly #session: Session;
   readonly #intake: Intake;
   readonly #options: PoolOptions;
+  readonly #runner: Runner;
   readonly #ready: Attempt[] = [];
   readonly #running = new Set<Attempt>();
   readonly #finished: Attempt[] = [];
   #slots: number;
   #occupied = 0;
+  #withheld = 0;
   #polling = true;
   #settling = false;
   #stopping = false;
@@ -53,19 +62,26 @@ export class Pool {
     this.#intake = intake;
     this.#options = options;
     this.#slots = options.concurrency + options.prefetch;
+    this.#runner = options.runner(this);
+  }
+
+  get isStopping(): boolean {
+    return this.#stopping;
   }
 
   /** Works until it is stopped or idle. An error that retries cannot mend stops it too, and is thrown at the end. */
   async run(): Promise<void> {
+    this.#runner.open?.();
     void this.#poll();
     await this.#until(() => this.#stopping, Infinity);
-    const isDrained = () => !this.#polling && this.#occupied === 0;
+    const isDrained = () => !this.#polling && this.#occupied === this.#withheld;
     if (!(await this.#until(isDrained, this.#options.graceMs))) {
       for (const attempt of this.#running) attempt.stop(new ShutdownError("the worker is shutting down"));
       await this.#until(isDrained, ABORT_MS);
     }
     clearTimeout(this.#linger);
     this.#intake.close();
+    await this.#runner.close?.();
     await this.#session.close();
     if (this.#failure) throw this.#failure.error;
   }
@@ -78,9 +94,36 @@ export class Pool {
     this.#changed();
   }
 
-  #fail(error: unknown): void {
+  /** Stops, and has `run` throw this. */
+  fail(error: unknown): void {
     if (!this.#session.link.closed) this.#failure ??= { error };
     this.stop();
+  }
+
+  finish(attempt: Attempt): void {
+    this.#running.delete(attempt);
+    this.#finished.push(attempt);
+    if (this.#ready.length > 0) {
+      // Handlers that never wait for I/O would otherwise run the whole prefetch without a heartbeat or a settle.
+      if (performance.now() - this.#sliceStartMs < SLICE_MS) this.#startReady();
+      else this.#nextSlice ??= setImmediate(() => this.#beginSlice());
+    }
+    this.#gather();
+  }
+
+  /** Keeps one handler's slot empty until `restore`. */
+  withhold(): void {
+    this.#withheld++;
+    this.#occupied++;
+  }
+
+  restore(): void {
+    this.#withheld--;
+    this.#refill(1, []);
+  }
+
+  get #hasRoom(): boolean {
+    return this.#running.size + this.#withheld < this.#options.concurrency;
   }
 
   #until(condition: () => boolean, timeoutMs: number): Promise<boolean> {
@@ -110,7 +153,7 @@ export class Pool {
         }
       }
     } catch (error) {
-      this.#fail(error);
+      this.fail(error);
     }
     this.#polling = false;
     this.#changed();
@@ -124,7 +167,7 @@ export class Pool {
       const isTimed = attempt.timeoutAtMs !== undefined;
       if (isTimed) this.#slots = this.#options.concurrency;
       if (this.#stopping) this.#release(attempt);
-      else if (this.#running.size < this.#options.concurrency) this.#start(attempt);
+      else if (this.#hasRoom) this.#start(attempt);
       else if (isTimed) this.#release(attempt);
       else this.#ready.push(attempt);
     }
@@ -133,19 +176,8 @@ export class Pool {
 
   #start(attempt: Attempt): void {
     this.#running.add(attempt);
-    this.#options.execute(attempt, this.#done);
+    this.#runner.execute(attempt);
   }
-
-  readonly #done = (attempt: Attempt): void => {
-    this.#running.delete(attempt);
-    this.#finished.push(attempt);
-    if (this.#ready.length > 0) {
-      // Handlers that never wait for I/O would otherwise run the whole prefetch without a heartbeat or a settle.
-      if (performance.now() - this.#sliceStartMs < SLICE_MS) this.#startReady();
-      else this.#nextSlice ??= setImmediate(() => this.#beginSlice());
-    }
-    this.#gather();
-  };
 
   #beginSlice(): void {
     clearImmediate(this.#nextSlice);
@@ -155,7 +187,7 @@ export class Pool {
   }
 
   #startReady(): void {
-    for (let next; this.#running.size < this.#options.concurrency && (next = this.#ready.shift());) this.#start(next);
+    for (let next; this.#hasRoom && (next = this.#ready.shift());) this.#start(next);
   }
 
   #release(attempt: Attempt): void {
@@ -191,7 +223,7 @@ export class Pool {
     try {
       claimed = await this.#session.settle(wave, room);
     } catch (error) {
-      this.#fail(error);
+      this.fail(error);
     }
     this.#settling = false;
     this.#refill(wave.length, claimed);

@@ -2,28 +2,30 @@
 
 import type { Readable } from "node:stream";
 import { handled } from "../batch.js";
-import {
-  ActaError,
-  AttemptTimeoutError,
-  BusinessError,
-  CancelledError,
-  messageOf,
-  Suspension,
-  ValidationError,
-} from "../errors.js";
+import { ActaError, BusinessError, messageOf, Suspension, ValidationError } from "../errors.js";
 import { type Schema, validate } from "../schema.js";
 import { startTimer } from "../time.js";
 import { type JobSpan, startJobSpan } from "../tracing.js";
 import { ActiveJob } from "./active-job.js";
 import type { Attempt } from "./attempt.js";
-import { CANCELLED, fromError, type Outcome, RELEASE, succeeded, TIMED_OUT, traceOf, unsavable } from "./outcome.js";
+import { fromError, type Outcome, RELEASE, stopped, succeeded, TIMED_OUT, traceOf, unsavable } from "./outcome.js";
 import type { Session } from "./session.js";
+import { sharesSignal } from "./signals.js";
 import { isInStepOf } from "./step-context.js";
 
 export interface Route {
   handler: (job: ActiveJob) => unknown;
   schema?: Schema | undefined;
 }
+
+/** The routes of a worker, by job name. */
+export type Routes = Map<string | undefined, Route>;
+
+const UNKNOWN: Route = {
+  handler({ name }) {
+    throw new ActaError(`this worker has no handler for ${name ?? "jobs without a name"}`);
+  },
+};
 
 /** An outcome that stands whatever the handler does next, and the error that tells it so. */
 interface Verdict {
@@ -48,15 +50,16 @@ export class Run {
 
   constructor(
     readonly attempt: Attempt,
-    readonly session: Session,
+    readonly session: Pick<Session, "link" | "leases">,
     done: (attempt: Attempt) => void,
   ) {
     this.#done = done;
   }
 
   /** Never rejects. */
-  async execute(route: Route): Promise<void> {
+  async execute(routes: Routes): Promise<void> {
     const { attempt } = this;
+    const route = routes.get(attempt.raw.name ?? undefined) ?? routes.get(undefined) ?? UNKNOWN;
     let output;
     try {
       if (attempt.timeoutAtMs !== undefined)
@@ -65,7 +68,9 @@ export class Run {
       output = await (this.#span ? this.#span.within(() => this.#call(route)) : this.#call(route));
     } catch (error) {
       // A wait that began after this error did not cause it, and must not hide it.
-      return this.#end(this.#suspension?.outcome ?? this.#outcomeOf(error), error);
+      const outcome = this.#suspension?.outcome ?? this.#outcomeOf(error);
+      const sharing = outcome.failure && sharesSignal(error);
+      return this.#end(sharing && (await sharing) ? RELEASE : outcome, error);
     }
     return this.#end(succeeded(output));
   }
@@ -177,9 +182,7 @@ export class Run {
   /** Libraries wrap or replace an abort's reason, so any error counts as that reason once the handler can have seen it. */
   #outcomeOf(error: unknown): Outcome {
     const reason = this.attempt.noticedReason;
-    if (!reason) return fromError(error);
-    if (reason instanceof AttemptTimeoutError) return TIMED_OUT;
-    return reason instanceof CancelledError ? CANCELLED : RELEASE;
+    return reason ? stopped(reason) : fromError(error);
   }
 
   async #end(reached: Outcome, error?: unknown): Promise<void> {

@@ -7,6 +7,7 @@ import { Attempt } from "./attempt.js";
 import { Leases, type Terms } from "./leases.js";
 import { isRefusedBody, type Link, NO_RETRY } from "./link.js";
 import { RELEASE, replacement } from "./outcome.js";
+import type { Standby } from "./standby.js";
 
 /** One logical claim, which may be sent several times. Its key makes a repeat return the items of the first. */
 interface Claim {
@@ -36,9 +37,11 @@ export class Session {
   constructor(
     readonly link: Link,
     terms: Terms,
+    standby: Standby,
   ) {
     this.#terms = terms;
-    this.leases = new Leases(link, terms);
+    this.leases = new Leases(link, terms.lease);
+    this.leases.start(terms, standby);
   }
 
   /** Claims up to `count` jobs, with a long poll of `waitMs`. */
@@ -112,13 +115,13 @@ export class Session {
     wave.forEach((attempt, index) => {
       const { fault, detail } = reply.body.results[index] ?? {};
       if (!fault) {
-        this.leases.held.delete(attempt);
+        this.leases.drop(attempt);
       } else if (fault === "invalid" && mayReplace) {
         this.#replaceOutcome(attempt, detail ?? fault);
         invalid.push(attempt);
       } else if (reply.repeated) {
         // The first try may have settled it, after which it can have been claimed again or pruned.
-        this.leases.held.delete(attempt);
+        this.leases.drop(attempt);
         this.link.logger.warn(`cannot confirm the outcome of ${attempt.id} after a retry: ${detail ?? fault}`);
       } else {
         this.leases.lose(attempt, detail ?? fault);

@@ -1,11 +1,18 @@
 // Turns the first termination signal into a graceful stop of all running workers.
 
+import { setTimeout as delay } from "node:timers/promises";
+
 const SIGNALS: NodeJS.Signals[] =
   process.platform === "win32" ? ["SIGINT", "SIGTERM", "SIGBREAK"] : ["SIGINT", "SIGTERM"];
 // Under `npm start`, Ctrl+C arrives twice: from the terminal and from npm.
 const ECHO_MS = 500;
 // How long a program gets for its own clean-up after its workers have stopped.
 const EXIT_MS = 5000;
+
+// How much later than its child this process may get a signal that was sent to both.
+const SPREAD_MS = 2000;
+// The exit codes of a shell or a JVM after SIGINT and SIGTERM.
+const SIGNAL_CODES: unknown[] = [130, 143];
 
 const stops = new Set<() => void>();
 let received: { signal: NodeJS.Signals; atMs: number; isOursAlone: boolean } | undefined;
@@ -25,6 +32,26 @@ export function stopOnSignal(stop: () => void): () => void {
     if (received?.isOursAlone) setTimeout(raise, EXIT_MS, received.signal).unref();
     received = undefined;
   };
+}
+
+/**
+ * For the error of a child process that a termination signal has ended: whether this process gets one too, as every
+ * process of a service does under systemd.
+ */
+export function sharesSignal(error: unknown): Promise<boolean> | undefined {
+  try {
+    // `execFile` reports `code`, and `execFileSync` `status`. They set `killed` if the signal was their own.
+    const { signal, code, status, killed } = error as Record<string, unknown>;
+    const isSignal = SIGNALS.includes(signal as NodeJS.Signals) || SIGNAL_CODES.includes(status ?? code);
+    return isSignal && !killed && stops.size > 0 ? awaitSignal() : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+async function awaitSignal(): Promise<boolean> {
+  for (const endMs = performance.now() + SPREAD_MS; !received && performance.now() < endMs;) await delay(10);
+  return received !== undefined;
 }
 
 function onSignal(signal: NodeJS.Signals): void {

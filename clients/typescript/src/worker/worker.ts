@@ -7,12 +7,17 @@ import { checkFlag, checkInteger, checkLabel, checkName } from "../names.js";
 import type { Fixed } from "../schema.js";
 import { type Duration, limitMs, span } from "../time.js";
 import type { ActiveJob } from "./active-job.js";
+import { InProcess } from "./in-process.js";
 import { Intake, type Remainder } from "./intake.js";
+import { Isolated } from "./isolation/isolated.js";
+import { type Load, LOADING_VARIABLE } from "./isolation/messages.js";
+import { type CheckedIsolation, checkIsolation, type Isolation } from "./isolation/options.js";
 import { Link } from "./link.js";
-import { Pool } from "./pool.js";
-import { type Route, Run } from "./run.js";
+import { Pool, type Runner } from "./pool.js";
+import type { Routes } from "./run.js";
 import { Session } from "./session.js";
 import { stopOnSignal } from "./signals.js";
+import { Standby } from "./standby.js";
 
 /** Returns the job's output. A `BusinessError` is a business failure, and any other error a system failure. */
 export type Handler<Payload = unknown, Result = unknown> = (job: ActiveJob<Payload>) => Result | PromiseLike<Result>;
@@ -30,6 +35,8 @@ export interface WorkerOptions {
   robot?: string | undefined;
   /** Whether SIGINT and SIGTERM stop the worker; true by default. */
   handleSignals?: boolean | undefined;
+  /** Runs each handler in a child process. */
+  isolation?: Isolation | undefined;
 }
 
 export interface WorkerRunOptions {
@@ -54,12 +61,13 @@ export class Worker {
   readonly #graceMs: number;
   readonly #robot: string;
   readonly #handleSignals: boolean;
-  readonly #routes = new Map<string | undefined, Route>();
+  readonly #isolation: CheckedIsolation | undefined;
+  readonly #routes: Routes = new Map();
   #current: { pool: Pool; ended: Promise<unknown> } | undefined;
 
   /** @internal */
   constructor(http: Http, queue: string, options: WorkerOptions) {
-    refuseUnknown(options, ["concurrency", "prefetch", "lease", "grace", "robot", "handleSignals"]);
+    refuseUnknown(options, ["concurrency", "prefetch", "lease", "grace", "robot", "handleSignals", "isolation"]);
     const {
       concurrency = 1,
       prefetch = 0,
@@ -67,6 +75,7 @@ export class Worker {
       grace = "25s",
       robot = `${hostname()}-${process.pid}`,
       handleSignals = true,
+      isolation,
     } = options;
     this.queue = queue;
     this.#http = http;
@@ -76,6 +85,7 @@ export class Worker {
     this.#graceMs = limitMs("grace", grace);
     this.#robot = checkLabel("robot", robot);
     this.#handleSignals = checkFlag("handleSignals", handleSignals);
+    this.#isolation = isolation === undefined ? isolation : checkIsolation(isolation);
   }
 
   /** Handles the jobs of a definition. */
@@ -115,25 +125,23 @@ export class Worker {
     checkSignal(signal);
     if (this.#routes.size === 0) throw new ValidationError("the worker has no handlers; add one with handle()");
     if (this.#current) throw new ActaError("the worker is already running");
+    if (process.env[LOADING_VARIABLE]) {
+      throw new ActaError("with isolation, each child process imports the worker's module; call run() in another one");
+    }
     if (signal?.aborted) return undefined;
 
     const routes = this.#routes;
     const names = routes.has(undefined) ? undefined : ([...routes.keys()] as string[]).sort();
     const concurrency = this.#concurrency;
-    const session = new Session(new Link(this.#http, this.queue, this.#robot), {
-      lease: this.#lease,
-      names,
-      concurrency,
-    });
+    const link = new Link(this.#http, this.queue, this.#robot);
+    const standby = new Standby(link, this.#http.address(), this.#lease);
+    const session = new Session(link, { lease: this.#lease, names, concurrency }, standby);
     const intake = new Intake(session, idleMs, this.#http.timeoutMs, waitForLimits);
     const pool = new Pool(session, intake, {
       concurrency,
       prefetch: this.#prefetch,
       graceMs: this.#graceMs,
-      execute(attempt, done) {
-        const route = routes.get(attempt.raw.name ?? undefined) ?? routes.get(undefined) ?? UNKNOWN;
-        void new Run(attempt, session, done).execute(route);
-      },
+      runner: (pool) => this.#runner(pool, session),
     });
     const forgetSignals = this.#handleSignals ? stopOnSignal(() => pool.stop()) : undefined;
     const forgetAbort = signal && onAbort(signal, () => pool.stop());
@@ -153,10 +161,27 @@ export class Worker {
     current?.pool.stop();
     await current?.ended.catch(() => undefined);
   }
-}
 
-const UNKNOWN: Route = {
-  handler({ name }) {
-    throw new ActaError(`this worker has no handler for ${name ?? "jobs without a name"}`);
-  },
-};
+  /**
+   * What a child process needs of the worker that it has imported.
+   * @internal
+   */
+  parts(): { http: Http; routes: Routes; lease: string | undefined; handlers: string } {
+    const names = Array.from(this.#routes.keys(), (name) => name ?? "all other jobs");
+    return { http: this.#http, routes: this.#routes, lease: this.#lease, handlers: names.sort().join(", ") };
+  }
+
+  #runner(pool: Pool, session: Session): Runner {
+    const isolation = this.#isolation;
+    if (!isolation) return new InProcess(pool, session, this.#routes, this.#concurrency);
+    const load: Load = {
+      kind: "load",
+      module: isolation.module,
+      queue: this.queue,
+      robot: this.#robot,
+      handlers: this.parts().handlers,
+      reportsMemory: isolation.maxMemory !== Infinity,
+    };
+    return new Isolated(pool, isolation, load, this.#concurrency, this.#http.logger);
+  }
+}

@@ -1,0 +1,169 @@
+"""The inside of a child process, which runs one handler at a time for an isolated worker."""
+
+import importlib
+import multiprocessing
+import os
+import pickle
+import sys
+import threading
+from contextlib import suppress
+from contextvars import Context
+from dataclasses import dataclass
+from datetime import datetime
+from multiprocessing.connection import Connection
+from queue import SimpleQueue
+from typing import Any, NamedTuple
+
+from . import _process_group
+from ._coroutines import Coroutines
+from ._endpoint import Endpoint
+from ._errors import ActaError
+from ._handlers import Handlers
+from ._http import Http
+from ._item import Item
+from ._logging import configure_logging
+from ._memory import resident_bytes
+from ._outcome import Outcome
+from ._process import exit_child
+from ._session import Session
+from ._shutdown import Shutdown
+from ._trust import Verify
+from ._wire import Duration
+
+NAME = "acta-handler"
+
+_has_loaded = threading.Event()
+
+
+@dataclass(repr=False)
+class SetUp:
+    """What a child needs of its worker."""
+
+    # Pickled, so that their modules are imported after Django is set up.
+    handlers: bytes
+    endpoint: Endpoint
+    verify: Verify
+    path: str
+    robot: str
+    lease: Duration | None
+    uses_django: bool
+    log_level: str | None
+    reports_memory: bool
+
+
+class Start(NamedTuple):
+    """To the child: run this job."""
+
+    raw: dict[str, Any]
+    # The seconds since its claim.
+    age: float
+    timeout_at: datetime | None
+
+
+class Stop(NamedTuple):
+    """To the child: why the job should stop."""
+
+    lost: bool
+    cancel_requested: bool
+    aborting: bool
+
+
+class Report(NamedTuple):
+    """To the parent. The first one has no outcome, and says that the child is ready."""
+
+    outcome: Outcome | None = None
+    # False while the handler settles the job itself.
+    has_ended: bool = True
+    memory: int = 0
+
+
+def refuse_while_loading() -> None:
+    """A worker that starts when its module is imported would start again in each of its children."""
+    if multiprocessing.current_process().name == NAME and not _has_loaded.is_set():
+        raise ActaError(
+            "with isolation, each child process imports the main script and the handlers' modules; "
+            'put `worker.run()` and the rest of their work under `if __name__ == "__main__":`'
+        )
+
+
+def main(pipe: Connection, set_up: SetUp) -> None:
+    """Run jobs until the parent sends None."""
+    _process_group.lead()
+    # A signal that reaches the whole service is left to the parent, which gives the job its grace period.
+    with Shutdown() as shutdown:
+        session = _ChildSession(pipe, set_up, shutdown)
+        threading.Thread(target=session.listen, name="acta-parent", daemon=True).start()
+        if set_up.uses_django and "DJANGO_SETTINGS_MODULE" in os.environ:
+            importlib.import_module("django").setup()
+        handlers, coroutines = pickle.loads(set_up.handlers), Coroutines(None, shutdown)
+        if set_up.log_level:
+            configure_logging(set_up.log_level)
+        _has_loaded.set()
+        session.report(Report())
+        while item := session.inbox.get():
+            Context().run(_run, item, handlers, coroutines)
+            session.report(Report(item._outcome, memory=resident_bytes() if set_up.reports_memory else 0))
+            session.current = item = None
+
+
+def _run(item: Item, handlers: Handlers, coroutines: Coroutines) -> None:
+    error = None
+    try:
+        handlers.call(item, coroutines.wait)
+    except BaseException as raised:
+        error = raised
+    if item._session.owner.forked:
+        exit_child(error)
+    handlers.conclude(item, error)
+    del error  # Its traceback holds this frame.
+    # The parent may kill this process next.
+    for stream in (sys.stdout, sys.stderr):
+        with suppress(AttributeError, OSError, ValueError):
+            stream.flush()
+
+
+class _ChildSession(Session):
+    """Makes the requests of handlers. The parent claims, renews the leases and is listed as the worker."""
+
+    def __init__(self, pipe: Connection, set_up: SetUp, shutdown: Shutdown) -> None:
+        # It has, by the time that a job arrives.
+        set_up.endpoint.has_answered = True
+        http = Http(set_up.endpoint, 0, None, set_up.verify)
+        super().__init__(http, set_up.path, set_up.robot, set_up.lease, shutdown=shutdown)
+        self.inbox: SimpleQueue[Item | None] = SimpleQueue()
+        self.current: Item | None = None
+        self._pipe = pipe
+        self._sending = threading.Lock()
+
+    def report(self, report: Report) -> None:
+        with self._sending:
+            self._pipe.send(report)
+
+    def settle(self, items: list[Item], claim: int = 0) -> list[Item]:
+        # Otherwise the parent would take the end of the lease for its loss.
+        self.report(Report(items[0]._outcome, has_ended=False))
+        return super().settle(items)
+
+    def listen(self) -> None:
+        try:
+            while self._take(self._pipe.recv()):
+                pass
+        except (EOFError, OSError):  # The parent has died.
+            _process_group.kill(os.getpid())
+
+    def _take(self, message: Start | Stop | None) -> bool:
+        if message is None:
+            self.inbox.put(None)
+        elif isinstance(message, Start):
+            self.current = Item(self, message.raw, message.age)
+            self.current.timeout_at = message.timeout_at
+            self.inbox.put(self.current)
+        elif item := self.current:
+            item.lost, item.cancel_requested, self.aborting = message
+        return message is not None
+
+    def _sign_on(self) -> None:
+        pass
+
+    def _presence(self) -> None:
+        return None

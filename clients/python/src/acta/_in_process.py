@@ -1,0 +1,138 @@
+"""Runs handlers on threads and on an event loop, and gives up on those that do not stop."""
+
+import asyncio
+import threading
+import time
+from contextvars import Context
+from dataclasses import dataclass
+from itertools import count
+from queue import SimpleQueue
+
+from ._coroutines import Coroutines, place_of
+from ._errors import ActaError
+from ._handlers import Handlers
+from ._http import logger
+from ._item import Item
+from ._outcome import RELEASE, TIMED_OUT
+from ._pool import Pool
+from ._process import exit_child
+
+# How long a handler keeps its slot after its job has timed out or was lost.
+_PATIENCE = 5.0
+# The same for the handlers of a blocked event loop. Only a new process can free their slots.
+_LOOP_PATIENCE = 30.0
+# How many more abandoned handlers than slots a process may have. An outage can cost every slot its lease at once.
+_SPARE_ABANDONED = 20
+_WATCH_INTERVAL = 0.5
+_ADVICE = "restart it, and give the worker `isolation=True`, which can kill a handler"
+
+
+@dataclass
+class _Call:
+    is_async: bool
+    thread: int | None = None
+    # When the job was first seen to have timed out or to be lost.
+    over_since: float | None = None
+
+
+class InProcess:
+    def __init__(self, pool: Pool, handlers: Handlers, loop: asyncio.AbstractEventLoop | None) -> None:
+        self._pool = pool
+        self._handlers = handlers
+        self._coroutines = Coroutines(loop, pool.shutdown)
+        self._lock = threading.Lock()
+        self._calls: dict[Item, _Call] = {}
+        self._abandoned = 0
+        # Without the abandoned ones.
+        self._threads = 0
+        self._thread_numbers = count()
+        # None tells a thread to exit.
+        self._ready: SimpleQueue[Item | None] = SimpleQueue()
+        self._next_watch = 0.0
+
+    def start(self, items: list[Item]) -> None:
+        coroutines = []
+        with self._lock:
+            for item in items:
+                call = self._calls[item] = _Call(self._handlers.is_async(item))
+                if call.is_async:
+                    coroutines.append(item)
+                    continue
+                if self._threads < len(self._calls):
+                    self._pool.spawn(f"handler-{next(self._thread_numbers)}", self._work)
+                    self._threads += 1
+                self._ready.put(item)
+        if coroutines:
+            # The caller may be a job that has just ended, whose context variables the new ones must not inherit.
+            Context().run(self._coroutines.start, coroutines, self._handlers.call_async, self._finish)
+
+    def watch(self) -> None:
+        blocked_for, now = self._coroutines.watch_loop(), time.monotonic()
+        if now < self._next_watch:
+            return
+        self._next_watch = now + _WATCH_INTERVAL
+        with self._lock:
+            over = [(item, call) for item, call in self._calls.items() if item.lost or item._time_left() == 0]
+        for item, call in over:
+            call.over_since = call.over_since or now
+            if call.is_async and blocked_for:
+                if min(blocked_for, now - call.over_since) > _LOOP_PATIENCE:
+                    self._pool.fail(ActaError(f"the worker has stopped, because its event loop is stuck; {_ADVICE}"))
+            elif now - call.over_since > _PATIENCE:
+                self._abandon(item)
+
+    def close(self) -> None:
+        self._coroutines.close()
+        for _ in range(self._threads):
+            self._ready.put(None)
+
+    def _work(self) -> None:
+        while self._run(self._ready.get()):
+            pass
+
+    def _run(self, item: Item | None) -> bool:
+        """Return whether this thread is still needed."""
+        if item is None:
+            return False
+        if call := self._calls.get(item):
+            call.thread = threading.get_ident()
+        try:
+            Context().run(self._handlers.call, item, self._coroutines.wait)
+        except BaseException as error:
+            return self._finish(item, error)
+        return self._finish(item, None)
+
+    def _finish(self, item: Item, error: BaseException | None) -> bool:
+        """Return whether the handler still had its slot."""
+        if self._pool.session.owner.forked:
+            exit_child(error)
+        with self._lock:
+            if not self._calls.pop(item, None):
+                self._abandoned -= 1
+                return False
+        try:
+            is_settled = item._outcome is not None
+            self._handlers.conclude(item, error)
+            if is_settled:
+                self._pool.vacate()
+            else:
+                self._pool.finish(item)
+        except BaseException as unexpected:  # In a task, nothing else would notice.
+            self._pool.fail(unexpected)
+        return True
+
+    def _abandon(self, item: Item) -> None:
+        with self._lock:
+            if not (call := self._calls.pop(item, None)):
+                return
+            self._abandoned += 1
+            self._threads -= 0 if call.is_async else 1
+        logger.error(
+            "the handler of %s has not stopped, so its slot goes to other jobs; abandoned handlers: %d%s",
+            item.id,
+            self._abandoned,
+            f". It is at:\n{place_of(call.thread)}" if call.thread else "",
+        )
+        if self._abandoned > self._pool.concurrency + _SPARE_ABANDONED:
+            self._pool.fail(ActaError(f"the worker has stopped, because {self._abandoned} handlers hang; {_ADVICE}"))
+        self._pool.finish(item, TIMED_OUT if item._time_left() == 0 else RELEASE)

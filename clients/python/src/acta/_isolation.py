@@ -1,0 +1,231 @@
+"""Runs each handler in a child process, which can be killed and replaced."""
+
+import atexit
+import multiprocessing
+import ssl
+import time
+from collections.abc import Callable
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from datetime import timedelta
+from queue import SimpleQueue
+
+from . import _child_process, _process_group
+from ._child_process import Report, SetUp, Start, Stop
+from ._errors import ActaError, AttemptTimedOut
+from ._http import logger
+from ._item import Item
+from ._outcome import RELEASE, Outcome, failure
+from ._pool import Pool
+from ._trust import Verify
+from ._wire import FOREVER, parse_time
+
+# How long a child has between the request to stop and its kill. A shutdown waits a little longer.
+_NOTICE = 3.0
+# How long before the ledger's deadline a child is killed, so that it has gone when the job's lane and limits pass on.
+_DEADLINE_MARGIN = 0.5
+_START_TIMEOUT = 300.0
+_TICK = 0.05
+
+# Not `fork`, which Windows lacks, and which would copy the locks and connections of the worker's threads.
+_CONTEXT = multiprocessing.get_context("spawn")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Isolation:
+    """When a worker replaces a child: after `max_jobs`, or after a job that leaves it above `max_memory` bytes."""
+
+    max_jobs: int | None = None
+    max_memory: int | None = None
+
+    def __post_init__(self) -> None:
+        for name, value in vars(self).items():
+            if value is not None and (type(value) is not int or value < 1):
+                raise ValueError(f"{name} must be a whole number of at least 1, not {value!r}")
+
+
+def check_isolation(verify: Verify) -> None:
+    if isinstance(verify, ssl.SSLContext):
+        raise ValueError("with isolation, the client's `verify` must be a path: a child cannot share an SSLContext")
+
+
+class Isolated:
+    """One thread for each slot tends one child after another."""
+
+    def __init__(self, pool: Pool, isolation: Isolation, set_up: SetUp) -> None:
+        self._pool = pool
+        self._isolation = isolation
+        self._set_up = set_up
+        self._is_closed = False
+        # None tells a thread to exit.
+        self._ready: SimpleQueue[Item | None] = SimpleQueue()
+        # No job is claimed for a child that is starting, which would use up the job's timeout.
+        for _ in range(pool.concurrency):
+            pool.withhold()
+        self._threads = [pool.spawn(f"child-{number}", self._tend) for number in range(pool.concurrency)]
+        # A program may exit while its worker runs on a daemon thread. `multiprocessing` would wait for the children.
+        atexit.register(self.close)
+
+    def start(self, items: list[Item]) -> None:
+        for item in items:
+            self._ready.put(item)
+
+    def watch(self) -> None:
+        pass
+
+    def close(self) -> None:
+        if self._pool.session.owner.forked:
+            return
+        atexit.unregister(self.close)
+        self._is_closed = self._pool.shutdown.requested = self._pool.session.aborting = True
+        for _ in self._threads:
+            self._ready.put(None)
+        for thread in self._threads:
+            thread.join()
+
+    def _tend(self) -> None:
+        while child := self._start_child():
+            with closing(child):
+                while not child.is_spent:
+                    if not self._run(child, self._ready.get()):
+                        return
+
+    def _start_child(self) -> "_Child | None":
+        """Return none during a shutdown."""
+        shutdown = self._pool.shutdown
+        try:
+            if shutdown.requested:
+                return None
+            child = _Child(self._set_up, self._isolation)
+            deadline = time.monotonic() + _START_TIMEOUT
+            if child.receive(lambda: 0 if shutdown.requested else deadline - time.monotonic()):
+                return child
+            status = child.kill()
+            if shutdown.requested or shutdown.has_ended(status):
+                return None
+            cause = _process_group.describe_exit(status) if time.monotonic() < deadline else "it took too long"
+            raise ActaError(f"a child process could not load the handlers ({cause}); see its standard error")
+        except BaseException as error:
+            self._pool.fail(error)  # Before the slot is offered.
+            return None
+        finally:
+            self._pool.vacate()
+
+    def _run(self, child: "_Child", item: Item | None) -> bool:
+        if item is None:
+            return False
+        outcome = child.run(item, lambda: self._is_closed)
+        if child.is_spent:
+            self._pool.withhold()
+        self._pool.finish(item, outcome)
+        return True
+
+
+class _Child:
+    def __init__(self, set_up: SetUp, isolation: Isolation) -> None:
+        self.is_spent = False
+        self._jobs_left = isolation.max_jobs or FOREVER
+        self._max_memory = isolation.max_memory or FOREVER
+        self._is_killed = False
+        self._pipe, theirs = _CONTEXT.Pipe()
+        with theirs:
+            # Not a daemon, which could not start processes of its own.
+            self._process = _CONTEXT.Process(
+                target=_child_process.main, args=(theirs, set_up), name=_child_process.NAME, daemon=False
+            )
+            self._process.start()
+
+    def run(self, item: Item, is_closed: Callable[[], bool]) -> Outcome | None:
+        """Return the outcome, unless the item has one. If that is a stop, nothing of the child is left."""
+        if self._process.exitcode is not None:
+            logger.warning("an idle child process has died (%s)", _process_group.describe_exit(self.kill()))
+            return RELEASE
+        if reason := item._reason_to_stop():
+            item._conclude(reason)
+            return None
+        if item._is_in_doubt():
+            return RELEASE
+        watch = _Watch(item, self._send, is_closed)
+        self._send(Start(item.raw, watch.age, item.timeout_at))
+        while (report := self.receive(watch.time_to_kill)) and not report.has_ended:
+            item._outcome = report.outcome
+        reason = watch.reason or item._reason_to_stop()
+        if report:
+            item._outcome = report.outcome
+            self._jobs_left -= 1
+            self.is_spent = self._jobs_left == 0 or report.memory > self._max_memory
+            if reason:  # The handler may have left processes behind.
+                self.kill()
+            return None
+        cause = _process_group.describe_exit(self.kill())
+        if reason:
+            if item._outcome is None:
+                item._conclude(reason)
+            return None
+        logger.error("the process of %s has died (%s)", item.id, cause)
+        return failure(f"the handler's process has died ({cause})", code=cause.replace(" ", "-"))
+
+    def receive(self, time_left: Callable[[], float]) -> Report | None:
+        """Return none if the child has died, or there is no time left."""
+        with suppress(EOFError, OSError):
+            while True:
+                # A process that the child has forked can keep the pipe open after its death.
+                wait = min(time_left(), _TICK) if self._process.exitcode is None else 0
+                if self._pipe.poll(max(wait, 0)):
+                    report: Report = self._pipe.recv()
+                    return report
+                if wait <= 0:
+                    return None
+        # It closes the pipe while it exits, and a kill at that moment would replace its status.
+        deadline = time.monotonic() + _NOTICE
+        while self._process.exitcode is None and time.monotonic() < deadline and time_left() > 0:
+            time.sleep(0.005)
+        return None
+
+    def kill(self) -> int:
+        """Kill the child and its descendants, and return its exit status."""
+        self.is_spent = True
+        if not self._is_killed and self._process.pid:
+            self._is_killed = True
+            _process_group.kill(self._process.pid)
+            self._process.kill()
+        while (status := self._process.exitcode) is None:
+            time.sleep(0.001)
+        return status
+
+    def close(self) -> None:
+        """Let an idle child run its exit handlers, which may flush traces and error reports."""
+        self._send(None)
+        self._process.join(_NOTICE)
+        self.kill()
+        self._pipe.close()
+
+    def _send(self, message: Start | Stop | None) -> None:
+        with suppress(OSError):  # `receive` notices a dead child.
+            self._pipe.send(message)
+
+
+class _Watch:
+    """Asks a child to stop its job, and decides when it has had enough time."""
+
+    def __init__(self, item: Item, send: Callable[[Stop], None], is_closed: Callable[[], bool]) -> None:
+        self.reason: ActaError | None = None
+        self._item = item
+        self._send = send
+        self._is_closed = is_closed
+        self._kill_at = FOREVER
+        now, claimed_at = item._now(), parse_time(item.raw["claimedAt"])
+        self.age = (now - claimed_at).total_seconds()
+        if item.timeout_at:
+            tenth = (item.timeout_at - claimed_at).total_seconds() / 10
+            time_left = (item.timeout_at - now).total_seconds()
+            self._kill_at = time.monotonic() + time_left - min(_DEADLINE_MARGIN, tenth)
+            item.timeout_at -= timedelta(seconds=min(_DEADLINE_MARGIN, tenth) + min(_NOTICE, tenth))
+
+    def time_to_kill(self) -> float:
+        item, now = self._item, time.monotonic()
+        if not self.reason and (reason := item._reason_to_stop()):
+            self.reason, self._kill_at = reason, min(self._kill_at, now + _NOTICE)
+            if not isinstance(reason, AttemptTimedOut):  # The child knows its deadline.
+                self._send(Stop(item.lost, item.cancel_requested, item._session.aborting))
+        return 0 if self._is_closed() else self._kill_at - now

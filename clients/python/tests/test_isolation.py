@@ -1,0 +1,112 @@
+"""What isolation needs of a Python program. tests/clients has the scenarios that both clients play."""
+
+import ssl
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import acta
+from support import TIMEOUT, run
+
+COMMAND = Path(sys.executable).with_name("acta-worker")
+PRELUDE = """
+import os, threading, time
+import acta
+
+worker = acta.Worker(acta.Client().queue(os.environ["QUEUE"]), isolation=True)
+"""
+
+
+@pytest.fixture
+def write(tmp_path, queue, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUEUE", queue.name)
+    return lambda source: Path("app.py").write_text(PRELUDE + source)
+
+
+def python(*arguments):
+    return subprocess.run([sys.executable, *arguments], capture_output=True, text=True, timeout=TIMEOUT, check=False)
+
+
+def test_what_a_child_cannot_have_is_refused_before_any_claim(queue):
+    def local():
+        pass
+
+    for register in (lambda worker: worker.handler(lambda _: None), lambda worker: worker.task(local)):
+        worker = acta.Worker(queue, isolation=True)
+        register(worker)
+        with pytest.raises(ValueError, match="at the top level of a module"):
+            worker.run()
+    worker = acta.Worker(acta.Client(verify=ssl.create_default_context()).queue("q"), isolation=True)
+    worker.handler(print)
+    with pytest.raises(ValueError, match="`verify` must be a path"):
+        worker.run()
+    with pytest.raises(ValueError, match="max_memory must be a whole number"):
+        acta.Isolation(max_memory="1GB")
+    with pytest.raises(TypeError, match="isolation must be True"):
+        acta.Worker(queue, isolation={"max_jobs": 1})
+
+
+@pytest.mark.parametrize("arguments", [["app.py"], ["-c", "import app"]])
+def test_a_worker_that_starts_on_import_says_what_to_change(queue, write, arguments):
+    write("@worker.task\ndef work(): pass\nworker.run()")
+    queue.enqueue({}, name="work")
+    ended = python(*arguments)
+    assert ended.returncode == 1
+    assert 'under `if __name__ == "__main__":`' in ended.stderr
+    assert "a child process could not load the handlers (exit code 1)" in ended.stderr
+    assert [job.attempts for job in queue.find()] == [0]
+
+
+def test_a_handler_may_settle_its_job_and_start_processes(client, queue, write):
+    write("""
+from concurrent.futures import ProcessPoolExecutor
+
+@worker.handler
+def work(item):
+    with ProcessPoolExecutor(1) as pool:
+        item.succeed(pool.submit(abs, -3).result())
+    if item.payload:
+        os._exit(1)
+""")
+    jobs = queue.enqueue_many([{"payload": True}, {"payload": False}])
+    run(COMMAND, "app", "--until-idle")
+    assert [client.result(job.id, 0) for job in jobs] == [3, 3]
+
+
+def test_a_child_sets_up_django_and_sends_its_spans(queue, write):
+    Path("settings.py").write_text('DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}}')
+    write("""
+from django.apps import apps
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider, export
+assert apps.ready
+trace.set_tracer_provider(provider := TracerProvider())
+provider.add_span_processor(export.BatchSpanProcessor(export.ConsoleSpanExporter(), schedule_delay_millis=600_000))
+
+@worker.task
+def work(): pass
+""")
+    queue.enqueue({}, name="work", traceparent=f"00-{'a' * 32}-{'b' * 16}-01")
+    spans = run(COMMAND, "app", "--until-idle", DJANGO_SETTINGS_MODULE="settings")
+    assert '"name": "process work"' in spans
+    assert f'"parent_id": "0x{"b" * 16}"' in spans
+
+
+def test_a_program_can_exit_while_its_worker_runs_on_a_daemon_thread(queue, write):
+    write("""
+@worker.handler
+def hang(_):
+    open("begun", "w").close()
+    time.sleep(600)
+
+if __name__ == "__main__":
+    threading.Thread(target=worker.run, daemon=True).start()
+    while not os.path.exists("begun"):
+        time.sleep(0.02)
+""")
+    queue.enqueue()
+    assert python("app.py").returncode == 0
+    assert [(job.state, job.attempts) for job in queue.find()] == [("ready", 0)]

@@ -1,0 +1,58 @@
+// Runs handlers on the worker's own event loop, and gives up on those that do not stop.
+
+import { AsyncResource } from "node:async_hooks";
+import { ActaError, AttemptTimeoutError, LeaseLostError } from "../errors.js";
+import type { Attempt } from "./attempt.js";
+import { stopped } from "./outcome.js";
+import type { Pool, Runner } from "./pool.js";
+import { type Routes, Run } from "./run.js";
+
+// How long a handler keeps its slot after its job has timed out or was lost.
+const PATIENCE_MS = 5000;
+// How many more abandoned handlers than slots a process may have. An outage can cost every slot its lease at once.
+const SPARE_ABANDONED = 20;
+
+/** Returns a function that calls `work` in a copy of today's context, so that it sees nothing that an earlier call has stored. */
+export function freshScopes(): (work: () => void) => void {
+  const root = new AsyncResource("acta.worker");
+  return (work) => root.runInAsyncScope(() => new AsyncResource("acta.job").runInAsyncScope(work));
+}
+
+export class InProcess implements Runner {
+  readonly #inFreshScope = freshScopes();
+  readonly #abandoned = new Set<Attempt>();
+
+  constructor(
+    private readonly pool: Pool,
+    private readonly session: Run["session"],
+    private readonly routes: Routes,
+    private readonly concurrency: number,
+  ) {}
+
+  execute(attempt: Attempt): void {
+    let timer: NodeJS.Timeout | undefined;
+    attempt.onStop = (reason) => {
+      if (!(reason instanceof AttemptTimeoutError || reason instanceof LeaseLostError)) return;
+      this.#inFreshScope(() => (timer ??= setTimeout(() => this.#abandon(attempt, reason), PATIENCE_MS).unref()));
+    };
+    const done = () => {
+      clearTimeout(timer);
+      attempt.onStop = undefined;
+      if (!this.#abandoned.delete(attempt)) this.#inFreshScope(() => this.pool.finish(attempt));
+    };
+    this.#inFreshScope(() => void new Run(attempt, this.session, done).execute(this.routes));
+  }
+
+  #abandon(attempt: Attempt, reason: ActaError): void {
+    const count = this.#abandoned.add(attempt).size;
+    this.session.link.logger.warn(
+      `the handler of ${attempt.id} has not stopped, so its slot goes to other jobs; abandoned handlers: ${count}`,
+    );
+    if (count > this.concurrency + SPARE_ABANDONED) {
+      const advice = "restart it, and give the worker `isolation`, which can kill a handler";
+      this.pool.fail(new ActaError(`the worker has stopped, because ${count} handlers hang; ${advice}`));
+    }
+    attempt.outcome = stopped(reason);
+    this.pool.finish(attempt);
+  }
+}

@@ -1,0 +1,141 @@
+// A child process, as its parent sees it.
+
+import { type ChildProcess, fork } from "node:child_process";
+import { join } from "node:path";
+import { ActaError, messageOf } from "../../errors.js";
+import type { Logger } from "../../logger.js";
+import { startTimer } from "../../time.js";
+import type { Attempt } from "../attempt.js";
+import { failed, type Outcome, stopped } from "../outcome.js";
+import { describeExit, IS_DETACHED, killGroup } from "./group.js";
+import { type Load, LOADING_VARIABLE, type Order, type Report } from "./messages.js";
+import type { CheckedIsolation } from "./options.js";
+
+// How long a child has between the request to stop and its kill. A shutdown waits a little longer.
+const NOTICE_MS = 3000;
+// How long before the ledger's deadline a child is killed, so that it has gone when the job's lane and limits pass on.
+const DEADLINE_MARGIN_MS = 500;
+const START_TIMEOUT_MS = 5 * 60_000;
+
+export class Child {
+  /** Whether it must get no further job. */
+  isSpent = false;
+  /** Resolves with the cause of its exit, once its descendants have been killed too. */
+  readonly exited: Promise<string>;
+  readonly #process: ChildProcess;
+  readonly #isolation: CheckedIsolation;
+  #jobs = 0;
+  #cause: string | undefined;
+  #onReport: ((report: Report | undefined) => void) | undefined;
+
+  constructor(isolation: CheckedIsolation) {
+    this.#isolation = isolation;
+    this.#process = fork(join(__dirname, "main.js"), {
+      detached: IS_DETACHED,
+      env: { ...process.env, [LOADING_VARIABLE]: "1" },
+      execArgv: process.execArgv.filter(isForChildren),
+      // A payload may hold a bigint.
+      serialization: "advanced",
+      stdio: ["ignore", "inherit", "inherit", "ipc"],
+    });
+    this.#process.on("message", (report: { acta?: Report } | null) => report?.acta && this.#onReport?.(report.acta));
+    this.exited = new Promise((resolve) => {
+      const end = (cause: string) => {
+        this.kill();
+        resolve((this.#cause ??= cause));
+        this.#onReport?.(undefined);
+      };
+      this.#process.on("exit", (code, signal) => end(describeExit(code, signal)));
+      // Any other error is that of a message to a process that is exiting.
+      this.#process.on("error", (error) => this.#process.pid === undefined && end(messageOf(error)));
+    });
+  }
+
+  async load(order: Load): Promise<void> {
+    let why: string | undefined;
+    const cancel = startTimer(START_TIMEOUT_MS, () => {
+      why = "it took too long";
+      this.kill();
+    });
+    const report = await this.#ask(order).finally(cancel);
+    if (report?.kind === "ready") return;
+    this.kill();
+    why ??= report?.kind === "refused" ? report.why : await this.exited;
+    throw new ActaError(`a child process could not load ${order.module}: ${why}`);
+  }
+
+  /** If the job was asked to stop, nothing of the child is left afterwards. */
+  async run(attempt: Attempt, logger: Logger): Promise<Outcome> {
+    const timers: (() => void)[] = [];
+    let { raw } = attempt;
+    if (attempt.timeoutAtMs !== undefined) {
+      const tenthMs = (attempt.timeoutAtMs - Date.parse(raw.claimedAt ?? "")) / 10;
+      const killAtMs = attempt.timeoutAtMs - Math.min(DEADLINE_MARGIN_MS, tenthMs);
+      const stopAtMs = killAtMs - Math.min(NOTICE_MS, tenthMs);
+      raw = { ...raw, timeoutAt: new Date(stopAtMs).toISOString() };
+      timers.push(startTimer(stopAtMs - attempt.nowMs(), () => attempt.timeOut()));
+      timers.push(startTimer(killAtMs - attempt.nowMs(), () => this.kill()));
+    }
+    attempt.onStop = ({ name, message }) => {
+      attempt.onStop = undefined;
+      this.#send({ kind: "stop", name, message });
+      timers.push(startTimer(NOTICE_MS, () => this.kill()));
+    };
+    const report = await this.#ask({ kind: "start", raw, nowMs: attempt.nowMs() });
+    attempt.onStop = undefined;
+    for (const cancel of timers) cancel();
+
+    const { stopReason } = attempt;
+    if (report?.kind === "ended") {
+      const { maxJobs, maxMemory } = this.#isolation;
+      this.isSpent ||= ++this.#jobs >= maxJobs || report.memory > maxMemory;
+      // The handler may have left processes behind.
+      if (stopReason || report.outcome.failure?.code === "timeout") await this.#killAndWait();
+      return report.outcome;
+    }
+    const cause = await this.#killAndWait();
+    const message = `the handler's process has died (${cause})`;
+    const outcome = stopReason
+      ? stopped(stopReason)
+      : failed({ kind: "system", message, code: cause.replaceAll(" ", "-") });
+    if (outcome.failure) logger.warn(`${attempt.id} failed: ${outcome.failure.message}`);
+    return outcome;
+  }
+
+  /** Lets an idle child send its spans and run its exit listeners. */
+  async dismiss(): Promise<void> {
+    this.isSpent = true;
+    this.#send({ kind: "exit" });
+    await this.exited.finally(startTimer(NOTICE_MS, () => this.kill()));
+  }
+
+  kill(): void {
+    this.isSpent = true;
+    // After its exit, another process may get its id.
+    if (this.#process.pid !== undefined && this.#cause === undefined) killGroup(this.#process.pid);
+  }
+
+  #killAndWait(): Promise<string> {
+    this.kill();
+    return this.exited;
+  }
+
+  /** Resolves with nothing if the child exits first. */
+  #ask(order: Order): Promise<Report | undefined> {
+    return new Promise((resolve) => {
+      this.#onReport = resolve;
+      this.#send(order);
+    });
+  }
+
+  #send(order: Order): void {
+    if (this.#process.connected) this.#process.send(order);
+  }
+}
+
+/** A child keeps the parent's loaders and memory limits, but not its script or its debugging port. */
+function isForChildren(argument: string, index: number, all: string[]): boolean {
+  const takesValue = /^(-e|-p|-pe|--eval|--print|--input-type|--inspect-port)$/;
+  const isOwn = takesValue.test(argument) || /^--(eval|print|input-type|inspect|watch)\b/.test(argument);
+  return !isOwn && !takesValue.test(all[index - 1] ?? "");
+}

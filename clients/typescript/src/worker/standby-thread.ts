@@ -1,0 +1,71 @@
+// The thread of a `Standby`. It sends heartbeats only while the worker's ticks stand still.
+
+import { writeSync } from "node:fs";
+import { setTimeout as delay } from "node:timers/promises";
+import { parentPort, workerData } from "node:worker_threads";
+import { messageOf } from "../errors.js";
+import { Http } from "../http.js";
+import { Transport } from "../transport.js";
+import { MAX_PER_REQUEST, MIN_TRY_MS } from "./leases.js";
+import { Link, NO_RETRY } from "./link.js";
+import { type Change, type StandbySetUp, TICK_MS } from "./standby.js";
+
+// A loop that is blocked for longer may never go on. Its jobs are then left to other workers.
+const MAX_BLOCK_MS = 5 * 60_000;
+
+const { address, queue, robot, lease, ticks } = workerData as StandbySetUp;
+// `console` and the application's logger need the blocked thread.
+const logger = { warn: (message: string) => void writeSync(2, `acta: ${message}\n`) };
+const pems = address.ca?.map((pem) => Buffer.from(pem));
+// The worker has given the same warnings about its settings.
+const transport = new Transport(address.url, address.token, pems, { warn: () => undefined });
+const link = new Link(new Http(transport, Infinity, logger), queue, robot);
+const held = new Map<string, { id: string; fence: number; intervalMs: number }>();
+let dueMs = 0;
+
+parentPort?.on("message", ({ removed, added, intervalMs }: Change) => {
+  for (const [id, fence] of removed) held.delete(`${id} ${fence}`);
+  for (const [id, fence] of added) held.set(`${id} ${fence}`, { id, fence, intervalMs });
+});
+
+async function renew(tryMs: number): Promise<void> {
+  const items = Array.from(held.values(), ({ id, fence }) => ({ id, fence }));
+  while (items.length > 0) {
+    const body = JSON.stringify({ robot, lease, items: items.splice(0, MAX_PER_REQUEST) });
+    await link.send({ method: "POST", path: `/queues/${queue}/heartbeat`, body, retry: NO_RETRY, tryMs });
+  }
+}
+
+/** Returns when the worker's ticks go on. */
+async function coverBlock(isBlocked: () => boolean): Promise<void> {
+  const endMs = performance.now() + MAX_BLOCK_MS;
+  let hasWarned = false;
+  for (; isBlocked() && performance.now() < endMs; await delay(TICK_MS)) {
+    if (performance.now() < dueMs || held.size === 0) continue;
+    const intervalMs = [...held.values()].reduce((least, job) => Math.min(least, job.intervalMs), Infinity);
+    dueMs = performance.now() + intervalMs;
+    try {
+      await renew(Math.max(intervalMs, MIN_TRY_MS));
+    } catch (error) {
+      if (!hasWarned) logger.warn(`a heartbeat failed: ${messageOf(error)}`);
+      hasWarned = true;
+    }
+  }
+  if (isBlocked()) {
+    logger.warn(
+      `the event loop of the worker of ${queue} has been blocked for 5 minutes, so its leases will expire; ` +
+        "give the worker `isolation`, which can kill a handler",
+    );
+  }
+  while (isBlocked()) await delay(TICK_MS);
+}
+
+async function watch(): Promise<never> {
+  for (;;) {
+    const seen = Atomics.load(ticks, 0);
+    await delay(2 * TICK_MS);
+    await coverBlock(() => Atomics.load(ticks, 0) === seen);
+  }
+}
+
+void watch();

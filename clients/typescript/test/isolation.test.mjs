@@ -1,0 +1,75 @@
+// What isolation needs of a program. tests/clients has the scenarios that both clients play.
+
+import assert from "node:assert/strict";
+import { symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe } from "node:test";
+import { fixture, PACKAGE, program, sharedServer, temporaryFolder, test } from "./support.mjs";
+
+const server = await sharedServer();
+
+/** Writes a module with an isolated worker and this source, and runs the worker until it is idle. */
+async function drain(context, source, { file = "worker.mjs", main = "", options } = {}) {
+  const { client, queue } = fixture(server);
+  const added = await queue.enqueue(2n ** 64n, { name: "work", ...options });
+  const folder = temporaryFolder(context);
+  const module = JSON.stringify(join(folder, file));
+  symlinkSync(join(PACKAGE, "node_modules"), join(folder, "node_modules"));
+  const prelude = `
+    const { Client } = process.getBuiltinModule("module").createRequire(${JSON.stringify(PACKAGE)})("acta-client");
+    const worker = new Client().worker("${queue.name}", { isolation: { module: ${module} } });
+    globalThis.worker = worker.handle("work", ({ payload }) => payload + 1n);`;
+  writeFileSync(join(folder, file), prelude + source);
+  const running = program(context, `await import(${module}); ${main} await worker.run({ untilIdle: true });`, {
+    ACTA_URL: server.url,
+  });
+  const [code] = await running.ended;
+  return { ...running, code, job: await client.job(added) };
+}
+
+describe("isolation", { concurrency: true }, () => {
+  for (const [file, source] of [
+    ["worker.mjs", "export default worker;"],
+    ["worker.cjs", "Object.assign(exports, { worker });"],
+  ]) {
+    test(`a child finds the worker in ${file}`, async (context) => {
+      const { code, job, stderr } = await drain(context, source, { file });
+      assert.deepEqual([code, job.output, stderr], [0, 2n ** 64n + 1n, ""]);
+    });
+  }
+
+  for (const [what, source, main, message] of [
+    ["exports no worker", "", "", /it must export the worker of plain/],
+    ["runs its worker", "export { worker }; await worker.run();", "", /call run\(\) in another one/],
+    ["lacks a handler", "export { worker };", "worker.handle('late', () => 1);", /have these handlers.*late, work/],
+    ["exits", "if (process.send) process.exit(7);", "", /could not load .*worker.mjs: exit code 7/],
+  ]) {
+    test(`a module that ${what} stops the worker before any claim`, async (context) => {
+      const { code, job, stderr } = await drain(context, source, { main });
+      assert.match(stderr, message);
+      assert.deepEqual([code, job.attempts], [1, 0]);
+    });
+  }
+
+  test("a child sends its spans before it exits", async (context) => {
+    const source = `
+      import { BatchSpanProcessor, ConsoleSpanExporter, NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
+      const processor = new BatchSpanProcessor(new ConsoleSpanExporter(), { scheduledDelayMillis: 600_000 });
+      new NodeTracerProvider({ spanProcessors: [processor] }).register();
+      export { worker };`;
+    const traceparent = `00-${"a".repeat(32)}-${"b".repeat(16)}-01`;
+    const { stdout } = await drain(context, source, { options: { traceparent } });
+    assert.match(stdout, /traceId: 'a{32}'[^]*name: 'process work'/);
+  });
+
+  test("its options are checked", () => {
+    const { client, queue } = fixture(server);
+    for (const [isolation, message] of [
+      [true, /isolation must be an object/],
+      [{ module: "./worker.js" }, /such as import.meta.url/],
+      [{ module: import.meta.url, maxMemory: "1GB" }, /maxMemory must be an integer/],
+    ]) {
+      assert.throws(() => client.worker(queue, { isolation }), message);
+    }
+  });
+});

@@ -1,0 +1,3 @@
+import { options, worker } from "./bad.mjs";
+
+await worker.run({ untilIdle: options.untilIdle });

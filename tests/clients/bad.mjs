@@ -1,0 +1,105 @@
+// The TypeScript worker of test_bad_jobs.py, which bad-main.mjs runs. bad.py has the same jobs.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import { execFile, spawn } from "node:child_process";
+import { appendFileSync, existsSync, readFileSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+
+const require = createRequire(new URL("../../clients/typescript/package.json", import.meta.url));
+const { Client } = require("acta-client");
+
+export const options = JSON.parse(process.env.OPTIONS);
+export const worker = new Client().worker("plain/q", {
+  concurrency: options.concurrency ?? 4,
+  prefetch: options.prefetch,
+  grace: (options.grace ?? 60) * 1000,
+  isolation: options.isolation && { module: import.meta.url, ...options.isolation },
+});
+const tenant = new AsyncLocalStorage();
+const kept = [];
+
+const record = (event) => appendFileSync("events", `${event}\n`);
+
+function leaveChild(job) {
+  writeFileSync(`${job.lane}.pids`, `${process.pid} ${spawn("sleep", ["600"], { stdio: "ignore" }).pid}`);
+  record("left");
+}
+
+function isAlive(pid) {
+  try {
+    return !/\) [ZX] /.test(readFileSync(`/proc/${pid}/stat`, "utf8"));
+  } catch {
+    return false;
+  }
+}
+
+function swapTenant(job) {
+  const seen = tenant.getStore() ?? null;
+  tenant.enterWith(job.id);
+  return seen;
+}
+
+worker.handle("healthy", (job) => {
+  record(job.id);
+  const pids = `${job.lane}.pids`;
+  return { pid: process.pid, overlaps: existsSync(pids) && readFileSync(pids, "utf8").split(" ").some(isAlive) };
+});
+
+worker.handle("hang", () => new Promise(() => record("hanging")));
+
+worker.handle("spin", (job) => {
+  leaveChild(job);
+  while (!existsSync("go"));
+});
+
+worker.handle("leave", (job) => {
+  leaveChild(job);
+  return sleep(600_000, undefined, { signal: job.signal });
+});
+
+worker.handle("exit", (job) => {
+  leaveChild(job);
+  process.exit(3);
+});
+
+worker.handle("abort", () => process.abort());
+
+worker.handle("exhaust", () => {
+  for (;;) kept.push(new Array(1_000_000).fill(1));
+});
+
+worker.handle("flood", () => {
+  for (let line = 0; line < 1000; line++) console.log("x".repeat(50_000));
+  return "x".repeat(2 ** 21);
+});
+
+worker.handle("grow", () => {
+  kept.push(Buffer.alloc(300_000_000, "x"));
+  return { pid: process.pid };
+});
+
+worker.handle("run", ({ lane }) =>
+  promisify(execFile)("sh", ["-c", `echo ${process.pid} $$ > ${lane}.pids; echo left >> events; exec sleep 600`]),
+);
+
+worker.handle("tenant", swapTenant);
+
+worker.handle("tenant-async", async (job) => {
+  await sleep(0);
+  return swapTenant(job);
+});
+
+worker.handle("durable", async (job) => {
+  const paid = await job.step("pay", () => {
+    record("paid");
+    return 2n ** 64n + 1n;
+  });
+  const approved = await job.waitForSignal("approved");
+  await job.log("approved");
+  const input = await job.attachments.bytes("in.txt");
+  await job.attach({ name: "out.txt", data: Buffer.from(input.toString().toUpperCase()) });
+  await job.spawn("one", [{ name: "healthy" }]);
+  return [paid, approved, (await job.waitForChildren()).counts.succeeded];
+});

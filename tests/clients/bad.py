@@ -1,0 +1,136 @@
+"""The Python worker of test_bad_jobs.py. bad.mjs has the same jobs."""
+
+import asyncio
+import json
+import os
+import re
+import resource
+import subprocess
+import threading
+import time
+from contextvars import ContextVar
+from pathlib import Path
+
+import acta
+
+options = json.loads(os.environ["OPTIONS"])
+limits = options.get("isolation")
+worker = acta.Worker(
+    acta.Client().queue("plain/q"),
+    concurrency=options.get("concurrency", 4),
+    prefetch=options.get("prefetch", 0),
+    grace=options.get("grace", 60),
+    isolation=limits is not None and acta.Isolation(max_jobs=limits.get("maxJobs"), max_memory=limits.get("maxMemory")),
+)
+tenant = ContextVar("tenant", default=None)
+kept = []
+
+
+def record(event):
+    with open("events", "a") as events:
+        events.write(f"{event}\n")
+
+
+def leave_child(item):
+    Path(f"{item.lane}.pids").write_text(f"{os.getpid()} {subprocess.Popen(['sleep', '600']).pid}")
+    record("left")
+
+
+def is_alive(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] not in "ZX"
+    except OSError:
+        return False
+
+
+@worker.handler("healthy")
+def healthy(item):
+    record(item.id)
+    pids = Path(f"{item.lane}.pids")
+    return {"pid": os.getpid(), "overlaps": pids.exists() and any(map(is_alive, pids.read_text().split()))}
+
+
+@worker.handler("hang")
+def hang(_):
+    record("hanging")
+    threading.Event().wait()
+
+
+@worker.handler("spin")
+def spin(item):
+    leave_child(item)
+    re.match("(a+)+$", "a" * 99 + "b")  # It holds the GIL.
+
+
+@worker.handler("leave")
+def leave(item):
+    leave_child(item)
+    while True:
+        item.check()
+        time.sleep(0.01)
+
+
+@worker.handler("exit")
+def exit_(item):
+    leave_child(item)
+    os._exit(3)
+
+
+@worker.handler("abort")
+def abort(_):
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    os.abort()
+
+
+@worker.handler("exhaust")
+def exhaust(_):
+    resource.setrlimit(resource.RLIMIT_AS, (2**32, 2**32))
+    kept.append(bytes(2**33))
+
+
+@worker.handler("flood")
+def flood(_):
+    for _ in range(1000):
+        print("x" * 50_000)
+    return "x" * 2**21
+
+
+@worker.handler("grow")
+def grow(_):
+    kept.append(b"x" * 300_000_000)
+    return {"pid": os.getpid()}
+
+
+@worker.handler("run")
+def run(item):
+    subprocess.run(
+        ["sh", "-c", f"echo {os.getpid()} $$ > {item.lane}.pids; echo left >> events; exec sleep 600"], check=True
+    )
+
+
+@worker.handler("tenant")
+def swap_tenant(item):
+    seen = tenant.get()
+    tenant.set(item.id)
+    return seen
+
+
+@worker.handler("tenant-async")
+async def swap_tenant_async(item):
+    await asyncio.sleep(0)
+    return swap_tenant(item)
+
+
+@worker.task
+async def durable() -> list[int]:
+    item = acta.current_item().aio
+    paid = await item.step("pay", lambda: record("paid") or 2**64 + 1)
+    approved = await item.wait_signal("approved")
+    await item.log("approved")
+    await item.attach((await item.read_attachment("in.txt")).upper(), "out.txt")
+    await item.spawn("one", [{"name": "healthy"}])
+    return [paid, approved, (await item.wait_for_children()).counts.succeeded]
+
+
+if __name__ == "__main__":
+    worker.run(wait=0 if options.get("untilIdle") else acta.FOREVER)

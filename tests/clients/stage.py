@@ -1,0 +1,61 @@
+"""The server and the programs of a scenario."""
+
+import json
+import os
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import acta
+from support import TIMEOUT, eventually, tool
+
+HERE = Path(__file__).parent
+PROGRAMS = {"python": [sys.executable, HERE / "app.py"], "typescript": [tool("node"), HERE / "app.mjs"]}
+QUEUE = "plain/q"
+
+
+class Stage:
+    """A server, and the programs of one scenario in its folder."""
+
+    def __init__(self, stack, folder, server):
+        self.stack, self.folder, self.server = stack, folder, stack.enter_context(closing(server))
+        self.client = acta.Client(server.url)
+        self.queue = self.client.queue(QUEUE)
+
+    def start(self, language, command, url=None, env=None, **options):
+        return self.spawn([*PROGRAMS[language], command, json.dumps({"queue": QUEUE, **options})], url, env)
+
+    def spawn(self, command, url=None, env=None, **streams):
+        process = subprocess.Popen(
+            command,
+            cwd=self.folder,
+            env=os.environ | {"ACTA_URL": url or self.server.url, "ACTA_TOKEN": ""} | (env or {}),
+            **{"stdout": subprocess.PIPE} | streams,
+        )
+        self.stack.enter_context(process)
+        self.stack.callback(process.kill)
+        return process
+
+    def call(self, language, command, **options):
+        process = self.start(language, command, **options)
+        output = process.communicate(timeout=TIMEOUT)[0]
+        assert process.returncode == 0
+        return json.loads(output)
+
+    def count(self, event):
+        log = self.folder / "events"
+        return log.read_text().split().count(event) if log.exists() else 0
+
+    def wait_for(self, event, times=1):
+        eventually(lambda: self.count(event) >= times)
+
+    def let_go(self):
+        (self.folder / "go").touch()
+
+    def ended(self, added):
+        def look():
+            job = self.client.job(added.id)
+            return job.state in ("succeeded", "failed", "cancelled") and job
+
+        return eventually(look)
