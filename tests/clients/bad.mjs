@@ -2,7 +2,7 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { execFile, spawn } from "node:child_process";
-import { appendFileSync, existsSync, readFileSync, writeFileSync } from "node:fs";
+import { appendFileSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -17,6 +17,10 @@ export const worker = new Client().worker("plain/q", {
   grace: (options.grace ?? 60) * 1000,
   isolation: options.isolation && { module: import.meta.url, ...options.isolation },
 });
+if (existsSync("unloadable")) {
+  rmSync("unloadable");
+  process.exit(4);
+}
 const tenant = new AsyncLocalStorage();
 const kept = [];
 
@@ -83,6 +87,21 @@ worker.handle("grow", () => {
 worker.handle("run", ({ lane }) =>
   promisify(execFile)("sh", ["-c", `echo ${process.pid} $$ > ${lane}.pids; echo left >> events; exec sleep 600`]),
 );
+
+worker.handle("signal", () => promisify(execFile)("sh", ["-c", "kill 0"]));
+
+worker.handle("forget", () => {
+  (async () => {
+    while (!existsSync("go")) await sleep(10);
+    throw new Error("forgotten");
+  })();
+});
+
+worker.handle("outlast", async () => {
+  writeFileSync("go", "");
+  while (!readFileSync("log", "utf8").includes("forgotten")) await sleep(10);
+  return { pid: process.pid };
+});
 
 worker.handle("tenant", swapTenant);
 

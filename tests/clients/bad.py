@@ -22,6 +22,9 @@ worker = acta.Worker(
     grace=options.get("grace", 60),
     isolation=limits is not None and acta.Isolation(max_jobs=limits.get("maxJobs"), max_memory=limits.get("maxMemory")),
 )
+if os.path.exists("unloadable"):
+    os.remove("unloadable")
+    raise SystemExit(4)
 tenant = ContextVar("tenant", default=None)
 kept = []
 
@@ -106,6 +109,11 @@ def run(item):
     subprocess.run(
         ["sh", "-c", f"echo {os.getpid()} $$ > {item.lane}.pids; echo left >> events; exec sleep 600"], check=True
     )
+
+
+@worker.handler("signal")
+def signal_group(_):
+    subprocess.run(["sh", "-c", "kill 0"], check=True)
 
 
 @worker.handler("tenant")

@@ -26,12 +26,12 @@ class Stage:
     def start(self, language, command, url=None, env=None, **options):
         return self.spawn([*PROGRAMS[language], command, json.dumps({"queue": QUEUE, **options})], url, env)
 
-    def spawn(self, command, url=None, env=None, **streams):
+    def spawn(self, command, url=None, env=None, **settings):
         process = subprocess.Popen(
             command,
             cwd=self.folder,
             env=os.environ | {"ACTA_URL": url or self.server.url, "ACTA_TOKEN": ""} | (env or {}),
-            **{"stdout": subprocess.PIPE} | streams,
+            **{"stdout": subprocess.PIPE} | settings,
         )
         self.stack.enter_context(process)
         self.stack.callback(process.kill)

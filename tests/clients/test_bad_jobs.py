@@ -24,6 +24,7 @@ BAD_JOBS = {
     "exit": (None, "exit-code-3", "exit-code-3"),
     "abort": (None, "killed-by-signal-6", "killed-by-signal-6"),
     "exhaust": (None, "MemoryError", "killed-by-signal-6"),
+    "signal": (None, "CalledProcessError", "Error"),
     "flood": (None, "invalid-outcome", "invalid-outcome"),
 }
 
@@ -35,8 +36,8 @@ def start(stage, language):
     def start(**options):
         given = {name: value for name, value in options.items() if value is not None}
         with (stage.folder / "log").open("a") as log:
-            streams = {"stdout": subprocess.DEVNULL, "stderr": log}
-            return stage.spawn(WORKERS[language], env={"OPTIONS": json.dumps(given)}, **streams)
+            settings = {"stdout": subprocess.DEVNULL, "stderr": log, "start_new_session": True}
+            return stage.spawn(WORKERS[language], env={"OPTIONS": json.dumps(given)}, **settings)
 
     return start
 
@@ -112,6 +113,32 @@ def test_an_idle_child_that_dies_costs_no_job_an_attempt(stage, start):
     eventually(lambda: not is_alive(pid))
     assert stage.ended(stage.queue.enqueue(name="healthy", max_attempts=1)).state == "succeeded"
     assert "an idle child process has died (killed by signal 9)" in log_of(stage)
+
+
+def test_a_replacement_that_cannot_load_is_tried_again(stage, start):
+    start(isolation={}, concurrency=1)
+    stage.ended(stage.queue.enqueue(name="healthy"))
+    (stage.folder / "unloadable").touch()
+    _, healthy = stage.queue.enqueue_many({"name": name, "max_attempts": 1} for name in ("abort", "healthy"))
+    assert stage.ended(healthy).state == "succeeded"
+    assert "trying again in 1 s" in log_of(stage)
+
+
+@pytest.mark.parametrize("language", ["typescript"])
+def test_a_promise_that_a_job_has_forgotten_does_not_fail_the_next(stage, start):
+    jobs = stage.queue.enqueue_many({"name": name, "max_attempts": 1} for name in ("forget", "outlast", "healthy"))
+    start(isolation={}, concurrency=1)
+    _, during, later = (stage.client.result(job.id, TIMEOUT) for job in jobs)
+    assert during["pid"] != later["pid"]
+    assert f"an uncaught error of {jobs[0].id}" in log_of(stage)
+
+
+def test_a_job_that_signals_its_own_worker_is_not_released_for_ever(stage, start):
+    job = stage.queue.enqueue(name="signal", max_attempts=1)
+    for _ in range(6):
+        if stage.client.job(job.id).state == "ready":
+            assert start().wait(TIMEOUT) == 0
+    assert (stage.ended(job).state, stage.ended(job).attempts) == ("failed", 1)
 
 
 def test_no_child_outlives_a_killed_worker(stage, start):

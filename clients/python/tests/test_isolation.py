@@ -76,6 +76,20 @@ def work(item):
     assert [client.result(job.id, 0) for job in jobs] == [3, 3]
 
 
+def test_a_crash_is_noticed_although_the_application_reaps_its_children(client, queue, write):
+    write("""
+import signal
+signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+
+@worker.handler
+def crash(_):
+    os._exit(1)
+""")
+    job = queue.enqueue(max_attempts=1)
+    run(COMMAND, "app", "--until-idle")
+    assert client.job(job.id).failure.code == "exit-code-255"
+
+
 def test_a_child_sets_up_django_and_sends_its_spans(queue, write):
     Path("settings.py").write_text('DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}}')
     write("""

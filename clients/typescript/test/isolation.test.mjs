@@ -9,7 +9,7 @@ import { fixture, PACKAGE, program, sharedServer, temporaryFolder, test } from "
 const server = await sharedServer();
 
 /** Writes a module with an isolated worker and this source, and runs the worker until it is idle. */
-async function drain(context, source, { file = "worker.mjs", main = "", options } = {}) {
+async function drain(context, source, { file = "worker.mjs", main = "", options, preload = "" } = {}) {
   const { client, queue } = fixture(server);
   const added = await queue.enqueue(2n ** 64n, { name: "work", ...options });
   const folder = temporaryFolder(context);
@@ -20,8 +20,10 @@ async function drain(context, source, { file = "worker.mjs", main = "", options 
     const worker = new Client().worker("${queue.name}", { isolation: { module: ${module} } });
     globalThis.worker = worker.handle("work", ({ payload }) => payload + 1n);`;
   writeFileSync(join(folder, file), prelude + source);
+  writeFileSync(join(folder, "preload.cjs"), preload);
   const running = program(context, `await import(${module}); ${main} await worker.run({ untilIdle: true });`, {
     ACTA_URL: server.url,
+    NODE_OPTIONS: `--require ${JSON.stringify(join(folder, "preload.cjs"))}`,
   });
   const [code] = await running.ended;
   return { ...running, code, job: await client.job(added) };
@@ -60,6 +62,14 @@ describe("isolation", { concurrency: true }, () => {
     const traceparent = `00-${"a".repeat(32)}-${"b".repeat(16)}-01`;
     const { stdout } = await drain(context, source, { options: { traceparent } });
     assert.match(stdout, /traceId: 'a{32}'[^]*name: 'process work'/);
+  });
+
+  test("no helper thread runs the application's preloaded modules", async (context) => {
+    // It throws in a thread.
+    const preload = "process.chdir('.');";
+    const source = "export { worker }; await new Promise((resolve) => setTimeout(resolve, 500));";
+    const { code, job, stderr } = await drain(context, source, { preload });
+    assert.deepEqual([code, job.state, stderr], [0, "succeeded", ""]);
   });
 
   test("its options are checked", () => {

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from multiprocessing.connection import Connection
 from queue import SimpleQueue
+from subprocess import CalledProcessError
 from typing import Any, NamedTuple
 
 from . import _process_group
@@ -75,6 +76,15 @@ class Report(NamedTuple):
     # False while the handler settles the job itself.
     has_ended: bool = True
     memory: int = 0
+    # The exit status of a program whose failure the handler has raised.
+    program_status: int = 0
+
+
+class _LeftToParent(Shutdown):
+    """A signal that reaches the whole service is left to the parent, which gives the job its grace period."""
+
+    def request(self) -> None:
+        pass
 
 
 def refuse_while_loading() -> None:
@@ -89,9 +99,8 @@ def refuse_while_loading() -> None:
 def main(pipe: Connection, set_up: SetUp) -> None:
     """Run jobs until the parent sends None."""
     _process_group.lead()
-    # A signal that reaches the whole service is left to the parent, which gives the job its grace period.
-    with Shutdown() as shutdown:
-        session = _ChildSession(pipe, set_up, shutdown)
+    with _LeftToParent() as shutdown:
+        session = _ChildSession(pipe, set_up)
         threading.Thread(target=session.listen, name="acta-parent", daemon=True).start()
         if set_up.uses_django and "DJANGO_SETTINGS_MODULE" in os.environ:
             importlib.import_module("django").setup()
@@ -101,12 +110,13 @@ def main(pipe: Connection, set_up: SetUp) -> None:
         _has_loaded.set()
         session.report(Report())
         while item := session.inbox.get():
-            Context().run(_run, item, handlers, coroutines)
-            session.report(Report(item._outcome, memory=resident_bytes() if set_up.reports_memory else 0))
+            report = Context().run(_run, item, handlers, coroutines)
+            # Before the report, after which the next job may arrive.
             session.current = item = None
+            session.report(report._replace(memory=resident_bytes()) if set_up.reports_memory else report)
 
 
-def _run(item: Item, handlers: Handlers, coroutines: Coroutines) -> None:
+def _run(item: Item, handlers: Handlers, coroutines: Coroutines) -> Report:
     error = None
     try:
         handlers.call(item, coroutines.wait)
@@ -114,22 +124,24 @@ def _run(item: Item, handlers: Handlers, coroutines: Coroutines) -> None:
         error = raised
     if item._session.owner.forked:
         exit_child(error)
+    status = error.returncode if isinstance(error, CalledProcessError) and item._outcome is None else 0
     handlers.conclude(item, error)
     del error  # Its traceback holds this frame.
     # The parent may kill this process next.
     for stream in (sys.stdout, sys.stderr):
         with suppress(AttributeError, OSError, ValueError):
             stream.flush()
+    return Report(item._outcome, program_status=status)
 
 
 class _ChildSession(Session):
     """Makes the requests of handlers. The parent claims, renews the leases and is listed as the worker."""
 
-    def __init__(self, pipe: Connection, set_up: SetUp, shutdown: Shutdown) -> None:
+    def __init__(self, pipe: Connection, set_up: SetUp) -> None:
         # It has, by the time that a job arrives.
         set_up.endpoint.has_answered = True
         http = Http(set_up.endpoint, 0, None, set_up.verify)
-        super().__init__(http, set_up.path, set_up.robot, set_up.lease, shutdown=shutdown)
+        super().__init__(http, set_up.path, set_up.robot, set_up.lease)
         self.inbox: SimpleQueue[Item | None] = SimpleQueue()
         self.current: Item | None = None
         self._pipe = pipe

@@ -13,15 +13,15 @@ from ._errors import ActaError
 from ._handlers import Handlers
 from ._http import logger
 from ._item import Item
-from ._outcome import RELEASE, TIMED_OUT
+from ._outcome import TIMED_OUT
 from ._pool import Pool
 from ._process import exit_child
 
-# How long a handler keeps its slot after its job has timed out or was lost.
+# How long a handler keeps its slot after its job has timed out.
 _PATIENCE = 5.0
 # The same for the handlers of a blocked event loop. Only a new process can free their slots.
 _LOOP_PATIENCE = 30.0
-# How many more abandoned handlers than slots a process may have. An outage can cost every slot its lease at once.
+# How many more abandoned handlers than slots a process may have. One outage can hang every slot at once.
 _SPARE_ABANDONED = 20
 _WATCH_INTERVAL = 0.5
 _ADVICE = "restart it, and give the worker `isolation=True`, which can kill a handler"
@@ -31,7 +31,7 @@ _ADVICE = "restart it, and give the worker `isolation=True`, which can kill a ha
 class _Call:
     is_async: bool
     thread: int | None = None
-    # When the job was first seen to have timed out or to be lost.
+    # When the job was first seen to have timed out.
     over_since: float | None = None
 
 
@@ -72,7 +72,7 @@ class InProcess:
             return
         self._next_watch = now + _WATCH_INTERVAL
         with self._lock:
-            over = [(item, call) for item, call in self._calls.items() if item.lost or item._time_left() == 0]
+            over = [(item, call) for item, call in self._calls.items() if item._time_left() == 0]
         for item, call in over:
             call.over_since = call.over_since or now
             if call.is_async and blocked_for:
@@ -135,4 +135,4 @@ class InProcess:
         )
         if self._abandoned > self._pool.concurrency + _SPARE_ABANDONED:
             self._pool.fail(ActaError(f"the worker has stopped, because {self._abandoned} handlers hang; {_ADVICE}"))
-        self._pool.finish(item, TIMED_OUT if item._time_left() == 0 else RELEASE)
+        self._pool.finish(item, TIMED_OUT)

@@ -25,7 +25,9 @@ _NOTICE = 3.0
 # How long before the ledger's deadline a child is killed, so that it has gone when the job's lane and limits pass on.
 _DEADLINE_MARGIN = 0.5
 _START_TIMEOUT = 300.0
+_RELOAD_PAUSES = (1, 2, 4, 8, 15, 30)
 _TICK = 0.05
+_UNKNOWN_STATUS = 255
 
 # Not `fork`, which Windows lacks, and which would copy the locks and connections of the worker's threads.
 _CONTEXT = multiprocessing.get_context("spawn")
@@ -57,6 +59,7 @@ class Isolated:
         self._isolation = isolation
         self._set_up = set_up
         self._is_closed = False
+        self._has_loaded = False
         # None tells a thread to exit.
         self._ready: SimpleQueue[Item | None] = SimpleQueue()
         # No job is claimed for a child that is starting, which would use up the job's timeout.
@@ -92,24 +95,36 @@ class Isolated:
 
     def _start_child(self) -> "_Child | None":
         """Return none during a shutdown."""
-        shutdown = self._pool.shutdown
+        shutdown, pauses = self._pool.shutdown, iter(_RELOAD_PAUSES)
         try:
-            if shutdown.requested:
-                return None
-            child = _Child(self._set_up, self._isolation)
-            deadline = time.monotonic() + _START_TIMEOUT
-            if child.receive(lambda: 0 if shutdown.requested else deadline - time.monotonic()):
-                return child
-            status = child.kill()
-            if shutdown.requested or shutdown.has_ended(status):
-                return None
-            cause = _process_group.describe_exit(status) if time.monotonic() < deadline else "it took too long"
-            raise ActaError(f"a child process could not load the handlers ({cause}); see its standard error")
+            while not shutdown.requested:
+                try:
+                    return self._load_child()
+                except (ActaError, OSError) as error:
+                    # Once a child has run, what keeps another from loading may pass, such as a database's restart.
+                    if not (self._has_loaded and (pause := next(pauses, None))):
+                        raise
+                    logger.error("%s; trying again in %d s", error, pause)
+                    resume_at = time.monotonic() + pause
+                while time.monotonic() < resume_at and not shutdown.requested:
+                    time.sleep(_TICK)
         except BaseException as error:
             self._pool.fail(error)  # Before the slot is offered.
-            return None
         finally:
             self._pool.vacate()
+        return None
+
+    def _load_child(self) -> "_Child | None":
+        shutdown, child = self._pool.shutdown, _Child(self._set_up, self._isolation)
+        deadline = time.monotonic() + _START_TIMEOUT
+        if child.receive(lambda: 0 if shutdown.requested else deadline - time.monotonic()):
+            self._has_loaded = True
+            return child
+        status = child.kill()
+        if shutdown.requested or shutdown.has_ended(status):
+            return None
+        cause = _process_group.describe_exit(status) if time.monotonic() < deadline else "it took too long"
+        raise ActaError(f"a child process could not load the handlers ({cause}); see its standard error")
 
     def _run(self, child: "_Child", item: Item | None) -> bool:
         if item is None:
@@ -137,7 +152,7 @@ class _Child:
 
     def run(self, item: Item, is_closed: Callable[[], bool]) -> Outcome | None:
         """Return the outcome, unless the item has one. If that is a stop, nothing of the child is left."""
-        if self._process.exitcode is not None:
+        if self._status() is not None:
             logger.warning("an idle child process has died (%s)", _process_group.describe_exit(self.kill()))
             return RELEASE
         if reason := item._reason_to_stop():
@@ -151,7 +166,7 @@ class _Child:
             item._outcome = report.outcome
         reason = watch.reason or item._reason_to_stop()
         if report:
-            item._outcome = report.outcome
+            item._outcome = RELEASE if item._is_ended_by_shutdown(report.program_status) else report.outcome
             self._jobs_left -= 1
             self.is_spent = self._jobs_left == 0 or report.memory > self._max_memory
             if reason:  # The handler may have left processes behind.
@@ -170,7 +185,7 @@ class _Child:
         with suppress(EOFError, OSError):
             while True:
                 # A process that the child has forked can keep the pipe open after its death.
-                wait = min(time_left(), _TICK) if self._process.exitcode is None else 0
+                wait = min(time_left(), _TICK) if self._status() is None else 0
                 if self._pipe.poll(max(wait, 0)):
                     report: Report = self._pipe.recv()
                     return report
@@ -178,7 +193,7 @@ class _Child:
                     return None
         # It closes the pipe while it exits, and a kill at that moment would replace its status.
         deadline = time.monotonic() + _NOTICE
-        while self._process.exitcode is None and time.monotonic() < deadline and time_left() > 0:
+        while self._status() is None and time.monotonic() < deadline and time_left() > 0:
             time.sleep(0.005)
         return None
 
@@ -189,7 +204,7 @@ class _Child:
             self._is_killed = True
             _process_group.kill(self._process.pid)
             self._process.kill()
-        while (status := self._process.exitcode) is None:
+        while (status := self._status()) is None:
             time.sleep(0.001)
         return status
 
@@ -199,6 +214,13 @@ class _Child:
         self._process.join(_NOTICE)
         self.kill()
         self._pipe.close()
+
+    def _status(self) -> int | None:
+        if self._process.exitcode is None and self._process.pid and _process_group.is_reaped(self._process.pid):
+            # Another thread's `Process.start` is about to record it, or else the application has taken it.
+            time.sleep(_TICK)
+            return _UNKNOWN_STATUS if self._process.exitcode is None else self._process.exitcode
+        return self._process.exitcode
 
     def _send(self, message: Start | Stop | None) -> None:
         with suppress(OSError):  # `receive` notices a dead child.

@@ -46,6 +46,8 @@ T = TypeVar("T")
 
 _MAX_PROGRESS_BYTES = 4096
 _MIN_ESTIMATED_LEASE = 0.3
+# A job that sends the stop signal itself must not run for ever.
+_MAX_RELEASES = 5
 
 _current: ContextVar[Item] = ContextVar("acta.item")
 
@@ -313,9 +315,14 @@ class Item(Job):
             logger.warning("%s failed: %s", self.id, self._outcome["message"], exc_info=trace)
 
     def _is_interruption(self, error: BaseException) -> bool:
-        if isinstance(error, CalledProcessError) and self._session.shutdown:
-            return self._session.shutdown.has_ended(error.returncode)
+        if isinstance(error, CalledProcessError):
+            return self._is_ended_by_shutdown(error.returncode)
         return isinstance(error, KeyboardInterrupt)
+
+    def _is_ended_by_shutdown(self, status: int) -> bool:
+        """Whether this worker's stop signal gave the job's program its exit status."""
+        shutdown = self._session.shutdown
+        return bool(shutdown and self.fence - self.attempts < _MAX_RELEASES and shutdown.has_ended(status))
 
     def _settle(self, outcome: Outcome) -> None:
         self._session.owner.require(self.id)

@@ -29,6 +29,15 @@ def kill(leader: int) -> None:
             os.killpg(leader, signal.SIGKILL)
 
 
+def is_reaped(pid: int) -> bool:
+    try:
+        if sys.platform != "win32":
+            os.kill(pid, 0)
+    except OSError as error:
+        return isinstance(error, ProcessLookupError)
+    return False
+
+
 def describe_exit(status: int) -> str:
     """In the words of `orchestrator worker`, so that such failures have the same codes."""
     return f"killed by signal {-status}" if status < 0 else f"exit code {status}"

@@ -40,6 +40,10 @@ class Shutdown:
         if not _blocks:
             _restore_handlers()
 
+    def request(self) -> None:
+        """Called at a signal."""
+        self.requested = True
+
     def has_ended(self, status: int) -> bool:
         """Whether a child got this exit status from a signal that stops this process too, as under systemd."""
         if not any(status in (-number, 128 + number) for number in _SIGNALS):
@@ -73,7 +77,7 @@ def _handle(*_: object) -> None:
     if all(shutdown.requested for shutdown in reached):
         raise KeyboardInterrupt
     for shutdown in reached:
-        shutdown.requested = True
+        shutdown.request()
 
 
 def _restore_handlers() -> None:

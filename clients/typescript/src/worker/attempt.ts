@@ -16,6 +16,8 @@ export class Attempt {
   lost = false;
   /** Set when the handler has ended, or will not start. */
   outcome: Outcome | undefined;
+  /** Whether it has failed because a termination signal ended a program of the handler. */
+  isTerminated = false;
   /** Hears every reason to stop, also those after the first. */
   onStop: ((reason: ActaError) => void) | undefined;
   #stopReason: ActaError | undefined;

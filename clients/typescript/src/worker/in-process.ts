@@ -1,15 +1,15 @@
 // Runs handlers on the worker's own event loop, and gives up on those that do not stop.
 
 import { AsyncResource } from "node:async_hooks";
-import { ActaError, AttemptTimeoutError, LeaseLostError } from "../errors.js";
+import { ActaError, AttemptTimeoutError } from "../errors.js";
 import type { Attempt } from "./attempt.js";
-import { stopped } from "./outcome.js";
+import { TIMED_OUT } from "./outcome.js";
 import type { Pool, Runner } from "./pool.js";
 import { type Routes, Run } from "./run.js";
 
-// How long a handler keeps its slot after its job has timed out or was lost.
+// How long a handler keeps its slot after its job has timed out.
 const PATIENCE_MS = 5000;
-// How many more abandoned handlers than slots a process may have. An outage can cost every slot its lease at once.
+// How many more abandoned handlers than slots a process may have. One outage can hang every slot at once.
 const SPARE_ABANDONED = 20;
 
 /** Returns a function that calls `work` in a copy of today's context, so that it sees nothing that an earlier call has stored. */
@@ -32,8 +32,8 @@ export class InProcess implements Runner {
   execute(attempt: Attempt): void {
     let timer: NodeJS.Timeout | undefined;
     attempt.onStop = (reason) => {
-      if (!(reason instanceof AttemptTimeoutError || reason instanceof LeaseLostError)) return;
-      this.#inFreshScope(() => (timer ??= setTimeout(() => this.#abandon(attempt, reason), PATIENCE_MS).unref()));
+      if (!(reason instanceof AttemptTimeoutError)) return;
+      this.#inFreshScope(() => (timer ??= setTimeout(() => this.#abandon(attempt), PATIENCE_MS).unref()));
     };
     const done = () => {
       clearTimeout(timer);
@@ -43,7 +43,7 @@ export class InProcess implements Runner {
     this.#inFreshScope(() => void new Run(attempt, this.session, done).execute(this.routes));
   }
 
-  #abandon(attempt: Attempt, reason: ActaError): void {
+  #abandon(attempt: Attempt): void {
     const count = this.#abandoned.add(attempt).size;
     this.session.link.logger.warn(
       `the handler of ${attempt.id} has not stopped, so its slot goes to other jobs; abandoned handlers: ${count}`,
@@ -52,7 +52,7 @@ export class InProcess implements Runner {
       const advice = "restart it, and give the worker `isolation`, which can kill a handler";
       this.pool.fail(new ActaError(`the worker has stopped, because ${count} handlers hang; ${advice}`));
     }
-    attempt.outcome = stopped(reason);
+    attempt.outcome = TIMED_OUT;
     this.pool.finish(attempt);
   }
 }

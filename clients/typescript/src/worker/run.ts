@@ -10,7 +10,7 @@ import { ActiveJob } from "./active-job.js";
 import type { Attempt } from "./attempt.js";
 import { fromError, type Outcome, RELEASE, stopped, succeeded, TIMED_OUT, traceOf, unsavable } from "./outcome.js";
 import type { Session } from "./session.js";
-import { sharesSignal } from "./signals.js";
+import { isTermination, sharesSignal } from "./signals.js";
 import { isInStepOf } from "./step-context.js";
 
 export interface Route {
@@ -69,8 +69,8 @@ export class Run {
     } catch (error) {
       // A wait that began after this error did not cause it, and must not hide it.
       const outcome = this.#suspension?.outcome ?? this.#outcomeOf(error);
-      const sharing = outcome.failure && sharesSignal(error);
-      return this.#end(sharing && (await sharing) ? RELEASE : outcome, error);
+      attempt.isTerminated = outcome.failure !== undefined && isTermination(error);
+      return this.#end(attempt.isTerminated && (await sharesSignal(attempt)) ? RELEASE : outcome, error);
     }
     return this.#end(succeeded(output));
   }

@@ -1,6 +1,7 @@
 // Turns the first termination signal into a graceful stop of all running workers.
 
 import { setTimeout as delay } from "node:timers/promises";
+import type { Attempt } from "./attempt.js";
 
 const SIGNALS: NodeJS.Signals[] =
   process.platform === "win32" ? ["SIGINT", "SIGTERM", "SIGBREAK"] : ["SIGINT", "SIGTERM"];
@@ -11,6 +12,8 @@ const EXIT_MS = 5000;
 
 // How much later than its child this process may get a signal that was sent to both.
 const SPREAD_MS = 2000;
+// A job that sends the signal itself must not run for ever.
+const MAX_RELEASES = 5;
 // The exit codes of a shell or a JVM after SIGINT and SIGTERM.
 const SIGNAL_CODES: unknown[] = [130, 143];
 
@@ -34,24 +37,27 @@ export function stopOnSignal(stop: () => void): () => void {
   };
 }
 
-/**
- * For the error of a child process that a termination signal has ended: whether this process gets one too, as every
- * process of a service does under systemd.
- */
-export function sharesSignal(error: unknown): Promise<boolean> | undefined {
+/** Whether this is the error of a program that a termination signal has ended. */
+export function isTermination(error: unknown): boolean {
   try {
     // `execFile` reports `code`, and `execFileSync` `status`. They set `killed` if the signal was their own.
     const { signal, code, status, killed } = error as Record<string, unknown>;
-    const isSignal = SIGNALS.includes(signal as NodeJS.Signals) || SIGNAL_CODES.includes(status ?? code);
-    return isSignal && !killed && stops.size > 0 ? awaitSignal() : undefined;
+    return !killed && (SIGNALS.includes(signal as NodeJS.Signals) || SIGNAL_CODES.includes(status ?? code));
   } catch {
-    return undefined;
+    return false;
   }
 }
 
-async function awaitSignal(): Promise<boolean> {
+/** Whether this worker gets the signal that has ended a job's program too, as under systemd. */
+export async function sharesSignal({ fence, raw }: Attempt): Promise<boolean> {
+  if (stops.size === 0 || fence - raw.attempts >= MAX_RELEASES) return false;
   for (const endMs = performance.now() + SPREAD_MS; !received && performance.now() < endMs;) await delay(10);
   return received !== undefined;
+}
+
+/** In a child: a signal that reaches the whole service is left to the parent, which gives the job its grace period. */
+export function ignoreSignals(): void {
+  for (const signal of SIGNALS) process.on(signal, () => undefined);
 }
 
 function onSignal(signal: NodeJS.Signals): void {

@@ -1,12 +1,13 @@
 // A thread that renews a worker's leases while a handler blocks its event loop.
 
 import { join } from "node:path";
-import { Worker as Thread } from "node:worker_threads";
+import type { Worker as Thread } from "node:worker_threads";
 import { messageOf } from "../errors.js";
 import type { Logger } from "../logger.js";
 import type { Address } from "../transport.js";
 import type { Attempt } from "./attempt.js";
 import type { Link } from "./link.js";
+import { FOLDER, startThread } from "./threads.js";
 
 export interface StandbySetUp {
   address: Address;
@@ -69,16 +70,8 @@ export class Standby {
 
   /** A bundler or Node's permission model can prevent it. The worker's own heartbeats do not depend on it. */
   #startThread(): Thread | undefined {
-    const warn = (error: unknown) =>
-      this.#logger.warn(`leases will not be renewed while the event loop is blocked: ${messageOf(error)}`);
-    try {
-      // Without the application's loaders and preloaded modules.
-      const thread = new Thread(join(__dirname, "standby-thread.js"), { workerData: this.#setUp, execArgv: [] });
-      thread.on("error", warn).unref();
-      return thread;
-    } catch (error) {
-      warn(error);
-      return undefined;
-    }
+    return startThread(join(FOLDER, "standby-thread.js"), { workerData: this.#setUp }, (error) =>
+      this.#logger.warn(`leases will not be renewed while the event loop is blocked: ${messageOf(error)}`),
+    );
   }
 }

@@ -1,12 +1,15 @@
 // A child process, as its parent sees it.
 
 import { type ChildProcess, fork } from "node:child_process";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { ActaError, messageOf } from "../../errors.js";
 import type { Logger } from "../../logger.js";
 import { startTimer } from "../../time.js";
 import type { Attempt } from "../attempt.js";
-import { failed, type Outcome, stopped } from "../outcome.js";
+import { failed, type Outcome, RELEASE, stopped } from "../outcome.js";
+import { sharesSignal } from "../signals.js";
+import { FOLDER } from "../threads.js";
 import { describeExit, IS_DETACHED, killGroup } from "./group.js";
 import { type Load, LOADING_VARIABLE, type Order, type Report } from "./messages.js";
 import type { CheckedIsolation } from "./options.js";
@@ -16,6 +19,7 @@ const NOTICE_MS = 3000;
 // How long before the ledger's deadline a child is killed, so that it has gone when the job's lane and limits pass on.
 const DEADLINE_MARGIN_MS = 500;
 const START_TIMEOUT_MS = 5 * 60_000;
+const MAIN = join(FOLDER, "isolation", "main.js");
 
 export class Child {
   /** Whether it must get no further job. */
@@ -29,8 +33,9 @@ export class Child {
   #onReport: ((report: Report | undefined) => void) | undefined;
 
   constructor(isolation: CheckedIsolation) {
+    if (!existsSync(MAIN)) throw new ActaError("isolation needs the files of acta-client; keep it out of your bundle");
     this.#isolation = isolation;
-    this.#process = fork(join(__dirname, "main.js"), {
+    this.#process = fork(MAIN, process.argv.slice(2), {
       detached: IS_DETACHED,
       env: { ...process.env, [LOADING_VARIABLE]: "1" },
       execArgv: process.execArgv.filter(isForChildren),
@@ -41,7 +46,9 @@ export class Child {
     this.#process.on("message", (report: { acta?: Report } | null) => report?.acta && this.#onReport?.(report.acta));
     this.exited = new Promise((resolve) => {
       const end = (cause: string) => {
-        this.kill();
+        this.isSpent = true;
+        // Windows finds descendants only through a process that is alive.
+        if (IS_DETACHED) this.kill();
         resolve((this.#cause ??= cause));
         this.#onReport?.(undefined);
       };
@@ -88,10 +95,10 @@ export class Child {
     const { stopReason } = attempt;
     if (report?.kind === "ended") {
       const { maxJobs, maxMemory } = this.#isolation;
-      this.isSpent ||= ++this.#jobs >= maxJobs || report.memory > maxMemory;
+      this.isSpent ||= ++this.#jobs >= maxJobs || report.memory > maxMemory || report.isDamaged;
       // The handler may have left processes behind.
       if (stopReason || report.outcome.failure?.code === "timeout") await this.#killAndWait();
-      return report.outcome;
+      return report.isTerminated && (await sharesSignal(attempt)) ? RELEASE : report.outcome;
     }
     const cause = await this.#killAndWait();
     const message = `the handler's process has died (${cause})`;

@@ -2,7 +2,7 @@
 
 import { spawnSync } from "node:child_process";
 import { constants } from "node:os";
-import { Worker as Thread } from "node:worker_threads";
+import { startThread } from "../threads.js";
 
 /** Whether a child leads a process group. On Windows, one that does not is killed with its parent by Node.js itself. */
 export const IS_DETACHED = process.platform !== "win32";
@@ -21,7 +21,7 @@ export function dieWithParent(): void {
   process.on("disconnect", () => killGroup(process.pid));
   if (!IS_DETACHED) return;
   const source = `setInterval(() => process.ppid === ${process.ppid} || process.kill(-process.pid, "SIGKILL"), 200)`;
-  new Thread(source, { eval: true, execArgv: [] }).unref();
+  startThread(source, { eval: true }, (error) => console.error("acta: cannot watch the parent process:", error));
 }
 
 /** In the words of `orchestrator worker`, so that such failures have the same codes. */

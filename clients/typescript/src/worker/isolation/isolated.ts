@@ -1,5 +1,7 @@
 // Runs each handler in a child process, which can be killed and replaced.
 
+import { setTimeout as delay } from "node:timers/promises";
+import { messageOf } from "../../errors.js";
 import type { Logger } from "../../logger.js";
 import type { Attempt } from "../attempt.js";
 import { RELEASE, stopped } from "../outcome.js";
@@ -8,9 +10,15 @@ import { Child } from "./child.js";
 import type { Load } from "./messages.js";
 import type { CheckedIsolation } from "./options.js";
 
+const RELOAD_PAUSES_S = [1, 2, 4, 8, 15, 30];
+
+// It must not keep the process alive once the worker has stopped.
+const pause = (seconds: number) => delay(seconds * 1000, undefined, { ref: false });
+
 export class Isolated implements Runner {
   readonly #children = new Set<Child>();
   readonly #idle: Child[] = [];
+  #hasLoaded = false;
 
   constructor(
     private readonly pool: Pool,
@@ -28,7 +36,7 @@ export class Isolated implements Runner {
     const child = this.#idle.pop();
     void this.#run(attempt, child).then((outcome) => {
       attempt.outcome = outcome;
-      if (child?.isSpent) void this.#addChild(child);
+      if (child?.isSpent) void this.#addChild(child.dismiss());
       else if (child) this.#idle.push(child);
       this.pool.finish(attempt);
     });
@@ -46,21 +54,35 @@ export class Isolated implements Runner {
   }
 
   /** No job is claimed for a child that is starting, which would use up the job's timeout. */
-  async #addChild(replaced?: Child): Promise<void> {
+  async #addChild(ready?: Promise<void>): Promise<void> {
     const { pool } = this;
     pool.withhold();
-    try {
-      if (replaced) await replaced.dismiss();
-      if (pool.isStopping) return;
-      const child = new Child(this.isolation);
-      this.#children.add(child);
-      void child.exited.then((cause) => this.#forget(child, cause));
-      await child.load(this.load);
-      this.#idle.push(child);
-      pool.restore();
-    } catch (error) {
-      if (!pool.isStopping) pool.fail(error);
+    await ready;
+    for (let failures = 0; !pool.isStopping; failures++) {
+      try {
+        this.#idle.push(await this.#loadChild());
+        return pool.restore();
+      } catch (error) {
+        await this.#afterFailure(error, RELOAD_PAUSES_S[failures]);
+      }
     }
+  }
+
+  async #loadChild(): Promise<Child> {
+    const child = new Child(this.isolation);
+    this.#children.add(child);
+    void child.exited.then((cause) => this.#forget(child, cause));
+    await child.load(this.load);
+    this.#hasLoaded = true;
+    return child;
+  }
+
+  /** Once a child has run, what keeps another from loading may pass, such as a database's restart. */
+  async #afterFailure(error: unknown, pauseS: number | undefined): Promise<void> {
+    if (this.pool.isStopping) return;
+    if (!this.#hasLoaded || !pauseS) return this.pool.fail(error);
+    this.logger.warn(`${messageOf(error)}; trying again in ${pauseS} s`);
+    await pause(pauseS);
   }
 
   #forget(child: Child, cause: string): void {
@@ -68,6 +90,6 @@ export class Isolated implements Runner {
     if (!this.#idle.includes(child)) return;
     this.#idle.splice(this.#idle.indexOf(child), 1);
     this.logger.warn(`an idle child process has died (${cause})`);
-    void this.#addChild();
+    void this.#addChild(pause(1));
   }
 }

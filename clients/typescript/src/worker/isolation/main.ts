@@ -1,5 +1,6 @@
 // The inside of a child process, which runs one handler at a time for an isolated worker.
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { LeaseLostError, messageOf } from "../../errors.js";
 import { flushSpans } from "../../tracing.js";
 import { Attempt } from "../attempt.js";
@@ -8,13 +9,17 @@ import { Leases } from "../leases.js";
 import { Link } from "../link.js";
 import { RELEASE, traceOf } from "../outcome.js";
 import { Run } from "../run.js";
-import { stopOnSignal } from "../signals.js";
+import { ignoreSignals } from "../signals.js";
 import { Worker } from "../worker.js";
 import { dieWithParent } from "./group.js";
 import { type Load, LOADING_VARIABLE, type Order, type Report, type Start, STOP_REASONS } from "./messages.js";
 
 let start: ((order: Start) => void) | undefined;
 let current: Attempt | undefined;
+let isDamaged = false;
+// The job whose code is running, even if it has ended.
+const origin = new AsyncLocalStorage<string>();
+const nameOf = ({ id, fence }: Attempt) => `${id} (fence ${fence})`;
 
 /** The wrapper tells it from the application's own messages, such as `ready` for a process manager. */
 const report = (acta: Report) => process.send?.({ acta });
@@ -40,16 +45,16 @@ async function load(order: Load): Promise<void> {
   const link = new Link(http, order.queue, order.robot, true);
   const session = { link, leases: new Leases(link, lease) };
   const inFreshScope = freshScopes();
-  const done = ({ outcome = RELEASE }: Attempt) => {
+  const done = ({ outcome = RELEASE, isTerminated }: Attempt) => {
     current = undefined;
     // A failure's details need not be cloneable, and are in the JSON already.
     const failure = outcome.failure && { ...outcome.failure, details: undefined };
     const memory = order.reportsMemory ? process.memoryUsage.rss() : 0;
-    report({ kind: "ended", outcome: { ...outcome, failure }, memory });
+    report({ kind: "ended", outcome: { ...outcome, failure }, isTerminated, memory, isDamaged });
   };
   start = ({ raw, nowMs }) => {
     const attempt = (current = new Attempt(raw, performance.now(), (claimedAtMs) => nowMs - claimedAtMs));
-    inFreshScope(() => void new Run(attempt, session, done).execute(routes));
+    inFreshScope(() => void origin.run(nameOf(attempt), () => new Run(attempt, session, done).execute(routes)));
   };
   report({ kind: "ready" });
 }
@@ -60,9 +65,18 @@ function stop(name: string, message: string): void {
   if (Reason) current?.stop(new Reason(message));
 }
 
+/** A promise that one job has forgotten to await must not fail the next. */
+function onUncaught(error: unknown): void {
+  if (process.listenerCount("uncaughtException") > 1) return;
+  const job = origin.getStore();
+  console.error(`acta: an uncaught error${job ? ` of ${job}` : ""}: ${traceOf(error)}`);
+  if (!job || (current && job === nameOf(current))) process.exit(1);
+  isDamaged = true;
+}
+
 dieWithParent();
-// A signal that reaches the whole service is left to the parent, which gives the job its grace period.
-stopOnSignal(() => undefined);
+ignoreSignals();
+process.on("uncaughtException", onUncaught);
 process.on("message", (order: Order) => {
   if (order.kind === "start") start?.(order);
   else if (order.kind === "stop") stop(order.name, order.message);

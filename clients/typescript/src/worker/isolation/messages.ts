@@ -31,7 +31,15 @@ export interface Start {
   nowMs: number;
 }
 
+export interface Ended {
+  kind: "ended";
+  outcome: Outcome;
+  isTerminated: boolean;
+  memory: number;
+  /** Whether an earlier job has left an uncaught error, after which the process cannot be trusted. */
+  isDamaged: boolean;
+}
+
 export type Order = Load | Start | { kind: "stop"; name: string; message: string } | { kind: "exit" };
 
-export type Report =
-  { kind: "ready" } | { kind: "refused"; why: string } | { kind: "ended"; outcome: Outcome; memory: number };
+export type Report = { kind: "ready" } | { kind: "refused"; why: string } | Ended;
