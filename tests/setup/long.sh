@@ -1,9 +1,8 @@
 # shellcheck shell=bash
-# The parts of ./test long. Each must take at most 40 minutes on two cores, including its builds. Only `soaks` needs
-# `build` to have run for that.
+# The parts of ./test long. Each must take at most 40 minutes on two cores, once `build` and `build-tests` have run.
 
 model_shares=10
-long_parts="build features soaks $(seq -s ' ' -f 'model-%g' $model_shares) store library orchestrator other-crates"
+long_parts="build build-tests features soaks $(seq -s ' ' -f 'model-%g' $model_shares) store library orchestrator other-crates"
 long_parts+=" ignored silence system client-packages upgrade previous-clients newest-postgres"
 
 # Filters for nextest. Every Rust test is in `soaks`, the model's shares, `silence`, `ignored` or its package's part.
@@ -15,7 +14,8 @@ other_tests="not $soak_tests and not $model_tests"
 long_part() {
     local binary=${target:?}/release/orchestrator newest
     case $1 in
-    build) build_workspace --release --tests ;;
+    build) build_workspace --release ;;
+    build-tests) build_workspace --release --tests ;;
     features) check_each_feature ;;
     soaks) run_long_tests all "$soak_tests" ;;
     model-*) ACTA_SHARES=$model_shares run_long_tests all "$model_tests" ;;
