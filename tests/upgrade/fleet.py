@@ -40,7 +40,8 @@ class Fleet:
     def create(self, binary, old_jobs=None):
         self.create_empty(binary)
         self.add_old_jobs(binary, old_jobs or OLD_JOBS[self.provider])
-        self.cli(binary, "limits", "set", "tenants", f"--queue={QUEUE}", "--concurrency=4")
+        # Under a backlog, two workers would keep four slots for themselves, and the third would never get a job.
+        self.cli(binary, "limits", "set", "tenants", f"--queue={QUEUE}", "--concurrency=5")
         self.token = self.cli(binary, "tokens", "create", "shop", f"--grant=add={QUEUE}").stdout.strip()
         (self.folder / "job.json").write_text(json.dumps({"name": "work", "command": ["sh", "-c", JOB]}))
         (self.folder / "ran").touch()

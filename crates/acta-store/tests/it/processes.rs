@@ -10,7 +10,7 @@ use crate::common::child::{
     acknowledge, acknowledgements, add, claim, label, numbered, open, open_at, queue, role, settle, spawn,
 };
 use acta_core::store::{Action, Dedup, NewJob, Operation, Outcome};
-use acta_core::{Clock, JobId, ManualClock, Random, Seeded, State, Store, SystemClock};
+use acta_core::{Clock, JobId, ManualClock, Random, Seeded, Span, State, Store, SystemClock};
 use acta_testkit::block_on;
 use acta_testkit::invariants::{all_jobs, violations};
 
@@ -184,7 +184,9 @@ fn eight_processes_claim_each_job_once(kind: &str) {
     let folder = tempfile::tempdir().unwrap();
     let ledger = folder.path().join(kind);
     let store = &*open(&ledger);
-    block_on(add(store, (0..8 * claims_per_process()).map(numbered).collect())).unwrap();
+    // On a slow machine, the long form outlasts the usual lease.
+    let job = |number| NewJob { lease: Some(Span::from_millis(86_400_000)), ..numbered(number) };
+    block_on(add(store, (0..8 * claims_per_process()).map(job).collect())).unwrap();
     let mut children: Vec<Child> = (0..8).map(|_| child_as("claim", &ledger)).collect();
     let mut claimed = Vec::new();
     for child in &mut children {

@@ -152,6 +152,7 @@ impl<'f> Scenario<'f> {
         let answer = self.queue.claims().settle_one(id, Claimant::fence(job.standing.fence), outcome).await.unwrap();
         let known = self.observer.job(id);
         (known.is_running, known.has_succeeded) = (false, answer.state == State::Succeeded);
+        known.awaits_children = answer.state == State::Waiting;
     }
 
     async fn spawn(&mut self, parent: &Job) {
@@ -174,6 +175,7 @@ impl<'f> Scenario<'f> {
         }
         let state = self.ledger.jobs().get(&id).await.unwrap().state();
         let result = if state.is_final() {
+            self.note_restart(&id).await;
             self.ledger.jobs().restart_keeping_steps(&id).await
         } else {
             self.observer.job(&id).was_cancelled = true;
@@ -185,6 +187,15 @@ impl<'f> Scenario<'f> {
         let may_refuse =
             debounce_key.is_some() || is_child || after.iter().any(|id| !self.observer.jobs[id].has_succeeded);
         self.observer.promise(result.is_ok() || may_refuse, "a job whose dependencies have succeeded can be restarted");
+    }
+
+    /// The job's own wait is over, and so is that of a parent which its end has woken already.
+    async fn note_restart(&mut self, id: &JobId) {
+        self.observer.job(id).awaits_children = false;
+        if let Some((parent, known)) = self.observer.jobs.iter_mut().find(|(_, job)| job.children.contains(id)) {
+            known.awaits_children &=
+                self.ledger.jobs().get(parent).await.is_ok_and(|job| job.state() == State::Waiting);
+        }
     }
 
     /// Sometimes all robots are killed, and their leases expire.
