@@ -22,8 +22,8 @@ pub(super) struct Known {
     /// The number that it was first added with.
     first_number: u64,
     pub(super) children: Vec<JobId>,
-    /// Its next start is the end of a wait. After a restart, it starts without one and its handler waits again.
-    pub(super) awaits_children: bool,
+    /// The children that must end before its next start. After a restart there are none: its handler waits again.
+    pub(super) awaited: Vec<JobId>,
     pub(super) is_running: bool,
     pub(super) has_succeeded: bool,
     /// An operator has cancelled it at some time, which ends the promises about its place.
@@ -73,8 +73,7 @@ impl Observer {
         self.promise(!job.is_running && !job.has_succeeded, "a job has one robot, and none after its success");
         self.promise(payload == number && file == job.sent.file.as_deref(), "a job has what was last sent for it");
         self.promise(after.iter().all(|id| self.jobs[id].has_succeeded), "a job runs after its dependencies succeed");
-        let has_running_child = job.children.iter().any(|id| self.jobs[id].is_running);
-        self.promise(!(job.awaits_children && has_running_child), "a parent waits for its children");
+        self.promise(job.awaited.iter().all(|id| !self.jobs[id].is_running), "a parent waits for its children");
         self.promise(self.concurrency.is_none_or(|most| running().count() < most), "a limit is kept");
         let shares_lane = |other: &&Known| lane.is_some() && other.sent.lane == lane;
         self.promise(!running().any(|other| shares_lane(&other)), "a lane runs one job at a time");
@@ -92,7 +91,7 @@ impl Observer {
             self.last_started.insert(key, number);
         }
         let job = self.job(id);
-        (job.is_running, job.awaits_children) = (true, false);
+        (job.is_running, job.awaited) = (true, Vec::new());
     }
 
     /// After everything has run, and every failure was retried.

@@ -152,7 +152,7 @@ impl<'f> Scenario<'f> {
         let answer = self.queue.claims().settle_one(id, Claimant::fence(job.standing.fence), outcome).await.unwrap();
         let known = self.observer.job(id);
         (known.is_running, known.has_succeeded) = (false, answer.state == State::Succeeded);
-        known.awaits_children = answer.state == State::Waiting;
+        known.awaited = if answer.state == State::Waiting { known.children.clone() } else { Vec::new() };
     }
 
     async fn spawn(&mut self, parent: &Job) {
@@ -191,10 +191,11 @@ impl<'f> Scenario<'f> {
 
     /// The job's own wait is over, and so is that of a parent which its end has woken already.
     async fn note_restart(&mut self, id: &JobId) {
-        self.observer.job(id).awaits_children = false;
-        if let Some((parent, known)) = self.observer.jobs.iter_mut().find(|(_, job)| job.children.contains(id)) {
-            known.awaits_children &=
-                self.ledger.jobs().get(parent).await.is_ok_and(|job| job.state() == State::Waiting);
+        self.observer.job(id).awaited.clear();
+        if let Some((parent, known)) = self.observer.jobs.iter_mut().find(|(_, job)| job.awaited.contains(id))
+            && !self.ledger.jobs().get(parent).await.is_ok_and(|job| job.state() == State::Waiting)
+        {
+            known.awaited.clear();
         }
     }
 
