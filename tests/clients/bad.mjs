@@ -21,6 +21,7 @@ if (existsSync("unloadable")) {
   rmSync("unloadable");
   process.exit(4);
 }
+if (options.diesOnReceipt) process.prependListener("message", ({ kind }) => kind === "start" && process.exit(1));
 const tenant = new AsyncLocalStorage();
 const kept = [];
 
@@ -69,6 +70,8 @@ worker.handle("exit", (job) => {
 });
 
 worker.handle("abort", () => process.abort());
+
+worker.handle("kill", () => process.kill(process.pid, "SIGKILL"));
 
 worker.handle("exhaust", () => {
   for (;;) kept.push(new Array(1_000_000).fill(1));

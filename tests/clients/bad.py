@@ -5,6 +5,7 @@ import json
 import os
 import re
 import resource
+import signal
 import subprocess
 import threading
 import time
@@ -25,6 +26,9 @@ worker = acta.Worker(
 if os.path.exists("unloadable"):
     os.remove("unloadable")
     raise SystemExit(4)
+if options.get("diesOnReceipt") and __name__ != "__main__":
+    # The child can no longer unpickle a job.
+    del acta._child_process.Start
 tenant = ContextVar("tenant", default=None)
 kept = []
 
@@ -83,6 +87,11 @@ def exit_(item):
 def abort(_):
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     os.abort()
+
+
+@worker.handler("kill")
+def kill(_):
+    os.kill(os.getpid(), signal.SIGKILL)
 
 
 @worker.handler("exhaust")

@@ -52,9 +52,13 @@ def processes_of(stage, lane):
     return [int(pid) for pid in (stage.folder / f"{lane}.pids").read_text().split()]
 
 
+def state_of(pid):
+    return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0]
+
+
 def is_alive(pid):
     try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] not in "ZX"
+        return state_of(pid) not in "ZX"
     except OSError:
         return False
 
@@ -113,6 +117,35 @@ def test_an_idle_child_that_dies_costs_no_job_an_attempt(stage, start):
     eventually(lambda: not is_alive(pid))
     assert stage.ended(stage.queue.enqueue(name="healthy", max_attempts=1)).state == "succeeded"
     assert "an idle child process has died (killed by signal 9)" in log_of(stage)
+
+
+def test_a_child_that_dies_before_it_acknowledges_a_job_costs_it_no_attempt(stage, start):
+    start(isolation={}, concurrency=1)
+    pid = stage.ended(stage.queue.enqueue(name="healthy")).output["pid"]
+    os.kill(pid, signal.SIGSTOP)
+    eventually(lambda: state_of(pid) == "T")
+    job = stage.queue.enqueue(name="healthy", max_attempts=1, lease=6)
+    # After a renewal the worker certainly has the job, and has sent it to the child.
+    first = eventually(lambda: stage.client.job(job.id).raw.get("leaseExpiresAt"))
+    eventually(lambda: stage.client.job(job.id).raw["leaseExpiresAt"] != first)
+    os.kill(pid, signal.SIGKILL)
+    ended = stage.ended(job)
+    assert (ended.state, ended.attempts, ended.raw["fence"], stage.count(job.id)) == ("succeeded", 1, 2, 1)
+    assert "an idle child process has died (killed by signal 9)" in log_of(stage)
+
+
+def test_a_job_whose_receipt_kills_each_child_is_not_released_for_ever(stage, start):
+    job = stage.queue.enqueue(name="healthy", max_attempts=1)
+    start(isolation={}, concurrency=1, diesOnReceipt=True)
+    ended = stage.ended(job)
+    assert (ended.failure.code, ended.raw["fence"], stage.count(job.id)) == ("exit-code-1", 6, 0)
+
+
+def test_a_job_that_kills_its_child_at_once_runs_once(stage, start):
+    jobs = stage.queue.enqueue_many([{"name": "kill", "max_attempts": 1}] * 8)
+    start(isolation={}, concurrency=4)
+    ended = [stage.ended(job) for job in jobs]
+    assert [(job.failure.code, job.raw["fence"]) for job in ended] == [("killed-by-signal-9", 1)] * 8
 
 
 def test_a_replacement_that_cannot_load_is_tried_again(stage, start):

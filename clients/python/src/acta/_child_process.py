@@ -73,7 +73,7 @@ class Report(NamedTuple):
     """To the parent. The first one has no outcome, and says that the child is ready."""
 
     outcome: Outcome | None = None
-    # False while the handler settles the job itself.
+    # False when the child acknowledges a job, and while the handler settles the job itself.
     has_ended: bool = True
     memory: int = 0
     # The exit status of a program whose failure the handler has raised.
@@ -162,11 +162,15 @@ class _ChildSession(Session):
                 pass
         except (EOFError, OSError):  # The parent has died.
             _process_group.kill(os.getpid())
+        except Exception as error:  # Such as a lack of memory for a job, for which the parent would wait for ever.
+            exit_child(error)
 
     def _take(self, message: Start | Stop | None) -> bool:
         if message is None:
             self.inbox.put(None)
         elif isinstance(message, Start):
+            # Before the handler can run: the parent releases a job whose child dies without this.
+            self.report(Report(has_ended=False))
             self.current = Item(self, message.raw, message.age)
             self.current.timeout_at = message.timeout_at
             self.inbox.put(self.current)

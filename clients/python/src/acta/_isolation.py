@@ -4,6 +4,7 @@ import atexit
 import multiprocessing
 import ssl
 import time
+from collections import Counter
 from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -26,6 +27,8 @@ _NOTICE = 3.0
 _DEADLINE_MARGIN = 0.5
 _START_TIMEOUT = 300.0
 _RELOAD_PAUSES = (1, 2, 4, 8, 15, 30)
+# How often a job is released because its child died before acknowledging it. The job itself may be the cause.
+_MAX_UNACKNOWLEDGED = 5
 _TICK = 0.05
 _UNKNOWN_STATUS = 255
 
@@ -60,6 +63,8 @@ class Isolated:
         self._set_up = set_up
         self._is_closed = False
         self._has_loaded = False
+        # By job id.
+        self._unacknowledged: Counter[str] = Counter()
         # None tells a thread to exit.
         self._ready: SimpleQueue[Item | None] = SimpleQueue()
         # No job is claimed for a child that is starting, which would use up the job's timeout.
@@ -129,11 +134,18 @@ class Isolated:
     def _run(self, child: "_Child", item: Item | None) -> bool:
         if item is None:
             return False
-        outcome = child.run(item, lambda: self._is_closed)
+        outcome = child.run(item, lambda: self._is_closed, self._may_release)
         if child.is_spent:
             self._pool.withhold()
+        if outcome is not RELEASE:
+            self._unacknowledged.pop(item.id, None)
         self._pool.finish(item, outcome)
         return True
+
+    def _may_release(self, item: Item) -> bool:
+        """Count a child that has died without acknowledging this job."""
+        self._unacknowledged[item.id] += 1
+        return self._unacknowledged[item.id] <= _MAX_UNACKNOWLEDGED
 
 
 class _Child:
@@ -150,11 +162,10 @@ class _Child:
             )
             self._process.start()
 
-    def run(self, item: Item, is_closed: Callable[[], bool]) -> Outcome | None:
+    def run(self, item: Item, is_closed: Callable[[], bool], may_release: Callable[[Item], bool]) -> Outcome | None:
         """Return the outcome, unless the item has one. If that is a stop, nothing of the child is left."""
         if self._status() is not None:
-            logger.warning("an idle child process has died (%s)", _process_group.describe_exit(self.kill()))
-            return RELEASE
+            return self._release_after_idle_death()
         if reason := item._reason_to_stop():
             item._conclude(reason)
             return None
@@ -162,8 +173,9 @@ class _Child:
             return RELEASE
         watch = _Watch(item, self._send, is_closed)
         self._send(Start(item.raw, watch.age, item.timeout_at))
+        is_acknowledged = False
         while (report := self.receive(watch.time_to_kill)) and not report.has_ended:
-            item._outcome = report.outcome
+            is_acknowledged, item._outcome = True, report.outcome
         reason = watch.reason or item._reason_to_stop()
         if report:
             item._outcome = RELEASE if item._is_ended_by_shutdown(report.program_status) else report.outcome
@@ -177,11 +189,13 @@ class _Child:
             if item._outcome is None:
                 item._conclude(reason)
             return None
+        if not is_acknowledged and may_release(item):
+            return self._release_after_idle_death()
         logger.error("the process of %s has died (%s)", item.id, cause)
         return failure(f"the handler's process has died ({cause})", code=cause.replace(" ", "-"))
 
     def receive(self, time_left: Callable[[], float]) -> Report | None:
-        """Return none if the child has died, or there is no time left."""
+        """Return none if the child has died and all its reports are read, or if there is no time left."""
         with suppress(EOFError, OSError):
             while True:
                 # A process that the child has forked can keep the pipe open after its death.
@@ -214,6 +228,10 @@ class _Child:
         self._process.join(_NOTICE)
         self.kill()
         self._pipe.close()
+
+    def _release_after_idle_death(self) -> Outcome:
+        logger.warning("an idle child process has died (%s)", _process_group.describe_exit(self.kill()))
+        return RELEASE
 
     def _status(self) -> int | None:
         if self._process.exitcode is None and self._process.pid and _process_group.is_reaped(self._process.pid):

@@ -18,17 +18,20 @@ import type { CheckedIsolation } from "./options.js";
 const NOTICE_MS = 3000;
 // How long before the ledger's deadline a child is killed, so that it has gone when the job's lane and limits pass on.
 const DEADLINE_MARGIN_MS = 500;
+// How long the channel of a dead child may stay open. A descendant that has left its group can hold it.
+const DRAIN_MS = 200;
 const START_TIMEOUT_MS = 5 * 60_000;
 const MAIN = join(FOLDER, "isolation", "main.js");
 
 export class Child {
   /** Whether it must get no further job. */
   isSpent = false;
-  /** Resolves with the cause of its exit, once its descendants have been killed too. */
+  /** Resolves with the cause of its exit, once its descendants have been killed and its reports have been read. */
   readonly exited: Promise<string>;
   readonly #process: ChildProcess;
   readonly #isolation: CheckedIsolation;
   #jobs = 0;
+  #hasAcknowledged = false;
   #cause: string | undefined;
   #onReport: ((report: Report | undefined) => void) | undefined;
 
@@ -43,14 +46,20 @@ export class Child {
       serialization: "advanced",
       stdio: ["ignore", "inherit", "inherit", "ipc"],
     });
-    this.#process.on("message", (report: { acta?: Report } | null) => report?.acta && this.#onReport?.(report.acta));
+    this.#process.on("message", (report: { acta?: Report } | null) => {
+      if (report?.acta?.kind === "acknowledged") this.#hasAcknowledged = true;
+      else if (report?.acta) this.#onReport?.(report.acta);
+    });
     this.exited = new Promise((resolve) => {
       const end = (cause: string) => {
         this.isSpent = true;
         // Windows finds descendants only through a process that is alive.
         if (IS_DETACHED) this.kill();
-        resolve((this.#cause ??= cause));
-        this.#onReport?.(undefined);
+        const first = (this.#cause ??= cause);
+        void this.#drained().then(() => {
+          resolve(first);
+          this.#onReport?.(undefined);
+        });
       };
       this.#process.on("exit", (code, signal) => end(describeExit(code, signal)));
       // Any other error is that of a message to a process that is exiting.
@@ -71,8 +80,11 @@ export class Child {
     throw new ActaError(`a child process could not load ${order.module}: ${why}`);
   }
 
-  /** If the job was asked to stop, nothing of the child is left afterwards. */
-  async run(attempt: Attempt, logger: Logger): Promise<Outcome> {
+  /**
+   * If the job was asked to stop, nothing of the child is left afterwards. `mayRelease` is asked if the child dies without
+   * acknowledging the job.
+   */
+  async run(attempt: Attempt, logger: Logger, mayRelease: () => boolean): Promise<Outcome> {
     const timers: (() => void)[] = [];
     let { raw } = attempt;
     if (attempt.timeoutAtMs !== undefined) {
@@ -88,6 +100,7 @@ export class Child {
       this.#send({ kind: "stop", name, message });
       timers.push(startTimer(NOTICE_MS, () => this.kill()));
     };
+    this.#hasAcknowledged = false;
     const report = await this.#ask({ kind: "start", raw, nowMs: attempt.nowMs() });
     attempt.onStop = undefined;
     for (const cancel of timers) cancel();
@@ -101,6 +114,10 @@ export class Child {
       return report.isTerminated && (await sharesSignal(attempt)) ? RELEASE : report.outcome;
     }
     const cause = await this.#killAndWait();
+    if (!stopReason && !this.#hasAcknowledged && mayRelease()) {
+      logger.warn(`an idle child process has died (${cause})`);
+      return RELEASE;
+    }
     const message = `the handler's process has died (${cause})`;
     const outcome = stopReason
       ? stopped(stopReason)
@@ -125,6 +142,18 @@ export class Child {
   #killAndWait(): Promise<string> {
     this.kill();
     return this.exited;
+  }
+
+  /** The exit can be seen before the child's last reports. */
+  #drained(): Promise<void> {
+    return new Promise((resolve) => {
+      // The immediate lets the event loop read once more, in case it was blocked.
+      const cancel = startTimer(DRAIN_MS, () => setImmediate(resolve));
+      this.#process.once("close", () => {
+        cancel();
+        resolve();
+      });
+    });
   }
 
   /** Resolves with nothing if the child exits first. */

@@ -11,6 +11,8 @@ import type { Load } from "./messages.js";
 import type { CheckedIsolation } from "./options.js";
 
 const RELOAD_PAUSES_S = [1, 2, 4, 8, 15, 30];
+// How often a job is released because its child died before acknowledging it. The job itself may be the cause.
+const MAX_UNACKNOWLEDGED = 5;
 
 // It must not keep the process alive once the worker has stopped.
 const pause = (seconds: number) => delay(seconds * 1000, undefined, { ref: false });
@@ -18,6 +20,8 @@ const pause = (seconds: number) => delay(seconds * 1000, undefined, { ref: false
 export class Isolated implements Runner {
   readonly #children = new Set<Child>();
   readonly #idle: Child[] = [];
+  /** By job id. */
+  readonly #unacknowledged = new Map<string, number>();
   #hasLoaded = false;
 
   constructor(
@@ -36,6 +40,7 @@ export class Isolated implements Runner {
     const child = this.#idle.pop();
     void this.#run(attempt, child).then((outcome) => {
       attempt.outcome = outcome;
+      if (outcome !== RELEASE) this.#unacknowledged.delete(attempt.id);
       if (child?.isSpent) void this.#addChild(child.dismiss());
       else if (child) this.#idle.push(child);
       this.pool.finish(attempt);
@@ -50,7 +55,14 @@ export class Isolated implements Runner {
 
   async #run(attempt: Attempt, child: Child | undefined) {
     if (attempt.stopReason) return stopped(attempt.stopReason);
-    return child && !attempt.isInDoubt ? child.run(attempt, this.logger) : RELEASE;
+    return child && !attempt.isInDoubt ? child.run(attempt, this.logger, () => this.#mayRelease(attempt)) : RELEASE;
+  }
+
+  /** Counts a child that has died without acknowledging this job. */
+  #mayRelease({ id }: Attempt): boolean {
+    const count = (this.#unacknowledged.get(id) ?? 0) + 1;
+    this.#unacknowledged.set(id, count);
+    return count <= MAX_UNACKNOWLEDGED;
   }
 
   /** No job is claimed for a child that is starting, which would use up the job's timeout. */

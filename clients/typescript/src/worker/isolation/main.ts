@@ -22,7 +22,8 @@ const origin = new AsyncLocalStorage<string>();
 const nameOf = ({ id, fence }: Attempt) => `${id} (fence ${fence})`;
 
 /** The wrapper tells it from the application's own messages, such as `ready` for a process manager. */
-const report = (acta: Report) => process.send?.({ acta });
+const report = (acta: Report, onSent?: (error: Error | null) => void) =>
+  process.send?.({ acta }, undefined, undefined, onSent);
 
 async function findWorker({ module, queue, handlers }: Load): Promise<Worker> {
   const exported = (await import(module)) as Record<string, unknown>;
@@ -54,7 +55,11 @@ async function load(order: Load): Promise<void> {
   };
   start = ({ raw, nowMs }) => {
     const attempt = (current = new Attempt(raw, performance.now(), (claimedAtMs) => nowMs - claimedAtMs));
-    inFreshScope(() => void origin.run(nameOf(attempt), () => new Run(attempt, session, done).execute(routes)));
+    // The parent releases a job whose child dies without this, so it must have left before the handler runs.
+    report({ kind: "acknowledged" }, (error) => {
+      if (error) return;
+      inFreshScope(() => void origin.run(nameOf(attempt), () => new Run(attempt, session, done).execute(routes)));
+    });
   };
   report({ kind: "ready" });
 }

@@ -42,4 +42,4 @@ export interface Ended {
 
 export type Order = Load | Start | { kind: "stop"; name: string; message: string } | { kind: "exit" };
 
-export type Report = { kind: "ready" } | { kind: "refused"; why: string } | Ended;
+export type Report = { kind: "ready" } | { kind: "refused"; why: string } | { kind: "acknowledged" } | Ended;
