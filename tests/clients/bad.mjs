@@ -15,6 +15,7 @@ export const worker = new Client().worker("plain/q", {
   concurrency: options.concurrency ?? 4,
   prefetch: options.prefetch,
   grace: (options.grace ?? 60) * 1000,
+  health: options.health,
   isolation: options.isolation && { module: import.meta.url, ...options.isolation },
 });
 if (existsSync("unloadable")) {
@@ -53,6 +54,11 @@ worker.handle("healthy", (job) => {
 });
 
 worker.handle("hang", () => new Promise(() => record("hanging")));
+
+worker.handle("linger", async () => {
+  record("lingering");
+  while (!existsSync("go")) await sleep(10);
+});
 
 worker.handle("spin", (job) => {
   leaveChild(job);

@@ -21,6 +21,7 @@ worker = acta.Worker(
     concurrency=options.get("concurrency", 4),
     prefetch=options.get("prefetch", 0),
     grace=options.get("grace", 60),
+    health=options.get("health"),
     isolation=limits is not None and acta.Isolation(max_jobs=limits.get("maxJobs"), max_memory=limits.get("maxMemory")),
 )
 if os.path.exists("unloadable"):
@@ -61,6 +62,13 @@ def healthy(item):
 def hang(_):
     record("hanging")
     threading.Event().wait()
+
+
+@worker.handler("linger")
+def linger(_):
+    record("lingering")
+    while not os.path.exists("go"):
+        time.sleep(0.01)
 
 
 @worker.handler("spin")

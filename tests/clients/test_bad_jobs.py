@@ -3,10 +3,12 @@
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
 
+import httpx
 import pytest
 from stage import HERE, QUEUE
 
@@ -28,6 +30,8 @@ BAD_JOBS = {
     "flood": (None, "invalid-outcome", "invalid-outcome"),
 }
 
+HEALTHY = (200, "ok\n")
+
 either_way = pytest.mark.parametrize("isolation", [None, {}], ids=["in-process", "isolated"])
 
 
@@ -40,6 +44,23 @@ def start(stage, language):
             return stage.spawn(WORKERS[language], env={"OPTIONS": json.dumps(given)}, **settings)
 
     return start
+
+
+@pytest.fixture
+def port():
+    """Linux gives a bound port to nobody who asks for a free one. With SO_REUSEADDR a worker may still listen on it."""
+    with socket.socket() as holder:
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+        yield holder.getsockname()[1]
+
+
+def probe(port, path="/"):
+    try:
+        response = httpx.get(f"http://127.0.0.1:{port}{path}", timeout=TIMEOUT, trust_env=False, verify=False)
+    except httpx.ConnectError:
+        return None
+    return response.status_code, response.text
 
 
 def log_of(stage):
@@ -241,3 +262,76 @@ def test_a_blocked_event_loop_costs_no_lease(stage, start):
     eventually(lambda: expiries.add(stage.client.job(jobs[0].id).raw["leaseExpiresAt"]) or len(expiries) > 7)
     stage.let_go()
     assert [(stage.ended(job).state, stage.ended(job).raw["fence"]) for job in jobs] == [("succeeded", 1)] * 2
+
+
+@either_way
+def test_the_probe_passes_from_the_start_through_an_outage_a_long_job_and_a_shutdown(stage, start, isolation, port):
+    stage.server.close()
+    worker = start(isolation=isolation, concurrency=1, health=f"127.0.0.1:{port}")
+    assert eventually(lambda: probe(port)) == HEALTHY
+    stage.server.start()
+    job = stage.queue.enqueue(name="linger")
+    stage.wait_for("lingering")
+    assert probe(port, "/any/path?x=1") == HEALTHY
+    stage.server.close()
+    eventually(lambda: "a heartbeat failed" in log_of(stage))
+    assert probe(port) == HEALTHY
+    stage.server.start()
+    worker.terminate()
+    assert probe(port) == HEALTHY
+    stage.let_go()
+    assert (worker.wait(TIMEOUT), stage.ended(job).state, probe(port)) == (0, "succeeded", None)
+
+
+def test_the_probe_fails_while_a_stuck_handler_stands_for_each_slot(stage, start, port):
+    start(concurrency=2, health=f"127.0.0.1:{port}")
+    stage.queue.enqueue(name="linger", timeout=1, max_attempts=1)
+    eventually(lambda: "abandoned handlers: 1" in log_of(stage))
+    stage.queue.enqueue(name="linger", timeout=1, max_attempts=1)
+    stage.wait_for("lingering", 2)
+    assert probe(port) == HEALTHY
+    eventually(lambda: probe(port) == (503, "Too many handlers are stuck: 2, with a concurrency of 2.\n"))
+    stage.let_go()
+    eventually(lambda: probe(port) == HEALTHY)
+
+
+def test_stuck_handlers_do_not_fail_the_probe_during_a_graceful_shutdown(stage, start, port):
+    stage.queue.enqueue_many([{"name": "hang", "timeout": 1, "max_attempts": 1}, {"name": "linger"}])
+    worker = start(concurrency=1, grace=600, health=f"127.0.0.1:{port}")
+    stage.wait_for("lingering")
+    eventually(lambda: probe(port)[0] == 503)
+    worker.terminate()
+    eventually(lambda: probe(port) == HEALTHY)
+
+
+def test_a_silent_slow_or_garbled_client_neither_blocks_the_probe_nor_is_logged(stage, stack, start, port):
+    job = stage.queue.enqueue(name="healthy")
+    worker = start(health=f"127.0.0.1:{port}")
+    stage.ended(job)
+    for sent in (b"nonsense\r\n\r\n", b"GET / HTTP/1.0\r\n\r\n"):
+        with socket.create_connection(("127.0.0.1", port)) as leaving:
+            leaving.sendall(sent)
+    # Served in turn, they would outlast the probe's timeout.
+    for sent in (b"", b"GET / HT") * 10:
+        stack.enter_context(socket.create_connection(("127.0.0.1", port))).sendall(sent)
+    assert probe(port) == HEALTHY
+    worker.terminate()
+    assert (worker.wait(TIMEOUT), log_of(stage)) == (0, "")
+
+
+@either_way
+def test_a_taken_health_port_stops_the_worker_before_any_claim(stage, start, isolation):
+    job = stage.queue.enqueue(name="healthy")
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        assert start(isolation=isolation, health=f"127.0.0.1:{port}").wait(TIMEOUT) == 1
+    assert f"the health probe cannot listen on port {port} of 127.0.0.1" in log_of(stage)
+    assert not stage.client.job(job.id).raw.get("fence")
+
+
+@pytest.mark.parametrize("language", ["typescript"])
+def test_the_probe_answers_while_the_event_loop_is_blocked(stage, start, port):
+    stage.queue.enqueue(name="spin", lane="l")
+    start(health=f"127.0.0.1:{port}")
+    os.kill(processes_of(stage, "l")[1], signal.SIGKILL)
+    assert probe(port) == HEALTHY

@@ -8,11 +8,13 @@ import threading
 import time
 import traceback
 from collections.abc import Callable
+from contextlib import nullcontext
 from functools import partial
 
-from ._errors import ApiError, Unavailable
+from ._errors import ActaError, ApiError, Unavailable
 from ._http import logger
 from ._logging import configure_logging
+from ._probe import Address, Probe, parse_address
 from ._shutdown import Shutdown
 from ._supervisor import FAILED, MISCONFIGURED, supervise
 from ._version import __version__
@@ -52,6 +54,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "-c", "--concurrency", type=_positive, metavar="N", help="jobs at once for each worker in each process"
     )
+    parser.add_argument("--health", type=_address, metavar="HOST:PORT", help="answer HTTP health probes there")
     parser.add_argument("--until-idle", action="store_true", help="exit when there is nothing to claim")
     parser.add_argument("--log-level", default="info", choices=["debug", "info", "warning", "error"])
     parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
@@ -64,25 +67,41 @@ def _positive(text: str) -> int:
     return int(text)
 
 
-class _NotAWorker(Exception):
+def _address(text: str) -> Address:
+    try:
+        return parse_address(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
+class _UsageError(Exception):
     pass
+
+
+def _open_probe(arguments: argparse.Namespace, workers: list[Worker]) -> Probe | None:
+    if arguments.processes > 1 and (arguments.health or any(worker._health_address for worker in workers)):
+        raise _UsageError("several processes cannot share a health probe; run one for each address, or use isolation")
+    try:
+        return Probe(arguments.health) if arguments.health else None
+    except ActaError as error:
+        raise _UsageError(str(error)) from None
 
 
 def _load(target: str) -> Worker:
     module_name, _, name = target.partition(":")
     name = name or "worker"
     if module_name.endswith(".py") or not all(part.isidentifier() for part in module_name.split(".")):
-        raise _NotAWorker(f"{module_name!r} is not a module's name; write it as in shop.tasks:worker")
+        raise _UsageError(f"{module_name!r} is not a module's name; write it as in shop.tasks:worker")
     try:
         module = importlib.import_module(module_name)
     except ModuleNotFoundError as error:
         if not f"{module_name}.".startswith(f"{error.name}."):
             raise
-        raise _NotAWorker(f"there is no module {module_name} in {os.getcwd()} or on Python's path") from None
+        raise _UsageError(f"there is no module {module_name} in {os.getcwd()} or on Python's path") from None
     found = getattr(module, name, None)
     found = found() if callable(found) else found
     if not isinstance(found, Worker):
-        raise _NotAWorker(f"{module_name} has no acta.Worker named {name}; name yours as in {module_name}:NAME")
+        raise _UsageError(f"{module_name} has no acta.Worker named {name}; name yours as in {module_name}:NAME")
     return found
 
 
@@ -97,7 +116,8 @@ def _work(arguments: argparse.Namespace, is_dismissed: Callable[[], bool], load_
             worker._set_size(arguments.concurrency or worker._concurrency, worker._prefetch)
             worker._log_level = arguments.log_level
             worker._check_run(0)
-    except _NotAWorker as error:
+        probe = _open_probe(arguments, workers)
+    except _UsageError as error:
         print(f"acta-worker: error: {error}", file=sys.stderr)
         return load_failure
     except (Exception, SystemExit):
@@ -107,6 +127,7 @@ def _work(arguments: argparse.Namespace, is_dismissed: Callable[[], bool], load_
     statuses = []
 
     def run(worker: Worker) -> None:
+        worker._shared_probe = probe
         names = ", ".join(worker._handlers.names or ["all jobs"])
         logger.info("working on %s with concurrency %d: %s", worker._queue.name, worker._concurrency, names)
         try:
@@ -117,7 +138,7 @@ def _work(arguments: argparse.Namespace, is_dismissed: Callable[[], bool], load_
             statuses.append(MISCONFIGURED if isinstance(error, ApiError) and error.status < 500 else FAILED)
 
     threads = [threading.Thread(target=run, args=[worker], name="acta-worker", daemon=True) for worker in workers]
-    with Shutdown() as shutdown:
+    with Shutdown() as shutdown, probe or nullcontext():
         for thread in threads:
             thread.start()
         is_stopping = False

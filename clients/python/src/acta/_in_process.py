@@ -42,7 +42,6 @@ class InProcess:
         self._coroutines = Coroutines(loop, pool.shutdown)
         self._lock = threading.Lock()
         self._calls: dict[Item, _Call] = {}
-        self._abandoned = 0
         # Without the abandoned ones.
         self._threads = 0
         self._thread_numbers = count()
@@ -108,7 +107,7 @@ class InProcess:
             exit_child(error)
         with self._lock:
             if not self._calls.pop(item, None):
-                self._abandoned -= 1
+                self._pool.session.stuck_handlers -= 1
                 return False
         try:
             is_settled = item._outcome is not None
@@ -125,14 +124,15 @@ class InProcess:
         with self._lock:
             if not (call := self._calls.pop(item, None)):
                 return
-            self._abandoned += 1
+            self._pool.session.stuck_handlers += 1
+            stuck = self._pool.session.stuck_handlers
             self._threads -= 0 if call.is_async else 1
         logger.error(
             "the handler of %s has not stopped, so its slot goes to other jobs; abandoned handlers: %d%s",
             item.id,
-            self._abandoned,
+            stuck,
             f". It is at:\n{place_of(call.thread)}" if call.thread else "",
         )
-        if self._abandoned > self._pool.concurrency + _SPARE_ABANDONED:
-            self._pool.fail(ActaError(f"the worker has stopped, because {self._abandoned} handlers hang; {_ADVICE}"))
+        if stuck > self._pool.concurrency + _SPARE_ABANDONED:
+            self._pool.fail(ActaError(f"the worker has stopped, because {stuck} handlers hang; {_ADVICE}"))
         self._pool.finish(item, TIMED_OUT)

@@ -72,6 +72,11 @@ class Loops:
         self._tasks: set[asyncio.Task[None]] = set()
         self._warned_at: dict[str, float] = {}
 
+    @property
+    def background(self) -> asyncio.AbstractEventLoop | None:
+        """None until a handler needs it."""
+        return self._background
+
     def start(self, runs: list[Run], loop: asyncio.AbstractEventLoop | None) -> None:
         """From any thread. Without `loop`, use the background loop unless `result` has blocked it or would."""
         if loop is None:

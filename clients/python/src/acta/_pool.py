@@ -13,6 +13,7 @@ from contextlib import suppress
 from queue import Empty, SimpleQueue
 from typing import Protocol
 
+from ._health import Health
 from ._intake import Intake
 from ._item import Item
 from ._outcome import RELEASE, Outcome
@@ -42,10 +43,13 @@ class Runner(Protocol):
 
 
 class Pool:
-    def __init__(self, session: Session, shutdown: Shutdown, concurrency: int, prefetch: int) -> None:
+    def __init__(
+        self, session: Session, shutdown: Shutdown, concurrency: int, prefetch: int, health: Health | None
+    ) -> None:
         self.session = session
         self.shutdown = shutdown
         self.concurrency = concurrency
+        self._health = health
         self._slots = concurrency + prefetch
         self._changed = threading.Condition()
         self._occupied = 0
@@ -69,6 +73,8 @@ class Pool:
         finally:
             self.shutdown.requested = self.session.aborting = True
             self._finished.put(None)
+            if self._health:
+                self._health.end()
             runner.close()
         if self._error:
             raise self._error
@@ -125,6 +131,8 @@ class Pool:
             time.sleep(_TICK)
             self.session.owner.require("this run of the worker")  # A signal handler may have forked.
             self._runner.watch()
+            if self._health:
+                self._health.watch(self.session.stuck_handlers, is_leaving=self._stopping() and not self._error)
         return condition()
 
     def _release(self, item: Item) -> None:

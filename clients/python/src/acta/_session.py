@@ -50,6 +50,8 @@ class Session:
         self.owner = Owner()
         self.shutdown = shutdown
         self.aborting = False
+        # The handlers that the worker has abandoned, and that have not returned.
+        self.stuck_handlers = 0
         # The headers of the latest empty claim.
         self.empty_claim = httpx.Headers()
         self._warned_of_other_queues = False

@@ -4,7 +4,7 @@ import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, ExitStack
 from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from typing_extensions import Self, Unpack
@@ -12,12 +12,15 @@ from typing_extensions import Self, Unpack
 from . import _django
 from ._child_process import SetUp, refuse_while_loading
 from ._handlers import Handler, Handlers
+from ._health import Health
 from ._http import logger
 from ._in_process import InProcess
 from ._intake import Intake
 from ._isolation import Isolated, Isolation, check_isolation
 from ._job import ItemOptions
+from ._loops import loops
 from ._pool import Pool, Runner
+from ._probe import Probe, parse_address
 from ._process import PerProcess
 from ._queue import BaseQueue
 from ._session import Session
@@ -37,6 +40,7 @@ class Worker:
     """Runs up to `concurrency` handlers at once, and claims `prefetch` more items ahead of them.
 
     With `isolation`, each runs in a child process, so that one that hangs or crashes harms no other job.
+    With `health="HOST:PORT"`, it answers HTTP health probes there while it runs.
     """
 
     def __init__(
@@ -49,6 +53,7 @@ class Worker:
         grace: Duration = 25,
         robot: str | None = None,
         isolation: bool | Isolation = False,
+        health: str | None = None,
     ) -> None:
         if not isinstance(isolation, bool | Isolation):
             raise TypeError(f"isolation must be True, False or an acta.Isolation, not {isolation!r}")
@@ -58,6 +63,9 @@ class Worker:
         self._grace = seconds("grace", grace)
         self._robot = robot
         self._isolation = Isolation() if isolation is True else isolation or None
+        self._health_address = None if health is None else parse_address(health)
+        # That of `acta-worker --health`, which answers for all its workers.
+        self._shared_probe: Probe | None = None
         # That of `acta-worker`, for the children.
         self._log_level: str | None = None
         self._handlers = Handlers()
@@ -162,16 +170,29 @@ class Worker:
         self, shutdown: Shutdown, loop: asyncio.AbstractEventLoop | None, wait: float, wait_for_limits: bool
     ) -> None:
         queue, names = self._queue, self._handlers.names
-        session = Session(queue._http, queue._path, self._robot, self._lease, names, self._concurrency, shutdown)
-        try:
-            shutdown.add_worker()
-            pool = Pool(session, shutdown, self._concurrency, self._prefetch)
-            pool.run(self._runner(pool, loop), Intake(queue, session, wait, wait_for_limits), self._grace)
-        finally:
-            shutdown.remove_worker()
-            self._shutdown.set(Shutdown())
-            # A thread cannot be killed, so an item that is still running must not be offered to others yet.
-            session.close(release=False)
+        with ExitStack() as stack:
+            try:
+                health = self._start_health(stack, loop)
+                session = Session(
+                    queue._http, queue._path, self._robot, self._lease, names, self._concurrency, shutdown
+                )
+                # A thread cannot be killed, so an item that is still running must not be offered to others yet.
+                stack.callback(session.close, release=False)
+                shutdown.add_worker()
+                pool = Pool(session, shutdown, self._concurrency, self._prefetch, health)
+                pool.run(self._runner(pool, loop), Intake(queue, session, wait, wait_for_limits), self._grace)
+            finally:
+                shutdown.remove_worker()
+                self._shutdown.set(Shutdown())
+
+    def _start_health(self, stack: ExitStack, loop: asyncio.AbstractEventLoop | None) -> Health | None:
+        probe = self._shared_probe or (self._health_address and stack.enter_context(Probe(self._health_address)))
+        if not probe:
+            return None
+        health = Health(self._concurrency, lambda: None if self._isolation else loop or loops.get().background)
+        probe.checks.append(health.fault)
+        stack.callback(probe.checks.remove, health.fault)
+        return health
 
     def _runner(self, pool: Pool, loop: asyncio.AbstractEventLoop | None) -> Runner:
         if not self._isolation:

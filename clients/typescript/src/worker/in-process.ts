@@ -38,13 +38,15 @@ export class InProcess implements Runner {
     const done = () => {
       clearTimeout(timer);
       attempt.onStop = undefined;
-      if (!this.#abandoned.delete(attempt)) this.#inFreshScope(() => this.pool.finish(attempt));
+      if (this.#abandoned.delete(attempt)) this.session.link.stuckHandlers--;
+      else this.#inFreshScope(() => this.pool.finish(attempt));
     };
     this.#inFreshScope(() => void new Run(attempt, this.session, done).execute(this.routes));
   }
 
   #abandon(attempt: Attempt): void {
-    const count = this.#abandoned.add(attempt).size;
+    this.#abandoned.add(attempt);
+    const count = ++this.session.link.stuckHandlers;
     this.session.link.logger.warn(
       `the handler of ${attempt.id} has not stopped, so its slot goes to other jobs; abandoned handlers: ${count}`,
     );

@@ -9,6 +9,8 @@ const MAX_TRIES_AFTER_INTERNAL_ERROR = 8;
 /** A worker's requests. They are retried until it has stopped: an outage must not fail a job or discard its result. */
 export class Link {
   readonly logger: Logger;
+  /** The handlers that the worker has abandoned, and that have not returned. */
+  stuckHandlers = 0;
   readonly #http: Http;
   readonly #lifetime = new AbortController();
   readonly #scope: Scope = { signal: this.#lifetime.signal };

@@ -69,6 +69,11 @@ export class Pool {
     return this.#stopping;
   }
 
+  /** Whether it is stopping, and not because of an error. */
+  get isLeaving(): boolean {
+    return this.#stopping && !this.#failure;
+  }
+
   /** Works until it is stopped or idle. An error that retries cannot mend stops it too, and is thrown at the end. */
   async run(): Promise<void> {
     this.#runner.open?.();

@@ -7,6 +7,8 @@ import { checkFlag, checkInteger, checkLabel, checkName } from "../names.js";
 import type { Fixed } from "../schema.js";
 import { type Duration, limitMs, span } from "../time.js";
 import type { ActiveJob } from "./active-job.js";
+import { checkAddress, type ProbeAddress } from "./health/address.js";
+import { Probe } from "./health/probe.js";
 import { InProcess } from "./in-process.js";
 import { Intake, type Remainder } from "./intake.js";
 import { Isolated } from "./isolation/isolated.js";
@@ -37,6 +39,8 @@ export interface WorkerOptions {
   handleSignals?: boolean | undefined;
   /** Runs each handler in a child process. */
   isolation?: Isolation | undefined;
+  /** The `HOST:PORT` on which to answer HTTP health probes while the worker runs. */
+  health?: string | undefined;
 }
 
 export interface WorkerRunOptions {
@@ -62,12 +66,22 @@ export class Worker {
   readonly #robot: string;
   readonly #handleSignals: boolean;
   readonly #isolation: CheckedIsolation | undefined;
+  readonly #health: ProbeAddress | undefined;
   readonly #routes: Routes = new Map();
   #current: { pool: Pool; ended: Promise<unknown> } | undefined;
 
   /** @internal */
   constructor(http: Http, queue: string, options: WorkerOptions) {
-    refuseUnknown(options, ["concurrency", "prefetch", "lease", "grace", "robot", "handleSignals", "isolation"]);
+    refuseUnknown(options, [
+      "concurrency",
+      "prefetch",
+      "lease",
+      "grace",
+      "robot",
+      "handleSignals",
+      "isolation",
+      "health",
+    ]);
     const {
       concurrency = 1,
       prefetch = 0,
@@ -76,6 +90,7 @@ export class Worker {
       robot = `${hostname()}-${process.pid}`,
       handleSignals = true,
       isolation,
+      health,
     } = options;
     this.queue = queue;
     this.#http = http;
@@ -86,6 +101,7 @@ export class Worker {
     this.#robot = checkLabel("robot", robot);
     this.#handleSignals = checkFlag("handleSignals", handleSignals);
     this.#isolation = isolation === undefined ? isolation : checkIsolation(isolation);
+    this.#health = health === undefined ? health : checkAddress(health);
   }
 
   /** Handles the jobs of a definition. */
@@ -145,7 +161,7 @@ export class Worker {
     });
     const forgetSignals = this.#handleSignals ? stopOnSignal(() => pool.stop()) : undefined;
     const forgetAbort = signal && onAbort(signal, () => pool.stop());
-    const ended = pool.run().finally(() => {
+    const ended = this.#runPool(pool, link).finally(() => {
       this.#current = undefined;
       forgetSignals?.();
       forgetAbort?.();
@@ -169,6 +185,15 @@ export class Worker {
   parts(): { http: Http; routes: Routes; lease: string | undefined; handlers: string } {
     const names = Array.from(this.#routes.keys(), (name) => name ?? "all other jobs");
     return { http: this.#http, routes: this.#routes, lease: this.#lease, handlers: names.sort().join(", ") };
+  }
+
+  async #runPool(pool: Pool, link: Link): Promise<void> {
+    if (!this.#health) return pool.run();
+    // A graceful shutdown ends in time, however many handlers are stuck.
+    const probe = new Probe(this.#health, this.#concurrency, () => (pool.isLeaving ? 0 : link.stuckHandlers));
+    // A pool that has failed claims nothing, and closes the session.
+    await probe.listen(link.logger).catch((error: unknown) => pool.fail(error));
+    await pool.run().finally(() => probe.close());
   }
 
   #runner(pool: Pool, session: Session): Runner {
