@@ -1,11 +1,11 @@
 //! Explanations of why a job is in its current state.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::clock::Timestamp;
 use crate::history::Entry;
 use crate::id::JobId;
-use crate::name::Label;
+use crate::name::{Label, Name};
 use crate::state::State;
 
 pub use crate::compat::explain::{Explanation, Reason};
@@ -83,6 +83,8 @@ pub enum CauseCode {
     WaitingForDependencies,
     /// It waits for its children to finish.
     WaitingForChildren,
+    /// The breaker has suspended its name or a robot, or a robot is paused.
+    Suspended,
 }
 
 /// One thing that keeps a job from starting.
@@ -152,14 +154,14 @@ pub struct LaneView {
     pub head: Option<Blocker>,
 }
 
-/// A queue or lane pause, as recorded in the history.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+/// The pause of a queue, a lane or a robot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Pause {
     /// When the pause began.
     pub since: Timestamp,
-    /// Who paused the queue or lane.
+    /// Who paused it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub actor: Option<Label>,
     /// The reason given for the pause.
@@ -183,5 +185,69 @@ impl std::fmt::Display for Pause {
 impl From<&Entry> for Pause {
     fn from(entry: &Entry) -> Self {
         Self { since: entry.at, actor: entry.actor.clone(), reason: entry.reason.clone() }
+    }
+}
+
+/// A robot that an operator has paused, or what the breaker has suspended after a run of system failures.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct Suspension {
+    /// Absent if it binds all robots.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub robot: Option<Label>,
+    /// The job name. Absent for a pause, and for the jobs that have no name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<Name>,
+    /// When it began.
+    pub since: Timestamp,
+    /// From when the next trial job can be claimed. Absent for a pause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trial_at: Option<Timestamp>,
+    /// Who paused the robot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub actor: Option<Label>,
+    /// The reason given for a pause, or the start of the latest failure's message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+impl Suspension {
+    /// Whether an operator has made it, rather than the breaker.
+    pub fn is_pause(&self) -> bool {
+        self.trial_at.is_none()
+    }
+
+    /// What is paused or suspended, such as `robot desk-3 (for invoice jobs)`.
+    pub fn subject(&self) -> String {
+        match (&self.robot, &self.name) {
+            (Some(robot), Some(name)) => format!("robot {robot} (for {name} jobs)"),
+            (Some(robot), None) => format!("robot {robot}"),
+            (None, Some(name)) => format!("job name {name}"),
+            (None, None) => "queue (for jobs without a name)".into(),
+        }
+    }
+
+    /// Whether it keeps jobs from a robot that claims these names, or any.
+    pub fn binds(&self, robot: &Label, names: Option<&[Name]>) -> bool {
+        self.robot.as_ref().is_none_or(|own| own == robot)
+            && names.is_none_or(|names| names.iter().any(|name| self.covers(Some(name))))
+    }
+
+    /// Whether it concerns the jobs of this name, or those without one.
+    pub(crate) fn covers(&self, name: Option<&Name>) -> bool {
+        self.is_pause() || self.name.as_ref() == name
+    }
+}
+
+impl std::fmt::Display for Suspension {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (subject, Self { since, actor, reason, .. }) = (self.subject(), self.clone());
+        if self.is_pause() {
+            return write!(f, "{subject} is {}", Pause { since, actor, reason });
+        }
+        let failure = reason.unwrap_or_default();
+        write!(f, "{subject} is suspended until a trial job succeeds; the latest failure was {failure:?}")
     }
 }

@@ -42,6 +42,8 @@ impl Format {
     pub(crate) const ATTACHMENTS: u32 = 7;
     /// The first format that records when a job became claimable, and which job last held a released key.
     pub(crate) const TRACES: u32 = 9;
+    /// The first format with the breaker and paused robots.
+    pub(crate) const GATES: u32 = 9;
     /// Stands for the ledgers of 0.1, which record no format.
     #[doc(hidden)]
     pub const UNRECORDED: Self = Self::of(2, 1);

@@ -16,6 +16,8 @@ pub use crate::compat::settings::QueueSettings;
 /// The number of consecutive lost leases that a job survives. The next one fails it, so that an input that crashes its
 /// robot is not retried forever.
 pub const MAX_LOST_LEASES: u32 = 5;
+/// The number of consecutive lost leases after which a job runs apart from others. One is an ordinary machine failure.
+pub(crate) const APART_AFTER: u32 = 2;
 /// The maximum number of due jobs that one claim or recover processes.
 pub const MAX_DUE: usize = 1_000;
 /// How many jobs one call may claim, settle or operate on.

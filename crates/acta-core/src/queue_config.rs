@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::internal::bounded;
 use crate::limit::MAX_LIMITS;
-use crate::policy::{MAX_LOST_LEASES, check_budget, check_lease, check_timeout};
+use crate::policy::{MAX_LOST_LEASES, WORKER_LOST, WORKER_PAUSE, check_budget, check_lease, check_timeout};
 use crate::store::{Dedup, JobSpec};
 use crate::{Backoff, Definition, Error, Name, Result, Span};
 
@@ -76,6 +77,22 @@ pub struct QueueConfig {
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "bounded::map::<MAX_WEIGHTS, _, _, _>")]
     #[cfg_attr(feature = "openapi", schema(nullable))]
     pub fair_weights: BTreeMap<String, u32>,
+    /// Turns the circuit breaker on: after system failures of this many jobs in a row, 2 to 100, it suspends the robot or
+    /// the job name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub breaker: Option<u32>,
+    /// Alert when an attempt has run for this long. The default is 30 minutes, for attempts without a timeout.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alert_run_time: Option<Span>,
+    /// Alert when workers are idle and a job has been ready for this long. The default is a minute.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alert_wait_time: Option<Span>,
+    /// Alert when a worker has been silent for this long. The default and minimum is 90 seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alert_silence: Option<Span>,
+    /// Alert when this share of the recently finished jobs has failed, 1 to 100. The default is 10.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alert_failure_percent: Option<u32>,
     /// Concurrency and rate limits. They also apply to jobs that are already queued.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "bounded::list::<MAX_LIMITS, _, _>")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
@@ -104,7 +121,14 @@ impl QueueConfig {
         "onLaneFailure",
         "fairBy",
         "fairWeights",
+        "breaker",
+        "alertRunTime",
+        "alertWaitTime",
+        "alertSilence",
+        "alertFailurePercent",
     ];
+    /// A [`breaker`](QueueConfig::breaker) that suits most queues.
+    pub const USUAL_BREAKER: u32 = 5;
 
     /// Refuses values that no job could run with.
     pub fn check(&self) -> Result<()> {
@@ -115,6 +139,13 @@ impl QueueConfig {
         for jobdef in self.jobdefs.values() {
             check_lease(jobdef.lease)?;
             check_budget(jobdef.max_attempts)?;
+        }
+        check_range("breaker", self.breaker, 2..=100)?;
+        check_range("alertFailurePercent", self.alert_failure_percent, 1..=100)?;
+        if let Some(silence) = self.alert_silence.filter(|silence| *silence < WORKER_LOST) {
+            let why =
+                format!("must be at least {WORKER_LOST}, because an idle worker reports only every {WORKER_PAUSE}");
+            return Err(Error::invalid("alertSilence", &silence.to_string(), why));
         }
         self.check_fairness()?;
         self.check_limits()
@@ -192,4 +223,9 @@ impl QueueConfig {
         }
         completed
     }
+}
+
+fn check_range(what: &'static str, value: Option<u32>, range: RangeInclusive<u32>) -> Result<()> {
+    let Some(value) = value.filter(|value| !range.contains(value)) else { return Ok(()) };
+    Err(Error::invalid(what, &value.to_string(), format!("is not between {} and {}", range.start(), range.end())))
 }

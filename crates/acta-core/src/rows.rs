@@ -187,6 +187,16 @@ pub trait Rows {
     fn claims_in_rounds(&self) -> bool {
         false
     }
+    /// Whether a robot holds a job whose lease lasts beyond `now`.
+    fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
+        let _ = (robot, now);
+        Ok(false)
+    }
+    /// All job names that the ledger knows. Needed only for the breaker, which also passes the empty name wherever
+    /// `names` must include the jobs that have none.
+    fn names(&mut self) -> Result<Vec<Name>> {
+        Err(crate::Error::unsupported("the breaker"))
+    }
     /// Whether any head or unlaned live job has one of these names.
     fn any_head_named(&mut self, names: &[Name]) -> Result<bool>;
     /// The earliest lease expiry that makes a job claimable or completes a cancellation. Excludes paused jobs and

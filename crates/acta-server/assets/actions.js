@@ -1,6 +1,7 @@
 // Buttons that call the API.
 //
 //   data-post, data-delete   the route
+//   data-method              another method for data-post
 //   data-body                the request, as JSON
 //   data-confirm             the consequence to confirm first
 //   data-note                the confirmation asks for a note instead of a reason
@@ -38,10 +39,10 @@ async function confirm(button, action = button.innerText) {
 
 /** @param {HTMLElement} button */
 async function post(button) {
-  const { post: path = "", body = "{}", done = "Done" } = button.dataset;
+  const { post: path = "", method = "POST", body = "{}", done = "Done" } = button.dataset;
   const confirmed = await confirm(button);
   if (!confirmed) return;
-  const result = await api("POST", path, { ...parseExactly(body), ...confirmed });
+  const result = await api(method, path, { ...parseExactly(body), ...confirmed });
   if (result?.cancelRequested && path.endsWith("/cancel")) toast(`${done.replace(/ cancelled$/, "")}: the robot was asked to stop`);
   else if (path.endsWith("/retry")) toast(retried(done, result));
   else toastDone(done, result);

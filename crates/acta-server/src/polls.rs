@@ -1,6 +1,7 @@
 //! Long polls.
 //!
-//! Polls for the same queue and names wait in line, and only the first one queries the ledger.
+//! Polls for the same queue and names wait in line, and only the first one queries the ledger. A robot that is held
+//! back steps out of the line, so that it does not keep jobs from the others.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -8,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use acta::ops::{ClaimRequest, Claims};
-use acta_core::store::{ClaimOutcome, Claimant, EmptyClaim, Outcome, SettleAnswer, Settlement};
+use acta_core::store::{ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Outcome, SettleAnswer, Settlement};
 use acta_core::{Job, Label, Name, Namespace, Result};
 use acta_store::internal::health::Recurring;
 use tokio::sync::{Notify, oneshot, watch};
@@ -69,14 +70,14 @@ pub(crate) async fn claim(
     let is_repeat = || claims.is_repeat(&claim);
     let mut over = std::pin::pin!(app.config.shutdown.run_until_cancelled(sleep_until(deadline)));
     let (mut turn, mut pause) = (std::pin::pin!(waiters.front.lock()), Duration::ZERO);
-    let _front = loop {
+    let mut front = loop {
         tokio::select! {
             biased;
             _ = &mut over => {
                 let empty = *waiters.empty.borrow();
                 return if empty.is_some() && !is_repeat().await? { Ok(ClaimOutcome::Nothing(empty)) } else { attempt().await };
             }
-            front = &mut turn => break front,
+            front = &mut turn => break Some(front),
             _ = tokio::time::timeout(pause, repeats.notified()) => pause = RECEIPT_INTERVAL,
         }
         if is_repeat().await?
@@ -95,7 +96,10 @@ pub(crate) async fn claim(
             repeats.notify_one();
             return Ok(outcome);
         };
-        waiters.empty.send_replace(empty);
+        if front.is_some() && is_held_back(&claims, &claim, empty).await? {
+            front = None;
+        }
+        waiters.empty.send_replace(empty.filter(|_| front.is_some()));
         let due = empty.and_then(|empty| Some(empty.next_at?.since_ms(empty.at).max(10).unsigned_abs()));
         tokio::select! {
             biased;
@@ -104,6 +108,12 @@ pub(crate) async fn claim(
             () = sleep(due.map_or(SECOND, Duration::from_millis).min(SECOND)) => {}
         }
     }
+}
+
+/// Whether another robot might get what this one did not.
+async fn is_held_back(claims: &Claims, claim: &ClaimRequest, empty: Option<EmptyClaim>) -> Result<bool> {
+    let Some(held) = empty.filter(|empty| empty.why == EmptyReason::Held) else { return Ok(false) };
+    Ok(held.next_at.is_some() || !claims.details_for(claim, empty).await?.suspensions.is_empty())
 }
 
 type Exchanged = (Vec<Result<SettleAnswer>>, ClaimOutcome);

@@ -6,11 +6,13 @@ mod workflows;
 
 use std::fmt::Write;
 
+use acta_core::internal::gate::Gate;
 use acta_core::job::FailureKind;
 use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{
-    Action, Claim, Claimant, Dedup, Define, Deliver, Deliveries, Enqueue, Failure, Heartbeats, Hold, JobUpdate,
-    LaneFilter, NewJob, Operation, Outcome, QueueFilter, Report, Settlement, Wave,
+    Action, Claim, ClaimAnswer, ClaimOutcome, Claimant, Dedup, Define, Deliver, Deliveries, Enqueue, Failure,
+    Heartbeats, Hold, JobUpdate, LaneFilter, NewJob, Operation, Outcome, QueueFilter, RecordKind, Report, Settlement,
+    Wave,
 };
 use acta_core::{Backoff, Definition, Item, JobId, Name, QueueSettings, Span, Store, Timestamp};
 use proptest::prelude::*;
@@ -19,7 +21,7 @@ use proptest::test_runner::{Config, TestCaseError, TestRunner};
 use crate::fixture::{Fixture, Provider, block_on, json, label, namespace, reference};
 use crate::invariants::{all_jobs, violations};
 pub use generators::{ClaimShape, ClaimantShape, JobShape, OutcomeShape, Step, steps};
-use generators::{NAMES, PATHS, Pick, backlog_steps, control_steps, workflow_steps};
+use generators::{NAMES, PATHS, Pick, backlog_steps, breaker_steps, control_steps, workflow_steps};
 pub use workflows::LinkedShape;
 
 /// Runs `cases` random sequences of up to `most` steps on the reference model and every provider.
@@ -45,6 +47,11 @@ pub fn compare_controls(providers: &[Provider], cases: u32, most: usize) {
         steps
     });
     compare_sequences(providers, cases.div_ceil(20), &in_turns);
+}
+
+/// Like [`compare`], with the breaker and with jobs that run apart.
+pub fn compare_breakers(providers: &[Provider], cases: u32, most: usize) {
+    compare_sequences(providers, cases, &breaker_steps(most));
 }
 
 /// Like [`compare`], with dependencies and children across queues. Every graph must come to an end.
@@ -158,6 +165,7 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
         Step::Delete(path) => format!("{:?}", store.delete_queue(namespace(PATHS[*path]), true).await),
         Step::Finish => workflows::finish(fixture).await,
         Step::Wave(path, shapes) => claim_and_settle(fixture, *path, shapes).await,
+        Step::Work(path, shape, outcomes) => work(fixture, claim(fixture, *path, shape).await, outcomes).await,
         Step::Claim(path, shape) => format!("{:?}", store.claim(claim(fixture, *path, shape).await).await),
         Step::Settle(path, wave, then) => {
             let ids = jobs_of(store).await;
@@ -259,6 +267,18 @@ async fn claim_and_settle(fixture: &Fixture, path: usize, shapes: &[(ClaimantSha
         settlements.push(Settlement { id: job.identity.id.clone(), claimant, outcome: outcome(*how, now(fixture)) });
     }
     format!("{jobs:?} {:?}", store.settle(Wave { namespace: namespace(PATHS[path]), settlements }).await)
+}
+
+async fn work(fixture: &Fixture, claim: Claim, outcomes: &[OutcomeShape]) -> String {
+    let namespace = claim.namespace.clone();
+    let answer = fixture.store.claim(claim).await;
+    let Ok(ClaimAnswer { outcome: ClaimOutcome::Claimed(jobs), .. }) = &answer else { return format!("{answer:?}") };
+    let settlements = jobs.iter().zip(outcomes).map(|(job, how)| Settlement {
+        id: job.identity.id.clone(),
+        claimant: Claimant::fence(job.standing.fence),
+        outcome: outcome(*how, now(fixture)),
+    });
+    format!("{answer:?} {:?}", fixture.store.settle(Wave { namespace, settlements: settlements.collect() }).await)
 }
 
 fn now(fixture: &Fixture) -> Timestamp {
@@ -432,6 +452,9 @@ async fn ledger(store: &dyn Store) -> String {
     }
     let _ = writeln!(text, "{:?}", store.queues(QueueFilter { namespace: None, activity: Some(1_440) }).await);
     let _ = writeln!(text, "{:?}", store.cancelled_dependents().await);
+    for record in store.records(RecordKind::Gate.name().into(), None).await.unwrap_or_default() {
+        let _ = writeln!(text, "{} {:?}", record.key, record.decode::<Gate>());
+    }
     for path in PATHS {
         let _ = writeln!(text, "{:?}", store.lanes(LaneFilter::all(namespace(path))).await);
         let _ = writeln!(text, "{:?}", store.limit_usage(namespace(path)).await);

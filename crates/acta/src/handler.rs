@@ -25,7 +25,11 @@ type Run = Arc<dyn Fn(Context) -> Running + Send + Sync>;
 
 /// The handlers of a worker, by the definition's name.
 #[derive(Clone, Default)]
-pub(crate) struct Handlers(BTreeMap<Name, (Definition, Run)>);
+pub(crate) struct Handlers {
+    by_name: BTreeMap<Name, (Definition, Run)>,
+    /// Whether a handler is only told of its timeout, and may finish.
+    pub(crate) outlast_timeouts: bool,
+}
 
 impl Handlers {
     /// Adds a handler, replacing any handler with the same name.
@@ -48,7 +52,7 @@ impl Handlers {
                 Err(failure) => Box::pin(std::future::ready(Outcome::Failed(failure))),
             }
         };
-        self.0.insert(definition.name.clone(), (definition, Arc::new(run)));
+        self.by_name.insert(definition.name.clone(), (definition, Arc::new(run)));
         Ok(())
     }
 
@@ -58,21 +62,21 @@ impl Handlers {
         F: Future<Output = Outcome> + Send + 'static,
     {
         let run = move |context: Context| -> Running { Box::pin(handler(context)) };
-        self.0.insert(definition.name.clone(), (definition, Arc::new(run)));
+        self.by_name.insert(definition.name.clone(), (definition, Arc::new(run)));
     }
 
     /// The names of the jobs that can be run.
     pub(crate) fn names(&self) -> Vec<Name> {
-        self.0.keys().cloned().collect()
+        self.by_name.keys().cloned().collect()
     }
 
     pub(crate) fn definitions(&self) -> impl Iterator<Item = &Definition> {
-        self.0.values().map(|(definition, _)| definition)
+        self.by_name.values().map(|(definition, _)| definition)
     }
 
     /// Creates the future that runs a claimed job. `stop` signals when the handler should stop.
     pub(crate) fn run(&self, queue: QueueHandle, job: acta_core::Job, stop: Arc<StopSignal>) -> Running {
-        let handler = job.identity.name.as_ref().and_then(|name| self.0.get(name));
+        let handler = job.identity.name.as_ref().and_then(|name| self.by_name.get(name));
         match handler.map(|(_, run)| Arc::clone(run)) {
             // Call the handler inside the future, so that code before its first await also runs in the job's task.
             Some(run) => {
@@ -85,10 +89,10 @@ impl Handlers {
                     attempt = job.standing.attempts,
                     traceparent = identity.traceparent.as_ref().map(tracing::field::display),
                 );
-                let trace = identity.traceparent.clone();
+                let (trace, outlasts) = (identity.traceparent.clone(), self.outlast_timeouts);
                 let running = async move {
                     let context = Context::new(queue, job, Arc::clone(&stop));
-                    let outcome = within(context.job().standing.timeout(), run(context.clone()), &stop).await;
+                    let outcome = within(context.job().standing.timeout(), run(context.clone()), &stop, outlasts).await;
                     match stop.completion() {
                         Some(success) => Box::pin(after_completion(&context, success, outcome)).await,
                         None => outcome,
@@ -102,14 +106,18 @@ impl Handlers {
     }
 }
 
-/// Drops a handler at its timeout. Its clones of the context learn that the job is no longer theirs.
-async fn within(timeout: Option<Span>, mut running: Running, stop: &StopSignal) -> Outcome {
+/// Drops a handler at its timeout, unless it `outlasts` that. Its context learns that the job is no longer its own.
+async fn within(timeout: Option<Span>, mut running: Running, stop: &StopSignal, outlasts: bool) -> Outcome {
     let Some(timeout) = timeout else { return running.await };
-    Box::pin(tokio::time::timeout(timeout.to_std(), &mut running)).await.unwrap_or_else(|_| {
-        tracing::warn!(%timeout, "the handler has timed out");
-        stop.tell(StopReason::Lost);
-        acta_core::internal::timed_out()
-    })
+    if let Ok(outcome) = Box::pin(tokio::time::timeout(timeout.to_std(), &mut running)).await {
+        return outcome;
+    }
+    tracing::warn!(%timeout, "the handler has timed out");
+    stop.tell(StopReason::Lost);
+    if outlasts {
+        running.await;
+    }
+    acta_core::internal::timed_out()
 }
 
 /// The outcome of a handler that has written `success` in its own transaction. The worker may only repeat that success,

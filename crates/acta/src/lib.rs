@@ -6,11 +6,13 @@
 //!
 #![doc = include_str!(concat!("../", env!("CARGO_PKG_README")))]
 
+mod blocking;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
 mod compat;
 mod context;
 mod error;
+mod exchange;
 mod handler;
 #[doc(hidden)]
 pub mod internal;
@@ -25,10 +27,12 @@ pub mod outbox;
 mod prefetch;
 mod prepare;
 mod presence;
+mod probe;
 mod pruning;
 mod schedule;
 mod shutdown;
 mod stop_signal;
+mod stuck;
 pub mod testing;
 mod trace_context;
 mod worker;
@@ -59,6 +63,7 @@ pub use job_set::JobSet;
 pub use ledger::Ledger;
 pub use observed::Observed;
 pub use prepare::Prepared;
+pub use probe::HealthProbe;
 pub use schedule::{Missed, Overlap, Schedule, ScheduleStatus, Scheduler};
 pub use shutdown::shutdown_signal;
 pub use worker::Worker;

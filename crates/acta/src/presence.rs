@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use acta_core::policy::WORKER_PAUSE;
 use acta_core::stats::{Presence, WorkerInfo};
-use acta_core::store::{Beat, Heartbeats};
+use acta_core::store::{Beat, EmptyClaim, Heartbeats};
 use acta_core::{Label, Name, Random, Result};
-use acta_store::internal::health::Health;
+use acta_store::internal::health::{Health, Recurring};
 pub(crate) use acta_store::internal::host_name as host;
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::context::QueueHandle;
-use crate::ops::Queue;
+use crate::ops::{ClaimRequest, Queue};
 
 /// The initial delay before a failed registration is retried.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -72,6 +72,24 @@ impl Registration {
 
     pub(crate) fn set_running(&self, running: usize) {
         self.running.store(u32::try_from(running).unwrap_or(u32::MAX), Ordering::Relaxed);
+    }
+
+    /// Reports the worker's stuck handlers.
+    pub(crate) async fn keep_stuck(self, count: usize) {
+        static UNREPORTED: Recurring = Recurring::new("could not report the stuck handlers of a worker");
+        let kept = self.queue.keep_stuck(&self.info.id, u32::try_from(count).unwrap_or(u32::MAX)).await;
+        kept.unwrap_or_else(|error| UNREPORTED.warn(&error));
+    }
+
+    /// Logs the pauses and suspensions that have kept jobs from the worker's claim.
+    pub(crate) async fn explain(self, empty: EmptyClaim) {
+        let mut request = ClaimRequest::new(self.info.robot.clone());
+        request.names = Some(self.names.to_vec());
+        // The claims report an outage.
+        let details = self.queue.claims().details_for(&request, Some(empty)).await.unwrap_or_default();
+        for suspension in details.suspensions {
+            tracing::warn!(namespace = %self.queue.namespace(), "the {suspension}");
+        }
     }
 
     /// The worker details to send with a heartbeat.

@@ -16,6 +16,7 @@ use crate::handler::Handlers;
 use crate::internal::admission::Role;
 use crate::job::Job;
 use crate::ledger::Ledger;
+use crate::probe::HealthProbe;
 use crate::worker_loop::{Listener, WorkerLoop};
 
 /// Claims jobs from one queue, runs a handler for each and settles them.
@@ -31,6 +32,7 @@ pub struct Worker {
     robot: Option<String>,
     version: Option<String>,
     listener: Option<Listener>,
+    probe: Option<HealthProbe>,
     /// A configuration error, reported by `run`.
     fault: Option<Error>,
 }
@@ -60,6 +62,7 @@ impl Worker {
             robot: None,
             version: None,
             listener: None,
+            probe: None,
             fault: None,
         }
     }
@@ -67,7 +70,7 @@ impl Worker {
     /// Registers the handler for a job type. Jobs of other types are left to other workers.
     ///
     /// The return value is stored as the job's output, and a panic counts as a failure. Each handler runs in its own
-    /// task; put blocking work in `tokio::task::spawn_blocking`.
+    /// task. Put blocking work in `tokio::task::spawn_blocking`, because a timeout cannot end a handler that blocks.
     pub fn handle<J, T, F>(mut self, handler: impl Fn(J, Context) -> F + Send + Sync + 'static) -> Self
     where
         J: Job,
@@ -170,11 +173,28 @@ impl Worker {
         self
     }
 
+    /// Makes a health probe fail while this worker is stuck. One probe can watch several workers.
+    pub fn health(mut self, probe: &HealthProbe) -> Self {
+        self.probe = Some(probe.clone());
+        self
+    }
+
+    /// For handlers that end their own work when they are told that the job is lost: a timeout tells them so, and does not
+    /// drop them.
+    #[doc(hidden)]
+    pub fn outlasting_timeouts(mut self) -> Self {
+        self.handlers.outlast_timeouts = true;
+        self
+    }
+
     /// Runs until `shutdown` resolves and running jobs have ended.
     ///
     /// Ledger failures do not stop the worker: calls are retried with back-off. An invalid configuration is reported before
     /// any job is claimed. If the ledger [stops admitting](Error::is_not_admitted) this release, the worker shuts down by
     /// itself and returns that error.
+    ///
+    /// It also does so once 20 more handlers than it has slots block their threads past their timeouts. Then call
+    /// [`std::process::exit`], because dropping the runtime would wait for them.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<()> {
         let (handlers, namespace) = self.set_up()?;
         let robot = match &self.robot {
@@ -192,8 +212,11 @@ impl Worker {
             self.prefetch,
             self.listener,
         )?;
+        if let Some(probe) = &self.probe {
+            probe.watch(worker_loop.pulse());
+        }
         let shutdown = role.refused_or(shutdown);
-        role.run(Box::pin(worker_loop.run(shutdown))).await
+        role.run(Box::pin(worker_loop.run(shutdown))).await?
     }
 
     /// Validates the configuration and returns the handlers and their queue.

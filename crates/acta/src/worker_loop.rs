@@ -3,30 +3,35 @@
 use std::collections::HashMap;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use acta_core::store::{
-    Claim, ClaimOutcome, Claimant, EmptyClaim, Heartbeats, Outcome, SettleAnswer, Settlement, Wave,
-};
-use acta_core::worker::{Action, Event, Exchanged, Note, Settings, Ticket, Worker};
+use acta_core::policy::WORKER_PAUSE;
+use acta_core::store::{Claimant, EmptyClaim, EmptyReason, Heartbeats, Outcome};
+use acta_core::worker::{Action, Event, Note, Settings, StopReason, Ticket, Worker};
 use acta_core::{Error, Label, Name, Namespace, Random, Result};
 use tokio::sync::watch;
-use tokio::task::{Id, JoinError, JoinSet};
+use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::blocking::Spare;
 use crate::context::QueueHandle;
+use crate::exchange::exchange;
 use crate::handler::{Handlers, died, panicked};
 use crate::internal::admission;
 use crate::ledger::Ledger;
 use crate::maintenance;
 use crate::prefetch::Prefetched;
 use crate::presence::Registration;
+use crate::probe::{Pulse, lock};
 use crate::stop_signal::StopSignal;
+use crate::stuck::Stuck;
 
 /// The result of a spawned task.
 enum TaskOutput {
     Event(Event),
+    /// An exchange whose claim may have been held back by a pause or a suspension.
+    Held(Event, EmptyClaim),
     /// The namespace's current change token.
     Seen(Result<u64>),
 }
@@ -50,6 +55,11 @@ const PARALLEL_FROM_SLOTS: usize = 64;
 /// it asks only after this long without a job, and at most this often.
 const REASON_INTERVAL: Duration = Duration::from_millis(50);
 
+/// How often the loop looks for stuck handlers, and shows that it is alive.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a worker logs that it is paused or suspended.
+const EXPLAIN_INTERVAL: Duration = Duration::from_mins(1);
+
 /// A callback for worker events.
 pub(crate) type Listener = Arc<dyn Fn(&Note) + Send + Sync>;
 
@@ -71,7 +81,15 @@ pub(crate) struct WorkerLoop {
     stop_signal: HashMap<Ticket, Arc<StopSignal>>,
     /// The handlers that have completed their job in a transaction, and have returned since the state machine's last step.
     completed: Vec<Ticket>,
-    /// Each handler holds a receiver until it starts.
+    /// Tasks whose results the loop does not need.
+    background: JoinSet<()>,
+    spare: Spare,
+    stuck: Stuck,
+    pulse: Arc<Mutex<Pulse>>,
+    /// When the stuck handlers are reported again, and when a held-back claim is next explained.
+    report_at: Instant,
+    explain_at: Instant,
+    /// Each handler holds a receiver until it has started.
     beginning: watch::Sender<()>,
     /// The last change token. The next fields record whether a watch is running and whether the last one failed.
     seen: Option<u64>,
@@ -121,6 +139,16 @@ impl WorkerLoop {
             task_kinds: HashMap::new(),
             stop_signal: HashMap::new(),
             completed: Vec::new(),
+            background: JoinSet::new(),
+            spare: Spare::start(),
+            stuck: Stuck::default(),
+            pulse: Arc::new(Mutex::new(Pulse {
+                at: std::time::Instant::now(),
+                stuck: 0,
+                concurrency: settings.slots.max(1),
+            })),
+            report_at: Instant::now(),
+            explain_at: Instant::now(),
             beginning: watch::Sender::default(),
             seen: None,
             is_watching: false,
@@ -130,11 +158,15 @@ impl WorkerLoop {
         })
     }
 
+    pub(crate) fn pulse(&self) -> &Arc<Mutex<Pulse>> {
+        &self.pulse
+    }
+
     /// Runs until the shutdown completes, then aborts any remaining tasks.
-    pub(crate) async fn run(mut self, shutdown: impl Future<Output = ()>) {
-        let mut shutdown = pin!(shutdown);
-        let mut is_shutting_down = false;
-        let mut background = JoinSet::new();
+    pub(crate) async fn run(mut self, shutdown: impl Future<Output = ()>) -> Result<()> {
+        let (mut shutdown, mut check) = (pin!(shutdown), pin!(sleep(CHECK_INTERVAL)));
+        let (mut is_shutting_down, mut fault) = (false, None);
+        let background = &mut self.background;
         // A server maintains its own ledger, and a remote worker has registered what its token allows.
         if self.ledger.remote().is_none() {
             let definitions = self.handlers.definitions().cloned().collect();
@@ -149,7 +181,7 @@ impl WorkerLoop {
             for action in actions {
                 if matches!(action, Action::End) {
                     self.registration.end(&self.queue).await;
-                    return;
+                    return fault.map_or(Ok(()), Err);
                 }
                 self.act(action, &mut events);
             }
@@ -173,14 +205,44 @@ impl WorkerLoop {
                     events.push(Event::Tick);
                     self.gather(&mut events).await;
                 }
+                () = &mut check => {
+                    check.as_mut().reset(Instant::now() + CHECK_INTERVAL);
+                    if let Some(error) = self.check(&mut events).filter(|_| fault.is_none()) {
+                        tracing::error!(namespace = %self.queue.namespace, "{error}");
+                        fault = Some(error);
+                        self.shut_down(&mut events);
+                    }
+                }
                 () = &mut shutdown, if !is_shutting_down => {
                     is_shutting_down = true;
-                    tracing::info!(namespace = %self.queue.namespace, running = self.worker.running(), "shutting down");
-                    events.push(Event::ShutDown);
-                    events.extend(self.prefetched.remove_all().map(|ticket| Event::Returned(ticket, Outcome::Release)));
+                    self.shut_down(&mut events);
                 }
             }
         }
+    }
+
+    fn shut_down(&mut self, events: &mut Vec<Event>) {
+        tracing::info!(namespace = %self.queue.namespace, running = self.worker.running(), "shutting down");
+        events.push(Event::ShutDown);
+        events.extend(self.prefetched.remove_all().map(|ticket| Event::Returned(ticket, Outcome::Release)));
+    }
+
+    /// Frees the slots of stuck handlers, and reports them. Returns an error if there are too many.
+    fn check(&mut self, events: &mut Vec<Event>) -> Option<Error> {
+        while self.background.try_join_next().is_some() {}
+        for ticket in self.stuck.abandon() {
+            let namespace = &self.queue.namespace;
+            tracing::error!(%namespace, job = %ticket.id, "the handler blocks its thread, so its slot goes to other jobs");
+            self.stop_signal.remove(&ticket).inspect(|signal| signal.tell(StopReason::Lost));
+            events.push(Event::Returned(ticket, acta_core::internal::timed_out()));
+        }
+        let (mut pulse, count) = (lock(&self.pulse), self.stuck.count());
+        if count != pulse.stuck || (count > 0 && self.report_at <= Instant::now()) {
+            self.report_at = Instant::now() + WORKER_PAUSE.to_std();
+            self.background.spawn(self.registration.clone().keep_stuck(count));
+        }
+        (pulse.at, pulse.stuck) = (std::time::Instant::now(), count);
+        self.stuck.overflow(pulse.concurrency)
     }
 
     /// Collects all ready events, so that their results share one store call. Briefly waits for handlers that have not
@@ -195,7 +257,12 @@ impl WorkerLoop {
             // Quick handlers work through the prefetched jobs before their results are sent, which keeps batches large.
             let running = self.stop_signal.len();
             self.start_handlers();
-            if (have_begun && self.stop_signal.len() == running) || Instant::now() >= over {
+            if have_begun && self.stop_signal.len() == running {
+                return;
+            }
+            if Instant::now() >= over {
+                // A handler that blocks must not delay every later batch too.
+                self.beginning = watch::Sender::default();
                 return;
             }
             tokio::select! {
@@ -215,12 +282,16 @@ impl WorkerLoop {
             let ticket = Ticket::of(&job);
             let stop_signal = Arc::<StopSignal>::default();
             self.stop_signal.insert(ticket.clone(), Arc::clone(&stop_signal));
+            let timed =
+                job.standing.timeout().filter(|_| !self.handlers.outlast_timeouts).map(|of| (ticket.clone(), of));
             let running = self.handlers.run(self.queue.clone(), job, stop_signal);
-            let begins = self.beginning.subscribe();
-            self.spawn(TaskKind::Handler(ticket.clone()), async move {
-                drop(begins);
+            let running = self.spare.guard(running, self.beginning.subscribe());
+            let task = self.spawn(TaskKind::Handler(ticket.clone()), async move {
                 TaskOutput::Event(Event::Returned(ticket, running.await))
             });
+            if let Some((ticket, timeout)) = timed {
+                self.stuck.watch(task, ticket, timeout);
+            }
         }
         self.registration.set_running(self.stop_signal.len());
     }
@@ -229,9 +300,10 @@ impl WorkerLoop {
         u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn spawn(&mut self, kind: TaskKind, task: impl Future<Output = TaskOutput> + Send + 'static) {
-        let id = self.tasks.spawn(task).id();
-        self.task_kinds.insert(id, kind);
+    fn spawn(&mut self, kind: TaskKind, task: impl Future<Output = TaskOutput> + Send + 'static) -> AbortHandle {
+        let task = self.tasks.spawn(task);
+        self.task_kinds.insert(task.id(), kind);
+        task
     }
 
     /// Converts a task's result or panic to an event.
@@ -241,6 +313,9 @@ impl WorkerLoop {
             Err(task) => task.id(),
         };
         let kind = self.task_kinds.remove(&id);
+        if self.stuck.end(id) {
+            return;
+        }
         let output = match (output, kind) {
             (Ok((_, output)), _) => output,
             (Err(task), Some(TaskKind::Handler(ticket))) => TaskOutput::Event(Event::Returned(ticket, panicked(task))),
@@ -257,6 +332,13 @@ impl WorkerLoop {
                     && self.stop_signal.remove(ticket).is_some_and(|signal| signal.completion().is_some())
                 {
                     self.completed.push(ticket.clone());
+                }
+                events.push(event);
+            }
+            TaskOutput::Held(event, empty) => {
+                if self.explain_at <= Instant::now() {
+                    self.explain_at = Instant::now() + EXPLAIN_INTERVAL;
+                    self.background.spawn(self.registration.clone().explain(empty));
                 }
                 events.push(event);
             }
@@ -290,7 +372,12 @@ impl WorkerLoop {
                 let (is_idle, reason_in) = (self.worker.running() == 0, self.reason_in(wanted));
                 self.spawn(TaskKind::Exchange(number), async move {
                     let answer = exchange(&queue, robot, names, settlements, wanted, is_idle, reason_in).await;
-                    TaskOutput::Event(Event::Exchanged { number, answer })
+                    let empty = answer.as_ref().ok().and_then(|(_, empty)| *empty);
+                    let event = Event::Exchanged { number, answer: answer.map(|(exchanged, _)| exchanged) };
+                    match empty {
+                        Some(empty) if empty.why == EmptyReason::Held => TaskOutput::Held(event, empty),
+                        _ => TaskOutput::Event(event),
+                    }
                 });
             }
             Action::Start(job) => {
@@ -373,47 +460,4 @@ impl WorkerLoop {
             }
         }
     }
-}
-
-/// Settles and claims in one store call.
-async fn exchange(
-    queue: &QueueHandle,
-    robot: Label,
-    names: Vec<Name>,
-    settlements: Vec<(Ticket, Outcome)>,
-    wanted: usize,
-    is_idle: bool,
-    reason_in: Duration,
-) -> Result<Exchanged> {
-    let QueueHandle { store, namespace, .. } = queue;
-    let settle = |(ticket, outcome): (Ticket, Outcome)| Settlement {
-        id: ticket.id,
-        claimant: Claimant::fence(ticket.fence),
-        outcome,
-    };
-    let settlements: Vec<Settlement> = settlements.into_iter().map(settle).collect();
-    let wave = Wave { namespace: namespace.clone(), settlements };
-    if wanted == 0 {
-        let settled: Vec<Result<SettleAnswer, Error>> = store.settle(wave).await?;
-        return Ok(Exchanged { settled, claimed: Vec::new(), next_in_ms: None });
-    }
-    let why = reason_in.is_zero();
-    let claim = Claim { count: wanted, names: Some(names), why, ..Claim::one(namespace.clone(), robot) };
-    // An exchange gives up sooner at a lock or a backlog, so that the results of running jobs do not wait behind it.
-    let (settled, answer) = if wave.settlements.is_empty() && is_idle {
-        (Vec::new(), store.claim(claim).await?)
-    } else {
-        store.exchange(wave, claim).await?
-    };
-    // Use two of the ledger's timestamps, because the local clock may differ.
-    let until = |EmptyClaim { at, next_at, .. }: EmptyClaim| {
-        next_at.map(|next| u64::try_from(next.since_ms(at)).unwrap_or_default())
-    };
-    let (claimed, next_in_ms) = match answer.outcome {
-        ClaimOutcome::Claimed(jobs) => (jobs, None),
-        ClaimOutcome::Nothing(_) if !why => (Vec::new(), u64::try_from(reason_in.as_millis() + 1).ok()),
-        ClaimOutcome::Nothing(why) => (Vec::new(), why.and_then(until)),
-        ClaimOutcome::Mismatch { .. } => (Vec::new(), None),
-    };
-    Ok(Exchanged { settled, claimed, next_in_ms })
 }

@@ -1,6 +1,7 @@
 //! Plumbing that the other Acta crates share. It is not offered to applications, and may change in any release.
 
 pub mod bounded;
+pub mod gate;
 pub mod links;
 pub mod log;
 pub mod receipt;
@@ -41,9 +42,13 @@ pub type Feature = (&'static str, u32);
 /// Schedules that any scheduler fires.
 pub const STORED_SCHEDULES: Feature = ("a stored schedule", crate::Format::STORED_SCHEDULES);
 
+/// Robots that an operator pauses.
+pub const PAUSED_ROBOTS: Feature = ("pausing a robot", crate::Format::GATES);
+
 /// The newest feature that these settings use.
 pub fn feature_of_config(config: &QueueConfig) -> Option<Feature> {
-    config.newest_feature().map(|name| (name, crate::Format::CONTROLS))
+    let breaker = config.breaker.map(|_| ("breaker", crate::Format::GATES));
+    breaker.or(config.newest_feature().map(|name| (name, crate::Format::CONTROLS)))
 }
 
 /// The newest feature that a definition uses.

@@ -15,7 +15,8 @@ use crate::{
 };
 
 fn is_named(job: &Job, names: Option<&[Name]>) -> bool {
-    names.is_none_or(|names| job.identity.name.as_ref().is_some_and(|name| names.contains(name)))
+    let own = job.identity.name.as_ref().map_or("", Name::as_str);
+    names.is_none_or(|names| names.iter().any(|name| name.as_str() == own))
 }
 
 fn row_and_standing(job: &Job) -> (u64, JobState) {
@@ -254,6 +255,15 @@ impl Rows for MemoryQueue {
         candidates.sort_by_key(|job| (std::cmp::Reverse(job.standing.priority), job.standing.place));
         let whole = |job: &Job| (job.row, job.standing.clone(), job.identity.clone());
         Ok(candidates.into_iter().take(limit).map(whole).collect())
+    }
+
+    fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
+        let holds = |job: &JobState| job.lease_expires_at > Some(now) && job.claimed_by.as_ref() == Some(robot);
+        Ok(self.live().any(|job| holds(&job.standing)))
+    }
+
+    fn names(&mut self) -> Result<Vec<Name>> {
+        Ok(self.common.names().cloned().collect())
     }
 
     fn any_head_named(&mut self, names: &[Name]) -> Result<bool> {

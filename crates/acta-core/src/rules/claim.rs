@@ -1,6 +1,7 @@
 //! Claiming jobs.
 
 use super::Rules;
+use super::limits::{Slot, rank};
 use super::turns::Turns;
 use crate::error::{Error, Result};
 use crate::id::JobId;
@@ -57,6 +58,7 @@ impl<R: Rows> Rules<'_, R> {
         let has_notices = self.follow(&mut brought_in)? && self.rows.claims_in_rounds();
         self.is_cut_short = !self.rows.queue().paused && (has_notices || self.clear_backlog(due)?);
         let brought_in = if claim.trace { self.states(&brought_in)? } else { Vec::new() };
+        self.tidy_gate(claim)?;
         let outcome = self.pick(claim)?;
         let trace = if claim.trace { Some(self.trace(brought_in, claim, &outcome)?) } else { None };
         Ok(ClaimAnswer { outcome, trace })
@@ -80,26 +82,40 @@ impl<R: Rows> Rules<'_, R> {
         self.rows.unpark()
     }
 
+    /// The candidates in the order in which they are taken, and their slots.
+    fn choose(&mut self, claim: &Claim, turns: &mut Turns) -> Result<(Vec<Candidate>, Vec<Slot>)> {
+        if self.rows.queue().paused || self.is_cut_short || self.is_shut_out(&claim.robot)? {
+            return Ok((Vec::new(), Vec::new()));
+        }
+        let narrowed = self.narrowed_names(claim)?;
+        let names = narrowed.as_deref().or(claim.names.as_deref());
+        if self.policy()?.fair_by.is_some() {
+            self.in_turns(claim, names, turns)
+        } else if self.policy()?.limits.is_empty() {
+            let candidates = self.rows.candidates(self.now, names, claim.count)?;
+            Ok((within_budget(candidates.into_iter().map(Ok))?, Vec::new()))
+        } else {
+            self.admitted(names, claim.count)
+        }
+    }
+
     fn pick(&mut self, claim: &Claim) -> Result<ClaimOutcome> {
         let mut turns = Turns::default();
-        let (candidates, slots) = if self.rows.queue().paused || self.is_cut_short {
-            (Vec::new(), Vec::new())
-        } else if self.policy()?.fair_by.is_some() {
-            self.in_turns(claim, &mut turns)?
-        } else if self.policy()?.limits.is_empty() {
-            let candidates = self.rows.candidates(self.now, claim.names.as_deref(), claim.count)?;
-            (within_budget(candidates.into_iter().map(Ok))?, Vec::new())
-        } else {
-            self.admitted(claim)?
-        };
+        let (mut candidates, mut slots) = self.choose(claim, &mut turns)?;
         if self.is_cut_short {
             return Ok(ClaimOutcome::Nothing(claim.why.then(|| crate::internal::cut_short(self.now))));
         }
-        if let Some(expected) = &claim.expect {
-            let found = candidates.first().map(|(_, _, identity)| identity.id.clone());
-            if found.as_ref() != Some(expected) {
-                return Ok(ClaimOutcome::Mismatch { expected: expected.clone(), found });
-            }
+        let (count, gate) = self.passing(&claim.robot, &candidates)?;
+        candidates.truncate(count);
+        slots.truncate(count);
+        candidates.sort_by_key(|(_, state, _)| rank(state));
+        let found = candidates.first().map(|(_, _, identity)| &identity.id);
+        let mismatch = claim.expect.as_ref().filter(|expected| Some(*expected) != found);
+        if let Some(gate) = gate.filter(|_| mismatch.is_none() || found.is_none()) {
+            self.save_gate(gate)?;
+        }
+        if let Some(expected) = mismatch {
+            return Ok(ClaimOutcome::Mismatch { expected: expected.clone(), found: found.cloned() });
         }
         if candidates.is_empty() {
             let why = if claim.why { Some(self.why_nothing(claim)?) } else { None };
@@ -124,7 +140,7 @@ impl<R: Rows> Rules<'_, R> {
         if !slots.is_empty() {
             self.charge(&slots)?;
         }
-        self.save_turns(turns)?;
+        self.save_turns(turns, count)?;
         Ok(ClaimOutcome::Claimed(jobs))
     }
 
@@ -148,7 +164,7 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Whether a claim would find something that is ready.
     pub fn is_candidate_there(&mut self, claim: &Claim) -> Result<bool> {
-        if self.rows.queue().paused {
+        if self.rows.queue().paused || self.held_back(claim)?.is_some() {
             return Ok(false);
         }
         let names = claim.names.as_deref();
@@ -171,6 +187,9 @@ impl<R: Rows> Rules<'_, R> {
         let tallies = self.rows.tallies()?;
         if !tallies.iter().any(is_live) {
             return because(EmptyReason::Empty, None);
+        }
+        if let Some(held_back) = self.held_back(claim)? {
+            return Ok(held_back);
         }
         // Without any head, failed jobs hold up all the others.
         if let Some(names) = names.filter(|_| tallies.keys().any(|tally| tally.0.is_head()))

@@ -5,9 +5,9 @@ use super::due::judge;
 use super::limits::{Load, rank};
 use crate::explain::{Cause, CauseCode, Diagnosis};
 use crate::limit::{LimitUsage, MAX_NAMED};
-use crate::policy::MAX_DUE;
+use crate::policy::{APART_AFTER, MAX_DUE};
 use crate::transition::Event;
-use crate::{JobState, Result, Rows, State};
+use crate::{Identity, JobState, Result, Rows, State};
 
 /// How many held-back jobs an explanation looks past. Until a job is parked, its partition is read from its payload.
 const MAX_PASSED: usize = 32;
@@ -56,6 +56,39 @@ impl<R: Rows> Rules<'_, R> {
             let holder = cause.blockers.first().map(|id| self.find(id)).transpose()?;
             diagnosis.blocker = holder.map(|(row, holder)| self.blocker(row, &holder)).transpose()?;
             (diagnosis.reason, diagnosis.until, diagnosis.advice) = (cause.code, cause.until, cause.message);
+        }
+        if job.lost_leases >= APART_AFTER {
+            let count = job.lost_leases;
+            diagnosis.advice =
+                format!("{}; it runs apart from other jobs, after {count} lost leases", diagnosis.advice);
+        }
+        self.add_suspensions(&identity, job, diagnosis)
+    }
+
+    /// A suspension for all robots becomes the reason of a job that could otherwise be claimed.
+    fn add_suspensions(&mut self, identity: &Identity, job: &JobState, diagnosis: &mut Diagnosis) -> Result<()> {
+        let (has_breaker, now) = (self.policy()?.breaker.is_some(), self.now);
+        let gate = self.gate()?;
+        if gate.aside.iter().any(|aside| aside.job == identity.id) && diagnosis.reason == CauseCode::Deferred {
+            diagnosis.advice =
+                "it has failed as a trial, and runs again once another job succeeds or none is left".into();
+        }
+        let mut suspensions = gate.suspensions(has_breaker, now);
+        suspensions.retain(|suspension| suspension.covers(identity.name.as_ref()));
+        for suspension in suspensions.into_iter().take(MAX_NAMED) {
+            let cause =
+                Cause { until: suspension.trial_at, ..Cause::new(CauseCode::Suspended, format!("the {suspension}")) };
+            match suspension.robot {
+                _ if !job.is_candidate() || self.rows.queue().paused => {}
+                Some(_) => diagnosis.advice = format!("{}; {}", diagnosis.advice, cause.message),
+                None => {
+                    let flag = self.rows.queue().namespace.flag();
+                    diagnosis.advice = format!("{}; `queues resume {flag}` ends that now", cause.message);
+                    (diagnosis.reason, diagnosis.blocker) = (cause.code, None);
+                    (diagnosis.since, diagnosis.until) = (Some(suspension.since), cause.until);
+                }
+            }
+            diagnosis.causes.push(cause);
         }
         Ok(())
     }

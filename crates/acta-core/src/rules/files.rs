@@ -115,7 +115,11 @@ pub fn write_file(rows: &mut dyn FileRows, write: &FileWrite, context: &FileCont
         }
         FileStep::Finish(size, sha256) => finish(rows, &mut file, *size, sha256)?,
         FileStep::Discard if !file.is_finished() => release(rows, &file)?,
-        FileStep::Attach(_, claimant) => return attach(rows, file, job()?, claimant),
+        FileStep::Attach(_, claimant) => {
+            check_claim(job()?, claimant)?;
+            return attach(rows, file, job()?, job()?.job.standing.fence);
+        }
+        FileStep::AttachLate(_, fence) => return attach(rows, file, job()?, *fence),
         FileStep::Chunk(..) | FileStep::Discard | FileStep::Begin(_) | FileStep::Import(..) => {}
     }
     Ok(file.attachment)
@@ -182,11 +186,10 @@ pub fn check_claim(found: &Found, claimant: &Claimant) -> Result<()> {
     claim_status(&found.job.identity.id, &found.job.standing, claimant).map(drop)
 }
 
-fn attach(rows: &mut dyn FileRows, mut file: StoredFile, found: &Found, claimant: &Claimant) -> Result<Attachment> {
-    let (owner, standing) = ((&found.job.identity.id, found.job.row), &found.job.standing);
-    check_claim(found, claimant)?;
+fn attach(rows: &mut dyn FileRows, mut file: StoredFile, found: &Found, fence: u64) -> Result<Attachment> {
+    let owner = (&found.job.identity.id, found.job.row);
     let mut results = rows.files_of(owner)?;
-    results.retain(|result| result.attachment.fence == Some(standing.fence));
+    results.retain(|result| result.attachment.fence == Some(fence));
     if results.contains(&file) {
         return Ok(file.attachment);
     }
@@ -198,7 +201,7 @@ fn attach(rows: &mut dyn FileRows, mut file: StoredFile, found: &Found, claimant
         let why = format!("is one more than the {} results that a claim may add", Attachment::MAX_COUNT);
         return Err(Error::invalid("file", file.attachment.name.as_str(), why));
     }
-    (file.attachment.fence, file.expires_at) = (Some(standing.fence), None);
+    (file.attachment.fence, file.expires_at) = (Some(fence), None);
     rows.save_file(&file, Some(owner))?;
     earlier.into_iter().try_for_each(|earlier| release(rows, earlier)).map(|()| file.attachment)
 }

@@ -14,7 +14,6 @@ use super::claim::{Candidate, within_budget};
 use crate::internal::MAX_PARKED;
 use crate::limit::{LimitUsage, Throttle};
 use crate::policy::MAX_BYTES_PER_CALL;
-use crate::store::Claim;
 use crate::{Identity, JobId, JobState, Name, QueueConfig, Result, Rows, Timestamp};
 
 /// A job's row and its limit key.
@@ -130,9 +129,9 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// The candidates that the limits admit, in claim order, and their slots.
-    pub(super) fn admitted(&mut self, claim: &Claim) -> Result<(Vec<Candidate>, Vec<Slot>)> {
-        let (load, names) = (self.load()?, claim.names.as_deref());
-        let wanted = load.overall_room().min(claim.count);
+    pub(super) fn admitted(&mut self, names: Option<&[Name]>, count: usize) -> Result<(Vec<Candidate>, Vec<Slot>)> {
+        let load = self.load()?;
+        let wanted = load.overall_room().min(count);
         if wanted == 0 {
             return Ok((Vec::new(), Vec::new()));
         }

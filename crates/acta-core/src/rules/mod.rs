@@ -4,6 +4,7 @@
 //! rows. A store must run each operation atomically.
 
 mod amend;
+mod breaker;
 mod claim;
 mod debounce;
 mod deliver;
@@ -16,6 +17,7 @@ mod fencing;
 #[doc(hidden)]
 pub mod files;
 mod follow;
+mod gate;
 mod lane_holds;
 mod lanes;
 mod limits;
@@ -48,6 +50,7 @@ use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::history::{Entry, EventKind};
 use crate::id::JobId;
+use crate::internal::gate::Gate;
 use crate::internal::links::Links;
 use crate::job::{Detail, Exception, Facts, FailureKind, Job, JobState, KeyHold};
 use crate::job::{LaneNumber, Tally};
@@ -77,13 +80,15 @@ pub struct Rules<'a, R: Rows> {
     policy: Option<Arc<QueueConfig>>,
     /// Read on first use.
     format: Option<Format>,
+    /// Read on first use.
+    gate: Option<Gate>,
     is_cut_short: bool,
 }
 
 impl<'a, R: Rows> Rules<'a, R> {
     /// The operations over `rows` at the time `now`.
     pub fn new(rows: &'a mut R, now: Timestamp, random: &'a mut dyn Random) -> Self {
-        Self { rows, now, random, policy: None, format: None, is_cut_short: false }
+        Self { rows, now, random, policy: None, format: None, gate: None, is_cut_short: false }
     }
 
     /// Continues at another time.

@@ -85,6 +85,7 @@ impl<R: Rows> Rules<'_, R> {
     ) -> Result<SettleAnswer> {
         let mut facts = Facts::at(self.now);
         let event = self.judge(row, standing, outcome, delay_ms, &mut facts)?;
+        let event = self.trip((row, standing), outcome, event, &mut facts)?;
         self.write_outcome(row, standing, outcome, event, facts.run_at)?;
         let run_at = match event {
             Event::RetryLater | Event::SnoozeLater => facts.run_at,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use super::Rules;
 use super::claim::{Candidate, within_budget};
 use super::enqueue::digest_text;
-use super::limits::{Load, Slot, rank};
+use super::limits::{Load, Slot};
 use crate::internal::MAX_PARKED;
 use crate::policy::{MAX_BYTES_PER_CALL, MAX_PRIORITY};
 use crate::store::{Claim, Record, RecordKind};
@@ -35,9 +35,12 @@ pub(super) fn turn_key(pointer: &str, priority: u8, payload: &Json) -> String {
 /// A turn key, and how many jobs its tenant has started in its turn.
 type Position = (String, u32);
 
-/// Where a claim has stopped in each priority, by the key of its record.
+/// The position after each candidate, and what the keys of their records start with.
 #[derive(Default)]
-pub(super) struct Turns(BTreeMap<String, Position>);
+pub(super) struct Turns {
+    positions: Vec<Position>,
+    audience: String,
+}
 
 /// Candidates by line, turn key and position.
 type Listed = BTreeMap<(i64, String, u64), (u64, JobState)>;
@@ -72,8 +75,13 @@ impl Picking {
 
 impl<R: Rows> Rules<'_, R> {
     /// The candidates whose turn it is and that the limits admit, and their slots.
-    pub(super) fn in_turns(&mut self, claim: &Claim, turns: &mut Turns) -> Result<(Vec<Candidate>, Vec<Slot>)> {
-        let Some(lines) = self.lines(claim.names.as_deref())? else {
+    pub(super) fn in_turns(
+        &mut self,
+        claim: &Claim,
+        names: Option<&[Name]>,
+        turns: &mut Turns,
+    ) -> Result<(Vec<Candidate>, Vec<Slot>)> {
+        let Some(lines) = self.lines(names)? else {
             self.is_cut_short = true;
             return Ok((Vec::new(), Vec::new()));
         };
@@ -95,19 +103,22 @@ impl<R: Rows> Rules<'_, R> {
             self.go_round(&mut picking, level, &from, position.unwrap_or((level.into(), 0)))?;
         }
         let mut slots = Vec::new();
-        let mut candidates = within_budget(picking.picked.into_iter().map(|((row, limit_key), state, position)| {
+        let candidates = within_budget(picking.picked.into_iter().map(|((row, limit_key), state, position)| {
             slots.extend(picking.load.is_some().then_some((row, limit_key)));
-            turns.0.insert(format!("{audience}{}", &position.0[..LEVEL_BYTES]), position);
+            turns.positions.push(position);
             Ok((row, state, self.rows.identity(row)?))
         }))?;
-        candidates.sort_by_key(|(_, state, _)| rank(state));
+        turns.audience = audience;
         Ok((candidates, slots))
     }
 
-    pub(super) fn save_turns(&mut self, turns: Turns) -> Result<()> {
+    /// Records where a claim that took `count` jobs has stopped in each priority.
+    pub(super) fn save_turns(&mut self, Turns { positions, audience }: Turns, count: usize) -> Result<()> {
         let expiry = Timestamp::from_millis((self.now.as_millis() / DAY_MS + 2) * DAY_MS);
         let record = |(key, position): (String, _)| Record::new(RecordKind::Turn.name(), &key, &position);
-        turns.0.into_iter().try_for_each(|turn| self.rows.save_shared(record(turn)?.expiring(expiry)))
+        let keyed = |position: Position| (format!("{audience}{}", &position.0[..LEVEL_BYTES]), position);
+        let last: BTreeMap<_, _> = positions.into_iter().take(count).map(keyed).collect();
+        last.into_iter().try_for_each(|turn| self.rows.save_shared(record(turn)?.expiring(expiry)))
     }
 
     /// Parks the new candidates. Gives nothing if there are more of them than one transaction parks.

@@ -92,7 +92,8 @@ pub enum EmptyReason {
     Leased,
     /// Jobs are scheduled for later.
     Deferred,
-    /// Jobs are paused or waiting for a signal.
+    /// Jobs are paused or waiting for a signal, or the robot is paused. With a `next_at`, the breaker has suspended the
+    /// robot or the jobs, or the robot runs a job apart from others.
     Held,
 }
 

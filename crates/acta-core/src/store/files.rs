@@ -37,6 +37,9 @@ pub enum FileStep {
     Discard,
     /// Makes the upload a result of the job's latest claim. It replaces one of that claim with the same name.
     Attach(JobId, Claimant),
+    /// Like `Attach`, for the earlier claim with this fence. The caller has checked that it was its own, and timed out.
+    #[doc(hidden)]
+    AttachLate(JobId, u64),
     /// Stores a job's attachment and one of its chunks, in the target of a copy.
     Import(JobId, Attachment, u32, Vec<u8>),
 }
@@ -45,7 +48,7 @@ impl FileStep {
     /// The job that it concerns, if any.
     pub fn job(&self) -> Option<&JobId> {
         match self {
-            Self::Attach(job, _) | Self::Import(job, ..) => Some(job),
+            Self::Attach(job, _) | Self::AttachLate(job, _) | Self::Import(job, ..) => Some(job),
             Self::Begin(_) | Self::Chunk(..) | Self::Finish(..) | Self::Discard => None,
         }
     }

@@ -18,6 +18,8 @@ pub enum RecordKind {
     Drain,
     /// Marks a queue whose drain is starting.
     DrainStart,
+    /// The robots and job names that get no jobs for now, by queue.
+    Gate,
     /// How files are read into a queue, by queue.
     Mapping,
     /// The processes that use the ledger, by a random id.
@@ -30,6 +32,8 @@ pub enum RecordKind {
     Schedule,
     /// Marks a schedule that running schedulers must not register again, or that was withdrawn while paused.
     ScheduleRemoved,
+    /// How many handlers of a worker have not stopped, by queue and worker.
+    Stuck,
     /// Access tokens, by name.
     Token,
     /// Marks a ledger that has had tokens, and the names that were revoked.
@@ -48,12 +52,14 @@ impl RecordKind {
             Self::Audit => "audit",
             Self::Drain => "drain",
             Self::DrainStart => "drain-start",
+            Self::Gate => "gate",
             Self::Mapping => "mapping",
             Self::Process => "process",
             Self::Receipt => "claim",
             Self::Request => "request",
             Self::Schedule => "schedule",
             Self::ScheduleRemoved => "schedule-removed",
+            Self::Stuck => "stuck",
             Self::Token => "token",
             Self::TokensRequired => "tokens-required",
             Self::Turn => "turn",

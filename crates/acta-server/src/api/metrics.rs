@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use acta::ops::{AlertKind, QueueSummary, RecentAttempts};
+use acta::ops::{AlertKind, QueueSummary, RecentAttempts, Suspension};
 use acta_ops::outbox::OutboxStatus;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -49,6 +49,18 @@ pub(super) async fn render(State(app): AppState) -> Result<Response, Problem> {
     gauge("queue_paused", "1 if the queue is paused.", by_queue(|queue| queue.paused.into()));
     gauge("workers", "Live workers.", by_queue(|queue| queue.workers().filter(|worker| !worker.lost).count() as u64));
     gauge(
+        "lost_workers",
+        "Workers that fell silent in the last day.",
+        by_queue(|queue| queue.workers().filter(|worker| worker.lost).count() as u64),
+    );
+    let stuck = |queue: &QueueSummary| queue.workers().filter_map(|worker| worker.stuck).map(u64::from).sum();
+    gauge("stuck_handlers", "Handlers that have not stopped after their timeout.", by_queue(stuck));
+    gauge(
+        "suspensions",
+        "Paused robots, and what the breaker has suspended.",
+        queues.queues.iter().flat_map(suspensions).collect(),
+    );
+    gauge(
         "unreadable_queues",
         "Queue files that cannot be parsed.",
         vec![(String::new(), queues.unreadable.len() as u64)],
@@ -76,6 +88,18 @@ pub(super) async fn render(State(app): AppState) -> Result<Response, Problem> {
         by_outbox(|outbox| outbox.lag_ms.unsigned_abs() / 1_000),
     );
     Ok(([("content-type", "text/plain; version=0.0.4")], text).into_response())
+}
+
+fn suspensions(queue: &QueueSummary) -> [(String, u64); 3] {
+    let kind_of = |suspension: &Suspension| match suspension.robot {
+        Some(_) if suspension.is_pause() => "paused-robot",
+        Some(_) => "robot",
+        None => "name",
+    };
+    ["name", "robot", "paused-robot"].map(|kind| {
+        let count = queue.suspensions.iter().filter(|suspension| kind_of(suspension) == kind).count();
+        (format!("{},kind=\"{kind}\"", labels(&queue.namespace)), count as u64)
+    })
 }
 
 async fn attempts(app: &App) -> Result<Samples, Problem> {

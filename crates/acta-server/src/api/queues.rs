@@ -41,7 +41,24 @@ pub(super) fn routes() -> Vec<Route> {
             .query::<Deletion>()
             .no_content("Deleted."),
         pausing(route("POST Q/pause pauseQueue", OPERATOR, pause::<true>, "Pause a queue; running jobs finish")),
-        pausing(route("POST Q/resume resumeQueue", OPERATOR, pause::<false>, "Resume a queue")),
+        pausing(route(
+            "POST Q/resume resumeQueue",
+            OPERATOR,
+            pause::<false>,
+            "Resume a queue, and end the breaker's suspensions",
+        )),
+        pausing(route(
+            "POST Q/robots/{robot}/pause pauseRobot",
+            OPERATOR,
+            pause::<true>,
+            "Give one robot no more jobs",
+        )),
+        pausing(route(
+            "POST Q/robots/{robot}/resume resumeRobot",
+            OPERATOR,
+            pause::<false>,
+            "End a robot's pause or suspension",
+        )),
         route("GET Q/lanes listLanes", Access::READ, lanes, "List lanes that have unfinished jobs or are paused")
             .query::<Paging>()
             .returns::<LanePage>(),
@@ -126,8 +143,15 @@ async fn delete(
 }
 
 #[derive(Deserialize)]
-struct Lane<T> {
-    lane: T,
+struct Lane {
+    lane: Label,
+}
+
+/// What is paused, unless it is the whole queue.
+#[derive(Deserialize)]
+struct Part {
+    lane: Option<Label>,
+    robot: Option<Label>,
 }
 
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -140,15 +164,17 @@ async fn pause<const PAUSED: bool>(
     State(app): AppState,
     caller: Caller,
     Queue(namespace): Queue,
-    Path(Lane { lane }): Path<Lane<Option<Label>>>,
+    Path(Part { lane, robot }): Path<Part>,
     Body(body): Body<WithReason>,
 ) -> Reply<Paused> {
     let queue = caller.acting(&app, body.reason.as_deref())?.queue_at(&namespace);
-    match lane {
-        Some(lane) if PAUSED => queue.lanes().pause(lane.as_str()).await?,
-        Some(lane) => queue.lanes().resume(lane.as_str()).await?,
-        None if PAUSED => queue.pause().await?,
-        None => queue.resume().await?,
+    match (lane, robot) {
+        (Some(lane), _) if PAUSED => queue.lanes().pause(lane.as_str()).await?,
+        (Some(lane), _) => queue.lanes().resume(lane.as_str()).await?,
+        (_, Some(robot)) if PAUSED => queue.pause_robot(robot.as_str()).await?,
+        (_, Some(robot)) => queue.resume_robot(robot.as_str()).await?,
+        (None, None) if PAUSED => queue.pause().await?,
+        (None, None) => queue.resume().await?,
     }
     Ok(Json(Paused { paused: PAUSED }))
 }
@@ -163,7 +189,7 @@ async fn skip(
     State(app): AppState,
     caller: Caller,
     Queue(queue): Queue,
-    Path(Lane { lane }): Path<Lane<Label>>,
+    Path(Lane { lane }): Path<Lane>,
     Body(body): Body<WithReason>,
 ) -> Reply<Operated> {
     Ok(Json(caller.acting(&app, body.reason.as_deref())?.queue_at(&queue).lanes().skip(lane.as_str()).await?.1))

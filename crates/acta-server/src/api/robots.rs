@@ -11,7 +11,7 @@ use acta_core::{Error, JobId, Label, Name, Namespace, Span, Timestamp};
 use acta_ops::settlement::SettlementInput;
 use axum::Json;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::{RefOr, Schema};
@@ -36,11 +36,12 @@ pub(super) fn routes() -> Vec<Route> {
             .header("Idempotency-Key", KEY)
             .body::<ClaimRequest>()
             .lists::<ClaimedItem>()
-            .no_content("Nothing to claim. `Acta-Reason` says why, `Acta-Next-At` until when, `Acta-Limit` which limits are reached, and `Acta-Other-Queues` which queues have the name of a missing one.")
+            .no_content("Nothing to claim. `Acta-Reason` says why, `Acta-Next-At` until when, `Acta-Limit` which limits are reached, `Acta-Suspended` what is paused or suspended, and `Acta-Other-Queues` which queues have the name of a missing one.")
             .explained_by(&[
                 ("Acta-Reason", "Why nothing was claimed, such as `empty` or `deferred`."),
                 ("Acta-Next-At", "When that may change."),
                 ("Acta-Limit", "A limit that is reached. May be repeated."),
+                ("Acta-Suspended", "A pause or a suspension that binds this robot. May be repeated."),
                 ("Acta-Other-Queues", "The queues that have the name of this missing one."),
             ]),
         route("POST Q/settle settleItems", ROBOT, settle, "Settle items in one write, and optionally claim the next")
@@ -48,6 +49,7 @@ pub(super) fn routes() -> Vec<Route> {
             .body::<SettleRequest>()
             .returns::<Settled>(),
         route("POST Q/heartbeat renewLeases", ROBOT, heartbeat, "Extend leases; reports cancel requests and lost leases")
+            .header("Acta-Stuck-Handlers", "How many of the worker's handlers have not stopped after their timeout.")
             .body::<HeartbeatRequest>()
             .returns::<Renewed>(),
         route("POST /jobs/{id}/start startJob", ROBOT, start, "Mark a claimed job as started")
@@ -132,20 +134,20 @@ async fn claim(
     let claims = app.ledger.queue_at(&queue).claims();
     let mut claim = request.into_claim(&claims, robot, key)?;
     claim.explain = true;
-    let outcome = polls::claim(&app, &caller, &queue, claim, wait).await?;
+    let outcome = polls::claim(&app, &caller, &queue, claim.clone(), wait).await?;
     let ClaimOutcome::Nothing(empty) = outcome else { return Ok(super::list(items(&queue, outcome)).into_response()) };
     // There is no reason when other robots were claiming the remaining jobs at that moment.
     let reason = serde_json::json!(empty.map(|empty| empty.why)).as_str().unwrap_or("leased").to_owned();
     let next_at = empty.and_then(|empty| empty.next_at).map(|at| [("acta-next-at", at.to_string())]);
-    let details = claims.details(empty).await?;
+    let details = claims.details_for(&claim, empty).await?;
     let is_known = |other: &&Namespace| caller.sees(other) || caller.may(Right::Consume, Scope::Queue(other));
     let others: Vec<_> = details.namesakes.iter().filter(is_known).map(Namespace::path).collect();
     let others = (!others.is_empty()).then(|| [("acta-other-queues", others.join(", "))]);
-    let limits = details
-        .limits
-        .iter()
-        .map(|usage| ("acta-limit", usage.to_string().replace(|character| !(' '..='~').contains(&character), "?")));
-    Ok((StatusCode::NO_CONTENT, [("acta-reason", reason)], next_at, others, axum::response::AppendHeaders(limits), ())
+    let limits = details.limits.iter().map(|usage| ("acta-limit", usage.to_string()));
+    let suspensions = details.suspensions.iter().map(|suspension| ("acta-suspended", format!("the {suspension}")));
+    let printable = |text: String| text.replace(|character| !(' '..='~').contains(&character), "?");
+    let causes = limits.chain(suspensions).map(|(name, text)| (name, printable(text)));
+    Ok((StatusCode::NO_CONTENT, [("acta-reason", reason)], next_at, others, axum::response::AppendHeaders(causes), ())
         .into_response())
 }
 
@@ -311,6 +313,7 @@ async fn heartbeat(
     State(app): AppState,
     caller: Caller,
     Queue(namespace): Queue,
+    headers: HeaderMap,
     Body(request): Body<HeartbeatRequest>,
 ) -> Reply<Renewed> {
     let robot = caller.robot(request.robot)?;
@@ -318,6 +321,8 @@ async fn heartbeat(
     let mut renewal = Renewal::new(beats, request.lease);
     (renewal.worker, renewal.names) =
         request.worker.map(|worker| worker.into_presence(robot, request.items.len())).unwrap_or_default();
+    // It is a header because older servers refuse an unknown field, and the leases would be lost. So a bad one is ignored.
+    renewal.stuck = headers.get("acta-stuck-handlers").and_then(|count| count.to_str().ok()?.parse().ok());
     let results = app.ledger.queue_at(&namespace).claims().heartbeat(renewal).await?;
     let renewed = |beat: Beat| ItemResult {
         lease_expires_at: Some(beat.lease_expires_at),

@@ -39,6 +39,13 @@ impl FailuresPage {
             - self.failures.groups.iter().map(|group| group.count).sum::<u64>()
     }
 
+    /// The chosen queue, if it has system failures and no breaker.
+    fn unprotected(&self) -> Option<&QueueSummary> {
+        let queue = self.queues.iter().find(|queue| self.queue.as_ref() == Some(&queue.path))?;
+        let has_system_failures = self.failures.groups.iter().any(|group| group.kind == FailureKind::System);
+        (queue.settings.breaker.is_none() && has_system_failures).then_some(queue)
+    }
+
     fn in_queue(&self) -> Filter {
         Filter { queue: self.queue.clone(), ..Filter::default() }
     }

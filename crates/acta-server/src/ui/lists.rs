@@ -57,6 +57,11 @@ struct WorkersPage {
     queues: Vec<QueueSummary>,
 }
 
+/// Whether a worker's own robot is paused or suspended.
+fn is_held(queue: &QueueSummary, worker: &acta::ops::WorkerStatus) -> bool {
+    queue.suspensions.iter().any(|suspension| suspension.robot.as_ref() == Some(&worker.worker.card.robot))
+}
+
 pub(super) async fn workers(State(app): AppState, page: Page, caller: Caller) -> Rendered {
     let (mut queues, _) = visible(&app, &caller, Some(HOUR)).await?;
     queues.retain(|queue| queue.workers().next().is_some() || queue.has_claims());

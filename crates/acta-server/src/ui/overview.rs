@@ -40,6 +40,7 @@ fn link(alert: &Alert) -> String {
         (AlertKind::FailureRate | AlertKind::OpenFailures, ..) => format!("failures?queue={queue}"),
         (AlertKind::RetryStorm, ..) => format!("failures?queue={queue}#retrying"),
         (AlertKind::ScheduleOverdue | AlertKind::ScheduleAbandoned, ..) => "schedules".into(),
+        (AlertKind::StuckSlots | AlertKind::WorkerLost, ..) => "workers".into(),
         _ => format!("queues/{queue}"),
     }
 }

@@ -2,8 +2,8 @@
 
 use acta::internal::drains::{self, Drain, DrainState};
 use acta::internal::grants::Right;
-use acta::ops::{ImportMapping, LanePage, LimitView, QueueSummary, SummaryOptions};
-use acta_core::policy::{MAX_LOST_LEASES, RETENTION, TOMBSTONE};
+use acta::ops::{Alert, ImportMapping, LanePage, LimitView, QueueSummary, SummaryOptions};
+use acta_core::policy::{MAX_LOST_LEASES, RETENTION, TOMBSTONE, WORKER_LOST};
 use acta_core::{Backoff, Label, Name, Namespace, OnLaneFailure, Span, Timestamp};
 use askama::Template;
 use axum::extract::State;
@@ -66,7 +66,7 @@ fn setting(label: &'static str, field: &'static str, value: Option<impl ToString
 }
 
 impl QueuePage {
-    fn settings(&self) -> [Setting; 11] {
+    fn settings(&self) -> [Setting; 16] {
         let (config, family) = (&self.queue.settings, self.namespace.family());
         let number = |setting| Setting { input: "number", ..setting };
         let delays = |backoff| match backoff {
@@ -95,6 +95,16 @@ impl QueuePage {
                 (!config.fair_weights.is_empty()).then(|| json!(config.fair_weights)),
                 &"1 each",
             ),
+            number(setting("Breaker", "breaker", config.breaker, &"off")),
+            setting("Alert on run time", "alertRunTime", config.alert_run_time, &Span::of(Alert::RUN_TIME)),
+            setting("Alert on wait time", "alertWaitTime", config.alert_wait_time, &Span::of(Alert::WAIT_TIME)),
+            setting("Alert on silence", "alertSilence", config.alert_silence, &WORKER_LOST),
+            number(setting(
+                "Alert on % failed",
+                "alertFailurePercent",
+                config.alert_failure_percent,
+                &Alert::FAILURE_PERCENT,
+            )),
         ]
     }
 

@@ -216,13 +216,17 @@ fn claim_inspected(
     let recovered = with_rules(session, clock, &claim.namespace, |rules| rules.states(&recovered))?.unwrap_or_default();
     // One at a time: a claim that is about to be undone must not hide the head from the one that expects it.
     session.all(statement!("lock_claims"), params![ns => INT4])?;
+    let gate = params![call.queue => TEXT, call.robot => TEXT, call.names => TEXT_ARRAY, call.now => INT8];
+    session.all(statement!("tidy_gate"), gate)?;
     session.command("SAVEPOINT claim")?;
     let mut outcome = call.result(&session.all(statement!("claim"), &call.params())?)?.outcome;
     let found =
         if let ClaimOutcome::Claimed(jobs) = &outcome { jobs.first().map(|job| job.identity.id.clone()) } else { None };
     let is_cut_short = matches!(outcome, ClaimOutcome::Nothing(Some(_)));
     if let Some(expected) = claim.expect.clone().filter(|_| claim.expect != found && !is_cut_short) {
-        session.command("ROLLBACK TO claim")?;
+        if found.is_some() {
+            session.command("ROLLBACK TO claim")?;
+        }
         outcome = ClaimOutcome::Mismatch { expected, found };
     }
     let trace = with_rules(session, clock, &claim.namespace, |rules| {

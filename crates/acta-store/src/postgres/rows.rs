@@ -7,6 +7,7 @@ use acta_core::job::{LaneNumber, Tally};
 use acta_core::limit::Throttle;
 use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use acta_core::stats::{Flow, Minute, Registered};
+use acta_core::store::{Record, RecordKind};
 use acta_core::{
     Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, QueueConfig, Result, Span, Timestamp,
     Traceparent,
@@ -346,6 +347,16 @@ impl Rows for PgRows<'_> {
         let numbers = self.numbers(names)?;
         let params = params![self.ns => INT4, numbers => INT4_ARRAY, now.as_millis() => INT8, most(limit) => INT8];
         self.standings(statement!("upcoming"), params)
+    }
+
+    fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
+        let params = params![self.ns => INT4, robot.as_str() => TEXT, now.as_millis() => INT8];
+        get(&self.session.one(statement!("is_busy"), params)?, 0)
+    }
+
+    fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {
+        let params = params![kind.name() => TEXT, now.as_millis() => INT8, key => TEXT];
+        self.session.first(statement!("find_record"), params)?.as_ref().map(super::records::decode).transpose()
     }
 
     fn any_head_named(&mut self, names: &[Name]) -> Result<bool> {

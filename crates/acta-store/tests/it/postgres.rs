@@ -23,6 +23,11 @@ fn random_operations_with_job_controls_agree_with_the_model() {
 }
 
 #[test]
+fn random_operations_with_a_breaker_agree_with_the_model() {
+    acta_testkit::model::compare_breakers(&[common::postgres], acta_testkit::scaled(4, 100), 60);
+}
+
+#[test]
 fn random_operations_on_workflows_agree_with_the_model_and_end() {
     acta_testkit::model::compare_workflows(&[common::postgres], acta_testkit::scaled(12, 300), 40);
 }

@@ -23,6 +23,11 @@ fn random_operations_with_job_controls_agree_with_the_model() {
 }
 
 #[test]
+fn random_operations_with_a_breaker_agree_with_the_model() {
+    acta_testkit::model::compare_breakers(&[common::sqlite], acta_testkit::scaled(10, 300), 60);
+}
+
+#[test]
 fn random_operations_on_workflows_agree_with_the_model_and_end() {
     acta_testkit::model::compare_workflows(&[common::sqlite], acta_testkit::scaled(60, 3_000), 40);
 }

@@ -22,6 +22,7 @@ pub mod reasons;
 pub mod retaining;
 pub mod settling;
 pub mod spawning;
+pub mod suspending;
 pub mod watching;
 
 /// Generates one test per rule for a provider: `conformance!(my_provider);`
@@ -104,6 +105,18 @@ macro_rules! conformance {
                 skipping_or_handling_a_failed_job_releases_its_lane,
                 tenants_take_turns_by_their_weights,
                 turns_respect_priorities_lanes_limits_and_pauses,
+            ],
+            suspending: [
+                a_broken_robot_is_suspended_while_the_others_work,
+                an_outage_suspends_the_name_and_costs_four_jobs,
+                other_names_run_while_one_is_suspended,
+                bad_jobs_do_not_keep_a_queue_suspended,
+                the_only_job_to_try_fails_in_the_end,
+                an_idle_robot_gets_the_job_of_another_robots_trial,
+                only_system_failures_of_different_jobs_count,
+                timeouts_count_and_turning_the_breaker_off_ends_it,
+                only_the_job_that_crashes_its_worker_fails,
+                a_busy_robot_waits_for_a_suspect_but_not_for_ever,
             ],
             extending: [
                 attributes_stay_with_a_job,
@@ -335,6 +348,7 @@ mod tests {
             include_str!("reasons.rs"),
             include_str!("retaining.rs"),
             include_str!("settling.rs"),
+            include_str!("suspending.rs"),
             include_str!("watching.rs"),
         ];
         for theme in themes {

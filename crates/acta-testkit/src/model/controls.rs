@@ -1,4 +1,4 @@
-//! The model's steps for timeouts, debouncing, amendments, held lanes and turns.
+//! The model's steps for timeouts, debouncing, amendments, held lanes, turns and the breaker.
 
 use acta_core::store::{Amendment, Amendments, JobBatch, JobSpec, Restart};
 use acta_core::{OnDuplicate, OnLaneFailure, Store};
@@ -15,6 +15,7 @@ pub(super) async fn configure(store: &dyn Store, path: usize, bits: u8) -> Strin
     after.fair_weights = (is_set(1) && is_set(2)).then(|| ("1".into(), 3)).into_iter().collect();
     after.on_lane_failure = is_set(12).then_some(OnLaneFailure::Hold);
     after.timeout = is_set(16).then(|| seconds(1 + (bits >> 5)));
+    after.breaker = (is_set(2) && is_set(4)).then_some(2);
     format!("{:?}", store.swap_config(queue, before, after).await)
 }
 

@@ -16,7 +16,7 @@ pub(super) type Pick = u16;
 pub enum Step {
     /// Replaces a queue's policy, limits included.
     Policy(usize, u8),
-    /// Sets a queue's timeout, lane holds and turns.
+    /// Sets a queue's timeout, lane holds, turns and breaker.
     Controls(usize, u8),
     /// Adds jobs with a timeout or as replacements.
     Add(usize, Vec<(JobShape, u8)>),
@@ -32,6 +32,8 @@ pub enum Step {
     Finish,
     /// Claims up to 200 jobs and settles them in one wave, with some repeats.
     Wave(usize, Vec<(ClaimantShape, OutcomeShape)>),
+    /// A robot claims, and settles as many of its jobs as there are outcomes.
+    Work(usize, ClaimShape, Vec<OutcomeShape>),
     /// Adds jobs.
     Enqueue(usize, Vec<JobShape>),
     /// Accepts or closes outbox deliveries.
@@ -177,6 +179,29 @@ pub(super) fn control_steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
             1 => any::<u8>().prop_map(move |bits| Step::Controls(path, bits)),
         ];
         prop::collection::vec(step, 1..most).prop_map(move |steps| [vec![Step::Controls(path, bits)], steps].concat())
+    })
+}
+
+/// Sequences on one queue with a breaker, whose robots mostly fail or lose their leases.
+pub(super) fn breaker_steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
+    let valid = job_shape().prop_map(|job| JobShape {
+        priority: None,
+        expires_in: None,
+        key: None,
+        max_attempts: job.max_attempts.map(|count| count.max(1)),
+        lease: Some(3),
+        ..job
+    });
+    (0..PATHS.len(), any::<u8>(), prop::collection::vec(valid, 12)).prop_flat_map(move |(path, bits, jobs)| {
+        let failure = any::<u8>().prop_map(|number| OutcomeShape { kind: 3, number });
+        let outcomes = prop::collection::vec(prop_oneof![3 => failure, 1 => outcome_shape()], 0..4);
+        let step = prop_oneof![
+            12 => (claim_shape(), outcomes).prop_map(move |(claim, outcomes)| Step::Work(path, claim, outcomes)),
+            4 => (0..6_000_u32).prop_map(Step::Pass),
+            2 => step(path..path + 1),
+        ];
+        let start = vec![Step::Controls(path, bits | 6), Step::Enqueue(path, jobs)];
+        prop::collection::vec(step, most / 2..most).prop_map(move |steps| [start.clone(), steps].concat())
     })
 }
 

@@ -60,7 +60,7 @@ impl<'t> Rights<'t> {
         found.job.standing.claimed_by.as_ref().is_some_and(|robot| self.owns(robot))
     }
 
-    fn owns(self, robot: &Label) -> bool {
+    pub(crate) fn owns(self, robot: &Label) -> bool {
         robot.as_str().split('/').next() == Some(self.name())
     }
 

@@ -5,6 +5,7 @@ use acta_core::store::{Claimant, FileStep, FileWrite, RecordKind};
 use acta_core::{Attachment, AttachmentId, Error, FileName, JobId, Result};
 use sha2::{Digest, Sha256};
 
+use super::claims::timed_out_holder;
 use super::remote::{Call, UploadStep};
 use super::{Claims, Jobs, Queue};
 use crate::Ledger;
@@ -128,10 +129,10 @@ impl Upload {
 }
 
 impl Claims {
-    /// Begins the upload of a result. A claim that is not the job's latest is refused before anything is sent.
+    /// Begins the upload of a result. A claim that could not attach it is refused before anything is sent.
     pub async fn upload(&self, job: &JobId, claimant: &Claimant, name: FileName) -> Result<Upload> {
         let Some(remote) = self.0.ledger.remote() else {
-            acta_core::rules::files::check_claim(&*self.0.ledger.jobs().outline(job).await?, claimant)?;
+            self.check_claim(job, claimant).await?;
             return self.0.upload(name).await;
         };
         let (queue, file) = (self.0.namespace.clone(), AttachmentId::new(&random_hex::<16>()?)?);
@@ -140,10 +141,26 @@ impl Claims {
         Ok(self.0.begun(begun.id, name))
     }
 
-    /// Makes a finished upload a result of a job's latest claim, which may already have settled. It replaces a result of
-    /// that claim with the same name.
+    pub(super) async fn check_claim(&self, job: &JobId, claimant: &Claimant) -> Result<()> {
+        let checked = acta_core::rules::files::check_claim(&*self.0.ledger.jobs().outline(job).await?, claimant);
+        if checked.is_err() && timed_out_holder(&self.0.ledger, job, claimant).await?.is_some() {
+            return Ok(());
+        }
+        checked
+    }
+
+    /// Makes a finished upload a result of a job's latest claim, which may already have settled, or of one that has timed
+    /// out. It replaces a result of that claim with the same name.
     pub async fn attach(&self, id: &JobId, claimant: Claimant, upload: &AttachmentId) -> Result<Attachment> {
-        self.0.write_file(upload, FileStep::Attach(id.clone(), claimant)).await
+        let attached = self.0.write_file(upload, FileStep::Attach(id.clone(), claimant.clone())).await;
+        if let Some(fence) = claimant.fence
+            && attached.as_ref().is_err_and(Error::is_lease_lost)
+            && self.0.ledger.remote().is_none()
+            && timed_out_holder(&self.0.ledger, id, &claimant).await?.is_some()
+        {
+            return self.0.write_file(upload, FileStep::AttachLate(id.clone(), fence)).await;
+        }
+        attached
     }
 }
 

@@ -1,5 +1,7 @@
 //! Claiming, renewing and settling by hand. A [`Worker`](crate::Worker) does all of this for its handlers.
 
+use acta_core::explain::Suspension;
+use acta_core::job::Exception;
 use acta_core::limit::LimitUsage;
 use acta_core::rules::Refusal;
 use acta_core::stats::Presence;
@@ -13,8 +15,9 @@ use acta_store::internal::health::Recurring;
 
 use super::Queue;
 use super::remote::Call;
+use crate::Ledger;
 
-/// How many limits the details of an empty claim name.
+/// How many limits and suspensions the details of an empty claim name.
 const MAX_LIMITS: usize = 5;
 
 /// The operations of a robot on one queue.
@@ -65,6 +68,8 @@ pub struct Renewal {
     pub worker: Option<Presence>,
     /// The job names that this worker claims.
     pub names: Option<Vec<Name>>,
+    /// How many of this worker's handlers have not stopped after their timeout. It is shown for 90 seconds.
+    pub stuck: Option<u32>,
 }
 
 impl Renewal {
@@ -82,6 +87,8 @@ pub struct EmptyDetails {
     pub limits: Vec<LimitUsage>,
     /// If the queue does not exist: the queues of other kinds with its name.
     pub namesakes: Vec<Namespace>,
+    /// The first pauses and suspensions that bind the robot.
+    pub suspensions: Vec<Suspension>,
 }
 
 impl Queue {
@@ -118,12 +125,32 @@ impl Claims {
         Ok((settled, answer.outcome))
     }
 
-    /// Looks further into an empty claim.
+    /// Looks further into an empty claim. [`Claims::details_for`] adds the suspensions.
     pub async fn details(&self, empty: Option<EmptyClaim>) -> Result<EmptyDetails> {
+        self.look_into(None, empty).await
+    }
+
+    /// Looks further into the empty claim of this request.
+    pub async fn details_for(&self, request: &ClaimRequest, empty: Option<EmptyClaim>) -> Result<EmptyDetails> {
+        self.look_into(Some(request.clone()), empty).await
+    }
+
+    pub(super) async fn look_into(
+        &self,
+        request: Option<ClaimRequest>,
+        empty: Option<EmptyClaim>,
+    ) -> Result<EmptyDetails> {
         if let Some(remote) = self.0.ledger.remote() {
-            return remote.call(Call::ClaimDetails { queue: self.0.namespace.clone(), empty }).await;
+            return remote.call(Call::ClaimDetails { queue: self.0.namespace.clone(), empty, request }).await;
         }
         let mut details = EmptyDetails::default();
+        if let Some(request) = request.filter(|_| empty.is_some_and(|empty| empty.why == EmptyReason::Held)) {
+            let all = self.0.suspensions().await?.into_iter();
+            details.suspensions = all
+                .filter(|suspension| suspension.binds(&request.robot, request.names.as_deref()))
+                .take(MAX_LIMITS)
+                .collect();
+        }
         match empty.map(|empty| empty.why) {
             Some(EmptyReason::NoSuchQueue) => details.namesakes = self.0.namesakes().await?,
             Some(EmptyReason::Leased | EmptyReason::Deferred | EmptyReason::Held) => {
@@ -153,10 +180,16 @@ impl Claims {
     }
 
     /// Extends leases. Returns one result for each.
-    pub async fn heartbeat(&self, Renewal { claims, lease, worker, names }: Renewal) -> Result<Vec<Result<Beat>>> {
-        static UNLISTED: Recurring = Recurring::new("could not record the job names of a worker");
+    pub async fn heartbeat(
+        &self,
+        Renewal { claims, lease, worker, names, stuck }: Renewal,
+    ) -> Result<Vec<Result<Beat>>> {
+        static UNLISTED: Recurring = Recurring::new("could not record the details of a worker");
         let beats = Heartbeats { namespace: self.0.namespace.clone(), beats: claims, lease, worker: worker.clone() };
         let results = self.0.ledger.store().heartbeat(beats).await?;
+        if let (Some(Presence::Here(worker)), Some(count)) = (&worker, stuck) {
+            self.0.keep_stuck(&worker.id, count).await.unwrap_or_else(|error| UNLISTED.warn(&error));
+        }
         let recorded = match worker.zip(names) {
             Some((Presence::Here(worker), names)) => self.0.keep_worker_names(&worker.id, &names).await,
             Some((Presence::Gone(id), names)) => self.0.forget_worker_names(&id, &names).await,
@@ -184,7 +217,7 @@ impl Claims {
         self.0.ledger.store().spawn(spawn).await
     }
 
-    /// Appends to a job's log under its latest claim, which may already have settled.
+    /// Appends to a job's log under its latest claim, which may already have settled, or under one that has timed out.
     pub async fn append_log(&self, id: &JobId, claimant: &Claimant, text: String) -> Result<()> {
         if let Some(remote) = self.0.ledger.remote() {
             return remote.call(Call::AppendLog { id: id.clone(), text, fence: claimant.fence }).await;
@@ -194,7 +227,9 @@ impl Claims {
         if found.namespace != self.0.namespace {
             return Err(Error::not_found("job", id.as_str()));
         }
-        if claimant.fence != Some(job.fence) || (claimant.robot.is_some() && claimant.robot != job.claimed_by) {
+        let is_latest =
+            claimant.fence == Some(job.fence) && (claimant.robot.is_none() || claimant.robot == job.claimed_by);
+        if !is_latest && timed_out_holder(&self.0.ledger, id, claimant).await?.is_none() {
             return Err(Refusal::LeaseLost.error(id, job.state, job.fence, job.claimed_by.as_ref(), claimant));
         }
         self.0.ledger.jobs().append_log(id, text).await
@@ -203,4 +238,20 @@ impl Claims {
     pub(super) fn wave(&self, settlements: Vec<Settlement>) -> Wave {
         Wave { namespace: self.0.namespace.clone(), settlements }
     }
+}
+
+/// The robot of a claim that has timed out, if that is the claimant's. It may still add its log and its files, because the
+/// ledger does not wait for them before it hands the job out again.
+pub(super) async fn timed_out_holder(ledger: &Ledger, id: &JobId, claimant: &Claimant) -> Result<Option<Label>> {
+    let is_timeout =
+        |text: &str| serde_json::from_str::<Exception>(text).is_ok_and(|of| of.code.as_deref() == Some("timeout"));
+    let mut history = ledger.store().history(id.clone()).await?.into_iter();
+    let ending = history.find(|entry| {
+        entry.fence.is_some()
+            && entry.fence == claimant.fence
+            && entry.exception.as_ref().is_some_and(|exception| is_timeout(exception.as_str()))
+    });
+    Ok(ending
+        .and_then(|entry| entry.actor)
+        .filter(|holder| claimant.robot.as_ref().is_none_or(|robot| robot == holder)))
 }

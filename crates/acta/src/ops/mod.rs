@@ -38,9 +38,10 @@ mod search;
 mod settings;
 mod storage;
 mod summary;
+mod suspensions;
 pub(crate) mod workers;
 
-pub use acta_core::explain::{Cause, CauseCode, Diagnosis};
+pub use acta_core::explain::{Cause, CauseCode, Diagnosis, Suspension};
 pub use acta_core::store::{Action, Amendment, JobQuery, JobSpec, Restart};
 pub use acta_core::trend::{Measures, Trend, TrendMinute};
 pub use acta_core::workflow::{ChildCounts, LinkQuery, LinkStatus, Relation, Spawn, Spawned};

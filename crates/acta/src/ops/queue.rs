@@ -1,5 +1,6 @@
 //! One queue: pausing and deleting it.
 
+use acta_core::internal::gate::Gate;
 use acta_core::store::{Hold, QueueFilter};
 use acta_core::{Error, Family, Label, Namespace, Result};
 use acta_store::internal::health::Recurring;
@@ -40,7 +41,7 @@ impl Queue {
         self.set_paused(None, true).await
     }
 
-    /// Lets jobs be claimed again.
+    /// Lets jobs be claimed again, also those that the breaker has suspended. Paused robots stay paused.
     pub async fn resume(&self) -> Result<()> {
         self.set_paused(None, false).await
     }
@@ -51,7 +52,15 @@ impl Queue {
         }
         let (namespace, Author { actor, reason }) = (self.namespace.clone(), self.ledger.author().clone());
         let subject = lane.as_ref().map_or_else(|| namespace.to_string(), |lane| format!("lane {lane} of {namespace}"));
+        let resumes_queue = lane.is_none() && !paused;
         self.ledger.store().hold(Hold { namespace, lane, paused, actor, reason }).await?;
+        if resumes_queue {
+            self.change_gate(|gate| {
+                gate.close_circuits(None);
+                Ok(())
+            })
+            .await?;
+        }
         self.ledger.audit(format!("{} {subject}", if paused { "pause" } else { "resume" })).await;
         Ok(())
     }
@@ -69,6 +78,12 @@ impl Queue {
         self.forget_mapping()
             .await
             .unwrap_or_else(|error| tracing::warn!(%error, "a deleted queue keeps its import mapping"));
+        self.change_gate(|gate| {
+            *gate = Gate::default();
+            Ok(())
+        })
+        .await
+        .unwrap_or_else(|error| tracing::warn!(%error, "a deleted queue keeps its paused robots"));
         while purge_step(&**self.ledger.store()).await.map_err(|error| LEFT.warn(&error)) == Ok(true) {}
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::explain::Pause;
+use acta_core::explain::{Pause, Suspension};
 use acta_core::internal::join_config;
 use acta_core::job::Tally;
 use acta_core::stats::{Activity, Flow, Minute};
@@ -12,7 +12,7 @@ use acta_core::{Error, Namespace, QueueConfig, Result, State, Timestamp};
 use serde::Serialize;
 
 use super::settings::without_limits;
-use super::workers::WorkerNames;
+use super::workers::{Troubles, WorkerNames};
 use super::{BATCH, Queue, WorkerStatus};
 use crate::Ledger;
 
@@ -101,6 +101,9 @@ pub struct QueueSummary {
     /// Who paused it, when and why.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pause: Option<Pause>,
+    /// Its paused robots and what its breaker has suspended, if its activity was asked for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub suspensions: Vec<Suspension>,
     /// Whether it has concurrency or rate limits.
     #[serde(skip)]
     pub has_limits: bool,
@@ -120,6 +123,17 @@ impl QueueSummary {
     /// The number of its registered workers that are not lost, if its activity was asked for.
     pub fn live_workers(&self) -> u64 {
         self.workers().filter(|worker| !worker.lost).count() as u64
+    }
+
+    /// Whether its breaker has suspended anything, if its activity was asked for.
+    pub fn is_suspended(&self) -> bool {
+        !self.suspensions.iter().all(Suspension::is_pause)
+    }
+
+    /// The pause or else the first suspension that binds a worker.
+    pub fn suspension_of(&self, worker: &WorkerStatus) -> Option<&Suspension> {
+        let binds = |suspension: &&Suspension| suspension.binds(&worker.worker.card.robot, worker.names.as_deref());
+        self.suspensions.iter().filter(binds).min_by_key(|suspension| !suspension.is_pause())
     }
 
     /// Whether a job was claimed in this minute or the last. Robots and drains need not be registered workers.
@@ -163,6 +177,7 @@ impl Ledger {
         let mut overview =
             self.store().queues(QueueFilter { namespace: only.cloned(), activity: options.minutes }).await?;
         let names = WorkerNames::read(self, only, &overview.activity).await?;
+        let troubles = if options.minutes.is_some() { Troubles::read(self, only).await? } else { Troubles::default() };
         let all = overview.queues.iter().map(|(queue, _)| queue.namespace.clone()).collect();
         let policies = self.store().policies(all).await?;
         let waiting = overview.queues.iter().filter(|(queue, tallies)| {
@@ -179,7 +194,10 @@ impl Ledger {
             }
             let has_limits = !policy.limits.is_empty();
             let settings = without_limits(join_config(&queue.settings, policy));
-            let mut activity = overview.activity.remove(&namespace).map(|of| activity(of, &namespace, &names));
+            let mut activity =
+                overview.activity.remove(&namespace).map(|of| activity(of, &namespace, &names, &troubles));
+            let gate = troubles.gates.get(&namespace.to_string());
+            let suspensions = gate.map(|gate| gate.suspensions(settings.breaker.is_some(), self.clock().now()));
             if let Some((activity, since)) = activity.as_mut().zip(eligible.get(&namespace)) {
                 activity.oldest_eligible_age_ms = Some(activity.at.since_ms(*since).max(0));
             }
@@ -194,6 +212,7 @@ impl Ledger {
                 handled: 0,
                 activity,
                 pause,
+                suspensions: suspensions.unwrap_or_default(),
                 has_limits,
             });
         }
@@ -255,9 +274,9 @@ impl Queue {
     }
 }
 
-fn activity(activity: Activity, queue: &Namespace, names: &WorkerNames) -> QueueActivity {
+fn activity(activity: Activity, queue: &Namespace, names: &WorkerNames, troubles: &Troubles) -> QueueActivity {
     let rates =
         Rates { this_minute: activity.over(0, 1), last_minute: activity.over(1, 1), last_hour: activity.over(0, 60) };
     let Activity { at, workers, minutes } = activity;
-    QueueActivity { at, rates, minutes, workers: names.attach(queue, workers), oldest_eligible_age_ms: None }
+    QueueActivity { at, rates, minutes, workers: names.attach(queue, workers, troubles), oldest_eligible_age_ms: None }
 }

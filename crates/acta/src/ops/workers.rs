@@ -1,20 +1,24 @@
-//! Registered workers, and the job names that they run.
+//! Registered workers, the job names that they run, and what keeps them from working.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Deref;
 
-use acta_core::policy::WORKER_KEPT;
+use acta_core::internal::gate::Gate;
+use acta_core::internal::if_supported;
+use acta_core::policy::{WORKER_KEPT, WORKER_LOST};
 use acta_core::stats::{Activity, WorkerView};
 use acta_core::store::{QueueFilter, RecordKind};
-use acta_core::{Label, Name, Namespace, Result};
+use acta_core::{Label, Name, Namespace, Result, Timestamp};
 use serde::Serialize;
 
 use super::remote::Call;
+use super::suspensions::GATES;
 use super::{BATCH, Queue};
 use crate::Ledger;
 use crate::internal::records::Records;
 
 const NAMES: Records<Vec<Name>> = Records::of(RecordKind::Worker);
+const STUCK: Records<u32> = Records::of(RecordKind::Stuck);
 
 /// A registered worker. It dereferences to its registry entry.
 #[derive(Clone, Debug, Serialize)]
@@ -27,6 +31,9 @@ pub struct WorkerStatus {
     /// The job names that it claims. Absent if it claims any; beyond 1,000 workers, also for a lost one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub names: Option<Vec<Name>>,
+    /// How many of its handlers have not stopped after their timeout. It has given their slots to other jobs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stuck: Option<u32>,
 }
 
 impl Deref for WorkerStatus {
@@ -39,6 +46,41 @@ impl Deref for WorkerStatus {
 
 fn key(queue: &Namespace, worker: &str) -> String {
     format!("{queue} {worker}")
+}
+
+/// The gates of queues and the stuck handlers of workers, by the keys of their records. Most have none.
+#[derive(Debug, Default)]
+pub(crate) struct Troubles {
+    pub(super) gates: BTreeMap<String, Gate>,
+    pub(super) stuck: BTreeMap<String, u32>,
+}
+
+impl Troubles {
+    /// Reads those of all queues, or at least those of one.
+    pub(super) async fn read(ledger: &Ledger, only: Option<&Namespace>) -> Result<Self> {
+        if let Some(remote) = ledger.remote() {
+            return match remote.call(Call::Troubles { only: only.cloned() }).await {
+                // A server of 0.2.0 does not know the call.
+                Err(error) if error.is_invalid() => Ok(Self::default()),
+                troubles => troubles,
+            };
+        }
+        let prefix = only.map(ToString::to_string).unwrap_or_default();
+        let gates = if_supported(GATES.first(ledger, &prefix, BATCH).await)?;
+        let stuck = if_supported(STUCK.first(ledger, &prefix, BATCH).await)?;
+        Ok(Self {
+            gates: gates.into_iter().map(|record| (record.key, record.value)).collect(),
+            stuck: stuck.into_iter().map(|record| (record.key, record.value)).collect(),
+        })
+    }
+
+    /// Keeps those of some queues.
+    pub(super) fn retain(&mut self, keeps: impl Fn(&Namespace) -> bool) {
+        let is_kept =
+            |key: &str| key.split(' ').next().and_then(|queue| queue.parse().ok()).is_some_and(|of| keeps(&of));
+        self.gates.retain(|key, _| is_kept(key));
+        self.stuck.retain(|key, _| is_kept(key));
+    }
 }
 
 /// The job names of workers, by the key of their record.
@@ -84,9 +126,12 @@ impl WorkerNames {
         keys.filter_map(move |key| self.0.remove_entry(&key))
     }
 
-    pub(super) fn attach(&self, queue: &Namespace, workers: Vec<WorkerView>) -> Vec<WorkerStatus> {
-        let names = |view: &WorkerView| self.0.get(&key(queue, view.worker.card.id.as_str())).cloned();
-        workers.into_iter().map(|view| WorkerStatus { names: names(&view), view }).collect()
+    pub(super) fn attach(&self, queue: &Namespace, workers: Vec<WorkerView>, troubles: &Troubles) -> Vec<WorkerStatus> {
+        let status = |view: WorkerView| {
+            let key = key(queue, view.worker.card.id.as_str());
+            WorkerStatus { names: self.0.get(&key).cloned(), stuck: troubles.stuck.get(&key).copied(), view }
+        };
+        workers.into_iter().map(status).collect()
     }
 }
 
@@ -99,7 +144,16 @@ impl Queue {
         Ok(names.attach(
             &self.namespace,
             activity.remove(&self.namespace).map(|activity| activity.workers).unwrap_or_default(),
+            &Troubles::read(&self.ledger, Some(&self.namespace)).await?,
         ))
+    }
+
+    /// Stores a worker's number of stuck handlers, for as long as a silent worker counts as live.
+    pub(crate) async fn keep_stuck(&self, worker: &Label, count: u32) -> Result<()> {
+        let (key, now) = (key(&self.namespace, worker.as_str()), self.ledger.clock().now());
+        let expires_at = if count == 0 { Timestamp::MIN } else { now.plus_ms(WORKER_LOST.as_millis()) };
+        let read = STUCK.get(&self.ledger, &key).await?.map(|stored| stored.version);
+        STUCK.put(&self.ledger, &key, read, &count, expires_at).await.map(drop)
     }
 
     /// Stores a worker's names for as long as a silent worker stays listed. It writes only if half of that has passed.

@@ -3,6 +3,7 @@
 #[macro_use]
 mod common;
 mod alerting;
+mod bad_jobs;
 mod controlling;
 mod enqueuing;
 mod fixing;
@@ -16,6 +17,7 @@ mod prefetching;
 mod processes;
 mod promises;
 mod registration;
+mod robot_alerts;
 mod scheduling;
 mod shutting_down;
 #[cfg(all(

@@ -23,8 +23,8 @@ pub(crate) use jobs::{
 };
 pub(crate) use limits::LimitsCommand;
 pub(crate) use operators::{
-    BackupArgs, ConfigCommand, CopyArgs, LaneArgs, LaneWhyArgs, LanesCommand, LanesListArgs, MigrateArgs, QueueSetArgs,
-    QueueWhyArgs, QueuesCommand, SkipArgs, WhyArgs,
+    BackupArgs, ConfigCommand, CopyArgs, LaneArgs, LaneWhyArgs, LanesCommand, LanesListArgs, MigrateArgs,
+    QueuePauseArgs, QueueSetArgs, QueueWhyArgs, QueuesCommand, SkipArgs, WhyArgs,
 };
 pub(crate) use outbox::{
     DdlArgs, DiscardArgs, Kind, OutboxCommand, QuarantineArgs, QuarantineCommand, QuarantineListArgs, RelayArgs,

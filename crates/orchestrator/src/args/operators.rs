@@ -83,12 +83,12 @@ pub(crate) enum QueuesCommand {
     List,
     /// Show a queue's settings, item counts, recent throughput and workers
     Show(QueueArgs),
-    /// Pause a queue. Running jobs finish; no new jobs are claimed
+    /// Pause a queue, or one of its robots. Running jobs finish; no new jobs are claimed
     #[command(after_help = "Example:
   orchestrator queues pause --queue transactions/invoices --reason maintenance")]
-    Pause(QueueWhyArgs),
-    /// Resume a paused queue
-    Resume(QueueWhyArgs),
+    Pause(QueuePauseArgs),
+    /// Resume a queue or a robot that is paused, or that the breaker has suspended
+    Resume(QueuePauseArgs),
     /// Create a queue or change its settings
     #[command(after_help = "Example:
   orchestrator queues set --queue transactions/invoices --max-attempts 5 --backoff 1s..5m")]
@@ -110,6 +110,16 @@ pub(crate) struct QueueWhyArgs {
 
     #[command(flatten)]
     pub(crate) why: WhyArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct QueuePauseArgs {
+    #[command(flatten)]
+    pub(crate) target: QueueWhyArgs,
+
+    /// Only this robot, named as in `queues show`
+    #[arg(long, value_name = "ID")]
+    pub(crate) robot: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -223,6 +233,26 @@ pub(crate) struct QueueSetArgs {
     #[arg(long, value_name = "TENANT=N", value_parser = weight)]
     pub(crate) fair_weight: Vec<(String, u32)>,
 
+    /// Suspend a robot or a job name after system failures of N jobs in a row: on (5), off, or 2 to 100 [default: off]
+    #[arg(long, value_name = "N", value_parser = breaker)]
+    pub(crate) breaker: Option<Setting<u32>>,
+
+    /// Alert when an attempt has run for this long [default: 30m, unless it has a timeout]
+    #[arg(long, value_name = "DURATION")]
+    pub(crate) alert_run_time: Option<Span>,
+
+    /// Alert when workers are idle and a job has been ready for this long [default: 1m]
+    #[arg(long, value_name = "DURATION")]
+    pub(crate) alert_wait_time: Option<Span>,
+
+    /// Alert when a worker has been silent for this long [default: 90s]
+    #[arg(long, value_name = "DURATION")]
+    pub(crate) alert_silence: Option<Span>,
+
+    /// Alert when this share of the recently finished jobs has failed [default: 10]
+    #[arg(long, value_name = "PERCENT")]
+    pub(crate) alert_failure_percent: Option<u32>,
+
     /// Restore the default of every setting that is not given
     #[arg(long)]
     pub(crate) reset: bool,
@@ -241,6 +271,14 @@ impl<T> Setting<T> {
 fn on_lane_failure() -> impl TypedValueParser<Value = OnLaneFailure> {
     PossibleValuesParser::new(["continue", "hold"])
         .map(|word| if word == "hold" { OnLaneFailure::Hold } else { OnLaneFailure::Continue })
+}
+
+fn breaker(text: &str) -> Result<Setting<u32>, &'static str> {
+    match text {
+        "on" => Ok(Setting(Some(acta::QueueConfig::USUAL_BREAKER))),
+        "off" | "none" => Ok(Setting(None)),
+        count => count.parse().map(Some).map(Setting).map_err(|_| "write on, off, or a number of jobs"),
+    }
 }
 
 fn weight(text: &str) -> Result<(String, u32), &'static str> {

@@ -33,6 +33,10 @@ pub(crate) struct WorkerArgs {
     #[arg(long, value_name = "DURATION", default_value = "1s")]
     pub(crate) poll: Span,
 
+    /// Answer HTTP health probes on this address: 200, or 503 while the worker is stuck
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) health: Option<String>,
+
     /// Exit when no job is ready or running; exit with code 4 if no job ran
     #[arg(long)]
     pub(crate) once: bool,

@@ -1,6 +1,6 @@
 //! A queue's throughput and worker tables.
 
-use acta::ops::WorkerStatus;
+use acta::ops::{QueueSummary, WorkerStatus};
 use acta_core::Name;
 use acta_core::State;
 use acta_core::stats::{Flow, WorkerView};
@@ -9,7 +9,8 @@ use anyhow::Result;
 use crate::printer::Printer;
 
 /// Prints the tables that have data.
-pub(super) fn print(printer: &Printer, activity: &acta::ops::QueueActivity) -> Result<()> {
+pub(super) fn print(printer: &Printer, queue: &QueueSummary) -> Result<()> {
+    let Some(activity) = &queue.activity else { return Ok(()) };
     let rates = &activity.rates;
     if !rates.last_hour.is_nothing() {
         printer.line("")?;
@@ -23,7 +24,7 @@ pub(super) fn print(printer: &Printer, activity: &acta::ops::QueueActivity) -> R
     }
     if !activity.workers.is_empty() {
         printer.line("")?;
-        let rows: Vec<_> = activity.workers.iter().map(worker).collect();
+        let rows: Vec<_> = activity.workers.iter().map(|view| worker(queue, view)).collect();
         printer.table(
             &["WORKER", "STATUS", "RUNNING", "HOST", "PID", "VERSION", "STARTED", "LAST SEEN", "JOB NAMES"],
             &rows,
@@ -38,13 +39,20 @@ fn row(name: &str, flow: Flow) -> Vec<String> {
     std::iter::once(name.to_owned()).chain(counts).collect()
 }
 
-fn worker(view: &WorkerStatus) -> Vec<String> {
+fn worker(queue: &QueueSummary, view: &WorkerStatus) -> Vec<String> {
     let WorkerView { worker, lost } = &**view;
     let info = &worker.card;
+    let status = match queue.suspension_of(view) {
+        _ if *lost => "lost",
+        Some(suspension) if suspension.is_pause() => "paused",
+        Some(_) => "suspended",
+        None => "active",
+    };
+    let stuck = view.stuck.map(|count| format!(", {count} stuck")).unwrap_or_default();
     vec![
         info.robot.to_string(),
-        if *lost { "lost" } else { "active" }.into(),
-        format!("{} of {}", info.running, info.concurrency),
+        status.into(),
+        format!("{} of {}{stuck}", info.running, info.concurrency),
         info.host.to_string(),
         info.pid.to_string(),
         info.version.to_string(),

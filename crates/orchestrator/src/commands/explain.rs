@@ -66,6 +66,7 @@ fn reason(code: CauseCode) -> &'static str {
         CauseCode::TakingTurns => "it waits for its tenant's turn",
         CauseCode::WaitingForDependencies => "its dependencies must finish first",
         CauseCode::WaitingForChildren => "its children must finish first",
+        CauseCode::Suspended => "the breaker has suspended it",
         _ => "it cannot start",
     }
 }

@@ -6,7 +6,7 @@ use acta_core::State;
 use anyhow::Result;
 
 use super::activity;
-use crate::args::{QueueArgs, QueueSetArgs, QueueWhyArgs, QueuesCommand};
+use crate::args::{QueueArgs, QueuePauseArgs, QueueSetArgs, QueuesCommand};
 use crate::exit::Exit;
 use crate::printer::Printer;
 use crate::settings::Settings;
@@ -69,6 +69,9 @@ fn print(printer: &Printer, queue: &QueueSummary) -> Result<Exit> {
         Some(pause) => line("status", pause)?,
         None => line("status", &if queue.paused { "paused" } else { "open" })?,
     }
+    for suspension in &queue.suspensions {
+        line("held back", &format!("the {suspension}"))?;
+    }
     for (name, value) in serde_json::json!(queue.settings).as_object().into_iter().flatten() {
         line(name, &value.to_string().trim_matches('"'))?;
     }
@@ -78,7 +81,7 @@ fn print(printer: &Printer, queue: &QueueSummary) -> Result<Exit> {
     if queue.handled > 0 {
         line("handled", &format!("{} of the failed jobs", queue.handled))?;
     }
-    queue.activity.iter().try_for_each(|recent| activity::print(printer, recent))?;
+    activity::print(printer, queue)?;
     Ok(Exit::Done)
 }
 
@@ -100,6 +103,11 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Resu
         config.max_lost_leases = args.max_lost_leases.or(config.max_lost_leases);
         config.timeout = args.timeout.as_ref().map_or(config.timeout, |timeout| timeout.0);
         config.on_lane_failure = args.on_lane_failure.or(config.on_lane_failure);
+        config.breaker = args.breaker.as_ref().map_or(config.breaker, |breaker| breaker.0);
+        config.alert_run_time = args.alert_run_time.or(config.alert_run_time);
+        config.alert_wait_time = args.alert_wait_time.or(config.alert_wait_time);
+        config.alert_silence = args.alert_silence.or(config.alert_silence);
+        config.alert_failure_percent = args.alert_failure_percent.or(config.alert_failure_percent);
         if let Some(pointer) = &args.fair_by {
             config.fair_by.clone_from(&pointer.0);
             config.fair_weights.retain(|_, _| pointer.0.is_some());
@@ -119,18 +127,19 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Resu
     print(printer, &summary)
 }
 
-async fn set_paused(settings: &Settings, printer: &Printer, args: &QueueWhyArgs, paused: bool) -> Result<Exit> {
-    let namespace = args.queue.the_namespace()?;
-    let queue = args.why.on(&settings.open(printer).await?)?.queue_at(&namespace);
-    if paused {
-        queue.pause().await?;
-    } else {
-        queue.resume().await?;
+async fn set_paused(settings: &Settings, printer: &Printer, args: &QueuePauseArgs, paused: bool) -> Result<Exit> {
+    let namespace = args.target.queue.the_namespace()?;
+    let queue = args.target.why.on(&settings.open(printer).await?)?.queue_at(&namespace);
+    let (mut result, state) =
+        (serde_json::json!({ "namespace": namespace, "paused": paused }), if paused { "paused" } else { "resumed" });
+    let Some(robot) = &args.robot else {
+        if paused { queue.pause().await } else { queue.resume().await }?;
+        return printer.result(&result, &format!("{namespace} is {state}"));
+    };
+    if paused { queue.pause_robot(robot).await } else { queue.resume_robot(robot).await }?;
+    if paused && !queue.workers().await?.iter().any(|view| view.worker.card.robot.as_str() == robot) {
+        printer.complain(&format!("warning: no registered worker is called {robot}; check the name"));
     }
-    if printer.is_json() {
-        printer.json(&serde_json::json!({ "namespace": namespace, "paused": paused }))?;
-    } else {
-        printer.line(&format!("{namespace} is {}", if paused { "paused" } else { "resumed" }))?;
-    }
-    Ok(Exit::Done)
+    result["robot"] = robot.as_str().into();
+    printer.result(&result, &format!("robot {robot} is {state} on {namespace}"))
 }

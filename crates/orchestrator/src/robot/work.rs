@@ -125,9 +125,15 @@ impl Work<'_> {
         if matches!(worked, Worked::Ended(Outcome::Failed(_))) {
             watch::clear(&mut process).await;
         }
-        let Worked::Ended(outcome) = worked else {
-            log.finish().await;
-            return Ok(worked);
+        // At its timeout a job is lost to this robot, but the ledger still takes the files that show what happened.
+        let may_be_timeout = |stop: &Stop| matches!(stop, Stop::Lost) && job.standing.timeout().is_some();
+        let (outcome, stop) = match worked {
+            Worked::Ended(outcome) => (outcome, None),
+            Worked::Stopped(stop) if may_be_timeout(&stop) => (acta_core::internal::timed_out(), Some(stop)),
+            Worked::Stopped(_) => {
+                log.finish().await;
+                return Ok(worked);
+            }
         };
         let save = async {
             match folders.collect((self.ledger, self.namespace, job), outcome, |text| log.line(text)).await {
@@ -136,17 +142,20 @@ impl Work<'_> {
             }
         };
         let stopped = async {
-            match orders.next().await {
-                Order::Stop(stop) => {
-                    tokio::time::sleep(SAVING).await;
-                    stop
+            loop {
+                match orders.next().await {
+                    Order::Stop(stop) | Order::Kill(stop) if may_be_timeout(&stop) => {}
+                    Order::Stop(stop) => {
+                        tokio::time::sleep(SAVING).await;
+                        return stop;
+                    }
+                    Order::Kill(stop) => return stop,
                 }
-                Order::Kill(stop) => stop,
             }
         };
         let worked = tokio::select! {
             biased;
-            outcome = save => Worked::Ended(outcome),
+            outcome = save => stop.map_or(Worked::Ended(outcome), Worked::Stopped),
             stop = stopped => Worked::Stopped(stop),
         };
         log.finish().await;

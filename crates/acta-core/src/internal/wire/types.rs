@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
 use super::{Fields, Object, Wire, encode_by_serde, malformed};
-use crate::explain::{Blocker, Cause, CauseCode, Diagnosis, LaneView, Pause};
+use crate::explain::{Blocker, Cause, CauseCode, Diagnosis, LaneView, Pause, Suspension};
 use crate::history::Entry;
+use crate::internal::gate::Gate;
 use crate::job::{Detail, Exception, FailureKind, KeyHold, LaneNumber, Settled, Tally};
 use crate::limit::{LimitUsage, Quota};
 use crate::rows::Queue;
@@ -24,9 +25,9 @@ use crate::{
 };
 
 wire_by_serde! {
-    Attachment, AttachmentId, Backoff, ChildCounts, Definition, Entry, FailureKind, FileName, Flow, JobId, Label,
-    LinkStatus, Name, Namespace, QueueConfig, QueueSettings, Quota, Registered, Span, Spawned, State, Traceparent,
-    WorkerInfo,
+    Attachment, AttachmentId, Backoff, ChildCounts, Definition, Entry, FailureKind, FileName, Flow, Gate, JobId, Label,
+    LinkStatus, Name, Namespace, QueueConfig, QueueSettings, Quota, Registered, Span, Spawned, State, Suspension,
+    Traceparent, WorkerInfo,
 }
 
 wire_structs! {
@@ -104,7 +105,7 @@ wire_enums! {
     CauseCode {
         Next, BehindOthers, BehindHead, QueuePaused, LanePaused, Paused, Deferred, WaitingForSignal, Expired, Held,
         LeaseLapsed, Ended, Limited, NoWorker, NoName, UnknownName, LaneHeld, TakingTurns, WaitingForDependencies,
-        WaitingForChildren,
+        WaitingForChildren, Suspended,
     }
     Error {
         Invalid { what, given, why }, CaseDiffers { what, given, existing }, NotFound { what, given },

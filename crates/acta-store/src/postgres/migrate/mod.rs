@@ -41,6 +41,8 @@ pub(super) static RELEASE: Release = Release {
         query!("postgres/functions/enqueue"),
         query!("postgres/functions/recover"),
         query!("postgres/functions/claim"),
+        query!("postgres/functions/gate"),
+        query!("postgres/functions/breaker"),
         query!("postgres/functions/limits"),
         query!("postgres/functions/turns"),
         query!("postgres/functions/debounce"),

@@ -67,6 +67,17 @@
 \set LINK_LOCK            1633907831
 \set SPAWN_LOCK           1633907832
 
+-- The gate (acta-core: internal::gate and rules::gate).
+\set APART_AFTER          2
+\set QUIET_MS             30000
+\set FIRST_INTERVAL_MS    1000
+\set MAX_INTERVAL_MS      60000
+\set TRIAL_MS             300000
+\set MEMORY_MS            3600000
+\set MAX_REPEATS          20
+\set MAX_CIRCUITS         200
+\set MAX_ERROR_CHARS      200
+
 -- Workflows (acta-core: workflow). LINK_STATUS is that of a link to the row `s` of acta.standing.
 \set UNFINISHED           0
 \set MISSING              9

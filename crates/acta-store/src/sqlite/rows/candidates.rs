@@ -19,7 +19,8 @@ fn numbers_of(rows: &mut SqlRows<'_, '_>, names: Option<&[Name]>, next: Statemen
     if let Some(names) = names {
         let mut numbers = Vec::with_capacity(names.len());
         for name in names {
-            numbers.extend(rows.session.name(name)?.map(|(number, _)| number));
+            let is_unnamed = name.as_str().is_empty();
+            numbers.extend(if is_unnamed { Some(0) } else { rows.session.name(name)?.map(|(number, _)| number) });
         }
         numbers.sort_unstable();
         numbers.dedup();

@@ -138,6 +138,16 @@ impl Rows for SqlRows<'_, '_> {
         self.one_state(statement!("next_parked_job"), params)
     }
 
+    fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
+        self.flush()?;
+        let params = (self.ns, now.as_millis(), robot.as_str());
+        Ok(self.session.db.first(statement!("is_busy"), params, |_| Ok(()))?.is_some())
+    }
+
+    fn names(&mut self) -> Result<Vec<Name>> {
+        self.session.db.all(statement!("names"), [], |row| row.get::<_, String>(0).map(Name::trusted))
+    }
+
     fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {
         Ok(records::list(self.session.db, kind.name(), Some(key), now)?.pop())
     }

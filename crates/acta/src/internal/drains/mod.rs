@@ -4,6 +4,7 @@
 mod totals;
 
 use crate::Ledger;
+use acta_core::explain::Suspension;
 use acta_core::store::{JobQuery, RecordKind};
 use acta_core::{Error, Json, Name, Namespace, Result, State, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -88,6 +89,9 @@ pub struct Drain {
     /// What a finished drain has left, and why.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<String>,
+    /// What keeps a running drain's robots from jobs: pauses of robots, and the breaker's suspensions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub suspensions: Vec<Suspension>,
     /// Absent from drains that an earlier release started.
     #[serde(skip_serializing)]
     #[cfg_attr(feature = "openapi", schema(ignore, value_type = Object))]
@@ -107,6 +111,7 @@ impl Drain {
             id: Name::trusted(format!("drain-{}", super::random_hex::<6>()?)),
             remaining: counters.unfinished(),
             left: Vec::new(),
+            suspensions: Vec::new(),
             reading: Some(Reading::first(&counters, DrainCounts::default())),
             queue,
             processor: request.processor,
@@ -153,6 +158,7 @@ impl Drain {
         let (counts, remaining) = (reading.advance(counters, known), counters.unfinished());
         let rate = counts.done() as f64 * 1_000.0 / now.since_ms(self.started_at).max(1) as f64;
         (self.counts, self.remaining, self.updated_at) = (counts, remaining, now);
+        self.suspensions = if self.is_running() { counters.suspensions.clone() } else { Vec::new() };
         self.per_second = (rate * 100.0).round() / 100.0;
         self.seconds_left = (rate > 0.0 && self.is_running()).then(|| (remaining as f64 / rate).ceil());
     }
@@ -221,7 +227,7 @@ pub async fn update(ledger: &Ledger, id: &Name, change: impl Fn(&mut Drain)) -> 
 pub async fn cancel(ledger: &Ledger, id: &Name) -> Result<Drain> {
     let drain = update(ledger, id, |drain| {
         if drain.is_running() {
-            (drain.state, drain.seconds_left) = (DrainState::Cancelled, None);
+            (drain.state, drain.seconds_left, drain.suspensions) = (DrainState::Cancelled, None, Vec::new());
         }
     })
     .await?;

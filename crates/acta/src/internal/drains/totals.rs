@@ -4,6 +4,7 @@
 //! Its per-minute throughput does not, but is kept for a day, is not copied, and does not tell the exceptions apart.
 
 use crate::Ledger;
+use acta_core::explain::Suspension;
 use acta_core::job::Tally;
 use acta_core::policy::MINUTES_KEPT;
 use acta_core::rows::Tallies;
@@ -22,6 +23,7 @@ const OPEN_MS: i64 = 3_600_000;
 pub struct Counters {
     states: Tallies,
     activity: Activity,
+    pub(super) suspensions: Vec<Suspension>,
 }
 
 impl Counters {
@@ -29,7 +31,9 @@ impl Counters {
         let filter = QueueFilter { namespace: Some(queue.clone()), activity: Some(MINUTES_KEPT) };
         let mut overview = ledger.store().queues(filter).await?;
         match overview.queues.pop().zip(overview.activity.remove(queue)) {
-            Some(((_, states), activity)) => Ok(Self { states, activity }),
+            Some(((_, states), activity)) => {
+                Ok(Self { states, activity, suspensions: ledger.queue_at(queue).suspensions().await? })
+            }
             None => Err(overview.unreadable.pop().unwrap_or_else(|| Error::not_found("queue", &queue.to_string()))),
         }
     }

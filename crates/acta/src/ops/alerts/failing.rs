@@ -4,16 +4,20 @@ use std::collections::BTreeMap;
 
 use acta_core::internal::if_supported;
 use acta_core::internal::links::MAX_LISTED_DEPENDENTS;
+use acta_core::stats::first_minute;
+use acta_core::store::JobQuery;
 use acta_core::trend::Trend;
-use acta_core::{Result, State};
+use acta_core::{Label, Result, State};
 
-use super::{Alert, AlertKind};
+use super::{Alert, AlertKind, optional};
 use crate::Ledger;
 use crate::internal::text::CountExt;
 use crate::ops::QueueSummary;
 
 const MIN_FAILURES: u64 = 5;
 const MIN_RETRIES: u64 = 10;
+/// How many of the newest failed jobs, and of the newest successful ones, are checked for their robot.
+const SAMPLED_JOBS: usize = 100;
 /// A busy queue is judged by this many minutes, so that its alerts start and end promptly.
 const SHORT_MINUTES: usize = 15;
 
@@ -49,17 +53,52 @@ impl RecentAttempts {
     }
 }
 
-pub(super) fn alerts(queues: &[QueueSummary], trends: &[Trend]) -> Vec<Alert> {
+pub(super) async fn alerts(ledger: &Ledger, queues: &[QueueSummary], trends: &[Trend]) -> Result<Vec<Alert>> {
     let recent: BTreeMap<_, _> = trends.iter().map(|trend| (&trend.namespace, RecentAttempts::of(trend))).collect();
-    queues.iter().flat_map(|queue| of_queue(queue, recent.get(&queue.namespace).copied().unwrap_or_default())).collect()
+    let mut alerts = Vec::new();
+    for queue in queues {
+        let recent = recent.get(&queue.namespace).copied().unwrap_or_default();
+        for mut alert in of_queue(queue, recent) {
+            if alert.kind == AlertKind::FailureRate {
+                optional(advise(ledger, queue, recent, &mut alert).await)?;
+            }
+            alerts.push(alert);
+        }
+    }
+    Ok(alerts)
+}
+
+/// Names a robot that has most of the system failures but not of the successes, and offers the breaker.
+async fn advise(ledger: &Ledger, queue: &QueueSummary, recent: RecentAttempts, alert: &mut Alert) -> Result<()> {
+    let since = first_minute(ledger.clock().now(), recent.minutes);
+    let robots_of = async |state| {
+        let newest = JobQuery::new().queue(&queue.namespace).state(state).without_payloads().limit(SAMPLED_JOBS);
+        let jobs = ledger.jobs().list(newest).await?.jobs.into_iter().map(|found| found.into_stored().job.standing);
+        let jobs = jobs.filter(|job| !job.business && job.finished_at >= Some(since));
+        Ok::<Vec<_>, acta_core::Error>(jobs.filter_map(|job| job.claimed_by).collect())
+    };
+    let failed = robots_of(State::Failed).await?;
+    if (failed.len() as u64) < MIN_FAILURES {
+        return Ok(());
+    }
+    let succeeded = robots_of(State::Succeeded).await?;
+    let has_most = |all: &[Label], robot: &Label| all.iter().filter(|other| *other == robot).count() * 2 > all.len();
+    let is_culprit = |robot: &&Label| has_most(&failed, robot) && !succeeded.is_empty() && !has_most(&succeeded, robot);
+    alert.robot = failed.iter().find(is_culprit).cloned();
+    alert.detail.extend(alert.robot.as_ref().map(|robot| format!(" Most failed on the robot {robot}.")));
+    if queue.settings.breaker.is_none() {
+        alert.detail += " Turn the queue's breaker on to stop such a run early.";
+    }
+    Ok(())
 }
 
 fn of_queue(queue: &QueueSummary, recent: RecentAttempts) -> Vec<Alert> {
     let RecentAttempts { minutes, succeeded, failed, retried } = recent;
     let (open, unfinished) = (queue.open_failures(), queue.count(|state| !state.is_final()));
     let mut alerts = Vec::new();
+    let percent = queue.settings.alert_failure_percent.unwrap_or(Alert::FAILURE_PERCENT);
     let mut raise = |kind, detail| alerts.push(Alert::of_queue(kind, &queue.namespace, detail));
-    if failed.min(open) >= MIN_FAILURES && failed * 10 >= failed + succeeded {
+    if failed.min(open) >= MIN_FAILURES && failed * 100 >= (failed + succeeded) * u64::from(percent) {
         let (failed, finished, open) = (failed.grouped(), (failed + succeeded).of("job"), open.of("failure"));
         raise(
             AlertKind::FailureRate,

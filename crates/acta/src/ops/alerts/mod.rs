@@ -1,8 +1,11 @@
 //! What an operator should look at. The dashboard, the command line and webhooks show the same alerts.
 
 mod failing;
+mod robots;
 mod schedules;
 mod waiting;
+
+use std::time::Duration;
 
 use acta_core::trend::Trend;
 use acta_core::{JobId, Label, Namespace, Result};
@@ -21,7 +24,8 @@ const OUTBOX_LAG_MS: i64 = 30_000;
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum AlertKind {
-    /// A tenth or more of the jobs that finished recently have failed, and at least five of them are open.
+    /// A tenth or more of the jobs that finished recently have failed, or the share that the queue sets, and at least
+    /// five of them are open.
     FailureRate,
     /// A queue has failed jobs that are not marked as handled.
     OpenFailures,
@@ -35,7 +39,7 @@ pub enum AlertKind {
     QueuePaused,
     /// Jobs are ready, and nothing claims them.
     NoWorker,
-    /// Workers are idle, but a job has been ready for a minute.
+    /// Workers are idle, but a job has been ready for a minute, or the time that the queue sets.
     NotClaimed,
     /// Jobs are blocked behind a head that is paused, waiting, delayed or lost.
     StuckLane,
@@ -49,6 +53,16 @@ pub enum AlertKind {
     CancelledDependents,
     /// A schedule still fires, but the token that stored it is revoked or has expired.
     ScheduleAbandoned,
+    /// The breaker has suspended a robot or a job name.
+    Suspended,
+    /// An operator has paused a robot.
+    RobotPaused,
+    /// An attempt has run for 30 minutes without a timeout, or for the time that the queue sets.
+    LongJob,
+    /// A worker has handlers that did not stop at their timeout.
+    StuckSlots,
+    /// A worker has fallen silent without shutting down, and none has replaced it.
+    WorkerLost,
 }
 
 impl AlertKind {
@@ -68,6 +82,11 @@ impl AlertKind {
             Self::Quarantine => "Quarantine",
             Self::CancelledDependents => "Cancelled dependents",
             Self::ScheduleAbandoned => "Schedule abandoned",
+            Self::Suspended => "Suspended",
+            Self::RobotPaused => "Robot paused",
+            Self::LongJob => "Long job",
+            Self::StuckSlots => "Stuck slots",
+            Self::WorkerLost => "Worker lost",
         }
     }
 }
@@ -94,16 +113,28 @@ pub struct Alert {
     /// The lane that is stuck.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lane: Option<Label>,
-    /// The job that has failed, or the first that was cancelled.
+    /// The job that has failed, the first that was cancelled, or the one that has run longest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<JobId>,
+    /// The robot that it concerns most.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub robot: Option<Label>,
 }
 
 impl Alert {
+    /// The default of a queue's `alert_run_time`.
+    pub const RUN_TIME: Duration = Duration::from_mins(30);
+    /// The default of a queue's `alert_wait_time`.
+    pub const WAIT_TIME: Duration = Duration::from_mins(1);
+    /// The default of a queue's `alert_failure_percent`.
+    pub const FAILURE_PERCENT: u32 = 10;
+
     fn new(kind: AlertKind, subject: impl Into<String>, detail: String) -> Self {
-        use AlertKind::{CancelledDependents, OpenFailures, QueuePaused, ScheduleAbandoned, StuckLane};
-        let is_urgent =
-            !matches!(kind, OpenFailures | QueuePaused | StuckLane | CancelledDependents | ScheduleAbandoned);
+        use AlertKind::{CancelledDependents, OpenFailures, QueuePaused, RobotPaused, ScheduleAbandoned, StuckLane};
+        let is_urgent = !matches!(
+            kind,
+            OpenFailures | QueuePaused | StuckLane | CancelledDependents | ScheduleAbandoned | RobotPaused
+        );
         Self {
             kind,
             title: kind.title(),
@@ -113,6 +144,7 @@ impl Alert {
             queue: None,
             lane: None,
             job: None,
+            robot: None,
         }
     }
 
@@ -152,7 +184,8 @@ impl Ledger {
     /// Like [`Ledger::alerts`], from summaries with activity and from trends that were read already. It includes all
     /// schedules.
     pub async fn alerts_of(&self, queues: &[QueueSummary], trends: &[Trend]) -> Result<Vec<Alert>> {
-        let mut alerts = failing::alerts(queues, trends);
+        let mut alerts = failing::alerts(self, queues, trends).await?;
+        alerts.extend(robots::alerts(self, queues).await?);
         alerts.extend(failing::of_dependents(self, queues).await?);
         alerts.extend(waiting::alerts(self, queues).await?);
         alerts.extend(self.schedule_alerts().await?);

@@ -5,14 +5,13 @@ use std::collections::BTreeSet;
 
 use acta_core::explain::LaneView;
 use acta_core::store::JobQuery;
-use acta_core::{Namespace, Result, State, Timestamp};
+use acta_core::{Namespace, Result, Span, State, Timestamp};
 
 use super::{Alert, AlertKind, optional};
 use crate::Ledger;
 use crate::internal::text::{CountExt, MillisExt, TimeExt};
 use crate::ops::{LaneSummary, QueueSummary};
 
-const UNCLAIMED_MS: i64 = 60_000;
 /// Only the queues with the most blocked jobs are searched for stuck lanes.
 const SEARCHED_QUEUES: usize = 10;
 const LANES_PER_QUEUE: usize = 3;
@@ -64,6 +63,7 @@ pub(super) async fn alerts(ledger: &Ledger, queues: &[QueueSummary]) -> Result<V
 
 async fn of_queue(ledger: &Ledger, queue: &QueueSummary) -> Result<Option<Alert>> {
     let unfinished = queue.count(|state| !state.is_final());
+    let wait_time = queue.settings.alert_wait_time.unwrap_or(Span::of(Alert::WAIT_TIME));
     let (kind, detail) = if queue.paused && unfinished > 0 {
         (AlertKind::QueuePaused, format!("It holds {}.", unfinished.of("unfinished job")))
     } else if let Some(age) = queue.oldest_ready_ms()
@@ -71,7 +71,8 @@ async fn of_queue(ledger: &Ledger, queue: &QueueSummary) -> Result<Option<Alert>
     {
         let ready = queue.count(|state| state == State::Ready);
         (AlertKind::NoWorker, format!("{} ready, the oldest for {}.", ready.of("job"), age.duration()))
-    } else if let Some(age) = queue.oldest_ready_ms().filter(|age| *age > UNCLAIMED_MS)
+    } else if let Some(age) = queue.oldest_ready_ms().filter(|age| *age > wait_time.as_millis())
+        && !queue.is_suspended()
         && !queue.has_claims()
         && queue.count(State::is_held) == 0
         && !is_throttled(ledger, queue).await?

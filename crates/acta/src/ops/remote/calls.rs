@@ -15,6 +15,7 @@ use acta_core::{
 use serde_json::value::RawValue;
 
 use crate::ScheduleStatus;
+use crate::ops::workers::Troubles;
 use crate::ops::{
     AddOutcome, AddPreview, Added, Author, BulkOutcome, ClaimRequest, EmptyDetails, Exported, ImportMapping, JobAction,
     SkippedRow,
@@ -39,7 +40,7 @@ macro_rules! calls {
 calls! {
     // A robot's.
     Claim { queue: Namespace, settlements: Vec<Settlement>, request: ClaimRequest }
-    ClaimDetails { queue: Namespace, empty: Option<EmptyClaim> }
+    ClaimDetails { queue: Namespace, empty: Option<EmptyClaim>, request: Option<ClaimRequest> }
     Settle { wave: Wave }
     Heartbeat { beats: Heartbeats }
     Report { report: Report }
@@ -60,6 +61,7 @@ calls! {
     Operate { queue: Namespace, ids: Vec<JobId>, action: JobAction }
     Retry { id: JobId }
     Hold { queue: Namespace, lane: Option<Label>, paused: bool }
+    HoldRobot { queue: Namespace, robot: Label, paused: bool }
     Configure { queue: Namespace, before: Box<QueueConfig>, after: Box<QueueConfig> }
     ApplyRetention { queue: Namespace }
     Delete { queue: Namespace, force: bool }
@@ -91,6 +93,7 @@ calls! {
     LimitUsage { queue: Namespace }
     Trends { only: Option<Namespace>, minutes: usize }
     WorkerNames { only: Option<Namespace> }
+    Troubles { only: Option<Namespace> }
     Schedules {}
 }
 
@@ -207,7 +210,8 @@ wire_by_serde!(ImportMapping, ScheduleStatus);
 wire_structs! {
     Author { actor, reason }
     ClaimRequest { robot, count, lease, names, expect, explain, idempotency_key }
-    EmptyDetails { limits, namesakes }
+    EmptyDetails { limits, namesakes, suspensions }
+    Troubles { gates, stuck }
     Exported { id, finished_at }
     AddOutcome { items, warnings }
     Added { id, created, state, payload_differs, replaced, skipped }

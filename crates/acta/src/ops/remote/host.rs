@@ -4,13 +4,14 @@ use acta_core::internal::check_size;
 use acta_core::internal::wire::Wire;
 use acta_core::stats::Presence;
 use acta_core::store::{Action, Amendment, Claimant, Heartbeats, JobSpec, Report, Settlement};
-use acta_core::{Error, JobId, Label, Namespace, Result};
+use acta_core::{Error, JobId, Label, Namespace, QueueConfig, Result};
 
 use super::calls::{Call, Request, ScheduleChange, WATCH, frame};
 use crate::Ledger;
 use crate::internal::grants::{Right, Scope};
 use crate::internal::rights::Rights;
 use crate::internal::{random_hex, sha256};
+use crate::ops::claims::timed_out_holder;
 use crate::ops::{AddRequest, BATCH, ConfigChange, Exported, JobAction, Queue, Renewal};
 
 /// Answers the calls of remote commands.
@@ -64,6 +65,21 @@ impl Host {
     }
 }
 
+/// Keeps the settings that the clients of 0.2.0 do not know, and so leave out.
+fn keep_newer_settings(ConfigChange { before, after }: &mut ConfigChange, current: QueueConfig) {
+    fn keep<T: Copy>(before: &mut Option<T>, after: &mut Option<T>, current: Option<T>) {
+        if before.is_none() && after.is_none() {
+            (*before, *after) = (current, current);
+        }
+    }
+    keep(&mut before.breaker, &mut after.breaker, current.breaker);
+    keep(&mut before.alert_run_time, &mut after.alert_run_time, current.alert_run_time);
+    keep(&mut before.alert_wait_time, &mut after.alert_wait_time, current.alert_wait_time);
+    keep(&mut before.alert_silence, &mut after.alert_silence, current.alert_silence);
+    keep(&mut before.alert_failure_percent, &mut after.alert_failure_percent, current.alert_failure_percent);
+    (before.jobdefs, after.jobdefs) = (current.jobdefs.clone(), current.jobdefs);
+}
+
 /// One call's ledger and rights. Each group of calls passes those that are not its own to the next.
 pub(super) struct Session<'t> {
     pub(super) ledger: Ledger,
@@ -82,6 +98,12 @@ impl Session<'_> {
             Some(robot) => Some(self.rights.robot(robot)?),
             None if fence.is_none() || self.rights.0.is_none() => None,
             None => match self.ledger.jobs().outline(id).await {
+                Ok(found) if fence < Some(found.job.standing.fence) => {
+                    let earlier = timed_out_holder(&self.ledger, id, &Claimant { fence, robot: None }).await?;
+                    let latest = found.into_stored().job.standing.claimed_by;
+                    let own = earlier.into_iter().chain(latest).find(|robot| self.rights.owns(robot));
+                    Some(own.map_or_else(|| Label::new("robot", self.rights.name()), Ok)?)
+                }
                 Ok(found) if self.rights.has_claimed(&found) => found.into_stored().job.standing.claimed_by,
                 Err(error) if !error.is_not_found() => return Err(error),
                 _ => Some(Label::new("robot", self.rights.name())?),
@@ -112,8 +134,11 @@ impl Session<'_> {
                 request.robot = self.rights.robot(request.robot)?;
                 answer(claims.settle_and_claim(self.settlements(settlements).await?, &request).await)
             }
-            Call::ClaimDetails { ref queue, empty } => {
-                let mut details = claims(queue)?.details(empty).await?;
+            Call::ClaimDetails { ref queue, empty, mut request } => {
+                if let Some(request) = &mut request {
+                    request.robot = self.rights.robot(request.robot.clone())?;
+                }
+                let mut details = claims(queue)?.look_into(request, empty).await?;
                 details.namesakes.retain(|other| self.rights.require_read_own(Scope::Queue(other)).is_ok());
                 answer(Ok(details))
             }
@@ -234,12 +259,13 @@ impl Session<'_> {
             Call::Hold { queue, lane, paused } => {
                 answer(self.queue(Right::Operate, &queue)?.set_paused(lane, paused).await)
             }
+            Call::HoldRobot { queue, robot, paused } => {
+                answer(self.queue(Right::Operate, &queue)?.set_robot_paused(robot, paused).await)
+            }
             Call::Configure { queue, before, after } => {
                 let queue = self.queue(Right::Operate, &queue)?;
                 let mut change = ConfigChange { before: *before, after: *after };
-                // The clients of 0.2.0 leave them out.
-                change.before.jobdefs = queue.config().await?.jobdefs;
-                change.after.jobdefs.clone_from(&change.before.jobdefs);
+                keep_newer_settings(&mut change, queue.config().await?);
                 answer(queue.try_change(&change).await)
             }
             Call::ApplyRetention { queue } => answer(self.queue(Right::Operate, &queue)?.apply_retention().await),

@@ -13,7 +13,7 @@ use super::host::{Session, answer};
 use crate::internal::grants::{Right, Scope};
 use crate::internal::leftovers;
 use crate::ops::BATCH;
-use crate::ops::workers::WorkerNames;
+use crate::ops::workers::{Troubles, WorkerNames};
 
 /// Only the job's id and state, and since when it could be claimed. The refusal of a settle or a signal shows its state too.
 fn concealed(Found { namespace, job }: Found) -> Result<Found> {
@@ -203,6 +203,12 @@ impl Session<'_> {
                     self.overview(QueueFilter { namespace: only.clone(), activity: Some(0) }).await?.activity;
                 let names = WorkerNames::read(&self.ledger, only.as_ref(), &activity).await?;
                 answer(Ok(names.of_workers(&activity).collect::<BTreeMap<_, _>>()))
+            }
+            Call::Troubles { only } => {
+                self.require_own(only.as_slice())?;
+                let mut troubles = Troubles::read(&self.ledger, only.as_ref()).await?;
+                troubles.retain(|queue| only.as_ref().map_or_else(|| self.rights.sees(queue), |only| only == queue));
+                answer(Ok(troubles))
             }
             Call::Schedules {} => {
                 self.rights.require(Right::Read, Scope::SomeQueue)?;

@@ -1,7 +1,6 @@
 //! The server's side of uploads. It takes a client's word for neither the claim nor the digest.
 
 use acta_core::internal::hex;
-use acta_core::rules::files::check_claim;
 use acta_core::store::{Claimant, FileStep, JobQuery};
 use acta_core::{Attachment, AttachmentId, Error, JobId, Namespace, Result, State};
 use sha2::{Digest, Sha256};
@@ -23,7 +22,7 @@ impl Session<'_> {
         let scope = Scope::Queue(namespace);
         let is_robot = matches!(step, UploadStep::Attach(..)) || self.rights.may(Right::Consume, scope);
         let queue = self.queue(if is_robot { Right::Consume } else { Right::Add }, namespace)?;
-        let ends = matches!(step, UploadStep::Attach(..) | UploadStep::Discard);
+        let is_discard = matches!(step, UploadStep::Discard);
         let step = match step {
             UploadStep::Begin(name) => {
                 if !self.rights.may(Right::Add, scope) {
@@ -38,11 +37,14 @@ impl Session<'_> {
                 FileStep::Finish(size, sha256)
             }
             UploadStep::Discard => FileStep::Discard,
-            UploadStep::Attach(job, claimant) => FileStep::Attach(job.clone(), self.claimant(&job, claimant).await?),
+            UploadStep::Attach(job, claimant) => {
+                let attached = queue.claims().attach(&job, self.claimant(&job, claimant).await?, file).await?;
+                return self.rights.forget_upload(&queue, file).await.map(|()| attached);
+            }
         };
         let written = queue.write_file(file, step).await?;
         // A finished upload cannot be discarded.
-        if ends && (written.fence.is_some() || written.sha256.is_empty()) {
+        if is_discard && (written.fence.is_some() || written.sha256.is_empty()) {
             self.rights.forget_upload(&queue, file).await?;
         }
         Ok(written)
@@ -54,7 +56,12 @@ impl Session<'_> {
         if let Some((id, claimant)) = claim {
             let found = self.ledger.jobs().outline(&id).await?;
             if found.namespace == *queue {
-                return check_claim(&found, &self.claimant(&id, claimant).await?);
+                return self
+                    .ledger
+                    .queue_at(queue)
+                    .claims()
+                    .check_claim(&id, &self.claimant(&id, claimant).await?)
+                    .await;
             }
         }
         let newest = JobQuery::new().queue(queue).without_payloads().limit(BATCH);

@@ -28,9 +28,10 @@ pub(crate) async fn claim(settings: &Settings, printer: &mut Printer, args: &Cla
             Ok(Exit::Done)
         }
         ClaimOutcome::Nothing(nothing) => {
-            let details = claims.details(nothing).await?;
-            let limits: Vec<_> = details.limits.iter().map(ToString::to_string).collect();
-            let reason = if limits.is_empty() { why(&namespace, nothing) } else { limits.join("; ") };
+            let details = claims.details_for(&claim, nothing).await?;
+            let suspensions = details.suspensions.iter().map(|suspension| format!("the {suspension}"));
+            let causes: Vec<_> = suspensions.chain(details.limits.iter().map(ToString::to_string)).collect();
+            let reason = if causes.is_empty() { why(&namespace, nothing) } else { causes.join("; ") };
             printer.complain(&format!("nothing to claim: {reason}"));
             let others: Vec<_> = details.namesakes.iter().map(Namespace::path).collect();
             if !others.is_empty() {
@@ -59,6 +60,7 @@ fn why(namespace: &Namespace, nothing: Option<EmptyClaim>) -> String {
         EmptyReason::OtherNames => "all eligible jobs have other job names".into(),
         EmptyReason::Leased => "all eligible jobs are already claimed".into(),
         EmptyReason::Deferred => "all eligible jobs are scheduled for later".into(),
+        EmptyReason::Held if next_at.is_some() => "this robot runs a job apart that has lost two leases".into(),
         EmptyReason::Held => {
             "all eligible jobs are paused, waiting for a signal or behind a failed job that holds their lane".into()
         }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use acta::internal::admission::Role;
 use acta::internal::drains::{Counters, Drain, DrainCounts, DrainRequest, DrainState};
+use acta::ops::Suspension;
 use acta_core::Error;
 use acta_store::internal::health::Health;
 use anyhow::Result;
@@ -50,7 +51,11 @@ pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainAr
         loop {
             tokio::time::sleep(INTERVAL).await;
             if let Some(counters) = health.observe(Counters::read(&ledger, &drain.queue).await) {
+                let known: Vec<_> = drain.suspensions.iter().map(Suspension::subject).collect();
                 drain.set_progress(&counters, *robots.counts.borrow(), settings.now());
+                for new in drain.suspensions.iter().filter(|suspension| !known.contains(&suspension.subject())) {
+                    bar.suspend(|| printer.complain(&format!("waiting: the {new}")));
+                }
                 bar.set_message(summary(&drain.counts));
                 bar.set_length(drain.counts.done() + drain.remaining);
                 bar.set_position(drain.counts.done());

@@ -7,6 +7,7 @@ use acta::Ledger;
 use acta::internal::drains::{Drain, DrainCounts};
 use acta::ops::{ClaimRequest, Claims, JobQuery, Renewal};
 use acta_core::job::FailureKind;
+use acta_core::policy::WORKER_PAUSE;
 use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{ClaimOutcome, Claimant, Failure, Outcome, Settlement};
 use acta_core::store::{EmptyClaim, EmptyReason, JobUpdate};
@@ -77,7 +78,12 @@ impl Robots<'_> {
         let work = Work { ledger: self.ledger, jobdef: self.jobdef, namespace: &self.drain.queue, robot: &robot };
         let mut health = Health::new(format!("drain of {}", self.drain.queue));
         let mut machine = Health::new(format!("starting {}", self.drain.processor));
+        let mut worked_at = None::<Instant>;
         while !self.stop.is_cancelled() {
+            // Only a job's heartbeats keep the robot listed, so one that waits would soon count as lost.
+            if worked_at.take_if(|at| at.elapsed() > WORKER_PAUSE.to_std()).is_some() {
+                health.observe(self.leave(&robot).await);
+            }
             let claimed = match self.claim(&robot).await {
                 Err(error) if error.is_permanent() || !error.is_unavailable() => return Err(error.into()),
                 claimed => health.observe(claimed),
@@ -85,7 +91,10 @@ impl Robots<'_> {
             match claimed {
                 Some(None) => break,
                 Some(Some(jobs)) if !jobs.is_empty() => match self.process(&work, &jobs, &mut health).await {
-                    Ok(()) => machine.succeeded(),
+                    Ok(()) => {
+                        machine.succeeded();
+                        worked_at = Some(Instant::now());
+                    }
                     Err(error) if is_shortage(&error) => {
                         machine.failed(&format!("{error:#}"));
                         self.stop.run_until_cancelled(sleep(SHORTAGE_PAUSE)).await;
@@ -96,10 +105,15 @@ impl Robots<'_> {
                 None => sleep(POLL).await,
             }
         }
-        let mut gone = Renewal::default();
-        gone.worker = Some(Presence::Gone(robot));
-        health.observe(self.claims().heartbeat(gone).await);
+        health.observe(self.leave(&robot).await);
         Ok(())
+    }
+
+    /// Removes a robot from the list of workers.
+    async fn leave(&self, robot: &Label) -> acta::Result<()> {
+        let mut gone = Renewal::default();
+        gone.worker = Some(Presence::Gone(robot.clone()));
+        self.claims().heartbeat(gone).await.map(drop)
     }
 
     /// Returns `None` when nothing is left to try, and no jobs, after a pause, when more are expected.
@@ -129,6 +143,7 @@ impl Robots<'_> {
         match empty.why {
             EmptyReason::NoSuchQueue => return Err(acta::Error::not_found("queue", &self.drain.queue.to_string())),
             EmptyReason::Empty => return Ok(false),
+            EmptyReason::Held if empty.next_at.is_some() => return Ok(true),
             EmptyReason::OtherNames | EmptyReason::Held => {}
             EmptyReason::Deferred if empty.next_at > Some(empty.at.plus_ms(HORIZON_MS)) => {}
             EmptyReason::Leased if empty.next_at.is_none() => {

@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta::{Context, Ledger, Worker};
+use acta::{Context, HealthProbe, Ledger, Worker};
 use acta_core::Namespace;
 use anyhow::Result;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -37,6 +37,8 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     let robot = robot_name(args.robot.as_deref())?;
     let jobdefs = jobdefs::load(settings, printer, &args.jobdefs, &namespace)?;
     let mut interrupts = Interrupts::listen()?;
+    // Before the ledger, which may be away.
+    let probe = args.health.as_deref().map(HealthProbe::listen).transpose()?;
     let ledger = settings.open_as(Some(robot.clone())).await?;
     // Before the first claim, which takes its lease from the definition.
     tokio::select! {
@@ -60,6 +62,7 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
         .poll(args.poll.to_std())
         .on_note(move |note| drop(news.send(Notice::Note(note.clone()))));
     let worker = if args.once { worker.until_idle() } else { worker };
+    let worker = probe.iter().fold(worker, Worker::health);
     let (shut_down, shutting_down) = oneshot::channel();
     let mut running = pin!(worker.run(async { drop(shutting_down.await) }));
     let mut reporter = Reporter::new(printer, Arc::clone(settings.clock()));
@@ -154,6 +157,7 @@ fn set_up(ledger: &Ledger, runner: Runner, jobdefs: Vec<Jobdef>) -> Worker {
     let mut worker = Worker::new(ledger, &runner.namespace.to_string())
         .named(runner.robot.as_str())
         .notice(STOPPING)
+        .outlasting_timeouts()
         .heartbeat(HEARTBEAT);
     for jobdef in jobdefs {
         let (runner, definition, jobdef) = (Arc::clone(&runner), jobdef.definition(), Arc::new(jobdef));

@@ -72,7 +72,7 @@ impl Runner {
     }
 }
 
-/// Reports the end of a handler, also of one that the worker drops at its timeout.
+/// Reports the end of a handler, also of one that the worker drops.
 struct Returning<'a> {
     runner: &'a Runner,
     ticket: Ticket,

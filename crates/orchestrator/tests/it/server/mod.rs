@@ -24,6 +24,7 @@ mod schedules;
 mod shortages;
 mod silence;
 mod survival;
+mod suspensions;
 mod totals;
 mod webhooks;
 mod workflows;

@@ -98,6 +98,8 @@ DECLARE
     turn_counts integer[];
     seen bigint;
     claimed bigint[];
+    gate jsonb;
+    has_gate boolean;
     has_due boolean;
     has_notices boolean;
     has_many_expired boolean;
@@ -123,8 +125,9 @@ BEGIN
     END IF;
     now_ms := _now(now_ms);
     SELECT EXISTS (SELECT FROM standing s WHERE s.ns = space.ns AND s.due_at BETWEEN space.due_from AND now_ms),
-           EXISTS (SELECT FROM notices n WHERE n.ns = space.ns)
-    INTO has_due, has_notices;
+           EXISTS (SELECT FROM notices n WHERE n.ns = space.ns),
+           EXISTS (SELECT FROM records r WHERE r.kind = 'gate' AND r.key = space.path)
+    INTO has_due, has_notices, has_gate;
     IF has_due THEN
         IF cardinality(_recover(space, space.due_from, now_ms)) = {MAX_DUE} AND in_rounds THEN
             -- Expired jobs stay in the claim indexes until they are ended.
@@ -141,12 +144,19 @@ BEGIN
     ELSIF space.unparking THEN
         SELECT u.has_more, u.moved INTO space.unparking, unparked FROM _unpark(space.ns, CASE WHEN in_rounds THEN {MAX_PARKED} END) u;
     END IF;
+    -- A timeout may have made the gate just now.
+    IF has_gate OR (has_due AND space.policy ? 'breaker') THEN
+        gate := _tidy_gate(space, robot, names, now_ms);
+        numbers := _narrowed(gate, robot, numbers, now_ms);
+    END IF;
     IF has_notices THEN
         -- The remaining ones may cancel jobs that this claim would take.
         is_cut_short := true;
     ELSIF has_many_expired OR space.unparking THEN
         -- Jobs that other transactions have locked are no reason to repeat at once.
         is_cut_short := has_many_expired IS TRUE OR unparked > 0;
+    ELSIF gate IS NOT NULL AND _is_shut_out(space.ns, gate, robot, now_ms) THEN
+        picked := '{}';
     ELSIF space.policy ? 'fairBy' THEN
         IF _park_for_turns(space, numbers, now_ms, in_rounds) THEN
             is_cut_short := true;
@@ -168,6 +178,10 @@ BEGIN
             EXIT WHEN cardinality(picked) = most OR seen < reach;
             reach := reach * 4;
         END LOOP;
+    END IF;
+    IF picked <> '{}' AND (gate IS NOT NULL OR EXISTS (SELECT FROM standing s WHERE s.ctid = ANY (picked) AND s.lost_leases >= {APART_AFTER})) THEN
+        picked := picked[:_passing(space, gate, robot, picked, now_ms)];
+        limit_keys := limit_keys[:cardinality(picked)];
     END IF;
     IF picked <> '{}' THEN
         IF receipt IS NOT NULL THEN

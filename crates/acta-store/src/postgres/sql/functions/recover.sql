@@ -31,10 +31,13 @@ BEGIN
             THEN acta._backoff_of(s.job, s.attempts) END AS delay) r
         WHERE s.ns = space.ns AND s.due_at BETWEEN since AND now_ms AND s.arriving IS NULL AND {MAY_RECOVER}
           AND (e.code IS NULL OR acta._try_lock_to_end(s))
+          AND CASE WHEN e.code = 'timeout' AND space.policy ? 'breaker' THEN acta._try_lock_gate(space.path) ELSE true END
         ORDER BY s.due_at, s.place LIMIT {MAX_DUE}
         FOR UPDATE OF s SKIP LOCKED);
     IF cardinality(moves) = 0 THEN
         RETURN '{}';
+    ELSIF space.policy ? 'breaker' THEN
+        moves := acta._trip(space, moves, now_ms);
     END IF;
     PERFORM acta._apply(space, moves, now_ms);
     timed_out := ARRAY(SELECT m.job FROM unnest(moves) m WHERE m.from_state = {WAITING});

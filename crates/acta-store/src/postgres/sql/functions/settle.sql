@@ -18,6 +18,8 @@ DECLARE
     lane_names text[];
     had_lanes boolean[];
     moves transition[];
+    -- The moves before the breaker has spared any job.
+    unspared transition[];
 BEGIN
     -- Lock keys, then lanes, then rows, each in order, as every writer does.
     SELECT array_agg(j.job), array_agg(j.backoff), array_agg(j.lane) FILTER (WHERE j.lane IS NOT NULL), array_agg(j.lane IS NOT NULL),
@@ -81,6 +83,10 @@ BEGIN
     INTO moves;
     -- A job without a lane may have been given one since, for its successor; see acta._debounce_key.
     PERFORM FROM unnest(moves) m, LATERAL (SELECT FROM lanes l WHERE l.lane = m.lane FOR UPDATE) l WHERE m.lane IS NOT NULL AND NOT had_lanes[m.nth];
+    IF space.policy ? 'breaker' THEN
+        unspared := moves;
+        moves := _trip(space, moves, now_ms);
+    END IF;
     PERFORM _apply(space, moves, now_ms);
     IF cardinality(moves) < cardinality(ids) THEN
         PERFORM _await_standbys();
@@ -90,7 +96,8 @@ BEGIN
     RETURN QUERY
     SELECT r.fault, r.state, r.run_at, r.fence, r.holder, r.drew FROM (
         SELECT m.nth, NULL AS fault, m.to_state AS state, m.due_at AS run_at, m.fence, NULL AS holder,
-               (m.event = 'retried' AND coalesce(m.due_at, times[m.nth]) IS NOT NULL) IS TRUE AS drew
+               m.event = 'retried' AND CASE WHEN unspared IS NULL THEN coalesce(m.due_at, times[m.nth]) IS NOT NULL ELSE m.nth IN (
+                   SELECT u.nth FROM unnest(unspared) u WHERE u.event = 'retried' AND coalesce(u.due_at, times[u.nth]) IS NOT NULL) END AS drew
         FROM unnest(moves) m
         UNION ALL
         SELECT i.nth, CASE WHEN e.state IS NULL THEN f.fault END,

@@ -23,6 +23,12 @@ SELECT * FROM acta._take($1, $2, $3, $4, $5, $7, $8, $6)
 SELECT acta._arrivals(q.ns) IS NOT NULL OR (SELECT true FROM acta.notices n WHERE n.ns = q.ns ORDER BY n.job LIMIT 1) IS TRUE
 FROM (SELECT (SELECT ns FROM acta.namespaces WHERE path = $1 AND NOT paused)) q
 
+-- name: is_busy
+SELECT acta._is_busy($1, $2, $3)
+
+-- name: tidy_gate
+SELECT acta._tidy_gate(acta._open($1), $2, $3, acta._now($4)) IS NULL
+
 -- name: lock_claims
 SELECT pg_advisory_xact_lock({CLAIM_LOCK}, $1)
 

@@ -109,6 +109,11 @@ WHERE s.job IN (
 ORDER BY s.place
 LIMIT ?2
 
+-- name: is_busy
+SELECT 1 FROM acta_standing s INDEXED BY acta_leases
+WHERE s.ns = ?1 AND s.lease_expires_at IS NOT NULL AND s.lease_expires_at > ?2 AND s.claimed_by = ?3
+LIMIT 1
+
 -- name: lapsed
 -- Expired leases. Flags: 2 lane paused, 4 cancel requested. If ?4 is false, only jobs with a cancel request match.
 SELECT {STATE}

@@ -1,0 +1,238 @@
+//! The breaker, and jobs that run apart.
+
+use acta_core::explain::{CauseCode, Suspension};
+use acta_core::internal::gate::Gate;
+use acta_core::job::FailureKind;
+use acta_core::store::{Claim, EmptyReason, Failure, NewJob, Outcome, RecordKind};
+use acta_core::{Job, JobId, Name, Span, State};
+
+use crate::fixture::{Fixture, ids, in_lane, label, namespace, new_job};
+use crate::invariants::violations;
+
+const BREAKER: &str = r#"{"breaker": 5, "maxAttempts": 1}"#;
+
+fn failure(kind: FailureKind) -> Outcome {
+    Outcome::Failed(Failure::new(kind, "the \"ERP\" is\0away"))
+}
+
+fn named(name: &str) -> NewJob {
+    NewJob { name: Some(Name::trusted(name)), ..new_job() }
+}
+
+/// Claims a job, if the robot gets one, and lets it succeed if `works` says so.
+async fn work(fixture: &Fixture, robot: &str, works: impl Fn(&Job) -> bool) -> Option<JobId> {
+    fixture.clock.advance_ms(1);
+    let job = fixture.claim("q", robot, 1).await.pop()?;
+    let outcome = if works(&job) { Outcome::Succeeded(None) } else { failure(FailureKind::System) };
+    fixture.settle("q", &job, outcome).await.unwrap();
+    Some(job.identity.id)
+}
+
+/// Works until the robot gets nothing, and returns how many jobs it got.
+async fn work_off(fixture: &Fixture, robot: &str, works: impl Fn(&Job) -> bool + Copy) -> usize {
+    let mut count = 0;
+    while work(fixture, robot, works).await.is_some() {
+        count += 1;
+    }
+    count
+}
+
+/// The numbers of the jobs that have succeeded and that have failed.
+async fn ends(fixture: &Fixture) -> [usize; 2] {
+    assert_eq!(violations(fixture.store.as_ref()).await, Ok(Vec::new()));
+    let all = fixture.all("q").await;
+    [State::Succeeded, State::Failed].map(|state| all.iter().filter(|found| found.job.standing.state == state).count())
+}
+
+async fn suspensions(fixture: &Fixture) -> Vec<Suspension> {
+    let record = fixture.store.records(RecordKind::Gate.name().into(), None).await.unwrap().pop();
+    let gate: Gate = record.map(|record| record.decode().unwrap()).unwrap_or_default();
+    gate.suspensions(true, Fixture::at(fixture.clock_at()))
+}
+
+async fn subjects(fixture: &Fixture) -> Vec<String> {
+    suspensions(fixture).await.iter().map(Suspension::subject).collect()
+}
+
+/// Its trials come at doubling intervals, and cost no job.
+pub async fn a_broken_robot_is_suspended_while_the_others_work(fixture: Fixture) {
+    fixture.configure("q", BREAKER).await;
+    fixture.add("q", vec![new_job(); 30]).await;
+    assert_eq!(work_off(&fixture, "r", |_| false).await, 5);
+    assert_eq!((ends(&fixture).await, subjects(&fixture).await), ([0, 4], vec!["robot r".into()]));
+    let empty = fixture.why("q").await;
+    assert_eq!((empty.why, empty.next_at.map(|at| at.since_ms(empty.at))), (EmptyReason::Held, Some(999)));
+    let mut trials = Vec::new();
+    for second in 1..=16 {
+        fixture.pass(1);
+        assert!(work(&fixture, "healthy", |_| true).await.is_some());
+        trials.extend(work(&fixture, "r", |_| false).await.map(|_| second));
+    }
+    assert_eq!((trials, ends(&fixture).await), (vec![1, 3, 7, 15], [16, 4]));
+    fixture.pass(16);
+    assert_eq!((work_off(&fixture, "r", |_| true).await, subjects(&fixture).await), (10, Vec::new()));
+}
+
+/// The jobs that are in flight when it trips, and the trials, keep their attempts.
+pub async fn an_outage_suspends_the_name_and_costs_four_jobs(fixture: Fixture) {
+    fixture.configure("q", BREAKER).await;
+    let added = fixture.add("q", vec![named("book"); 30]).await;
+    let (earlier, in_flight) = (fixture.claim_one("q", "a").await, fixture.claim("q", "a", 8).await);
+    assert_eq!(work_off(&fixture, "b", |_| false).await, 5);
+    // It was claimed before the outage, so it proves nothing.
+    fixture.done("q", &earlier).await;
+    for job in &in_flight {
+        assert_eq!(fixture.settle("q", job, failure(FailureKind::System)).await.unwrap().state, State::Ready);
+    }
+    let suspended = suspensions(&fixture).await;
+    assert_eq!(
+        Vec::from_iter(suspended.iter().map(ToString::to_string)),
+        [
+            "job name book is suspended until a trial job succeeds; the latest failure was \"the \\\"ERP\\\" is\u{fffd}away\""
+        ]
+    );
+    let diagnosis = fixture.store.diagnose(added[29].clone()).await.unwrap();
+    assert_eq!((diagnosis.reason, diagnosis.until), (CauseCode::Suspended, suspended[0].trial_at));
+
+    let mut tried = Vec::new();
+    for _ in 0..40 {
+        fixture.pass(5);
+        for robot in ["a", "b", "new"] {
+            tried.extend(work(&fixture, robot, |_| false).await);
+        }
+    }
+    assert_eq!((&tried[..], ends(&fixture).await), (&added[1..9], [1, 4]), "each trial takes another job");
+    fixture.pass(60);
+    let trial = fixture.claim("q", "a", 10).await;
+    assert_eq!((trial.len(), fixture.claim("q", "b", 10).await.len()), (1, 0));
+    fixture.done("q", &trial[0]).await;
+    assert_eq!(work_off(&fixture, "b", |_| true).await, 24, "the jobs of the trials are back at once");
+    assert!(fixture.store.records(RecordKind::Gate.name().into(), None).await.unwrap().is_empty());
+}
+
+/// That includes a robot that claims any name, and the jobs that have none.
+pub async fn other_names_run_while_one_is_suspended(fixture: Fixture) {
+    fixture.configure("q", BREAKER).await;
+    fixture.add("q", [vec![named("book"); 10], vec![named("mail"); 3], vec![new_job(); 3]].concat()).await;
+    work_off(&fixture, "r", |job| job.identity.name != Some(Name::trusted("book"))).await;
+    assert_eq!((ends(&fixture).await, subjects(&fixture).await), ([6, 4], vec!["robot r (for book jobs)".into()]));
+    let claim = |name| Claim { names: Some(vec![Name::trusted(name)]), ..Claim::one(namespace("q"), label("r")) };
+    fixture.add_one("q", named("mail")).await;
+    assert_eq!((fixture.claim_with(claim("book")).await.len(), fixture.claim_with(claim("mail")).await.len()), (0, 1));
+}
+
+/// A limit of one shows the claim only the first job.
+pub async fn bad_jobs_do_not_keep_a_queue_suspended(fixture: Fixture) {
+    fixture.configure("q", r#"{"breaker": 5, "maxAttempts": 1, "limits": [{"name": "l", "concurrency": 1}]}"#).await;
+    let bad = fixture.add("q", vec![new_job(); 8]).await;
+    fixture.add("q", vec![new_job(); 5]).await;
+    for _ in 0..7 {
+        work_off(&fixture, "r", |job| !bad.contains(&job.identity.id)).await;
+        fixture.pass(60);
+    }
+    assert_eq!(ends(&fixture).await, [5, 8]);
+}
+
+/// Otherwise it would hold its lane for ever.
+pub async fn the_only_job_to_try_fails_in_the_end(fixture: Fixture) {
+    fixture.configure("q", BREAKER).await;
+    let bad = fixture.add("q", vec![in_lane("l"); 5]).await;
+    fixture.add("q", vec![in_lane("l"); 2]).await;
+    for minute in 0..22 {
+        work_off(&fixture, "r", |job| !bad.contains(&job.identity.id)).await;
+        assert_eq!(fixture.state(&bad[4]).await == State::Failed, minute >= 20, "{minute}");
+        fixture.pass(60);
+    }
+    assert_eq!(ends(&fixture).await, [2, 5]);
+}
+
+/// A job that is set aside does not wait for a robot that stays broken.
+pub async fn an_idle_robot_gets_the_job_of_another_robots_trial(fixture: Fixture) {
+    fixture.configure("q", BREAKER).await;
+    let added = fixture.add("q", vec![new_job(); 5]).await;
+    work_off(&fixture, "broken", |_| false).await;
+    fixture.pass(1);
+    assert_eq!(work(&fixture, "broken", |_| false).await.as_ref(), Some(&added[4]));
+    assert_eq!(work(&fixture, "healthy", |_| true).await.as_ref(), Some(&added[4]));
+}
+
+/// A business failure neither counts nor ends a suspension.
+pub async fn only_system_failures_of_different_jobs_count(fixture: Fixture) {
+    fixture.configure("q", r#"{"breaker": 2, "maxAttempts": 6, "backoff": "none"}"#).await;
+    fixture.add_one("q", new_job()).await;
+    assert_eq!(work_off(&fixture, "r", |_| false).await, 6);
+    fixture.add("q", vec![new_job(); 4]).await;
+    for job in fixture.claim("q", "r", 4).await {
+        fixture.settle("q", &job, failure(FailureKind::Business)).await.unwrap();
+    }
+    assert_eq!((ends(&fixture).await, subjects(&fixture).await), ([0, 5], Vec::new()));
+
+    fixture.add("q", vec![NewJob { retryable: Some(false), ..new_job() }, new_job(), new_job()]).await;
+    assert_eq!(work_off(&fixture, "r", |_| false).await, 1);
+    assert_eq!(ends(&fixture).await, [0, 6], "a job that is not retryable never runs twice");
+    fixture.pass(1);
+    let trial = fixture.claim_one("q", "r").await;
+    fixture.settle("q", &trial, failure(FailureKind::Business)).await.unwrap();
+    assert_eq!(subjects(&fixture).await, ["robot r"]);
+    assert!(work(&fixture, "r", |_| true).await.is_some(), "the next trial follows at once");
+}
+
+/// The ledger records these timeouts itself.
+pub async fn timeouts_count_and_turning_the_breaker_off_ends_it(fixture: Fixture) {
+    fixture.configure("q", r#"{"breaker": 2, "maxAttempts": 1, "timeout": "10s"}"#).await;
+    fixture.add("q", vec![new_job(); 5]).await;
+    fixture.claim("q", "r", 4).await;
+    fixture.pass(10);
+    assert_eq!((fixture.claim("q", "r", 4).await.len(), ends(&fixture).await), (0, [0, 1]));
+    fixture.pass(1);
+    assert_eq!(work_off(&fixture, "r", |_| false).await, 1);
+    fixture.configure("q", "{}").await;
+    assert_eq!(fixture.claim("q", "r", 9).await.len(), 4);
+}
+
+async fn claim_briefly(fixture: &Fixture, robot: &str, count: usize) -> Vec<Job> {
+    let lease = Some(Span::from_millis(60_000));
+    fixture.claim_with(Claim { count, lease, ..Claim::one(namespace("q"), label(robot)) }).await
+}
+
+/// After two lost leases, each job runs alone.
+pub async fn only_the_job_that_crashes_its_worker_fails(fixture: Fixture) {
+    let added = fixture.add("q", vec![new_job(); 4]).await;
+    let mut sizes = Vec::new();
+    for restart in 0..7 {
+        let robot = format!("r{restart}");
+        loop {
+            let jobs = claim_briefly(&fixture, &robot, 4).await;
+            sizes.push(jobs.len());
+            if jobs.is_empty() || ids(&jobs).contains(&added[2]) {
+                break;
+            }
+            assert!(claim_briefly(&fixture, &robot, 3).await.is_empty(), "it gets nothing beside a suspect");
+            fixture.done("q", &jobs[0]).await;
+        }
+        fixture.pass(60);
+    }
+    assert_eq!(sizes, [4, 4, 1, 1, 1, 1, 1, 1, 1, 0], "one lost lease changes nothing");
+    assert_eq!((ends(&fixture).await, fixture.state(&added[2]).await), ([3, 1], State::Failed));
+}
+
+/// A robot with a long job must not keep the queue waiting.
+pub async fn a_busy_robot_waits_for_a_suspect_but_not_for_ever(fixture: Fixture) {
+    let added = fixture.add("q", vec![new_job(); 2]).await;
+    for _ in 0..2 {
+        claim_briefly(&fixture, "crashing", 2).await;
+        fixture.pass(59);
+        if fixture.clock_at() > 60 {
+            fixture.add("q", vec![new_job(); 4]).await;
+            fixture.claim_for("q", "r", 999).await;
+        }
+        fixture.pass(1);
+    }
+    let empty = fixture.why("q").await;
+    assert_eq!((empty.why, empty.next_at), (EmptyReason::Held, Some(Fixture::at(150))));
+    assert!(fixture.store.diagnose(added[0].clone()).await.unwrap().advice.contains("runs apart"));
+    fixture.pass(30);
+    assert_eq!(ids(&fixture.claim("q", "r", 9).await), added[..1]);
+    assert_eq!(ids(&fixture.claim("q", "idle", 9).await), added[1..]);
+    assert_eq!(fixture.claim("q", "third", 9).await.len(), 3, "the other robots go on");
+}

@@ -1,0 +1,76 @@
+//! Keeps handlers that block their thread from stopping the runtime, and with it the heartbeats and the other jobs.
+//!
+//! This needs a multi-threaded runtime. On a single thread, only the health probe notices.
+
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+use acta_core::store::Outcome;
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+use crate::handler::Running;
+
+const NUDGE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How many handlers of this process are being polled, or are about to be, on a thread that their runtime relies on.
+static IN_PLACE: AtomicUsize = AtomicUsize::new(0);
+
+/// Counts in [`IN_PLACE`] until it is dropped, also by a panic.
+struct Seat;
+
+impl Seat {
+    fn take(seats: usize) -> Option<Self> {
+        let (taken, seat) = (IN_PLACE.fetch_add(1, Relaxed), Self);
+        (taken < seats).then_some(seat)
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        IN_PLACE.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Leaves one of the runtime's threads free of handlers, for as long as it exists.
+pub(crate) struct Spare {
+    /// How many handlers may be polled in place at once; `None` if the runtime cannot hand its work to another thread.
+    seats: Option<usize>,
+    /// Dropping it ends the thread that nudges the runtime.
+    _nudging: Option<mpsc::Sender<()>>,
+}
+
+impl Spare {
+    pub(crate) fn start() -> Self {
+        let runtime = Handle::current();
+        if runtime.runtime_flavor() != RuntimeFlavor::MultiThread {
+            return Self { seats: None, _nudging: None };
+        }
+        let (seats, (nudging, stopped)) = (runtime.metrics().num_workers() - 1, mpsc::channel());
+        // If the blocked thread was the one that watched the timers and sockets, the others sleep until a task arrives.
+        let nudge = move || {
+            while stopped.recv_timeout(NUDGE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                if IN_PLACE.load(Relaxed) > 0 {
+                    runtime.spawn(async {});
+                }
+            }
+        };
+        if let Err(error) = std::thread::Builder::new().name("acta-nudge".into()).spawn(nudge) {
+            tracing::warn!(%error, "could not start a thread, so a handler that blocks may stop this worker");
+        }
+        Self { seats: Some(seats), _nudging: Some(nudging) }
+    }
+
+    /// Drops `first` after the handler's first poll. A task that it woke sooner would wait for this thread.
+    pub(crate) fn guard<T>(&self, mut running: Running, first: T) -> impl Future<Output = Outcome> + use<T> {
+        let (seats, mut first) = (self.seats, Some(first));
+        poll_fn(move |context| {
+            let _first = first.take();
+            match seats.map(Seat::take) {
+                Some(None) => tokio::task::block_in_place(|| running.as_mut().poll(context)),
+                _seat => running.as_mut().poll(context),
+            }
+        })
+    }
+}

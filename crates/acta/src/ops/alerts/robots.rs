@@ -1,0 +1,88 @@
+//! Alerts about robots: suspended, paused, hung or gone.
+
+use acta_core::policy::WORKER_LOST;
+use acta_core::stats::Registered;
+use acta_core::store::JobQuery;
+use acta_core::{JobState, Result, Span, State, Timestamp};
+
+use super::{Alert, AlertKind, optional};
+use crate::Ledger;
+use crate::internal::text::{CountExt, MillisExt, TimeExt};
+use crate::ops::{JobView, QueueSummary, Suspension};
+
+const SUSPENSIONS_PER_QUEUE: usize = 5;
+/// How many of the oldest claimed jobs, and of the oldest running ones, are checked for their run time.
+const SAMPLED_JOBS: usize = 200;
+
+pub(super) async fn alerts(ledger: &Ledger, queues: &[QueueSummary]) -> Result<Vec<Alert>> {
+    let mut alerts = Vec::new();
+    for queue in queues {
+        let now = queue.activity.as_ref().map_or_else(|| ledger.clock().now(), |activity| activity.at);
+        let suspensions = queue.suspensions.iter().take(SUSPENSIONS_PER_QUEUE);
+        alerts.extend(suspensions.map(|suspension| of_suspension(queue, suspension)));
+        alerts.extend(of_stuck_handlers(queue));
+        alerts.extend(of_lost_workers(queue, now));
+        alerts.extend(optional(of_long_jobs(ledger, queue, now).await)?.flatten());
+    }
+    Ok(alerts)
+}
+
+fn of_suspension(queue: &QueueSummary, suspension: &Suspension) -> Alert {
+    let kind = if suspension.is_pause() { AlertKind::RobotPaused } else { AlertKind::Suspended };
+    let alert = Alert::of_queue(kind, &queue.namespace, format!("The {suspension}."));
+    let name = suspension.name.as_ref().map(ToString::to_string);
+    let parts = [Some(alert.subject.clone()), suspension.robot.as_ref().map(ToString::to_string), name];
+    let subject = parts.into_iter().flatten().collect::<Vec<_>>().join(" / ");
+    Alert { subject, robot: suspension.robot.clone(), ..alert }
+}
+
+fn of_stuck_handlers(queue: &QueueSummary) -> Option<Alert> {
+    let stuck =
+        || queue.workers().filter(|worker| !worker.lost).filter_map(|of| Some((of.stuck?, &of.worker.card.robot)));
+    let (most, robot) = stuck().max()?;
+    let total = stuck().map(|(count, _)| u64::from(count)).sum::<u64>().of("handler");
+    let detail = format!("{total} did not stop at the timeout, {most} in {robot}. Only a restart ends them.");
+    Some(Alert { robot: Some(robot.clone()), ..Alert::of_queue(AlertKind::StuckSlots, &queue.namespace, detail) })
+}
+
+/// A worker that was restarted on its host, or under its name, is no longer missed.
+fn of_lost_workers(queue: &QueueSummary, now: Timestamp) -> Option<Alert> {
+    let silence = queue.settings.alert_silence.unwrap_or(WORKER_LOST);
+    let all = || queue.workers().map(|view| &view.worker);
+    let replaces = |new: &Registered, old: &Registered| {
+        new.started_at > old.seen_at && (new.card.host == old.card.host || new.card.robot == old.card.robot)
+    };
+    let is_missed =
+        |old: &&Registered| now.since_ms(old.seen_at) > silence.as_millis() && !all().any(|new| replaces(new, old));
+    let missed: Vec<_> = all().filter(is_missed).collect();
+    let latest = missed.iter().max_by_key(|worker| worker.seen_at)?;
+    let (robot, host, when) = (&latest.card.robot, &latest.card.host, latest.seen_at.relative(now));
+    let count = (missed.len() as u64).of("worker");
+    let detail =
+        format!("{count} disappeared without shutting down. The latest is {robot} on {host}, last seen {when}.");
+    Some(Alert { robot: Some(robot.clone()), ..Alert::of_queue(AlertKind::WorkerLost, &queue.namespace, detail) })
+}
+
+async fn of_long_jobs(ledger: &Ledger, queue: &QueueSummary, now: Timestamp) -> Result<Option<Alert>> {
+    let set = queue.settings.alert_run_time;
+    let threshold = set.unwrap_or(Span::of(Alert::RUN_TIME));
+    let age_ms = |job: &JobState| job.claimed_at.map_or(0, |at| now.since_ms(at));
+    // A timeout says how long the job is expected to take.
+    let is_long = |job: &JobState| {
+        age_ms(job) > threshold.as_millis() && !job.is_lapsed(now) && (set.is_some() || job.timeout_at().is_none())
+    };
+    let mut long = Vec::<JobView>::new();
+    for state in [State::Claimed, State::Running].into_iter().filter(|state| queue.states.contains_key(state.word())) {
+        let query = JobQuery::new().queue(&queue.namespace).state(state).oldest_first().without_payloads();
+        let held = ledger.jobs().list(query.limit(SAMPLED_JOBS)).await?.jobs;
+        long.extend(held.into_iter().filter(|found| is_long(&found.job.standing)));
+    }
+    Ok(long.iter().max_by_key(|found| age_ms(&found.job.standing)).map(|longest| {
+        let (job, count) = (&longest.job.standing, (long.len() as u64).of("job"));
+        let robot = job.claimed_by.as_ref().map(|robot| format!(" on {robot}")).unwrap_or_default();
+        let detail =
+            format!("{count} running for over {threshold}, the longest for {}{robot}.", age_ms(job).duration());
+        let alert = Alert::of_queue(AlertKind::LongJob, &queue.namespace, detail);
+        Alert { job: Some(longest.id().clone()), robot: job.claimed_by.clone(), ..alert }
+    }))
+}

@@ -1,0 +1,56 @@
+//! Handlers that block their thread past their timeout. They cannot be dropped, so the worker gives up on them.
+
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
+
+use acta_core::worker::Ticket;
+use acta_core::{Error, Span};
+use tokio::task::{AbortHandle, Id};
+use tokio::time::Instant;
+
+/// How long a handler keeps its slot after its timeout.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// How many more stuck handlers than slots a worker may have. One outage can hang every slot at once.
+const SPARE: usize = 20;
+
+#[derive(Default)]
+pub(crate) struct Stuck {
+    /// The running handlers that have a timeout, and when they are given up.
+    timed: HashMap<Id, (Instant, Ticket, AbortHandle)>,
+    abandoned: HashSet<Id>,
+}
+
+impl Stuck {
+    pub(crate) fn watch(&mut self, task: AbortHandle, ticket: Ticket, timeout: Span) {
+        self.timed.insert(task.id(), (Instant::now() + timeout.to_std() + PATIENCE, ticket, task));
+    }
+
+    /// Notes the end of a task, and returns whether it had been given up.
+    pub(crate) fn end(&mut self, task: Id) -> bool {
+        self.timed.remove(&task).is_none() && self.abandoned.remove(&task)
+    }
+
+    /// Gives up on the overdue handlers, and returns their claims.
+    pub(crate) fn abandon(&mut self) -> Vec<Ticket> {
+        let now = Instant::now();
+        let overdue = self.timed.extract_if(|_, (at, ..)| *at <= now).map(|(id, (_, ticket, task))| {
+            task.abort();
+            self.abandoned.insert(id);
+            ticket
+        });
+        overdue.collect()
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.abandoned.len()
+    }
+
+    /// The error that ends a worker with too many of them.
+    pub(crate) fn overflow(&self, concurrency: usize) -> Option<Error> {
+        let count = self.count();
+        (count > concurrency + SPARE).then(|| {
+            let why = format!("has stopped, because {count} handlers block their threads; restart the process");
+            Error::misconfigured("the worker", why)
+        })
+    }
+}
