@@ -43,6 +43,18 @@ groups:
         annotations:
           summary: "Half or more of the recent attempts in {{ $labels.queue }} were retried; run orchestrator jobs failures"
 
+      - alert: ActaBreakerIsOpen
+        expr: max by (queue) (acta_suspensions{kind!="paused-robot"}) > 0
+        for: 2m
+        annotations:
+          summary: "A robot or job name is suspended in {{ $labels.queue }}; run orchestrator alerts"
+
+      - alert: ActaHandlersAreStuck
+        expr: max by (queue) (acta_stuck_handlers) > 0
+        for: 2m
+        annotations:
+          summary: "Handlers in {{ $labels.queue }} did not stop at their timeout; restart their worker"
+
       - alert: ActaScheduleFailed
         expr: max by (schedule) (acta_schedule_failed) == 1
         annotations:

@@ -49,11 +49,16 @@ tests:
       - { series: 'acta_schedule_overdue{instance="b",schedule="nightly"}', values: 0x5 }
       - { series: 'acta_schedule_overdue{instance="a",schedule="weekly"}', values: 1x5 }
       - { series: 'acta_schedule_overdue{instance="b",schedule="weekly"}', values: 1x5 }
+      - { series: 'acta_suspensions{instance="a",queue="plain/failing",kind="name"}', values: 1x5 }
+      - { series: 'acta_suspensions{instance="a",queue="plain/healthy",kind="paused-robot"}', values: 1x5 }
+      - { series: 'acta_stuck_handlers{instance="a",queue="plain/retrying"}', values: 2x5 }
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 4m
         exp_samples:
           - { labels: 'ALERTS{alertstate="firing",alertname="ActaFailureRate",queue="plain/failing"}', value: 1 }
           - { labels: 'ALERTS{alertstate="firing",alertname="ActaRetryStorm",queue="plain/retrying"}', value: 1 }
+          - { labels: 'ALERTS{alertstate="firing",alertname="ActaBreakerIsOpen",queue="plain/failing"}', value: 1 }
+          - { labels: 'ALERTS{alertstate="firing",alertname="ActaHandlersAreStuck",queue="plain/retrying"}', value: 1 }
           - { labels: 'ALERTS{alertstate="firing",alertname="ActaScheduleFailed",schedule="nightly"}', value: 1 }
           - { labels: 'ALERTS{alertstate="firing",alertname="ActaScheduleIsOverdue",schedule="weekly"}', value: 1 }
