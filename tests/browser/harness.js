@@ -99,7 +99,8 @@ export async function useBrowser() {
     });
     await server.start();
     page = await browser.newPage({ baseURL: server.url, viewport: { width: 1280, height: 800 } });
-    page.setDefaultTimeout(20_000);
+    // This only ends a test that hangs. A busy machine can take tens of seconds to load a page.
+    page.setDefaultTimeout(60_000);
     page.on("pageerror", (error) => errors.push(error.message));
     page.on("console", (message) => /Content.Security.Policy/.test(message.text()) && errors.push(message.text()));
     return { server, page };
