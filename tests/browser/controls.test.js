@@ -1,9 +1,9 @@
-// Held lanes, resuming from a step, and the settings for timeouts and turns.
+// Held lanes, resuming from a step, the breaker, and the settings for timeouts and turns.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { button, Queue } from "./fixtures.js";
+import { button, Queue, times } from "./fixtures.js";
 import { assertAccessible, assertFitsPhone, Server, useBrowser } from "./harness.js";
 
 const open = await useBrowser();
@@ -58,4 +58,36 @@ test("a failed job holds its lane, resumes from its step, and is released", asyn
   await button(page.getByRole("dialog"), "Release lane").click();
   assert.equal((await queue.claim({ wait: "30s" }))[0].id, second);
   await page.locator("#holder", { hasText: "This attempt times out" }).waitFor();
+});
+
+test("an operator turns on the breaker, ends a suspension, and pauses a robot", async (t) => {
+  const server = new Server();
+  const { page } = await open(t, server);
+  const queue = new Queue(server, "transactions/orders", "desk <2>/a");
+  const suspensions = async () => (await server.api("GET", queue.path)).suspensions ?? [];
+  const failFive = () => queue.run(times(5, () => ({})), { message: "The screen is <b>locked</b>" });
+  await failFive();
+  await page.goto(`/ui/failures?queue=${queue.name}`);
+  await button(page, "Turn on the breaker").click();
+  await page.locator("#breaker").waitFor({ state: "detached" });
+  assert.deepEqual((await server.api("GET", queue.path)).settings, { breaker: 5 });
+
+  await failFive();
+  await page.goto(queue.page);
+  const notice = page.locator(".notice", { hasText: "The screen is <b>locked</b>" });
+  await notice.getByText(queue.robot).waitFor();
+  await assertAccessible(page);
+  await assertFitsPhone(page);
+  await button(notice, "Resume robot").click();
+  await notice.waitFor({ state: "detached" });
+  assert.deepEqual(await suspensions(), []);
+
+  await queue.post("heartbeat", { robot: queue.robot, items: [], worker: { host: "desk", pid: 1, version: "1", concurrency: 1 } });
+  await page.goto("/ui/workers");
+  await button(page, "Pause robot").click();
+  await button(page.getByRole("dialog"), "Pause robot").click();
+  await button(page, "Resume robot").waitFor();
+  assert.deepEqual((await suspensions()).map(({ robot }) => robot), [queue.robot]);
+  await assertAccessible(page);
+  await assertFitsPhone(page);
 });

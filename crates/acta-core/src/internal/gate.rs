@@ -14,7 +14,8 @@ use crate::{JobId, Label, Name, Timestamp};
 /// The wait before the first trial. It doubles with each one that fails.
 const FIRST_INTERVAL_MS: i64 = 1_000;
 const MAX_INTERVAL_MS: i64 = 60_000;
-/// A trial that hangs, or loses its lease, keeps the next one waiting for this long.
+/// The next trial waits for this long after one that hangs or loses its lease, and after the loss of a job that is not
+/// retryable.
 const TRIAL_MS: i64 = 300_000;
 /// How long a circuit lasts without a failure or a trial, and the longest that a job stays set aside.
 pub(crate) const MEMORY_MS: i64 = 3_600_000;
@@ -37,6 +38,9 @@ pub struct Gate {
     /// By `<name> <robot>`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     circuits: BTreeMap<String, Circuit>,
+    /// When a success last ended the failures of each job name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    cleared: BTreeMap<String, i64>,
     /// Oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) aside: Vec<Aside>,
@@ -80,6 +84,7 @@ struct Circuit {
     repeats: u32,
     /// The latest failure or trial.
     at: i64,
+    /// When it first opened. If it has been closed by another robot's success, it opens again at the next failure.
     since: Option<i64>,
     trial_at: Option<i64>,
     /// The trial in progress.
@@ -93,6 +98,9 @@ pub(crate) struct Attempt<'a> {
     pub(crate) name: &'a str,
     pub(crate) robot: &'a Label,
     pub(crate) claimed_at: i64,
+    /// Whether the job had used an attempt before.
+    pub(crate) is_retry: bool,
+    pub(crate) is_retryable: bool,
 }
 
 /// What a system failure costs its job.
@@ -122,7 +130,7 @@ impl Attempt<'_> {
 
 impl Circuit {
     fn count(&mut self, attempt: &Attempt<'_>, message: &str, threshold: usize, now: i64) {
-        if self.jobs.is_empty() {
+        if self.job.is_none() {
             self.began = attempt.claimed_at;
         }
         if self.jobs.len() < threshold && !self.jobs.contains(attempt.job) {
@@ -144,6 +152,10 @@ impl Circuit {
             self.trial_at = Some(now + MAX_INTERVAL_MS.min(FIRST_INTERVAL_MS << self.failed_trials.min(16)));
         }
         was_trial
+    }
+
+    fn delay_trial(&mut self, until: i64) {
+        self.trial_at = self.trial_at.map(|at| at.max(until));
     }
 }
 
@@ -167,20 +179,36 @@ impl Gate {
     /// A robot is suspended for a name as soon as any of the four runs is long enough, so that a second robot or name does
     /// not cost as many jobs again. The name is suspended once a second robot has failed.
     pub(crate) fn fail(&mut self, attempt: &Attempt<'_>, message: &str, threshold: u32, now: i64) -> Cost {
+        // The retries of bad jobs come together once the others are done, and would look like an outage.
+        let is_known = attempt.is_retry && self.cleared.contains_key(attempt.name);
+        if is_known && !self.suspended_names(attempt.robot).contains_key(attempt.name) {
+            return Cost::Attempt;
+        }
         let (keys, was_failing) = (attempt.keys(), self.is_failing(attempt.name));
         let mut circuits = keys.each_ref().map(|key| self.circuits.remove(key).unwrap_or_default());
-        let [queue_run, robot_run, name_run, own_run] = circuits.each_mut().map(|circuit| {
-            circuit.count(attempt, message, threshold as usize, now);
-            circuit.jobs.len() >= threshold as usize
-        });
-        let [_, _, of_name, own] = &mut circuits;
-        let all_fail = queue_run || name_run;
-        let was_trial = of_name.plan(attempt.job, all_fail && of_name.shared, now)
-            | own.plan(attempt.job, all_fail || robot_run || own_run, now);
-        let is_suspended = of_name.trial_at.or(own.trial_at).is_some();
-        let cost = if !is_suspended || of_name.repeats > MAX_REPEATS {
+        let [of_queue, of_robot, of_name, own] = &mut circuits;
+        let (threshold, was_suspended) = (threshold as usize, own.since.is_some());
+        let is_long = |circuit: &mut Circuit, most| {
+            circuit.count(attempt, message, most, now);
+            circuit.jobs.len() >= threshold
+        };
+        // A robot that is known to be broken says nothing about the others.
+        let for_all = if was_suspended { 0 } else { threshold };
+        let all_fail = is_long(of_queue, for_all) | is_long(of_name, for_all);
+        let robot_fails = is_long(of_robot, threshold) | is_long(own, threshold);
+        let was_shared_trial = of_name.plan(attempt.job, all_fail && of_name.shared, now);
+        let was_own_trial = own.plan(attempt.job, all_fail || robot_fails || was_suspended || was_shared_trial, now);
+        if let Some(next) = of_name.trial_at.filter(|_| was_shared_trial) {
+            // Another robot gets the first chance at the next one.
+            own.delay_trial(next + (next - now));
+        }
+        let cost = if !attempt.is_retryable {
+            of_name.delay_trial(now + TRIAL_MS);
+            own.delay_trial(now + TRIAL_MS);
             Cost::Attempt
-        } else if was_trial && was_failing {
+        } else if of_name.trial_at.or(own.trial_at).is_none() || of_name.repeats > MAX_REPEATS {
+            Cost::Attempt
+        } else if (was_shared_trial || was_own_trial) && was_failing {
             Cost::Turn
         } else {
             Cost::Nothing
@@ -190,14 +218,18 @@ impl Gate {
     }
 
     /// Ends the runs that a success breaks. If the name was suspended, all robots may run it again.
-    pub(crate) fn succeed(&mut self, attempt: &Attempt<'_>) {
-        for key in attempt.keys() {
-            let Some(circuit) = self.circuits.get(&key).filter(|circuit| circuit.began <= attempt.claimed_at) else {
-                continue;
-            };
-            let frees_all = circuit.trial_at.is_some() && scope(&key).1.is_empty();
-            self.circuits.retain(|other, _| *other != key && !(frees_all && other.starts_with(&key)));
+    pub(crate) fn succeed(&mut self, attempt: &Attempt<'_>, now: i64) {
+        let (keys, of_name) = (attempt.keys(), key(attempt.name, ""));
+        let is_broken = |circuit: &Circuit| circuit.began <= attempt.claimed_at;
+        if let Some(circuit) = self.circuits.get(&of_name).filter(|circuit| is_broken(circuit)) {
+            self.cleared.insert(attempt.name.into(), now);
+            if circuit.trial_at.is_some() {
+                for (_, circuit) in self.circuits.iter_mut().filter(|(key, _)| key.starts_with(&of_name)) {
+                    (circuit.trial, circuit.trial_at) = (None, None);
+                }
+            }
         }
+        self.circuits.retain(|key, circuit| !(keys.contains(key) && is_broken(circuit)));
     }
 
     /// Lets the next trial start at once, if this job was one and has shown nothing.
@@ -211,6 +243,7 @@ impl Gate {
 
     /// Keeps only the most recent circuits.
     pub(crate) fn forget_old(&mut self, now: i64) {
+        self.cleared.retain(|_, at| *at + MEMORY_MS > now);
         let mut recent: Vec<_> = std::mem::take(&mut self.circuits).into_iter().collect();
         recent.retain(|(_, circuit)| circuit.at + MEMORY_MS > now);
         recent.sort_by_key(|(_, circuit)| Reverse(circuit.at));
@@ -219,6 +252,7 @@ impl Gate {
 
     /// Ends the suspensions of one robot, or all of them.
     pub fn close_circuits(&mut self, robot: Option<&Label>) {
+        self.cleared.retain(|_, _| robot.is_some());
         self.circuits.retain(|key, _| robot.is_some_and(|robot| scope(key).1 != robot.as_str()));
     }
 

@@ -9,7 +9,7 @@ use crate::transition::Event;
 use crate::{JobState, Result, Rows, Timestamp};
 
 impl<R: Rows> Rules<'_, R> {
-    /// Returns the event that ends the claim in place of `event`. A job that is not retryable is never spared.
+    /// Returns the event that ends the claim in place of `event`.
     pub(super) fn trip(
         &mut self,
         (row, job): (u64, &mut JobState),
@@ -28,16 +28,23 @@ impl<R: Rows> Rules<'_, R> {
         let Some((robot, claimed_at)) = job.claimed_by.as_ref().zip(job.claimed_at) else { return Ok(event) };
         let (identity, mut gate, now) = (self.rows.outline(row)?, self.gate()?.clone(), self.now.as_millis());
         let name = name_of(&identity);
-        let attempt = Attempt { job: &identity.id, name, robot, claimed_at: claimed_at.as_millis() };
+        let attempt = Attempt {
+            job: &identity.id,
+            name,
+            robot,
+            claimed_at: claimed_at.as_millis(),
+            is_retry: job.attempts > 1,
+            is_retryable: job.retryable,
+        };
         let Some(failure) = failure else {
             if event == Event::Succeed {
-                gate.succeed(&attempt);
+                gate.succeed(&attempt, now);
             }
             gate.pass(&attempt, now);
             return self.save_gate(gate).map(|()| event);
         };
         let cost = gate.fail(&attempt, &failure.message, threshold, now);
-        if cost == Cost::Attempt || !job.retryable {
+        if cost == Cost::Attempt {
             return self.save_gate(gate).map(|()| event);
         }
         let due = facts.run_at.unwrap_or(self.now).as_millis();

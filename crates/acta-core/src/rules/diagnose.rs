@@ -72,6 +72,10 @@ impl<R: Rows> Rules<'_, R> {
         if gate.aside.iter().any(|aside| aside.job == identity.id) && diagnosis.reason == CauseCode::Deferred {
             diagnosis.advice =
                 "it has failed as a trial, and runs again once another job succeeds or none is left".into();
+            diagnosis.until = None;
+            for cause in diagnosis.causes.iter_mut().filter(|cause| cause.code == CauseCode::Deferred) {
+                *cause = Cause::new(cause.code, &diagnosis.advice);
+            }
         }
         let mut suspensions = gate.suspensions(has_breaker, now);
         suspensions.retain(|suspension| suspension.covers(identity.name.as_ref()));

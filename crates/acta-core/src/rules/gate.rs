@@ -65,11 +65,14 @@ impl<R: Rows> Rules<'_, R> {
                 gate.apart.insert(robot, apart);
             }
         }
+        // A claim brings back one job of each name. If they are bad, all at once would start a new run.
+        let (now, mut returned) = (self.now.as_millis(), Vec::new());
         for aside in std::mem::take(&mut gate.aside) {
-            if self.stays_aside(&gate, &aside, claim)? {
+            if aside.until > now && (returned.contains(&aside.name) || self.stays_aside(&gate, &aside, claim)?) {
                 gate.aside.push(aside);
             } else {
                 self.bring_back(&aside)?;
+                returned.extend((aside.due <= now).then_some(aside.name));
             }
         }
         self.save_gate(gate)
@@ -78,7 +81,7 @@ impl<R: Rows> Rules<'_, R> {
     /// A job comes back once its name succeeds, or when a robot could run it and has no other of that name.
     fn stays_aside(&mut self, gate: &Gate, aside: &Aside, claim: &Claim) -> Result<bool> {
         let now = self.now.as_millis();
-        if !gate.is_failing(&aside.name) || aside.until <= now {
+        if !gate.is_failing(&aside.name) {
             return Ok(false);
         }
         let trial_at = gate.suspended_names(&claim.robot).get(&*aside.name).copied();

@@ -185,6 +185,25 @@ fn each_settlement_in_a_batch_is_checked_separately() {
     });
 }
 
+/// Waiting for it could deadlock, because that transaction may need a row of the application that this one has.
+#[test]
+fn a_settlement_does_not_wait_for_a_transaction_that_has_changed_the_gate() {
+    with_ledger(|url, session| async move {
+        let store = store(&url);
+        let ids = add(&store, (0..3).map(numbered).collect()).await.unwrap();
+        session.run(r#"UPDATE acta.namespaces SET policy = '{"breaker": 2}'"#).await;
+        claim(&store, "w", 3).await.unwrap();
+        let fail = |index: usize| format!("SELECT state FROM acta.fail('{QUEUE}', '{}', 1, 'away')", ids[index]);
+        session.run(&format!("BEGIN; {}", fail(0))).await;
+        let other = Session::open(&url).await;
+        other.run("SET lock_timeout = '1s'").await;
+        assert_eq!(other.one(&fail(1)).await, "scheduled");
+        session.run("COMMIT").await;
+        other.run(&fail(2)).await;
+        assert_eq!(other.one("SELECT value LIKE '%trial_at%' FROM acta.records WHERE kind = 'gate'").await, "t");
+    });
+}
+
 #[test]
 fn a_heartbeat_extends_leases_and_reports_their_status() {
     with_ledger(|url, session| async move {

@@ -108,6 +108,10 @@ macro_rules! conformance {
             ],
             suspending: [
                 a_broken_robot_is_suspended_while_the_others_work,
+                a_block_of_bad_jobs_is_tried_only_once,
+                the_retries_of_scattered_bad_jobs_suspend_nothing,
+                retries_count_when_the_breaker_is_turned_on_during_an_outage,
+                robots_that_stay_broken_do_not_keep_a_healthy_one_out,
                 an_outage_suspends_the_name_and_costs_four_jobs,
                 other_names_run_while_one_is_suspended,
                 bad_jobs_do_not_keep_a_queue_suspended,

@@ -102,11 +102,13 @@ pub async fn an_outage_suspends_the_name_and_costs_four_jobs(fixture: Fixture) {
         }
     }
     assert_eq!((&tried[..], ends(&fixture).await), (&added[1..9], [1, 4]), "each trial takes another job");
-    fixture.pass(60);
+    fixture.pass(120);
     let trial = fixture.claim("q", "a", 10).await;
     assert_eq!((trial.len(), fixture.claim("q", "b", 10).await.len()), (1, 0));
     fixture.done("q", &trial[0]).await;
-    assert_eq!(work_off(&fixture, "b", |_| true).await, 24, "the jobs of the trials are back at once");
+    assert_eq!(work_off(&fixture, "b", |_| true).await, 24, "the jobs of the trials come back");
+    fixture.pass(3_600);
+    fixture.claim("q", "b", 1).await;
     assert!(fixture.store.records(RecordKind::Gate.name().into(), None).await.unwrap().is_empty());
 }
 
@@ -131,6 +133,68 @@ pub async fn bad_jobs_do_not_keep_a_queue_suspended(fixture: Fixture) {
         fixture.pass(60);
     }
     assert_eq!(ends(&fixture).await, [5, 8]);
+}
+
+/// They come back one at a time, between healthy jobs.
+pub async fn a_block_of_bad_jobs_is_tried_only_once(fixture: Fixture) {
+    fixture.configure("q", BREAKER).await;
+    let bad = fixture.add("q", vec![new_job(); 14]).await;
+    fixture.add("q", vec![new_job(); 12]).await;
+    for _ in 0..12 {
+        work_off(&fixture, "r", |job| !bad.contains(&job.identity.id)).await;
+        fixture.pass(60);
+    }
+    assert_eq!(ends(&fixture).await, [12, 14]);
+}
+
+/// By then no healthy job is left to end a suspension.
+pub async fn the_retries_of_scattered_bad_jobs_suspend_nothing(fixture: Fixture) {
+    fixture.configure("q", r#"{"breaker": 5, "maxAttempts": 3, "backoff": {"initial": "1m", "max": "1m"}}"#).await;
+    let bad: Vec<_> = fixture.add("q", vec![new_job(); 24]).await.into_iter().step_by(3).collect();
+    for expected in [24, 8, 8] {
+        assert_eq!(work_off(&fixture, "r", |job| !bad.contains(&job.identity.id)).await, expected);
+        fixture.pass(120);
+    }
+    assert_eq!((ends(&fixture).await, subjects(&fixture).await), ([16, 8], Vec::new()));
+}
+
+/// No success has shown that the jobs are at fault.
+pub async fn retries_count_when_the_breaker_is_turned_on_during_an_outage(fixture: Fixture) {
+    fixture.configure("q", r#"{"maxAttempts": 2, "backoff": "none"}"#).await;
+    fixture.add("q", vec![new_job(); 9]).await;
+    for job in fixture.claim("q", "r", 9).await {
+        fixture.settle("q", &job, failure(FailureKind::System)).await.unwrap();
+    }
+    fixture.configure("q", BREAKER).await;
+    assert_eq!((work_off(&fixture, "r", |_| false).await, ends(&fixture).await), (5, [0, 4]));
+}
+
+/// They always ask first, and are not forgiven when the name is.
+pub async fn robots_that_stay_broken_do_not_keep_a_healthy_one_out(fixture: Fixture) {
+    fixture.configure("q", BREAKER).await;
+    fixture.add("q", vec![new_job(); 40]).await;
+    work_off(&fixture, "broken", |_| false).await;
+    work_off(&fixture, "healthy", |_| false).await;
+    for _ in 0..3 {
+        fixture.pass(1);
+        work(&fixture, "broken", |_| false).await;
+        work(&fixture, "healthy", |_| true).await;
+    }
+    assert_eq!(ends(&fixture).await, [1, 4]);
+    work_off(&fixture, "broken", |_| false).await;
+    for _ in 0..5 {
+        work(&fixture, "second", |_| false).await;
+        work(&fixture, "healthy", |_| true).await;
+    }
+    let before = ends(&fixture).await;
+    for _ in 0..6 {
+        fixture.pass(60);
+        for robot in ["broken", "second"] {
+            assert_eq!(work_off(&fixture, robot, |_| false).await, 1);
+        }
+    }
+    assert_eq!(subjects(&fixture).await, ["robot broken", "robot second"]);
+    assert_eq!(ends(&fixture).await, before);
 }
 
 /// Otherwise it would hold its lane for ever.
@@ -170,6 +234,8 @@ pub async fn only_system_failures_of_different_jobs_count(fixture: Fixture) {
     fixture.add("q", vec![NewJob { retryable: Some(false), ..new_job() }, new_job(), new_job()]).await;
     assert_eq!(work_off(&fixture, "r", |_| false).await, 1);
     assert_eq!(ends(&fixture).await, [0, 6], "a job that is not retryable never runs twice");
+    fixture.pass(299);
+    assert!(fixture.claim("q", "r", 1).await.is_empty(), "and the next trial could cost another");
     fixture.pass(1);
     let trial = fixture.claim_one("q", "r").await;
     fixture.settle("q", &trial, failure(FailureKind::Business)).await.unwrap();

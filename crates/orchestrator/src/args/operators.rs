@@ -218,7 +218,7 @@ pub(crate) struct QueueSetArgs {
     pub(crate) max_lost_leases: Option<u32>,
 
     /// How long an attempt may take, or none
-    #[arg(long, value_name = "DURATION", value_parser = |text: &str| Setting::parse(text, str::parse::<Span>))]
+    #[arg(long, value_name = "DURATION", value_parser = span)]
     pub(crate) timeout: Option<Setting<Span>>,
 
     /// Whether a job that has failed for good holds up its lane [default: continue]
@@ -238,20 +238,20 @@ pub(crate) struct QueueSetArgs {
     pub(crate) breaker: Option<Setting<u32>>,
 
     /// Alert when an attempt has run for this long [default: 30m, unless it has a timeout]
-    #[arg(long, value_name = "DURATION")]
-    pub(crate) alert_run_time: Option<Span>,
+    #[arg(long, value_name = "DURATION", value_parser = span)]
+    pub(crate) alert_run_time: Option<Setting<Span>>,
 
     /// Alert when workers are idle and a job has been ready for this long [default: 1m]
-    #[arg(long, value_name = "DURATION")]
-    pub(crate) alert_wait_time: Option<Span>,
+    #[arg(long, value_name = "DURATION", value_parser = span)]
+    pub(crate) alert_wait_time: Option<Setting<Span>>,
 
     /// Alert when a worker has been silent for this long [default: 90s]
-    #[arg(long, value_name = "DURATION")]
-    pub(crate) alert_silence: Option<Span>,
+    #[arg(long, value_name = "DURATION", value_parser = span)]
+    pub(crate) alert_silence: Option<Setting<Span>>,
 
     /// Alert when this share of the recently finished jobs has failed [default: 10]
-    #[arg(long, value_name = "PERCENT")]
-    pub(crate) alert_failure_percent: Option<u32>,
+    #[arg(long, value_name = "PERCENT", value_parser = |text: &str| Setting::parse(text, str::parse::<u32>))]
+    pub(crate) alert_failure_percent: Option<Setting<u32>>,
 
     /// Restore the default of every setting that is not given
     #[arg(long)]
@@ -266,6 +266,10 @@ impl<T> Setting<T> {
     fn parse<E>(text: &str, parse: impl Fn(&str) -> Result<T, E>) -> Result<Self, E> {
         (text != "none").then(|| parse(text)).transpose().map(Self)
     }
+}
+
+fn span(text: &str) -> Result<Setting<Span>, <Span as std::str::FromStr>::Err> {
+    Setting::parse(text, str::parse)
 }
 
 fn on_lane_failure() -> impl TypedValueParser<Value = OnLaneFailure> {

@@ -1,7 +1,7 @@
 //! `queues`.
 
 use acta::QueueConfig;
-use acta::ops::{QueueList, QueueSummary, SummaryOptions};
+use acta::ops::{QueueList, QueueSummary, SummaryOptions, Suspension};
 use acta_core::State;
 use anyhow::Result;
 
@@ -104,10 +104,11 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs) -> Resu
         config.timeout = args.timeout.as_ref().map_or(config.timeout, |timeout| timeout.0);
         config.on_lane_failure = args.on_lane_failure.or(config.on_lane_failure);
         config.breaker = args.breaker.as_ref().map_or(config.breaker, |breaker| breaker.0);
-        config.alert_run_time = args.alert_run_time.or(config.alert_run_time);
-        config.alert_wait_time = args.alert_wait_time.or(config.alert_wait_time);
-        config.alert_silence = args.alert_silence.or(config.alert_silence);
-        config.alert_failure_percent = args.alert_failure_percent.or(config.alert_failure_percent);
+        config.alert_run_time = args.alert_run_time.as_ref().map_or(config.alert_run_time, |threshold| threshold.0);
+        config.alert_wait_time = args.alert_wait_time.as_ref().map_or(config.alert_wait_time, |threshold| threshold.0);
+        config.alert_silence = args.alert_silence.as_ref().map_or(config.alert_silence, |threshold| threshold.0);
+        config.alert_failure_percent =
+            args.alert_failure_percent.as_ref().map_or(config.alert_failure_percent, |threshold| threshold.0);
         if let Some(pointer) = &args.fair_by {
             config.fair_by.clone_from(&pointer.0);
             config.fair_weights.retain(|_, _| pointer.0.is_some());
@@ -134,8 +135,15 @@ async fn set_paused(settings: &Settings, printer: &Printer, args: &QueuePauseArg
         (serde_json::json!({ "namespace": namespace, "paused": paused }), if paused { "paused" } else { "resumed" });
     let Some(robot) = &args.robot else {
         if paused { queue.pause().await } else { queue.resume().await }?;
+        for suspension in queue.suspensions().await?.iter().filter(|_| !paused) {
+            printer.complain(&format!("note: the {suspension}; resume it with --robot"));
+        }
         return printer.result(&result, &format!("{namespace} is {state}"));
     };
+    let names_it = |held: &Suspension| held.robot.as_ref().is_some_and(|own| own.as_str() == robot);
+    if !paused && !queue.suspensions().await?.iter().any(names_it) {
+        printer.complain(&format!("warning: no robot called {robot} is paused or suspended; see `queues show`"));
+    }
     if paused { queue.pause_robot(robot).await } else { queue.resume_robot(robot).await }?;
     if paused && !queue.workers().await?.iter().any(|view| view.worker.card.robot.as_str() == robot) {
         printer.complain(&format!("warning: no registered worker is called {robot}; check the name"));

@@ -82,6 +82,8 @@ fn a_remote_robot_learns_of_its_pause_and_cannot_end_it() {
     assert!(robot.expect(4, "buildout claim --queue work --robot r").contains("(updates)"));
     assert!(robot.expect(0, "queues show --queue work").contains("robot desk/r is paused"));
     assert!(robot.expect(5, "queues resume --queue work --robot desk/r").contains("lacks the operate right"));
+    assert!(operator.run("queues resume --queue work").err.contains("robot desk/r is paused"));
+    assert!(operator.run("queues resume --queue work --robot nobody").err.contains("no robot called nobody"));
     operator.expect(0, "queues resume --queue work --robot desk/r");
     robot.expect(0, "buildout claim --queue work --robot r");
 }

@@ -1,6 +1,6 @@
 -- The breaker's side of a settlement (acta-core: internal::gate and rules::breaker).
 
--- A circuit, which may be null, after one more failure. An attempt has a `job`, `name`, `robot` and `claimed_at`.
+-- A circuit, which may be null, after one more failure. An attempt has the members of acta-core's `Attempt`.
 CREATE OR REPLACE FUNCTION acta._count_failure(circuit jsonb, attempt jsonb, message text, threshold integer,
                                                now_ms bigint) RETURNS jsonb
 LANGUAGE sql IMMUTABLE AS $$
@@ -28,49 +28,73 @@ BEGIN
         'trial_at', now_ms + least({MAX_INTERVAL_MS}, {FIRST_INTERVAL_MS} << least(failed_trials, 16)::integer));
 END $$;
 
+CREATE OR REPLACE FUNCTION acta._delay_trial(circuit jsonb, until bigint) RETURNS jsonb
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN (circuit ->> 'trial_at')::bigint < until THEN circuit || jsonb_build_object('trial_at', until) ELSE circuit END
+$$;
+
 -- The keys of an attempt's circuits: those of the queue, the robot, the name, and the robot with that name.
 CREATE OR REPLACE FUNCTION acta._circuit_keys(name text, robot text) RETURNS text[]
 LANGUAGE sql IMMUTABLE AS $$ SELECT ARRAY['* ', '* ' || robot, name || ' ', name || ' ' || robot] $$;
 
 -- Counts a system failure. It costs its job an 'attempt', 'nothing', or its 'turn'.
-CREATE OR REPLACE FUNCTION acta._after_failure(INOUT circuits jsonb, attempt jsonb, message text, threshold integer,
+CREATE OR REPLACE FUNCTION acta._after_failure(INOUT gate jsonb, attempt jsonb, message text, threshold integer,
                                                now_ms bigint, OUT cost text)
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
+    circuits jsonb := gate -> 'circuits';
     keys text[] := acta._circuit_keys(attempt ->> 'name', attempt ->> 'robot');
     job text := attempt ->> 'job';
     was_failing boolean := circuits ? keys[3];
-    was_trial boolean := job IN (circuits -> keys[3] ->> 'trial', circuits -> keys[4] ->> 'trial');
+    was_suspended boolean := circuits -> keys[4] ->> 'since' IS NOT NULL;
+    was_shared_trial boolean := (circuits -> keys[3] ->> 'trial' = job) IS TRUE;
+    was_own_trial boolean := (circuits -> keys[4] ->> 'trial' = job) IS TRUE;
     counted jsonb;
     runs boolean[];
     of_name jsonb;
     own jsonb;
 BEGIN
+    cost := 'attempt';
+    IF (attempt ->> 'is_retry')::boolean AND gate -> 'cleared' ? (attempt ->> 'name')
+       AND acta._trial_at(gate, attempt ->> 'name', attempt ->> 'robot') IS NULL THEN
+        RETURN;
+    END IF;
     FOR i IN 1 .. 4 LOOP
-        counted := acta._count_failure(circuits -> keys[i], attempt, message, threshold, now_ms);
+        counted := acta._count_failure(circuits -> keys[i], attempt, message,
+                                       CASE WHEN was_suspended AND i IN (1, 3) THEN 0 ELSE threshold END, now_ms);
         runs[i] := jsonb_array_length(counted -> 'jobs') >= threshold;
         circuits := jsonb_set(circuits, keys[i:i], counted);
     END LOOP;
     of_name := circuits -> keys[3];
     of_name := acta._plan_trial(of_name, job, (runs[1] OR runs[3]) AND (of_name ->> 'shared')::boolean, now_ms);
-    own := acta._plan_trial(circuits -> keys[4], job, true = ANY (runs), now_ms);
-    circuits := circuits || jsonb_build_object(keys[3], of_name, keys[4], own);
-    cost := CASE WHEN coalesce(of_name ->> 'trial_at', own ->> 'trial_at') IS NULL THEN 'attempt'
-                 WHEN (of_name ->> 'repeats')::bigint > {MAX_REPEATS} THEN 'attempt'
-                 WHEN was_trial AND was_failing THEN 'turn' ELSE 'nothing' END;
+    own := acta._plan_trial(circuits -> keys[4], job, true = ANY (runs) OR was_suspended OR was_shared_trial, now_ms);
+    IF was_shared_trial THEN
+        own := acta._delay_trial(own, 2 * (of_name ->> 'trial_at')::bigint - now_ms);
+    END IF;
+    IF NOT (attempt ->> 'is_retryable')::boolean THEN
+        of_name := acta._delay_trial(of_name, now_ms + {TRIAL_MS});
+        own := acta._delay_trial(own, now_ms + {TRIAL_MS});
+    ELSIF coalesce(of_name ->> 'trial_at', own ->> 'trial_at') IS NOT NULL AND (of_name ->> 'repeats')::bigint <= {MAX_REPEATS} THEN
+        cost := CASE WHEN (was_shared_trial OR was_own_trial) AND was_failing THEN 'turn' ELSE 'nothing' END;
+    END IF;
+    gate := jsonb_set(gate, '{circuits}', circuits || jsonb_build_object(keys[3], of_name, keys[4], own));
 END $$;
 
 -- Ends the runs that a success breaks, and lets the next trial start at once if the job was one and has shown nothing.
-CREATE OR REPLACE FUNCTION acta._after_other(circuits jsonb, attempt jsonb, has_succeeded boolean, now_ms bigint)
-RETURNS jsonb
+CREATE OR REPLACE FUNCTION acta._after_other(gate jsonb, attempt jsonb, has_succeeded boolean, now_ms bigint) RETURNS jsonb
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
+    circuits jsonb := gate -> 'circuits';
     keys text[] := acta._circuit_keys(attempt ->> 'name', attempt ->> 'robot');
 BEGIN
     FOR i IN 1 .. 4 LOOP
         IF has_succeeded AND circuits -> keys[i] -> 'began' <= attempt -> 'claimed_at' THEN
+            IF i = 3 THEN
+                gate := jsonb_set(gate, ARRAY['cleared', attempt ->> 'name'], to_jsonb(now_ms));
+            END IF;
             IF i = 3 AND circuits -> keys[i] ->> 'trial_at' IS NOT NULL THEN
-                circuits := circuits - ARRAY(SELECT k FROM jsonb_object_keys(circuits) k WHERE starts_with(k, keys[i]));
+                circuits := circuits || (SELECT jsonb_object_agg(e.key, e.value - 'trial' - 'trial_at')
+                                         FROM jsonb_each(circuits) e WHERE starts_with(e.key, keys[i]));
             END IF;
             circuits := circuits - keys[i];
         ELSIF circuits -> keys[i] -> 'trial' = attempt -> 'job' THEN
@@ -78,7 +102,7 @@ BEGIN
                                   (circuits -> keys[i]) - 'trial' || jsonb_build_object('trial_at', now_ms));
         END IF;
     END LOOP;
-    RETURN circuits;
+    RETURN jsonb_set(gate, '{circuits}', circuits);
 END $$;
 
 -- The message of a move that is a system failure. Only that is parsed, because the details may be no valid text.
@@ -91,10 +115,9 @@ $$;
 
 -- Counts the outcomes of `moves` in `gate`, and spares the jobs that fail during a suspension.
 CREATE OR REPLACE FUNCTION acta._count_outcomes(INOUT gate jsonb, INOUT moves acta.transition[], threshold integer,
-                                                now_ms bigint)
+                                                may_set_aside boolean, now_ms bigint)
 LANGUAGE plpgsql AS $$
 DECLARE
-    circuits jsonb := gate -> 'circuits';
     m acta.transition;
     message text;
     attempt jsonb;
@@ -103,17 +126,17 @@ BEGIN
     FOR i IN 1 .. cardinality(moves) LOOP
         m := moves[i];
         message := acta._system_failure(m);
-        CONTINUE WHEN m.digest IS NULL OR m.holder IS NULL OR (message IS NULL AND circuits = '{}');
-        SELECT jsonb_build_object('job', j.id, 'name', coalesce(j.name, ''), 'robot', m.holder,
-                                  'claimed_at', (SELECT s.claimed_at FROM acta.standing s WHERE s.job = m.job))
-        INTO attempt FROM acta.jobs j WHERE j.job = m.job;
+        CONTINUE WHEN m.digest IS NULL OR m.holder IS NULL OR (message IS NULL AND gate -> 'circuits' = '{}');
+        SELECT jsonb_build_object('job', j.id, 'name', coalesce(j.name, ''), 'robot', m.holder, 'claimed_at', s.claimed_at,
+                                  'is_retry', s.attempts > 1, 'is_retryable', m.flags & {NOT_RETRYABLE} = 0)
+        INTO attempt FROM acta.jobs j, acta.standing s WHERE j.job = m.job AND s.job = m.job;
         IF message IS NULL THEN
-            circuits := acta._after_other(circuits, attempt, m.to_state = {SUCCEEDED}, now_ms);
+            gate := acta._after_other(gate, attempt, m.to_state = {SUCCEEDED}, now_ms);
             CONTINUE;
         END IF;
-        SELECT * INTO circuits, cost FROM acta._after_failure(circuits, attempt, message, threshold, now_ms);
-        CONTINUE WHEN cost = 'attempt' OR m.flags & {NOT_RETRYABLE} <> 0;
-        IF cost = 'turn' AND coalesce(m.due_at, now_ms) < now_ms + {MEMORY_MS} THEN
+        SELECT * INTO gate, cost FROM acta._after_failure(gate, attempt, message, threshold, now_ms);
+        CONTINUE WHEN cost = 'attempt';
+        IF cost = 'turn' AND may_set_aside AND coalesce(m.due_at, now_ms) < now_ms + {MEMORY_MS} THEN
             gate := jsonb_insert(gate, '{aside,-1}', insert_after => true, replacement => jsonb_build_object(
                 'job', attempt -> 'job', 'name', attempt -> 'name', 'due', coalesce(m.due_at, now_ms),
                 'until', now_ms + {MEMORY_MS}));
@@ -124,16 +147,20 @@ BEGIN
         m.to_state := CASE WHEN m.due_at IS NULL THEN {READY} ELSE {SCHEDULED} END;
         moves[i] := m;
     END LOOP;
-    gate := jsonb_set(gate, '{circuits}', circuits);
 END $$;
 
 -- Returns the moves to apply in place of `moves`. It takes the gate's lock only if the gate changes.
+--
+-- The holder of that lock may be an application's transaction that waits for this one. So after a quarter of a second, the
+-- moves are judged by the gate as it is, and not counted.
 CREATE OR REPLACE FUNCTION acta._trip(space acta.namespaces, moves acta.transition[], now_ms bigint)
 RETURNS acta.transition[]
 LANGUAGE plpgsql AS $$
 DECLARE
     stored jsonb;
     counted record;
+    tries integer := 0;
+    is_last boolean := false;
 BEGIN
     LOOP
         stored := acta._gate(space.path);
@@ -141,10 +168,14 @@ BEGIN
             RETURN moves;
         END IF;
         counted := acta._count_outcomes(coalesce(stored, acta._empty_gate()), moves,
-                                        (space.policy ->> 'breaker')::integer, now_ms);
-        IF acta._swap_gate(space.path, stored, counted.gate) THEN
-            RETURN counted.moves;
-        END IF;
-        PERFORM pg_advisory_xact_lock({RECORD_LOCK}, hashtext(space.path));
+                                        (space.policy ->> 'breaker')::integer, NOT is_last, now_ms);
+        EXIT WHEN is_last;
+        EXIT WHEN acta._swap_gate(space.path, stored, counted.gate);
+        WHILE NOT is_last AND NOT acta._try_lock_gate(space.path) LOOP
+            PERFORM pg_sleep(0.002);
+            tries := tries + 1;
+            is_last := tries = 125;
+        END LOOP;
     END LOOP;
+    RETURN counted.moves;
 END $$;

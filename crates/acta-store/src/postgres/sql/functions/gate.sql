@@ -9,9 +9,9 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION acta._empty_gate() RETURNS jsonb
-LANGUAGE sql IMMUTABLE AS $$ SELECT '{"paused": {}, "apart": {}, "circuits": {}, "aside": []}'::jsonb $$;
+LANGUAGE sql IMMUTABLE AS $$ SELECT '{"paused": {}, "apart": {}, "circuits": {}, "cleared": {}, "aside": []}'::jsonb $$;
 
--- The lock that an operator's change of the record takes too. Claims and recoveries never wait for it.
+-- The lock that an operator's change of the record takes too. Only that waits for it.
 CREATE OR REPLACE FUNCTION acta._try_lock_gate(queue text) RETURNS boolean
 LANGUAGE sql AS $$ SELECT pg_try_advisory_xact_lock({RECORD_LOCK}, hashtext(queue)) $$;
 
@@ -91,7 +91,7 @@ DECLARE
     of_name text := aside ->> 'name';
     of_number integer;
 BEGIN
-    IF NOT gate -> 'circuits' ? (of_name || ' ') OR (aside ->> 'until')::bigint <= now_ms THEN
+    IF NOT gate -> 'circuits' ? (of_name || ' ') THEN
         RETURN false;
     ELSIF of_name <> ALL (names) OR gate -> 'paused' ? robot
           OR greatest((aside ->> 'due')::bigint, acta._trial_at(gate, of_name, robot)) > now_ms THEN
@@ -128,6 +128,7 @@ DECLARE
     stored jsonb := acta._gate(space.path);
     gate jsonb;
     aside jsonb;
+    returned text[] := '{}';
 BEGIN
     IF stored IS NULL OR space.paused THEN
         RETURN stored;
@@ -137,11 +138,17 @@ BEGIN
             SELECT * FROM jsonb_each(stored -> 'circuits') e
             WHERE space.policy ? 'breaker' AND (e.value ->> 'at')::bigint + {MEMORY_MS} > now_ms
             ORDER BY e.value -> 'at' DESC, e.key COLLATE "C" LIMIT {MAX_CIRCUITS}) c),
+        'cleared', (SELECT coalesce(jsonb_object_agg(e.key, e.value), '{}') FROM jsonb_each(stored -> 'cleared') e
+                    WHERE space.policy ? 'breaker' AND e.value::bigint + {MEMORY_MS} > now_ms),
         'apart', (SELECT coalesce(jsonb_object_agg(e.key, e.value), '{}') FROM jsonb_each(stored -> 'apart') e
                   WHERE EXISTS (SELECT FROM acta._suspect_of(space.ns, e.value))),
         'aside', '[]'::jsonb);
     FOR aside IN SELECT jsonb_array_elements(stored -> 'aside') LOOP
-        IF NOT acta._stays_aside(space.ns, gate, aside, robot, names, now_ms) THEN
+        IF (aside ->> 'until')::bigint <= now_ms
+           OR NOT (aside ->> 'name' = ANY (returned) OR acta._stays_aside(space.ns, gate, aside, robot, names, now_ms)) THEN
+            IF (aside ->> 'due')::bigint <= now_ms THEN
+                returned := returned || (aside ->> 'name');
+            END IF;
             CONTINUE WHEN acta._bring_back(space, aside, now_ms);
         END IF;
         gate := jsonb_insert(gate, '{aside,-1}', aside, insert_after => true);
