@@ -257,3 +257,32 @@ def test_a_blocked_loop_is_reported_once_with_its_place(queue, caplog, monkeypat
     worker.run(wait=0)
     assert caplog.text.count("WARNING") == 1
     assert "in hog" in caplog.text
+
+
+def test_a_worker_claims_nothing_while_its_loop_is_blocked(client, queue, proxy, proxied, caplog, monkeypatch):
+    def after_two_heartbeats():
+        count = len(proxy.seen("heartbeat"))
+        eventually(lambda: len(proxy.seen("heartbeat")) >= count + 2)
+
+    monkeypatch.setattr("acta._coroutines._LONG_BLOCK", 0.5)
+    worker, done = acta.Worker(proxied, concurrency=2), threading.Event()
+
+    @worker.handler
+    async def hog(_):
+        done.wait(TIMEOUT)
+
+    queue.enqueue(lease=3)
+    running = background(worker.run)
+    try:
+        eventually(lambda: "has been blocked" in caplog.text)
+        after_two_heartbeats()
+        eventually(lambda: proxy.operations.count("claim") == len(proxy.seen("claim")))
+        job = queue.enqueue()
+        after_two_heartbeats()
+        assert client.job(job.id).state == "ready"
+        done.set()
+        assert client.result(job.id, TIMEOUT) is None
+    finally:
+        done.set()
+        worker.stop()
+    running.result(TIMEOUT)

@@ -13,6 +13,7 @@ from ._errors import ActaError
 from ._handlers import Handlers
 from ._http import logger
 from ._item import Item
+from ._loops import loops
 from ._outcome import TIMED_OUT
 from ._pool import Pool
 from ._process import exit_child
@@ -67,6 +68,8 @@ class InProcess:
 
     def watch(self) -> None:
         blocked_for, now = self._coroutines.watch_loop(), time.monotonic()
+        # A blocking `result` may be waiting for a job that this worker has yet to claim.
+        self._pool.is_blocked = blocked_for > 0 and not loops.get().has_waits
         if now < self._next_watch:
             return
         self._next_watch = now + _WATCH_INTERVAL

@@ -77,6 +77,11 @@ class Loops:
         """None until a handler needs it."""
         return self._background
 
+    @property
+    def has_waits(self) -> bool:
+        """Whether a blocking `result` is waiting."""
+        return bool(self._waits)
+
     def start(self, runs: list[Run], loop: asyncio.AbstractEventLoop | None) -> None:
         """From any thread. Without `loop`, use the background loop unless `result` has blocked it or would."""
         if loop is None:

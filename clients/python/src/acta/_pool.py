@@ -49,6 +49,8 @@ class Pool:
         self.session = session
         self.shutdown = shutdown
         self.concurrency = concurrency
+        # Set by the runner while new jobs could not start. They would lose their leases when the worker is restarted.
+        self.is_blocked = False
         self._health = health
         self._slots = concurrency + prefetch
         self._changed = threading.Condition()
@@ -121,6 +123,9 @@ class Pool:
     def _stopping(self) -> bool:
         return self.shutdown.requested
 
+    def _refuses_jobs(self) -> bool:
+        return self.is_blocked or self._stopping()
+
     def _drained(self) -> bool:
         return not self._polling and not self._occupied
 
@@ -175,14 +180,16 @@ class Pool:
         try:
             while not self._stopping():
                 with self._changed:
-                    if not self._changed.wait_for(lambda: self._occupied < self._slots, _TICK):
+                    if not self._changed.wait_for(lambda: self._occupied < self._slots and not self.is_blocked, _TICK):
                         continue
                     if intake.wait != FOREVER:  # A run that is about to end should not wait for a poll.
                         self._changed.wait_for(lambda: not self._occupied, _TICK)
                     if self._occupied >= self._slots:
                         continue
                     free, idle = self._slots - self._occupied, not self._occupied
-                if not idle and intake.wait != FOREVER:
+                if intake.wait == FOREVER:
+                    items = self.session.claim(free, FOREVER, self._refuses_jobs)
+                elif not idle:
                     items = self.session.claim(free, _IDLE_CHECK, self._stopping)
                 elif not (items := intake.claim(free, self._stopping)):
                     return
@@ -201,7 +208,7 @@ class Pool:
                     wave.append(item)
             claimed = []
             try:
-                claimed = self.session.settle(wave, 0 if self._stopping() else self._room_after(len(wave)))
+                claimed = self.session.settle(wave, 0 if self._refuses_jobs() else self._room_after(len(wave)))
             except Exception as error:
                 self.fail(error)
             self._refill(len(wave), claimed)
