@@ -9,7 +9,7 @@ import tracemalloc
 import pytest
 
 import acta
-from support import TIMEOUT
+from support import TIMEOUT, eventually
 
 BINARY_DATA = bytes(range(256)) * 5000
 
@@ -226,3 +226,15 @@ def test_a_large_file_needs_little_memory(queue, tmp_path, kind):
     finally:
         tracemalloc.stop()
     assert (path.stat().st_size, peak < 10 << 20) == (40 << 20, True)
+
+
+def test_an_upload_is_repeated_after_its_job_has_timed_out(client, queue, gateway, gated):
+    job = queue.enqueue(timeout=2, max_attempts=2, backoff="none")
+    for item in gated.items():
+        eventually(lambda item=item: item._time_left() == 0)
+        for again in queue.items(robot="other"):
+            again.succeed()
+        eventually(lambda item=item: item.lost)
+        gateway.on_sent = gateway.once_after(len(BINARY_DATA) // 2)
+        item.attach(BINARY_DATA, "late")
+    assert (contents(client, job.id) == [("late", 1, BINARY_DATA)], gateway.interruptions) == (True, 1)

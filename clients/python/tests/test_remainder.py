@@ -1,11 +1,13 @@
 import logging
+import os
+import socket
 from datetime import datetime, timezone
 
 import httpx
 import pytest
 
 import acta
-from support import TIMEOUT, background, eventually
+from support import TIMEOUT, background, eventually, run
 
 
 @pytest.fixture
@@ -111,3 +113,26 @@ def test_counts_that_cannot_be_read_are_not_taken_for_zero(gateway, queue, repor
     assert list(gated.items()) == []
     assert [level for level, _ in reports()] == ["WARNING"]
     assert (gated.remainder.unfinished, gated.remainder.reason) == (None, "deferred")
+
+
+def test_a_paused_robot_warns_once_and_waits_for_no_limit(drain, queue, operate, limit, reports, caplog):
+    queue.enqueue_many([{}] * 2)
+    limit(rate="1/1h")
+    for item in queue.items(robot="other", wait_for_limits=False):
+        item.succeed()
+    operate("POST", f"/queues/{queue.name}/robots/{socket.gethostname()}-{os.getpid()}/pause", reason="disk, fan")
+    remainder = drain(queue)()
+    [suspension] = remainder.suspensions
+    assert (remainder.unfinished, remainder.reason, "disk, fan" in suspension) == (1, "held", True)
+    assert caplog.text.count(f"{queue.name} holds jobs back: {suspension}") == 1
+    assert reports()[-1][0] == "WARNING" and suspension in reports()[-1][1]
+
+
+def test_a_suspended_loop_that_would_wait_for_a_retry_waits_for_its_trial(queue, server):
+    run(*server.command, "queues", "set", "--queue", queue.name, "--breaker=2", "--max-attempts=1")
+    queue.enqueue_many([{}] * 4)
+    for number, item in enumerate(queue.items(wait=TIMEOUT)):
+        item.fail("down") if number < 2 else item.succeed()
+        if all(job.state in ("succeeded", "failed") for job in queue.find()):
+            break
+    assert sum(job.state == "succeeded" for job in queue.find()) == 3

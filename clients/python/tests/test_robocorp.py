@@ -1,3 +1,4 @@
+import subprocess
 import sys
 from pathlib import Path
 
@@ -6,7 +7,7 @@ from robocorp.workitems import EmptyQueue
 from robocorp.workitems._context import Context
 
 import acta
-from support import run
+from support import TIMEOUT, run
 
 
 @pytest.fixture
@@ -118,3 +119,12 @@ def test_the_documented_limits(context, client, queue, outputs):
         context.reserve_input()
     assert [job.payload for job in outputs.find()] == ["plain"]
     assert [(job.payload, job.output) for job in queue.find()] == [("original", "changed")]
+
+
+def test_a_suspended_task_says_why_it_leaves_its_inputs(task, server, queue, tmp_path):
+    run(*server.command, "queues", "set", "--queue", queue.name, "--breaker=on", "--max-attempts=1")
+    queue.enqueue_many([{"payload": {"amount": 0}}] * 20)
+    command = [sys.executable, "-m", "robocorp.tasks", "run", "tasks.py", "-t", "consumer"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT)
+    assert "reason: held" in done.stderr and "is suspended until a trial job succeeds" in done.stderr
+    assert sum(job.state == "failed" for job in queue.find()) <= 5

@@ -172,3 +172,17 @@ def test_a_signal_ends_a_waiting_consumer(gateway, queue):
             assert process.wait(TIMEOUT) == 0
         finally:
             process.kill()
+
+
+def test_an_input_that_has_timed_out_keeps_its_files(context, client, queue):
+    job = queue.enqueue(timeout=2, max_attempts=1)
+    write(shot="1")
+    item = context.reserve_input()
+    item.add_file("shot.txt")
+    item.save()
+    eventually(lambda: context.adapter._input.item._time_left() == 0)
+    # A claim takes the job back.
+    assert list(queue.items(robot="other")) == []
+    with pytest.raises(acta.LeaseLost):
+        item.fail()
+    assert files(client, job) == [("shot.txt", 1, "1")]

@@ -53,7 +53,7 @@ class Intake:
         return items
 
     def _read_remainder(self, stopped: Callable[[], bool]) -> Remainder:
-        queue, headers = self._queue, self._session.empty_claim
+        queue, session, headers = self._queue, self._session, self._session.empty_claim
         deadline = time.monotonic() + queue._http.retry_for
         try:
             states = queue._http.request(
@@ -65,10 +65,12 @@ class Intake:
         next_at = parse_time(headers["acta-next-at"]) if "acta-next-at" in headers else None
         reason = headers.get("acta-reason", "unknown")
         limits = tuple(headers.get_list("acta-limit"))
-        return Remainder(queue.name, states, reason, next_at, limits, self._session.other_queues)
+        return Remainder(queue.name, states, reason, next_at, limits, session.other_queues, session.suspensions)
 
 
 def _may_be_held_back(remainder: Remainder) -> bool:
+    if remainder.suspensions and remainder.next_at is None:  # The robot is paused.
+        return False
     if remainder.states is None:
         return bool(remainder.limits)
     return remainder.reason not in ("queue-paused", "other-names") and remainder.states.get("ready", 0) > 0

@@ -236,7 +236,7 @@ class Item(Job):
         """
         named = file if name is None else (name, Path(file) if isinstance(file, str) else file)
         holder = {"robot": self._session.robot, "fence": self.fence}
-        return self._run(_uploads.attach(self.id, holder, named, self._attached))
+        return self._run(_uploads.attach(self.id, holder, named, self._attached), outlasts_timeout=True)
 
     def succeed(self, output: Any = None) -> None:
         """Settle as a success now. Raises LeaseLost if the item is no longer this robot's."""
@@ -358,12 +358,12 @@ class Item(Job):
                 self._confirm_lease()
             raise
 
-    def _run(self, operation: Operation[T]) -> T:
+    def _run(self, operation: Operation[T], outlasts_timeout: bool = False) -> T:
         """Run an operation under this claim. It waits out an outage."""
         self._session.owner.require(self.id)
         try:
             with self._explaining_refusals():
-                return self._session.run(operation, self)
+                return self._session.run(operation, self, outlasts_timeout)
         except LeaseLost as error:
             if self._outcome is None:
                 self._session.lose(self, str(error))

@@ -12,7 +12,8 @@ class Remainder:
 
     `states` counts all its jobs by state, and is None if the counts could not be read. `reason` says why the last
     claim was empty, `next_at` when that may change, and `limits` which limits were reached. If the queue does not
-    exist, `other_queues` has the queues of other kinds with the same name.
+    exist, `other_queues` has the queues of other kinds with the same name. `suspensions` describes each pause or
+    suspension that kept jobs from the robot.
     """
 
     queue: str
@@ -21,6 +22,7 @@ class Remainder:
     next_at: datetime | None
     limits: tuple[str, ...]
     other_queues: tuple[str, ...] = ()
+    suspensions: tuple[str, ...] = ()
 
     @property
     def unfinished(self) -> int | None:
@@ -37,6 +39,7 @@ class Remainder:
             f"reason: {self.reason}",
             f"next at {self.next_at.isoformat(timespec='milliseconds')}" if self.next_at else "",
             *self.limits,
+            *self.suspensions,
             suggest(self.other_queues) if self.other_queues else "",
         ]
         return f"{self.queue}: {'; '.join(filter(None, parts))}"

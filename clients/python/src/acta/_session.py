@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
 from typing import Any, TypeVar
 
 import httpx
@@ -33,6 +34,8 @@ _MAX_HEARTBEAT_INTERVAL = 5.0
 _HEARTBEAT_TIMEOUT = 10.0
 _RECOVERY_TIMEOUT = 5.0
 _MAX_REQUEST_THREADS = 64
+# A busy robot has no empty claim that shows the end of a suspension. One that was not seen for this long counts as new.
+_SUSPENSION_MEMORY = 60.0
 
 
 class Session:
@@ -52,8 +55,10 @@ class Session:
         self.aborting = False
         # The handlers that the worker has abandoned, and that have not returned.
         self.stuck_handlers = 0
+        self._may_be_listed_as_stuck = False
         # The headers of the latest empty claim.
         self.empty_claim = httpx.Headers()
+        self._empty_claim_at = 0.0
         self._warned_of_other_queues = False
         self._http = http
         self.path = path
@@ -81,12 +86,25 @@ class Session:
         """If the latest empty claim found no queue: the queues of other kinds that have its name."""
         return tuple(self.empty_claim.get_list("acta-other-queues", split_commas=True))
 
+    @property
+    def suspensions(self) -> tuple[str, ...]:
+        """The pauses and suspensions that held the latest empty claim back."""
+        return tuple(self.empty_claim.get_list("acta-suspended"))
+
     def get(self, path: str, params: dict[str, Any] | None = None) -> Any:
         return self._http.request("GET", path, params=params, retry_while=lambda: not self.is_closed)
 
-    def run(self, operation: Operation[T], item: Item) -> T:
-        """Retry until the session closes, or the item is lost: a server that refuses a file may just hang up."""
-        return self._http.run(operation, lambda: not (self.is_closed or item.lost))
+    def run(self, operation: Operation[T], item: Item, outlasts_timeout: bool = False) -> T:
+        """Retry until the session closes, or the item is lost: a server that refuses a file may just hang up.
+
+        With `outlasts_timeout`, an item that was lost to its timeout gets the retries of an application's call.
+        """
+        retry_end = cache(lambda: time.monotonic() + self._http.retry_for)
+
+        def is_wanted() -> bool:
+            return not item.lost or (outlasts_timeout and item._time_left() == 0 and time.monotonic() < retry_end())
+
+        return self._http.run(operation, lambda: not self.is_closed and is_wanted())
 
     def post(self, path: str, body: dict[str, Any], **options: Any) -> httpx.Response:
         """By default, retry until the session closes: an outage must not fail an item or discard its result."""
@@ -135,8 +153,12 @@ class Session:
         """Send one heartbeat, and mark the items that were lost or cancelled."""
         leases = [{"id": item.id, "fence": item.fence} for item in items]
         body = {"items": leases, "worker": self._presence(), **self._lease}
-        sent = time.monotonic()
-        reply = self.post(f"{self.path}/heartbeat", body, timeout=_HEARTBEAT_TIMEOUT, **options).json()
+        sent, stuck = time.monotonic(), self.stuck_handlers
+        self._may_be_listed_as_stuck |= stuck > 0
+        headers = {"Acta-Stuck-Handlers": str(stuck)} if self._may_be_listed_as_stuck else None
+        reply = self.post(f"{self.path}/heartbeat", body, headers=headers, timeout=_HEARTBEAT_TIMEOUT, **options).json()
+        if headers:
+            self._may_be_listed_as_stuck = stuck > 0
         for item, result in zip(items, reply["results"], strict=True):
             if "fault" not in result:
                 item._renewed = sent
@@ -214,12 +236,20 @@ class Session:
                 self._unanswered.discard(claim)
             raise
         if response.status_code == 204:
-            self.empty_claim, reply = response.headers, {}
-            self._warn_of_other_queues()
+            reply = {}
+            self._note_empty_claim(response.headers)
         else:
             reply = response.json()
         items = [Item(self, raw, claim.age(parse_time(raw["claimedAt"]), response)) for raw in reply.get("items", [])]
         return reply, self._track(claim, items)
+
+    def _note_empty_claim(self, headers: httpx.Headers) -> None:
+        known = self.suspensions if time.monotonic() - self._empty_claim_at < _SUSPENSION_MEMORY else ()
+        self.empty_claim, self._empty_claim_at = headers, time.monotonic()
+        for suspension in self.suspensions:
+            if suspension not in known:
+                logger.warning("%s holds jobs back: %s", self.path.removeprefix("/queues/"), suspension)
+        self._warn_of_other_queues()
 
     def _warn_of_other_queues(self) -> None:
         """A missing queue alone is no cause for a warning: robots often start before the first enqueue."""

@@ -76,6 +76,8 @@ class ActaAdapter(BaseAdapter):
             if item := self._claim(self._intake):
                 return self._set_input(ClaimedInput(item, self._spool))
             self._has_found_nothing = self._input is None
+            if (left := remainder()) and left.suspensions:
+                raise EmptyQueue(f"the input queue holds its items back: {'; '.join(left.suspensions)}")
         elif self._input is None:
             return self._set_input(StartInput(self._spool))
         raise EmptyQueue("the input queue has no item to claim; set ACTA_WAIT to the seconds to wait for one")
@@ -164,7 +166,7 @@ class ActaAdapter(BaseAdapter):
             self._outputs.discard(item.id)
         what = "attach the input's files"
         try:
-            if not item.lost:
+            if not item.lost or item._time_left() == 0:
                 current.store_results()
             what = "add the outputs"
             self._outputs.enqueue()

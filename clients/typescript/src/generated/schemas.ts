@@ -277,7 +277,12 @@ export interface components {
             workers: components["schemas"]["WorkerStatus"][];
         };
         QueueConfig: {
+            alertFailurePercent?: number | null;
+            alertRunTime?: components["schemas"]["Span"] | null;
+            alertSilence?: components["schemas"]["Span"] | null;
+            alertWaitTime?: components["schemas"]["Span"] | null;
             backoff?: components["schemas"]["Backoff"] | null;
+            breaker?: number | null;
             fairBy?: string | null;
             fairWeights?: {
                 [key: string]: number;
@@ -306,6 +311,7 @@ export interface components {
             statuses: {
                 [key: string]: number;
             };
+            suspensions?: components["schemas"]["Suspension"][];
         };
         Rates: {
             lastHour: components["schemas"]["Flow"];
@@ -388,6 +394,14 @@ export interface components {
             name: string;
             value: components["schemas"]["Json"];
         };
+        Suspension: {
+            actor?: components["schemas"]["Label"];
+            name?: components["schemas"]["Name"];
+            reason?: string;
+            robot?: components["schemas"]["Label"];
+            since: components["schemas"]["Timestamp"];
+            trialAt?: components["schemas"]["Timestamp"];
+        };
         Timestamp: string;
         Traceparent: string;
         Wait: {
@@ -405,6 +419,7 @@ export interface components {
         };
         WorkerStatus: components["schemas"]["WorkerView"] & {
             names?: components["schemas"]["Name"][];
+            stuck?: number;
         };
         WorkerView: components["schemas"]["Registered"] & {
             lost: boolean;

@@ -22,6 +22,8 @@ export interface Remainder {
   limits: string[];
   /** If the queue does not exist, the queues of other kinds with its name. */
   otherQueues: string[];
+  /** A description of each pause or suspension that kept jobs from the worker. */
+  suspensions: string[];
 }
 
 // A stopping worker lets its poll return, because the server may be claiming for it just then. So polls are short.
@@ -126,7 +128,7 @@ export class Intake {
   }
 
   async #readRemainder(): Promise<Remainder> {
-    const { link, emptyClaim } = this.#session;
+    const { link, emptyClaim, suspensions } = this.#session;
     const deadlineMs = performance.now() + this.outageMs;
     const retry = (error: ActaError) => !this.#stopped && link.mayPass(error) && performance.now() < deadlineMs;
     let states: Record<string, number> | undefined;
@@ -145,16 +147,20 @@ export class Intake {
       nextAt: dateOf(emptyClaim["acta-next-at"]?.[0]),
       limits: emptyClaim["acta-limit"] ?? [],
       otherQueues: this.#otherQueues,
+      suspensions,
     };
   }
 }
 
-function mayBeHeldBack({ states, reason, limits }: Remainder): boolean {
+function mayBeHeldBack({ states, reason, nextAt, limits, suspensions }: Remainder): boolean {
+  // The robot is paused.
+  if (suspensions.length > 0 && !nextAt) return false;
   if (!states) return limits.length > 0;
   return reason !== "queue-paused" && reason !== "other-names" && (states.ready ?? 0) > 0;
 }
 
-function describe({ unfinished, reason, nextAt, limits }: Remainder): string {
+function describe({ unfinished, reason, nextAt, limits, suspensions }: Remainder): string {
   const counts = unfinished === undefined ? "counts unavailable" : `${unfinished} unfinished`;
-  return [counts, `reason: ${reason}`, ...(nextAt ? [`next at ${nextAt.toISOString()}`] : []), ...limits].join("; ");
+  const next = nextAt ? [`next at ${nextAt.toISOString()}`] : [];
+  return [counts, `reason: ${reason}`, ...next, ...limits, ...suspensions].join("; ");
 }

@@ -33,6 +33,7 @@ export class Leases {
   #dueAtMs = Infinity;
   #beating = false;
   #warned = false;
+  #mayBeListedAsStuck = false;
 
   constructor(link: Link, lease: string | undefined) {
     this.#link = link;
@@ -70,7 +71,7 @@ export class Leases {
     options: Pick<Request, "retry" | "tryMs"> = {},
     scope?: Scope,
   ): Promise<void> {
-    const { queue, robot, closed } = this.#link;
+    const { queue, robot, closed, stuckHandlers } = this.#link;
     const body: Wire<"HeartbeatRequest"> = {
       robot,
       items: attempts.map(({ id, fence }) => ({ id, fence })),
@@ -78,13 +79,16 @@ export class Leases {
       worker: this.#worker && { ...this.#worker, stopped: closed },
     };
     const sentAtMs = performance.now();
+    const tellsStuck = (this.#mayBeListedAsStuck ||= stuckHandlers > 0);
     const request: Request = {
       method: "POST",
       path: `/queues/${queue}/heartbeat`,
       body: JSON.stringify(body),
+      headers: tellsStuck ? { "acta-stuck-handlers": String(stuckHandlers) } : {},
       ...options,
     };
     const { results } = (await this.#link.send<Wire<"Renewed">>(request, scope)).body;
+    if (tellsStuck) this.#mayBeListedAsStuck = stuckHandlers > 0;
     attempts.forEach((attempt, index) => {
       const result = results[index];
       if (!result) return;

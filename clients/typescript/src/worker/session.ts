@@ -25,12 +25,15 @@ interface Manner {
 type Claimed = { items?: Wire<"Item">[] | null } | undefined;
 
 const SIGN_OFF_MS = 5000;
+// A busy worker has no empty claim that shows the end of a suspension. One that was not seen for this long counts as new.
+const SUSPENSION_MEMORY_MS = 60_000;
 
 /** One worker's claims and settles on one queue. */
 export class Session {
   readonly leases: Leases;
   /** The headers of the latest empty claim. */
   emptyClaim: NodeJS.Dict<string[]> = {};
+  #emptyClaimAtMs = 0;
   readonly #terms: Terms;
   readonly #unanswered = new Set<Claim>();
 
@@ -42,6 +45,11 @@ export class Session {
     this.#terms = terms;
     this.leases = new Leases(link, terms.lease);
     this.leases.start(terms, standby);
+  }
+
+  /** The pauses and suspensions that held the latest empty claim back. */
+  get suspensions(): string[] {
+    return this.emptyClaim["acta-suspended"] ?? [];
   }
 
   /** Claims up to `count` jobs, with a long poll of `waitMs`. */
@@ -97,8 +105,16 @@ export class Session {
       wait: `${Math.ceil(waitMs)}ms`,
     };
     const reply = await this.#post<Claimed>("claim", JSON.stringify(body), claim, manner);
-    if (!reply.body) this.emptyClaim = reply.headers;
+    if (!reply.body) this.#noteEmptyClaim(reply.headers);
     return this.#receive(claim, reply);
+  }
+
+  #noteEmptyClaim(headers: NodeJS.Dict<string[]>): void {
+    const known = performance.now() - this.#emptyClaimAtMs < SUSPENSION_MEMORY_MS ? this.suspensions : [];
+    [this.emptyClaim, this.#emptyClaimAtMs] = [headers, performance.now()];
+    for (const suspension of this.suspensions) {
+      if (!known.includes(suspension)) this.link.logger.warn(`${this.link.queue} holds jobs back: ${suspension}`);
+    }
   }
 
   async #settle(wave: readonly Attempt[], count: number, manner: Manner, mayReplace: boolean): Promise<Attempt[]> {
