@@ -1,4 +1,4 @@
-// The TypeScript worker of test_bad_jobs.py, which bad-main.mjs runs. bad.py has the same jobs.
+// The TypeScript worker of the scenarios with bad jobs and robots, which bad-main.mjs runs. bad.py has the same jobs.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { execFile, spawn } from "node:child_process";
@@ -16,6 +16,7 @@ export const worker = new Client().worker("plain/q", {
   prefetch: options.prefetch,
   grace: (options.grace ?? 60) * 1000,
   health: options.health,
+  robot: options.robot,
   isolation: options.isolation && { module: import.meta.url, ...options.isolation },
 });
 if (existsSync("unloadable")) {
@@ -52,6 +53,32 @@ worker.handle("healthy", (job) => {
   const pids = `${job.lane}.pids`;
   return { pid: process.pid, overlaps: existsSync(pids) && readFileSync(pids, "utf8").split(" ").some(isAlive) };
 });
+
+for (const name of ["neighbour", "neighbour-async"]) {
+  worker.handle(name, async (job) => {
+    record(job.id);
+    await sleep(30);
+  });
+}
+
+worker.handle("row", async () => {
+  await sleep(30);
+  if (options.isBroken || existsSync("outage")) {
+    record("refused");
+    throw new Error("no answer, no luck");
+  }
+  record("booked");
+});
+
+worker.handle("late", async (job) => {
+  if (job.fence > 1) return;
+  while (!(job.signal.aborted && existsSync("go"))) await sleep(10);
+  await job.log("too late");
+  await job.attach({ name: "late.txt", data: Buffer.from("evidence") });
+  record("attached");
+});
+
+worker.handle("block", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0));
 
 worker.handle("hang", () => new Promise(() => record("hanging")));
 

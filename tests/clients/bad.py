@@ -1,4 +1,4 @@
-"""The Python worker of test_bad_jobs.py. bad.mjs has the same jobs."""
+"""The Python worker of the scenarios with bad jobs and robots. bad.mjs has the same jobs."""
 
 import asyncio
 import json
@@ -22,6 +22,7 @@ worker = acta.Worker(
     prefetch=options.get("prefetch", 0),
     grace=options.get("grace", 60),
     health=options.get("health"),
+    robot=options.get("robot"),
     isolation=limits is not None and acta.Isolation(max_jobs=limits.get("maxJobs"), max_memory=limits.get("maxMemory")),
 )
 if os.path.exists("unloadable"):
@@ -56,6 +57,42 @@ def healthy(item):
     record(item.id)
     pids = Path(f"{item.lane}.pids")
     return {"pid": os.getpid(), "overlaps": pids.exists() and any(map(is_alive, pids.read_text().split()))}
+
+
+@worker.handler("neighbour")
+def neighbour(item):
+    record(item.id)
+    time.sleep(0.03)
+
+
+@worker.handler("neighbour-async")
+async def neighbour_async(item):
+    record(item.id)
+    await asyncio.sleep(0.03)
+
+
+@worker.handler("row")
+def row(_):
+    time.sleep(0.03)
+    if options.get("isBroken") or os.path.exists("outage"):
+        record("refused")
+        raise ConnectionError("no answer, no luck")
+    record("booked")
+
+
+@worker.handler("late")
+def late(item):
+    if item.fence == 1:
+        while not (item.lost and os.path.exists("go")):
+            time.sleep(0.01)
+        item.log("too late")
+        item.attach(b"evidence", "late.txt")
+        record("attached")
+
+
+@worker.handler("block")
+async def block(_):
+    threading.Event().wait()
 
 
 @worker.handler("hang")

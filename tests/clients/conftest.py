@@ -1,4 +1,6 @@
+import socket
 from contextlib import ExitStack
+from functools import partial
 
 import pytest
 from stage import PROGRAMS, Stage
@@ -25,3 +27,17 @@ def language(request):
 @pytest.fixture
 def other(language):
     return next(name for name in PROGRAMS if name != language)
+
+
+@pytest.fixture
+def start(stage, language):
+    return partial(stage.start_worker, language)
+
+
+@pytest.fixture
+def port():
+    """Linux gives a bound port to nobody who asks for a free one. With SO_REUSEADDR a worker may still listen on it."""
+    with socket.socket() as holder:
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+        yield holder.getsockname()[1]

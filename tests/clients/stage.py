@@ -8,11 +8,20 @@ from contextlib import closing
 from pathlib import Path
 
 import acta
-from support import TIMEOUT, eventually, tool
+from support import TIMEOUT, eventually, run, tool
 
 HERE = Path(__file__).parent
 PROGRAMS = {"python": [sys.executable, HERE / "app.py"], "typescript": [tool("node"), HERE / "app.mjs"]}
+WORKERS = {
+    "python": [sys.executable, HERE / "bad.py"],
+    "typescript": [tool("prlimit"), "--core=0", tool("node"), "--max-old-space-size=64", HERE / "bad-main.mjs"],
+}
 QUEUE = "plain/q"
+IS_LONG = bool(os.environ.get("ACTA_LONG"))
+
+
+def log_of(stage):
+    return (stage.folder / "log").read_text()
 
 
 class Stage:
@@ -25,6 +34,25 @@ class Stage:
 
     def start(self, language, command, url=None, env=None, **options):
         return self.spawn([*PROGRAMS[language], command, json.dumps({"queue": QUEUE, **options})], url, env)
+
+    def start_worker(self, language, **options):
+        given = {name: value for name, value in options.items() if value is not None}
+        return self.spawn_logged(WORKERS[language], env={"OPTIONS": json.dumps(given)})
+
+    def spawn_logged(self, command, env=None):
+        with (self.folder / "log").open("a") as log:
+            return self.spawn(command, env=env, stdout=subprocess.DEVNULL, stderr=log, start_new_session=True)
+
+    def operate(self, *arguments):
+        """Runs a command on the queue."""
+        return run(*self.server.command, *arguments, "--queue", QUEUE)
+
+    def get(self, path):
+        return self.client._http.request("GET", path)
+
+    def unfinished(self):
+        states = self.get(f"/queues/{QUEUE}")["states"]
+        return sum(count for state, count in states.items() if state not in ("succeeded", "failed", "cancelled"))
 
     def spawn(self, command, url=None, env=None, **settings):
         process = subprocess.Popen(

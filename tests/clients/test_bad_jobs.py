@@ -1,23 +1,16 @@
 """A bad job harms only itself, in each client. Their workers are bad.py and bad.mjs."""
 
-import json
 import os
 import signal
 import socket
-import subprocess
-import sys
 from pathlib import Path
 
 import httpx
 import pytest
-from stage import HERE, QUEUE
+from stage import QUEUE, WORKERS, log_of
 
-from support import TIMEOUT, eventually, run, tool
+from support import TIMEOUT, eventually, run
 
-WORKERS = {
-    "python": [sys.executable, HERE / "bad.py"],
-    "typescript": [tool("prlimit"), "--core=0", tool("node"), "--max-old-space-size=64", HERE / "bad-main.mjs"],
-}
 # Each job's timeout, and the code of its failure in Python and in TypeScript.
 BAD_JOBS = {
     "hang": (5, "timeout", "timeout"),
@@ -35,36 +28,12 @@ HEALTHY = (200, "ok\n")
 either_way = pytest.mark.parametrize("isolation", [None, {}], ids=["in-process", "isolated"])
 
 
-@pytest.fixture
-def start(stage, language):
-    def start(**options):
-        given = {name: value for name, value in options.items() if value is not None}
-        with (stage.folder / "log").open("a") as log:
-            settings = {"stdout": subprocess.DEVNULL, "stderr": log, "start_new_session": True}
-            return stage.spawn(WORKERS[language], env={"OPTIONS": json.dumps(given)}, **settings)
-
-    return start
-
-
-@pytest.fixture
-def port():
-    """Linux gives a bound port to nobody who asks for a free one. With SO_REUSEADDR a worker may still listen on it."""
-    with socket.socket() as holder:
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        holder.bind(("127.0.0.1", 0))
-        yield holder.getsockname()[1]
-
-
 def probe(port, path="/"):
     try:
         response = httpx.get(f"http://127.0.0.1:{port}{path}", timeout=TIMEOUT, trust_env=False, verify=False)
     except httpx.ConnectError:
         return None
     return response.status_code, response.text
-
-
-def log_of(stage):
-    return (stage.folder / "log").read_text()
 
 
 def processes_of(stage, lane):

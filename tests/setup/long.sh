@@ -3,7 +3,7 @@
 
 model_shares=10
 long_parts="build build-tests features soaks $(seq -s ' ' -f 'model-%g' $model_shares) store library orchestrator other-crates"
-long_parts+=" ignored silence system client-packages upgrade previous-clients newest-postgres"
+long_parts+=" ignored silence system bad-jobs client-packages upgrade previous-clients newest-postgres"
 
 # Filters for nextest. Every Rust test is in `soaks`, the model's shares, `silence`, `ignored` or its package's part.
 soak_tests='test(memory_stays_flat)'
@@ -37,6 +37,13 @@ long_part() {
         ensure_python_client
         build_workspace --release
         ACTA_LONG=1 test_system "$binary"
+        ;;
+    bad-jobs)
+        prepare_clients
+        build_workspace --release
+        npm run --prefix clients/typescript --silent build -- --noCheck
+        ACTA_LONG=1 ACTA_TEST_ORCHESTRATOR=$binary "$python_client/bin/python" -m pytest --quiet \
+            tests/clients/test_neighbours.py tests/clients/test_bad_robots.py
         ;;
     client-packages)
         prepare_clients
