@@ -44,6 +44,8 @@ def grouped(values, key):
 class Evidence:
     events: list
     jobs: dict  # The ledger's items by id, each with its full `queue` and its `history`.
+    bad: list  # The bad jobs, in the form of `jobs`. Neither that nor `events` has them.
+    children: dict  # Whether each process that they left behind is still running.
     unpruned: list  # The keys of the items that are left in the pruned queue.
     corrected: list  # The items of the corrected queue, in the form of `jobs`.
     failures: dict  # That queue's failure counts.

@@ -10,6 +10,7 @@ from support.postgres import sql
 from . import faults, workload
 from .actors import STOP
 from .api import SERVERS
+from .bad import jobs as bad_jobs
 from .files.actors import stored_files
 from .history import Evidence, read, record
 from .workload import CONTROLLED, CORRECTED, DRAINED, FLOWS, LIMITED, MIXED, PRUNED, QUEUES, SCANS, flag, name
@@ -31,7 +32,8 @@ def run(cluster, seed, rounds):
     before = wait_for("the schedules", lambda: schedules(cluster))
     cluster.start(*cluster.commands)
 
-    for fault in faults.plan(seed, rounds):
+    for number, fault in enumerate(faults.plan(seed, rounds)):
+        bad_jobs.add_before_fault(cluster, number)
         faults.inject(cluster, *fault)
 
     after = stop_schedules(cluster)
@@ -65,7 +67,7 @@ def configure_queues(cluster):
         cluster.cli("limits", "set", "tenants", flag(queue), "--by=/tenant", f"--concurrency={slots}")
     for queue, (rate, burst) in workload.RATES.items():
         cluster.cli("limits", "set", "rate", flag(queue), f"--rate={rate}/1s", f"--burst={burst}")
-    for role, jobdef in workload.jobdefs():
+    for role, jobdef in (*workload.jobdefs(), *bad_jobs.jobdefs()):
         (cluster.folder / role).mkdir(exist_ok=True)
         (cluster.folder / role / f"{jobdef['name']}.json").write_text(json.dumps(jobdef))
 
@@ -169,6 +171,7 @@ def collect(cluster, **facts):
     cluster.stop(*cluster.named("library", "remote", "relay"), how=signal.SIGTERM)
     cluster.stop(*cluster.named("http", "flow"))
     jobs = {job["id"]: job for queue in QUEUES for job in with_history(cluster, queue)}
+    bad = {job: jobs.pop(job) for job in list(jobs) if jobs[job].get("name") in bad_jobs.KINDS}
     corrected, failures = list(with_history(cluster, CORRECTED)), cluster.api.call(f"/failures?queue={CORRECTED}")
     controlled = list(with_history(cluster, CONTROLLED))
     flows = {job["id"]: job for queue in FLOWS for job in with_history(cluster, queue)}
@@ -181,8 +184,10 @@ def collect(cluster, **facts):
             events += [line | {"event": "settled", "role": role} for line in read(log) if line.get("event") == "ended"]
     doctor = cluster.cli("doctor", "--json", check=False)
     return Evidence(
-        events=events,
+        events=[event for event in events if event.get("id") not in bad],
         jobs=jobs,
+        bad=list(bad.values()),
+        children=bad_jobs.children(cluster.folder),
         unpruned=[job["key"] for job in export(cluster, PRUNED)],
         corrected=corrected,
         failures=failures,

@@ -2,6 +2,7 @@ import copy
 
 import pytest
 
+from .bad import corruptions as of_bad_jobs  # noqa: F401
 from .checks import CHECKS
 from .corruptions import CORRUPTIONS
 from .files import corruptions as of_files  # noqa: F401 (registers the checks and corruptions)
