@@ -15,6 +15,8 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 const FLUSH_INTERVAL: Duration = Duration::from_millis(300);
+/// The most that one call sends. A larger one would hold up the heartbeats of the worker's other jobs.
+const PIECE_BYTES: usize = 256 << 10;
 /// How long a job's result waits for the end of its log.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -71,19 +73,32 @@ impl Writer {
         while let Some(mut text) = lines.recv().await {
             finished.run_until_cancelled(sleep(FLUSH_INTERVAL)).await;
             text.extend(std::iter::from_fn(|| lines.try_recv().ok()));
-            let (text, mut may_have_arrived) = (fit(0, &text), false);
-            self.length += text.len();
-            self.digest.update(&text);
-            while let Err(error) = self.append(&text, may_have_arrived).await {
-                if error.is_permanent() || !error.is_unavailable() {
+            let mut rest = text.as_str();
+            while !rest.is_empty() {
+                let piece;
+                (piece, rest) = rest.split_at(rest.floor_char_boundary(PIECE_BYTES));
+                if let Err(error) = self.send(&fit(0, piece), &mut health).await {
                     return tracing::warn!(id = %self.id, %error, "dropping the rest of a log");
                 }
-                may_have_arrived |= error.is_outcome_unknown();
-                health.failed(&error);
-                sleep(Duration::from_secs(1)).await;
             }
-            health.succeeded();
         }
+    }
+
+    /// Waits out an outage.
+    async fn send(&mut self, text: &str, health: &mut Health) -> Result<()> {
+        self.length += text.len();
+        self.digest.update(text);
+        let mut may_have_arrived = false;
+        while let Err(error) = self.append(text, may_have_arrived).await {
+            if error.is_permanent() || !error.is_unavailable() {
+                return Err(error);
+            }
+            may_have_arrived |= error.is_outcome_unknown();
+            health.failed(&error);
+            sleep(Duration::from_secs(1)).await;
+        }
+        health.succeeded();
+        Ok(())
     }
 
     async fn append(&self, text: &str, may_have_arrived: bool) -> Result<()> {
