@@ -86,7 +86,7 @@ pub async fn an_outage_suspends_the_name_and_costs_four_jobs(fixture: Fixture) {
     }
     let suspended = suspensions(&fixture).await;
     assert_eq!(
-        Vec::from_iter(suspended.iter().map(ToString::to_string)),
+        suspended.iter().map(ToString::to_string).collect::<Vec<_>>(),
         [
             "job name book is suspended until a trial job succeeds; the latest failure was \"the \\\"ERP\\\" is\u{fffd}away\""
         ]

@@ -34,7 +34,7 @@ async fn open(folder: &tempfile::TempDir, settings: &str) -> (String, Ledger, Qu
     let url = format!("sqlite:{}", folder.path().join("acta.db").display());
     let ledger = Ledger::open(&url).await.unwrap();
     let queue = ledger.queue(Act::QUEUE).unwrap();
-    queue.configure(|config| Ok(*config = serde_json::from_str(settings).unwrap())).await.unwrap();
+    queue.configure(|config| config.patch(&serde_json::from_str(settings).unwrap())).await.unwrap();
     (url, ledger, queue)
 }
 
@@ -114,7 +114,7 @@ async fn beside(act: &str, cause: &str) {
     .await;
     let failed = ledger.jobs().list(JobQuery::new().state(State::Failed)).await.unwrap().jobs;
     let causes = failed.iter().map(|job| (job.id(), job.job.detail.exception.as_ref().unwrap().code.as_deref()));
-    assert_eq!(Vec::from_iter(causes), [(&bad, Some(cause))]);
+    assert_eq!(causes.collect::<Vec<_>>(), [(&bad, Some(cause))]);
 }
 
 macro_rules! table {

@@ -3,7 +3,7 @@
 use acta::ops::{AddRequest, Alert, AlertKind, Renewal};
 use acta::{FailureKind, Outcome};
 use acta_core::stats::{Presence, WorkerInfo};
-use acta_testkit::fixture::label;
+use acta_testkit::fixture::{in_lane, label};
 
 use crate::common::failing::{Failing, QUEUE, failed, keyed};
 
@@ -52,6 +52,19 @@ async fn a_failure_rate_names_its_robot_and_offers_the_breaker() {
     assert!(alert.detail.contains("Most failed on the robot broken. Turn the queue's breaker on"), "{alert:?}");
     failing.set(r#"{"alertFailurePercent": 50}"#).await;
     assert_eq!(failing.alert(AlertKind::FailureRate).await, None);
+}
+
+#[tokio::test]
+async fn the_lane_of_a_failed_trial_is_not_reported_as_stuck() {
+    let failing = Failing::new();
+    failing.set(r#"{"breaker": 2, "maxAttempts": 1}"#).await;
+    failing.fixture.add(QUEUE, vec![in_lane("l"); 3]).await;
+    for robot in ["a", "b", "c"] {
+        failing.fixture.pass(1);
+        failing.work(robot, 1, &down()).await;
+    }
+    assert!(failing.alert(AlertKind::Suspended).await.is_some());
+    assert_eq!(failing.alert(AlertKind::StuckLane).await, None);
 }
 
 #[tokio::test]

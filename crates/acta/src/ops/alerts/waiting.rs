@@ -53,7 +53,9 @@ pub(super) async fn alerts(ledger: &Ledger, queues: &[QueueSummary]) -> Result<V
         alerts.extend(optional(of_queue(ledger, queue).await)?.flatten());
     }
     let blocked = |queue: &QueueSummary| queue.count(|state| state == State::Blocked);
-    let mut searched: Vec<_> = queues.iter().filter(|queue| blocked(queue) > 0).collect();
+    // A suspended name has an alert of its own, and its trials postpone the heads of lanes.
+    let runs = |queue: &QueueSummary| queue.suspensions.iter().all(|suspension| suspension.robot.is_some());
+    let mut searched: Vec<_> = queues.iter().filter(|queue| blocked(queue) > 0 && runs(queue)).collect();
     searched.sort_by_key(|queue| Reverse(blocked(queue)));
     for queue in searched.into_iter().take(SEARCHED_QUEUES) {
         alerts.extend(of_lanes(ledger, &queue.namespace).await?);
