@@ -34,7 +34,11 @@ async fn open(folder: &tempfile::TempDir, settings: &str) -> (String, Ledger, Qu
     let url = format!("sqlite:{}", folder.path().join("acta.db").display());
     let ledger = Ledger::open(&url).await.unwrap();
     let queue = ledger.queue(Act::QUEUE).unwrap();
-    queue.configure(|config| config.patch(&serde_json::from_str(settings).unwrap())).await.unwrap();
+    let replace = |config: &mut acta::QueueConfig| {
+        *config = serde_json::from_str(settings).unwrap();
+        Ok(())
+    };
+    queue.configure(replace).await.unwrap();
     (url, ledger, queue)
 }
 
