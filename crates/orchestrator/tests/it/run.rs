@@ -339,7 +339,7 @@ fn a_robot_without_a_temporary_folder_enqueues_nothing() {
 #[test]
 fn a_cancel_between_attempts_is_not_a_claim_failure() {
     let fixture = Fixture::new();
-    fixture.shell("exit 1", r#", "maxAttempts": 2, "backoff": {"initial": "1s", "max": "1s"}"#);
+    fixture.shell("exit 1", r#", "maxAttempts": 2, "backoff": {"initial": "8s", "max": "8s"}"#);
     let mut child = fixture.start(&["run", "job.json"]);
     until_says(&mut child, "next attempt at");
     let id = fixture.jobs()[0].job.identity.id.clone();
