@@ -18,8 +18,6 @@ pub enum RecordKind {
     Drain,
     /// Marks a queue whose drain is starting.
     DrainStart,
-    /// The robots and job names that get no jobs for now, by queue.
-    Gate,
     /// How files are read into a queue, by queue.
     Mapping,
     /// The processes that use the ledger, by a random id.
@@ -32,8 +30,6 @@ pub enum RecordKind {
     Schedule,
     /// Marks a schedule that running schedulers must not register again, or that was withdrawn while paused.
     ScheduleRemoved,
-    /// How many handlers of a worker have not stopped, by queue and worker.
-    Stuck,
     /// Access tokens, by name.
     Token,
     /// Marks a ledger that has had tokens, and the names that were revoked.
@@ -42,6 +38,10 @@ pub enum RecordKind {
     Turn,
     /// The job names that a worker runs, by queue and worker.
     Worker,
+    /// The robots and job names that get no jobs for now, by queue.
+    Gate,
+    /// How many handlers of a worker have not stopped, by queue and worker.
+    Stuck,
 }
 
 impl RecordKind {
