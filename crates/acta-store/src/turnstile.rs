@@ -18,6 +18,8 @@ use acta_core::{Error, Result};
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// How long a writer waits for the turnstile before bypassing it.
 const TURNSTILE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same, once it has bypassed it. The holder may only be behind slow writers, and then needs a moment to go first.
+const HEAD_START: Duration = Duration::from_millis(2);
 /// Delay between lock attempts.
 const PAUSE: Duration = Duration::from_micros(300);
 
@@ -26,7 +28,7 @@ const PAUSE: Duration = Duration::from_micros(300);
 pub(crate) struct Turnstile {
     file: File,
     path: PathBuf,
-    /// Whether the holder has stalled. The turnstile is then bypassed until it is found free.
+    /// Whether the holder seems to have stalled. The turnstile is then bypassed until it is found free.
     is_stuck: Cell<bool>,
 }
 
@@ -49,12 +51,11 @@ impl Turnstile {
     pub(crate) fn take<T>(&self, wait: impl FnOnce() -> Result<T>) -> Result<T> {
         let file = &self.file;
         let start = Instant::now();
+        let timeout = if self.is_stuck.get() { HEAD_START } else { TURNSTILE_TIMEOUT };
         loop {
             match file.try_lock() {
                 Ok(()) => break,
-                Err(TryLockError::WouldBlock) if !self.is_stuck.get() && start.elapsed() < TURNSTILE_TIMEOUT => {
-                    std::thread::park_timeout(PAUSE);
-                }
+                Err(TryLockError::WouldBlock) if start.elapsed() < timeout => std::thread::park_timeout(PAUSE),
                 Err(TryLockError::WouldBlock) => {
                     self.is_stuck.set(true);
                     return wait();
@@ -101,6 +102,18 @@ pub(crate) fn retry_when_busy(attempts: i32) -> bool {
 #[cfg(all(test, feature = "sqlite"))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_writer_that_bypasses_the_turnstile_still_gives_its_holder_a_head_start() {
+        let folder = tempfile::tempdir().unwrap();
+        let [holder, writer] = [(); 2].map(|()| Turnstile::of(&folder.path().join("ledger")).unwrap());
+        let delay = || {
+            let start = Instant::now();
+            writer.take(|| Ok(start.elapsed()))
+        };
+        let (first, second) = holder.take(|| Ok((delay()?, delay()?))).unwrap();
+        assert!(first >= TURNSTILE_TIMEOUT && second >= HEAD_START, "{first:?} and {second:?}");
+    }
 
     #[test]
     fn a_wait_ends_by_the_clock_however_few_pauses_it_took() {
