@@ -2,13 +2,13 @@
 
 import logging
 import random
-import time
 from collections.abc import Callable
 from functools import cache
 from typing import Any
 
 import httpx
 
+from ._clock import monotonic
 from ._endpoint import Endpoint
 from ._errors import ActaError, ApiError, BadAttachment, CallTimedOut, LeaseLost, Unavailable
 from ._json import encode
@@ -55,16 +55,16 @@ class Attempts:
     @classmethod
     def of_call(cls, endpoint: Endpoint, request: Request, retry_for: float, timeout: float | None) -> "Attempts":
         """For an application's call, which ends by a deadline."""
-        start = time.monotonic()
+        start = monotonic()
         if request.source or request.sink:
             # A file takes as long as it takes, so its retries are counted from the first failure.
-            retry_end = cache(lambda: time.monotonic() + retry_for)
-            self = cls(endpoint, request, lambda: time.monotonic() < retry_end())
+            retry_end = cache(lambda: monotonic() + retry_for)
+            self = cls(endpoint, request, lambda: monotonic() < retry_end())
             self._deadline = FOREVER if timeout is None else start + timeout
             self._max_patience = self._patience
             return self
         retry_until = start + retry_for if request.deadline is None else request.deadline
-        self = cls(endpoint, request, lambda: request.is_repeatable and time.monotonic() < retry_until)
+        self = cls(endpoint, request, lambda: request.is_repeatable and monotonic() < retry_until)
         if request.deadline is not None:
             self._deadline = min(request.deadline, FOREVER if timeout is None else start + timeout)
         else:
@@ -76,7 +76,7 @@ class Attempts:
     def next(self) -> dict[str, Any]:
         """The arguments of the next attempt."""
         request = self._request
-        connect = max(min(_CONNECT_TIMEOUT, self._deadline - time.monotonic()), 0.001)
+        connect = max(min(_CONNECT_TIMEOUT, self._deadline - monotonic()), 0.001)
         return {
             "method": request.method,
             "url": self._endpoint.url + request.path,
@@ -102,7 +102,7 @@ class Attempts:
             error = Unavailable(str(error))
         if not isinstance(error, Unavailable):
             raise error
-        left = self._deadline - time.monotonic()
+        left = self._deadline - monotonic()
         # A timer may end slightly early.
         if left < 0.005:
             raise CallTimedOut(f"the call timed out: {error}")

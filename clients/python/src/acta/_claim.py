@@ -1,6 +1,5 @@
 """One logical claim, which may be sent several times."""
 
-import time
 import uuid
 from collections.abc import Callable
 from contextlib import suppress
@@ -8,6 +7,8 @@ from datetime import datetime
 from email.utils import parsedate_to_datetime
 
 import httpx
+
+from ._clock import monotonic
 
 
 class Claim:
@@ -17,7 +18,7 @@ class Claim:
         self.count = count
         self.headers = {"Idempotency-Key": uuid.uuid4().hex}
         self._retry_while = retry_while
-        self._first_sent = time.monotonic()
+        self._first_sent = monotonic()
         self._repeated = False
 
     def should_retry(self) -> bool:
@@ -28,7 +29,7 @@ class Claim:
         """At most how many seconds lie between an item's claim and the repeat that renewed its lease."""
         if not self._repeated:
             return 0.0
-        age = time.monotonic() - self._first_sent
+        age = monotonic() - self._first_sent
         with suppress(KeyError, TypeError, ValueError):
             # The header is rounded down to a second.
             age = min(age, (parsedate_to_datetime(response.headers["date"]) - claimed_at).total_seconds() + 1)

@@ -7,7 +7,6 @@ import encodings.idna  # noqa: F401
 import os
 import socket
 import threading
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -15,6 +14,7 @@ from weakref import WeakSet
 
 import httpx
 
+from ._clock import monotonic
 from ._endpoint import Endpoint
 from ._process import PerProcess, at_fork
 from ._transfers import exchange, exchange_async
@@ -60,7 +60,7 @@ class Connections:
 
         pool = self._pool_of_loop()
         try:
-            return await asyncio.wait_for(send(), None if deadline == FOREVER else deadline - time.monotonic())
+            return await asyncio.wait_for(send(), None if deadline == FOREVER else deadline - monotonic())
         except asyncio.TimeoutError:
             raise httpx.ReadTimeout("timed out") from None
         except BaseException as error:
@@ -107,7 +107,7 @@ def _within_deadline(transfer: Callable[..., Any]) -> Callable[..., Any]:
     """The timeouts of httpx apply to each read, so a server that sends slowly would never reach them."""
 
     def bounded(data: Any, timeout: float) -> Any:
-        if (left := _request.deadline - time.monotonic()) <= 0:
+        if (left := _request.deadline - monotonic()) <= 0:
             raise httpx.ReadTimeout("timed out")
         return transfer(data, min(timeout, left))
 

@@ -3,12 +3,12 @@
 import asyncio
 import sys
 import threading
-import time
 import traceback
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextvars import Context
 
+from ._clock import monotonic
 from ._errors import ActaError, AttemptTimedOut
 from ._item import Item
 from ._loops import Run, loops
@@ -55,7 +55,7 @@ class Coroutines:
 
     def watch_loop(self) -> float:
         """From another thread than the loop's: warn if that is blocked, and return for how long it has been."""
-        if (seen := self._watcher.last_seen) and (blocked_for := time.monotonic() - seen[0]) > _LONG_BLOCK:
+        if (seen := self._watcher.last_seen) and (blocked_for := monotonic() - seen[0]) > _LONG_BLOCK:
             self._loops.warn(
                 "the event loop has been blocked for %.0f s, which holds up every async handler; "
                 "use `item.aio` and `asyncio.to_thread`, or a plain `def` handler. It is at:\n%s",
@@ -106,7 +106,7 @@ class _Watcher:
         return error
 
     def _set_timer(self) -> None:
-        self.last_seen = time.monotonic(), threading.get_ident()
+        self.last_seen = monotonic(), threading.get_ident()
         asyncio.get_running_loop().call_later(_WATCH_INTERVAL, self._watch, context=Context())
 
     def _watch(self) -> None:

@@ -1,7 +1,6 @@
 """Decides whether a running worker needs a restart. The state of the server has no part in that."""
 
 import asyncio
-import time
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -14,14 +13,14 @@ class Health:
         self._concurrency = concurrency
         self._handlers_loop = handlers_loop
         # When the pool last called `watch`, until `end`.
-        self._watched_at: float | None = time.monotonic()
+        self._watched_at: float | None = monotonic()
         # Since when the handlers' loop has had a callback to run.
         self._pinged_at: float | None = None
         self._fault: str | None = None
 
     def watch(self, stuck_handlers: int, is_leaving: bool) -> None:
         """From the pool's watch loop. A graceful shutdown ends in time whatever the handlers do."""
-        self._watched_at = time.monotonic()
+        self._watched_at = monotonic()
         self._ping()
         if is_leaving:
             self._fault = None
@@ -44,7 +43,7 @@ class Health:
 
     def _ping(self) -> None:
         if self._pinged_at is None and (loop := self._handlers_loop()):
-            self._pinged_at = time.monotonic()
+            self._pinged_at = monotonic()
             with suppress(RuntimeError):  # A closed loop makes no progress either.
                 loop.call_soon_threadsafe(self._pong)
 
@@ -53,4 +52,4 @@ class Health:
 
 
 def _is_stalled(since: float | None) -> bool:
-    return since is not None and time.monotonic() - since >= _STALL
+    return since is not None and monotonic() - since >= _STALL

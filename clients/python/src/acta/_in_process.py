@@ -2,12 +2,12 @@
 
 import asyncio
 import threading
-import time
 from contextvars import Context
 from dataclasses import dataclass
 from itertools import count
 from queue import SimpleQueue
 
+from ._clock import monotonic
 from ._coroutines import Coroutines, place_of
 from ._errors import ActaError
 from ._handlers import Handlers
@@ -67,7 +67,7 @@ class InProcess:
             Context().run(self._coroutines.start, coroutines, self._handlers.call_async, self._finish)
 
     def watch(self) -> None:
-        blocked_for, now = self._coroutines.watch_loop(), time.monotonic()
+        blocked_for, now = self._coroutines.watch_loop(), monotonic()
         # A blocking `result` may be waiting for a job that this worker has yet to claim.
         self._pool.is_blocked = blocked_for > 0 and not loops.get().has_waits
         if now < self._next_watch:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from ._clock import monotonic
 from ._errors import ActaError, ApiError
 from ._http import logger
 from ._item import Item
@@ -54,10 +54,10 @@ class Intake:
 
     def _read_remainder(self, stopped: Callable[[], bool]) -> Remainder:
         queue, session, headers = self._queue, self._session, self._session.empty_claim
-        deadline = time.monotonic() + queue._http.retry_for
+        deadline = monotonic() + queue._http.retry_for
         try:
             states = queue._http.request(
-                "GET", queue._path, retry_while=lambda: not stopped() and time.monotonic() < deadline
+                "GET", queue._path, retry_while=lambda: not stopped() and monotonic() < deadline
             )["states"]
         except ActaError as error:
             logger.debug("could not read the counts of %s: %s", queue.name, error)

@@ -13,6 +13,7 @@ from queue import SimpleQueue
 
 from . import _child_process, _process_group
 from ._child_process import Report, SetUp, Start, Stop
+from ._clock import monotonic
 from ._errors import ActaError, AttemptTimedOut
 from ._http import logger
 from ._item import Item
@@ -110,8 +111,8 @@ class Isolated:
                     if not (self._has_loaded and (pause := next(pauses, None))):
                         raise
                     logger.error("%s; trying again in %d s", error, pause)
-                    resume_at = time.monotonic() + pause
-                while time.monotonic() < resume_at and not shutdown.requested:
+                    resume_at = monotonic() + pause
+                while monotonic() < resume_at and not shutdown.requested:
                     time.sleep(_TICK)
         except BaseException as error:
             self._pool.fail(error)  # Before the slot is offered.
@@ -121,14 +122,14 @@ class Isolated:
 
     def _load_child(self) -> "_Child | None":
         shutdown, child = self._pool.shutdown, _Child(self._set_up, self._isolation)
-        deadline = time.monotonic() + _START_TIMEOUT
-        if child.receive(lambda: 0 if shutdown.requested else deadline - time.monotonic()):
+        deadline = monotonic() + _START_TIMEOUT
+        if child.receive(lambda: 0 if shutdown.requested else deadline - monotonic()):
             self._has_loaded = True
             return child
         status = child.kill()
         if shutdown.requested or shutdown.has_ended(status):
             return None
-        cause = _process_group.describe_exit(status) if time.monotonic() < deadline else "it took too long"
+        cause = _process_group.describe_exit(status) if monotonic() < deadline else "it took too long"
         raise ActaError(f"a child process could not load the handlers ({cause}); see its standard error")
 
     def _run(self, child: "_Child", item: Item | None) -> bool:
@@ -206,8 +207,8 @@ class _Child:
                 if wait <= 0:
                     return None
         # It closes the pipe while it exits, and a kill at that moment would replace its status.
-        deadline = time.monotonic() + _NOTICE
-        while self._status() is None and time.monotonic() < deadline and time_left() > 0:
+        deadline = monotonic() + _NOTICE
+        while self._status() is None and monotonic() < deadline and time_left() > 0:
             time.sleep(0.005)
         return None
 
@@ -259,11 +260,11 @@ class _Watch:
         if item.timeout_at:
             tenth = (item.timeout_at - claimed_at).total_seconds() / 10
             time_left = (item.timeout_at - now).total_seconds()
-            self._kill_at = time.monotonic() + time_left - min(_DEADLINE_MARGIN, tenth)
+            self._kill_at = monotonic() + time_left - min(_DEADLINE_MARGIN, tenth)
             item.timeout_at -= timedelta(seconds=min(_DEADLINE_MARGIN, tenth) + min(_NOTICE, tenth))
 
     def time_to_kill(self) -> float:
-        item, now = self._item, time.monotonic()
+        item, now = self._item, monotonic()
         if not self.reason and (reason := item._reason_to_stop()):
             self.reason, self._kill_at = reason, min(self._kill_at, now + _NOTICE)
             if not isinstance(reason, AttemptTimedOut):  # The child knows its deadline.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -18,6 +17,7 @@ from . import _children, _steps, _uploads, _wire
 from ._async_calls import AsyncCalls
 from ._async_item import AsyncItem
 from ._attachment import Attachment, Content, FilePath, Writable
+from ._clock import monotonic
 from ._downloads import Downloads
 from ._errors import (
     ActaError,
@@ -93,7 +93,7 @@ class Item(Job):
         # A repeated claim has renewed the lease, up to `age` seconds after `claimedAt`.
         self._lease = max(held_for - age, min(held_for, _MIN_ESTIMATED_LEASE))
         self._leased_at = claimed_at + timedelta(seconds=age)
-        self._received = self._renewed = time.monotonic()
+        self._received = self._renewed = monotonic()
         self._outcome: Outcome | None = None
         self._sleeps = self._waits = self._child_waits = 0
         self._saved_steps: dict[str, Any] | None = None
@@ -279,7 +279,7 @@ class Item(Job):
 
     def _is_in_doubt(self) -> bool:
         """Whether only the server can tell if work may go on."""
-        is_stale = time.monotonic() - self._renewed >= self._lease
+        is_stale = monotonic() - self._renewed >= self._lease
         return is_stale and not (self.lost or self._session.aborting or self._time_left() == 0)
 
     def _reason_to_stop(self) -> ActaError | None:
@@ -406,7 +406,7 @@ class Item(Job):
 
     def _now(self) -> datetime:
         """The server's time, whatever this machine's clock says."""
-        return self._leased_at + timedelta(seconds=time.monotonic() - self._received)
+        return self._leased_at + timedelta(seconds=monotonic() - self._received)
 
     def _time_left(self) -> float | None:
         """The seconds until the attempt times out."""

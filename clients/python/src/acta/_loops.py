@@ -9,6 +9,7 @@ from contextlib import suppress
 from contextvars import Context, ContextVar, copy_context
 from dataclasses import dataclass, field
 
+from ._clock import monotonic, new_event_loop
 from ._errors import ActaError
 from ._process import PerProcess
 from ._request import Pause
@@ -47,8 +48,8 @@ class Wait:
     blocks_background: bool
     is_suspended: bool
     holds_others: bool = True
-    since: float = field(default_factory=time.monotonic)
-    last_seen_claimed: float = field(default_factory=time.monotonic)
+    since: float = field(default_factory=monotonic)
+    last_seen_claimed: float = field(default_factory=monotonic)
 
 
 _current_run: ContextVar[Run] = ContextVar("acta.run")
@@ -139,7 +140,7 @@ class Loops:
         if not (wait and wait.is_suspended):
             time.sleep(pause.seconds)
             return
-        now = time.monotonic()
+        now = monotonic()
         if pause.is_claimed:
             wait.last_seen_claimed = now
         # The pause before a timeout names no job.
@@ -156,7 +157,7 @@ class Loops:
 
     def warn(self, message: str, *arguments: object) -> None:
         """Log each kind of warning once in a while."""
-        now = time.monotonic()
+        now = monotonic()
         if now - self._warned_at.get(message, -_WARNING_INTERVAL * 2) > _WARNING_INTERVAL:
             self._warned_at[message] = now
             logger.warning(message, *arguments)
@@ -194,7 +195,7 @@ class Loops:
                 with suppress(SystemExit, KeyboardInterrupt):
                     loop.run_forever()
 
-        loop = asyncio.new_event_loop()
+        loop = new_event_loop()
         make_suspendable(loop, self._hold)
         threading.Thread(target=main, name="acta-loop", daemon=True).start()
         return loop

@@ -1,11 +1,11 @@
 """What applications ask of the server. `Client` and `AsyncClient` only run these."""
 
-import time
 import uuid
 from collections.abc import Iterable
 from typing import Any
 
 from ._batch import encode_items
+from ._clock import monotonic
 from ._errors import JobFailed
 from ._job import Added, Job, NewItem
 from ._request import MAX_PATIENCE, PATIENCE, Listing, Operation, Pause, Request
@@ -46,7 +46,7 @@ def job(job_id: str) -> Operation[Job]:
 
 
 def result(job_id: str, timeout: Duration) -> Operation[Any]:
-    start, limit = time.monotonic(), seconds("timeout", timeout)
+    start, limit = monotonic(), seconds("timeout", timeout)
     request = Request("GET", job_path(job_id), deadline=start + max(limit, _MIN_READ))
     if limit == 0:
         request.deadline, request.is_repeatable = None, False
@@ -57,7 +57,7 @@ def result(job_id: str, timeout: Duration) -> Operation[Any]:
             return found.output
         if found.state in ("failed", "cancelled"):
             raise JobFailed(found)
-        left = start + limit - time.monotonic()
+        left = start + limit - monotonic()
         if left <= _LAST_READ:
             yield Pause(max(left, 0))
             raise TimeoutError(f"{job_id} is still {found.status}")

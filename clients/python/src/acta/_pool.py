@@ -13,6 +13,7 @@ from contextlib import suppress
 from queue import Empty, SimpleQueue
 from typing import Protocol
 
+from ._clock import monotonic
 from ._health import Health
 from ._intake import Intake
 from ._item import Item
@@ -131,8 +132,8 @@ class Pool:
 
     def _wait_for(self, condition: Callable[[], bool], timeout: float) -> bool:
         """Wait in short sleeps, because Ctrl+C does not interrupt a wait for a lock on Windows."""
-        deadline = time.monotonic() + timeout
-        while not condition() and time.monotonic() < deadline:
+        deadline = monotonic() + timeout
+        while not condition() and monotonic() < deadline:
             time.sleep(_TICK)
             self.session.owner.require("this run of the worker")  # A signal handler may have forked.
             self._runner.watch()

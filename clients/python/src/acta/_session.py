@@ -4,7 +4,6 @@ import atexit
 import os
 import socket
 import threading
-import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
@@ -14,6 +13,7 @@ import httpx
 
 from ._attempts import REFUSED_BODY
 from ._claim import Claim
+from ._clock import monotonic
 from ._errors import ActaError, ApiError, Unavailable
 from ._http import Http, logger
 from ._item import Item
@@ -99,10 +99,10 @@ class Session:
 
         With `outlasts_timeout`, an item that was lost to its timeout gets the retries of an application's call.
         """
-        retry_end = cache(lambda: time.monotonic() + self._http.retry_for)
+        retry_end = cache(lambda: monotonic() + self._http.retry_for)
 
         def is_wanted() -> bool:
-            return not item.lost or (outlasts_timeout and item._time_left() == 0 and time.monotonic() < retry_end())
+            return not item.lost or (outlasts_timeout and item._time_left() == 0 and monotonic() < retry_end())
 
         return self._http.run(operation, lambda: not self.is_closed and is_wanted())
 
@@ -113,13 +113,13 @@ class Session:
 
     def claim(self, count: int, wait: float, stopped: Callable[[], bool] = lambda: False) -> list[Item]:
         """Claim up to `count` items. Returns none after `wait` seconds, or once `stopped`."""
-        deadline = time.monotonic() + wait
+        deadline = monotonic() + wait
 
         def should_retry() -> bool:
-            return not (stopped() or self.is_closed) and time.monotonic() < deadline + self._http.retry_for
+            return not (stopped() or self.is_closed) and monotonic() < deadline + self._http.retry_for
 
         while not stopped():
-            poll = min(max(deadline - time.monotonic(), 0), LONG_POLL)
+            poll = min(max(deadline - monotonic(), 0), LONG_POLL)
             body = {"count": count, **self._claim, **fields({"wait": poll})}
             try:
                 if items := self._send_claim("claim", body, Claim(count, should_retry))[1]:
@@ -127,7 +127,7 @@ class Session:
             except Unavailable:
                 if not stopped():
                     raise
-            if time.monotonic() >= deadline:
+            if monotonic() >= deadline:
                 break
         return []
 
@@ -153,7 +153,7 @@ class Session:
         """Send one heartbeat, and mark the items that were lost or cancelled."""
         leases = [{"id": item.id, "fence": item.fence} for item in items]
         body = {"items": leases, "worker": self._presence(), **self._lease}
-        sent, stuck = time.monotonic(), self.stuck_handlers
+        sent, stuck = monotonic(), self.stuck_handlers
         self._may_be_listed_as_stuck |= stuck > 0
         headers = {"Acta-Stuck-Handlers": str(stuck)} if self._may_be_listed_as_stuck else None
         reply = self.post(f"{self.path}/heartbeat", body, headers=headers, timeout=_HEARTBEAT_TIMEOUT, **options).json()
@@ -244,8 +244,8 @@ class Session:
         return reply, self._track(claim, items)
 
     def _note_empty_claim(self, headers: httpx.Headers) -> None:
-        known = self.suspensions if time.monotonic() - self._empty_claim_at < _SUSPENSION_MEMORY else ()
-        self.empty_claim, self._empty_claim_at = headers, time.monotonic()
+        known = self.suspensions if monotonic() - self._empty_claim_at < _SUSPENSION_MEMORY else ()
+        self.empty_claim, self._empty_claim_at = headers, monotonic()
         for suspension in self.suspensions:
             if suspension not in known:
                 logger.warning("%s holds jobs back: %s", self.path.removeprefix("/queues/"), suspension)
@@ -274,7 +274,7 @@ class Session:
         warned = False
         while True:
             with self._changed:
-                while not self.is_closed and (remaining := self._next_heartbeat - time.monotonic()) > 0:
+                while not self.is_closed and (remaining := self._next_heartbeat - monotonic()) > 0:
                     self._changed.wait(remaining)
                 if self.is_closed:
                     return
@@ -291,4 +291,4 @@ class Session:
 
 
 def _heartbeat_due(items: list[Item]) -> float:
-    return time.monotonic() + min([_MAX_HEARTBEAT_INTERVAL, *(item._lease / 3 for item in items)])
+    return monotonic() + min([_MAX_HEARTBEAT_INTERVAL, *(item._lease / 3 for item in items)])

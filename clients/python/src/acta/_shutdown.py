@@ -8,6 +8,7 @@ from typing import Any
 
 from typing_extensions import Self
 
+from ._clock import monotonic
 from ._process import at_fork
 
 _SIGNALS = [getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGBREAK") if hasattr(signal, name)]
@@ -48,8 +49,8 @@ class Shutdown:
         """Whether a child got this exit status from a signal that stops this process too, as under systemd."""
         if not any(status in (-number, 128 + number) for number in _SIGNALS):
             return False
-        deadline = time.monotonic() + _SIGNAL_SPREAD
-        while not self.requested and time.monotonic() < deadline:
+        deadline = monotonic() + _SIGNAL_SPREAD
+        while not self.requested and monotonic() < deadline:
             time.sleep(0.01)
         return self.requested
 

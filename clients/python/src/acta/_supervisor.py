@@ -7,6 +7,7 @@ from collections.abc import Callable
 from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 
+from ._clock import monotonic
 from ._http import logger
 from ._shutdown import Shutdown
 
@@ -55,12 +56,12 @@ class _Slot:
         # Once a process has run, what keeps its replacement from loading may pass, such as a database's restart.
         self._load_failure = MISCONFIGURED
         self._process: BaseProcess | None = None
-        self._start_at = time.monotonic()
+        self._start_at = monotonic()
         self._pause = _FIRST_PAUSE
 
     def tend(self, is_stopping: bool) -> int | None:
         """Start or replace the process as needed. Returns an exit status once there will be no other."""
-        now = time.monotonic()
+        now = monotonic()
         if self._process is None:
             if is_stopping:
                 return 0
