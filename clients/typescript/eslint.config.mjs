@@ -3,6 +3,9 @@ import { defineConfig } from "eslint/config";
 import globals from "globals";
 import typescript from "typescript-eslint";
 
+const TIMERS = ["Timeout", "Interval", "Immediate"].flatMap((kind) => [`set${kind}`, `clear${kind}`]);
+const message = "Import it from timers.ts, because tests may fake the global one.";
+
 export default defineConfig(
   { ignores: ["build/", "dist/", "src/generated/"] },
   js.configs.recommended,
@@ -12,6 +15,9 @@ export default defineConfig(
     files: ["src/**"],
     extends: [typescript.configs.recommendedTypeChecked],
     languageOptions: { parserOptions: { projectService: true, tsconfigRootDir: import.meta.dirname } },
-    rules: { "@typescript-eslint/switch-exhaustiveness-check": "error" },
+    rules: {
+      "@typescript-eslint/switch-exhaustiveness-check": "error",
+      "no-restricted-globals": ["error", ...[...TIMERS, "performance"].map((name) => ({ name, message }))],
+    },
   },
 );

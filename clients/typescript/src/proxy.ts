@@ -6,6 +6,7 @@ import { BlockList, isIP } from "node:net";
 import type { Duplex } from "node:stream";
 import tls from "node:tls";
 import { ValidationError } from "./errors.js";
+import { clearTimeout, setTimeout } from "./timers.js";
 
 export interface Proxy {
   host: string;

@@ -1,4 +1,5 @@
 import { ValidationError } from "./errors.js";
+import { clearTimeout, setTimeout } from "./timers.js";
 
 /** Milliseconds, or whole numbers with units, such as `"250ms"`, `"90s"`, `"1h30m"` or `"7d"`. */
 export type Duration = number | string;

@@ -9,6 +9,7 @@ import type { Logger } from "./logger.js";
 import { findProxy, tunnel } from "./proxy.js";
 import { BYTES, readBody, type Sink, type Upload, writeBody } from "./streaming.js";
 import { Countdown } from "./time.js";
+import { clearTimeout, setTimeout } from "./timers.js";
 import { createTrust } from "./trust.js";
 import { VERSION } from "./version.js";
 

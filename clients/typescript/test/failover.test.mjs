@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { startProxy } from "./proxy.mjs";
-import { all, fixture, sharedServer, test } from "./support.mjs";
+import { all, fakeClientTimeouts, fixture, sharedServer, test } from "./support.mjs";
 
 const server = await sharedServer();
 const NEVER = new Promise(() => {});
@@ -21,7 +21,7 @@ async function pooled(context, silenceMs, options) {
   });
   const given = fixture(proxy, options);
   const jobs = await Promise.all(Array.from({ length: 5 }, () => given.queue.enqueue(1, { attachments: FILES })));
-  context.mock.timers.enable({ apis: ["setTimeout"] });
+  fakeClientTimeouts(context);
   // Lets the pauses between tries pass.
   const ticking = setInterval(() => context.mock.timers.tick(5), 5);
   context.after(() => clearInterval(ticking));

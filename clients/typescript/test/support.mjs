@@ -5,6 +5,7 @@ import { execFile, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
+import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test as nodeTest } from "node:test";
@@ -103,6 +104,13 @@ export async function eventually(condition) {
     if (value) return value;
     assert.ok(performance.now() < deadline, `never held: ${condition}`);
   }
+}
+
+/** Lets `context.mock.timers` drive the client's own timeouts, which ignore fake timers otherwise. */
+export function fakeClientTimeouts(context) {
+  const timers = createRequire(import.meta.url)("../dist/timers.js");
+  context.mock.timers.enable({ apis: ["setTimeout"] });
+  for (const name of ["setTimeout", "clearTimeout"]) context.mock.method(timers, name, globalThis[name]);
 }
 
 export function gate() {

@@ -13,6 +13,7 @@ import { first, listen, startFileProxy, startProxy } from "./proxy.mjs";
 import {
   all,
   eventually,
+  fakeClientTimeouts,
   fixture,
   gate,
   program,
@@ -128,7 +129,7 @@ test("the default timeout spares a transfer that moves, and a call's own does no
     exchange.outgoing.end(bytes.subarray(1_600_000));
   });
   const { client, queue, warnings } = fixture(proxy, { timeout: "30s" });
-  context.mock.timers.enable({ apis: ["setTimeout"] });
+  fakeClientTimeouts(context);
   const wait = (ms) => context.mock.timers.tick(ms);
   // Before the second chunk there may be no connection yet, which has a shorter bound.
   const slow = [{ name: "a", data: watched(data, (start) => start > 0 && wait(20_000)) }];

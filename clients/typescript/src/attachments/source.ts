@@ -5,6 +5,7 @@ import { basename, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { isUint8Array } from "node:util/types";
 import { AttachmentError, messageOf, refuseUnknown, ValidationError } from "../errors.js";
+import { setImmediate } from "../timers.js";
 import { faultOfName, MAX_FILE_BYTES, MAX_FILES, refuseCollisions } from "./attachment.js";
 
 /** A file to store. A path or `file:` URL gives it its last part as a name, and a `File` its own. */

@@ -1,4 +1,5 @@
 import { type ActaError, AttemptTimeoutError, LeaseLostError } from "../errors.js";
+import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
 import type { Outcome } from "./outcome.js";
 

@@ -2,6 +2,7 @@
 
 import { AsyncResource } from "node:async_hooks";
 import { ActaError, AttemptTimeoutError } from "../errors.js";
+import { clearTimeout, setTimeout } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import { TIMED_OUT } from "./outcome.js";
 import type { Pool, Runner } from "./pool.js";

@@ -4,6 +4,7 @@ import { pause, type Scope } from "../bounds.js";
 import { type ActaError, ApiError } from "../errors.js";
 import { get } from "../http.js";
 import { dateOf, type JobState } from "../job.js";
+import { clearTimeout, performance, setTimeout } from "../timers.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
 import type { Session } from "./session.js";

@@ -2,6 +2,7 @@ import { hostname } from "node:os";
 import type { Scope } from "../bounds.js";
 import { CancelledError, messageOf } from "../errors.js";
 import type { Request } from "../http.js";
+import { clearTimeout, performance, setTimeout } from "../timers.js";
 import { VERSION } from "../version.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";

@@ -5,6 +5,7 @@
 
 import { ShutdownError } from "../errors.js";
 import { startTimer } from "../time.js";
+import { clearImmediate, clearTimeout, performance, setImmediate, setTimeout } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Intake } from "./intake.js";
 import { RELEASE } from "./outcome.js";

@@ -5,6 +5,7 @@ import { handled } from "../batch.js";
 import { ActaError, BusinessError, messageOf, Suspension, ValidationError } from "../errors.js";
 import { type Schema, validate } from "../schema.js";
 import { startTimer } from "../time.js";
+import { setImmediate } from "../timers.js";
 import { type JobSpan, startJobSpan } from "../tracing.js";
 import { ActiveJob } from "./active-job.js";
 import type { Attempt } from "./attempt.js";

@@ -2,6 +2,7 @@ import { randomUUID } from "node:crypto";
 import { bounded, type Scope } from "../bounds.js";
 import { ApiError, messageOf } from "../errors.js";
 import type { Reply, Request } from "../http.js";
+import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
 import { Attempt } from "./attempt.js";
 import { Leases, type Terms } from "./leases.js";

@@ -1,6 +1,7 @@
 // Turns the first termination signal into a graceful stop of all running workers.
 
 import { setTimeout as delay } from "node:timers/promises";
+import { performance, setTimeout } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 
 const SIGNALS: NodeJS.Signals[] =

@@ -5,6 +5,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { parentPort, workerData } from "node:worker_threads";
 import { messageOf } from "../errors.js";
 import { Http } from "../http.js";
+import { performance } from "../timers.js";
 import { Transport } from "../transport.js";
 import { MAX_PER_REQUEST, MIN_TRY_MS } from "./leases.js";
 import { Link, NO_RETRY } from "./link.js";

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import type { Worker as Thread } from "node:worker_threads";
 import { messageOf } from "../errors.js";
 import type { Logger } from "../logger.js";
+import { clearInterval, setInterval } from "../timers.js";
 import type { Address } from "../transport.js";
 import type { Attempt } from "./attempt.js";
 import type { Link } from "./link.js";

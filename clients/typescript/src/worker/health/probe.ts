@@ -5,6 +5,7 @@ import { join } from "node:path";
 import type { Worker as Thread } from "node:worker_threads";
 import { ActaError, messageOf } from "../../errors.js";
 import type { Logger } from "../../logger.js";
+import { clearInterval, setInterval } from "../../timers.js";
 import { FOLDER, startThread } from "../threads.js";
 import type { ProbeAddress } from "./address.js";
 import { type ProbeSetUp, serve } from "./server.js";

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { ActaError, messageOf } from "../../errors.js";
 import type { Logger } from "../../logger.js";
 import { startTimer } from "../../time.js";
+import { setImmediate } from "../../timers.js";
 import type { Attempt } from "../attempt.js";
 import { failed, type Outcome, RELEASE, stopped } from "../outcome.js";
 import { sharesSignal } from "../signals.js";

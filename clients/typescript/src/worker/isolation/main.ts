@@ -2,6 +2,7 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { LeaseLostError, messageOf } from "../../errors.js";
+import { performance } from "../../timers.js";
 import { flushSpans } from "../../tracing.js";
 import { Attempt } from "../attempt.js";
 import { freshScopes } from "../in-process.js";
