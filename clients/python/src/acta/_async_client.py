@@ -11,6 +11,7 @@ from . import _databases, _operations, _schedule
 from ._attachment import Attachment, FilePath, Writable
 from ._client import BaseClient
 from ._downloads import Downloads
+from ._following import Follower
 from ._job import Added, ItemOptions, Job, NewItem, Staged
 from ._queue import BaseQueue
 from ._schedule import Schedule, ScheduleOptions
@@ -89,7 +90,13 @@ class AsyncClient(BaseClient):
 
     async def result(self, job_id: str, timeout: Duration = FOREVER) -> Any:
         """Wait for a job and return its output. Raises JobFailed, or TimeoutError even if the server is silent."""
-        return await self._http.run_async(_operations.result(job_id, timeout))
+        return await self._http.run_async(Follower(job_id, timeout, self._http.timeout).result())
+
+    async def follow(self, job_id: str, timeout: Duration = FOREVER) -> AsyncIterator[Job]:
+        """Yield a job now and whenever its state, attempts or progress change, until it has finished in any way."""
+        follower = Follower(job_id, timeout, self._http.timeout)
+        while not follower.has_ended:
+            yield await self._http.run_async(follower.next_change())
 
     async def logs(self, job_id: str) -> str:
         """Read a job's whole log."""

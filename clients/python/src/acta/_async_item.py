@@ -10,8 +10,9 @@ from functools import partial, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, overload
 
-from . import _children, _steps
+from . import _children, _steps, _waits
 from ._attachment import Attachment, Content, FilePath, Writable
+from ._history import AWAITED_PREFIX, Within
 from ._job import NewItem
 from ._wire import FOREVER, Duration
 from ._workflow import ChildCounts, JobResult, LinkStatus, Spawned
@@ -63,23 +64,38 @@ class AsyncItem:
         """`work` runs on the event loop."""
         return self._track_step(name, partial(self._step, name, work))
 
+    # A wait is created at the call and not at the `await`, because the order of the calls is part of its identity.
     @_must_be_awaited
-    async def sleep(self, duration: Duration) -> None:
-        await self._call(self._item.sleep, duration)
+    def sleep(self, duration: Duration, *, step: str | None = None) -> Coroutine[Any, Any, None]:
+        return self._wait(_waits.Sleep(self._item, duration, step))
 
     @_must_be_awaited
-    async def wait_signal(self, name: str, timeout: Duration = FOREVER) -> Any:
-        return await self._call(self._item.wait_signal, name, timeout)
+    def wait_signal(
+        self, name: str, timeout: Duration = FOREVER, *, step: str | None = None
+    ) -> Coroutine[Any, Any, Any]:
+        return self._wait(_waits.SignalWait(self._item, name, timeout, step))
+
+    @_must_be_awaited
+    async def patched(self, name: str) -> bool:
+        if (answer := await self._in_turn(partial(_waits.patched, self._item, name, is_last_look=False))) is not None:
+            return answer
+        # The steps that this run has not come to yet may be those of other branches.
+        await self._item._calls.let_others_go_on()
+        return await self._in_turn(partial(self._item.patched, name))
 
     @_must_be_awaited
     async def spawn(
         self, step: str, items: Iterable[NewItem], *, queue: str | BaseQueue | None = None, detached: bool = False
     ) -> Spawned:
-        return await self._call(self._item.spawn, step, items, queue=queue, detached=detached)
+        await self._call(_children.spawn, self._item, step, items, queue, detached)
+        return _children.pass_spawn(self._item, step)
 
     @_must_be_awaited
-    async def wait_for_children(self) -> AsyncChildren:
-        return AsyncChildren(self, (await self._call(self._item.wait_for_children)).counts)
+    def wait_for_children(self, *, step: str | None = None) -> Coroutine[Any, Any, AsyncChildren]:
+        async def wait_for_children(wait: _waits.ChildrenWait) -> AsyncChildren:
+            return AsyncChildren(self, await self._wait(wait))
+
+        return wait_for_children(_waits.ChildrenWait(self._item, step))
 
     def dependencies(self, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
         return self._read(_children.related_pages(self._item, "dependencies", status=status))
@@ -138,16 +154,23 @@ class AsyncItem:
     async def _step(self, name: str, work: Callable[[], Any]) -> Any:
         item = self._item
         _steps.check_name(name)
+        item._pending.stop_if_halted(item)
         await self.check()
-        saved = item._steps if item.fence == 1 else await self._call(lambda: item._steps)
-        for saved_as in (name, _steps.AWAITED_PREFIX + name):
-            if saved_as in saved:
-                item._note_passed(name)
-                return _steps.load(item, saved_as)
-        return await self._finish_step(name, name, work())
+        if item._history.saved is None and item.fence > 1:
+            await self._in_turn(partial(_steps.read, item))
+        for saved_as in (name, AWAITED_PREFIX + name):
+            if saved_as in _steps.read(item):
+                return _steps.replay(item, name, saved_as)
+        if item._history.branch.next_notes:
+            await self._call(_steps.note_start, item, name)
+        with Within(item._history, name):
+            result = work()
+        return await self._finish_step(name, name, result)
 
     async def _finish_step(self, name: str, saved_as: str, result: Any) -> Any:
-        value = await result if inspect.isawaitable(result) else result
+        with Within(self._item._history, name):
+            value = await result if inspect.isawaitable(result) else result
+        self._item._pending.stop_if_halted(self._item)
         saving = self._call(_steps.save, self._item, saved_as, value)
         try:
             await asyncio.shield(saving)
@@ -155,8 +178,22 @@ class AsyncItem:
             # The work is done. Releasing the job before its result is saved would repeat it.
             await asyncio.gather(saving, return_exceptions=True)
             raise
-        self._item._note_passed(name)
-        return _steps.load(self._item, saved_as)
+        return _steps.replay(self._item, name, saved_as)
+
+    async def _wait(self, wait: _waits.Wait[T]) -> T:
+        item = self._item
+        try:
+            if await self._in_turn(wait.is_over):
+                return wait.result()
+            await item._calls.wait_until_run_must_end(lambda: item._outcome is not None)
+        except asyncio.CancelledError:
+            item._pending.abandon(wait.key)
+            raise
+        item._pending.has_halted = True
+        raise item._pending.leave(item)
+
+    async def _in_turn(self, method: Callable[[], T]) -> T:
+        return await self._item._calls.run_in_turn(partial(self._call, method))
 
     async def _read(self, pages: Iterator[list[JobResult]]) -> AsyncIterator[JobResult]:
         while (page := await self._call(lambda: next(pages, None))) is not None:
@@ -167,7 +204,9 @@ class AsyncItem:
         """Not on the loop's own executor, which requests that wait out an outage would use up."""
         self._item._session.owner.require(self._item.id)
         call = partial(copy_context().run, method, *args, **options)
-        return asyncio.get_running_loop().run_in_executor(self._item._session.executor, call)
+        request = asyncio.get_running_loop().run_in_executor(self._item._session.executor, call)
+        self._item._calls.note_request(request)
+        return request
 
 
 class AsyncChildren:

@@ -73,6 +73,10 @@ class Attempts:
             self._patience = MAX_PATIENCE
         return self
 
+    @property
+    def is_held(self) -> bool:
+        return self._request.hold > 0
+
     def next(self) -> dict[str, Any]:
         """The arguments of the next attempt."""
         request = self._request
@@ -86,7 +90,7 @@ class Attempts:
             "sink": request.sink,
             "params": request.params,
             "headers": request.headers,
-            "timeout": httpx.Timeout(self._patience, connect=connect),
+            "timeout": httpx.Timeout(self._patience + request.hold, connect=connect),
         }
 
     def judge(self, outcome: httpx.Response | httpx.TransportError) -> httpx.Response | float:

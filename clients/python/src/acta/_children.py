@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
+from . import _steps
 from ._batch import encode_items
 from ._errors import LeaseLost
+from ._history import SPAWN_PREFIX
 from ._job import NewItem
-from ._outcome import Suspend
 from ._request import LONG_PATIENCE, Listing
 from ._tracing import trace_headers
 from ._uploads import upload_inputs
@@ -20,11 +20,6 @@ from ._workflow import ChildCounts, JobResult, LinkStatus, Spawned
 if TYPE_CHECKING:
     from ._item import Item
     from ._queue import BaseQueue
-
-SPAWN_PREFIX = "acta.spawn:"
-WAIT_PREFIX = "acta.children:"
-CHILDREN_SIGNAL = "acta.children"
-RESERVED_SIGNALS = (CHILDREN_SIGNAL, "acta.dependencies")
 
 # The slowest server that a spawn waits for.
 _SPAWNED_PER_SECOND = 100
@@ -48,16 +43,21 @@ class Children:
         return f"<Children of {self._item.id}: {self.counts}>"
 
 
-def spawn(item: Item, step: str, items: Iterable[NewItem], queue: str | BaseQueue | None, detached: bool) -> Spawned:
+def spawn(item: Item, step: str, items: Iterable[NewItem], queue: str | BaseQueue | None, detached: bool) -> None:
+    """Add the children, unless an earlier run has."""
+    _steps.check_name(step)
+    item._pending.stop_if_halted(item)
     item.check()
-    name = SPAWN_PREFIX + step
-    if name not in item._steps:
+    name, saved = SPAWN_PREFIX + step, _steps.read(item)
+    if name not in saved:
         batch = encode_items(islice(items, _MAX_SPAWNED + 1))
         if len(batch) > _MAX_SPAWNED:
             raise ValueError(f"a spawn takes at most {_MAX_SPAWNED} items; spawn them in several steps")
         body: dict[str, Any] = {"fence": item.fence, "step": step, "detached": detached, "items": batch}
         if queue is not None:
             body["queue"] = "/".join(split_queue(queue)) if isinstance(queue, str) else queue.name
+        _steps.note_start(item, name)
+        _steps.note_if_inner(item, name)
         item._run(upload_inputs(queue_path(body["queue"]) if "queue" in body else item._session.path, batch, None))
         patience = LONG_PATIENCE + len(batch) / _SPAWNED_PER_SECOND
         # The step's name makes a repeat harmless.
@@ -70,18 +70,15 @@ def spawn(item: Item, step: str, items: Iterable[NewItem], queue: str | BaseQueu
                 if item._outcome is None:
                     item._session.lose(item, str(error))
                 raise
-        item._steps[name] = response.json()
-    item._note_passed(name)
-    return Spawned._parse(item._steps[name])
+        saved[name] = response.json()
 
 
-def wait(item: Item, number: int) -> Children:
-    """The wait saves how many children it covers, so that a later run does not count those of later spawns."""
-    covered = item._step(f"{WAIT_PREFIX}{number}", partial(_spawned_so_far, item))
-    counts = ChildCounts._parse(_get(item, "children/counts", {"first": covered})) if covered else ChildCounts()
-    if counts.unfinished:
-        raise Suspend({"outcome": "wait", "signal": CHILDREN_SIGNAL})
-    return Children(item, counts)
+def pass_spawn(item: Item, step: str) -> Spawned:
+    return Spawned._parse(_steps.replay(item, SPAWN_PREFIX + step, SPAWN_PREFIX + step))
+
+
+def count_first(item: Item, first: int) -> ChildCounts:
+    return ChildCounts._parse(_get(item, "children/counts", {"first": first}))
 
 
 def related(item: Item, route: str, **selection: Any) -> Iterator[JobResult]:
@@ -99,11 +96,6 @@ def related_pages(item: Item, route: str, **selection: Any) -> Iterator[list[Job
             item._confirm_lease()
         yield [listing.parse(raw) for raw in page["items"]]
         request = listing.after(request, page)
-
-
-def _spawned_so_far(item: Item) -> int:
-    steps = list(item._steps.items())  # Another coroutine may be saving one.
-    return max((value["children"] for name, value in steps if name.startswith(SPAWN_PREFIX)), default=0)
 
 
 def _get(item: Item, route: str, params: dict[str, Any] | None) -> Any:

@@ -10,6 +10,7 @@ from . import _operations, _schedule
 from ._attachment import Attachment, FilePath, Writable
 from ._downloads import Downloads
 from ._endpoint import Endpoint
+from ._following import Follower
 from ._http import Http
 from ._job import Job
 from ._queue import Queue
@@ -72,7 +73,13 @@ class Client(BaseClient):
 
     def result(self, job_id: str, timeout: Duration = FOREVER) -> Any:
         """Wait for a job and return its output. Raises JobFailed, or TimeoutError even if the server is silent."""
-        return self._http.run(_operations.result(job_id, timeout))
+        return self._http.run(Follower(job_id, timeout, self._http.timeout).result())
+
+    def follow(self, job_id: str, timeout: Duration = FOREVER) -> Iterator[Job]:
+        """Yield a job now and whenever its state, attempts or progress change, until it has finished in any way."""
+        follower = Follower(job_id, timeout, self._http.timeout)
+        while not follower.has_ended:
+            yield self._http.run(follower.next_change())
 
     def logs(self, job_id: str) -> str:
         """Read a job's whole log."""

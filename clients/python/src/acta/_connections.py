@@ -8,7 +8,7 @@ import os
 import socket
 import threading
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import Any
 from weakref import WeakSet
 
@@ -25,6 +25,7 @@ from ._wire import FOREVER
 # Idle connections expire before a request gives up on a silent one, so its repeat does not get another of them.
 _LIMITS = httpx.Limits(max_connections=None, keepalive_expiry=5.0)
 # A burst of coroutines waits its turn rather than using up the process's file descriptors.
+# Requests that the server holds back would keep the others waiting, so they have a limit of their own.
 _ASYNC_REQUESTS = 20
 
 _sockets: WeakSet[socket.socket] = WeakSet()
@@ -53,9 +54,9 @@ class Connections:
         except BaseException as error:
             raise _without_frames(error) from None
 
-    async def request_async(self, deadline: float, **options: Any) -> httpx.Response:
+    async def request_async(self, deadline: float, is_held: bool, **options: Any) -> httpx.Response:
         async def send() -> httpx.Response:
-            async with pool.turns:
+            async with nullcontext() if is_held else pool.turns:
                 return await exchange_async(pool.client, **options)
 
         pool = self._pool_of_loop()

@@ -26,7 +26,7 @@ class Coroutines:
         self._given_loop = loop
         self._shutdown = shutdown
         self._loops = loops.get()
-        self._watcher = _Watcher(shutdown)
+        self._watcher = Watcher(shutdown)
         if loop:
             self._loops.borrowed.append(loop)
 
@@ -39,7 +39,7 @@ class Coroutines:
 
         def run_of(item: Item) -> Run:
             async def main(is_apart: bool) -> None:
-                watcher = _Watcher(self._shutdown) if is_apart else self._watcher
+                watcher = Watcher(self._shutdown) if is_apart else self._watcher
                 finish(item, await watcher.supervise(item, handle(item)))
 
             return Run(item.id, (item._session.path, item.name), main)
@@ -72,7 +72,7 @@ def place_of(thread: int) -> str:
     return "".join(traceback.format_stack(frame, limit=8)).rstrip() if frame else "an unknown place"
 
 
-class _Watcher:
+class Watcher:
     """The handlers of one worker on one loop."""
 
     def __init__(self, shutdown: Shutdown) -> None:
@@ -102,7 +102,7 @@ class _Watcher:
             # A loop that ends cancels all its tasks at once. Let the worker's own task see that first.
             await asyncio.sleep(0)
             if self._shutdown.requested:
-                return Suspend(RELEASE)
+                return Suspend(lambda: RELEASE)
         return error
 
     def _set_timer(self) -> None:

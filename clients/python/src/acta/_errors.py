@@ -56,6 +56,10 @@ class UnsavableResult(ActaError):
     _code = "ActaError"
 
 
+class WaitChanged(ActaError):
+    """An unnamed wait cannot be the one that an earlier run of the job has saved."""
+
+
 class BadAttachment(ActaError):
     """A downloaded file does not match its digest, or has a name that is unsafe to save it under."""
 

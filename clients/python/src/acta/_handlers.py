@@ -36,19 +36,23 @@ class Handlers:
 
     def call(self, item: Item, wait: Callable[[Item, Awaitable[None]], None]) -> None:
         """`wait` runs the result of a function that turns out to be async, such as one under a decorator."""
-        item.check()
-        item._refuse_repeat()
         _django.close_old_connections()
         try:
-            with Processing(item):
-                output = self._of(item)[0](item)
-                if inspect.iscoroutine(output):
-                    wait(item, _await_handler(item, lambda: output))
-                elif output is not None:
-                    item.output = output
+            self.call_bare(item, wait)
         finally:
             if not item._session.owner.forked:
                 _django.close_old_connections()
+
+    def call_bare(self, item: Item, wait: Callable[[Item, Awaitable[None]], None]) -> None:
+        """Without closing Django's connections, on which a test may have its transaction."""
+        item.check()
+        item._refuse_repeat()
+        with Processing(item):
+            output = self._of(item)[0](item)
+            if inspect.iscoroutine(output):
+                wait(item, _await_handler(item, lambda: output))
+            elif output is not None:
+                item.output = output
 
     async def call_async(self, item: Item) -> None:
         await item.aio.check()
@@ -79,13 +83,14 @@ class Handlers:
         return self._by_name.get(item.name) or self._by_name[None]
 
 
-async def _await_handler(item: Item, handler: Callable[[], Awaitable[Any]]) -> None:
+async def _await_handler(item: Item, handler: Callable[[], Any]) -> None:
     uses_django = _django.is_in_use()
     try:
         if uses_django:
             await _django.before_async_handler(item)
         try:
-            if (output := await handler()) is not None:
+            result = handler()
+            if (output := await result if inspect.isawaitable(result) else result) is not None:
                 item.output = output
         finally:
             if not item._session.owner.forked:

@@ -4,7 +4,6 @@ import asyncio
 import logging
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import closing
 from typing import Any, TypeVar, cast
 from weakref import WeakSet
 
@@ -22,6 +21,9 @@ T = TypeVar("T")
 
 logger = logging.getLogger("acta")
 
+# How many coroutines may each keep a connection to wait on the server. Further ones poll.
+_MAX_HOLDING = 100
+
 # For the test fixture, which redirects them.
 instances: "WeakSet[Http]" = WeakSet()
 
@@ -34,6 +36,7 @@ class Http:
         self.endpoint = endpoint
         self.verify = verify
         self.connections = Connections(endpoint, verify)
+        self._holding: set[object] = set()
         instances.add(self)
 
     @property
@@ -42,7 +45,8 @@ class Http:
 
     def run(self, operation: Operation[T], retry_while: Callable[[], bool] | None = None) -> T:
         """With `retry_while` the requests are a robot's, which have no deadline."""
-        reply, wait, waits = None, None, loops.get()
+        reply: Any = None
+        wait, waits = None, loops.get()
         try:
             while True:
                 try:
@@ -53,18 +57,19 @@ class Http:
                     if step.job_id and not wait:
                         wait = waits.begin_wait(step.job_id, step.is_endless)
                     waits.sleep(wait, step)
+                    reply = not (wait and wait.is_suspended)
                 elif isinstance(step, Local):
                     reply = step.work()
                 else:
-                    reply = _json(self._perform(self._attempts(step, retry_while)))
+                    reply = _reply(step, self._perform(self._attempts(step, retry_while)))
         finally:
             if wait:
                 waits.end_wait(wait)
             operation.close()
 
     async def run_async(self, operation: Operation[T]) -> T:
-        reply = None
-        with closing(operation):
+        reply: Any = None
+        try:
             while True:
                 try:
                     step = operation.send(reply)
@@ -72,10 +77,16 @@ class Http:
                     return cast(T, end.value)
                 if isinstance(step, Pause):
                     await asyncio.sleep(step.seconds)
+                    if len(self._holding) < _MAX_HOLDING:
+                        self._holding.add(operation)
+                    reply = operation in self._holding
                 elif isinstance(step, Local):
                     reply = await asyncio.to_thread(step.work)
                 else:
-                    reply = _json(await self._perform_async(self._attempts(step)))
+                    reply = _reply(step, await self._perform_async(self._attempts(step)))
+        finally:
+            self._holding.discard(operation)
+            operation.close()
 
     def iterate(self, listing: Listing[T]) -> Iterator[T]:
         request = listing.first()
@@ -126,14 +137,19 @@ class Http:
             time.sleep(verdict)
 
     async def _perform_async(self, attempts: Attempts) -> httpx.Response:
+        outcome: httpx.Response | httpx.TransportError
         while True:
             try:
-                outcome: httpx.Response | httpx.TransportError = await self.connections.request_async(**attempts.next())
+                outcome = await self.connections.request_async(is_held=attempts.is_held, **attempts.next())
             except httpx.TransportError as error:
                 outcome = error
             if isinstance(verdict := attempts.judge(outcome), httpx.Response):
                 return verdict
             await asyncio.sleep(verdict)
+
+
+def _reply(request: Request, response: httpx.Response) -> Any:
+    return response if request.needs_headers else _json(response)
 
 
 def _json(response: httpx.Response) -> Any:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from typing_extensions import Self
 
-from . import _children, _steps, _uploads, _wire
+from . import _children, _steps, _uploads, _waits, _wire
 from ._async_calls import AsyncCalls
 from ._async_item import AsyncItem
 from ._attachment import Attachment, Content, FilePath, Writable
@@ -29,10 +29,12 @@ from ._errors import (
     Unavailable,
     UnsavableResult,
 )
+from ._history import AWAITED_PREFIX, History, Within, current_branch
 from ._http import logger
 from ._job import Job, NewItem
 from ._json import UNENCODABLE
 from ._outcome import RELEASE, TIMED_OUT, UNSAVABLE_CODES, Outcome, Suspend, failure, from_exception, success, ungroup
+from ._pending import PendingWaits
 from ._request import Operation
 from ._tracing import start_span
 from ._wire import Duration
@@ -68,11 +70,13 @@ class Processing:
     def __enter__(self) -> Self:
         self._end_span = start_span(self._item)
         self._token = _current.set(self._item)
+        self._outer_branch = current_branch.get()
         return self
 
     def __exit__(self, kind: Any, error: BaseException | None, traceback: Any) -> None:
         self._end_span(error)
         _current.reset(self._token)
+        current_branch.set(self._outer_branch)
 
 
 class Item(Job):
@@ -95,9 +99,8 @@ class Item(Job):
         self._leased_at = claimed_at + timedelta(seconds=age)
         self._received = self._renewed = monotonic()
         self._outcome: Outcome | None = None
-        self._sleeps = self._waits = self._child_waits = 0
-        self._saved_steps: dict[str, Any] | None = None
-        self._passed_steps: set[str] = set()
+        self._history = History()
+        self._pending = PendingWaits()
         self._blocks: list[Processing] = []
         self._calls = AsyncCalls()
         self._inputs = Downloads(self.id, inputs_only=True, listed=None if raw.get("attachments") else [])
@@ -160,39 +163,34 @@ class Item(Job):
         _steps.check_name(name)
         if inspect.iscoroutinefunction(work):
             return cast(T, self.aio.step(name, work))
+        self._pending.stop_if_halted(self)
         self.check()
-        awaited = _steps.AWAITED_PREFIX + name
-        if awaited in self._steps:
+        saved, awaited = _steps.read(self), AWAITED_PREFIX + name
+        if awaited in saved:
             return cast(T, self.aio.step(name, work))
-        if name not in self._steps:
-            if inspect.isawaitable(result := work()):
+        if name not in saved:
+            _steps.note_start(self, name)
+            with Within(self._history, name):
+                result = work()
+            if inspect.isawaitable(result):
                 return cast(T, self.aio._await_step(name, awaited, result))
             _steps.save(self, name, result)
-        self._note_passed(name)
-        return cast(T, _steps.load(self, name))
+        return cast(T, _steps.replay(self, name, name))
 
-    def sleep(self, duration: Duration) -> None:
-        """Give the item back for `duration`. Its code then runs again from the top and passes this call."""
-        self._sleeps += 1
-        until = self._step(f"sleep:{self._sleeps}", lambda: self._after("duration", duration))
-        if self._now() < _wire.parse_time(until):
-            raise Suspend({"outcome": "snooze", "until": until})
+    def sleep(self, duration: Duration, *, step: str | None = None) -> None:
+        """Give the item back for `duration`. Its code then runs again from the top and passes this call.
 
-    def wait_signal(self, name: str, timeout: Duration = _wire.FOREVER) -> Any:
-        """Like `sleep`, until a signal arrives. Returns its payload or raises TimeoutError."""
-        self._session.owner.require(self.id)
-        if name in _children.RESERVED_SIGNALS:
-            raise ValueError(f"the signal {name!r} is reserved; use wait_for_children, or the option `after`")
-        self._waits += 1
-        saved = self._steps.get(f"wait:{self._waits}")
-        if saved is None:
-            until = None if timeout == _wire.FOREVER else self._after("timeout", timeout)
-            raise Suspend({"outcome": "wait", "signal": name, "until": until})
-        if saved["signal"] != name:
-            raise ActaError(f"an earlier run waited for {saved['signal']!r} here, not {name!r}; keep waits in order")
-        if saved.get("timedOut"):
-            raise TimeoutError(f"the signal {name!r} did not arrive")
-        return saved["payload"]
+        `step` names the wait, which then keeps its deadline however the code around it changes.
+        """
+        _waits.Sleep(self, duration, step).run()
+
+    def wait_signal(self, name: str, timeout: Duration = _wire.FOREVER, *, step: str | None = None) -> Any:
+        """Like `sleep`, until the signal `name` arrives. Returns its payload or raises TimeoutError."""
+        return _waits.SignalWait(self, name, timeout, step).run()
+
+    def patched(self, name: str) -> bool:
+        """False for a job that went past this place before the call was there, else true. The answer is saved."""
+        return bool(_waits.patched(self, name))
 
     def spawn(
         self, step: str, items: Iterable[NewItem], *, queue: str | BaseQueue | None = None, detached: bool = False
@@ -201,13 +199,12 @@ class Item(Job):
 
         `queue` is this job's by default. `detached` children are not awaited, and not cancelled with this job.
         """
-        _steps.check_name(step)
-        return _children.spawn(self, step, items, queue, detached)
+        _children.spawn(self, step, items, queue, detached)
+        return _children.pass_spawn(self, step)
 
-    def wait_for_children(self) -> _children.Children:
+    def wait_for_children(self, *, step: str | None = None) -> _children.Children:
         """Like `sleep`, until all children spawned so far have finished in any way. Returns at once if they have."""
-        self._child_waits += 1
-        return _children.wait(self, self._child_waits)
+        return _children.Children(self, _waits.ChildrenWait(self, step).run())
 
     def dependencies(self, status: LinkStatus | None = None) -> Iterator[JobResult]:
         """List the jobs that this one ran after, with their outputs, in the order of its `after`."""
@@ -240,6 +237,7 @@ class Item(Job):
 
     def succeed(self, output: Any = None) -> None:
         """Settle as a success now. Raises LeaseLost if the item is no longer this robot's."""
+        self._pending.stop_if_halted(self)
         if forgotten := self._calls.find_forgotten():
             raise forgotten
         self._settle(success(self.output if output is None else output))
@@ -294,6 +292,8 @@ class Item(Job):
 
     def _conclude(self, error: BaseException | None) -> None:
         """Choose the outcome of a block or handler that has ended."""
+        if error is None and self._pending.has_halted:
+            error = self._pending.leave(self)
         error = self._calls.find_forgotten() if error is None else ungroup(error)
         if error is None:
             try:
@@ -301,7 +301,7 @@ class Item(Job):
             except UNENCODABLE as invalid:
                 self._conclude(UnsavableResult(f"the output is not JSON: {invalid}"))
         elif isinstance(error, Suspend):
-            self._outcome = error.outcome
+            self._outcome = error.choose_outcome()
         elif isinstance(error, AttemptTimedOut):
             self._outcome = TIMED_OUT
             logger.warning("%s failed: %s", self.id, TIMED_OUT["message"])
@@ -383,27 +383,6 @@ class Item(Job):
                 self._session.lose(self, str(error))
             raise LeaseLost(str(error)) from None
 
-    @property
-    def _steps(self) -> dict[str, Any]:
-        # Before Python 3.12, `cached_property` holds one lock for all instances, which a fork can copy.
-        if self._saved_steps is None:
-            with self._explaining_refusals():
-                saved = [] if self.fence == 1 else self._session.get(f"{_wire.job_path(self.id)}/steps")["items"]
-            if self._saved_steps is None:  # Concurrent steps may both have read them.
-                self._saved_steps = {step["name"]: step["value"] for step in saved}
-        return self._saved_steps
-
-    def _step(self, name: str, work: Callable[[], T]) -> T:
-        self.check()
-        if name not in self._steps:
-            _steps.save(self, name, work())
-        return cast(T, _steps.load(self, name))
-
-    def _note_passed(self, name: str) -> None:
-        if name in self._passed_steps:
-            logger.warning("%s used the step name %r twice, so the first result stands for both", self.id, name)
-        self._passed_steps.add(name)
-
     def _now(self) -> datetime:
         """The server's time, whatever this machine's clock says."""
         return self._leased_at + timedelta(seconds=monotonic() - self._received)
@@ -411,6 +390,3 @@ class Item(Job):
     def _time_left(self) -> float | None:
         """The seconds until the attempt times out."""
         return max((self.timeout_at - self._now()).total_seconds(), 0) if self.timeout_at else None
-
-    def _after(self, name: str, duration: Duration) -> str:
-        return _wire.timestamp(name, self._now() + timedelta(seconds=_wire.seconds(name, duration)))

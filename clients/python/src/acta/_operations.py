@@ -5,19 +5,13 @@ from collections.abc import Iterable
 from typing import Any
 
 from ._batch import encode_items
-from ._clock import monotonic
-from ._errors import JobFailed
 from ._job import Added, Job, NewItem
-from ._request import MAX_PATIENCE, PATIENCE, Listing, Operation, Pause, Request
+from ._request import MAX_PATIENCE, PATIENCE, Listing, Operation, Request
 from ._tracing import trace_headers
 from ._uploads import upload_inputs
-from ._wire import FOREVER, Duration, job_path, seconds, segment
+from ._wire import job_path, segment
 from ._workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
 
-# However short its timeout, `result` gets this long to find a job finished.
-_MIN_READ = 1.0
-# Its last read starts this long before the end.
-_LAST_READ = 0.05
 _ITEMS_PER_SECOND = 1_000
 
 
@@ -43,26 +37,6 @@ def find(path: str, **selection: Any) -> Listing[Job]:
 
 def job(job_id: str) -> Operation[Job]:
     return Job((yield Request("GET", job_path(job_id))))
-
-
-def result(job_id: str, timeout: Duration) -> Operation[Any]:
-    start, limit = monotonic(), seconds("timeout", timeout)
-    request = Request("GET", job_path(job_id), deadline=start + max(limit, _MIN_READ))
-    if limit == 0:
-        request.deadline, request.is_repeatable = None, False
-    pause = 0.01
-    while True:
-        found = Job((yield request))
-        if found.state == "succeeded":
-            return found.output
-        if found.state in ("failed", "cancelled"):
-            raise JobFailed(found)
-        left = start + limit - monotonic()
-        if left <= _LAST_READ:
-            yield Pause(max(left, 0))
-            raise TimeoutError(f"{job_id} is still {found.status}")
-        yield Pause(min(pause, left - _LAST_READ), job_id, limit == FOREVER, found.state in ("claimed", "running"))
-        pause = min(pause * 1.5, 1.0)
 
 
 def logs(job_id: str) -> Operation[str]:

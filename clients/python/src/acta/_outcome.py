@@ -2,9 +2,10 @@
 
 import builtins
 import traceback
+from collections.abc import Callable
 from typing import Any
 
-from ._errors import BusinessException, Cancelled, LeaseLost, UnsavableResult
+from ._errors import BusinessException, Cancelled, LeaseLost, UnsavableResult, WaitChanged
 from ._json import UNENCODABLE, snapshot
 from ._wire import Duration, fields, text
 
@@ -22,8 +23,9 @@ _EXCEPTION_GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())
 class Suspend(BaseException):
     """Leaves a handler for a durable wait. `except Exception` does not catch it."""
 
-    def __init__(self, outcome: Outcome) -> None:
-        self.outcome = outcome
+    def __init__(self, choose_outcome: Callable[[], Outcome]) -> None:
+        super().__init__("the job is waiting; raise this again if you catch it")
+        self.choose_outcome = choose_outcome
 
 
 def success(output: Any) -> Outcome:
@@ -64,6 +66,8 @@ def from_exception(error: BaseException) -> Outcome:
         return failure(str(error) or type(error).__name__, True, error.code, error.details)
     if isinstance(error, UnsavableResult):
         return failure(error, True, error._code, traceback_details(error))
+    if isinstance(error, WaitChanged):
+        return failure(error, False, "wait-changed", traceback_details(error))
     message = "".join(traceback.format_exception_only(error)).strip()
     return failure(message, False, type(error).__name__, traceback_details(error))
 
@@ -73,7 +77,7 @@ def ungroup(error: BaseException) -> BaseException:
     if not isinstance(error, _EXCEPTION_GROUP):
         return error
     members = [ungroup(member) for member in error.exceptions]
-    for kind in (UnsavableResult, Cancelled, LeaseLost):
+    for kind in (UnsavableResult, Cancelled, LeaseLost, WaitChanged):
         for member in members:
             if isinstance(member, kind):
                 return member

@@ -31,6 +31,9 @@ class Request:
     is_repeatable: bool = True
     # Replaces the client's `retry_for`. An explicit `timeout` still applies.
     deadline: float | None = None
+    # How long the server may hold the request back, in addition to `patience`.
+    hold: float = 0
+    needs_headers: bool = False
     # The file that is the request's body, or that takes the response's.
     source: Source | None = None
     sink: Sink | None = None
@@ -53,7 +56,9 @@ class Local:
 
 
 Operation = Generator[Request | Pause | Local, Any, T]
-"""Each request is answered with the response's JSON, and local work with its result."""
+"""A request is answered with the response's JSON, or with the response if it needs headers. Local work is answered
+with its result, and a pause with whether the caller can afford a request that the server holds back.
+"""
 
 
 @dataclass

@@ -4,28 +4,60 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from ._children import SPAWN_PREFIX, WAIT_PREFIX
 from ._errors import ApiError, UnsavableResult
+from ._history import (
+    AWAITED_PREFIX,
+    CHILDREN_PREFIX,
+    ENTRY_PREFIX,
+    INNER_PREFIX,
+    PATCH_PREFIX,
+    SPAWN_PREFIX,
+    WAIT_PREFIX,
+    is_marker,
+    short,
+)
+from ._http import logger
 from ._json import snapshot
 from ._outcome import REFUSED_CODE
 from ._step_values import freeze, thaw
+from ._wire import job_path
 
 if TYPE_CHECKING:
     from ._item import Item
 
-# Marks a step whose function is not async but returned an awaitable, as `lambda: fetch()` does. A later run does not
-# call the function, and so has no other way to know that its caller will await the result.
-AWAITED_PREFIX = "acta.await:"
-
-_RESERVED = ("sleep:", "wait:", SPAWN_PREFIX, WAIT_PREFIX, AWAITED_PREFIX)
+_RESERVED = ("sleep:", ENTRY_PREFIX, SPAWN_PREFIX, CHILDREN_PREFIX, AWAITED_PREFIX, WAIT_PREFIX, PATCH_PREFIX)
 _MAX_NAME_BYTES = 200
 
 
+def check_text(name: str, kind: str = "step") -> None:
+    if not isinstance(name, str) or not name.isprintable() or not 0 < len(name.encode()) <= _MAX_NAME_BYTES:
+        raise ValueError(f"invalid {kind} name {name!r}: use 1 to {_MAX_NAME_BYTES} bytes of printable text")
+
+
 def check_name(name: str) -> None:
-    if not isinstance(name, str) or not 0 < len(name.encode()) <= _MAX_NAME_BYTES or not name.isprintable():
-        raise ValueError(f"invalid step name {name!r}: use 1 to {_MAX_NAME_BYTES} bytes of printable text")
+    check_text(name)
     if name.startswith(_RESERVED):
         raise ValueError(f"invalid step name {name!r}: the prefixes {', '.join(_RESERVED)} are reserved")
+
+
+def read(item: Item) -> dict[str, Any]:
+    """The saved steps. Only the first call can make a request, and in a job's first run none does."""
+    history = item._history
+    if history.saved is not None:
+        return history.saved
+    with history.lock:
+        if history.saved is None:
+            saved = {} if item.fence == 1 else fetch(item)
+            history.earlier, history.saved = frozenset(saved), saved
+        return history.saved
+
+
+def fetch(item: Item) -> dict[str, Any]:
+    """Ask the ledger for the steps, and note what it says about waits."""
+    with item._explaining_refusals():
+        reply = item._session.get(f"{job_path(item.id)}/steps")
+    item._history.waits_for_any = reply.get("waitsForAny", False)
+    return {step["name"]: step["value"] for step in reply["items"]}
 
 
 def save(item: Item, name: str, result: Any) -> None:
@@ -35,6 +67,7 @@ def save(item: Item, name: str, result: Any) -> None:
         thaw(value)
     except Exception as error:  # A model's own validators run here.
         raise UnsavableResult(f"{problem}: {error}") from error
+    note_if_inner(item, name)
     try:
         item._report("steps", name=name, value=value)
     except ApiError as error:
@@ -43,8 +76,39 @@ def save(item: Item, name: str, result: Any) -> None:
         refused = UnsavableResult(f"{problem}: {error}")
         refused._code = REFUSED_CODE
         raise refused from error
-    item._steps.setdefault(name, value)
+    read(item).setdefault(name, value)
 
 
-def load(item: Item, name: str) -> Any:
-    return thaw(item._steps[name])
+def keep(item: Item, name: str, value: Any) -> Any:
+    """Save one of the client's own steps unless it exists, and return the value that stands."""
+    with item._history.lock:
+        if name not in read(item):
+            save(item, name, value)
+    item._history.reached.add(name)
+    return read(item)[name]
+
+
+def note_if_inner(item: Item, name: str) -> None:
+    """No run comes to a step inside another one again once that is saved, which `patched` has to know."""
+    if item._history.branch.within and is_marker(name):
+        keep(item, INNER_PREFIX + short(name), name)
+
+
+def note_start(item: Item, name: str) -> None:
+    """Before a step's or a spawn's work: tie it to the unnamed signal waits that it follows."""
+    for note in item._history.branch.next_notes:
+        keep(item, note, name)
+
+
+def replay(item: Item, name: str, saved_as: str) -> Any:
+    """Pass a saved step or spawn, and return its result. Call it in the handler's own task or thread."""
+    history, value = item._history, read(item)[saved_as]
+    if name in history.passed:
+        logger.warning("%s used the step name %r twice, so the first result stands for both", item.id, name)
+    history.passed.add(name)
+    history.reached.add(saved_as)
+    if name.startswith(SPAWN_PREFIX):
+        history.children = max(history.children, value["children"])
+    if not history.branch.within:
+        history.move(anchor=name)
+    return thaw(value)

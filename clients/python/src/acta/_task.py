@@ -14,6 +14,7 @@ from typing_extensions import Self, Unpack
 
 from . import _databases, _operations
 from ._batch import encode_items
+from ._following import Follower
 from ._handlers import Handler
 from ._item import Item
 from ._job import Added, ItemOptions, NewItem, Staged
@@ -82,14 +83,16 @@ class Task(Generic[P, R]):
     def result(self, job_id: str, timeout: Duration = FOREVER) -> R: ...
     def result(self, job_id: str, timeout: Duration = FOREVER) -> Any:
         """Like `Client.result`, with the output converted to the function's return type."""
-        return self._signature.to_result(self._queue._http.run(_operations.result(job_id, timeout)))
+        http = self._queue._http
+        return self._signature.to_result(http.run(Follower(job_id, timeout, http.timeout).result()))
 
     @overload
     async def result_async(self: Task[P, Coroutine[Any, Any, T]], job_id: str, timeout: Duration = FOREVER) -> T: ...
     @overload
     async def result_async(self, job_id: str, timeout: Duration = FOREVER) -> R: ...
     async def result_async(self, job_id: str, timeout: Duration = FOREVER) -> Any:
-        return self._signature.to_result(await self._queue._http.run_async(_operations.result(job_id, timeout)))
+        http = self._queue._http
+        return self._signature.to_result(await http.run_async(Follower(job_id, timeout, http.timeout).result()))
 
     def _handler(self) -> Handler:
         caller = _Caller(self._function, self._signature, self.name)

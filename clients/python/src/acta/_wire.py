@@ -3,7 +3,7 @@
 import math
 import re
 from collections.abc import Mapping
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from functools import lru_cache
 from typing import Any
 from urllib.parse import quote
@@ -14,6 +14,9 @@ Duration = float | timedelta
 FOREVER = math.inf
 
 NAME_RULE = "1 to 100 letters, digits, dots, underscores or hyphens, starting with a letter or digit"
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_MILLISECOND = timedelta(milliseconds=1)
 
 _KIND_OF_PREFIX = {"jobs": "jobs", "queues": "jobs", "transactions": "transactions", "plain": "plain"}
 
@@ -65,6 +68,19 @@ def timestamp(name: str, value: datetime | Duration) -> str:
 @lru_cache(maxsize=64)  # The items of a wave share their times.
 def parse_time(value: str) -> datetime:
     return datetime.fromisoformat(value.replace("Z", "+00:00"))
+
+
+def to_ms(time: datetime) -> int:
+    """The whole milliseconds since the epoch."""
+    return (time - _EPOCH) // _MILLISECOND
+
+
+def parse_ms(value: str) -> int:
+    return to_ms(parse_time(value))
+
+
+def format_ms(epoch_ms: int) -> str:
+    return timestamp("the time", _EPOCH + epoch_ms * _MILLISECOND)
 
 
 def fields(options: Mapping[str, Any]) -> dict[str, Any]:

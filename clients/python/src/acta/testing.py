@@ -1,4 +1,4 @@
-"""A real server for tests. With pytest, use the fixtures `acta_server` and `acta_client`."""
+"""A real server for tests, whose clock they can move. With pytest, use the fixtures `acta_server` and `acta_client`."""
 
 import importlib.metadata
 import json
@@ -10,18 +10,22 @@ import sysconfig
 import tempfile
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 from typing_extensions import Self
 
-from . import _http
-from ._client import BaseClient
+from . import _enqueued, _http
+from ._client import BaseClient, Client
 from ._connections import Connections
+from ._driver import Driver
 from ._endpoint import Endpoint
 from ._errors import ActaError
+from ._job import Job
 from ._outbox import USUAL_TABLE
+from ._task import Task
+from ._worker import Worker
 
-__all__ = ["Server"]
+__all__ = ["Driver", "Server"]
 
 # They could point the server at a real ledger.
 _SETTINGS = ("ORCHESTRATOR_", "TS_QUEUE_", "DATABASE_URL")
@@ -45,17 +49,13 @@ class Server:
             if database_url:
                 self._environment["DATABASE_URL"] = _without_driver(database_url)
                 self.run("migrate")
-            log = stack.enter_context((self._folder / "log").open("wb"))
-            command = [*self._command, "serve", "--listen", "127.0.0.1:0", *arguments]
-            process = subprocess.Popen(
-                command, cwd=self._folder, env=self._environment, stdout=subprocess.PIPE, stderr=log
-            )
-            stack.enter_context(process)
-            stack.callback(process.kill)
-            line = process.stdout.readline() if process.stdout else b""
-            if b'"url"' not in line:
-                raise ActaError(f"{binary} did not start: {line.decode()}{self.log()}")
-            self.url: str = json.loads(line)["url"]
+            # Only a new SQLite ledger can have the clock, and an older binary refuses the option.
+            url = None if database_url else self._start(stack, "--test-clock", *arguments)
+            self._has_clock = url is not None
+            if not (url := url or self._start(stack, *arguments)):
+                raise ActaError(f"{binary} did not start: {self.log()}")
+            self.url: str = url
+            self._client = stack.enter_context(Client(url))
             self._cleanup = stack.pop_all()
 
     def __enter__(self) -> Self:
@@ -71,6 +71,25 @@ class Server:
     def attach(self, client: BaseClient) -> None:
         """Send a client's requests here until `close`, and those of its queues, workers and tasks."""
         self._redirect(client._http)
+
+    def driver(self, *workers: Worker, raise_errors: bool = True) -> Driver:
+        """Runs these workers' handlers in the caller's thread, and skips time.
+
+        A handler's exception is recorded and then raised. Without `raise_errors` the job goes on to its retries.
+        """
+        return Driver(self._client, workers, self._has_clock, raise_errors)
+
+    def assert_enqueued(
+        self, job: Task[..., Any] | str | None = None, payload: Any = ..., *, queue: str | None = None, count: int = 1
+    ) -> list[Job]:
+        """Assert that exactly `count` jobs in any state match, and return them, oldest first.
+
+        `job` is a task or a job name. A task's payload is a dict of the arguments that were passed.
+        """
+        __tracebackhide__ = True
+        if isinstance(job, Task):
+            queue, job = queue or job._queue.name, job.name
+        return _enqueued.check(self._client, job, payload, queue, count)
 
     def run(self, *arguments: str) -> str:
         """Run an `orchestrator` command on this ledger, and return its JSON output."""
@@ -90,6 +109,21 @@ class Server:
     def log(self) -> str:
         """What the server has logged so far."""
         return (self._folder / "log").read_text(encoding="utf-8", errors="replace")
+
+    def _start(self, stack: ExitStack, *arguments: str) -> str | None:
+        """Return the server's URL. If it does not start, the log says why."""
+        command = [*self._command, "serve", "--listen", "127.0.0.1:0", *arguments]
+        with (self._folder / "log").open("wb") as log:
+            process = subprocess.Popen(
+                command, cwd=self._folder, env=self._environment, stdout=subprocess.PIPE, stderr=log
+            )
+            stack.enter_context(process)
+            stack.callback(process.kill)
+            line = process.stdout.readline() if process.stdout else b""
+            if b'"url"' in line:
+                return str(json.loads(line)["url"])
+            log.write(line)
+        return None
 
     def _run(self, command: list[str], *arguments: str) -> str:
         done = subprocess.run(

@@ -1,0 +1,195 @@
+"""Runs a test's jobs in the test's own thread, and moves the test server's clock from one due time to the next."""
+
+import asyncio
+import atexit
+from collections.abc import Awaitable, Callable, Generator, Sequence
+from contextlib import ExitStack, closing
+from contextvars import Context
+from datetime import datetime, timedelta
+from functools import partial
+
+from ._client import Client
+from ._clock import new_event_loop
+from ._coroutines import Watcher
+from ._errors import ActaError
+from ._following import has_finished
+from ._handlers import Handlers
+from ._item import Item
+from ._job import Job
+from ._outcome import Suspend, ungroup
+from ._process import PerProcess
+from ._session import Session
+from ._shutdown import Shutdown
+from ._wire import FOREVER, Duration, job_path, parse_time, seconds, timestamp
+from ._worker import Worker
+
+_MAX_RUNS = 10_000
+_MAX_SKIPS = 10_000
+
+# Yields each claimed job, which the caller runs and settles, and returns the next time at which anything is due.
+_Runs = Generator[tuple[Handlers, Item], None, datetime | None]
+_Robots = list[tuple[Handlers, Session]]
+_Plan = Callable[[_Robots], _Runs]
+
+
+class Driver:
+    """From `Server.driver`. It runs one job at a time. In an async test, use the methods that end in `_async`."""
+
+    def __init__(self, client: Client, workers: Sequence[Worker], has_clock: bool, raise_errors: bool) -> None:
+        for worker in workers:
+            if not isinstance(worker, Worker):
+                raise TypeError(f"driver() takes the workers whose jobs it runs, not {worker!r}")
+        self._client = client
+        self._workers = workers
+        self._has_clock = has_clock
+        self._raise_errors = raise_errors
+
+    @property
+    def now(self) -> datetime:
+        """The ledger's time. Skipping does not change `datetime.now()`."""
+        return self._move_clock()[0]
+
+    def run_due(self) -> None:
+        """Run every job that is due, and those that become due through them."""
+        self._drive(self._run_due)
+
+    def skip(self, duration: Duration) -> None:
+        """Let `duration` pass, and run each job at the time when it is due."""
+        self._drive(partial(self._skip, duration))
+
+    def finish(self, job_id: str) -> Job:
+        """Skip time until this job has succeeded, failed or been cancelled, and return it."""
+        self._drive(partial(self._finish, job_id))
+        return self._client.job(job_id)
+
+    async def run_due_async(self) -> None:
+        await self._drive_async(self._run_due)
+
+    async def skip_async(self, duration: Duration) -> None:
+        await self._drive_async(partial(self._skip, duration))
+
+    async def finish_async(self, job_id: str) -> Job:
+        await self._drive_async(partial(self._finish, job_id))
+        return self._client.job(job_id)
+
+    def _drive(self, plan: _Plan) -> None:
+        with closing(self._claims(plan)) as claims:
+            for handlers, item in claims:
+                if handlers.is_async(item) and asyncio._get_running_loop():
+                    raise ActaError("in an async test, await run_due_async(), skip_async() or finish_async()")
+                error = None
+                try:
+                    Context().run(handlers.call_bare, item, _run_on_own_loop)
+                except BaseException as raised:
+                    error = raised
+                self._settle(handlers, item, error)
+
+    async def _drive_async(self, plan: _Plan) -> None:
+        with closing(self._claims(plan)) as claims:
+            for handlers, item in claims:
+                call = Watcher(Shutdown()).supervise(item, handlers.call_async(item))
+                self._settle(handlers, item, await Context().run(asyncio.create_task, call))
+
+    def _settle(self, handlers: Handlers, item: Item, error: BaseException | None) -> None:
+        was_settled = item._outcome is not None
+        handlers.conclude(item, error)
+        if not was_settled:
+            item._send_outcome()
+        cause, outcome = error and ungroup(error), item._outcome or {}
+        # Such as Ctrl+C and `pytest.fail`.
+        if cause and not isinstance(cause, Exception | Suspend):
+            raise cause
+        if self._raise_errors and isinstance(cause, Exception) and outcome["outcome"] != "cancelled":
+            raise cause
+        if self._raise_errors and not was_settled and outcome["outcome"] == "failed":
+            raise ActaError(f"{item.id} failed: {outcome['message']}")
+
+    def _claims(self, plan: _Plan) -> Generator[tuple[Handlers, Item], None, None]:
+        with ExitStack() as stack:
+            robots = []
+            for worker in self._workers:
+                worker._check_run(0)
+                # Not through the worker's own client, which may belong to a real ledger.
+                session = Session(
+                    self._client._http, worker._queue._path, worker._robot, worker._lease, worker._handlers.names
+                )
+                robots.append((worker._handlers, stack.enter_context(closing(session))))
+            yield from plan(robots)
+
+    def _run_due(self, robots: _Robots) -> _Runs:
+        runs = 0
+        while True:
+            now, next_tick = self._move_clock() if self._has_clock else (None, None)
+            earlier_runs = runs
+            for handlers, session in robots:
+                for item in session.claim(1, 0):
+                    if (runs := runs + 1) > _MAX_RUNS:
+                        raise ActaError(
+                            f"jobs are still due after {_MAX_RUNS} runs, such as {item.id} ({item.name or 'no name'}) "
+                            f"in {item.queue}; look for a handler that enqueues or retries without a delay"
+                        )
+                    yield handlers, item
+            if runs == earlier_runs:
+                return now and _next_due(robots, now, next_tick)
+
+    def _skip(self, duration: Duration, robots: _Robots) -> _Runs:
+        if (span := seconds("duration", duration)) == FOREVER:
+            raise ValueError("duration must be finite; to skip until a job ends, use finish()")
+        end = self.now + timedelta(seconds=span)
+        while (next_at := (yield from self._run_due(robots))) and next_at < end:
+            self._move_clock(next_at)
+        self._move_clock(end)
+        return (yield from self._run_due(robots))
+
+    def _finish(self, job_id: str, robots: _Robots) -> _Runs:
+        for _ in range(_MAX_SKIPS):
+            next_at = yield from self._run_due(robots)
+            if has_finished(self._client.job(job_id)):
+                return next_at
+            if self._has_clock and not next_at:
+                raise self._unfinished(job_id, "and these workers have nothing that is due at any time")
+            self._move_clock(next_at)
+        raise self._unfinished(job_id, f"after {_MAX_SKIPS} skips")
+
+    def _unfinished(self, job_id: str, when: str) -> ActaError:
+        explanation = self._client._http.request("GET", f"{job_path(job_id)}/explanation")
+        causes = [cause["message"] for cause in explanation.get("causes", [])] or [explanation["advice"]]
+        return ActaError(f"{job_id} has not finished {when}; it is {explanation['state']}: {'; '.join(causes)}")
+
+    def _move_clock(self, to: datetime | None = None) -> tuple[datetime, datetime | None]:
+        """Also has the server do what is due. Returns its time, and that of the next tick of a schedule."""
+        if not self._has_clock:
+            raise ActaError(
+                "this server cannot skip time, which needs a new SQLite ledger and an orchestrator that has "
+                "`serve --test-clock`; leave out database_url, or upgrade the binary"
+            )
+        reply = self._client._http.request("POST", "/test/clock", {"to": timestamp("to", to)} if to else {})
+        return parse_time(reply["now"]), parse_time(reply["nextTickAt"]) if reply.get("nextTickAt") else None
+
+
+def _next_due(robots: _Robots, now: datetime, next_tick: datetime | None) -> datetime | None:
+    headers = (session.empty_claim.get("acta-next-at") for _, session in robots)
+    times = [next_tick, *(parse_time(header) for header in headers if header)]
+    return min((time for time in times if time and time > now), default=None)
+
+
+def _open_loop() -> asyncio.AbstractEventLoop:
+    def close() -> None:
+        if tasks := asyncio.all_tasks(loop):
+            for task in tasks:
+                task.cancel()
+            loop.run_until_complete(asyncio.wait(tasks, timeout=1))
+        loop.close()
+
+    loop = new_event_loop()
+    atexit.register(close)
+    return loop
+
+
+# As in a worker, all handlers have one loop, so that they can share connections from test to test.
+_loop = PerProcess(_open_loop)
+
+
+def _run_on_own_loop(item: Item, work: Awaitable[None]) -> None:
+    if error := _loop.get().run_until_complete(Watcher(Shutdown()).supervise(item, work)):
+        raise error
