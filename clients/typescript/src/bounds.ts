@@ -16,7 +16,7 @@ export const CALL_OPTIONS = ["timeout", "signal"] as const;
 export interface Scope {
   readonly signal: AbortSignal;
   /** Why the call has not finished yet, for the message of its timeout. */
-  obstacle?: string;
+  obstacle?: string | undefined;
   /** The call's timer, unless the caller has set a `timeout`. A transfer restarts it as it moves. */
   readonly defaultTimer?: Countdown | undefined;
 }

@@ -1,14 +1,14 @@
 import { randomUUID } from "node:crypto";
 import { Attachments } from "./attachments/attachments.js";
 import type { Target } from "./batch.js";
-import { bounded, CALL_OPTIONS, type CallOptions, pause } from "./bounds.js";
+import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
 import { checkDefinition, type JobDefinition } from "./definition.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 import { JobFailedError, refuseUnknown } from "./errors.js";
 import { get, Http, type Page, paged } from "./http.js";
 import type { Item, JobOptions, WithPayload } from "./items.js";
 import type { ChildCounts, Graph, Job, JobRef, LinkedJob, LinkStatus, Retried } from "./job.js";
-import { toChildCounts, toJob, toLinkedJob } from "./job.js";
+import { isFinished, toChildCounts, toJob, toLinkedJob } from "./job.js";
 import { encode, type Stored, withMember } from "./json.js";
 import { guard, type Logger } from "./logger.js";
 import { checkFlag, jobPath, keyHeader, qualify } from "./names.js";
@@ -19,6 +19,7 @@ import type { Fixed } from "./schema.js";
 import { type Duration, limitMs } from "./time.js";
 import { checkTable } from "./transaction/outbox.js";
 import { MAX_TRY_MS, Transport } from "./transport.js";
+import { Watch } from "./watch.js";
 import type { Wire } from "./wire.js";
 import { Worker, type WorkerOptions } from "./worker/worker.js";
 
@@ -51,9 +52,6 @@ export interface ActionOptions extends CallOptions {
 
 type Of<Input, Result = unknown> = JobDefinition<Input, Result, unknown>;
 
-const FIRST_POLL_MS = 10;
-const MAX_POLL_MS = 1000;
-
 /** A connection to `orchestrator serve`. Make one and share it. It keeps no idle process alive. */
 export class Client {
   readonly #http: Http;
@@ -71,6 +69,14 @@ export class Client {
       outbox === undefined ? outbox : checkTable(outbox),
       checkFlag("wake", wake),
     );
+  }
+
+  /**
+   * For the test kit.
+   * @internal
+   */
+  get http(): Http {
+    return this.#http;
   }
 
   /** Refers to `jobs/NAME`, `transactions/NAME` or `plain/NAME`. A bare name is a transaction queue. */
@@ -149,16 +155,29 @@ export class Client {
   /** Waits for a job and returns its output. Rejects with `JobFailedError` or `TimeoutError`. */
   async result<Result = unknown>(job: string | JobRef<Result>, options: CallOptions = {}): Promise<Stored<Result>> {
     refuseUnknown(options, CALL_OPTIONS);
-    const request = get(jobPath(job));
+    const watch = new Watch(this.#http, jobPath(job));
     return bounded(options, this.#http.timeoutMs, async (scope) => {
-      for (let pauseMs = FIRST_POLL_MS; ; pauseMs = Math.min(pauseMs * 1.5, MAX_POLL_MS)) {
-        const found = toJob((await this.#http.send<Wire<"Item">>(request, scope)).body);
+      for (;;) {
+        const found = await watch.next(scope);
         if (found.state === "succeeded") return (found.output ?? null) as Stored<Result>;
-        if (found.state === "failed" || found.state === "cancelled") throw new JobFailedError(found);
-        scope.obstacle = `${found.id} is still ${found.status}`;
-        await pause(pauseMs, scope.signal);
+        if (isFinished(found.state)) throw new JobFailedError(found);
       }
     });
+  }
+
+  /**
+   * Yields the job now, and whenever its state, attempts or progress have changed, until it has finished. `timeout` bounds
+   * the wait for each change, which has no bound by default.
+   */
+  async *follow(job: string | JobRef, options: CallOptions = {}): AsyncGenerator<Job, void> {
+    refuseUnknown(options, CALL_OPTIONS);
+    const watch = new Watch(this.#http, jobPath(job));
+    for (let defaultMs = this.#http.timeoutMs; ; defaultMs = Infinity) {
+      const found = await bounded(options, defaultMs, (scope) => watch.next(scope));
+      const isLast = isFinished(found.state);
+      yield found;
+      if (isLast) return;
+    }
   }
 
   /** Reads a job's whole log. */

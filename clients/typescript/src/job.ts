@@ -84,6 +84,11 @@ const STATE_OF_STATUS: Partial<Record<string, JobState>> = {
   "business-exception": "failed",
 };
 
+/** @internal */
+export function isFinished(state: string): boolean {
+  return state === "succeeded" || state === "failed" || state === "cancelled";
+}
+
 export function dateOf(text: string | null | undefined): Date | undefined {
   return text ? new Date(text) : undefined;
 }

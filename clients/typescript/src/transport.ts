@@ -24,6 +24,8 @@ export interface Exchange {
   headers?: Record<string, string> | undefined;
   /** The longest time for one try, from connecting to the last byte. For a file, it is the longest pause. A large body adds to it. */
   tryMs?: number | undefined;
+  /** How long the server may hold the request on purpose. It adds to the bounds of a try. */
+  heldMs?: number | undefined;
   /** A repeat could apply the request twice, so it gets a new connection, which cannot be stale. */
   unrepeatable?: boolean;
 }
@@ -116,7 +118,7 @@ export class Transport {
   exchange(exchange: Exchange, signal: AbortSignal): Promise<RawResponse | NoResponse> {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
-      const { upload, receive } = exchange;
+      const { upload, receive, heldMs = 0 } = exchange;
       const fileHeaders = upload && { "content-type": BYTES, "content-length": upload.size };
       const request = this.#module.request({
         ...this.#target,
@@ -162,9 +164,10 @@ export class Transport {
         fail("timed out");
       };
       const tryMs = Math.min((exchange.tryMs ?? TRY_MS) + (exchange.body?.length ?? 0) / BYTES_PER_MS, MAX_TRY_MS);
-      const timer = new Countdown(tryMs, giveUp);
+      const timer = new Countdown(heldMs + tryMs, giveUp);
       // A kept-alive socket must begin to answer sooner, which leaves the call time for a try on a new one.
-      const answerTimer = new Countdown(Math.max(tryMs, TRY_MS) / 3 + (upload?.size ?? 0) / BYTES_PER_MS, giveUp);
+      const answerMs = Math.max(tryMs, TRY_MS) / 3 + (upload?.size ?? 0) / BYTES_PER_MS;
+      const answerTimer = new Countdown(heldMs + answerMs, giveUp);
       timer.restart();
       const forget = onAbort(signal, () => abort(signal.reason as Error));
 

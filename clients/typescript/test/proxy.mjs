@@ -69,6 +69,20 @@ export function first(fault, ...routes) {
   return ({ route }) => (left.delete(route) ? fault : undefined);
 }
 
+/** Shows the server as one that neither holds a read of a job nor wakes a job at any signal. */
+export async function startOlderServer(context, target) {
+  const requests = [];
+  const url = await relayTo(context, target, async ({ incoming, outgoing, path, forward }) => {
+    requests.push(path);
+    const [response] = await once(incoming.pipe(forward()), "response");
+    const text = String(await buffer(response)).replace('"waitsForAny":true', '"waitsForAny":false');
+    const headers = { ...response.headers };
+    for (const name of ["acta-version", "content-length"]) delete headers[name];
+    outgoing.writeHead(response.statusCode, headers).end(text);
+  });
+  return { url, requests };
+}
+
 /** Leaves each upload and download to `relay`, and lets the rest through. */
 export async function startFileProxy(context, target, relay) {
   const isTransfer = ({ path }) => /\/uploads\?|\/attachments[/?]/.test(path);

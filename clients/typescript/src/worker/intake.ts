@@ -3,7 +3,7 @@
 import { pause, type Scope } from "../bounds.js";
 import { type ActaError, ApiError } from "../errors.js";
 import { get } from "../http.js";
-import { dateOf, type JobState } from "../job.js";
+import { dateOf, isFinished, type JobState } from "../job.js";
 import { clearTimeout, performance, setTimeout } from "../timers.js";
 import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
@@ -36,7 +36,6 @@ const MIN_POLL_MS = 50;
 // named limit therefore get a few more short polls. They may also just be paused.
 const RECHECKS = 3;
 const RECHECK_POLL_MS = 100;
-const FINAL = ["succeeded", "failed", "cancelled"];
 
 /** @internal */
 export class Intake {
@@ -143,7 +142,7 @@ export class Intake {
     return {
       states,
       unfinished:
-        states && Object.entries(states).reduce((sum, [state, count]) => sum + (FINAL.includes(state) ? 0 : count), 0),
+        states && Object.entries(states).reduce((sum, [state, count]) => sum + (isFinished(state) ? 0 : count), 0),
       reason: emptyClaim["acta-reason"]?.[0] ?? "unknown",
       nextAt: dateOf(emptyClaim["acta-next-at"]?.[0]),
       limits: emptyClaim["acta-limit"] ?? [],

@@ -1,0 +1,56 @@
+// Waits for a job to change, on the server if it can do that.
+
+import { pause, type Scope } from "./bounds.js";
+import { get, type Http, type Request } from "./http.js";
+import { isFinished, type Job, toJob } from "./job.js";
+import { performance } from "./timers.js";
+import type { Wire } from "./wire.js";
+
+// With the time that a silent connection gets, this stays within that of an ordinary try.
+const LONG_POLL_MS = 20_000;
+const FIRST_PAUSE_MS = 10;
+const MAX_PAUSE_MS = 1000;
+
+/** @internal */
+export class Watch {
+  /** The server's name for what it sent last. An older server has none, and cannot hold a request. */
+  #version: string | undefined;
+  #last: { summary: string; obstacle: string } | undefined;
+  #pauseMs = FIRST_PAUSE_MS;
+
+  constructor(
+    private readonly http: Http,
+    private readonly path: string,
+  ) {}
+
+  /** The job as it is at the first call, and then as soon as it differs from the one returned last. */
+  async next(scope: Scope): Promise<Job> {
+    if (this.#last && this.#version === undefined) await this.#pace(scope, performance.now());
+    for (;;) {
+      scope.obstacle = this.#last?.obstacle;
+      const sentAtMs = performance.now();
+      const { body, headers } = await this.http.send<Wire<"Item">>(this.#request(), scope);
+      const job = toJob(body);
+      const summary = JSON.stringify([job.state, job.attempts, job.progress]);
+      const isNew = summary !== this.#last?.summary;
+      this.#version = headers["acta-version"]?.[0];
+      this.#last = { summary, obstacle: `${job.id} is still ${job.status}` };
+      if (isNew || isFinished(job.state)) return job;
+      await this.#pace(scope, sentAtMs);
+    }
+  }
+
+  #request(): Request {
+    if (this.#version === undefined) return get(this.path);
+    return { ...get(this.path, { wait: `${LONG_POLL_MS}ms`, seen: this.#version }), heldMs: LONG_POLL_MS };
+  }
+
+  /** Spaces out requests that are answered at once, as by an older server or one that is shutting down. */
+  async #pace(scope: Scope, sinceMs: number): Promise<void> {
+    const leftMs = sinceMs + this.#pauseMs - performance.now();
+    if (leftMs <= 0) return;
+    scope.obstacle = this.#last?.obstacle;
+    this.#pauseMs = Math.min(this.#pauseMs * 1.5, MAX_PAUSE_MS);
+    await pause(leftMs, scope.signal);
+  }
+}
