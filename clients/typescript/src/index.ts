@@ -32,7 +32,7 @@ export type { Schedule, ScheduleOptions } from "./schedules.js";
 export type { Schema } from "./schema.js";
 export type { Duration, Time } from "./time.js";
 export type { Connection, Dialect, QueryFunction } from "./transaction/connection.js";
-export type { ActiveJob, Children, Spawned, SpawnOptions } from "./worker/active-job.js";
+export type { ActiveJob, Children, Spawned, SpawnOptions, WaitOptions } from "./worker/active-job.js";
 export type { Remainder } from "./worker/intake.js";
 export type { Isolation } from "./worker/isolation/options.js";
 export type { Handler, Worker, WorkerOptions, WorkerRunOptions } from "./worker/worker.js";

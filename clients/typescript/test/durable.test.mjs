@@ -69,12 +69,26 @@ test("sleeps and waits use the steps of the other clients, and no attempts", asy
     return [late === undefined, await job.waitForSignal("paid"), job.attempts];
   });
   const run = working.run();
-  await eventually(async () => (await stepsOf(added)).length === 5);
+  await eventually(async () => (await stepsOf(added)).some(({ name }) => name === "acta.wait:until:1:paid:"));
   await reaches(added, "waiting");
   await client.signal(added, "paid", { cents: 5 });
   assert.deepEqual(await client.result(added), [true, { cents: 5 }, 1]);
   const names = (await stepsOf(added)).map(({ name }) => name).sort();
-  assert.deepEqual(names, ["acta.children:1", "acta.spawn:none", "sleep:1", "sleep:2", "wait:1", "wait:2"]);
+  assert.deepEqual(names, [
+    "acta.children:1",
+    "acta.spawn:none",
+    "acta.wait:end:1:late:",
+    "acta.wait:end:1:paid:",
+    "acta.wait:next:1:late:",
+    "acta.wait:slot:1:0",
+    "acta.wait:slot:2:0",
+    "acta.wait:until:1:late:",
+    "acta.wait:until:1:paid:",
+    "sleep:1",
+    "sleep:2",
+    "wait:1",
+    "wait:2",
+  ]);
   await Promise.all([working.stop(), run]);
 });
 
@@ -142,7 +156,11 @@ test("the steps of other branches run before a wait, and their failure is not lo
     };
     return Promise.all([job.waitForSignal("approved"), ask()]);
   });
-  assert.deepEqual([(await client.job(good)).state, (await stepsOf(good)).length], ["waiting", 2]);
+  const names = (await stepsOf(good)).map(({ name }) => name).sort();
+  assert.deepEqual(
+    [(await client.job(good)).state, names],
+    ["waiting", ["acta.wait:until:1:approved:", "draft", "send"]],
+  );
   await assert.rejects(client.result(bad), /no address/);
 });
 
@@ -151,14 +169,6 @@ test("a wait inside a step is refused", async () => {
   const added = await queue.enqueue(null, { maxAttempts: 1 });
   await drain((job) => job.step("outer", () => client.job(job).then(() => job.sleep("1h"))));
   await assert.rejects(client.result(added), /cannot be inside a step/);
-});
-
-test("waits that change their order fail the job", async () => {
-  const { client, queue, drain } = fixture(server);
-  const added = await queue.enqueue(null, { maxAttempts: 1 });
-  await client.signal(added, "first");
-  await drain((job) => job.waitForSignal(job.fence === 1 ? "first" : "second"));
-  await assert.rejects(client.result(added), /keep waits in order/);
 });
 
 test("a parent spawns typed children, and each wait covers those before it", async () => {

@@ -53,6 +53,18 @@ describe("isolation", { concurrency: true }, () => {
     });
   }
 
+  test("a child has named waits and patches", async (context) => {
+    const source = `
+      worker.handle("wait", async (job) => {
+        const waits = [job.sleep(0, { step: "rest" }), job.waitForSignal("go", { step: "start", timeout: 0 })];
+        await Promise.all([...waits, job.waitForChildren({ step: "family" })]);
+        return job.patched("new");
+      });
+      export { worker };`;
+    const { job, stderr } = await drain(context, source, { options: { name: "wait" } });
+    assert.deepEqual([job.output, stderr], [true, ""]);
+  });
+
   test("a child sends its spans before it exits", async (context) => {
     const source = `
       import { BatchSpanProcessor, ConsoleSpanExporter, NodeTracerProvider } from "@opentelemetry/sdk-trace-node";

@@ -12,8 +12,17 @@ import type { Fixed } from "../schema.js";
 import { type Duration, limitMs, moment, type Time } from "../time.js";
 import { Family } from "./family.js";
 import { attachmentsOf, Results } from "./files.js";
-import { checkStepName, Journal } from "./journal.js";
+import { Journal } from "./journal.js";
 import type { Run } from "./run.js";
+import { isInStepOf } from "./step-context.js";
+import { checkStepName, SPAWN_PREFIX } from "./step-names.js";
+import type { Place } from "./trail.js";
+import { Waits } from "./waits/waits.js";
+
+export interface WaitOptions {
+  /** The wait's name, by which later runs recognise it even if the handler has changed. */
+  step?: string | undefined;
+}
 
 export interface SpawnOptions {
   /** Detached children are not awaited, and not cancelled with their parent. */
@@ -63,6 +72,7 @@ export class ActiveJob<Payload = unknown> {
   #madeJournal: Journal | undefined;
   #madeFamily: Family | undefined;
   #madeResults: Results | undefined;
+  #madeWaits: Waits | undefined;
 
   /** @internal */
   constructor(run: Run, payload: Payload) {
@@ -129,26 +139,35 @@ export class ActiveJob<Payload = unknown> {
 
   /** Calls `work` and saves its value as JSON, or returns the value that an earlier run saved under `name`. */
   step<Value>(name: string, work: () => Value | PromiseLike<Value>): Promise<Stored<Value>> {
-    return this.#run.trackStep(async () => (await this.#journal.step(checkStepName(name), work)) as Stored<Value>);
+    return this.#step(name, async () => (await this.#journal.step(checkStepName(name), work)) as Stored<Value>);
   }
 
   /** Gives the job back for a duration, or until a time. The handler then runs again from the top, and passes this call. */
-  sleep(until: Time): Promise<void> {
-    return this.#run.trackWait(async () => this.#journal.sleep(moment("a sleep", until)));
+  sleep(until: Time, options: WaitOptions = {}): Promise<void> {
+    return this.#wait(async (place) => {
+      refuseUnknown(options, ["step"]);
+      return this.#waits.sleep(moment("a sleep", until), options.step, place);
+    });
   }
 
   /** Like `sleep`, until a signal arrives. Returns its payload, whose type is not checked. */
-  waitForSignal<Signal = unknown>(name: string): Promise<Signal>;
+  waitForSignal<Signal = unknown>(signal: string, options?: WaitOptions & { timeout?: undefined }): Promise<Signal>;
   /** Returns `undefined` if the signal has not arrived after `timeout`. */
   waitForSignal<Signal = unknown>(
-    name: string,
-    options: { timeout?: Duration | undefined },
+    signal: string,
+    options: WaitOptions & { timeout?: Duration | undefined },
   ): Promise<Signal | undefined>;
-  waitForSignal(name: string, options: { timeout?: Duration | undefined } = {}): Promise<unknown> {
-    return this.#run.trackWait(async () => {
-      refuseUnknown(options, ["timeout"]);
-      return this.#journal.waitForSignal(name, limitMs("timeout", options.timeout ?? Infinity));
+  waitForSignal(signal: string, options: WaitOptions & { timeout?: Duration | undefined } = {}): Promise<unknown> {
+    return this.#wait(async (place) => {
+      refuseUnknown(options, ["timeout", "step"]);
+      return this.#waits.signal(signal, limitMs("timeout", options.timeout ?? Infinity), options.step, place);
     });
+  }
+
+  /** False if an earlier run went past this place before the call was added, and otherwise true. The answer is saved. */
+  patched(name: string): Promise<boolean> {
+    const ask = () => this.#run.track(() => this.#waits.patched(name));
+    return isInStepOf(this.#run) ? ask() : this.#journal.trail.overWait(ask);
   }
 
   /** Adds up to 5,000 children, all or none. A later run gets the ids saved under `step`, without reading `items`. */
@@ -165,7 +184,7 @@ export class ActiveJob<Payload = unknown> {
     options?: SpawnOptions & { queue?: string | undefined },
   ): Promise<Spawned>;
   spawn(step: string, ...rest: unknown[]): Promise<Spawned> {
-    return this.#run.trackStep(async () => {
+    return this.#step(SPAWN_PREFIX + step, async () => {
       const definition = isDefinition(rest[0]) ? (rest.shift() as JobDefinition) : undefined;
       const [items, options = {}] = rest as [Iterable<NamedItem>, (SpawnOptions & { queue?: string })?];
       refuseUnknown(options, definition ? ["detached"] : ["detached", "queue"]);
@@ -175,10 +194,11 @@ export class ActiveJob<Payload = unknown> {
   }
 
   /** Like `sleep`, until all children spawned so far have finished in any way. Returns at once if they have. */
-  waitForChildren(): Promise<Children> {
-    return this.#run.trackWait(async () => {
+  waitForChildren(options: WaitOptions = {}): Promise<Children> {
+    return this.#wait(async () => {
+      refuseUnknown(options, ["step"]);
       const family = this.#family;
-      const counts = await family.wait();
+      const counts = await this.#waits.children(family, options.step);
       return {
         counts,
         async *results<Result>(options: { status?: LinkStatus | undefined } = {}) {
@@ -196,6 +216,19 @@ export class ActiveJob<Payload = unknown> {
   ): AsyncGenerator<LinkedJob<Result>, void> {
     refuseUnknown(options, ["status"]);
     yield* this.#family.linked("dependencies", options) as AsyncGenerator<LinkedJob<Result>>;
+  }
+
+  #step<T>(name: string, operation: () => Promise<T>): Promise<T> {
+    const ended = this.#run.track(operation);
+    return isInStepOf(this.#run) ? ended : this.#journal.trail.overStep(name, ended);
+  }
+
+  #wait<T>(operation: (place: Place) => Promise<T>): Promise<T> {
+    return this.#journal.trail.overWait((place) => this.#run.trackWait(() => operation(place)));
+  }
+
+  get #waits(): Waits {
+    return (this.#madeWaits ??= new Waits(this.#journal));
   }
 
   get #journal(): Journal {

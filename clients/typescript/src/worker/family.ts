@@ -8,15 +8,14 @@ import { type CheckedItem, formatItems, type NamedItem } from "../items.js";
 import { type ChildCounts, type LinkedJob, toChildCounts, toLinkedJob } from "../job.js";
 import { traceHeaders } from "../tracing.js";
 import type { Wire } from "../wire.js";
-import { CHILDREN_PREFIX, CHILDREN_SIGNAL, checkStepName, type Journal, SPAWN_PREFIX } from "./journal.js";
-import { plain } from "./outcome.js";
+import type { Journal } from "./journal.js";
+import { checkStepName, SPAWN_PREFIX } from "./step-names.js";
 
 const MAX_SPAWNED = 5000;
 
 export class Family {
   readonly #journal: Journal;
   readonly #spawns: Promise<unknown>[] = [];
-  #waits = 0;
 
   constructor(journal: Journal) {
     this.#journal = journal;
@@ -25,7 +24,7 @@ export class Family {
   /** The server saves the children and the step together, so a repeat is harmless. */
   spawn(step: string, target: Target, given: Iterable<NamedItem>, detached: boolean): Promise<Wire<"Spawned">> {
     const journal = this.#journal;
-    const spawned = journal.once(SPAWN_PREFIX + checkStepName(step), async () => {
+    const spawned = journal.perform(SPAWN_PREFIX + checkStepName(step), async () => {
       const { items, validating } = prepare(target, given, MAX_SPAWNED);
       await validating;
       if (items.some(({ files }) => files)) await this.#upload(target.queue, items);
@@ -36,18 +35,17 @@ export class Family {
     return spawned as Promise<Wire<"Spawned">>;
   }
 
-  /** The wait saves how many children it covers, so that a later run does not count those of later spawns. */
-  async wait(): Promise<ChildCounts> {
+  /** Counts the children that a wait covers. `step` saves how many those are, so that later spawns add none. */
+  async count(step: string): Promise<ChildCounts> {
     const journal = this.#journal;
-    const step = `${CHILDREN_PREFIX}${++this.#waits}`;
     // It also covers the spawns that the handler has begun but not awaited.
-    await Promise.allSettled(this.#spawns);
-    const first = (await journal.note(step, () => this.#spawnedSoFar())) as number;
-    const counts = toChildCounts(
-      first > 0 ? await journal.read<Wire<"ChildCounts">>("children/counts", { first }) : undefined,
-    );
-    if (counts.unfinished > 0) await journal.run.suspend(plain({ outcome: "wait", signal: CHILDREN_SIGNAL }));
-    return counts;
+    const ended = await Promise.allSettled(this.#spawns);
+    await journal.load();
+    const saved = await journal.keep(step, childrenOf(journal.valuesUnder(SPAWN_PREFIX)));
+    // A deploy may have put another spawn before the wait.
+    const passed = ended.flatMap((spawn) => (spawn.status === "fulfilled" ? [spawn.value] : []));
+    const first = Math.max(saved, childrenOf(passed));
+    return toChildCounts(first > 0 ? await journal.read<Wire<"ChildCounts">>("children/counts", { first }) : undefined);
   }
 
   linked(route: "children" | "dependencies", filter: Query): AsyncGenerator<LinkedJob, void> {
@@ -65,12 +63,9 @@ export class Family {
     const signals = [run.attempt.signal, run.session.link.lifetime];
     return bounded({}, Infinity, (scope) => uploadInputs(send, queue, items, scope), signals);
   }
+}
 
-  async #spawnedSoFar(): Promise<number> {
-    let most = 0;
-    for (const [name, value] of await this.#journal.saved()) {
-      if (name.startsWith(SPAWN_PREFIX)) most = Math.max(most, (value as Wire<"Spawned">).children);
-    }
-    return most;
-  }
+/** Each spawn has the number of awaited children up to itself. */
+function childrenOf(spawns: unknown[]): number {
+  return (spawns as Wire<"Spawned">[]).reduce((most, { children }) => Math.max(most, children), 0);
 }

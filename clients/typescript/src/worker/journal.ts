@@ -1,111 +1,97 @@
-// What a running job reads from the ledger and writes to it: steps, waits, progress and its log.
-//
-// The names and values of steps are those of the Rust library and the Python client, so any of them can resume the job.
+// What a running job reads from the ledger and writes to it: steps, progress and its log.
 
 import type { Scope } from "../bounds.js";
-import { ActaError, ApiError, LeaseLostError, messageOf, ValidationError } from "../errors.js";
+import { ApiError, LeaseLostError, messageOf, ValidationError } from "../errors.js";
 import { get, type Page, type Query, type Reply, type Request } from "../http.js";
 import { decode, encode, withMember } from "../json.js";
-import { checkLabel, checkName } from "../names.js";
-import { formatMoment, type Moment } from "../time.js";
 import type { Wire } from "../wire.js";
-import { plain } from "./outcome.js";
 import type { Run } from "./run.js";
-import { asStepOf } from "./step-context.js";
+import { asStepOf, isInStepOf } from "./step-context.js";
+import { AWAITED_PREFIX, INNER_PREFIX, short } from "./step-names.js";
+import { Trail } from "./trail.js";
 
-export const SPAWN_PREFIX = "acta.spawn:";
-export const CHILDREN_PREFIX = "acta.children:";
-export const CHILDREN_SIGNAL = "acta.children";
-
-// Python saves a step under this prefix if its function is not async but returns an awaitable.
-const AWAITED_PREFIX = "acta.await:";
-const RESERVED_STEPS = ["sleep:", "wait:", SPAWN_PREFIX, CHILDREN_PREFIX, AWAITED_PREFIX];
-const RESERVED_SIGNALS = [CHILDREN_SIGNAL, "acta.dependencies"];
-const MAX_STEP_NAME_BYTES = 200;
-
-export function checkStepName(name: string): string {
-  checkLabel("a step's name", name, MAX_STEP_NAME_BYTES);
-  if (!RESERVED_STEPS.some((prefix) => name.startsWith(prefix))) return name;
-  throw new ValidationError(
-    `invalid step name ${JSON.stringify(name)}: the prefixes ${RESERVED_STEPS.join(", ")} are reserved`,
-  );
-}
+type StepList = Page<Wire<"Step">> & { waitsForAny?: boolean };
 
 export class Journal {
-  #saved: Promise<Map<string, unknown>> | undefined;
+  readonly trail = new Trail();
+  readonly #saved = new Map<string, unknown>();
+  readonly #earlier = new Set<string>();
+  readonly #reached = new Set<string>();
   readonly #begun = new Map<string, Promise<unknown>>();
+  #loaded: Promise<void> | undefined;
+  #list: Promise<StepList> | undefined;
   #lastReport: Promise<unknown> = Promise.resolve();
-  #sleeps = 0;
-  #waits = 0;
 
   constructor(readonly run: Run) {}
 
   /** Calls `work` and saves its value, unless one is saved under `name`. */
   step(name: string, work: () => unknown): Promise<unknown> {
-    return this.note(name, () => asStepOf(this.run, work));
+    return this.perform(name, async () => this.#save(name, await asStepOf(this.run, work)));
   }
 
-  /** A step whose work is the client's own. */
-  note(name: string, work: () => unknown): Promise<unknown> {
-    return this.once(name, async () => {
-      const value = await work();
-      try {
-        const json = encode("its value", value);
-        await this.post("steps", { name }, ["value", json]);
-        return decode(json);
-      } catch (error) {
-        if (!(error instanceof ValidationError || error instanceof ApiError)) throw error;
-        return this.run.abandon(`the step ${JSON.stringify(name)} cannot be saved: ${error.message}`);
-      }
-    });
-  }
-
-  /** The value saved under `name`, or else that of `save`. Concurrent calls with one name share it. */
-  once(name: string, save: () => Promise<unknown>): Promise<unknown> {
+  /** The value of the handler's step or spawn `name`. If none is saved, `save` does the work and saves it. */
+  perform(name: string, save: () => Promise<unknown>): Promise<unknown> {
     const { attempt, session } = this.run;
-    this.run.throwIfDecided();
-    const begun = this.#begun.get(name);
-    if (begun) {
+    if (this.#begun.has(name)) {
       session.link.logger.warn(
         `${attempt.id} used the step name ${JSON.stringify(name)} twice, so the first result stands for both`,
       );
-      return begun;
     }
-    const promise = this.#proceed().then(async (saved) => {
-      if (saved.has(name)) return saved.get(name);
-      if (saved.has(AWAITED_PREFIX + name)) return saved.get(AWAITED_PREFIX + name);
-      const value = await save();
-      saved.set(name, value);
-      return value;
+    const isInner = isInStepOf(this.run);
+    const { nextNotes } = this.trail.place;
+    return this.#once(name, async () => {
+      if (isInner) await this.keep(INNER_PREFIX + short(name), name);
+      else for (const note of nextNotes.splice(0)) await this.keep(note, name);
+      return save();
     });
-    this.#begun.set(name, promise);
-    // A handler may try a failed step again.
-    promise.catch(() => this.#begun.delete(name));
-    return promise;
   }
 
-  async sleep(until: Moment): Promise<void> {
-    const { attempt } = this.run;
-    const saved = String(await this.note(`sleep:${++this.#sleeps}`, () => formatMoment(until, attempt.nowMs())));
-    if (attempt.nowMs() < Date.parse(saved)) await this.run.suspend(plain({ outcome: "snooze", until: saved }));
+  /** The value of the client's own step `name`, which is `value` if none is saved. */
+  keep<Value>(name: string, value: Value): Promise<Value> {
+    return this.#once(name, () => this.#save(name, value)) as Promise<Value>;
   }
 
-  /** The ledger saves the step when the signal arrives or the wait times out. */
-  async waitForSignal(name: string, timeoutMs: number): Promise<unknown> {
-    if (RESERVED_SIGNALS.includes(checkName("a signal's name", name))) {
-      throw new ValidationError(`the signal ${name} is reserved; use waitForChildren, or the option after`);
-    }
-    const step = `wait:${++this.#waits}`;
-    const saved = (await this.saved()).get(step) as
-      { signal: string; payload?: unknown; timedOut?: boolean } | undefined;
-    this.run.throwIfDecided();
-    if (!saved) {
-      const until = timeoutMs === Infinity ? undefined : formatMoment(timeoutMs, this.run.attempt.nowMs());
-      return this.run.suspend(plain({ outcome: "wait", signal: name, until }));
-    }
-    if (saved.signal !== name)
-      throw new ActaError(`an earlier run waited for ${saved.signal} here, not ${name}; keep waits in order`);
-    return saved.timedOut ? undefined : (saved.payload ?? null);
+  /** Reads the saved steps, once. `has`, `get`, `earlier` and `unreached` need that. */
+  load(): Promise<void> {
+    return (this.#loaded ??= this.#load());
+  }
+
+  has(name: string): boolean {
+    return this.#saved.has(name);
+  }
+
+  get(name: string): unknown {
+    return this.#saved.get(name);
+  }
+
+  valuesUnder(prefix: string): unknown[] {
+    return [...this.#saved].filter(([name]) => name.startsWith(prefix)).map(([, value]) => value);
+  }
+
+  /** The names of the steps that were saved before this run. */
+  get earlier(): ReadonlySet<string> {
+    return this.#earlier;
+  }
+
+  /** Notes that this run has come to a step. */
+  reach(name: string): void {
+    this.#reached.add(name).add(AWAITED_PREFIX + name);
+  }
+
+  /** The earlier steps that this run has not come to. Those inside another are left out, because a replay skips them. */
+  unreached(): string[] {
+    const inner = new Set(this.valuesUnder(INNER_PREFIX).flatMap((name) => [name, AWAITED_PREFIX + String(name)]));
+    return [...this.#earlier].filter((name) => !this.#reached.has(name) && !inner.has(name));
+  }
+
+  /** Whether the ledger can wake a job at any signal. */
+  async waitsForAny(): Promise<boolean> {
+    return (await this.#readList()).waitsForAny === true;
+  }
+
+  /** The ledger's time, in the whole milliseconds that it saves. */
+  nowMs(): number {
+    return Math.floor(this.run.attempt.nowMs());
   }
 
   /** Sends reports one at a time, so that those which the handler does not await stay in order. */
@@ -117,10 +103,6 @@ export class Journal {
         session.link.logger.warn(`could not record the ${route} of ${attempt.id}: ${messageOf(error)}`);
     });
     return sent;
-  }
-
-  saved(): Promise<Map<string, unknown>> {
-    return (this.#saved ??= this.#load());
   }
 
   async read<Body>(route: string, query?: Query): Promise<Body> {
@@ -147,17 +129,48 @@ export class Journal {
     if (attempt.lost) attempt.throwIfStopped();
   }
 
-  async #proceed(): Promise<Map<string, unknown>> {
-    const saved = await this.saved();
-    await this.run.check();
-    return saved;
+  /** The value saved under `name`, or else that of `save`. Concurrent calls with one name share it. */
+  #once(name: string, save: () => Promise<unknown>): Promise<unknown> {
+    this.run.throwIfDecided();
+    this.reach(name);
+    const begun = this.#begun.get(name);
+    if (begun) return begun;
+    const promise = this.load().then(async () => {
+      await this.run.check();
+      if (this.has(name)) return this.get(name);
+      if (this.has(AWAITED_PREFIX + name)) return this.get(AWAITED_PREFIX + name);
+      const value = await save();
+      this.#saved.set(name, value);
+      return value;
+    });
+    this.#begun.set(name, promise);
+    // A handler may try a failed step again.
+    promise.catch(() => this.#begun.delete(name));
+    return promise;
   }
 
-  async #load(): Promise<Map<string, unknown>> {
+  async #save(name: string, value: unknown): Promise<unknown> {
+    try {
+      const json = encode("its value", value);
+      await this.post("steps", { name }, ["value", json]);
+      return decode(json);
+    } catch (error) {
+      if (!(error instanceof ValidationError || error instanceof ApiError)) throw error;
+      return this.run.abandon(`the step ${JSON.stringify(name)} cannot be saved: ${error.message}`);
+    }
+  }
+
+  async #load(): Promise<void> {
     // A job has no steps before its first claim.
-    if (this.run.attempt.fence === 1) return new Map();
-    const { items } = await this.read<Page<Wire<"Step">>>("steps");
-    return new Map(items.map(({ name, value }) => [name, value]));
+    if (this.run.attempt.fence === 1) return;
+    for (const { name, value } of (await this.#readList()).items) {
+      this.#saved.set(name, value);
+      this.#earlier.add(name);
+    }
+  }
+
+  #readList(): Promise<StepList> {
+    return (this.#list ??= this.read<StepList>("steps"));
   }
 
   /** Sends a request of this job, and notices from a refusal that the job is lost. */

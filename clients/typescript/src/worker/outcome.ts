@@ -61,7 +61,7 @@ export function succeeded(output: unknown): Outcome {
 }
 
 /** The work is done but cannot be recorded. A retry would only repeat its effects, so this is a business failure. */
-export function unsavable(message: string): Outcome {
+function unsavable(message: string): Outcome {
   return failed({ kind: "business", message, code: "invalid-outcome" });
 }
 

@@ -2,14 +2,15 @@
 
 import type { Readable } from "node:stream";
 import { handled } from "../batch.js";
-import { ActaError, BusinessError, messageOf, Suspension, ValidationError } from "../errors.js";
+import { ActaError, BusinessError, messageOf, Suspension, SystemError, ValidationError } from "../errors.js";
 import { type Schema, validate } from "../schema.js";
 import { startTimer } from "../time.js";
 import { setImmediate } from "../timers.js";
 import { type JobSpan, startJobSpan } from "../tracing.js";
 import { ActiveJob } from "./active-job.js";
 import type { Attempt } from "./attempt.js";
-import { fromError, type Outcome, RELEASE, stopped, succeeded, TIMED_OUT, traceOf, unsavable } from "./outcome.js";
+import { Branches } from "./branches.js";
+import { fromError, type Outcome, RELEASE, stopped, succeeded, TIMED_OUT, traceOf } from "./outcome.js";
 import type { Session } from "./session.js";
 import { isTermination, sharesSignal } from "./signals.js";
 import { isInStepOf } from "./step-context.js";
@@ -34,17 +35,18 @@ interface Verdict {
   error: Error;
 }
 
+/** Hears that the attempt has its outcome, and the error that ended the handler, if any. */
+type Done = (attempt: Attempt, error: unknown) => void;
+
 // The second is the Python client's.
 const UNSAVABLE_CODES = ["invalid-outcome", "ActaError"];
 
 export class Run {
-  readonly #done: (attempt: Attempt) => void;
-  #pending: Set<Promise<unknown>> | undefined;
-  #steps: Set<Promise<unknown>> | undefined;
+  readonly #done: Done;
+  #branches: Branches | undefined;
   #streams: Set<Readable> | undefined;
-  #firstWait: Outcome | undefined;
   #suspension: Verdict | undefined;
-  #unsavable: Verdict | undefined;
+  #failure: Verdict | undefined;
   #ended = false;
   #span: JobSpan | undefined;
   #cancelTimer: (() => void) | undefined;
@@ -52,9 +54,14 @@ export class Run {
   constructor(
     readonly attempt: Attempt,
     readonly session: Pick<Session, "link" | "leases">,
-    done: (attempt: Attempt) => void,
+    done: Done,
   ) {
     this.#done = done;
+  }
+
+  /** Made on first use, because most handlers begin no operation. */
+  get branches(): Branches {
+    return (this.#branches ??= new Branches());
   }
 
   /** Never rejects. */
@@ -84,7 +91,7 @@ export class Run {
 
   /** Throws if the outcome is decided, so that a handler which has caught the error starts no further step. */
   throwIfDecided(): void {
-    const verdict = this.#unsavable ?? this.#suspension;
+    const verdict = this.#failure ?? this.#suspension;
     if (verdict) throw verdict.error;
   }
 
@@ -94,10 +101,10 @@ export class Run {
     const refuse = (error: Error) => handled(new Promise<never>((_, reject) => setImmediate(reject, error)));
     if (this.#ended)
       return refuse(this.#suspension?.error ?? new ActaError(`the handler of ${this.attempt.id} has ended`));
-    const pending = (this.#pending ??= new Set());
+    const { branches } = this;
     const promise: Promise<T> = operation().then(
       (value) => {
-        pending.delete(promise);
+        branches.delete(promise);
         return value;
       },
       (error: unknown) => {
@@ -106,27 +113,17 @@ export class Run {
             `an operation of ${this.attempt.id} failed after its handler had ended: ${messageOf(error)}`,
           );
         }
-        return refuse(error as Error).finally(() => pending.delete(promise));
+        return refuse(error as Error).finally(() => branches.delete(promise));
       },
     );
-    pending.add(promise);
+    branches.add(promise);
     return handled(promise);
-  }
-
-  /** Like `track`, for a step or a spawn, which a concurrent wait lets finish. */
-  trackStep<T>(operation: () => Promise<T>): Promise<T> {
-    const steps = (this.#steps ??= new Set());
-    const promise = this.track(operation);
-    const forget = () => steps.delete(ended);
-    const ended: Promise<unknown> = promise.then(forget, forget);
-    steps.add(ended);
-    return promise;
   }
 
   /** Like `track`. A handler that has caught one wait and begins another may be looping, so it is left there for good. */
   trackWait<T>(operation: () => Promise<T>): Promise<T> {
     if (isInStepOf(this)) {
-      // Later runs would skip it, and give the following waits other numbers.
+      // The step would be in progress for as long as the wait, which lets every step finish first.
       return this.track(() =>
         Promise.reject(new ValidationError("a wait cannot be inside a step; put it between two")),
       );
@@ -142,23 +139,28 @@ export class Run {
     else (this.#streams ??= new Set()).add(stream.once("close", () => this.#streams?.delete(stream)));
   }
 
-  /** Leaves the handler for a durable wait. Of several at once the first counts, and a later run meets the others. */
-  async suspend(outcome: Outcome): Promise<never> {
-    this.#firstWait ??= outcome;
-    // Other branches go on while they have steps. One may bring about what this waits for, or fail the job instead.
-    do {
-      if (this.#steps) await Promise.all(this.#steps);
-      await new Promise(setImmediate);
-    } while (this.#steps?.size && !this.#ended && !this.#suspension && !this.#unsavable);
+  /** Leaves the handler for a durable wait. `outcome` must cover all waits that are pending by the time it is called. */
+  async suspend(outcome: () => Outcome): Promise<never> {
+    // Other branches go on first. One may bring about what this waits for, or fail the job instead.
+    await this.branches.exhaust();
     const message = `${this.attempt.id} is waiting; rethrow this if you catch it`;
-    this.#suspension ??= { outcome: this.#firstWait, error: new Suspension(message) };
+    this.#suspension ??= { outcome: outcome(), error: new Suspension(message) };
     throw this.#suspension.error;
   }
 
   /** Fails the job, because a step has run and its value cannot be saved. */
   abandon(message: string): never {
-    this.#unsavable ??= { outcome: unsavable(message), error: new BusinessError(message, { code: "invalid-outcome" }) };
-    throw this.#unsavable.error;
+    return this.#fail(new BusinessError(message, { code: "invalid-outcome" }));
+  }
+
+  /** Fails the attempt, even if the handler catches the error. */
+  halt(code: string, message: string): never {
+    return this.#fail(new SystemError(message, { code }));
+  }
+
+  #fail(error: Error): never {
+    this.#failure ??= { outcome: fromError(error), error };
+    throw this.#failure.error;
   }
 
   async #call({ handler, schema }: Route): Promise<unknown> {
@@ -186,14 +188,14 @@ export class Run {
     return reason ? stopped(reason) : fromError(error);
   }
 
-  async #end(reached: Outcome, error?: unknown): Promise<void> {
+  async #end(reached: Outcome, thrown?: unknown): Promise<void> {
     if (this.#ended) return;
     this.#ended = true;
     // `Promise.all` rejects while its other steps are running. Their values must be saved, or a retry would repeat them.
-    if (this.#pending?.size) await Promise.allSettled(this.#pending);
+    if (this.#branches?.operations.size) await Promise.allSettled(this.#branches.operations);
     this.#streams?.forEach((stream) => stream.destroy());
     const waited = reached.name === "succeeded" ? this.#suspension : undefined;
-    const outcome = (this.#unsavable ?? waited)?.outcome ?? reached;
+    const { outcome, error } = this.#failure ?? waited ?? { outcome: reached, error: thrown };
     const { attempt, session } = this;
     const { failure } = outcome;
     attempt.outcome = outcome;
@@ -207,6 +209,6 @@ export class Run {
     } catch (fault) {
       session.link.logger.warn(`could not end the span of ${attempt.id}: ${messageOf(fault)}`);
     }
-    this.#done(attempt);
+    this.#done(attempt, error);
   }
 }

@@ -1,0 +1,51 @@
+import { setImmediate } from "../timers.js";
+
+/** The operations that a handler has in progress. Concurrent branches can have several at once. */
+export class Branches {
+  readonly #operations = new Set<Promise<unknown>>();
+  readonly #yielding: (() => void)[] = [];
+  readonly #waiting: (() => void)[] = [];
+
+  get operations(): ReadonlySet<Promise<unknown>> {
+    return this.#operations;
+  }
+
+  add(operation: Promise<unknown>): void {
+    this.#operations.add(operation);
+  }
+
+  delete(operation: Promise<unknown>): void {
+    this.#operations.delete(operation);
+    this.#resumeIfQuiet();
+  }
+
+  /** Holds the calling operation until the other branches have gone as far as they can. */
+  yield(): Promise<void> {
+    return this.#hold(this.#yielding);
+  }
+
+  /** The same, but it also lets those that have yielded go on. */
+  exhaust(): Promise<void> {
+    return this.#hold(this.#waiting);
+  }
+
+  #hold(line: (() => void)[]): Promise<void> {
+    return new Promise((resume) => {
+      line.push(resume);
+      this.#resumeIfQuiet();
+    });
+  }
+
+  get #isQuiet(): boolean {
+    const held = this.#yielding.length + this.#waiting.length;
+    return held > 0 && held === this.#operations.size;
+  }
+
+  /** A branch whose operation has just ended gets one turn of the event loop to begin its next. */
+  #resumeIfQuiet(): void {
+    if (!this.#isQuiet) return;
+    setImmediate(() => {
+      if (this.#isQuiet) (this.#yielding.shift() ?? this.#waiting.shift())?.();
+    });
+  }
+}
