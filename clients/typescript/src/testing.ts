@@ -1,14 +1,23 @@
-// `acta-client/testing`: a real server for an application's tests.
+// `acta-client/testing`: a real server for an application's tests, with a clock that they can move.
 
-import { spawn } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
-import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
-import { basename, join, resolve } from "node:path";
-import { createInterface } from "node:readline";
+import { join, resolve } from "node:path";
 import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
 import { Client } from "./client.js";
+import type { JobDefinition } from "./definition.js";
 import { ActaError, refuseUnknown } from "./errors.js";
+import type { Job, JobRef } from "./job.js";
+import { jobPath } from "./names.js";
+import type { Queue } from "./queue.js";
+import type { Fixed } from "./schema.js";
+import { Clock } from "./testing/clock.js";
+import { Driver, type TestRun, type TestRunOptions, type Workers } from "./testing/driver.js";
+import { assertEnqueued, type Expected } from "./testing/enqueued.js";
+import { defaultBinary, serve, type ServerProcess } from "./testing/process.js";
+import { type Duration, milliseconds } from "./time.js";
+
+export type { TestRun, TestRunOptions };
 
 /** `timeout` and `signal` bound the start. */
 export interface TestServerOptions extends CallOptions {
@@ -28,84 +37,82 @@ export interface TestServer {
   readonly root: string;
   /** A client of this server. */
   readonly client: Client;
+  /** Returns the matching jobs of a definition, a queue or a job name, oldest first, or rejects with a list of all jobs. */
+  assertEnqueued<Input>(
+    job: JobDefinition<Input, unknown, unknown> | Queue | string,
+    expected?: Expected<Fixed<Input>>,
+  ): Promise<Job[]>;
+  /** Runs the workers' jobs one at a time in this process, until none is due. The workers need not be running. */
+  runDue(workers: Workers, options?: TestRunOptions): Promise<TestRun[]>;
+  /** Moves the server's clock forward, and runs each job when it is due on the way. */
+  skip(duration: Duration, workers: Workers, options?: TestRunOptions): Promise<TestRun[]>;
+  /** Skips until the job has succeeded, failed or been cancelled. If it never will, this rejects with the reason. */
+  skipUntilFinished(job: string | JobRef, workers: Workers, options?: TestRunOptions): Promise<TestRun[]>;
+  /** The server's time. */
+  now(): Promise<Date>;
   /** Kills the server. That also happens when this process exits. */
   stop(): Promise<void>;
 }
 
 const START_MS = 60_000;
-const KEPT_LOG_CHARACTERS = 4000;
-
-/** The binary itself, not its launcher, which could not pass on the signal that `stop` sends. */
-function packagedBinary(): string | undefined {
-  // Resolved at run time, so that a bundler does not look for a package that is optional.
-  const load = createRequire(join(process.cwd(), "package.json"));
-  let launcher: string;
-  try {
-    launcher = load.resolve("acta-orchestrator", { paths: [process.cwd(), __dirname] });
-  } catch {
-    return undefined;
-  }
-  try {
-    return (load(launcher) as { binaryPath(): string }).binaryPath();
-  } catch (error) {
-    throw new ActaError((error as Error).message);
-  }
-}
 
 /** Starts `orchestrator serve` on a SQLite ledger of its own, without tokens. */
 export async function startServer(options: TestServerOptions = {}): Promise<TestServer> {
   refuseUnknown(options, ["binary", "args", "root", "port", ...CALL_OPTIONS]);
-  const { binary = process.env.ACTA_ORCHESTRATOR || packagedBinary() || "orchestrator", args = [], port = 0 } = options;
+  const { binary = defaultBinary(), args = [], port = 0 } = options;
   const root = options.root === undefined ? mkdtempSync(join(tmpdir(), "acta-")) : resolve(options.root);
   mkdirSync(root, { recursive: true });
-  // Neither the application's `orchestrator.toml` nor its environment may point a test at a real ledger.
-  const child = spawn(
-    basename(binary) === binary ? binary : resolve(binary),
-    ["--root", root, "--json", "serve", "--listen", `127.0.0.1:${port}`, ...args],
-    {
-      cwd: root,
-      env: { ...process.env, TS_QUEUE_PROVIDER: "sqlite", DATABASE_URL: undefined, ORCHESTRATOR_SERVER: undefined },
-      stdio: ["ignore", "pipe", "pipe"],
-    },
-  );
-  let log = "";
-  child.stderr.setEncoding("utf8").on("data", (text: string) => (log = (log + text).slice(-KEPT_LOG_CHARACTERS)));
-  const ended = new Promise<string>((done) => {
-    child.on("error", (error) => done(`${error.message}; put orchestrator on the PATH, or set ACTA_ORCHESTRATOR`));
-    child.on("close", () => done(log.trim()));
-  });
 
-  const kill = () => child.kill("SIGKILL");
+  let child: ServerProcess | undefined;
+  const stopping = new AbortController();
   const remove = () => {
     if (options.root === undefined) rmSync(root, { recursive: true, force: true, maxRetries: 5 });
   };
   const onExit = () => {
-    kill();
+    child?.kill();
     remove();
   };
-  const handles = [child, child.stdout, child.stderr] as unknown as { ref(): void; unref(): void }[];
   const stop = async () => {
     process.off("exit", onExit);
-    for (const handle of handles) handle.ref();
-    kill();
-    await ended;
+    stopping.abort(new ActaError("the test server has been stopped"));
+    await child?.stop();
     remove();
   };
   process.on("exit", onExit);
 
+  const launch = (...more: string[]) => {
+    stopping.signal.throwIfAborted();
+    child = serve(binary, root, ["--listen", `127.0.0.1:${port}`, ...more, ...args]);
+    return child.started;
+  };
   try {
-    const line = await bounded(options, START_MS, () => {
-      return new Promise<string>((done, fail) => {
-        createInterface(child.stdout).once("line", done);
-        void ended.then((why) => fail(new ActaError(`${binary} did not start: ${why}`)));
-      });
+    return await bounded(options, START_MS, async () => {
+      // A ledger that exists, PostgreSQL and an older binary refuse the clock, and serve without it.
+      const first = await launch("--test-clock");
+      const started = "url" in first ? first : await launch();
+      if ("why" in started) throw new ActaError(`${binary} did not start: ${started.why}`);
+      const refusal = "why" in first ? first.why : undefined;
+      return { root, stop, ...connect(started.url, refusal, stopping.signal) };
     });
-    const { url } = JSON.parse(line) as { url: string };
-    // A test that forgets `stop` must still end.
-    for (const handle of handles) handle.unref();
-    return { url, root, client: new Client({ url, token: "" }), stop };
   } catch (error) {
     await stop();
     throw error;
   }
+}
+
+function connect(url: string, refusal: string | undefined, stopped: AbortSignal): Omit<TestServer, "root" | "stop"> {
+  const client = new Client({ url, token: "" });
+  const { http } = client;
+  const bench = { http, clock: new Clock(http, refusal), stopped };
+  return {
+    url,
+    client,
+    assertEnqueued: (job, expected = {}) => assertEnqueued(http, job, expected),
+    runDue: (workers, options = {}) => Driver.use(bench, workers, options, (driver) => driver.runDue()),
+    skip: (duration, workers, options = {}) =>
+      Driver.use(bench, workers, options, (driver) => driver.skip(milliseconds("the duration", duration))),
+    skipUntilFinished: (job, workers, options = {}) =>
+      Driver.use(bench, workers, options, (driver) => driver.skipUntilFinished(jobPath(job))),
+    now: async () => new Date((await bench.clock.move()).nowMs),
+  };
 }

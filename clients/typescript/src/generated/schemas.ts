@@ -27,6 +27,14 @@ export interface components {
             initial: string;
             max: string;
         };
+        Blocker: {
+            holder?: components["schemas"]["Label"];
+            id: components["schemas"]["JobId"];
+            paused?: boolean;
+            since?: components["schemas"]["Timestamp"];
+            state: components["schemas"]["State"];
+            until?: components["schemas"]["Timestamp"];
+        };
         Card: {
             concurrency: number;
             host: components["schemas"]["Label"];
@@ -36,6 +44,13 @@ export interface components {
             running: number;
             version: components["schemas"]["Label"];
         };
+        Cause: {
+            blockers?: components["schemas"]["JobId"][];
+            code: components["schemas"]["CauseCode"];
+            message: string;
+            until?: components["schemas"]["Timestamp"];
+        };
+        CauseCode: "next" | "behind-others" | "behind-head" | "queue-paused" | "lane-paused" | "paused" | "deferred" | "waiting-for-signal" | "expired" | "held" | "lease-lapsed" | "ended" | "limited" | "no-worker" | "no-name" | "unknown-name" | "lane-held" | "taking-turns" | "waiting-for-dependencies" | "waiting-for-children" | "suspended";
         ChildCounts: {
             cancelled: number;
             failed: number;
@@ -100,6 +115,16 @@ export interface components {
             timeoutAt?: string;
             traceparent?: components["schemas"]["Traceparent"];
             wait?: components["schemas"]["Wait"];
+        };
+        Diagnosis: {
+            advice: string;
+            blocker?: components["schemas"]["Blocker"];
+            causes: components["schemas"]["Cause"][];
+            id: components["schemas"]["JobId"];
+            reason: components["schemas"]["CauseCode"];
+            since?: components["schemas"]["Timestamp"];
+            state: components["schemas"]["State"];
+            until?: components["schemas"]["Timestamp"];
         };
         Exception: {
             code?: string;

@@ -42,7 +42,7 @@ export class Leases {
   }
 
   /** Lists the worker, and begins the heartbeats. A child process leaves that to its parent. */
-  start({ names, concurrency }: Terms, standby: Standby): void {
+  start({ names, concurrency }: Terms, standby: Standby | undefined): void {
     this.#standby = standby;
     this.#worker = { host: hostname(), pid: process.pid, version: `typescript-${VERSION}`, concurrency, names };
     this.#schedule(performance.now());

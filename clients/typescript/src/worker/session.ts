@@ -41,7 +41,7 @@ export class Session {
   constructor(
     readonly link: Link,
     terms: Terms,
-    standby: Standby,
+    standby?: Standby,
   ) {
     this.#terms = terms;
     this.leases = new Leases(link, terms.lease);

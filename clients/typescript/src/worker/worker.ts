@@ -139,15 +139,13 @@ export class Worker {
     const idleMs = typeof untilIdle === "boolean" ? (untilIdle ? 0 : Infinity) : limitMs("untilIdle", untilIdle);
     checkFlag("waitForLimits", waitForLimits);
     checkSignal(signal);
-    if (this.#routes.size === 0) throw new ValidationError("the worker has no handlers; add one with handle()");
+    const names = this.claimedNames();
     if (this.#current) throw new ActaError("the worker is already running");
     if (process.env[LOADING_VARIABLE]) {
       throw new ActaError("with isolation, each child process imports the worker's module; call run() in another one");
     }
     if (signal?.aborted) return undefined;
 
-    const routes = this.#routes;
-    const names = routes.has(undefined) ? undefined : ([...routes.keys()] as string[]).sort();
     const concurrency = this.#concurrency;
     const link = new Link(this.#http, this.queue, this.#robot);
     const standby = new Standby(link, this.#http.address(), this.#lease);
@@ -179,7 +177,16 @@ export class Worker {
   }
 
   /**
-   * What a child process needs of the worker that it has imported.
+   * The job names that it has handlers for, or `undefined` for all.
+   * @internal
+   */
+  claimedNames(): string[] | undefined {
+    if (this.#routes.size === 0) throw new ValidationError("the worker has no handlers; add one with handle()");
+    return this.#routes.has(undefined) ? undefined : ([...this.#routes.keys()] as string[]).sort();
+  }
+
+  /**
+   * What a child process or the test kit needs to run its handlers.
    * @internal
    */
   parts(): { http: Http; routes: Routes; lease: string | undefined; handlers: string } {

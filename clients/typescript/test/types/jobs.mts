@@ -1,6 +1,7 @@
 // Compiled by `npm run lint`, and never run.
 
 import { type Added, type Attachment, Client, defineJob, type Staged } from "acta-client";
+import { startServer } from "acta-client/testing";
 import type { BetterSQLite3Database } from "drizzle-orm/better-sqlite3";
 import type { MySql2Database } from "drizzle-orm/mysql2";
 import type { NodePgDatabase } from "drizzle-orm/node-postgres";
@@ -59,6 +60,8 @@ worker.handle(ship, async (job) => {
   typeOf(await job.step("date", async () => ({ at: new Date(), ids: [1] }))).is<{ at: string; ids: number[] }>(true);
   typeOf(await job.step("nothing", () => {})).is<null>(true);
   typeOf(await job.waitForSignal<number>("paid", { timeout: "1d" })).is<number | undefined>(true);
+  typeOf(await job.waitForSignal<number>("paid", { step: "payment" })).is<number>(true);
+  typeOf(await job.waitForSignal<number>("paid", { step: "payment", timeout: 5 })).is<number | undefined>(true);
   await job.spawn("counts", count, [{ payload: ["a"] }]);
   // @ts-expect-error: a child's payload is checked
   await job.spawn("wrong", count, [{ payload: 1 }]);
@@ -80,6 +83,12 @@ worker.handle("scan", async (job) => {
   // @ts-expect-error: a Blob has no name
   await job.attach(new Blob([]));
 });
+
+const server = await startServer();
+await server.assertEnqueued(ship, { payload: { order: 17 } });
+await server.assertEnqueued("scan", { payload: { any: "thing" } });
+// @ts-expect-error: the expected payload is checked
+await server.assertEnqueued(ship, { payload: { order: "17" } });
 
 declare const pool: pg.Pool;
 declare const postgres: NodePgDatabase;

@@ -1,0 +1,80 @@
+// Asserts which jobs a ledger has.
+
+import { AssertionError } from "node:assert";
+import { isDeepStrictEqual } from "node:util";
+import { isDefinition, type JobDefinition } from "../definition.js";
+import { refuseUnknown } from "../errors.js";
+import { get, type Http, type Page, paged } from "../http.js";
+import { type Job, type JobState, toJob } from "../job.js";
+import { clip, decode, encode } from "../json.js";
+import { checkInteger, checkName } from "../names.js";
+import { Queue } from "../queue.js";
+import type { Wire } from "../wire.js";
+
+type Part<Value> = Value extends readonly unknown[] | Date
+  ? Value
+  : Value extends object
+    ? { [Key in keyof Value]?: Part<Value[Key]> }
+    : Value;
+
+export interface Expected<Input = unknown> {
+  /** An object in it matches one that has more properties. */
+  payload?: Part<Input> | undefined;
+  key?: string | undefined;
+  lane?: string | undefined;
+  state?: JobState | undefined;
+  /** How many jobs must match, which may be 0. By default it is at least one. */
+  count?: number | undefined;
+}
+
+const MAX_LISTED = 50;
+const MAX_PAYLOAD_BYTES = 200;
+
+/** @internal */
+export async function assertEnqueued(
+  http: Http,
+  subject: JobDefinition | Queue | string,
+  expected: Expected,
+): Promise<Job[]> {
+  refuseUnknown(expected, ["payload", "key", "lane", "state", "count"]);
+  const { count, ...fields } = expected;
+  if (count !== undefined) checkInteger("count", count, 0, Number.MAX_SAFE_INTEGER);
+  // As JSON, a `Date` equals the string that the ledger has, and what is `undefined` is left out.
+  const pattern = encode("the expected job", { ...identify(subject), ...fields });
+  const wanted = decode(pattern);
+
+  const jobs: Job[] = [];
+  for await (const job of paged((paging) => http.call<Page<Wire<"Item">>>(get("/jobs", paging), {}), toJob))
+    jobs.push(job);
+  jobs.reverse();
+  const matches = jobs.filter((job) => contains(job, wanted));
+  if (count === undefined ? matches.length > 0 : matches.length === count) return matches;
+  const amount = `${count ?? "at least 1"} ${(count ?? 1) === 1 ? "job" : "jobs"}`;
+  throw new AssertionError({
+    message: `expected ${amount} like ${pattern}, but found ${matches.length}. ${list(jobs)}`,
+  });
+}
+
+function identify(subject: JobDefinition | Queue | string): { queue?: string; name?: string } {
+  if (isDefinition(subject)) return { queue: subject.queue, name: subject.name };
+  return subject instanceof Queue ? { queue: subject.name } : { name: checkName("a job's name", subject) };
+}
+
+function contains(actual: unknown, wanted: unknown): boolean {
+  if (!isRecord(actual) || !isRecord(wanted)) return isDeepStrictEqual(actual, wanted);
+  return Object.entries(wanted).every(([name, value]) => contains(actual[name], value));
+}
+
+function isRecord(value: unknown): value is Record<string, unknown> {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+function list(jobs: Job[]): string {
+  if (jobs.length === 0) return "Nothing was enqueued.";
+  const lines = jobs.slice(-MAX_LISTED).map(({ queue, name = "(no name)", payload, state, key, lane }) => {
+    const notes = [state, key && `key ${key}`, lane && `lane ${lane}`].filter(Boolean).join(", ");
+    return `  ${queue} ${name} ${clip(encode("the payload", payload), MAX_PAYLOAD_BYTES)} (${notes})`;
+  });
+  const heading = jobs.length > MAX_LISTED ? `The last ${MAX_LISTED} of ${jobs.length} enqueued:` : "Enqueued:";
+  return [heading, ...lines].join("\n");
+}
