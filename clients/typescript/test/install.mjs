@@ -66,6 +66,10 @@ test("an ESM and a CommonJS program compile and run, and share the package's cla
   assert.equal(await run(consumer, process.execPath, "imported.mjs"), "42 true\n42 true\n");
 });
 
+test("the example's own test passes", async () => {
+  assert.match(await run(example, "npm", "test"), /pass 1\n/);
+});
+
 test("the example takes an order and fulfils it", async (context) => {
   await run(example, "npm", "run", "build");
   const url = await postgresDatabase();

@@ -49,7 +49,7 @@ test("a database test fails without its server, and names the variable", async (
 
 test("the manual's examples compile, and print what it says", async (context) => {
   const manual = read("../../docs/TYPESCRIPT.md");
-  const examples = [...manual.matchAll(/```ts\n(?:\/\/ (\w+)\.ts\n)?([^]*?)```\n(?:\n```text\n([^]*?)```)?/g)];
+  const examples = [...manual.matchAll(/```ts\n(?:\/\/ ([\w.]+)\.ts\n)?([^]*?)```\n(?:\n```text\n([^]*?)```)?/g)];
   const folder = join(PACKAGE, "build/manual");
   rmSync(folder, { recursive: true, force: true });
   mkdirSync(folder, { recursive: true });
@@ -70,7 +70,12 @@ test("the manual's examples compile, and print what it says", async (context) =>
   context.after(own.stop);
   await (await connect(context, url)).query("CREATE TABLE orders (id integer PRIMARY KEY)");
   assert.ok(examples.length > 0);
-  for (const [index, [, name, , expected]] of examples.entries()) {
+  for (const [index, [, name, source, expected]] of examples.entries()) {
+    if (name?.startsWith("trial")) assert.equal(source, read(`../../examples/typescript/src/${name}.ts`));
+    if (name?.endsWith(".test")) {
+      const tests = node(context, [`${name}.js`], { ACTA_ORCHESTRATOR: BINARY }, folder);
+      assert.deepEqual(await tests.ended, [0, null], tests.stdout);
+    }
     if (name) continue;
     const example = node(
       context,
