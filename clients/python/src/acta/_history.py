@@ -17,6 +17,7 @@ WAIT_PREFIX = "acta.wait:"
 UNTIL_PREFIX = "acta.wait:until:"
 END_PREFIX = "acta.wait:end:"
 INNER_PREFIX = "acta.wait:inner:"
+OUTER_PREFIX = "acta.wait:outer:"
 # The ledger's log of the signals that it has delivered, and of the timeouts that it has confirmed.
 ENTRY_PREFIX = "wait:"
 
@@ -39,12 +40,16 @@ class Branch(NamedTuple):
     """Where one task or thread of a handler stands. The order between parallel branches differs from run to run."""
 
     run: object
-    # The innermost step whose function is running.
-    within: str | None = None
+    # The steps whose functions are running, outermost first.
+    steps: tuple[str, ...] = ()
     # The last step or spawn that has ended outside any step.
     anchor: str | None = None
     # The notes in which the unnamed signal waits that were passed expect the name of the next step.
     next_notes: tuple[str, ...] = ()
+
+    @property
+    def within(self) -> str | None:
+        return short(self.steps[-1]) if self.steps else None
 
 
 current_branch: ContextVar[Branch | None] = ContextVar("acta.branch", default=None)
@@ -96,11 +101,20 @@ class History:
 
     def is_replaying(self) -> bool:
         """Whether an earlier run went further than this one has."""
-        ahead = self.earlier - self.reached - set(self.starting_with(INNER_PREFIX).values())
+        ahead = self.earlier - self.reached - self._skipped()
         if any(is_marker(name) and not name.startswith(ENTRY_PREFIX) for name in ahead):
             return True
         # The log is the only trace of the waits of a client that does not declare them.
         return not self.starting_with(UNTIL_PREFIX) and bool(self.free_entries())
+
+    def _skipped(self) -> set[str]:
+        """The markers inside saved steps, which no run comes to again."""
+        saved, skipped = self.saved or {}, set()
+        for marker in self.starting_with(INNER_PREFIX).values():
+            outer = saved.get(OUTER_PREFIX + short(marker))
+            if outer is None or any(step in saved or AWAITED_PREFIX + step in saved for step in outer):
+                skipped.add(marker)
+        return skipped
 
 
 class Within:
@@ -111,7 +125,7 @@ class Within:
         self._step = step
 
     def __enter__(self) -> Self:
-        current_branch.set(self._outside._replace(within=short(self._step)))
+        current_branch.set(self._outside._replace(steps=(*self._outside.steps, self._step)))
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -10,6 +10,7 @@ from ._history import (
     CHILDREN_PREFIX,
     ENTRY_PREFIX,
     INNER_PREFIX,
+    OUTER_PREFIX,
     PATCH_PREFIX,
     SPAWN_PREFIX,
     WAIT_PREFIX,
@@ -90,7 +91,8 @@ def keep(item: Item, name: str, value: Any) -> Any:
 
 def note_if_inner(item: Item, name: str) -> None:
     """No run comes to a step inside another one again once that is saved, which `patched` has to know."""
-    if item._history.branch.within and is_marker(name):
+    if (outer := item._history.branch.steps) and is_marker(name):
+        keep(item, OUTER_PREFIX + short(name), outer)
         keep(item, INNER_PREFIX + short(name), name)
 
 
