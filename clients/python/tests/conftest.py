@@ -6,8 +6,10 @@ from functools import partial
 import pytest
 
 import acta
+import acta.testing
 import robots
-from support import Server, restore_signals
+from deploys import App
+from support import BINARY, Server, restore_signals
 from support.proxy import Proxy
 from tls import TlsServer
 
@@ -51,6 +53,20 @@ def environment(server, monkeypatch):
     monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
     monkeypatch.setenv("ACTA_URL", server.url)
     monkeypatch.setenv("no_proxy", "127.0.0.1," + os.environ.get("no_proxy", os.environ.get("NO_PROXY", "")))
+
+
+@pytest.fixture
+def kit(monkeypatch):
+    """A server of the test kit, with a clock of its own."""
+    monkeypatch.setenv("ACTA_ORCHESTRATOR", str(BINARY))
+    with acta.testing.Server() as server:
+        yield server
+
+
+@pytest.fixture
+def app(kit):
+    with acta.Client(kit.url) as client:
+        yield App(kit, client)
 
 
 @pytest.fixture

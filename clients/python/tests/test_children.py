@@ -169,6 +169,18 @@ def test_queue_names_follow_the_clients_rule(client, queue, prefix, kind):
         (lambda item: item.step("acta.children:1", int), ValueError, "reserved"),
         (lambda item: item.step("acta.spawn:s", int), ValueError, "reserved"),
         (lambda item: item.wait_signal("acta.children"), ValueError, "reserved"),
+        (lambda item: item.wait_signal("acta.signals"), ValueError, "reserved"),
+        (lambda item: item.wait_signal("acta.children.signals"), ValueError, "reserved"),
+        (lambda item: item.step("acta.wait:x", int), ValueError, "reserved"),
+        (lambda item: item.step("acta.patch:x", int), ValueError, "reserved"),
+        (lambda item: item.wait_signal("no spaces"), ValueError, "invalid signal name"),
+        (lambda item: item.wait_signal("go", -1), ValueError, "timeout must be a non-negative"),
+        (lambda item: item.sleep(-1, step="nap"), ValueError, "duration must be a non-negative"),
+        (lambda item: item.sleep(acta.FOREVER), ValueError, "duration must be a finite"),
+        (lambda item: item.sleep("1d"), ValueError, "duration must be a finite"),
+        (lambda item: item.sleep(1, step=""), ValueError, "invalid step name"),
+        (lambda item: item.wait_for_children(step="x" * 201), ValueError, "invalid step name"),
+        (lambda item: item.patched("a\nb"), ValueError, "invalid patch name"),
     ],
 )
 def test_bad_input_leaves_the_item_usable(client, queue, call, error, message):

@@ -1,0 +1,73 @@
+"""An application on a server with a test clock, whose handler a test replaces between the runs of a job."""
+
+from datetime import timedelta
+
+import acta
+from acta._wire import parse_time
+
+HOUR = timedelta(hours=1)
+DAY = timedelta(days=1)
+
+
+class App:
+    def __init__(self, server, client):
+        self.server = server
+        self.client = client
+        self.queue = client.queue("plain/app")
+
+    def deploy(self, handler, **options):
+        """Run what is due with this handler. Jobs named `child` are left alone."""
+        worker = acta.Worker(self.queue)
+        worker.handler("main")(handler)
+        self.driver = self.server.driver(worker, **options)
+        self.driver.run_due()
+
+    def start(self, handler, **options):
+        self.enqueue(**options)
+        self.deploy(handler)
+
+    def enqueue(self, **options):
+        self.id = self.queue.enqueue(name="main", **options).id
+        self.began = self.server.driver().now
+
+    def start_as_released(self, steps, outcome):
+        """Leave a job as the client of release 0.2 does."""
+        self.enqueue()
+        self.run_as_released(steps, outcome)
+
+    def run_as_released(self, steps, outcome):
+        for item in self.queue.items():
+            for name, value in steps.items():
+                item._report("steps", name=name, value=value)
+            item._settle(outcome)
+            break
+
+    def signal(self, name, payload=None):
+        self.client.signal(self.id, name, payload)
+        self.driver.run_due()
+
+    def finish(self):
+        return self.driver.finish(self.id).output
+
+    def finish_children(self, count):
+        for _ in range(count):
+            for item in self.queue.items(names=["child"]):
+                item.succeed()
+                break
+        self.driver.run_due()
+
+    def time(self, after):
+        return (self.began + after).isoformat(timespec="milliseconds")
+
+    def hours(self, item=None):
+        """The whole hours from the job's start until now, or until this run."""
+        return round(((parse_time(item.raw["claimedAt"]) if item else self.driver.now) - self.began) / HOUR)
+
+    @property
+    def job(self):
+        return self.client.job(self.id)
+
+    @property
+    def steps(self):
+        reply = self.client._http.request("GET", f"/jobs/{self.id}/steps")
+        return {step["name"]: step["value"] for step in reply["items"]}

@@ -1,0 +1,226 @@
+"""Parallel branches each keep their own deadline, and their job wakes at the earliest."""
+
+import asyncio
+import json
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+
+import pytest
+
+import acta
+from deploys import DAY, HOUR
+from support.proxy import Proxy
+
+
+async def in_a_task_group(*branches):
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(branch) for branch in branches]
+    return [task.result() for task in tasks]
+
+
+def keeping_exceptions(*branches):
+    return asyncio.gather(*branches, return_exceptions=True)
+
+
+needs_groups = pytest.mark.skipif(sys.version_info < (3, 11), reason="needs TaskGroup")
+
+
+@pytest.fixture(params=[asyncio.gather, keeping_exceptions, pytest.param(in_a_task_group, marks=needs_groups)])
+def together(request):
+    return request.param
+
+
+def mark(app, item, name):
+    """The hour at which the job first came here."""
+    return item.aio.step(name, lambda: app.hours(item))
+
+
+@pytest.mark.parametrize("named", [True, False])
+def test_a_long_sleep_beside_a_short_one_does_not_end_early(app, together, named):
+    async def handler(item):
+        async def branch(name, work, duration):
+            await item.aio.step(name, lambda: asyncio.sleep(work))
+            await item.aio.sleep(duration, step=name if named else None)
+            return await mark(app, item, f"after {name}")
+
+        ends = await together(branch("slow", 0.1, 30 * DAY), branch("fast", 0, HOUR))
+        return [*ends, await mark(app, item, "after both")]
+
+    app.start(handler)
+    slow, fast, both = app.finish()
+    # An unnamed sleep starts again when it gets another number.
+    assert (slow, fast, both) == (720, 1, 720) if named else (slow >= 720, fast <= 2, both) == (True, True, slow)
+
+
+def test_signals_sleeps_and_children_each_wake_the_job(app, together):
+    async def handler(item):
+        async def then_mark(name, wait):
+            with suppress(TimeoutError):
+                await wait
+            return await mark(app, item, name)
+
+        await item.aio.spawn("one", [{"name": "child"}])
+        return await together(
+            then_mark("a", item.aio.wait_signal("a", step="a")),
+            then_mark("b", item.aio.wait_signal("b", 9 * HOUR, step="b")),
+            then_mark("timeout", item.aio.wait_signal("c", 5 * HOUR, step="c")),
+            then_mark("sleep", item.aio.sleep(2 * HOUR, step="nap")),
+            then_mark("children", item.aio.wait_for_children(step="children")),
+        )
+
+    app.start(handler)
+    app.driver.skip(HOUR)
+    app.signal("b")
+    app.driver.skip(2 * HOUR)
+    app.finish_children(1)
+    app.driver.skip(4 * HOUR)
+    app.signal("a")
+    assert app.job.output == [7, 1, 5, 2, 3]
+
+
+def test_waits_for_one_signal_each_take_their_own(app, together):
+    async def handler(item):
+        return await together(*(item.aio.wait_signal("vote", step=name) for name in "abc"))
+
+    app.start(handler)
+    for number in range(3):
+        assert app.job.state == "waiting"
+        app.signal("vote", number)
+    assert app.job.output == [0, 1, 2]
+
+
+def test_waits_inside_parallel_steps_do_not_wait_for_each_other(app, together):
+    async def handler(item):
+        async def nap(hours):
+            await item.aio.sleep(hours * HOUR)
+            return app.hours(item)
+
+        return await together(item.aio.step("long", lambda: nap(5)), item.aio.step("short", lambda: nap(1)))
+
+    app.start(handler)
+    assert app.finish() == [5, 1]
+
+
+@pytest.mark.parametrize("cancels", [True, False])
+def test_the_loser_of_a_race_holds_nothing_up(app, cancels):
+    async def handler(item):
+        signal = asyncio.create_task(item.aio.wait_signal("paid", step="payment"))
+        sleep = asyncio.create_task(item.aio.sleep(DAY, step="deadline"))
+        done, _ = await asyncio.wait([signal, sleep], return_when=asyncio.FIRST_COMPLETED)
+        for task in done:
+            task.exception()
+        if cancels:
+            sleep.cancel()
+        await asyncio.sleep(0.1)
+        return await item.aio.step("winner", lambda: "paid" if signal in done else "late")
+
+    app.start(handler)
+    assert "winner" not in app.steps
+    app.signal("paid")
+    assert app.job.output == "paid"
+
+
+def test_a_cancelled_wait_does_not_wake_the_job(app):
+    async def handler(item):
+        loser = asyncio.create_task(item.aio.sleep(HOUR, step="loser"))
+        await item.aio.sleep(0, step="over")
+        await item.aio.log("both have been saved")
+        loser.cancel()
+        await item.aio.sleep(DAY, step="day")
+
+    app.start(handler)
+    assert app.driver.finish(app.id).raw["fence"] == 2
+
+
+def test_a_failing_branch_fails_the_attempt_despite_a_pending_wait(app):
+    async def handler(item):
+        async def fail():
+            await asyncio.sleep(0.05)
+            raise OSError("no disk")
+
+        await asyncio.gather(item.aio.sleep(DAY, step="day"), item.aio.step("fail", fail))
+
+    with pytest.raises(OSError, match="no disk"):
+        app.start(handler)
+    assert app.job.failure.code == "OSError"
+
+
+def test_a_step_of_another_branch_is_not_taken_for_a_change_of_order(app):
+    async def handler(item):
+        async def approve():
+            await item.aio.log("this delays the branch in each run")
+            return await item.aio.wait_signal("approve")
+
+        async def remind():
+            await item.aio.sleep(HOUR, step="hour")
+            await item.aio.step("remind", int)
+
+        approval, _ = await asyncio.gather(approve(), remind())
+        await item.aio.sleep(DAY, step="day")
+        return approval
+
+    app.start(handler)
+    app.signal("approve", "yes")
+    assert app.finish() == "yes"
+
+
+def test_branches_on_threads_wake_the_job_at_the_earliest_deadline(app):
+    def handler(item):
+        def branch(hours):
+            item.sleep(hours * HOUR, step=f"{hours} hours")
+            return item.step(f"after {hours}", lambda: app.hours(item))
+
+        with ThreadPoolExecutor() as pool:
+            ends = [pool.submit(branch, hours) for hours in (5, 1)]
+        return [end.result() for end in ends]
+
+    app.start(handler)
+    assert app.finish() == [5, 1]
+
+
+def test_patched_does_not_take_another_branchs_steps_for_its_own_future(app):
+    def version(is_new):
+        async def handler(item):
+            async def first():
+                await item.aio.sleep(HOUR, step="hour")
+                return is_new and await item.aio.patched("v2")
+
+            async def second():
+                for name in "abc":
+                    await item.aio.log(name)
+                    await item.aio.step(name, int)
+                await item.aio.sleep(DAY, step="day")
+
+            return [is_new and await item.aio.patched("start"), (await asyncio.gather(first(), second()))[0]]
+
+        return handler
+
+    app.start(version(False))
+    app.deploy(version(True))
+    assert (app.finish(), app.steps["acta.patch:v2"]) == ([False, True], True)
+
+
+def test_a_server_that_cannot_wait_for_any_signal_waits_for_the_first(app):
+    def as_released(exchange):
+        if exchange.operation == "steps" and exchange.response.status_code == 200:
+            exchange.response._content = json.dumps({"items": exchange.response.json()["items"]}).encode()
+
+    async def handler(item):
+        return await asyncio.gather(
+            item.aio.wait_signal("a", step="a"), item.aio.wait_signal("b", step="b"), item.aio.sleep(HOUR, step="nap")
+        )
+
+    app.enqueue()
+    with closing(Proxy(app.server.url)) as proxy, acta.Client(proxy.url) as client:
+        proxy.drops, worker = as_released, acta.Worker(client.queue(app.queue.name))
+        worker.handler(handler)
+        worker.run(wait=0)
+        assert app.job.raw["wait"]["signal"] == "a"
+        app.server.driver().skip(DAY)
+        for name in "ba":
+            worker.run(wait=0)
+            assert app.job.state == "waiting"
+            client.signal(app.id, name, name)
+        worker.run(wait=0)
+    assert app.job.output == ["a", "b", None]
