@@ -1,33 +1,34 @@
 // Waits without a name, and jobs that a client which numbers its waits has put to sleep.
 
 import assert from "node:assert/strict";
+import { runInThisContext } from "node:vm";
 import { sharedServer, test } from "./support.mjs";
 import { HOUR_MS, inHours, oneJob } from "./waiting.mjs";
 
 const server = await sharedServer();
 
 /** A handler that takes `"name"` for a step, `"?name"` for a signal wait, and a number for a sleep of that many hours. */
-const script =
-  (...parts) =>
-  async (job) => {
-    const payloads = [];
-    for (const part of parts) {
-      if (typeof part === "number") await job.sleep(part * HOUR_MS);
-      else if (part.startsWith("?")) payloads.push(await job.waitForSignal(part.slice(1)));
-      else await job.step(part, () => null);
-    }
-    return payloads;
-  };
+function script(...parts) {
+  const lines = parts.map((part) => {
+    if (typeof part === "number") return `await job.sleep(${part * HOUR_MS});`;
+    if (part.startsWith("?")) return `payloads.push(await job.waitForSignal("${part.slice(1)}"));`;
+    return `await job.step("${part}", () => null);`;
+  });
+  // From source text, so that each sleep has a call site of its own, and an edit changes the handler's text.
+  return runInThisContext(["async (job) => {", "const payloads = [];", ...lines, "return payloads; }"].join("\n"));
+}
 
 test("unnamed waits save the steps that the other clients read", async () => {
   const { signal, finish, steps } = await oneJob(server);
   await signal("go", 1);
   await finish(script("ask", 1, "?go", "pay"));
   const saved = await steps();
+  const { site } = saved["acta.wait:slot:1:0"];
+  assert.match(site, /^4:11:[0-9a-f]{16}$/);
   assert.deepEqual(saved, {
     ask: null,
     "sleep:1": saved["sleep:1"],
-    "acta.wait:slot:1:0": { ms: HOUR_MS, after: "ask", inside: null, until: saved["sleep:1"] },
+    "acta.wait:slot:1:0": { ms: HOUR_MS, after: "ask", inside: null, until: saved["sleep:1"], site },
     "acta.wait:until:1:go:": null,
     "wait:1": { signal: "go", payload: 1 },
     "acta.wait:end:1:go:": { step: "wait:1", after: "ask" },
@@ -71,6 +72,26 @@ test("a sleep with a computed duration, or until a time, keeps its first deadlin
   const until = new Date(await inHours(server, 10));
   const dated = await oneJob(server);
   assert.deepEqual(await dated.finish((job) => Promise.all([job.sleep(until), job.sleep("1h")])), [[null, null], 10]);
+});
+
+test("unchanged code keeps its deadline when it computes another duration that then stays the same", async () => {
+  const { finish } = await oneJob(server);
+  const handler = (job) => job.sleep(job.fence === 1 ? "10h" : "70h");
+  assert.deepEqual(await finish(handler), [undefined, 10]);
+});
+
+test("changed code does not shorten a sleep", async () => {
+  const { play, finish } = await oneJob(server);
+  const until = await inHours(server, 100);
+  const slot = { ms: 100 * HOUR_MS, after: null, inside: null, until };
+  await play({ "sleep:1": until, "acta.wait:slot:1:0": slot }, { outcome: "release" });
+  assert.deepEqual(await finish(script(1)), [[], 100]);
+});
+
+test("changed code that computes its duration keeps the saved deadline", async () => {
+  const { run, finish } = await oneJob(server);
+  await run(script(10));
+  assert.deepEqual(await finish((job) => job.sleep(job.fence * 10 * HOUR_MS)), [undefined, 10]);
 });
 
 test("a sleep does not take the deadline of one that Python had inside a step", async () => {
@@ -150,4 +171,36 @@ test("a job of the released client keeps its signals and timeouts, in their orde
     return [...payloads, await job.waitForSignal("go", { timeout: "3h" })];
   };
   assert.deepEqual(await finish(handler), [[null, "second", null], 3]);
+});
+
+const timedWait = (job, options) => job.waitForSignal("ok", { timeout: "1h", ...options });
+
+/** Has the ledger log a timeout, as a released client does. */
+async function timeOutAsReleased({ play }) {
+  await play({}, { outcome: "wait", signal: "ok", until: await inHours(server, 1) });
+  await server.skip("2h", []);
+}
+
+test("a timeout that the released client has seen stands after a wait that this client began", async () => {
+  const job = await oneJob(server);
+  await job.run((job) => job.waitForSignal("ok"));
+  await job.signal("ok", "first");
+  await timeOutAsReleased(job);
+  const handler = async (job) => [await job.waitForSignal("ok"), await timedWait(job)];
+  assert.deepEqual(await job.finish(handler), [["first", null], 0]);
+});
+
+test("a wait without a timeout takes none from the log", async () => {
+  const job = await oneJob(server);
+  await timeOutAsReleased(job);
+  await job.run(script("?ok"));
+  assert.equal(await job.state(), "waiting");
+});
+
+test("a wait takes its own timeout, and leaves an older one to no later wait", async () => {
+  const job = await oneJob(server);
+  await timeOutAsReleased(job);
+  const handler = async (job) => [await timedWait(job, { step: "named" }), await timedWait(job)];
+  assert.deepEqual(await job.finish(handler), [[null, null], 2]);
+  assert.equal((await job.steps())["acta.wait:end:1:ok:named"].step, "wait:2");
 });

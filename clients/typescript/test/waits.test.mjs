@@ -112,6 +112,29 @@ test("parallel sleeps each keep their deadline, and the job wakes at the earlies
   assert.deepEqual(await finish(handler), [[720, 1, 5], 720]);
 });
 
+for (const [kind, wait] of Object.entries({
+  sleep: (job) => job.sleep("1h", { step: "cool" }),
+  waitForSignal: (job) => job.waitForSignal("go", { step: "cool" }),
+  waitForChildren: (job) => job.waitForChildren({ step: "cool" }),
+})) {
+  test(`parallel branches cannot share the name of a ${kind}`, async () => {
+    const { run } = await oneJob(server);
+    const message = 'two parallel branches wait under the name "cool"; give each branch its own name';
+    const handler = async (job) => {
+      await job.spawn("child", [{}], { queue: `plain/${unique()}` });
+      await Promise.all(["a", "b"].map((name) => job.step(name, () => null).then(() => wait(job))));
+    };
+    await assert.rejects(run(handler), { name: "ValidationError", message });
+  });
+}
+
+test("parallel waits of different kinds, or for different signals, may share a name", async () => {
+  const { finish } = await oneJob(server);
+  const signalWait = (job, signal) => job.waitForSignal(signal, { step: "same", timeout: "1h" });
+  const handler = (job) => Promise.all([job.sleep("1h", { step: "same" }), signalWait(job, "a"), signalWait(job, "b")]);
+  assert.deepEqual(await finish(handler), [[null, null, null], 1]);
+});
+
 test("parallel waits for one signal each take their own", async () => {
   const { run, signal, state, read } = await oneJob(server);
   const handler = (job) => Promise.all(["a", "b"].map((step) => job.waitForSignal("vote", { step })));

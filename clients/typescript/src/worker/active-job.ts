@@ -13,10 +13,11 @@ import { type Duration, limitMs, moment, type Time } from "../time.js";
 import { Family } from "./family.js";
 import { attachmentsOf, Results } from "./files.js";
 import { Journal } from "./journal.js";
-import type { Run } from "./run.js";
+import type { Route, Run } from "./run.js";
 import { isInStepOf } from "./step-context.js";
 import { checkStepName, SPAWN_PREFIX } from "./step-names.js";
 import type { Place } from "./trail.js";
+import { callSite } from "./waits/call-site.js";
 import { Waits } from "./waits/waits.js";
 
 export interface WaitOptions {
@@ -68,6 +69,7 @@ export class ActiveJob<Payload = unknown> {
   /** The attempt's deadline, on the server's clock. */
   readonly timeoutAt: Date | undefined;
   readonly #run: Run;
+  readonly #handler: Route["handler"];
   // Made on first use, because most handlers need none of them.
   #madeJournal: Journal | undefined;
   #madeFamily: Family | undefined;
@@ -75,9 +77,10 @@ export class ActiveJob<Payload = unknown> {
   #madeWaits: Waits | undefined;
 
   /** @internal */
-  constructor(run: Run, payload: Payload) {
+  constructor(run: Run, payload: Payload, handler: Route["handler"]) {
     const { raw, fence } = run.attempt;
     this.#run = run;
+    this.#handler = handler;
     this.id = raw.id;
     this.payload = payload;
     this.queue = run.session.link.queue;
@@ -146,7 +149,11 @@ export class ActiveJob<Payload = unknown> {
   sleep(until: Time, options: WaitOptions = {}): Promise<void> {
     return this.#wait(async (place) => {
       refuseUnknown(options, ["step"]);
-      return this.#waits.sleep(moment("a sleep", until), options.step, place);
+      const end = moment("a sleep", until);
+      if (options.step !== undefined) return this.#waits.namedSleep(end, options.step);
+      // eslint-disable-next-line @typescript-eslint/unbound-method -- It only marks a frame of the stack.
+      const site = callSite(ActiveJob.prototype.sleep, this.#handler);
+      return this.#waits.unnamedSleep(end, { after: place.after, site });
     });
   }
 

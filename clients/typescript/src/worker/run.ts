@@ -179,7 +179,7 @@ export class Run {
       if (!(error instanceof ValidationError)) throw error;
       throw new BusinessError(error.message, { code: "invalid-payload", details: { issues: error.issues } });
     }
-    return handler(new ActiveJob(this, payload));
+    return handler(new ActiveJob(this, payload, handler));
   }
 
   /** Libraries wrap or replace an abort's reason, so any error counts as that reason once the handler can have seen it. */

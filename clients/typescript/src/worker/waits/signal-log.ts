@@ -34,24 +34,27 @@ interface End {
 /** It needs a journal that has been loaded. */
 export class SignalLog {
   readonly #journal: Journal;
-  /** The entries that no wait has taken, oldest first. */
-  readonly #free = new Map<string, Entry>();
-  /** The signals for which an earlier run has saved a wait's deadline, in short. */
-  readonly #declared = new Set<string | undefined>();
+  /** The ledger's log, oldest first. */
+  readonly #entries = new Map<string, Entry>();
+  /** The names of the entries that a wait has taken. */
+  readonly #taken = new Set<string>();
+  /** The ids of the waits that have a deadline, or have taken an entry. These sets are ahead of the saved steps. */
+  readonly #declared = new Set<string>();
+  readonly #ended = new Set<string>();
 
   constructor(journal: Journal) {
     this.#journal = journal;
     for (let number = 1; journal.has(ENTRY_PREFIX + number); number++)
-      this.#free.set(ENTRY_PREFIX + number, journal.get(ENTRY_PREFIX + number) as Entry);
+      this.#entries.set(ENTRY_PREFIX + number, journal.get(ENTRY_PREFIX + number) as Entry);
     for (const name of journal.earlier) {
-      if (name.startsWith(END_PREFIX)) this.#free.delete((journal.get(name) as End).step);
-      if (name.startsWith(UNTIL_PREFIX)) this.#declared.add(name.slice(UNTIL_PREFIX.length).split(":")[1]);
+      if (name.startsWith(END_PREFIX)) this.#bind(name.slice(END_PREFIX.length), (journal.get(name) as End).step);
+      if (name.startsWith(UNTIL_PREFIX)) this.#declared.add(name.slice(UNTIL_PREFIX.length));
     }
   }
 
   /** Whether a client that numbers its waits has left an entry that this run has not come to. */
   get hasNumberedEntry(): boolean {
-    return this.#declared.size === 0 && this.#free.size > 0;
+    return this.#declared.size === 0 && this.#taken.size < this.#entries.size;
   }
 
   /** Returns the entry that has ended the wait, or else its deadline. */
@@ -60,8 +63,12 @@ export class SignalLog {
     const { id, isNamed, place } = wait;
     let end = journal.get(END_PREFIX + id) as End | undefined;
     if (!end) {
-      const step = this.#take(wait);
-      if (!step) return deadlineOf(await journal.keep(UNTIL_PREFIX + id, timeOf(journal.nowMs() + wait.timeoutMs)));
+      const step = this.#choose(wait);
+      if (!step) {
+        this.#declared.add(id);
+        return deadlineOf(await journal.keep(UNTIL_PREFIX + id, timeOf(journal.nowMs() + wait.timeoutMs)));
+      }
+      this.#bind(id, step);
       end = await journal.keep<End>(END_PREFIX + id, { step, after: isNamed ? null : place.after });
     } else if (!isNamed) {
       this.#checkPlace(wait, end);
@@ -70,17 +77,30 @@ export class SignalLog {
     return journal.get(end.step) as Entry;
   }
 
-  /** Synchronous, so that a parallel branch cannot take the same entry. */
-  #take({ id, signal, isNamed }: SignalWait): string | undefined {
-    const entries = [...this.#free].filter(([, entry]) => entry.signal === signal);
-    const [oldest] = entries;
-    // A client that numbers its waits saves no deadlines, and its entries are in the order of the waits.
-    const isNumbered = !isNamed && !this.#declared.has(short(signal));
-    // Otherwise a timeout may be that of a wait which has been removed, so a signal goes first.
-    let taken = isNumbered ? oldest : entries.find(([, { timedOut }]) => !timedOut);
-    if (this.#isOverdue(id)) taken ??= oldest;
-    if (taken) this.#free.delete(taken[0]);
-    return taken?.[0];
+  /** Comes before any await, so that a parallel branch cannot take the same entry. */
+  #bind(id: string, step: string): void {
+    this.#ended.add(id);
+    this.#taken.add(step);
+  }
+
+  /** The name of the entry that ends the wait, if there is one. */
+  #choose(wait: SignalWait): string | undefined {
+    const steps = [...this.#entries].filter(([, { signal }]) => signal === wait.signal).map(([step]) => step);
+    const free = steps.filter((step) => !this.#taken.has(step));
+    const hasPayload = (step: string) => !this.#entries.get(step)?.timedOut;
+    // Older timeouts may be those of waits that have been removed.
+    if (this.#declared.has(wait.id))
+      return free.find(hasPayload) ?? (this.#isOverdue(wait.id) ? free.at(-1) : undefined);
+    if (!this.#mayHaveTimedOutUndeclared(wait)) return free.find(hasPayload);
+    // A timeout from before an entry that has been taken belongs to an earlier wait.
+    const later = steps.slice(steps.findLastIndex((step) => this.#taken.has(step)) + 1);
+    return free.find((step) => hasPayload(step) || later.includes(step));
+  }
+
+  /** A client that saves no deadlines may have begun the wait, unless a declared wait can explain a timeout. */
+  #mayHaveTimedOutUndeclared({ signal, isNamed, timeoutMs }: SignalWait): boolean {
+    if (isNamed || timeoutMs === Infinity) return false;
+    return [...this.#declared].every((id) => this.#ended.has(id) || id.split(":")[1] !== short(signal));
   }
 
   #isOverdue(id: string): boolean {

@@ -12,6 +12,14 @@ export interface Sleep {
   ms: number;
 }
 
+/** Where the handler calls an unnamed sleep. */
+export interface Origin {
+  /** The step that it follows. */
+  after: string | null;
+  /** From `callSite`. */
+  site: string;
+}
+
 /** An unnamed sleep that has had some number. A change of the code, or of the order of branches, gives it to another. */
 interface Slot {
   ms: number;
@@ -19,6 +27,7 @@ interface Slot {
   /** The step around it. Other clients allow that. */
   inside: string | null;
   until: string | null;
+  site?: string;
 }
 
 const SECOND_LOOK_MS = 1000;
@@ -29,18 +38,18 @@ export async function namedSleep(journal: Journal, id: string, { nowMs, ms }: Sl
   return unlessOver(journal, step, deadlineOf(await journal.keep(step, timeOf(nowMs + ms))));
 }
 
-/** The same for the run's `number`th unnamed sleep, which follows the step `after`. */
+/** The same for the run's `number`th unnamed sleep. */
 export async function unnamedSleep(
   journal: Journal,
   number: number,
-  after: string | null,
+  { after, site }: Origin,
   { nowMs, ms }: Sleep,
 ): Promise<number | undefined> {
   const step = `${SLEEP_PREFIX}${number}`;
   let untilMs = deadlineOf(await journal.keep(step, timeOf(nowMs + ms)));
   for (let index = 0; ; index++) {
     const note = `${WAIT_PREFIX}slot:${number}:${index}`;
-    const slot = await journal.keep<Slot>(note, { ms, after, inside: null, until: timeOf(untilMs) });
+    const slot = await journal.keep<Slot>(note, { ms, after, inside: null, until: timeOf(untilMs), site });
     if (slot.inside !== null || (slot.ms !== ms && slot.after !== after)) {
       untilMs = nowMs + ms;
       continue;
@@ -50,10 +59,11 @@ export async function unnamedSleep(
     const holder = index === 0 ? step : note;
     // The deadline that this duration would have had from the start.
     untilMs = savedMs - slot.ms + ms;
-    const stands = slot.ms === ms || journal.has(`${note}:varies`) || isWoken(journal, holder, savedMs);
-    if (stands || Math.max(untilMs, savedMs) <= nowMs) return unlessOver(journal, holder, savedMs);
+    // Unchanged code keeps its deadline whatever it computes, and no sleep is shortened.
+    const stands = ms <= slot.ms || slot.site === site || journal.has(`${note}:varies`);
+    if (stands || isWoken(journal, holder, savedMs) || untilMs <= nowMs) return unlessOver(journal, holder, savedMs);
 
-    // The duration is computed, or the code has changed. Only a second run can tell.
+    // Other code asks for longer. Only a second run can tell whether it computes the duration.
     const isFirstLook = !journal.has(`${note}:asked`);
     if ((await journal.keep(`${note}:asked`, ms)) !== ms) {
       await journal.keep(`${note}:varies`, true);

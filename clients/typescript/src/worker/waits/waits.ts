@@ -11,7 +11,7 @@ import { CHILDREN_PREFIX, ENTRY_PREFIX, labelOf, PATCH_PREFIX, short, WAIT_PREFI
 import type { Place } from "../trail.js";
 import { Pending, RESERVED_SIGNALS } from "./pending.js";
 import { SignalLog, UNTIL_PREFIX } from "./signal-log.js";
-import { namedSleep, unnamedSleep } from "./sleeps.js";
+import { namedSleep, type Origin, type Sleep, unnamedSleep } from "./sleeps.js";
 
 /** The notes that show how far a run has come. */
 const MARKING_NOTES = [`${WAIT_PREFIX}sleep:`, UNTIL_PREFIX, `${WAIT_PREFIX}children:`];
@@ -20,6 +20,8 @@ export class Waits {
   readonly #journal: Journal;
   readonly #pending: Pending;
   readonly #calls = new Map<string, number>();
+  /** The identities of the named waits that have been called, and are not over. */
+  readonly #open = new Set<string>();
   #madeLog: SignalLog | undefined;
 
   constructor(journal: Journal) {
@@ -27,15 +29,17 @@ export class Waits {
     this.#pending = new Pending(journal);
   }
 
-  async sleep(until: Moment, name: string | undefined, { after }: Place): Promise<void> {
-    const journal = this.#journal;
+  async namedSleep(until: Moment, name: string): Promise<void> {
     const label = waitLabel(name);
-    const count = this.#count(`sleep:${label}`);
-    const nowMs = journal.nowMs();
-    const sleep = { nowMs, ms: typeof until === "number" ? until : until.getTime() - nowMs };
-    const untilMs = await (label
-      ? namedSleep(journal, `${count}:${label}`, sleep)
-      : unnamedSleep(journal, count, after, sleep));
+    const id = `${this.#count(`sleep:${label}`)}:${label}`;
+    return this.#alone(`sleep:${label}`, name, async () => {
+      const untilMs = await namedSleep(this.#journal, id, this.#sleepUntil(until));
+      if (untilMs !== undefined) await this.#pending.sleep(untilMs);
+    });
+  }
+
+  async unnamedSleep(until: Moment, origin: Origin): Promise<void> {
+    const untilMs = await unnamedSleep(this.#journal, this.#count("sleep"), origin, this.#sleepUntil(until));
     if (untilMs !== undefined) await this.#pending.sleep(untilMs);
   }
 
@@ -51,18 +55,22 @@ export class Waits {
     const call = this.#count("signal");
     const hasPassed = journal.trail.passedSoFar();
     journal.reach(UNTIL_PREFIX + id);
-    await journal.load();
-    journal.run.throwIfDecided();
-    const found = await this.#log.resolve({ id, signal, isNamed: name !== undefined, timeoutMs, place, hasPassed });
-    if (typeof found === "number") return this.#pending.signal({ signal, untilMs: found, call });
-    return found.timedOut ? undefined : (found.payload ?? null);
+    return this.#alone(`signal:${identity}`, name, async () => {
+      await journal.load();
+      journal.run.throwIfDecided();
+      const found = await this.#log.resolve({ id, signal, isNamed: name !== undefined, timeoutMs, place, hasPassed });
+      if (typeof found === "number") return this.#pending.signal({ signal, untilMs: found, call });
+      return found.timedOut ? undefined : (found.payload ?? null);
+    });
   }
 
   async children(family: Family, name: string | undefined): Promise<ChildCounts> {
     const label = waitLabel(name);
     const count = this.#count(`children:${label}`);
-    const counts = await family.count(label ? `${WAIT_PREFIX}children:${count}:${label}` : CHILDREN_PREFIX + count);
-    return counts.unfinished > 0 ? this.#pending.children() : counts;
+    return this.#alone(`children:${label}`, name, async () => {
+      const counts = await family.count(label ? `${WAIT_PREFIX}children:${count}:${label}` : CHILDREN_PREFIX + count);
+      return counts.unfinished > 0 ? this.#pending.children() : counts;
+    });
   }
 
   async patched(name: string): Promise<boolean> {
@@ -74,6 +82,27 @@ export class Waits {
     // What this run has not come to may lie in another branch.
     if (mayYield && !journal.has(step) && this.#isReplaying) await journal.run.branches.yield();
     return journal.keep(step, journal.has(step) || !this.#isReplaying);
+  }
+
+  /** Waits of one name are told apart by their order, which between parallel branches differs from run to run. */
+  async #alone<T>(identity: string, name: string | undefined, wait: () => Promise<T>): Promise<T> {
+    if (name === undefined) return wait();
+    if (this.#open.has(identity)) {
+      throw new ValidationError(
+        `two parallel branches wait under the name ${JSON.stringify(name)}; give each branch its own name`,
+      );
+    }
+    this.#open.add(identity);
+    try {
+      return await wait();
+    } finally {
+      this.#open.delete(identity);
+    }
+  }
+
+  #sleepUntil(until: Moment): Sleep {
+    const nowMs = this.#journal.nowMs();
+    return { nowMs, ms: typeof until === "number" ? until : until.getTime() - nowMs };
   }
 
   /** Whether an earlier run has been somewhere that this one has not. */
