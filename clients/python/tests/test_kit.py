@@ -4,6 +4,7 @@ import asyncio
 import sqlite3
 import sys
 import threading
+import time
 from contextlib import closing, nullcontext
 from decimal import Decimal
 from unittest.mock import ANY
@@ -87,6 +88,15 @@ def test_handlers_run_in_the_tests_thread_and_skip_their_sleeps(app, kind):
         app.driver.skip(29 * DAY)
         assert app.job.state == "scheduled"
         assert (app.finish(), app.hours()) == ([threading.get_ident(), 1], 720)
+
+
+@pytest.mark.usefixtures("clock")
+def test_a_skip_reaches_the_end_of_an_equal_sleep_that_it_has_begun(app):
+    worker = acta.Worker(app.queue)
+    worker.handler(lambda item: item.step("slow", lambda: time.sleep(0.2)) or item.sleep(14 * DAY, step="trial"))
+    app.enqueue()
+    app.server.driver(worker).skip(14 * DAY)
+    assert app.job.state == "succeeded"
 
 
 @pytest.mark.usefixtures("clock")

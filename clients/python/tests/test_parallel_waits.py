@@ -133,6 +133,60 @@ def test_a_cancelled_wait_does_not_wake_the_job(app):
     assert app.driver.finish(app.id).raw["fence"] == 2
 
 
+WAITS = {
+    "sleep": lambda item: item.sleep(HOUR, step="cool"),
+    "signal": lambda item: item.wait_signal("go", step="cool"),
+    "children": lambda item: item.wait_for_children(step="cool"),
+}
+SHARED_NAME = "two parallel branches wait under the name 'cool'; give each branch its own name"
+
+
+@pytest.mark.parametrize("kind", WAITS)
+def test_parallel_branches_cannot_share_a_name(app, kind):
+    async def handler(item):
+        async def branch(name):
+            await item.aio.step(name, int)
+            await WAITS[kind](item.aio)
+
+        await item.aio.spawn("one", [{"name": "child"}])
+        await asyncio.gather(branch("a"), branch("b"))
+
+    with pytest.raises(ValueError, match=SHARED_NAME):
+        app.start(handler)
+
+
+def test_branches_on_threads_cannot_share_a_name(app):
+    def handler(item):
+        with ThreadPoolExecutor() as pool:
+            ends = [pool.submit(WAITS["sleep"], item) for _ in range(2)]
+        raise next(end.exception() for end in ends if isinstance(end.exception(), Exception))
+
+    with pytest.raises(ValueError, match=SHARED_NAME):
+        app.start(handler)
+
+
+def test_waits_of_different_kinds_or_for_different_signals_may_share_a_name(app):
+    async def handler(item):
+        waits = [wait(item.aio) for wait in WAITS.values()]
+        await asyncio.gather(*waits, item.aio.wait_signal("other", step="cool"))
+
+    app.start(handler)
+    app.signal("other", 1)
+    assert app.job.state == "waiting"
+
+
+def test_the_name_of_a_cancelled_wait_is_free_at_once(app):
+    async def handler(item):
+        loser = asyncio.create_task(item.aio.sleep(HOUR, step="cool"))
+        await item.aio.log("the loser has begun")
+        loser.cancel()
+        await item.aio.sleep(DAY, step="cool")
+
+    app.start(handler)
+    app.finish()
+    assert app.hours() == 24
+
+
 def test_a_failing_branch_fails_the_attempt_despite_a_pending_wait(app):
     async def handler(item):
         async def fail():

@@ -3,6 +3,8 @@
 import hashlib
 import itertools
 import random
+import re
+import sys
 from contextlib import suppress
 from unittest.mock import ANY
 
@@ -10,6 +12,7 @@ import pytest
 
 import acta
 from deploys import DAY, HOUR
+from support import run
 
 CHILD = {"name": "child"}
 
@@ -48,7 +51,7 @@ def test_the_saved_steps_are_those_of_the_other_languages(app):
         "acta.spawn:none": ANY,
         "acta.wait:children:1:all": 0,
         "sleep:1": ANY,
-        "acta.wait:slot:1:0": {"ms": 3_600_000, "after": "acta.spawn:none", "inside": None, "until": ANY},
+        "acta.wait:slot:1:0": {"ms": 3_600_000, "after": "acta.spawn:none", "inside": None, "until": ANY, "site": ANY},
         "acta.wait:until:1:go:": None,
         "acta.wait:end:1:go:": {"step": "wait:1", "after": "acta.spawn:none"},
         "acta.wait:next:1:go:": "outer",
@@ -116,7 +119,41 @@ def test_a_duration_that_differs_in_each_run_is_slept_once(app):
     lengths = itertools.count(1)
     app.start(lambda item: item.sleep(next(lengths) * DAY))
     app.finish()
+    assert app.hours() == 24
+
+
+def test_changed_code_that_computes_its_duration_keeps_the_saved_deadline(app):
+    app.start(lambda item: item.sleep(DAY))
+    app.deploy(lambda item: item.sleep(item.fence * DAY))
+    app.finish()
     assert (app.hours(), app.steps["acta.wait:slot:1:0:varies"]) == (24, True)
+
+
+def test_unchanged_code_keeps_its_deadline_when_it_computes_another_duration_that_then_stays_the_same(app):
+    app.start(lambda item: item.sleep(DAY if item.fence == 1 else 7 * DAY))
+    app.finish()
+    assert app.hours() == 24
+
+
+def test_changed_code_does_not_shorten_a_sleep(app):
+    app.enqueue()
+    until = app.time(4 * DAY)
+    slot = {"ms": 4 * 86_400_000, "after": None, "inside": None, "until": until}
+    app.run_as_released({"sleep:1": until, "acta.wait:slot:1:0": slot}, {"outcome": "release"})
+    app.deploy(lambda item: item.sleep(HOUR))
+    app.finish()
+    assert app.hours() == 96
+
+
+def test_the_call_site_of_a_sleep_is_the_same_in_each_process():
+    program = """
+from acta._call_site import call_site
+def handler(name):
+    return call_site(), name in {"a", "b", "c", "d"}, lambda: name
+print(handler("a")[0])
+"""
+    (site,) = {run(sys.executable, "-c", program, PYTHONHASHSEED=seed).strip() for seed in "12"}
+    assert re.fullmatch("4:[0-9a-f]{16}", site)
 
 
 @pytest.mark.parametrize("step", ["pause", None])
@@ -259,6 +296,39 @@ def test_the_signals_and_timeouts_of_the_released_client_reach_their_waits(app):
     app.driver.skip(DAY + HOUR)
     app.signal("go", 2)
     assert app.job.output == [1, 2]
+
+
+def timed_wait(item, step=None):
+    with suppress(TimeoutError):
+        return item.wait_signal("ok", HOUR, step=step)
+
+
+def time_out_as_released(app):
+    app.run_as_released({}, {"outcome": "wait", "signal": "ok", "until": app.time(HOUR)})
+    app.server.driver().skip(2 * HOUR)
+
+
+def test_a_timeout_that_the_released_client_has_seen_stands_after_a_wait_that_this_client_began(app):
+    app.start(lambda item: item.wait_signal("ok"))
+    app.client.signal(app.id, "ok", "first")
+    time_out_as_released(app)
+    app.deploy(lambda item: [item.wait_signal("ok"), timed_wait(item)])
+    assert app.job.output == ["first", None]
+
+
+def test_a_wait_without_a_timeout_takes_none_from_the_log(app):
+    app.enqueue()
+    time_out_as_released(app)
+    app.deploy(lambda item: item.wait_signal("ok"))
+    assert app.job.state == "waiting"
+
+
+def test_a_wait_takes_its_own_timeout_and_leaves_an_older_one_to_no_later_wait(app):
+    app.enqueue()
+    time_out_as_released(app)
+    app.deploy(lambda item: [timed_wait(item, "named"), timed_wait(item)])
+    assert (app.finish(), app.hours()) == ([None, None], 4)
+    assert app.steps["acta.wait:end:1:ok:named"]["step"] == "wait:2"
 
 
 PAUSES = {

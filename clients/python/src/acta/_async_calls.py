@@ -109,6 +109,15 @@ class AsyncCalls:
             for end in enclosing:
                 self._yielding.remove(end)
 
+    async def let_cancellations_arrive(self) -> None:
+        """A task learns of its `cancel()` in a later turn of the loop. The run does not end meanwhile."""
+
+        async def take_turns() -> None:
+            for _ in range(_QUIET_TURNS):
+                await asyncio.sleep(0)
+
+        await self.run_step(take_turns)
+
     async def wait_until_run_must_end(self, is_settled: Callable[[], bool]) -> None:
         """For a pending wait. One in a task that nothing awaits, such as the loser of a race, does not end the run."""
         while True:

@@ -182,6 +182,16 @@ class AsyncItem:
 
     async def _wait(self, wait: _waits.Wait[T]) -> T:
         item = self._item
+        if rival := wait.rival:
+            await item._calls.let_cancellations_arrive()
+            item._pending.stop_if_halted(item)
+            if not item._pending.is_abandoned(rival):
+                raise wait.name_clash()
+        with wait.holding_name():
+            return await self._resolve(wait)
+
+    async def _resolve(self, wait: _waits.Wait[T]) -> T:
+        item = self._item
         try:
             if await self._in_turn(wait.is_over):
                 return wait.result()

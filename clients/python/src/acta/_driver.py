@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from functools import partial
 
 from ._client import Client
-from ._clock import new_event_loop
+from ._clock import monotonic, new_event_loop
 from ._coroutines import Watcher
 from ._errors import ActaError
 from ._following import has_finished
@@ -135,10 +135,16 @@ class Driver:
     def _skip(self, duration: Duration, robots: _Robots) -> _Runs:
         if (span := seconds("duration", duration)) == FOREVER:
             raise ValueError("duration must be finite; to skip until a job ends, use finish()")
-        end = self.now + timedelta(seconds=span)
-        while (next_at := (yield from self._run_due(robots))) and next_at < end:
+        started = monotonic()
+        start = self.now
+
+        def end() -> datetime:
+            """The server's clock also runs while handlers do. If that counted, an equal sleep would outlast a skip."""
+            return start + timedelta(seconds=span + monotonic() - started)
+
+        while (next_at := (yield from self._run_due(robots))) and next_at < end():
             self._move_clock(next_at)
-        self._move_clock(end)
+        self._move_clock(end())
         return (yield from self._run_due(robots))
 
     def _finish(self, job_id: str, robots: _Robots) -> _Runs:

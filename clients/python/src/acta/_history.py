@@ -31,6 +31,10 @@ def short(text: str) -> str:
     return text if len(encoded) <= _MAX_SHORT_BYTES else hashlib.sha256(encoded).hexdigest()[:32]
 
 
+def entry_number(name: str) -> int:
+    return int(name.removeprefix(ENTRY_PREFIX))
+
+
 def is_marker(name: str) -> bool:
     """Whether a run comes to this step whenever it passes the place that saved it."""
     return name.startswith(_WAIT_MARKERS) or not name.startswith((WAIT_PREFIX, PATCH_PREFIX))
@@ -68,6 +72,8 @@ class History:
         # The handler's steps and spawns that have ended in this run, and how many children those have.
         self.passed: set[str] = set()
         self.children = 0
+        # The key of each named wait that has begun and is neither over nor cancelled, by its kind and name.
+        self.open_waits: dict[tuple[str, ...], object] = {}
         # Held from reading the steps of a wait until they are saved.
         self.lock = threading.RLock()
         self._counts: dict[tuple[str, ...], int] = {}
@@ -97,7 +103,7 @@ class History:
         """The log's entries that no wait has taken, oldest first."""
         entries = self.starting_with(ENTRY_PREFIX)
         free = entries.keys() - {end["step"] for end in self.starting_with(END_PREFIX).values()}
-        return {name: entries[name] for name in sorted(free, key=lambda name: int(name.removeprefix(ENTRY_PREFIX)))}
+        return {name: entries[name] for name in sorted(free, key=entry_number)}
 
     def is_replaying(self) -> bool:
         """Whether an earlier run went further than this one has."""

@@ -44,6 +44,9 @@ class PendingWaits:
         if not self._is_leaving:
             self._abandoned.add(key)
 
+    def is_abandoned(self, key: object) -> bool:
+        return key in self._abandoned
+
     def leave(self, item: Item) -> Suspend:
         """The exception that ends the run. Other branches may still add their waits."""
         self._is_leaving = True

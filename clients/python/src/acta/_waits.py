@@ -7,13 +7,26 @@ from __future__ import annotations
 
 import math
 from abc import ABC, abstractmethod
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import timedelta
 from itertools import count
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from . import _children, _steps
+from ._call_site import call_site
 from ._errors import WaitChanged
-from ._history import CHILDREN_PREFIX, END_PREFIX, PATCH_PREFIX, SPAWN_PREFIX, UNTIL_PREFIX, WAIT_PREFIX, short
+from ._history import (
+    CHILDREN_PREFIX,
+    END_PREFIX,
+    PATCH_PREFIX,
+    SPAWN_PREFIX,
+    UNTIL_PREFIX,
+    WAIT_PREFIX,
+    entry_number,
+    short,
+)
+from ._outcome import Suspend
 from ._pending import CHILDREN_SIGNAL, RESERVED_SIGNALS, Pending
 from ._wire import FOREVER, NAME_RULE, Duration, format_ms, is_name, parse_ms, seconds, to_ms
 from ._workflow import ChildCounts
@@ -28,7 +41,7 @@ _SECOND_LOOK_MS = 1000
 
 
 class Wait(ABC, Generic[T]):
-    def __init__(self, item: Item, step: str | None) -> None:
+    def __init__(self, item: Item, step: str | None, *kind: str) -> None:
         item._session.owner.require(item.id)
         self.key = object()
         self._item = item
@@ -39,11 +52,41 @@ class Wait(ABC, Generic[T]):
             _steps.check_text(step)
             # Later runs skip the waits in a saved step, so those must not be counted with others of their name.
             self._name = short(f"{step} in {self._branch.within}" if self._branch.within else step)
+        self._given_name = step
+        self._identity = (*kind, self._name or "")
 
     def run(self) -> T:
-        if not self.is_over():
-            raise self._item._pending.leave(self._item)
+        with self.holding_name():
+            if not self.is_over():
+                raise self._item._pending.leave(self._item)
         return self.result()
+
+    @property
+    def rival(self) -> object | None:
+        """The key of the open wait that has this one's name."""
+        return self._history.open_waits.get(self._identity)
+
+    def name_clash(self) -> ValueError:
+        return ValueError(
+            f"two parallel branches wait under the name {self._given_name!r}; give each branch its own name"
+        )
+
+    @contextmanager
+    def holding_name(self) -> Iterator[None]:
+        """Waits of one name are told apart by their order, which between parallel branches differs from run to run."""
+        open_waits = self._history.open_waits
+        self._item._pending.stop_if_halted(self._item)
+        if self._name and open_waits.setdefault(self._identity, self.key) is not self.key:
+            raise self.name_clash()
+        is_pending = False
+        try:
+            yield
+        except Suspend:
+            is_pending = True
+            raise
+        finally:
+            if not is_pending:
+                open_waits.pop(self._identity, None)
 
     def is_over(self) -> bool:
         """Makes the requests. If the wait is not over, it becomes one of the run's pending waits."""
@@ -69,7 +112,7 @@ class Wait(ABC, Generic[T]):
 
 class Sleep(Wait[None]):
     def __init__(self, item: Item, duration: Duration, step: str | None) -> None:
-        super().__init__(item, step)
+        super().__init__(item, step, "sleep")
         self._duration = duration
         self._ms = _signed_ms("duration", duration)
         history, within = self._history, self._branch.within
@@ -79,6 +122,7 @@ class Sleep(Wait[None]):
         self._number = history.count("sleep", by=0) + 1 if within else history.count("sleep")
         self._inside = f"{history.count('sleep within', within)}:{within}" if within else None
         self._step = f"sleep:{self._number}"
+        self._site = call_site()
 
     def result(self) -> None:
         pass
@@ -94,9 +138,10 @@ class Sleep(Wait[None]):
     def _look_unnamed(self, saved: dict[str, Any], until_ms: int, now_ms: int) -> Pending | None:
         """Each sleep that has had this number has a slot, with what is known about it."""
         ms, anchor = self._ms, self._branch.anchor
+        asked = {"ms": ms, "after": anchor, "inside": self._inside, "site": self._site}
         for slot in count():
             note = f"{WAIT_PREFIX}slot:{self._number}:{slot}"
-            found = self._keep(note, {"ms": ms, "after": anchor, "inside": self._inside, "until": format_ms(until_ms)})
+            found = self._keep(note, {**asked, "until": format_ms(until_ms)})
             if found["inside"] != self._inside or (found["ms"] != ms and found["after"] != anchor):
                 until_ms = now_ms + ms
                 continue
@@ -104,10 +149,11 @@ class Sleep(Wait[None]):
             pending = self._unless_over(found_ms, note if slot else self._step, now_ms)
             # The deadline if this duration had been asked for from the start.
             until_ms = found_ms - found["ms"] + ms
-            is_same = found["ms"] == ms or f"{note}:varies" in saved
-            if is_same or self._is_woken(found_ms) or max(until_ms, found_ms) <= now_ms:
+            # Unchanged code keeps its deadline whatever it computes, and no sleep is shortened.
+            stands = ms <= found["ms"] or found.get("site") == self._site or f"{note}:varies" in saved
+            if stands or self._is_woken(found_ms) or until_ms <= now_ms:
                 return pending
-            # The duration is computed, or the code has changed. Only a second run can tell.
+            # Other code asks for longer. Only a second run can tell whether it computes the duration.
             is_first_look = f"{note}:asked" not in saved
             if self._keep(f"{note}:asked", ms) != ms:
                 self._keep(f"{note}:varies", True)
@@ -129,7 +175,7 @@ class SignalWait(Wait[Any]):
     """Takes one entry of the ledger's log, and saves which."""
 
     def __init__(self, item: Item, signal: str, timeout: Duration, step: str | None) -> None:
-        super().__init__(item, step)
+        super().__init__(item, step, "signal", signal)
         if signal in RESERVED_SIGNALS:
             raise ValueError(f"the signal {signal!r} is reserved; use wait_for_children, or the option `after`")
         if not is_name(signal):
@@ -159,22 +205,39 @@ class SignalWait(Wait[Any]):
             if self._has_only_its_place and self._end in self._history.earlier:
                 self._check_place(saved[self._end]["after"], saved.get(self._next))
             return None
-        for name, entry in self._history.free_entries().items():
-            if entry["signal"] == self._signal and (not entry.get("timedOut") or self._may_time_out(saved, now_ms)):
-                after = self._branch.anchor if self._has_only_its_place else None
-                self._keep(self._end, {"step": name, "after": after})
-                return None
+        if entry := self._choose(saved, now_ms):
+            self._keep(self._end, {"step": entry, "after": self._branch.anchor if self._has_only_its_place else None})
+            return None
         if self._until not in saved:
             timeout = seconds("timeout", self._timeout)
             self._keep(self._until, None if timeout == FOREVER else format_ms(now_ms + _signed_ms("timeout", timeout)))
         return Pending(self._signal, parse_ms(saved[self._until]) if saved[self._until] else None)
 
-    def _may_time_out(self, saved: dict[str, Any], now_ms: int) -> bool:
+    def _choose(self, saved: dict[str, Any], now_ms: int) -> str | None:
+        """The name of the log's entry that ends this wait, if there is one."""
+        free = [name for name, entry in self._history.free_entries().items() if entry["signal"] == self._signal]
+        signals = [name for name in free if not saved[name].get("timedOut")]
         if self._until in saved:
-            return saved[self._until] is not None and parse_ms(saved[self._until]) <= now_ms
-        # A client that does not declare its waits may have begun this one, unless a declared wait explains the entry.
-        declared = (name.removeprefix(UNTIL_PREFIX).split(":")[1] for name in self._history.starting_with(UNTIL_PREFIX))
-        return not self._name and short(self._signal) not in declared
+            is_overdue = saved[self._until] is not None and parse_ms(saved[self._until]) <= now_ms
+            if is_overdue and free and not signals:
+                return free[-1]  # Older timeouts may be those of waits that have been removed.
+        elif self._may_have_timed_out_undeclared(saved):
+            # A timeout from before an entry that has been taken belongs to an earlier wait.
+            ends = (saved[END_PREFIX + identity] for identity in self._waits_under(END_PREFIX))
+            last_taken = max((entry_number(end["step"]) for end in ends), default=0)
+            return next((name for name in free if name in signals or entry_number(name) > last_taken), None)
+        return signals[0] if signals else None
+
+    def _may_have_timed_out_undeclared(self, saved: dict[str, Any]) -> bool:
+        """A client that saves no deadlines may have begun this wait, unless a declared wait can explain a timeout."""
+        if self._name or self._timeout == FOREVER:
+            return False
+        return all(END_PREFIX + identity in saved for identity in self._waits_under(UNTIL_PREFIX))
+
+    def _waits_under(self, prefix: str) -> list[str]:
+        """The identities of the waits for this signal that have saved a step with this prefix."""
+        identities = (name.removeprefix(prefix) for name in self._history.starting_with(prefix))
+        return [identity for identity in identities if identity.split(":")[1] == short(self._signal)]
 
     def _check_place(self, after: str | None, before: str | None) -> None:
         if after is not None and after not in self._history.passed:
@@ -193,7 +256,7 @@ class ChildrenWait(Wait[ChildCounts]):
     """Saves how many children it covers, so that a later run does not count those of later spawns."""
 
     def __init__(self, item: Item, step: str | None) -> None:
-        super().__init__(item, step)
+        super().__init__(item, step, "children")
         self._passed_children = self._history.children
         self._counts = ChildCounts()
         if self._name:
