@@ -62,10 +62,23 @@ worker.handle("sum", async (job) => {
   return { sum: squares.reduce((sum, square) => sum + square, offset), failed: children.counts.failed };
 });
 
+worker.handle("relay", async (job) => {
+  // As if a deploy had added this call after the first run.
+  const passed = job.fence > 1 && (await job.patched("passed"));
+  await job.sleep("1h", { step: "rest" });
+  const ahead = await job.patched("ahead");
+  const votes = [];
+  for (const step of ["first", "second"]) votes.push(await job.waitForSignal("vote", { step }));
+  await job.step("count", () => 0);
+  await job.sleep("1h");
+  return { patched: [passed, ahead], votes: [...votes, await job.waitForSignal("vote")] };
+});
+
 worker.handle("report", (job) => outputs(job.dependencies()));
 
 const commands = {
   work: () => worker.run(),
+  drain: async () => void (await worker.run({ untilIdle: 0 })),
   enqueue: async () => (await queue.enqueue(LARGE, { name: "echo" })).id,
   async transact() {
     const connection = new (require("pg").Client)(process.env.DATABASE_URL);

@@ -65,9 +65,25 @@ async def total(item):
     return {"sum": sum(squares) + offset, "failed": children.counts.failed}
 
 
+@worker.handler("relay")
+async def relay(item):
+    # As if a deploy had added this call after the first run.
+    passed = item.fence > 1 and await item.aio.patched("passed")
+    await item.aio.sleep(3600, step="rest")
+    ahead = await item.aio.patched("ahead")
+    votes = [await item.aio.wait_signal("vote", step=name) for name in ("first", "second")]
+    await item.aio.step("count", int)
+    await item.aio.sleep(3600)
+    return {"patched": [passed, ahead], "votes": [*votes, await item.aio.wait_signal("vote")]}
+
+
 @worker.handler("report")
 async def report(item):
     return [result.output async for result in item.aio.dependencies()]
+
+
+async def drain():
+    await worker.run_async(wait=0)
 
 
 async def enqueue():

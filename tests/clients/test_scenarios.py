@@ -21,6 +21,31 @@ def test_a_job_is_worked_in_the_other_language(stage, language, other):
     assert stage.client.result(stage.call(language, "enqueue"), TIMEOUT) == {"payload": LARGE, "by": other}
 
 
+def test_the_runs_of_a_job_alternate_between_the_languages(stack, tmp_path, language, other):
+    stage = Stage(stack, tmp_path, Server(tmp_path / "ledger", "--test-clock"))
+    job = stage.queue.enqueue(name="relay")
+
+    def run_in(language):
+        stage.call(language, "drain")
+        return stage.client.job(job.id)
+
+    def end_sleep():
+        stage.client._http.request("POST", "/test/clock", {"to": stage.client.job(job.id).raw["runAt"]})
+
+    assert run_in(language).state == "scheduled"
+    end_sleep()
+    assert run_in(other).state == "waiting"
+    stage.client.signal(job.id, "vote", 1)
+    assert run_in(language).state == "waiting"
+    stage.client.signal(job.id, "vote", 2)
+    assert run_in(other).state == "scheduled"
+    end_sleep()
+    assert run_in(language).state == "waiting"
+    stage.client.signal(job.id, "vote", 3)
+    ended = run_in(other)
+    assert (ended.output, ended.raw["fence"]) == ({"patched": [False, True], "votes": [1, 2, 3]}, 6)
+
+
 def test_restart(stage, language):
     job = stage.queue.enqueue(name="charge")
     stage.start(language, "work")
