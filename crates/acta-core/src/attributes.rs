@@ -51,6 +51,10 @@ pub struct Attributes {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) depth: Option<u32>,
+    /// The token that has added the job, if that is its only way to read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub(crate) follower: Option<Name>,
     /// The only one that changes later. See [`Job::handled`].
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]

@@ -44,6 +44,8 @@ impl Format {
     pub(crate) const TRACES: u32 = 9;
     /// The first format with the breaker and paused robots.
     pub(crate) const GATES: u32 = 9;
+    /// The first format with waits for any signal, and with tokens that follow their jobs.
+    pub(crate) const WAITS: u32 = 9;
     /// Stands for the ledgers of 0.1, which record no format.
     #[doc(hidden)]
     pub const UNRECORDED: Self = Self::of(2, 1);

@@ -261,6 +261,10 @@ pub trait Rows {
     }
     /// Saves a signal for the job in `row`.
     fn push_signal(&mut self, row: u64, name: &Name, payload: &Json) -> Result<()>;
+    /// The name of the oldest saved signal.
+    fn first_signal(&mut self, _row: u64) -> Result<Option<Name>> {
+        Err(crate::Error::unsupported("first_signal"))
+    }
     /// Takes the oldest saved signal of that name.
     fn pop_signal(&mut self, row: u64, name: &Name) -> Result<Option<Json>>;
     /// The results of the job's steps, by name.

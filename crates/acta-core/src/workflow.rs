@@ -53,7 +53,7 @@ impl Detail {
 
     /// Whether the job waits for its children.
     pub fn awaits_children(&self) -> bool {
-        self.wait.as_ref().is_some_and(|signal| signal.as_str() == CHILDREN_SIGNAL)
+        self.wait.as_ref().is_some_and(|signal| crate::internal::waits::is_for_children(signal.as_str()))
     }
 }
 

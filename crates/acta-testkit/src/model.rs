@@ -358,7 +358,13 @@ async fn claimant(store: &dyn Store, id: &JobId, shape: ClaimantShape) -> Claima
 
 fn outcome(shape: OutcomeShape, now: Timestamp) -> Outcome {
     let number = shape.number;
-    let signal = || Some(name(number % 2));
+    let signal = || {
+        Some(if number > 224 {
+            acta_core::Name::trusted(acta_core::internal::waits::ANY_SIGNAL)
+        } else {
+            name(number % 2)
+        })
+    };
     let until = || in_seconds(now, number.cast_signed());
     let failure = |kind| {
         let retry_after = (number > 200).then(|| seconds(number % 10));

@@ -77,6 +77,6 @@ pub trait Links {
     /// one of them waited for.
     fn needs(&mut self, rows: &[u64]) -> Result<Vec<(u64, Option<EndedWaiter>)>>;
 
-    /// The job's number of steps, and the value of one.
+    /// The job's number of steps other than the notes of waits, and the value of one.
     fn step(&mut self, row: u64, name: &str) -> Result<(usize, Option<Json>)>;
 }

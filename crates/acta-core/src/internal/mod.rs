@@ -7,6 +7,7 @@ pub mod log;
 pub mod receipt;
 pub mod successor_lanes;
 pub mod unknown;
+pub mod waits;
 pub mod wire;
 
 use sha2::{Digest, Sha256};
@@ -44,6 +45,19 @@ pub const STORED_SCHEDULES: Feature = ("a stored schedule", crate::Format::STORE
 
 /// Robots that an operator pauses.
 pub const PAUSED_ROBOTS: Feature = ("pausing a robot", crate::Format::GATES);
+
+/// Tokens that read only the jobs which they have added.
+pub const FOLLOWERS: Feature = ("the right to follow", crate::Format::WAITS);
+
+/// The token that has added a job in order to follow it.
+pub fn follower(job: &Identity) -> Option<&crate::Name> {
+    job.attributes().follower.as_ref()
+}
+
+/// Sets the [`follower`] of a new job.
+pub fn set_follower(attributes: &mut Attributes, token: crate::Name) {
+    attributes.follower = Some(token);
+}
 
 /// The newest feature that these settings use.
 pub fn feature_of_config(config: &QueueConfig) -> Option<Feature> {
@@ -92,6 +106,7 @@ pub fn initial_attributes(job: &Identity) -> Attributes {
         handled: None,
         parent: None,
         depth: None,
+        follower: None,
         ..job.attributes().clone()
     }
 }

@@ -236,6 +236,7 @@ impl Links for MemoryQueue {
 
     fn step(&mut self, row: u64, name: &str) -> Result<(usize, Option<Json>)> {
         let steps = self.contents.steps.get(&row).map_or(&[][..], Vec::as_slice);
-        Ok((steps.len(), steps.iter().find(|(saved, _)| saved == name).map(|(_, value)| value.clone())))
+        let count = steps.iter().filter(|(saved, _)| !saved.starts_with(crate::internal::waits::NOTE_PREFIX)).count();
+        Ok((count, steps.iter().find(|(saved, _)| saved == name).map(|(_, value)| value.clone())))
     }
 }

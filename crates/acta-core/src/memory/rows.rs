@@ -388,6 +388,10 @@ impl Rows for MemoryQueue {
         Ok(())
     }
 
+    fn first_signal(&mut self, row: u64) -> Result<Option<Name>> {
+        Ok(self.contents.signals.get(&row).and_then(VecDeque::front).map(|(name, _)| name.clone()))
+    }
+
     fn pop_signal(&mut self, row: u64, name: &Name) -> Result<Option<Json>> {
         let oldest = |kept: &VecDeque<(Name, Json)>| kept.iter().position(|(kept, _)| kept == name);
         let Some(index) = self.contents.signals.get(&row).and_then(oldest) else { return Ok(None) };

@@ -26,10 +26,10 @@ impl<R: Rows> Rules<'_, R> {
             None => "it is scheduled for later",
         };
         let signal = detail.wait.filter(|_| job.state == State::Waiting);
-        let wait = self.awaiting_cause(row, job)?.or_else(|| {
-            signal
-                .map(|signal| Cause::new(CauseCode::WaitingForSignal, format!("it is waiting for the signal {signal}")))
-        });
+        let signal = signal.map(|signal| self.describe_wait(row, &signal)).transpose()?;
+        let for_signal =
+            signal.map(|(what, _)| Cause::new(CauseCode::WaitingForSignal, format!("it is waiting for {what}")));
+        let wait = self.awaiting_cause(row, job)?.or(for_signal);
         let is_behind = diagnosis.reason == CauseCode::BehindOthers;
         let (is_held, takes_turns) =
             (diagnosis.reason == CauseCode::LaneHeld, diagnosis.reason == CauseCode::TakingTurns);

@@ -6,7 +6,6 @@ use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::history::EventKind;
 use crate::job::{Facts, JobState};
-use crate::json::Json;
 use crate::policy::MAX_DUE;
 use crate::rows::Rows;
 use crate::transition::Event;
@@ -99,25 +98,5 @@ impl<R: Rows> Rules<'_, R> {
                 self.advance(row, standing, other, &Facts::at(self.now))
             }
         }
-    }
-
-    /// Saves a wait's result as the job's next `wait:<n>` step, for the handler's next run.
-    pub(super) fn end_wait(&mut self, row: u64, standing: &mut JobState, payload: Option<&Json>) -> Result<()> {
-        let signal = if standing.has_detail { self.rows.detail(row)?.wait } else { None };
-        let Some(signal) = signal else { return Ok(()) };
-        if signal.as_str() != crate::workflow::CHILDREN_SIGNAL {
-            self.keep_wait(row, signal.as_str(), payload)?;
-        }
-        self.change_detail(row, standing, |detail| detail.wait = None)
-    }
-
-    /// Saves the step for a finished wait: the signal's payload, or a timeout.
-    pub(super) fn keep_wait(&mut self, row: u64, signal: &str, payload: Option<&Json>) -> Result<()> {
-        let earlier = self.rows.step_names(row)?.iter().filter(|name| name.starts_with("wait:")).count();
-        let value = match payload {
-            Some(payload) => format!(r#"{{"signal":"{signal}","payload":{payload}}}"#),
-            None => format!(r#"{{"signal":"{signal}","timedOut":true}}"#),
-        };
-        self.rows.save_step(row, &format!("wait:{}", earlier + 1), &Json::trusted(value))
     }
 }

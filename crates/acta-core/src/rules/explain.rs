@@ -113,9 +113,9 @@ impl<R: Rows> Rules<'_, R> {
             let signal = self.rows.detail(row)?.wait;
             explanation.reason = CauseCode::WaitingForSignal;
             explanation.until = standing.wait_until;
-            explanation.advice = match signal {
-                Some(signal) => {
-                    format!("it is waiting for the signal {signal}; `jobs signal {id} --name {signal}` sends it")
+            explanation.advice = match signal.map(|signal| self.describe_wait(row, &signal)).transpose()? {
+                Some((what, signal)) => {
+                    format!("it is waiting for {what}; `jobs signal {id} --name {signal}` sends it")
                 }
                 None => format!("it is waiting for a signal; `jobs cancel {id}` cancels it"),
             };

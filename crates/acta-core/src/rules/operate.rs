@@ -4,13 +4,13 @@ use super::Rules;
 use crate::error::{Error, Result};
 use crate::history::{Entry, EventKind};
 use crate::id::JobId;
+use crate::internal::waits;
 use crate::job::{Exception, Facts, FailureKind, JobState};
 use crate::policy::{MAX_PER_CALL, check_priority};
 use crate::rows::Rows;
 use crate::state::State;
 use crate::store::{Action, Operated, Operation, Restart};
 use crate::transition::{Event, transition};
-use crate::workflow::{CHILDREN_SIGNAL, DEPENDENCIES_SIGNAL};
 
 impl Action {
     /// Whether the action applies to a job in this state. It may still be rejected for other reasons.
@@ -94,6 +94,7 @@ impl<R: Rows> Rules<'_, R> {
                 if !self.reschedule(row, &mut standing, run_at)? {
                     return Err(impossible(id, &standing));
                 }
+                self.end_sleep(row, &standing)?;
                 self.note(row, EventKind::Postponed, |entry| {
                     sign(entry, operation);
                     entry.run_at = run_at;
@@ -103,13 +104,13 @@ impl<R: Rows> Rules<'_, R> {
                 self.restart(id, row, &mut standing, &Restart::default())?;
                 self.note(row, EventKind::Restarted, |entry| sign(entry, operation))?;
             }
-            Action::Signal { name, .. } if [CHILDREN_SIGNAL, DEPENDENCIES_SIGNAL].contains(&name.as_str()) => {
+            Action::Signal { name, .. } if waits::is_reserved(name.as_str()) => {
                 return Err(Error::invalid("signal", name.as_str(), "is reserved for the ledger"));
             }
             Action::Signal { name, payload } => {
                 let waits_for = if standing.state == State::Waiting { self.rows.detail(row)?.wait } else { None };
-                if waits_for.as_ref() == Some(name) {
-                    self.end_wait(row, &mut standing, Some(payload))?;
+                if waits_for.is_some_and(|awaited| awaited == *name || waits::takes_any(awaited.as_str())) {
+                    self.end_wait(row, &mut standing, Some((name, payload)))?;
                     self.advance(row, &mut standing, Event::SignalAwaited, &Facts::at(self.now))?;
                 } else {
                     self.try_advance(id, row, &mut standing, Event::SignalKept, &Facts::at(self.now))?;

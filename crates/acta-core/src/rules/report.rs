@@ -4,6 +4,7 @@ use super::Rules;
 use super::fencing::{Ownership, Refusal, claim_status};
 use crate::error::{Error, Result};
 use crate::id::JobId;
+use crate::internal::waits::{LOG_PREFIX, MAX_NOTES, NOTE_PREFIX};
 use crate::job::{Facts, JobState};
 use crate::policy::{MAX_PER_CALL, check_lease};
 use crate::rows::Rows;
@@ -84,7 +85,12 @@ impl<R: Rows> Rules<'_, R> {
                 if names.contains(name) {
                     return Ok(());
                 }
-                super::check_size("number of steps", names.len() + 1, MAX_PER_CALL)?;
+                let notes = names.iter().filter(|saved| saved.starts_with(NOTE_PREFIX)).count();
+                if name.starts_with(NOTE_PREFIX) {
+                    super::check_size("number of steps for waits", notes + 1, MAX_NOTES)?;
+                } else {
+                    super::check_size("number of steps", names.len() - notes + 1, MAX_PER_CALL)?;
+                }
                 self.rows.save_step(row, name, value)
             }
         }
@@ -112,7 +118,7 @@ impl JobUpdate {
                 }
             }
             Self::Step { name, .. } => {
-                let is_reserved = name.starts_with("wait:") || name.starts_with(crate::workflow::SPAWN_PREFIX);
+                let is_reserved = name.starts_with(LOG_PREFIX) || name.starts_with(crate::workflow::SPAWN_PREFIX);
                 if name.is_empty() || name.len() > 200 || name.contains('\0') || is_reserved {
                     let why = "must be 1 to 200 bytes and must not start with \"wait:\" or \"acta.spawn:\", which are reserved";
                     return Err(Error::invalid("step", name, why));

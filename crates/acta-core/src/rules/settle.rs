@@ -7,13 +7,14 @@ use super::timeouts::TIMED_OUT_MARK;
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::history::EventKind;
+use crate::internal::waits;
 use crate::job::{Exception, Facts, FailureKind, JobState, Settled};
 use crate::json::Json;
 use crate::policy::{MAX_PER_CALL, Span, asked_delay_ms};
 use crate::rows::Rows;
 use crate::store::{Claim, ClaimAnswer, Failure, Outcome, SettleAnswer, Settlement, Wave};
 use crate::transition::Event;
-use crate::workflow::{CHILDREN_SIGNAL, DEPENDENCIES_SIGNAL};
+use crate::workflow::DEPENDENCIES_SIGNAL;
 
 /// The maximum length of a failure message, in bytes. Longer ones are truncated, because rejecting them would lose the
 /// failure.
@@ -124,8 +125,7 @@ impl<R: Rows> Rules<'_, R> {
                 if facts.run_at.is_some() { Event::RetryLater } else { Event::RetryNow }
             }
             Outcome::Wait { until, signal: Some(signal) } => {
-                if let Some(payload) = self.rows.pop_signal(row, signal)? {
-                    self.keep_wait(row, signal.as_str(), Some(&payload))?;
+                if self.take_signal(row, signal)? {
                     return Ok(Event::WaitMet);
                 }
                 facts.wait_until = *until;
@@ -193,7 +193,7 @@ impl<R: Rows> Rules<'_, R> {
             (Event::Wait, Outcome::Wait { signal: Some(signal), .. }) => {
                 event_kind = Some(EventKind::Waited);
                 self.change_detail(row, standing, |detail| detail.wait = Some(signal.clone()))?;
-                if signal.as_str() == CHILDREN_SIGNAL {
+                if waits::is_for_children(signal.as_str()) {
                     self.links()?.notify(row)?;
                 }
             }

@@ -1,14 +1,70 @@
-//! Signals that are safe to repeat.
+//! Signals, and the ends of waits and sleeps.
 
 use super::Rules;
 use super::enqueue::digest_text;
 use super::operate::refused;
+use crate::internal::waits::{self, LOG_PREFIX, NOTE_PREFIX, SLEEP_PREFIX};
 use crate::internal::{delivery_record, request_key, sha256};
 use crate::rows::{KeyRecord, Rows};
 use crate::store::{Action, Amendments, Delivered, Operated, Operation};
-use crate::{JobId, Json, Label, Name, Result};
+use crate::{JobId, JobState, Json, Label, Name, Result};
 
 impl<R: Rows> Rules<'_, R> {
+    /// Logs the oldest stored signal that a wait for `awaited` takes, and returns whether there was one.
+    pub(super) fn take_signal(&mut self, row: u64, awaited: &Name) -> Result<bool> {
+        let name =
+            if waits::takes_any(awaited.as_str()) { self.rows.first_signal(row)? } else { Some(awaited.clone()) };
+        let Some(name) = name else { return Ok(false) };
+        let Some(payload) = self.rows.pop_signal(row, &name)? else { return Ok(false) };
+        self.log_wait(row, &name, Some(&payload)).map(|()| true)
+    }
+
+    /// Ends a job's wait with a signal, or else at its deadline.
+    pub(super) fn end_wait(&mut self, row: u64, job: &mut JobState, signal: Option<(&Name, &Json)>) -> Result<()> {
+        let awaited = if job.has_detail { self.rows.detail(row)?.wait } else { None };
+        let Some(awaited) = awaited else { return Ok(()) };
+        match signal {
+            Some((name, payload)) => self.log_wait(row, name, Some(payload))?,
+            None if waits::is_reserved(awaited.as_str()) => {}
+            None => self.log_wait(row, &awaited, None)?,
+        }
+        self.change_detail(row, job, |detail| detail.wait = None)
+    }
+
+    /// Saves a signal's payload, or a timeout, for the handler's next run.
+    fn log_wait(&mut self, row: u64, signal: &Name, payload: Option<&Json>) -> Result<()> {
+        let earlier = self.rows.step_names(row)?.iter().filter(|name| name.starts_with(LOG_PREFIX)).count();
+        let value = match payload {
+            Some(payload) => format!(r#"{{"signal":"{signal}","payload":{payload}}}"#),
+            None => format!(r#"{{"signal":"{signal}","timedOut":true}}"#),
+        };
+        self.rows.save_step(row, &format!("{LOG_PREFIX}{}", earlier + 1), &Json::trusted(value))
+    }
+
+    /// Tells a sleeping job's handler that an operator has replaced its deadline. It would otherwise sleep again.
+    pub(super) fn end_sleep(&mut self, row: u64, job: &JobState) -> Result<()> {
+        let until = job.settled.and_then(|settled| settled.run_at);
+        let Some(note) = until.map(waits::woken_note) else { return Ok(()) };
+        let steps = self.rows.step_names(row)?;
+        let has_slept = steps.iter().any(|name| name.starts_with(SLEEP_PREFIX) || name.starts_with(NOTE_PREFIX));
+        if has_slept && !steps.contains(&note) {
+            self.rows.save_step(row, &note, &Json::trusted("true"))?;
+        }
+        Ok(())
+    }
+
+    /// What a job waits for, as in "it is waiting for …", and a signal that ends the wait.
+    pub(super) fn describe_wait(&mut self, row: u64, awaited: &Name) -> Result<(String, String)> {
+        if !waits::takes_any(awaited.as_str()) {
+            return Ok((format!("the signal {awaited}"), awaited.to_string()));
+        }
+        let steps = self.rows.step_names(row)?;
+        Ok(match waits::awaited_signals(&steps)[..] {
+            [] => ("any signal".into(), "NAME".into()),
+            ref signals @ [first, ..] => (format!("the signal {}", signals.join(" or ")), first.into()),
+        })
+    }
+
     /// A repeat changes nothing and succeeds, even if the job has finished since.
     pub(super) fn signal_once(
         &mut self,

@@ -481,7 +481,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
 /// Whether a job of the wave starts to wait for its children.
 fn awaits_children(wave: &Wave) -> bool {
-    let is_for_children = |signal: &crate::Name| signal.as_str() == crate::workflow::CHILDREN_SIGNAL;
+    let is_for_children = |signal: &crate::Name| crate::internal::waits::is_for_children(signal.as_str());
     wave.settlements.iter().any(|settlement| {
         matches!(&settlement.outcome, crate::store::Outcome::Wait { signal: Some(signal), .. } if is_for_children(signal))
     })

@@ -52,6 +52,7 @@ pub(super) fn refusal(
 ) -> Error {
     let refusal = match fault {
         "missing" => return Error::not_found("job", id.as_str()),
+        "notes" => return Error::invalid("number of steps for waits", "30001", "is more than the 30000 allowed"),
         "steps" => return Error::invalid("number of steps", "10001", "is more than the 10000 allowed"),
         "nothing" => Refusal::NamesNothing,
         "never" => Refusal::NeverClaimed,

@@ -58,6 +58,7 @@ async fn steps_and_spawns_share_one_limit_and_can_be_repeated_at_it() {
             assert_eq!((step(&jobs[0], "last").await, spawn(&jobs[1], "last").await), (Ok(()), Ok(())));
         }
         for job in &jobs {
+            assert_eq!(step(job, "acta.wait:sleep:1:a").await, Ok(()), "waits have their own limit");
             for error in [step(job, "more").await, spawn(job, "more").await].map(Result::unwrap_err) {
                 assert!(error.is_invalid() && error.to_string().contains("number of steps"), "{error}");
             }

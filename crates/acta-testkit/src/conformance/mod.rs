@@ -23,6 +23,7 @@ pub mod retaining;
 pub mod settling;
 pub mod spawning;
 pub mod suspending;
+pub mod waking;
 pub mod watching;
 
 /// Generates one test per rule for a provider: `conformance!(my_provider);`
@@ -206,6 +207,11 @@ macro_rules! conformance {
                 expired_job_is_never_claimed,
                 promotion_is_limited_to_a_thousand_due_jobs,
             ],
+            waking: [
+                a_wait_for_any_signal_logs_the_one_that_came,
+                a_job_waits_for_a_signal_and_its_children_at_once,
+                postponing_a_sleeping_job_ends_its_sleep,
+            ],
             settling: [
                 c017_job_finishes_only_once,
                 c060_empty_batches_succeed,
@@ -352,6 +358,7 @@ mod tests {
             include_str!("reasons.rs"),
             include_str!("retaining.rs"),
             include_str!("settling.rs"),
+            include_str!("waking.rs"),
             include_str!("suspending.rs"),
             include_str!("watching.rs"),
         ];

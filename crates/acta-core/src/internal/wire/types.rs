@@ -186,7 +186,7 @@ impl Wire for Attributes {
 
     fn decode(text: &str) -> Result<Self> {
         let given: Option<Self> = super::decode_by_serde(text)?;
-        Ok(Self { parent: None, depth: None, handled: None, ..given.unwrap_or_default() })
+        Ok(Self { parent: None, depth: None, follower: None, handled: None, ..given.unwrap_or_default() })
     }
 
     fn dependencies(&self) -> usize {
@@ -297,7 +297,8 @@ mod tests {
 
     #[test]
     fn a_new_job_cannot_bring_the_attributes_of_the_ledger() {
-        let text = r#"{"payload": "1", "attributes": {"parent": "q-item-x-1", "depth": 1, "always": true}}"#;
+        let text =
+            r#"{"payload": "1", "attributes": {"parent": "q-item-x-1", "depth": 1, "follower": "t", "always": true}}"#;
         assert_eq!(JobSpec::decode(text).unwrap().attributes, Attributes { always: true, ..Attributes::default() });
     }
 }

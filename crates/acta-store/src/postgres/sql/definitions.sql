@@ -45,6 +45,8 @@
 \set MAX_SWEPT            1000
 \set MAX_BYTES            16777216
 \set MAX_STEPS            10000
+\set MAX_NOTES            30000
+\set NOTES                'acta.wait:%'
 \set MAX_TIME             253402128000000
 \set LANE_KEPT_FOR        10000
 \set TURN_INTERVAL        2000
@@ -83,7 +85,8 @@
 \set MISSING              9
 \set LINK_STATUS          (CASE WHEN s.state >= {SUCCEEDED} THEN s.state WHEN s.state IS NULL THEN {MISSING} ELSE {UNFINISHED} END)::smallint
 \set FOR_DEPENDENCIES     'acta.dependencies'
-\set FOR_CHILDREN         'acta.children'
+\set FOR_CHILDREN         ('acta.children', 'acta.children.signals')
+\set FOR_ANY_SIGNAL       ('acta.signals', 'acta.children.signals')
 \set AWAITS_DEPENDENCIES  (CASE WHEN s.flags & {HAS_DETAILS} <> 0 THEN acta._awaits_dependencies(s.job) ELSE false END)
 
 -- Matches the stored attributes of a job that replaces its duplicate.

@@ -38,6 +38,12 @@ pub(super) fn push_signal(rows: &mut SqlRows<'_, '_>, row: u64, name: &Name, pay
     Ok(())
 }
 
+pub(super) fn first_signal(rows: &mut SqlRows<'_, '_>, row: u64) -> Result<Option<Name>> {
+    rows.session
+        .db
+        .first(statement!("first_signal"), [row.cast_signed()], |row| row.get::<_, String>(0).map(Name::trusted))
+}
+
 pub(super) fn pop_signal(rows: &mut SqlRows<'_, '_>, row: u64, name: &Name) -> Result<Option<Json>> {
     let params = (row.cast_signed(), name.as_str());
     rows.session.db.first(statement!("pop_signal"), params, |row| codec::json(row, 0))

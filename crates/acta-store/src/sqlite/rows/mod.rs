@@ -451,6 +451,10 @@ impl Rows for SqlRows<'_, '_> {
         history::push_signal(self, row, name, payload)
     }
 
+    fn first_signal(&mut self, row: u64) -> Result<Option<Name>> {
+        history::first_signal(self, row)
+    }
+
     fn pop_signal(&mut self, row: u64, name: &Name) -> Result<Option<Json>> {
         history::pop_signal(self, row, name)
     }

@@ -146,8 +146,8 @@ BEGIN
         SELECT s.*, CASE WHEN p.id IS NOT NULL THEN acta._system_exception('parent-cancelled', 'cancelled: its parent ' || p.id || ' was cancelled')
                          ELSE acta._system_exception('dependency-failed', 'cancelled: its dependency ' || f.source_id || CASE f.status
                               WHEN {FAILED} THEN ' failed' WHEN {CANCELLED} THEN ' was cancelled' ELSE ' no longer exists' END) END AS exception,
-               CASE WHEN s.wait = {FOR_DEPENDENCIES} OR (s.wait = {FOR_CHILDREN} AND s.state = {WAITING}) THEN (
-                   SELECT false FROM acta.links l WHERE l.job = s.job AND l.is_child = (s.wait = {FOR_CHILDREN}) AND l.status = {UNFINISHED}
+               CASE WHEN s.wait = {FOR_DEPENDENCIES} OR (s.wait IN {FOR_CHILDREN} AND s.state = {WAITING}) THEN (
+                   SELECT false FROM acta.links l WHERE l.job = s.job AND l.is_child = (s.wait IN {FOR_CHILDREN}) AND l.status = {UNFINISHED}
                    ORDER BY l.position DESC LIMIT 1) IS NULL END AS is_over,
                CASE WHEN s.wait = {FOR_DEPENDENCIES} AND s.run_at > now_ms THEN s.run_at END AS starts_at
         FROM unnest(of_jobs) i (job)

@@ -49,7 +49,10 @@ BEGIN
         SELECT i.nth, i.job, i.step, i.text, s.*, i.text IS NULL AND s.state = {CLAIMED} AS starts,
                coalesce(_fence_fault(s.fence, s.claimed_by, i.fence, i.robot), CASE
                    WHEN NOT {IS_HELD} THEN 'lost'
-                   WHEN (SELECT count(*) FROM steps t WHERE t.job = i.job AND t.name <> i.step) >= {MAX_STEPS} THEN 'steps' END) AS fault
+                   WHEN (SELECT count(*) FROM steps t
+                         WHERE t.job = i.job AND t.name <> i.step AND (t.name LIKE {NOTES}) = (i.step LIKE {NOTES}))
+                        >= CASE WHEN i.step LIKE {NOTES} THEN {MAX_NOTES} ELSE {MAX_STEPS} END
+                   THEN CASE WHEN i.step LIKE {NOTES} THEN 'notes' ELSE 'steps' END END) AS fault
         FROM unnest(rows, fences, robots, step_names, texts) WITH ORDINALITY i (job, fence, robot, step, text, nth)
         LEFT JOIN LATERAL (SELECT o.ctid AS at, o.state, o.flags, o.fence, o.claimed_by FROM standing o WHERE o.job = i.job LIMIT 1) s ON true
     ), stepped AS (

@@ -33,7 +33,7 @@ BEGIN
     SELECT jsonb_strip_nulls(jsonb_build_object(
         'parent', j.id, 'depth', CASE WHEN NOT is_detached THEN coalesce((j.attributes::json ->> 'depth')::integer, 0) + 1 END))
     INTO lineage FROM jobs j WHERE j.job = parent;
-    IF (SELECT count(*) FROM steps t WHERE t.job = parent) >= {MAX_STEPS} THEN
+    IF (SELECT count(*) FROM steps t WHERE t.job = parent AND t.name NOT LIKE {NOTES}) >= {MAX_STEPS} THEN
         PERFORM _refuse_link('number of steps', ({MAX_STEPS} + 1)::text, 'is more than the {MAX_STEPS} allowed');
     ELSIF (lineage ->> 'depth')::integer > {MAX_DEPTH} THEN
         PERFORM _refuse_link('depth', lineage ->> 'depth', 'is more than the {MAX_DEPTH} allowed; spawn the jobs detached');

@@ -64,7 +64,7 @@ BEGIN
            array_agg(m.job) FILTER (WHERE m.to_state = {SUCCEEDED} AND m.output IS NULL AND m.flags & {HAS_DETAILS} <> 0) AS cleared,
            array_agg(m.job) FILTER (WHERE m.to_state = {CANCELLED}) AS cancelled,
            (SELECT true FROM acta.links l WHERE l.source BETWEEN min(m.job) AND max(m.job) ORDER BY l.source LIMIT 1) AS may_be_linked,
-           array_agg(m.job) FILTER (WHERE m.signal = {FOR_CHILDREN}) AS parents,
+           array_agg(m.job) FILTER (WHERE m.signal IN {FOR_CHILDREN}) AS parents,
            count(*) FILTER (WHERE m.event = 'retried' OR (m.digest IS NULL AND m.from_state IN ({CLAIMED}, {RUNNING}) AND m.to_state = {READY}))
                || (SELECT ARRAY[0, 0, count(d.took), sum(d.took)::bigint] FROM moved d) AS measures
     INTO needs FROM unnest(moves) m;

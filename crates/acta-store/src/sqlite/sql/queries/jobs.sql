@@ -65,6 +65,9 @@ SELECT j.id, j.name, j.lane, j.key, j.dedup_key, 'null', j.created_at, j.backoff
 FROM acta_jobs j
 WHERE j.job = ?1
 
+-- name: first_signal
+SELECT name FROM acta_signals WHERE signal = (SELECT min(signal + 0) FROM acta_signals WHERE job = ?1)
+
 -- name: pop_signal
 DELETE FROM acta_signals
 WHERE signal = (SELECT min(signal) FROM acta_signals WHERE job = ?1 AND name = ?2)

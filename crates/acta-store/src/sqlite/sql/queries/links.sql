@@ -112,7 +112,8 @@ SELECT e.value, NULL, NULL, NULL, NULL FROM json_each(?1) e
 WHERE EXISTS (SELECT 1 FROM acta_links l INDEXED BY acta_links_open WHERE l.job = e.value AND l.status = 0)
 
 -- name: step
-SELECT (SELECT count(*) FROM acta_steps WHERE job = ?1), (SELECT value FROM acta_steps WHERE job = ?1 AND name = ?2)
+SELECT (SELECT count(*) FROM acta_steps WHERE job = ?1 AND name NOT GLOB 'acta.wait:*'),
+       (SELECT value FROM acta_steps WHERE job = ?1 AND name = ?2)
 
 -- name: awaited_jobs
 SELECT l.position, l.source_id, l.status, l.source,

@@ -1,0 +1,1 @@
+-- Only functions change: a job can wait for any signal, and the steps of waits have their own limit.
