@@ -17,7 +17,7 @@ use crate::internal::admission::Admission;
 use crate::job::{Job, definition_of, namespace_of};
 use crate::job_set::JobSet;
 use crate::ops::remote::{Call, Remote};
-use crate::ops::{Author, JobAction};
+use crate::ops::{Author, Followers, JobAction};
 use crate::prepare::{Prepared, new_jobs};
 use crate::trace_context::Traces;
 
@@ -36,6 +36,7 @@ struct Inner {
     /// The store again, if the ledger is behind a server.
     remote: Option<Arc<Remote>>,
     admission: Admission,
+    followers: Followers,
     /// Definitions that this process has registered, or is about to.
     defined: Mutex<HashMap<&'static str, Arc<OnceCell<()>>>>,
     /// The concrete store, for store-specific operations. `None` if the application supplied its own.
@@ -53,6 +54,7 @@ impl Inner {
             traces: Traces::default(),
             remote: None,
             admission: Admission::default(),
+            followers: Followers::default(),
             defined: Mutex::default(),
             #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
             opened: None,
@@ -126,6 +128,10 @@ impl Ledger {
 
     pub(crate) fn admission(&self) -> &Admission {
         &self.inner.admission
+    }
+
+    pub(crate) fn followers(&self) -> &Followers {
+        &self.inner.followers
     }
 
     pub(crate) fn author(&self) -> &Author {
@@ -251,24 +257,16 @@ impl Ledger {
 
     /// Waits until a job has succeeded, failed for good or been cancelled, and returns it with its output or exception.
     ///
-    /// It polls, at most a second apart, and rides out outages. Wrap it in `tokio::time::timeout` for a deadline.
+    /// It rides out outages. Wrap it in `tokio::time::timeout` for a deadline. [`Jobs::follow`](crate::ops::Jobs::follow)
+    /// also returns the job's progress.
     pub async fn wait_for(&self, id: &JobId) -> Result<acta_core::Item> {
-        let mut pause = std::time::Duration::from_millis(5);
-        let mut health = acta_store::internal::health::Health::new(format!("waiting for {id}"));
-        loop {
-            match self.job(id).await {
-                Ok(Found { namespace, job }) if job.standing.state.is_final() => {
-                    return Ok(acta_core::Item {
-                        state: Some(job.standing.state),
-                        ..acta_core::Item::new(&namespace, &job)
-                    });
-                }
-                Err(error) if error.is_permanent() || !error.is_unavailable() => return Err(error),
-                unfinished => drop(health.observe(unfinished)),
+        let mut following = self.jobs().follow(id);
+        while let Some(job) = following.next().await? {
+            if job.state().is_final() {
+                return Ok(acta_core::Item { state: Some(job.state()), ..job.item() });
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 3 / 2).min(std::time::Duration::from_secs(1));
         }
+        Err(Error::not_found("job", id.as_str()))
     }
 
     /// Sends a signal to a job. It is stored until the job waits for it.

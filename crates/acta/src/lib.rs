@@ -56,7 +56,7 @@ pub use acta_core::{
 pub use acta_store::Caller;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 pub use caller::Wake;
-pub use context::{Children, Context};
+pub use context::{Children, Context, Wait};
 pub use error::JobError;
 pub use job::Job;
 pub use job_set::JobSet;

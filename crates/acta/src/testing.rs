@@ -12,6 +12,7 @@ use acta_core::worker::Ticket;
 use acta_core::{Clock, Item, JobId, Label, ManualClock, Result, Seeded, Span, State, Store, Timestamp};
 
 use crate::handler::panicked;
+use crate::internal::test_clock::catch_up;
 use crate::job::{Job, name_of, namespace_of};
 use crate::ledger::Ledger;
 use crate::worker::Worker;
@@ -70,11 +71,9 @@ impl TestLedger {
             self.ledger.register(definition.clone()).await?;
         }
         let store = self.ledger.store();
-        let mut ran = Vec::new();
+        let (claim, mut ran) = (claim_of(worker)?, Vec::new());
         loop {
-            let robot = Label::new("robot", "test")?;
-            let claim = Claim { names: Some(handlers.names()), ..Claim::one(namespace.clone(), robot) };
-            let ClaimOutcome::Claimed(jobs) = store.claim(claim).await?.outcome else { return Ok(ran) };
+            let ClaimOutcome::Claimed(jobs) = store.claim(claim.clone()).await?.outcome else { return Ok(ran) };
             for job in jobs {
                 assert!(ran.len() < MAX_JOBS, "{MAX_JOBS} jobs have run, and there are more");
                 let Ticket { id, fence } = Ticket::of(&job);
@@ -108,6 +107,57 @@ impl TestLedger {
             }
             assert!(ran.len() <= MAX_JOBS, "{MAX_JOBS} jobs have run, and there are more");
         }
+    }
+
+    /// Lets `duration` pass, and runs each job, retry and tick of a stored schedule at its time.
+    ///
+    /// # Panics
+    /// If the clock has stopped 10,000 times and the time is not up.
+    pub async fn skip(&self, workers: &[&Worker], duration: Duration) -> Result<Vec<(JobId, Outcome)>> {
+        let (end, mut ran) = (self.now().plus_ms(Span::of(duration).as_millis()), Vec::new());
+        for _ in 0..MAX_JOBS {
+            let next = self.run_due(workers, &mut ran).await?;
+            if self.now() >= end {
+                return Ok(ran);
+            }
+            self.move_to(next.map_or(end, |next| next.min(end)));
+        }
+        panic!("the clock has stopped {MAX_JOBS} times, and is only at {}", self.now());
+    }
+
+    /// Like [`TestLedger::skip`], until a job has finished. Returns it with its output or exception.
+    ///
+    /// # Panics
+    /// If time alone does not finish it, for example because it waits for a signal.
+    pub async fn finish(&self, workers: &[&Worker], id: &JobId) -> Result<Item> {
+        for _ in 0..MAX_JOBS {
+            let next = self.run_due(workers, &mut Vec::new()).await?;
+            if self.state(id).await?.is_final() {
+                return self.ledger.wait_for(id).await;
+            }
+            let Some(next) = next else { break };
+            self.move_to(next);
+        }
+        let causes: Vec<_> =
+            self.ledger.jobs().explain(id).await?.causes.into_iter().map(|cause| cause.message).collect();
+        panic!("{id} does not finish with time alone: {}", causes.join("; "));
+    }
+
+    fn move_to(&self, time: Timestamp) {
+        self.clock.advance_ms(time.since_ms(self.now()).max(1));
+    }
+
+    /// Runs what is due, and returns when more will be.
+    async fn run_due(&self, workers: &[&Worker], ran: &mut Vec<(JobId, Outcome)>) -> Result<Option<Timestamp>> {
+        let mut next = catch_up(&self.ledger).await?;
+        ran.extend(self.run_all(workers).await?);
+        for worker in workers {
+            let claim = Claim { why: true, ..claim_of(worker)? };
+            if let ClaimOutcome::Nothing(Some(empty)) = self.ledger.store().claim(claim).await?.outcome {
+                next = next.into_iter().chain(empty.next_at).min();
+            }
+        }
+        Ok(next)
     }
 
     /// All unfinished jobs of type `J`, in enqueue order.
@@ -150,4 +200,9 @@ impl TestLedger {
         let found = self.ledger.job(id).await?;
         Ok(Item::new(&found.namespace, &found.job))
     }
+}
+
+fn claim_of(worker: &Worker) -> Result<Claim> {
+    let (handlers, namespace) = worker.set_up()?;
+    Ok(Claim { names: Some(handlers.names()), ..Claim::one(namespace, Label::new("robot", "test")?) })
 }

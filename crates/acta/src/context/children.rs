@@ -1,12 +1,10 @@
 //! A handler's children and dependencies.
 
-use std::sync::PoisonError;
-use std::sync::atomic::Ordering;
-
 use acta_core::store::{Claimant, JobBatch};
-use acta_core::workflow::{self, ChildCounts, LinkQuery, Relation, SPAWN_PREFIX, Spawn, Spawned, WAIT_PREFIX};
+use acta_core::workflow::{ChildCounts, LinkQuery, Relation, SPAWN_PREFIX, Spawn, Spawned, WAIT_PREFIX};
 
-use super::Context;
+use super::waits::Pending;
+use super::{Context, Wait};
 use crate::ops::JobResults;
 use crate::{Job, JobError, JobSet, Prepared};
 
@@ -63,42 +61,60 @@ impl Context {
     }
 
     async fn add_children(&self, step: &str, jobs: JobSet, detached: bool) -> Result<Spawned, JobError> {
-        let (name, queue) = (format!("{SPAWN_PREFIX}{step}"), self.queue());
-        self.note_passed(&name);
-        if let Some(saved) = self.kept(&name).await? {
-            return Ok(Spawned::from_step(&saved)?);
-        }
+        let (name, _busy) = (format!("{SPAWN_PREFIX}{step}"), self.operation());
+        let spawned = match self.kept(&name).await? {
+            Some(saved) => Spawned::from_step(&saved)?,
+            None => self.spawn_anew(&name, step, jobs, detached).await?,
+        };
+        self.pass(&name);
+        let mut trail = self.trail();
+        trail.children = trail.children.max(spawned.children);
+        Ok(spawned)
+    }
+
+    async fn spawn_anew(&self, name: &str, step: &str, jobs: JobSet, detached: bool) -> Result<Spawned, JobError> {
+        let queue = self.queue();
+        self.begin(name).await?;
         let batch = jobs.into_batch(&queue.ledger).await?;
         let batch = batch.unwrap_or_else(|| JobBatch::new(queue.namespace.clone(), Vec::new()));
         let mut spawn =
             Spawn::new(queue.namespace.clone(), self.id().clone(), Claimant::fence(self.fence()), step, batch);
         spawn.detached = detached;
         let spawned = self.with_retries(|| queue.store.spawn(spawn.clone())).await?;
-        self.remember(&name, acta_core::Json::trusted(serde_json::to_string(&spawned)?));
-        Ok(spawned)
+        self.remember(name, acta_core::Json::trusted(serde_json::to_string(&spawned)?)).await.map(|()| spawned)
     }
 
-    /// Waits durably until all children spawned so far have finished, freeing the worker slot. The handler then runs again,
-    /// once. If they have finished already, or there are none, this returns at once.
-    ///
-    /// Waits are identified by their order, like those for signals.
+    /// [`Wait::wait_for_children`] without a name.
     pub async fn wait_for_children(&self) -> Result<Children, JobError> {
-        let number = self.inner.child_waits.fetch_add(1, Ordering::SeqCst) + 1;
-        let covered: u64 = self.keep(&format!("{WAIT_PREFIX}{number}"), async || self.spawned_so_far()).await?;
-        let mut counts = ChildCounts::default();
-        if covered > 0 {
-            counts = self.with_retries(|| self.queue().store.child_counts(self.id().clone(), Some(covered))).await?;
-        }
-        if counts.unfinished > 0 {
-            return Err(JobError::wait(workflow::wait_for_children()));
-        }
-        Ok(Children { context: self.clone(), counts })
+        self.unnamed().wait_for_children().await
     }
 
-    fn spawned_so_far(&self) -> Result<u64, JobError> {
-        let Some(steps) = self.inner.kept.get() else { return Ok(0) };
-        let steps = steps.lock().unwrap_or_else(PoisonError::into_inner);
+    async fn spawned_so_far(&self) -> Result<u64, JobError> {
+        let steps = self.saved().await?;
         let mut spawns = steps.iter().filter(|(name, _)| name.starts_with(SPAWN_PREFIX));
         spawns.try_fold(0, |most, (_, value)| Ok(Spawned::from_step(value)?.children.max(most)))
+    }
+}
+
+impl Wait<'_> {
+    /// Waits until all children spawned so far have finished. The handler then runs again, once. If they have finished
+    /// already, or there are none, this returns at once.
+    pub async fn wait_for_children(self) -> Result<Children, JobError> {
+        let (context, _busy) = (self.context, self.context.operation());
+        let _open = self.open("children")?;
+        let numbered = || format!("{WAIT_PREFIX}{}", context.trail().count(WAIT_PREFIX.into()));
+        let step = self.note("children")?.unwrap_or_else(numbered);
+        let so_far = if context.kept(&step).await?.is_some() { 0 } else { context.spawned_so_far().await? };
+        // A change to the handler may have put another spawn before it.
+        let covered = context.keep(&step, so_far).await?.max(context.trail().children);
+        let mut counts = ChildCounts::default();
+        if covered > 0 {
+            let store = &context.queue().store;
+            counts = context.with_retries(|| store.child_counts(context.id().clone(), Some(covered))).await?;
+        }
+        if counts.unfinished > 0 {
+            return Err(context.leave(Pending::Children).await);
+        }
+        Ok(Children { context: context.clone(), counts })
     }
 }

@@ -18,17 +18,21 @@ pub enum Right {
     /// Claim and settle, and read the queue's counts and the jobs that the token claimed last.
     Consume,
     Metrics,
+    /// Read and wait for the jobs that the token has added.
+    Follow,
     /// Includes all others.
     Operate,
 }
 
 impl Right {
-    const ALL: [Self; 6] = [Self::Read, Self::Add, Self::Signal, Self::Consume, Self::Metrics, Self::Operate];
+    const ALL: [Self; 7] =
+        [Self::Read, Self::Add, Self::Follow, Self::Signal, Self::Consume, Self::Metrics, Self::Operate];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Read => "read",
             Self::Add => "add",
+            Self::Follow => "follow",
             Self::Signal => "signal",
             Self::Consume => "consume",
             Self::Metrics => "metrics",
@@ -39,7 +43,7 @@ impl Right {
     /// The least role that has this right.
     pub fn role(self) -> Role {
         match self {
-            Self::Read | Self::Metrics => Role::Reader,
+            Self::Read | Self::Follow | Self::Metrics => Role::Reader,
             Self::Add => Role::Producer,
             Self::Consume => Role::Robot,
             Self::Signal | Self::Operate => Role::Operator,
@@ -87,9 +91,9 @@ impl FromStr for Grant {
         let invalid = |why| Err(Error::invalid("grant", text, why));
         let (name, queue) = text.split_once('=').map_or((text, None), |(name, queue)| (name, Some(queue)));
         match (Right::ALL.into_iter().find(|right| right.name() == name), queue) {
-            (None, _) => {
-                invalid("is not RIGHT or RIGHT=QUEUE; the rights are read, add, signal, consume, metrics and operate")
-            }
+            (None, _) => invalid(
+                "is not RIGHT or RIGHT=QUEUE; the rights are read, add, follow, signal, consume, metrics and operate",
+            ),
             (Some(Right::Metrics), Some(_)) => {
                 invalid("names a queue, but metrics cover the whole ledger; write metrics")
             }

@@ -8,6 +8,7 @@ pub mod leftovers;
 pub mod notifications;
 pub(crate) mod records;
 pub mod rights;
+pub mod test_clock;
 pub mod text;
 pub mod tokens;
 

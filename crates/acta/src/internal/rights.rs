@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use acta_core::internal::{follower, set_follower};
 use acta_core::rules::files::UPLOAD_MS;
 use acta_core::store::{Found, JobSpec, RecordKind};
 use acta_core::{AttachmentId, Error, Label, Namespace, Result};
@@ -67,6 +68,21 @@ impl<'t> Rights<'t> {
     pub fn require_read_job(self, found: &Found) -> Result<()> {
         let scope = Scope::Queue(&found.namespace);
         if self.has_claimed(found) { self.require_read_own(scope) } else { self.require(Right::Read, scope) }
+    }
+
+    /// Whether it has added the job, and may follow it.
+    pub fn follows(self, found: &Found) -> bool {
+        let is_own = follower(&found.job.identity).is_some_and(|token| token.as_str() == self.name());
+        is_own && self.may(Right::Follow, Scope::Queue(&found.namespace))
+    }
+
+    /// Records on new jobs that this token has added them, if it needs that to follow them.
+    pub fn sign(self, queue: &Namespace, jobs: &mut [JobSpec]) {
+        if let Some(token) = self.0.filter(|_| self.may(Right::Follow, Scope::Queue(queue)) && !self.sees(queue)) {
+            for job in jobs {
+                set_follower(&mut job.attributes, token.name.clone());
+            }
+        }
     }
 
     /// Whether it may read a job in `queue` that is a child or a dependency of `of`. The robot that runs a job reads them all.

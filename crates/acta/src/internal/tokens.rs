@@ -106,6 +106,10 @@ pub async fn create(ledger: &Ledger, token: Token) -> Result<String> {
     if let Some(at) = token.expires_at.filter(|_| token.is_expired(token.created_at)) {
         return Err(Error::invalid("expiry", &at.to_string(), "is not in the future"));
     }
+    if token.grants.iter().any(|grant| grant.right == Right::Follow) {
+        // An earlier release could not read the list of tokens any more.
+        ledger.require(Some(acta_core::internal::FOLLOWERS)).await?;
+    }
     let (secret, name) = (format!("{SECRET_PREFIX}{}", super::random_hex::<32>()?), token.name.clone());
     let prefix = if token.grants.is_empty() && token.expires_at.is_none() { "" } else { RESTRICTED };
     let sha256 = format!("{prefix}{}", super::sha256(&secret));

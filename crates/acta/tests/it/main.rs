@@ -5,6 +5,7 @@ mod common;
 mod alerting;
 mod bad_jobs;
 mod controlling;
+mod deploying;
 mod enqueuing;
 mod fixing;
 mod footprint;

@@ -18,6 +18,7 @@ on_every_store! {
     step_runs_once,
     invalid_step_name_fails_the_attempt,
     progress_is_stored,
+    a_follower_sees_each_change_and_the_end,
 }
 
 /// Counts the runs of a handler and the steps that it takes.
@@ -169,4 +170,30 @@ async fn progress_is_stored(bench: Bench) {
     running.end().await;
     assert_eq!(bench.item(&id).await.progress.as_deref(), Some("half"));
     assert_eq!((bench.outage.calls("report"), bench.item(&id).await.fence), (3, Some(1)), "expected a single attempt");
+}
+
+async fn a_follower_sees_each_change_and_the_end(bench: Bench) {
+    let id = bench.ledger.enqueue(&Order::new(1)).await.unwrap().id;
+    let (mut following, proceed) = (bench.ledger.jobs().follow(&id), Arc::new(tokio::sync::Semaphore::new(0)));
+    let mut next = async || {
+        let job = with_timeout(following.next()).await.unwrap()?;
+        Some((job.state(), job.item().progress))
+    };
+    assert_eq!(next().await, Some((State::Ready, None)));
+    let permits = Arc::clone(&proceed);
+    let running = Running::start(bench.worker().handle(move |_: Order, context: Context| {
+        let permits = Arc::clone(&permits);
+        async move {
+            permits.acquire().await?.forget();
+            context.progress("half").await?;
+            Ok(permits.acquire().await.map(drop)?)
+        }
+    }));
+    assert_eq!(next().await, Some((State::Claimed, None)));
+    for state in [State::Claimed, State::Succeeded] {
+        proceed.add_permits(1);
+        assert_eq!(next().await, Some((state, Some("half".into()))));
+    }
+    assert_eq!(next().await, None);
+    running.end().await;
 }

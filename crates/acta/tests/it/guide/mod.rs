@@ -16,14 +16,32 @@ macro_rules! job {
 
 job!(Sheet, "sheet", "plain/sheets");
 job!(Report, "report", "plain/sheets");
+job!(Trial, "trial", "jobs/trials");
 job!(Row, "row", "plain/rows");
 
 #[test]
 fn the_copies_match_the_guide() {
     let guide = include_str!("../../../../../docs/LIBRARY.md");
-    for copy in [include_str!("enqueue.rs"), include_str!("complete.rs"), include_str!("workflow.rs")] {
-        assert!(guide.contains(&format!("```rust\n{copy}```")), "the guide no longer has:\n{copy}");
+    for copy in [
+        include_str!("enqueue.rs"),
+        include_str!("complete.rs"),
+        include_str!("workflow.rs"),
+        include_str!("trial.rs"),
+        include_str!("trial_test.rs"),
+    ] {
+        assert!(
+            ["rust", "rust,ignore"].iter().any(|kind| guide.contains(&format!("```{kind}\n{copy}```"))),
+            "the guide no longer has:\n{copy}"
+        );
     }
+}
+
+#[expect(clippy::unused_async, clippy::unit_arg, reason = "the guide's mail stands for a real call")]
+mod trial {
+    use super::Trial;
+
+    include!("trial.rs");
+    include!("trial_test.rs");
 }
 
 mod enqueue {

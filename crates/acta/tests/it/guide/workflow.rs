@@ -5,7 +5,7 @@ async fn total<Row: Job>(rows: &[Row], context: Context) -> Result<u64, JobError
     context.spawn("rows", rows).await?;
 
     // Frees the worker. The handler runs again when the last child has finished.
-    let children = context.wait_for_children().await?;
+    let children = context.named("rows").wait_for_children().await?;
     if children.counts().failed > 0 {
         return Err(JobError::business("rows-failed", "some rows have failed"));
     }
