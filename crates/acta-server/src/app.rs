@@ -7,6 +7,7 @@ use std::time::Duration;
 use acta::Ledger;
 use acta::internal::grants::{Right, Scope};
 use acta::internal::remote::Host;
+use acta::internal::test_clock::TestClock;
 use acta::ops::{Alert, QueueList, QueueSummary, RecentAttempts, SummaryOptions, Trend};
 use acta::outbox::Source;
 use acta_core::{Family, Name, Result, Timestamp};
@@ -24,7 +25,7 @@ use crate::problem::Problem;
 
 pub(crate) const MAX_BODY_BYTES: usize = acta::internal::remote::MAX_REQUEST_BYTES;
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_mins(2);
-/// Long polls and event streams together.
+/// Long polls for jobs to claim and event streams together, and as many again for results.
 const MAX_WAITING: usize = 2_000;
 /// Imports and exports at once. Others wait their turn.
 const MAX_FILE_TASKS: usize = 2;
@@ -43,6 +44,7 @@ pub(crate) struct Config {
     pub(crate) processors: BTreeMap<Name, Option<(Name, Option<Family>)>>,
     pub(crate) metrics: Option<Box<dyn Fn() -> String + Send + Sync>>,
     pub(crate) shutdown: CancellationToken,
+    pub(crate) test_clock: Option<Arc<TestClock>>,
 }
 
 pub(crate) struct App {
@@ -62,6 +64,7 @@ pub(crate) struct App {
     trends: Cached<Vec<Trend>>,
     outboxes: Cached<Vec<OutboxStatus>>,
     waiting: Arc<Semaphore>,
+    following: Arc<Semaphore>,
 }
 
 impl App {
@@ -81,6 +84,7 @@ impl App {
             outboxes: Cached::default(),
             file_tasks: Arc::new(Semaphore::new(MAX_FILE_TASKS)),
             waiting: Arc::new(Semaphore::new(MAX_WAITING)),
+            following: Arc::new(Semaphore::new(MAX_WAITING)),
         }
     }
 
@@ -130,13 +134,19 @@ impl App {
 
     /// Admits a long poll or an event stream.
     pub(crate) fn admit_waiting(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        Arc::clone(&self.waiting).try_acquire_owned().map_err(|_| {
-            Problem::new(
-                StatusCode::TOO_MANY_REQUESTS,
-                format!("{MAX_WAITING} long polls and event streams are open; retry later"),
-            )
-        })
+        admit(&self.waiting, "long polls and event streams")
     }
+
+    /// Admits a wait for a job's result. These must not keep out the workers that would finish their jobs.
+    pub(crate) fn admit_following(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        admit(&self.following, "waits for results")
+    }
+}
+
+fn admit(permits: &Arc<Semaphore>, what: &str) -> Result<OwnedSemaphorePermit, Problem> {
+    let refusal =
+        |_| Problem::new(StatusCode::TOO_MANY_REQUESTS, format!("{MAX_WAITING} {what} are open; retry later"));
+    Arc::clone(permits).try_acquire_owned().map_err(refusal)
 }
 
 /// A value that concurrent requests load once. An error is shared too, so that they do not time out one by one.

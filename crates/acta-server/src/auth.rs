@@ -33,6 +33,8 @@ pub(crate) enum Access {
     Queue(Right),
     /// The right to read, or for a queue's counts and the caller's own jobs the right to consume.
     ReadOwn,
+    /// Like `ReadOwn`, or the right to follow a job that the caller has added.
+    Follow,
     /// The right on the whole ledger.
     Global(Right),
 }
@@ -42,7 +44,7 @@ impl Access {
 
     pub(crate) fn right(self) -> Right {
         match self {
-            Self::Public | Self::AnyToken | Self::ReadOwn => Right::Read,
+            Self::Public | Self::AnyToken | Self::ReadOwn | Self::Follow => Right::Read,
             Self::Queue(right) | Self::Global(right) => right,
         }
     }
@@ -154,7 +156,8 @@ impl Caller {
     fn require_for_route(&self, scope: Scope<'_>) -> Result<(), Problem> {
         match self.access {
             Access::AnyToken => Ok(()),
-            Access::ReadOwn => Ok(self.rights().require_read_own(scope)?),
+            Access::Follow if self.may(Right::Follow, scope) => Ok(()),
+            Access::ReadOwn | Access::Follow => Ok(self.rights().require_read_own(scope)?),
             access => self.require(access.right(), scope),
         }
     }
@@ -169,7 +172,8 @@ impl Caller {
 
     pub(crate) fn require_job(&self, found: &Found) -> Result<(), Problem> {
         match self.access {
-            Access::ReadOwn => Ok(self.rights().require_read_job(found)?),
+            Access::Follow if self.rights().follows(found) => Ok(()),
+            Access::ReadOwn | Access::Follow => Ok(self.rights().require_read_job(found)?),
             access => self.require(access.right(), Scope::Queue(&found.namespace)),
         }
     }

@@ -113,6 +113,13 @@ impl Server {
         self
     }
 
+    /// Lets operators move this clock, which must be the ledger's.
+    #[doc(hidden)]
+    pub fn test_clock(mut self, clock: Option<Arc<acta::internal::test_clock::TestClock>>) -> Self {
+        self.config.test_clock = clock;
+        self
+    }
+
     /// The router, to serve or to nest under a path.
     pub fn router<S: Clone + Send + Sync + 'static>(self) -> Router<S> {
         let app = Arc::new(App::new(self.ledger, self.config));

@@ -8,9 +8,9 @@ use std::hash::Hash;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use acta::ops::{ClaimRequest, Claims};
+use acta::ops::{ClaimRequest, Claims, JobView};
 use acta_core::store::{ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Outcome, SettleAnswer, Settlement};
-use acta_core::{Job, Label, Name, Namespace, Result};
+use acta_core::{Job, Label, Name, Namespace, Result, Span};
 use acta_store::internal::health::Recurring;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -21,6 +21,8 @@ use crate::problem::Problem;
 
 /// How often a poll that waits in line checks whether its first request has taken jobs on another server.
 const RECEIPT_INTERVAL: Duration = Duration::from_secs(10);
+
+const MAX_WAIT: Duration = Duration::from_mins(1);
 
 type Key = (Namespace, Option<Vec<Name>>);
 
@@ -45,6 +47,37 @@ fn shared<K: Eq + Hash, V: Default>(values: &Mutex<HashMap<K, Weak<V>>>, key: K)
         values.insert(key, Arc::downgrade(&value));
         value
     })
+}
+
+/// The `wait` of a request.
+pub(crate) fn checked_wait(wait: Option<Span>) -> Result<Duration, Problem> {
+    Some(wait.map(Span::to_std).unwrap_or_default())
+        .filter(|wait| *wait <= MAX_WAIT)
+        .ok_or_else(|| Problem::invalid("wait", format!("wait may be at most {}s", MAX_WAIT.as_secs())))
+}
+
+/// The job once it has finished or its version is not `seen`, or else after `wait`.
+pub(crate) async fn follow(
+    app: &App,
+    caller: &Caller,
+    mut job: JobView,
+    seen: Option<&str>,
+    wait: Duration,
+) -> Result<JobView, Problem> {
+    let is_news = |job: &JobView| job.state().is_final() || seen.is_some_and(|seen| seen != job.version());
+    if wait.is_zero() || is_news(&job) {
+        return Ok(job);
+    }
+    let (_permit, mut following) = (app.admit_following()?, app.ledger.jobs().follow(job.id()));
+    let mut over = std::pin::pin!(app.config.shutdown.run_until_cancelled(sleep(wait)));
+    while !is_news(&job) {
+        tokio::select! {
+            _ = &mut over => break,
+            next = following.next() => job = next?.unwrap_or(job),
+        }
+    }
+    caller.check_current(app).await?;
+    caller.require_job(&job).map(|()| job)
 }
 
 /// Claims, waiting up to `wait` for a job.

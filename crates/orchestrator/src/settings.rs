@@ -281,6 +281,16 @@ impl Settings {
         Ok(self.ledger(Arc::new(Observed::over(self.store_with_logs(&self.address).await?))))
     }
 
+    /// Creates a ledger that runs by `clock`. Refuses to, unless it is a new one on SQLite.
+    pub(crate) async fn open_throw_away(&self, clock: Arc<dyn Clock>) -> Result<Ledger> {
+        if !matches!(self.address, Address::Sqlite(_)) || self.address.exists().await? {
+            let why =
+                format!("--test-clock needs a new SQLite ledger, not {}; pass an empty folder as --root", self.address);
+            return Err(CliError::new(Exit::Usage, why).into());
+        }
+        Ok(Ledger::by_clock(Arc::new(Observed::over(self.address.open(Arc::clone(&clock)).await?)), clock))
+    }
+
     /// The default folder for job definitions.
     pub(crate) fn jobdefs(&self) -> PathBuf {
         self.root.join("jobdefs")

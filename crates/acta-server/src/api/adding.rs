@@ -139,6 +139,7 @@ async fn add(
         (caller.acting(&app, None)?.queue_at(&namespace), Intent::take(&mut params, &caller, &namespace)?);
     let (mut imported, mapping) = read(&app, &queue, intent, params, &upload, trace.into_defaults()).await?;
     caller.rights().check_dependencies(&app.ledger, &namespace, &imported.jobs).await?;
+    caller.rights().sign(&namespace, &mut imported.jobs);
     let mut request = imported.request(intent.replace_failed);
     if let Some(key) = key {
         let digest = sha256(sha256(&upload.bytes) + uri.query().unwrap_or_default());

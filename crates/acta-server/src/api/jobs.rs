@@ -1,7 +1,8 @@
 //! Reading jobs.
 
 use acta::ops::{Diagnosis, HistoryEntry, JobView, ScanProgress};
-use acta_core::Item;
+use acta_core::internal::{if_supported, waits};
+use acta_core::{Item, Span};
 use acta_ops::filter::Filter;
 use acta_ops::import::Format;
 use acta_store::internal::health::Recurring;
@@ -17,6 +18,7 @@ use super::{JSONL, List, XLSX, list};
 use crate::app::{App, AppState};
 use crate::auth::{Access, Caller};
 use crate::extract::{Job, Params, Queue};
+use crate::polls;
 use crate::problem::{Problem, Reply};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -28,7 +30,9 @@ pub(super) fn routes() -> Vec<Route> {
             .query::<Filter>()
             .query::<ExportParams>()
             .produces(&["text/csv", XLSX, JSONL]),
-        route("GET /jobs/{id} getJob", Access::ReadOwn, show, "Get a job").returns::<Item>(),
+        route("GET /jobs/{id} getJob", Access::Follow, show, "Get a job, optionally waiting for its end or a change")
+            .query::<Waiting>()
+            .returns::<Item>(),
         route(
             "GET /jobs/{id}/history listHistory",
             Access::ReadOwn,
@@ -38,7 +42,7 @@ pub(super) fn routes() -> Vec<Route> {
         .lists::<HistoryEntry>(),
         route("GET /jobs/{id}/explanation explainJob", Access::ReadOwn, explain, "Explain why a job is not running")
             .returns::<Diagnosis>(),
-        route("GET /jobs/{id}/steps listSteps", Access::ReadOwn, steps, "List a job's saved steps").lists::<Step>(),
+        route("GET /jobs/{id}/steps listSteps", Access::ReadOwn, steps, "List a job's saved steps").returns::<Steps>(),
         route("GET /jobs/{id}/logs getLog", Access::ReadOwn, logs, "Read a job's log")
             .query::<LogParams>()
             .returns::<Log>(),
@@ -136,8 +140,23 @@ async fn export(State(app): AppState, caller: Caller, mut params: Params) -> Res
     Ok(([(header::CONTENT_TYPE, media_type), (header::CONTENT_DISPOSITION, &disposition)], body).into_response())
 }
 
-async fn show(Job(found): Job<true>) -> Json<JobView> {
-    Json(found)
+#[derive(Deserialize, ToSchema)]
+struct Waiting {
+    /// How long to wait for the job to finish, up to 60s.
+    wait: Option<Span>,
+    /// The `Acta-Version` header of an earlier answer. The wait then also ends when the state, attempts or progress change.
+    seen: Option<String>,
+}
+
+async fn show(
+    State(app): AppState,
+    caller: Caller,
+    Job(found): Job<true>,
+    params: Params,
+) -> Result<Response, Problem> {
+    let Waiting { wait, seen } = params.parse()?;
+    let job = polls::follow(&app, &caller, found, seen.as_deref(), polls::checked_wait(wait)?).await?;
+    Ok(([("acta-version", job.version())], Json(job)).into_response())
 }
 
 async fn history(State(app): AppState, Job(found): Job) -> Reply<List<HistoryEntry>> {
@@ -155,8 +174,18 @@ struct Step {
     value: acta_core::Json,
 }
 
-async fn steps(State(app): AppState, Job(found): Job) -> Reply<List<Step>> {
-    Ok(list(app.ledger.jobs().steps(found.id()).await?.into_iter().map(|(name, value)| Step { name, value })))
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct Steps {
+    items: Vec<Step>,
+    /// Whether the job can wait for `acta.signals`, which stands for any signal.
+    waits_for_any: bool,
+}
+
+async fn steps(State(app): AppState, Job(found): Job) -> Reply<Steps> {
+    let items = app.ledger.jobs().steps(found.id()).await?.into_iter().map(|(name, value)| Step { name, value });
+    let format = if_supported(app.ledger.store().format().await.map(Some))?;
+    Ok(Json(Steps { items: items.collect(), waits_for_any: format.is_some_and(waits::can_wait_for_any) }))
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -15,6 +15,7 @@ mod queues;
 mod robots;
 pub(crate) mod route;
 mod schedules;
+mod testing;
 mod workflows;
 
 use std::sync::Arc;
@@ -33,7 +34,7 @@ const OPERATOR: Access = Access::Queue(Right::Operate);
 const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 const JSONL: &str = "application/x-ndjson";
 
-fn sections() -> [(&'static str, Vec<Route>); 13] {
+fn sections() -> [(&'static str, Vec<Route>); 14] {
     [
         ("Adding items", adding::routes()),
         ("Robots", robots::routes()),
@@ -48,6 +49,7 @@ fn sections() -> [(&'static str, Vec<Route>); 13] {
         ("Schedules", schedules::routes()),
         ("Outbox", outbox::routes()),
         ("Monitoring", monitoring::routes()),
+        ("Testing", testing::routes()),
     ]
 }
 

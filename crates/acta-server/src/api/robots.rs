@@ -1,7 +1,5 @@
 //! What robots do: claim, heartbeat, report and settle.
 
-use std::time::Duration;
-
 use acta::internal::grants::{Right, Scope};
 use acta::ops::{self, Claims, JobView, Renewal};
 use acta_core::policy::MAX_PER_CALL;
@@ -25,7 +23,6 @@ use crate::extract::{Body, IdempotencyKey, Job, Queue};
 use crate::polls;
 use crate::problem::{Problem, Reply};
 
-const MAX_WAIT: Duration = Duration::from_mins(1);
 const MAX_NAMES: usize = 1_000;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -127,10 +124,7 @@ async fn claim(
 ) -> Result<Response, Problem> {
     let robot =
         caller.robot(request.robot.take().ok_or_else(|| Problem::invalid("robot", "name the robot that claims"))?)?;
-    let wait = request.wait.map(Span::to_std).unwrap_or_default();
-    if wait > MAX_WAIT {
-        return Err(Problem::invalid("wait", format!("wait may be at most {}s", MAX_WAIT.as_secs())));
-    }
+    let wait = polls::checked_wait(request.wait)?;
     let claims = app.ledger.queue_at(&queue).claims();
     let mut claim = request.into_claim(&claims, robot, key)?;
     claim.explain = true;

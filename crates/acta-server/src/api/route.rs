@@ -77,7 +77,7 @@ impl Route {
             .join("/");
         let role = match access {
             Access::Public => "none",
-            Access::READ | Access::AnyToken | Access::ReadOwn => "any",
+            Access::READ | Access::AnyToken | Access::ReadOwn | Access::Follow => "any",
             Access::Queue(right) | Access::Global(right) => right.role().name(),
         };
         let security = if access == Access::Public { json!([]) } else { json!([{ "token": [] }]) };

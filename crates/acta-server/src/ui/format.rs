@@ -1,6 +1,7 @@
 //! Jobs, queues and URLs for templates. These are methods because templates hold values by varying references.
 
 pub(super) use acta::internal::text::{CountExt, MillisExt, TextExt, TimeExt};
+use acta_core::internal::waits::takes_any;
 use acta_core::{Family, Job, JobId, Json, Label, Namespace, State, Timestamp};
 use askama::filters::{Html, Safe, escape};
 
@@ -62,6 +63,7 @@ impl JobExt for Job {
             _ if standing.lane_paused => "until the lane is resumed".into(),
             (State::Waiting, ..) if detail.awaits_dependencies() => "for its dependencies".into(),
             (State::Waiting, ..) if detail.awaits_children() => "for its children".into(),
+            (State::Waiting, _, Some(signal)) if takes_any(signal.as_str()) => "for a signal".into(),
             (State::Waiting, _, Some(signal)) => format!("for the signal “{signal}”"),
             (_, Some(at), _) if detail.exception.is_some() => format!("retries {}", at.relative(now)),
             (_, Some(at), _) => format!("starts {}", at.relative(now)),

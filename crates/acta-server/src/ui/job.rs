@@ -2,6 +2,7 @@
 
 use acta::ops::{Amendment, Attachment, Cause, CauseCode, JobAction, JobView, SummaryOptions};
 use acta_core::internal::if_supported;
+use acta_core::internal::waits::{self, NOTE_PREFIX};
 use acta_core::store::{Action, Found};
 use acta_core::workflow::{DEPENDENCY_FAILED, PARENT_CANCELLED, SPAWN_PREFIX, WAIT_PREFIX};
 use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as LifecycleState, Timestamp};
@@ -58,12 +59,19 @@ impl JobPage {
         self.allows(&Action::Restart) && self.successor.is_none()
     }
 
-    /// The steps of the handler. The ledger's own are shown as children.
-    fn own_steps(&self) -> Vec<&(String, Json)> {
-        self.steps
-            .iter()
-            .filter(|(name, _)| !name.starts_with(SPAWN_PREFIX) && !name.starts_with(WAIT_PREFIX))
-            .collect()
+    /// The steps of the handler, with its named sleeps. Spawns are shown as children.
+    fn own_steps(&self) -> Vec<(String, &Json)> {
+        let shown = |name: &str| match name.strip_prefix(NOTE_PREFIX) {
+            Some(note) => note.strip_prefix("sleep:")?.split_once(':').map(|(_, name)| format!("sleep: {name}")),
+            None => (!name.starts_with(SPAWN_PREFIX) && !name.starts_with(WAIT_PREFIX)).then(|| name.to_owned()),
+        };
+        self.steps.iter().filter_map(|(name, value)| Some((shown(name)?, value))).collect()
+    }
+
+    /// The one signal that it waits for.
+    fn awaited_signal(&self) -> &str {
+        let signal = self.job.detail.wait.as_ref().map(acta_core::Name::as_str);
+        signal.filter(|signal| !waits::is_reserved(signal)).unwrap_or_default()
     }
 
     /// It was cancelled because of another job, so it is restarted by a retry of the workflow.

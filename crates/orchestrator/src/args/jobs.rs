@@ -32,6 +32,10 @@ pub(crate) enum JobsCommand {
     Graph(IdArgs),
     /// List the children that a job awaits
     Children(ChildrenArgs),
+    /// Count the unfinished jobs that need the old code of a patch
+    #[command(after_help = "Example:
+  orchestrator jobs patch second-reminder --queue jobs/trials --job-name trial")]
+    Patch(PatchArgs),
     /// Restart the failed jobs of a job's workflow and those that they cancelled; successes and saved steps stay
     Retry(RetryArgs),
     /// Cancel jobs; for a running job, ask its robot to stop
@@ -48,7 +52,7 @@ pub(crate) enum JobsCommand {
   orchestrator jobs restart --queue transactions/invoices --status failed --yes
   orchestrator jobs restart \"$ID\" --payload '{\"amount\": 120}' --reason 'wrong sign'")]
     Restart(RestartArgs),
-    /// End the delay or back-off of scheduled jobs
+    /// End the delay, back-off or sleep of scheduled jobs
     RunNow(ActArgs),
     /// Mark failed jobs as handled, with --reason as the note; they leave the failures and cannot be restarted
     #[command(after_help = "Example:
@@ -91,6 +95,16 @@ pub(crate) struct ChildrenArgs {
     /// Only children with this status
     #[arg(long, value_parser = ["unfinished", "succeeded", "failed", "cancelled", "missing"])]
     pub(crate) status: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct PatchArgs {
+    /// The name that the handler passes to `patched`
+    #[arg(value_name = "NAME")]
+    pub(crate) patch: String,
+
+    #[command(flatten)]
+    pub(crate) which: FilterArgs,
 }
 
 #[derive(Debug, clap::Args)]

@@ -19,7 +19,7 @@ pub(crate) use buildout::{
 };
 pub(crate) use files::{ExportArgs, ImportArgs};
 pub(crate) use jobs::{
-    ActArgs, AttachmentsArgs, ChildrenArgs, FilterArgs, JobsCommand, ListArgs, RestartArgs, RetryArgs,
+    ActArgs, AttachmentsArgs, ChildrenArgs, FilterArgs, JobsCommand, ListArgs, PatchArgs, RestartArgs, RetryArgs,
 };
 pub(crate) use limits::LimitsCommand;
 pub(crate) use operators::{

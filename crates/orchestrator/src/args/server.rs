@@ -49,6 +49,10 @@ pub(crate) struct ServeArgs {
     #[arg(long)]
     pub(crate) migrate: bool,
 
+    /// Create a throw-away SQLite ledger whose clock tests can move forward
+    #[arg(long, conflicts_with_all = ["no_api", "migrate"])]
+    pub(crate) test_clock: bool,
+
     /// Do not serve the API and the dashboard
     #[arg(long)]
     pub(crate) no_api: bool,
@@ -119,7 +123,7 @@ pub(crate) enum TokensCommand {
         #[arg(value_name = "NAME")]
         name: String,
 
-        /// A right on one queue or on all: add, consume, signal, read, metrics or operate; may be repeated
+        /// A right on one queue or on all: add, follow, consume, signal, read, metrics or operate; may be repeated
         #[arg(long, value_name = "RIGHT[=QUEUE]")]
         grant: Vec<Grant>,
 

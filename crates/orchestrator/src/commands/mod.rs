@@ -82,6 +82,7 @@ async fn jobs(settings: &Settings, printer: &mut Printer, command: JobsCommand) 
         JobsCommand::Explain(args) => return explain::explain(settings, printer, &args.id).await,
         JobsCommand::Graph(args) => return workflow::graph(settings, printer, &args.id).await,
         JobsCommand::Children(args) => return workflow::children(settings, printer, &args).await,
+        JobsCommand::Patch(args) => return workflow::patch(settings, printer, &args).await,
         JobsCommand::Retry(args) => return workflow::retry(settings, printer, &args).await,
         JobsCommand::Cancel(args) => (args.act, JobAction::Operate(Action::Cancel { force: args.force })),
         JobsCommand::Pause(args) => (args, JobAction::Operate(Action::Pause)),

@@ -124,7 +124,8 @@ fn flags(item: &Item) -> Option<String> {
         flags.push("cancel requested".to_owned());
     }
     if let Some(wait) = &item.wait {
-        flags.push(format!("waiting for signal {}", wait.signal));
+        let is_any = acta_core::internal::waits::takes_any(wait.signal.as_str());
+        flags.push(if is_any { "waiting for a signal".into() } else { format!("waiting for signal {}", wait.signal) });
     }
     (!flags.is_empty()).then(|| flags.join(", "))
 }

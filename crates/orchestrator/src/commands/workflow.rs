@@ -1,10 +1,10 @@
-//! `jobs graph`, `jobs children` and `jobs retry`
+//! `jobs graph`, `jobs children`, `jobs patch` and `jobs retry`
 
 use acta::ops::{GraphNode, LinkQuery, LinkStatus, Relation};
 use anyhow::Result;
 use serde_json::json;
 
-use crate::args::{ChildrenArgs, RetryArgs};
+use crate::args::{ChildrenArgs, PatchArgs, RetryArgs};
 use crate::exit::Exit;
 use crate::printer::Printer;
 use crate::settings::Settings;
@@ -54,6 +54,16 @@ pub(super) async fn children(settings: &Settings, printer: &mut Printer, args: &
                 child.exception.map(|failure| format!("  {}", failure.message.lines().next().unwrap_or_default()));
             printer.line(&format!("{:<10}  {}{key}{}", child.status, child.id, failure.unwrap_or_default()))?;
         }
+    }
+    Ok(Exit::Done)
+}
+
+pub(super) async fn patch(settings: &Settings, printer: &mut Printer, args: &PatchArgs) -> Result<Exit> {
+    let query = args.which.filter(settings, 1)?;
+    let counts = settings.open(printer).await?.jobs().count_patch(&args.patch, query).await?;
+    printer.result(&counts, &format!("old {}, undecided {}, new {}", counts.old, counts.undecided, counts.new))?;
+    if counts.undecided > 0 && args.which.until.is_none() {
+        printer.complain("hint: --job-name, and --until with the end of the deploy, leave out jobs that cannot be old");
     }
     Ok(Exit::Done)
 }

@@ -77,6 +77,7 @@ fn the_recipe_for_attachments_runs_on_every_provider() {
 #[test]
 fn the_recipes_for_workflows_run_on_every_provider() {
     check_on_every_provider("docs/WORKFLOWS.md");
+    check_on_every_provider("docs/WAITS.md");
 }
 
 #[test]

@@ -64,7 +64,7 @@ impl Invoice {
         let tax = self.cents / 5;
         context.step("calculate-tax", async move || Ok(json!({ "cents": tax }))).await?;
         if self.cents >= APPROVAL_CENTS {
-            context.wait_signal::<Value>(APPROVAL_SIGNAL, None).await?;
+            context.named("approval").wait_signal::<Value>(APPROVAL_SIGNAL, None).await?;
         }
         work(&context, &ledger, "matching the purchase order").await?;
         work(&context, &ledger, "posting to the accounting system").await?;

@@ -70,6 +70,7 @@ fn serve_args(listen: SocketAddr) -> ServeArgs {
         tls_key: None,
         grace: Span::from_millis(1_000),
         migrate: false,
+        test_clock: false,
         no_api: false,
         no_scheduler: false,
         no_drains: false,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use acta::Ledger;
 use acta::Scheduler;
 use acta::internal::admission::Role;
+use acta::internal::test_clock::{TestClock, catch_up};
 use acta::outbox::{self, Relay, Source, TableName};
 use acta_core::Name;
 use acta_server::Server;
@@ -50,7 +51,11 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
         }
     }
     let recorder = (!args.no_api).then(install_recorder).transpose()?;
-    let ledger = settings.open_observed().await?;
+    let test_clock = args.test_clock.then(Arc::<TestClock>::default);
+    let ledger = match test_clock.clone() {
+        Some(clock) => settings.open_throw_away(clock).await?,
+        None => settings.open_observed().await?,
+    };
     let (mut scheduler, mut jobdefs) = (Scheduler::new(&ledger).with_stored(), Vec::new());
     for (path, jobdef) in files {
         let schedule =
@@ -68,7 +73,8 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     if let Some(recorder) = recorder {
         let listener = listener::Listener::bind(&ledger, args).await?;
         let url = listener.url()?;
-        tasks.spawn(listener.run(api(&ledger, &jobdefs, &outboxes, recorder), stop.clone(), grace));
+        let server = api(&ledger, &jobdefs, &outboxes, recorder).test_clock(test_clock);
+        tasks.spawn(listener.run(server, stop.clone(), grace));
         printer.result(&serde_json::json!({ "url": url }), &format!("listening on {url}"))?;
     }
     if !args.no_scheduler {
@@ -86,7 +92,7 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
         tasks.spawn(outboxes.into_values().fold(Relay::new(&ledger), Relay::source).run(stopped()).err_into());
     }
     if !args.no_maintenance {
-        tokio::spawn(stop.clone().run_until_cancelled_owned(maintain(ledger.clone())));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(maintain(ledger.clone(), args.test_clock)));
     }
     jobdefs.sort_by_key(Jobdef::home);
     for of_queue in jobdefs.chunk_by(|one, other| one.home() == other.home()).filter(|_| args.robots > 0) {
@@ -168,10 +174,10 @@ pub(super) fn outboxes(settings: &Settings, urls: &[String]) -> Result<BTreeMap<
     Ok(outboxes)
 }
 
-async fn maintain(ledger: Ledger) {
+async fn maintain(ledger: Ledger, is_for_tests: bool) {
     let mut health = Health::new("maintenance");
     loop {
-        health.observe(ledger.maintain().await);
+        health.observe(if is_for_tests { catch_up(&ledger).await.map(drop) } else { ledger.maintain().await });
         sleep(MAINTENANCE_INTERVAL).await;
     }
 }

@@ -1,0 +1,52 @@
+//! Waiting for one job over HTTP.
+
+use serde_json::json;
+
+use super::Served;
+use super::access::token;
+use crate::common::{Fixture, PROVIDERS};
+
+#[test]
+fn a_long_poll_ends_with_a_change_on_another_server() {
+    for fixture in PROVIDERS.map(Fixture::on) {
+        let (watched, other) = (Served::start(&fixture, &[]), Served::start(&fixture, &[]));
+        let id = other.ok("POST Q/items", r#"{"items": [{}]}"#)["items"][0]["id"].as_str().unwrap().to_owned();
+        other.ok("POST Q/claim", r#"{"robot": "r"}"#);
+        let get = |query: &str| watched.send(&format!("GET /jobs/{id}?{query}"), &[], "");
+        assert_eq!(get("wait=2m").status, 400);
+        let first = get("wait=50ms");
+        let seen = format!("wait=60s&seen={}", first.headers["acta-version"].to_str().unwrap());
+        std::thread::scope(|scope| {
+            let (change, end) = (scope.spawn(|| get(&seen)), scope.spawn(|| get("wait=60s")));
+            other.send(&format!("POST /jobs/{id}/progress"), &[], r#"{"robot": "r", "fence": 1, "text": "half"}"#);
+            assert_eq!(change.join().unwrap().json["progress"], "half");
+            let settlement = json!({"id": id, "fence": 1, "outcome": "succeeded", "output": 7});
+            other.ok("POST Q/settle", &json!({"robot": "r", "settlements": [settlement]}).to_string());
+            assert_eq!(end.join().unwrap().json["output"], 7);
+        });
+    }
+}
+
+#[test]
+fn a_token_follows_only_the_jobs_that_it_has_added() {
+    for fixture in PROVIDERS.map(Fixture::on) {
+        let both = "--grant add=transactions/t --grant follow=transactions/t";
+        let tokens = [format!("one {both}"), format!("two {both}"), "three --grant add".into()]
+            .map(|line| token(&fixture, &line));
+        let server = Served::start(&fixture, &[]);
+        let send = |token: &str, line: &str, body: &str| server.send(line, &[("authorization", token)], body);
+        for (adder, token) in tokens.iter().enumerate() {
+            let added = send(token, "POST Q/items", r#"{"items": [{}]}"#).json;
+            let path = format!("GET /jobs/{}", added["items"][0]["id"].as_str().unwrap());
+            for (reader, token) in tokens.iter().enumerate() {
+                let answer = send(token, &format!("{path}?wait=10ms"), "");
+                assert_eq!(answer.status, if adder == reader && adder < 2 { 200 } else { 403 }, "{answer:?}");
+                assert!(!answer.text.contains("follower"));
+            }
+            for line in [&format!("{path}/steps"), "GET Q/items", "GET Q"] {
+                assert_eq!(send(token, line, "").status, 403, "{line}");
+            }
+        }
+        assert_eq!(send(&tokens[2], "POST Q/items", r#"{"items": [{"follower": "one"}]}"#).status, 400);
+    }
+}
