@@ -70,3 +70,10 @@ test("the steps of a parallel branch do not make a job old", async () => {
   await run(handler);
   assert.deepEqual(await finish(handler), [["new", null], 9]);
 });
+
+test("a job that has saved a step inside an unfinished one gets false before it", async () => {
+  const { play, finish } = await oneJob(server);
+  const steps = { "acta.wait:outer:inner": ["outer"], "acta.wait:inner:inner": "inner", inner: 1 };
+  await play(steps, { outcome: "release" });
+  assert.deepEqual(await finish((job) => job.patched("before")), [false, 0]);
+});

@@ -32,6 +32,7 @@ test("named waits save the steps that the other clients read", async () => {
     "acta.wait:end:1:paid:payment": { step: "wait:1", after: null },
     "acta.wait:children:1:family": 0,
     "acta.wait:inner:inner": "inner",
+    "acta.wait:outer:inner": ["outer"],
     inner: 1,
     outer: 1,
     "acta.patch:new": true,

@@ -6,8 +6,8 @@ import { get, type Page, type Query, type Reply, type Request } from "../http.js
 import { decode, encode, withMember } from "../json.js";
 import type { Wire } from "../wire.js";
 import type { Run } from "./run.js";
-import { asStepOf, isInStepOf } from "./step-context.js";
-import { AWAITED_PREFIX, INNER_PREFIX, short } from "./step-names.js";
+import { asStepOf, stepsOf } from "./step-context.js";
+import { AWAITED_PREFIX, INNER_PREFIX, OUTER_PREFIX, short } from "./step-names.js";
 import { Trail } from "./trail.js";
 
 type StepList = Page<Wire<"Step">> & { waitsForAny?: boolean };
@@ -26,7 +26,7 @@ export class Journal {
 
   /** Calls `work` and saves its value, unless one is saved under `name`. */
   step(name: string, work: () => unknown): Promise<unknown> {
-    return this.perform(name, async () => this.#save(name, await asStepOf(this.run, work)));
+    return this.perform(name, async () => this.#save(name, await asStepOf(this.run, name, work)));
   }
 
   /** The value of the handler's step or spawn `name`. If none is saved, `save` does the work and saves it. */
@@ -37,11 +37,15 @@ export class Journal {
         `${attempt.id} used the step name ${JSON.stringify(name)} twice, so the first result stands for both`,
       );
     }
-    const isInner = isInStepOf(this.run);
+    const outer = stepsOf(this.run);
     const { nextNotes } = this.trail.place;
     return this.#once(name, async () => {
-      if (isInner) await this.keep(INNER_PREFIX + short(name), name);
-      else for (const note of nextNotes.splice(0)) await this.keep(note, name);
+      if (outer.length > 0) {
+        await this.keep(OUTER_PREFIX + short(name), outer);
+        await this.keep(INNER_PREFIX + short(name), name);
+      } else {
+        for (const note of nextNotes.splice(0)) await this.keep(note, name);
+      }
       return save();
     });
   }
@@ -78,9 +82,13 @@ export class Journal {
     this.#reached.add(name).add(AWAITED_PREFIX + name);
   }
 
-  /** The earlier steps that this run has not come to. Those inside another are left out, because a replay skips them. */
+  /** The earlier steps that this run has not come to. Those inside a saved step are left out: a replay skips them. */
   unreached(): string[] {
-    const inner = new Set(this.valuesUnder(INNER_PREFIX).flatMap((name) => [name, AWAITED_PREFIX + String(name)]));
+    const isSaved = (step: string) => this.has(step) || this.has(AWAITED_PREFIX + step);
+    const isSkipped = (name: string) =>
+      (this.get(OUTER_PREFIX + short(name)) as string[] | undefined)?.some(isSaved) ?? true;
+    const skipped = (this.valuesUnder(INNER_PREFIX) as string[]).filter(isSkipped);
+    const inner = new Set(skipped.flatMap((name) => [name, AWAITED_PREFIX + name]));
     return [...this.#earlier].filter((name) => !this.#reached.has(name) && !inner.has(name));
   }
 

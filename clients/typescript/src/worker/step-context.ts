@@ -2,11 +2,16 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
-const storage = new AsyncLocalStorage<{ owner: object | undefined }>();
+interface StepContext {
+  owner: object | undefined;
+  steps: string[];
+}
+
+const storage = new AsyncLocalStorage<StepContext>();
 let running = 0;
 
-export async function asStepOf(owner: object, work: () => unknown): Promise<unknown> {
-  const context: { owner: object | undefined } = { owner };
+export async function asStepOf(owner: object, name: string, work: () => unknown): Promise<unknown> {
+  const context: StepContext = { owner, steps: [...stepsOf(owner), name] };
   running++;
   try {
     return await storage.run(context, work);
@@ -17,6 +22,12 @@ export async function asStepOf(owner: object, work: () => unknown): Promise<unkn
   }
 }
 
+/** The steps whose work is running, outermost first. */
+export function stepsOf(owner: object): string[] {
+  const context = storage.getStore();
+  return context?.owner === owner ? context.steps : [];
+}
+
 export function isInStepOf(owner: object): boolean {
-  return storage.getStore()?.owner === owner;
+  return stepsOf(owner).length > 0;
 }

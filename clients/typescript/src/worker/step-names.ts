@@ -12,6 +12,7 @@ export const ENTRY_PREFIX = "wait:";
 export const WAIT_PREFIX = "acta.wait:";
 /** Names a step that was saved inside another. */
 export const INNER_PREFIX = `${WAIT_PREFIX}inner:`;
+export const OUTER_PREFIX = `${WAIT_PREFIX}outer:`;
 export const PATCH_PREFIX = "acta.patch:";
 export const SPAWN_PREFIX = "acta.spawn:";
 /** How many children an unnamed wait covers. */
