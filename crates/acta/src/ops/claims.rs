@@ -117,6 +117,7 @@ impl Claims {
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimOutcome)> {
         let (store, claim) = (self.0.ledger.store(), request.on(&self.0.namespace));
         claim.check()?;
+        let _followers = self.0.ledger.followers().take(&self.0.namespace, &settlements);
         let (settled, answer) = match &request.idempotency_key {
             Some(key) => return self.exchange_once(settlements, &claim, key).await,
             None if settlements.is_empty() => (Vec::new(), store.claim(claim).await?),
@@ -170,6 +171,7 @@ impl Claims {
 
     /// Ends claims in one write. Each is accepted or refused separately.
     pub async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<Result<SettleAnswer>>> {
+        let _followers = self.0.ledger.followers().take(&self.0.namespace, &settlements);
         self.0.ledger.store().settle(self.wave(settlements)).await
     }
 

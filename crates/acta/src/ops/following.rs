@@ -1,12 +1,13 @@
 //! Following a job until it has finished.
 //!
 //! Any process may settle the job, and a settle announces nothing. So one task for each queue reads all followed jobs together.
+//! Only a settle through this process's [`Claims`](super::Claims) wakes the followers itself.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use acta_core::store::JobQuery;
+use acta_core::store::{JobQuery, Settlement};
 use acta_core::{Job, JobId, Namespace, Result};
 use acta_store::internal::health::Health;
 use tokio::sync::oneshot;
@@ -49,7 +50,7 @@ impl Following {
         let mut health = Health::new(format!("following {}", self.id));
         while !self.has_ended {
             if let Some((queue, row, version)) = self.seen.clone() {
-                let _ = self.ledger.followers().add(&self.ledger, queue, row, version).await;
+                let _ = self.ledger.followers().add(&self.ledger, queue, (row, self.id.clone()), version).await;
             }
             let job = match self.ledger.jobs().get(&self.id).await {
                 Err(error) if error.is_permanent() || !error.is_unavailable() => return Err(error),
@@ -82,8 +83,9 @@ fn version_of(Job { standing, detail, .. }: &Job) -> String {
     crate::internal::sha256(parts.to_string())[..16].into()
 }
 
-struct Follower {
+pub(super) struct Follower {
     row: u64,
+    id: JobId,
     version: String,
     since: Instant,
     /// Dropping it wakes the follower.
@@ -100,7 +102,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Followers {
     /// Resolves when the job may no longer have this version.
-    fn add(&self, ledger: &Ledger, queue: Namespace, row: u64, version: String) -> oneshot::Receiver<()> {
+    fn add(
+        &self,
+        ledger: &Ledger,
+        queue: Namespace,
+        (row, id): (u64, JobId),
+        version: String,
+    ) -> oneshot::Receiver<()> {
         let ((waker, woken), mut queues) = (oneshot::channel(), lock(&self.0));
         let followers = queues.get(&queue).and_then(Weak::upgrade).unwrap_or_else(|| {
             queues.retain(|_, followers| followers.strong_count() > 0);
@@ -109,8 +117,15 @@ impl Followers {
             tokio::spawn(watch(ledger.clone(), queue, Arc::clone(&followers)));
             followers
         });
-        lock(&followers).push(Follower { row, version, since: Instant::now(), waker });
+        lock(&followers).push(Follower { row, id, version, since: Instant::now(), waker });
         woken
+    }
+
+    /// Takes the followers of jobs that are about to be settled. They wake when the result is dropped.
+    pub(super) fn take(&self, queue: &Namespace, settlements: &[Settlement]) -> Vec<Follower> {
+        let Some(followers) = lock(&self.0).get(queue).and_then(Weak::upgrade) else { return Vec::new() };
+        let ids: HashSet<_> = settlements.iter().map(|settlement| &settlement.id).collect();
+        lock(&followers).extract_if(.., |follower| ids.contains(&follower.id)).collect()
     }
 }
 

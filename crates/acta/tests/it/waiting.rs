@@ -18,6 +18,7 @@ on_every_store! {
     step_runs_once,
     invalid_step_name_fails_the_attempt,
     progress_is_stored,
+    many_callers_get_their_results,
     a_follower_sees_each_change_and_the_end,
 }
 
@@ -196,4 +197,19 @@ async fn a_follower_sees_each_change_and_the_end(bench: Bench) {
     }
     assert_eq!(next().await, None);
     running.end().await;
+}
+
+async fn many_callers_get_their_results(bench: Bench) {
+    let mut callers = Vec::new();
+    for number in 0..20 {
+        let id = bench.ledger.enqueue(&Order::new(number)).await.unwrap().id;
+        let mut following = bench.ledger.jobs().follow(&id);
+        following.next().await.unwrap();
+        callers.push((id, tokio::spawn(async move { following.next().await.unwrap().unwrap().state() })));
+    }
+    for (id, caller) in callers {
+        assert!(!caller.is_finished());
+        bench.ledger.cancel(&id).await.unwrap();
+        assert_eq!(with_timeout(caller).await.unwrap(), State::Cancelled);
+    }
 }
