@@ -24,6 +24,20 @@ OBSOLETE_TYPESCRIPT_TESTS = [
     # It expects the warning that such a settle cannot be confirmed. The server now confirms it.
     "a repeated settle that finds its job claimed again does not report it as lost",
 ]
+# Tests that hold for the old clients, and look at what the new ones do differently.
+CHANGED_PYTHON_TESTS = [
+    # It replaces the clock of a private module.
+    "tests/test_transfers.py::test_only_an_explicit_timeout_cuts_a_transfer",
+]
+CHANGED_TYPESCRIPT_TESTS = [
+    # They count a job's steps, which now include the notes of waits.
+    "sleeps and waits use the steps of the other clients, and no attempts",
+    "the steps of other branches run before a wait, and their failure is not lost in it",
+    # Such a job now waits for the signal that it asks for.
+    "waits that change their order fail the job",
+    # It fakes the client's timers, which a test's fakes no longer reach.
+    "the default timeout spares a transfer that moves, and a call's own does not",
+]
 
 
 @pytest.fixture
@@ -42,12 +56,12 @@ def run_python_tests(release, python, *options, **variables):
     run_suite(python, "-m", "pytest", "--quiet", "--tb=short", *options, cwd=release / "clients/python", **variables)
 
 
-def run_typescript_tests(package, left_out=()):
+def run_typescript_tests(package, left_out=(), changed=()):
     (package / "node_modules").symlink_to(REPOSITORY / "clients/typescript/node_modules")
     run("npm", "run", "build", "--", "--noCheck", cwd=package)
     files = [path for path in sorted(package.glob("test/*.test.mjs")) if path.name not in left_out]
     # Node.js 20 has no pattern for skipping. It runs a test if its name or an ancestor's matches, even the root's.
-    obsolete = "|".join(map(re.escape, ["<root>", *OBSOLETE_TYPESCRIPT_TESTS]))
+    obsolete = "|".join(map(re.escape, ["<root>", *OBSOLETE_TYPESCRIPT_TESTS, *changed]))
     options = ["--test-concurrency=3", "--test-reporter=spec", f"--test-name-pattern=^(?!{obsolete})"]
     assert files
     run_suite("node", "--test", *options, *files, cwd=package)
@@ -64,6 +78,7 @@ def test_the_new_python_client_passes_the_old_tests(release):
     # This interpreter has the new client. Without the old source, no test can import that by accident.
     shutil.rmtree(release / "clients/python/src")
     ignored = [f"--ignore=tests/{name}" for name in PRIVATE_PYTHON_FILES]
+    ignored += [f"--deselect={name}" for name in CHANGED_PYTHON_TESTS]
     plugins = Path(__file__).with_name("plugins")
     run_python_tests(release, sys.executable, "-p", "public_api", *ignored, PYTHONPATH=str(plugins))
 
@@ -79,4 +94,4 @@ def test_the_new_typescript_client_passes_the_old_tests(release):
         shutil.copytree(new / folder, old / folder)
     for file in ["package.json", "tsconfig.json"]:
         shutil.copy(new / file, old)
-    run_typescript_tests(old, left_out=PRIVATE_TYPESCRIPT_FILES)
+    run_typescript_tests(old, left_out=PRIVATE_TYPESCRIPT_FILES, changed=CHANGED_TYPESCRIPT_TESTS)
