@@ -22,6 +22,8 @@ use crate::problem::Problem;
 /// How often a poll that waits in line checks whether its first request has taken jobs on another server.
 const RECEIPT_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The time that a claim may take to reach the ledger.
+const MARGIN: Duration = Duration::from_millis(100);
 const MAX_WAIT: Duration = Duration::from_mins(1);
 
 type Key = (Namespace, Option<Vec<Name>>);
@@ -129,9 +131,11 @@ pub(crate) async fn claim(
             repeats.notify_one();
             return Ok(outcome);
         };
-        if front.is_some() && is_held_back(&claims, &claim, empty).await? {
+        let hold = hold_of(&claims, &claim, empty).await?;
+        if hold.is_some() {
             front = None;
         }
+        let held_at = Instant::now();
         waiters.empty.send_replace(empty.filter(|_| front.is_some()));
         let due = empty.and_then(|empty| Some(empty.next_at?.since_ms(empty.at).max(10).unsigned_abs()));
         tokio::select! {
@@ -140,13 +144,26 @@ pub(crate) async fn claim(
             changed = claims.changed(Some(seen)) => { changed?; }
             () = sleep(due.map_or(SECOND, Duration::from_millis).min(SECOND)) => {}
         }
+        // The job that ran apart may have frozen its worker. If this poll took the next job, that would lose a lease too.
+        if hold == Some(Hold::Apart) && due.is_some_and(|due| held_at.elapsed() + MARGIN >= Duration::from_millis(due))
+        {
+            return Ok(outcome);
+        }
     }
 }
 
-/// Whether another robot might get what this one did not.
-async fn is_held_back(claims: &Claims, claim: &ClaimRequest, empty: Option<EmptyClaim>) -> Result<bool> {
-    let Some(held) = empty.filter(|empty| empty.why == EmptyReason::Held) else { return Ok(false) };
-    Ok(held.next_at.is_some() || !claims.details_for(claim, empty).await?.suspensions.is_empty())
+/// Why another robot might get what this one did not.
+#[derive(PartialEq)]
+enum Hold {
+    Suspended,
+    /// It runs a job alone, or is about to.
+    Apart,
+}
+
+async fn hold_of(claims: &Claims, claim: &ClaimRequest, empty: Option<EmptyClaim>) -> Result<Option<Hold>> {
+    let Some(held) = empty.filter(|empty| empty.why == EmptyReason::Held) else { return Ok(None) };
+    let is_suspended = !claims.details_for(claim, empty).await?.suspensions.is_empty();
+    Ok(if is_suspended { Some(Hold::Suspended) } else { held.next_at.map(|_| Hold::Apart) })
 }
 
 type Exchanged = (Vec<Result<SettleAnswer>>, ClaimOutcome);

@@ -119,3 +119,16 @@ fn a_worker_is_healthy_while_its_server_is_away() {
     let second = fixture.run(&line.split(' ').collect::<Vec<_>>());
     assert!(second.code == Some(2) && second.err.contains("give a free HOST:PORT"), "{second:?}");
 }
+
+#[test]
+fn the_open_poll_of_a_worker_that_a_job_has_frozen_takes_no_other() {
+    let fixture = Fixture::new();
+    let server = Served::start(&fixture, &[]);
+    server.ok("POST Q/items", r#"{"items": [{}]}"#);
+    for lease in ["1s", "1s", "5s"] {
+        server.ok("POST Q/claim", &format!(r#"{{"robot": "r", "lease": "{lease}", "wait": "30s"}}"#));
+    }
+    let poll = || server.send("POST Q/claim", &[], r#"{"robot": "r", "wait": "30s"}"#).status;
+    assert_eq!(poll(), 204);
+    crate::common::until("a new poll gets the job", || poll() == 200);
+}
