@@ -114,7 +114,7 @@ def test_only_an_explicit_timeout_cuts_a_transfer(wire, kind, monkeypatch):
 
     clock = Clock()
     for module in ("_attempts", "_connections"):
-        monkeypatch.setattr(f"acta.{module}.time", clock)
+        monkeypatch.setattr(f"acta.{module}.monotonic", clock.monotonic)
     wire.on_sent, wire.on_received = (wire.once_after(HALF, clock.jump) for _ in range(2))
     client = kind(wire.url)
     job = finish(client.queue("q").enqueue(attachments={"a": CONTENT}))

@@ -1,7 +1,6 @@
 //! Reading jobs.
 
 use acta::ops::{Diagnosis, HistoryEntry, JobView, ScanProgress};
-use acta_core::internal::{if_supported, waits};
 use acta_core::{Item, Span};
 use acta_ops::filter::Filter;
 use acta_ops::import::Format;
@@ -184,8 +183,7 @@ struct Steps {
 
 async fn steps(State(app): AppState, Job(found): Job) -> Reply<Steps> {
     let items = app.ledger.jobs().steps(found.id()).await?.into_iter().map(|(name, value)| Step { name, value });
-    let format = if_supported(app.ledger.store().format().await.map(Some))?;
-    Ok(Json(Steps { items: items.collect(), waits_for_any: format.is_some_and(waits::can_wait_for_any) }))
+    Ok(Json(Steps { items: items.collect(), waits_for_any: app.ledger.jobs().can_wait_for_any().await? }))
 }
 
 #[derive(Deserialize, ToSchema)]

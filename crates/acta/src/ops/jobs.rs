@@ -1,6 +1,7 @@
 //! Finding and reading jobs.
 
 use acta_core::history::Entry;
+use acta_core::internal::{if_supported, waits};
 use acta_core::store::JobQuery;
 use acta_core::{Error, Family, JobId, Json, Label, Name, Namespace, Result};
 
@@ -115,6 +116,12 @@ impl Jobs {
     /// The saved results of a job's steps and waits, by name.
     pub async fn steps(&self, id: &JobId) -> Result<Vec<(String, Json)>> {
         self.ledger.store().steps(id.clone()).await
+    }
+
+    /// Whether a job can wait for any signal, and not only for one of a given name.
+    #[doc(hidden)]
+    pub async fn can_wait_for_any(&self) -> Result<bool> {
+        if_supported(self.ledger.store().format().await.map(waits::can_wait_for_any))
     }
 
     /// A job's log from a byte offset on.
