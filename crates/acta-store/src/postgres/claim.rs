@@ -216,8 +216,6 @@ fn claim_inspected(
     let recovered = with_rules(session, clock, &claim.namespace, |rules| rules.states(&recovered))?.unwrap_or_default();
     // One at a time: a claim that is about to be undone must not hide the head from the one that expects it.
     session.all(statement!("lock_claims"), params![ns => INT4])?;
-    let gate = params![call.queue => TEXT, call.robot => TEXT, call.names => TEXT_ARRAY, call.now => INT8];
-    session.all(statement!("tidy_gate"), gate)?;
     session.command("SAVEPOINT claim")?;
     let mut outcome = call.result(&session.all(statement!("claim"), &call.params())?)?.outcome;
     let found =
@@ -226,6 +224,9 @@ fn claim_inspected(
     if let Some(expected) = claim.expect.clone().filter(|_| claim.expect != found && !is_cut_short) {
         if found.is_some() {
             session.command("ROLLBACK TO claim")?;
+            // The jobs that the claim has brought back from the breaker stay back.
+            let gate = params![call.queue => TEXT, call.robot => TEXT, call.names => TEXT_ARRAY, call.now => INT8];
+            session.all(statement!("tidy_gate"), gate)?;
         }
         outcome = ClaimOutcome::Mismatch { expected, found };
     }

@@ -117,6 +117,7 @@ macro_rules! conformance {
                 other_names_run_while_one_is_suspended,
                 bad_jobs_do_not_keep_a_queue_suspended,
                 the_only_job_to_try_fails_in_the_end,
+                every_kind_of_claim_brings_back_one_set_aside_job,
                 an_idle_robot_gets_the_job_of_another_robots_trial,
                 only_system_failures_of_different_jobs_count,
                 timeouts_count_and_turning_the_breaker_off_ends_it,

@@ -210,6 +210,26 @@ pub async fn the_only_job_to_try_fails_in_the_end(fixture: Fixture) {
     assert_eq!(ends(&fixture).await, [2, 5]);
 }
 
+/// PostgreSQL runs a claim with a trace or an expected id in several statements.
+pub async fn every_kind_of_claim_brings_back_one_set_aside_job(fixture: Fixture) {
+    fixture.configure("q", BREAKER).await;
+    let added = fixture.add("q", vec![new_job(); 10]).await;
+    work_off(&fixture, "broken", |_| false).await;
+    for _ in 0..4 {
+        fixture.pass(60);
+        work(&fixture, "broken", |_| false).await.unwrap();
+    }
+    work(&fixture, "healthy", |_| true).await.unwrap();
+    let plain = Claim::one(namespace("q"), label("healthy"));
+    let mismatched = Claim { expect: Some(added[0].clone()), ..plain.clone() };
+    let traced = Claim { trace: true, ..plain.clone() };
+    for (claim, left) in [(plain, 3), (mismatched, 2), (traced, 1)] {
+        fixture.store.claim(claim).await.unwrap();
+        let all = fixture.all("q").await;
+        assert_eq!(all.iter().filter(|found| found.job.standing.state == State::Scheduled).count(), left);
+    }
+}
+
 /// A job that is set aside does not wait for a robot that stays broken.
 pub async fn an_idle_robot_gets_the_job_of_another_robots_trial(fixture: Fixture) {
     fixture.configure("q", BREAKER).await;
