@@ -208,11 +208,12 @@ impl Session<'_> {
     async fn adding(
         &self,
         queue: &Namespace,
-        jobs: Vec<JobSpec>,
+        mut jobs: Vec<JobSpec>,
         origins: Option<Vec<Option<Exported>>>,
     ) -> Result<(Queue, AddRequest)> {
         let handle = self.queue(if origins.is_some() { Right::Operate } else { Right::Add }, queue)?;
         self.rights.check_dependencies(&self.ledger, queue, &jobs).await?;
+        self.rights.sign(queue, &mut jobs);
         Ok((handle, AddRequest { origins, ..AddRequest::new(jobs) }))
     }
 

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::Served;
 use super::access::token;
+use super::remote::Desktop;
 use crate::common::{Fixture, PROVIDERS};
 
 #[test]
@@ -47,6 +48,9 @@ fn a_token_follows_only_the_jobs_that_it_has_added() {
                 assert_eq!(send(token, line, "").status, 403, "{line}");
             }
         }
+        let desk = Desktop::new(&fixture, &server.url, &format!("desk {both}"));
+        let id = desk.expect(0, "buildout add --queue transactions/t");
+        assert_eq!(send(&format!("Bearer {}", desk.token), &format!("GET /jobs/{}", id.trim()), "").status, 200);
         assert_eq!(send(&tokens[2], "POST Q/items", r#"{"items": [{"follower": "one"}]}"#).status, 400);
     }
 }
