@@ -95,9 +95,7 @@ impl Handlers {
                     let outcome = within(context.job().standing.timeout(), run(context.clone()), &stop, outlasts).await;
                     match stop.completion() {
                         Some(success) => Box::pin(after_completion(&context, success, outcome)).await,
-                        None if matches!(outcome, Outcome::Wait { .. } | Outcome::Snooze(_)) => {
-                            Box::pin(context.with_all_waits(outcome)).await
-                        }
+                        None if context.is_waiting() => Box::pin(context.with_all_waits(outcome)).await,
                         None => outcome,
                     }
                 };

@@ -153,6 +153,7 @@ impl Context {
 
     /// Records that the work of a step or a spawn starts.
     pub(super) async fn begin(&self, name: &str) -> Result<(), JobError> {
+        self.check_not_waiting()?;
         let notes = std::mem::take(&mut self.trail().unfollowed);
         let has_branches = self.trail().has_branches;
         for note in notes.into_iter().filter(|_| !has_branches) {

@@ -20,8 +20,9 @@ use crate::JobError;
 
 /// A durable wait with a name. See [`Context::named`].
 ///
-/// A wait that is not over returns an error, which the handler must propagate. That frees the worker's slot. Parallel branches
-/// first go on as far as they can, and the job wakes for whichever wait ends first.
+/// A wait that is not over returns an error for the handler to propagate, which frees the worker's slot. Parallel branches
+/// first go on as far as they can, and the job wakes for whichever wait ends first. If the handler ignores the error, no further
+/// step starts, and the job waits instead of succeeding.
 #[derive(Clone, Copy, Debug)]
 #[must_use = "nothing waits before one of its methods is called"]
 pub struct Wait<'c> {
@@ -112,15 +113,26 @@ impl Context {
         JobError::wait(combine(&[&pending], self.now(), false))
     }
 
-    /// The outcome that stands for all waits of a handler which has returned that of one.
+    /// Whether a wait has returned its error in this run.
+    pub(crate) fn is_waiting(&self) -> bool {
+        !self.trail().left.is_empty()
+    }
+
+    /// Returns a wait's error again to a handler that has ignored it.
+    pub(super) fn check_not_waiting(&self) -> Result<(), JobError> {
+        let first = self.trail().left.first().cloned();
+        first.map_or(Ok(()), |pending| Err(JobError::wait(combine(&[&pending], self.now(), false))))
+    }
+
+    /// The outcome that stands for all waits of a handler which has returned that of one, or has ignored it and succeeded.
     pub(crate) async fn with_all_waits(&self, returned: Outcome) -> Outcome {
-        let left = std::mem::take(&mut self.trail().left);
-        if left.len() < 2 {
+        if !matches!(returned, Outcome::Wait { .. } | Outcome::Snooze(_) | Outcome::Succeeded(_)) {
             return returned;
         }
-        let format = self.with_retries(|| self.queue().store.format()).await;
-        let left: Vec<&Pending> = left.iter().map(Arc::as_ref).collect();
-        combine(&left, self.now(), format.is_ok_and(waits::can_wait_for_any))
+        let left = std::mem::take(&mut self.trail().left);
+        let can_wait_for_any = left.len() > 1
+            && self.with_retries(|| self.queue().store.format()).await.is_ok_and(waits::can_wait_for_any);
+        combine(&left.iter().map(Arc::as_ref).collect::<Vec<_>>(), self.now(), can_wait_for_any)
     }
 
     /// An entry for this signal that no wait has taken. It is taken now, so that no other branch can.

@@ -212,6 +212,27 @@ async fn parallel_sleeps_keep_their_deadlines() {
 }
 
 #[tokio::test]
+async fn a_handler_that_ignores_a_wait_neither_goes_on_nor_succeeds() {
+    let (test, sent) = (TestLedger::new(), Arc::new(Mutex::new(Vec::new())));
+    let (start, of_handler) = (test.now(), Arc::clone(&sent));
+    let worker = Worker::new(test.ledger(), Script::QUEUE).handle(move |_: Script, context: Context| {
+        let (sent, now) = (Arc::clone(&of_handler), context.now());
+        async move {
+            let _ = context.named("trial").sleep(Duration::from_secs(100)).await;
+            let send = async move || {
+                sent.lock().unwrap().push(now.since_ms(start) / 1000);
+                Ok(())
+            };
+            let _ = context.step("remind", send).await;
+            Ok(())
+        }
+    });
+    let id = test.ledger().enqueue(&Script).await.unwrap().id;
+    assert_eq!(test.finish(&[&worker], &id).await.unwrap().state, Some(State::Succeeded));
+    assert_eq!(*sent.lock().unwrap(), [100]);
+}
+
+#[tokio::test]
 async fn parallel_waits_of_every_kind_end_on_their_own() {
     let trial = Trial::start(vec![Parallel(vec![
         vec![Signal("a", "first", None)],
