@@ -8,6 +8,8 @@ mod calls;
 mod client;
 mod host;
 mod reading;
+#[cfg(test)]
+mod released;
 mod store;
 mod uploads;
 
