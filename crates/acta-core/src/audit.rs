@@ -93,24 +93,24 @@ impl Invariants {
         for lane in part.lanes.values() {
             self.lanes.entry(lane.name.clone()).or_default().stored = Some(lane.live);
         }
-        for Job { identity, standing, .. } in part.jobs.values() {
+        for Job { identity, standing: job_state, .. } in part.jobs.values() {
             if !self.id_hashes.insert(self.hasher.hash_one(&identity.id)) {
                 self.report(&identity.id, "appears twice");
             }
-            if !self.positions.insert(standing.place) {
-                self.report(&identity.id, format!("shares position {} with another job", standing.place));
+            if !self.positions.insert(job_state.place) {
+                self.report(&identity.id, format!("shares position {} with another job", job_state.place));
             }
-            if standing.fence < u64::from(standing.attempts) {
+            if job_state.fence < u64::from(job_state.attempts) {
                 self.report(&identity.id, "has more attempts than claims");
             }
-            *self.tallies.entry(standing.tally()).or_default() += 1;
+            *self.tallies.entry(job_state.tally()).or_default() += 1;
             // A job enqueued in an application transaction counts as a lane member only once it is attached to the lane.
-            let is_unattached = standing.state == State::Blocked && standing.lane.is_none();
+            let is_unattached = job_state.state == State::Blocked && job_state.lane.is_none();
             if let (Some(lane), false) =
-                (&identity.lane, (standing.state.is_final() && !standing.holds_lane()) || is_unattached)
+                (&identity.lane, (job_state.state.is_final() && !job_state.holds_lane()) || is_unattached)
             {
                 let count = self.lanes.entry(lane.clone()).or_default();
-                count.heads += u64::from(standing.state.is_head() || standing.holds_lane());
+                count.heads += u64::from(job_state.state.is_head() || job_state.holds_lane());
                 count.live += 1;
             }
         }
@@ -197,19 +197,19 @@ struct Warnings {
 impl Warnings {
     fn add(&mut self, part: &Contents, now: Timestamp) {
         let queue = &part.queue;
-        for Job { identity, standing, .. } in part.jobs.values() {
-            self.expired += usize::from(standing.is_lapsed(now));
-            if standing.is_lapsed(now) && self.expired <= MAX_REPORTED {
-                let holder = standing.claimed_by.as_ref().map_or("a robot", |robot| robot.as_str());
-                let until = standing.lease_expires_at.map(|at| at.to_string()).unwrap_or_default();
-                let fix = if queue.paused || standing.lane_paused {
+        for Job { identity, standing: job_state, .. } in part.jobs.values() {
+            self.expired += usize::from(job_state.is_lapsed(now));
+            if job_state.is_lapsed(now) && self.expired <= MAX_REPORTED {
+                let holder = job_state.claimed_by.as_ref().map_or("a robot", |robot| robot.as_str());
+                let until = job_state.lease_expires_at.map(|at| at.to_string()).unwrap_or_default();
+                let fix = if queue.paused || job_state.lane_paused {
                     "jobs are not reclaimed while their queue or lane is paused; resume it"
                 } else {
                     "the next claim in this queue reclaims it; check that a worker is running"
                 };
                 self.found.push(Finding::new(&identity.id, format!("the lease of {holder:?} expired at {until}"), fix));
             }
-            let timestamps = [Some(identity.created_at), standing.claimed_at, standing.finished_at];
+            let timestamps = [Some(identity.created_at), job_state.claimed_at, job_state.finished_at];
             self.ahead += usize::from(timestamps.into_iter().flatten().any(|at| at.since_ms(now) > MAX_AHEAD_MS));
         }
         for lane in part.lanes.values().filter(|lane| lane.paused && lane.live > 0) {

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn c098_timestamp_without_offset_is_rejected() {
+    fn timestamp_without_offset_is_rejected() {
         for text in ["2026-03-01T10:00:00", "2026-03-01", "1772359200", "", "10:00"] {
             assert!(text.parse::<Timestamp>().is_err(), "{text}");
         }

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn c067_external_ids_are_validated_as_strings() {
+    fn external_ids_are_validated_as_strings() {
         for good in ["1", "001", "1e8", "300000000", "-1", "9007199254740993", "a..b", &"x".repeat(200)] {
             assert!(JobId::new(good).is_ok(), "{good}");
         }

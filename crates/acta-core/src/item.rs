@@ -123,41 +123,41 @@ pub struct Wait {
 impl Item {
     /// Builds the external representation of `job`.
     pub fn new(namespace: &Namespace, job: &Job) -> Self {
-        let Job { identity, standing, detail, .. } = job;
+        let Job { identity, standing: job_state, detail, .. } = job;
         let family = namespace.family();
         let plain = family == Family::Plain;
-        let waiting = standing.state == State::Waiting;
+        let waiting = job_state.state == State::Waiting;
         Self {
             id: identity.id.clone(),
             queue: (!plain).then(|| namespace.name().clone()),
             namespace: plain.then(|| namespace.name().clone()),
-            status: family.word(standing.state, standing.business),
+            status: family.word(job_state.state, job_state.business),
             payload: identity.payload.clone(),
-            attempts: standing.attempts,
-            max_attempts: standing.max_attempts,
-            retryable: standing.retryable,
-            claimed_by: standing.claimed_by.clone(),
-            claimed_at: standing.claimed_at,
+            attempts: job_state.attempts,
+            max_attempts: job_state.max_attempts,
+            retryable: job_state.retryable,
+            claimed_by: job_state.claimed_by.clone(),
+            claimed_at: job_state.claimed_at,
             created_at: identity.created_at,
-            state: family.status_is_ambiguous(standing.state, standing.business).then_some(standing.state),
+            state: family.status_is_ambiguous(job_state.state, job_state.business).then_some(job_state.state),
             name: identity.name.clone(),
             lane: identity.lane.clone(),
-            priority: Some(standing.priority).filter(|&priority| priority != DEFAULT_PRIORITY),
-            run_at: standing.run_at,
-            expires_at: standing.expires_at,
+            priority: Some(job_state.priority).filter(|&priority| priority != DEFAULT_PRIORITY),
+            run_at: job_state.run_at,
+            expires_at: job_state.expires_at,
             lease: identity.lease,
-            lease_expires_at: standing.lease_expires_at,
-            fence: Some(standing.fence).filter(|&fence| fence > 0),
-            lost_leases: Some(standing.lost_leases).filter(|&lost| lost > 0),
+            lease_expires_at: job_state.lease_expires_at,
+            fence: Some(job_state.fence).filter(|&fence| fence > 0),
+            lost_leases: Some(job_state.lost_leases).filter(|&lost| lost > 0),
             key: identity.key.clone(),
             dedup_key: identity.dedup_key.clone(),
             traceparent: identity.traceparent.clone(),
-            paused: standing.paused.then_some(true),
-            cancel_requested: standing.cancel_requested.then_some(true),
-            wait: detail.wait.clone().filter(|_| waiting).map(|signal| Wait { signal, until: standing.wait_until }),
+            paused: job_state.paused.then_some(true),
+            cancel_requested: job_state.cancel_requested.then_some(true),
+            wait: detail.wait.clone().filter(|_| waiting).map(|signal| Wait { signal, until: job_state.wait_until }),
             progress: detail.progress.clone(),
             started_at: detail.started_at,
-            finished_at: standing.finished_at,
+            finished_at: job_state.finished_at,
             output: detail.output.clone(),
             exception: detail.exception.clone(),
         }

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn c065_value_is_preserved_byte_for_byte() {
+    fn value_is_preserved_byte_for_byte() {
         for text in [
             "9223372036854775808",
             "1e400",

@@ -307,7 +307,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn c068_c085_names_are_validated() {
+    fn names_are_validated() {
         let longest = "x".repeat(100);
         for good in ["a", "A1", "a..b", "con", "nul", "process-invoices", "0._-", longest.as_str()] {
             assert!(Name::new("queue", good).is_ok(), "{good}");
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn c072_labels_are_literal_and_bounded() {
+    fn labels_are_literal_and_bounded() {
         let longest = "ü".repeat(256);
         for good in ["o'brien", "x'); DROP TABLE jobs;--", "../x", "名前", "a b", "\"", "%s", &longest] {
             assert_eq!(Label::new("lane", good).unwrap().as_str(), good);

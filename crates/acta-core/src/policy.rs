@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn c124_the_back_off_doubles_to_its_maximum_and_never_overflows() {
+    fn the_back_off_doubles_to_its_maximum_and_never_overflows() {
         let mut random = Seeded::new(7);
         let policy = Backoff::default();
         for (attempts, base) in
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn c125_an_asked_delay_is_spread_and_never_early() {
+    fn an_asked_delay_is_spread_and_never_early() {
         let mut random = Seeded::new(7);
         let delays: std::collections::BTreeSet<i64> =
             (0..1_000).map(|_| asked_delay_ms(Span(60_000), &mut random)).collect();

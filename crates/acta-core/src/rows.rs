@@ -109,7 +109,7 @@ pub trait Rows {
     /// The rarely set fields of the job in `row`.
     fn detail(&mut self, row: u64) -> Result<Detail>;
     /// Saves the mutable state of the job in `row`.
-    fn save(&mut self, row: u64, standing: &JobState) -> Result<()>;
+    fn save(&mut self, row: u64, job_state: &JobState) -> Result<()>;
     /// Saves the rarely set fields of the job in `row`.
     fn save_detail(&mut self, row: u64, detail: &Detail) -> Result<()>;
     /// Puts the job in `row`, which had no lane, into this one.

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn c145_network_file_systems_are_known_by_their_numbers() {
+    fn network_file_systems_are_known_by_their_numbers() {
         assert_eq!(network_name(0x6969), Some("NFS"));
         assert_eq!(network_name(0xff53_4d42_i64), Some("CIFS"));
         // As a 32-bit kernel would sign it.

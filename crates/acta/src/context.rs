@@ -170,8 +170,9 @@ impl Context {
 
     /// Retries a call while the ledger is unreachable, for at most the length of a lease.
     async fn with_retries<T, F: Future<Output = Result<T>>>(&self, call: impl Fn() -> F) -> Result<T> {
-        let standing = &self.inner.job.standing;
-        let lease = standing.claimed_at.zip(standing.lease_expires_at).map_or(0, |(from, until)| until.since_ms(from));
+        let job_state = &self.inner.job.standing;
+        let lease =
+            job_state.claimed_at.zip(job_state.lease_expires_at).map_or(0, |(from, until)| until.since_ms(from));
         let patience = Duration::from_millis(lease.unsigned_abs());
         let (start, mut pause) = (Instant::now(), RETRY_DELAYS.0);
         loop {

@@ -38,13 +38,13 @@ impl Waiters {
     pub(super) fn add(&mut self, part: &Contents) {
         let queue = &part.queue.namespace;
         for job in part.jobs.values().filter(|job| !job.standing.state.is_final()) {
-            let (identity, standing, hash) = (&job.identity, &job.standing, self.hash(&job.identity.id));
+            let (identity, job_state, hash) = (&job.identity, &job.standing, self.hash(&job.identity.id));
             self.unfinished.push(hash);
             if let Some(parent) = identity.awaiting_parent() {
                 self.children.entry(self.hash(parent)).or_default().push(hash);
             }
-            if let Some(lane) = identity.lane.clone().filter(|_| standing.lane.is_some()) {
-                let member = (standing.state == State::Blocked, standing.place, hash);
+            if let Some(lane) = identity.lane.clone().filter(|_| job_state.lane.is_some()) {
+                let member = (job_state.state == State::Blocked, job_state.place, hash);
                 self.lanes.entry((queue.clone(), lane)).or_default().push(member);
             }
             let (relation, after) = if job.detail.awaits_dependencies() {
@@ -55,7 +55,7 @@ impl Waiters {
                 continue;
             };
             let id = JobId::trusted(identity.id.as_str());
-            self.waiting.push(Waiter { id, queue: queue.clone(), fence: standing.fence, relation, after });
+            self.waiting.push(Waiter { id, queue: queue.clone(), fence: job_state.fence, relation, after });
         }
     }
 

@@ -20,15 +20,15 @@ struct Summary {
 }
 
 impl Summary {
-    fn of(Job { row, identity, standing, .. }: &Job, queue: &Queue) -> Self {
-        let ended = standing.prune_at.zip(standing.finished_at).map(|(prune_at, finished_at)| EndedWaiter {
+    fn of(Job { row, identity, standing: job_state, .. }: &Job, queue: &Queue) -> Self {
+        let ended = job_state.prune_at.zip(job_state.finished_at).map(|(prune_at, finished_at)| EndedWaiter {
             prune_at,
             finished_at,
             name: identity.name.clone(),
             queue_retention: queue.settings.retention,
         });
         let peer = Peer { parent: identity.awaiting_parent().cloned() };
-        Self { row: *row, state: standing.state, has_key: standing.reserves_key(), ended, peer }
+        Self { row: *row, state: job_state.state, has_key: job_state.reserves_key(), ended, peer }
     }
 }
 

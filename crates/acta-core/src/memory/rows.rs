@@ -96,8 +96,8 @@ impl Rows for MemoryQueue {
         Ok(self.at(row)?.detail.clone())
     }
 
-    fn save(&mut self, row: u64, standing: &JobState) -> Result<()> {
-        self.at_mut(row)?.standing = standing.clone();
+    fn save(&mut self, row: u64, job_state: &JobState) -> Result<()> {
+        self.at_mut(row)?.standing = job_state.clone();
         Ok(())
     }
 
@@ -235,9 +235,10 @@ impl Rows for MemoryQueue {
 
     fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, JobState)>> {
         let is_due = |job: &&Job| {
-            let standing = &job.standing;
-            let is_open = !standing.state.is_held() || standing.cancel_requested || (lapses && !standing.lane_paused);
-            is_open && standing.due_at().is_some_and(|at| at <= now)
+            let job_state = &job.standing;
+            let is_open =
+                !job_state.state.is_held() || job_state.cancel_requested || (lapses && !job_state.lane_paused);
+            is_open && job_state.due_at().is_some_and(|at| at <= now)
         };
         let mut due: Vec<&Job> = self.live().filter(is_due).collect();
         due.sort_by_key(|job| (job.standing.due_at(), job.standing.place));
@@ -271,8 +272,8 @@ impl Rows for MemoryQueue {
     }
 
     fn first_lapse(&mut self, names: Option<&[Name]>) -> Result<Option<Timestamp>> {
-        let counts = |standing: &JobState| {
-            standing.state.is_held() && (standing.cancel_requested || !(standing.paused || standing.lane_paused))
+        let counts = |job_state: &JobState| {
+            job_state.state.is_held() && (job_state.cancel_requested || !(job_state.paused || job_state.lane_paused))
         };
         let held = self.live().filter(|job| counts(&job.standing) && is_named(job, names));
         Ok(held.filter_map(|job| job.standing.lease_expires_at).min())

@@ -31,12 +31,12 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     fn restart_as(&mut self, id: &JobId, restart: &Restart, by: &Amendments) -> Result<Operated> {
-        let (row, mut standing) = self.find(id)?;
-        if standing.state.is_final() && restart.fence.is_some_and(|fence| fence != standing.fence) {
-            return Err(refused(id, &standing, "it has run again since it was read; look at it again"));
+        let (row, mut job_state) = self.find(id)?;
+        if job_state.state.is_final() && restart.fence.is_some_and(|fence| fence != job_state.fence) {
+            return Err(refused(id, &job_state, "it has run again since it was read; look at it again"));
         }
         let exception = self.rows.detail(row)?.exception.unwrap_or_else(unexplained);
-        let previous = self.restart(id, row, &mut standing, restart)?;
+        let previous = self.restart(id, row, &mut job_state, restart)?;
         self.note(row, EventKind::Restarted, |entry| {
             (entry.actor, entry.reason) = (by.actor.clone(), by.reason.clone());
             entry.run_at = restart.run_at;
@@ -44,15 +44,16 @@ impl<R: Rows> Rules<'_, R> {
                 entry.record_correction(exception, &previous);
             }
         })?;
-        Ok(Operated { state: standing.state, changed: true, cancel_requested: false })
+        Ok(Operated { state: job_state.state, changed: true, cancel_requested: false })
     }
 
     fn set_handled(&mut self, id: &JobId, is_handled: bool, by: &Amendments) -> Result<Operated> {
-        let (row, standing) = self.find(id)?;
-        if standing.state != State::Failed {
-            return Err(refused(id, &standing, "only a failed job can be marked as handled, or reopened"));
+        let (row, job_state) = self.find(id)?;
+        if job_state.state != State::Failed {
+            return Err(refused(id, &job_state, "only a failed job can be marked as handled, or reopened"));
         }
-        let mut job = Job { row, identity: self.rows.outline(row)?, standing, detail: self.rows.detail(row)? };
+        let mut job =
+            Job { row, identity: self.rows.outline(row)?, standing: job_state, detail: self.rows.detail(row)? };
         let changed = job.handled().is_some() != is_handled;
         if changed {
             if job.detail.exception.is_none() {
@@ -78,12 +79,12 @@ impl<R: Rows> Rules<'_, R> {
         {
             let (mut is_debounced, mut is_live) = (identity.attributes().replaces(), false);
             if record.expires_at.is_none() {
-                let (row, standing) = self.find(&record.id)?;
+                let (row, job_state) = self.find(&record.id)?;
                 let owner = self.rows.outline(row)?;
-                if job.holds_lane() && owner.lane == identity.lane && standing.fence == 0 {
+                if job.holds_lane() && owner.lane == identity.lane && job_state.fence == 0 {
                     return Ok(());
                 }
-                (is_debounced, is_live) = (is_debounced || owner.attributes().replaces(), !standing.state.is_final());
+                (is_debounced, is_live) = (is_debounced || owner.attributes().replaces(), !job_state.state.is_final());
             }
             let why = if is_debounced {
                 format!("the later job {} has replaced it; mark it as handled, or add its payload again", record.id)
@@ -105,61 +106,61 @@ impl<R: Rows> Rules<'_, R> {
         &mut self,
         id: &JobId,
         row: u64,
-        standing: &mut JobState,
+        job_state: &mut JobState,
         Restart { payload, keep_steps, run_at, .. }: &Restart,
     ) -> Result<Option<Json>> {
-        if !matches!(standing.state, State::Failed | State::Cancelled) {
-            return Err(refused(id, standing, "only a failed or cancelled job can be restarted"));
+        if !matches!(job_state.state, State::Failed | State::Cancelled) {
+            return Err(refused(id, job_state, "only a failed or cancelled job can be restarted"));
         }
         let job =
-            Job { row, identity: self.rows.identity(row)?, standing: standing.clone(), detail: Detail::default() };
+            Job { row, identity: self.rows.identity(row)?, standing: job_state.clone(), detail: Detail::default() };
         if job.handled().is_some() {
-            return Err(refused(id, standing, "it is marked as handled; reopen it first"));
+            return Err(refused(id, job_state, "it is marked as handled; reopen it first"));
         }
         let mut identity = job.identity;
-        self.check_restart(row, standing, &identity, *keep_steps)?;
+        self.check_restart(row, job_state, &identity, *keep_steps)?;
         let payload = payload.as_ref().filter(|payload| **payload != identity.payload);
         let previous = payload.map(|payload| std::mem::replace(&mut identity.payload, payload.clone()));
         if let Some(key) = &identity.dedup_key {
-            self.take_key_again(&identity, key, standing)?;
+            self.take_key_again(&identity, key, job_state)?;
         }
         if let Some(payload) = payload {
             self.rows.save_payload(row, payload)?;
         }
         let is_linked = self.rows.links().map_or(Ok(false), |links| links.is_linked(row))?;
         // The holder of a lane runs first, because a dependency may have been restarted behind it.
-        let waits = !identity.attributes().after.is_empty() && !standing.holds_lane();
-        let place = if standing.holds_lane() || is_linked { standing.place } else { self.rows.next_number()? };
+        let waits = !identity.attributes().after.is_empty() && !job_state.holds_lane();
+        let place = if job_state.holds_lane() || is_linked { job_state.place } else { self.rows.next_number()? };
         let mut event = Event::RestartNow;
-        if standing.holds_lane() {
+        if job_state.holds_lane() {
             let lane = self.end_hold(row)?;
-            (standing.lane, standing.lane_paused) = (Some(lane.number), lane.paused);
+            (job_state.lane, job_state.lane_paused) = (Some(lane.number), lane.paused);
         } else if let Some(lane) = &identity.lane {
-            let mut joined = JobState { state: State::Ready, ..standing.clone() };
+            let mut joined = JobState { state: State::Ready, ..job_state.clone() };
             self.join_lane(lane, &mut joined)?;
-            standing.lane = joined.lane;
-            standing.lane_paused = joined.lane_paused;
+            job_state.lane = joined.lane;
+            job_state.lane_paused = joined.lane_paused;
             if joined.state == State::Blocked {
                 event = Event::RestartBlocked;
             }
         }
-        if standing.has_detail {
+        if job_state.has_detail {
             self.rows.save_detail(row, &Detail::default())?;
-            standing.has_detail = false;
+            job_state.has_detail = false;
         }
         if !keep_steps {
             self.rows.forget(row)?;
         }
-        self.advance(row, standing, event, &Facts { place, ..Facts::at(self.now) })?;
+        self.advance(row, job_state, event, &Facts { place, ..Facts::at(self.now) })?;
         if waits {
-            self.await_dependencies(row, standing)?;
+            self.await_dependencies(row, job_state)?;
         }
         if run_at.is_some() {
-            self.reschedule(row, standing, *run_at)?;
+            self.reschedule(row, job_state, *run_at)?;
         }
-        if let Some(lane) = standing.lane.filter(|_| is_linked && event == Event::RestartBlocked) {
+        if let Some(lane) = job_state.lane.filter(|_| is_linked && event == Event::RestartBlocked) {
             self.overtake_waiter(lane, place)?;
-            *standing = self.rows.standing(row)?;
+            *job_state = self.rows.standing(row)?;
         }
         Ok(previous)
     }

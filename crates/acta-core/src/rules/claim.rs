@@ -122,20 +122,20 @@ impl<R: Rows> Rules<'_, R> {
             return Ok(ClaimOutcome::Nothing(why));
         }
         let mut jobs = Vec::with_capacity(candidates.len());
-        for (row, mut standing, identity) in candidates {
+        for (row, mut job_state, identity) in candidates {
             let lease = self.lease_of(claim.lease, &identity)?;
             let facts = Facts {
                 robot: Some(&claim.robot),
                 lease_expires_at: Some(self.now.plus_ms(lease.as_millis())),
                 ..Facts::at(self.now)
             };
-            if standing.fence == 0 {
-                self.rows.measure(minute_of(self.now), Measures::of_first_claim(&identity, &standing, self.now));
+            if job_state.fence == 0 {
+                self.rows.measure(minute_of(self.now), Measures::of_first_claim(&identity, &job_state, self.now));
             }
-            standing.wait_until = self.deadline_of(&identity)?;
-            self.advance(row, &mut standing, Event::Claim, &facts)?;
-            let detail = if standing.has_detail { self.rows.detail(row)? } else { Detail::default() };
-            jobs.push(Job { row, identity, standing, detail });
+            job_state.wait_until = self.deadline_of(&identity)?;
+            self.advance(row, &mut job_state, Event::Claim, &facts)?;
+            let detail = if job_state.has_detail { self.rows.detail(row)? } else { Detail::default() };
+            jobs.push(Job { row, identity, standing: job_state, detail });
         }
         if !slots.is_empty() {
             self.charge(&slots)?;
@@ -236,15 +236,15 @@ impl<R: Rows> Rules<'_, R> {
             trace.taken = jobs.iter().map(|job| job.identity.id.clone()).collect();
         }
         let queue_paused = self.rows.queue().paused;
-        for (row, standing) in self.rows.heads(MAX_TRACED + trace.taken.len())? {
+        for (row, job_state) in self.rows.heads(MAX_TRACED + trace.taken.len())? {
             let identity = self.rows.outline(row)?;
             if trace.taken.contains(&identity.id) || trace.left_out.len() >= MAX_TRACED {
                 continue;
             }
             let wanted = |names: &Vec<_>| identity.name.as_ref().is_some_and(|name| names.contains(name));
-            let why = match standing.state {
+            let why = match job_state.state {
                 State::Claimed | State::Running => LeftOut::Leased,
-                _ if standing.paused || standing.lane_paused || queue_paused => LeftOut::Paused,
+                _ if job_state.paused || job_state.lane_paused || queue_paused => LeftOut::Paused,
                 State::Waiting => LeftOut::Waiting,
                 State::Scheduled => LeftOut::Deferred,
                 State::Ready if !claim.names.as_ref().is_none_or(wanted) => LeftOut::OtherName,

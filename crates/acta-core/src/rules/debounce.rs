@@ -38,8 +38,8 @@ impl<R: Rows> Rules<'_, R> {
             return self.insert(&added, Some(dedup), lanes);
         }
         // Nothing of the earlier sender stays, except the job's place in its queue and lane.
-        let Job { identity: fresh, standing, .. } = self.draft(new, Some(dedup), record.id.clone(), row)?;
-        let JobState { priority, max_attempts, retryable, expires_at, key_hold, .. } = standing;
+        let Job { identity: fresh, standing: job_state, .. } = self.draft(new, Some(dedup), record.id.clone(), row)?;
+        let JobState { priority, max_attempts, retryable, expires_at, key_hold, .. } = job_state;
         holder = JobState { priority, max_attempts, retryable, expires_at, key_hold, ..holder };
         lanes.turn_keys.remove(&row);
         self.rows.save_identity(row, &Identity { lane: identity.lane, created_at: identity.created_at, ..fresh })?;

@@ -11,25 +11,25 @@ use crate::rows::Rows;
 use crate::transition::Event;
 
 /// The transition that is due for a job at `now`, if any.
-pub(super) fn judge(standing: &JobState, now: Timestamp, queue_paused: bool, max_lost: u32) -> Option<Event> {
+pub(super) fn judge(job_state: &JobState, now: Timestamp, queue_paused: bool, max_lost: u32) -> Option<Event> {
     let has_come = |instant: Option<Timestamp>| instant.is_some_and(|at| at <= now);
-    if standing.is_expired(now) {
+    if job_state.is_expired(now) {
         return Some(Event::Expire);
     }
-    if standing.is_lapsed(now) {
-        return if standing.cancel_requested {
+    if job_state.is_lapsed(now) {
+        return if job_state.cancel_requested {
             Some(Event::LapseCancelled)
-        } else if queue_paused || standing.lane_paused {
+        } else if queue_paused || job_state.lane_paused {
             None
-        } else if standing.lost_leases >= max_lost {
+        } else if job_state.lost_leases >= max_lost {
             Some(Event::LapseExhausted)
         } else {
             Some(Event::Lapse)
         };
     }
-    let is_due = match standing.state {
-        crate::State::Scheduled => has_come(standing.run_at),
-        crate::State::Waiting => has_come(standing.wait_until),
+    let is_due = match job_state.state {
+        crate::State::Scheduled => has_come(job_state.run_at),
+        crate::State::Waiting => has_come(job_state.wait_until),
         crate::State::Blocked
         | crate::State::Ready
         | crate::State::Claimed
@@ -54,48 +54,48 @@ impl<R: Rows> Rules<'_, R> {
         let mut changed = Vec::new();
         for (row, _) in self.rows.due(self.now, !paused, MAX_DUE)? {
             // Reload the job: finishing an earlier one may have promoted it.
-            let mut standing = self.rows.standing(row)?;
-            if let Some(event) = judge(&standing, self.now, paused, self.policy()?.lost_lease_limit()) {
-                self.bring_in(row, &mut standing, event)?;
+            let mut job_state = self.rows.standing(row)?;
+            if let Some(event) = judge(&job_state, self.now, paused, self.policy()?.lost_lease_limit()) {
+                self.bring_in(row, &mut job_state, event)?;
                 changed.push(row);
             }
         }
         Ok(changed)
     }
 
-    fn bring_in(&mut self, row: u64, standing: &mut JobState, event: Event) -> Result<()> {
-        let lost = |entry: &mut crate::history::Entry, standing: &JobState| {
-            entry.fence = Some(standing.fence);
-            entry.actor.clone_from(&standing.claimed_by);
+    fn bring_in(&mut self, row: u64, job_state: &mut JobState, event: Event) -> Result<()> {
+        let lost = |entry: &mut crate::history::Entry, job_state: &JobState| {
+            entry.fence = Some(job_state.fence);
+            entry.actor.clone_from(&job_state.claimed_by);
         };
         match event {
             Event::Expire => {
                 let message = "not claimed before it expired".to_owned();
                 self.note(row, EventKind::Expired, |_| {})?;
-                self.end_with(row, standing, event, "expired", message)
+                self.end_with(row, job_state, event, "expired", message)
             }
-            Event::Lapse | Event::LapseExhausted if ends_in_timeout(standing) => self.time_out(row, standing),
+            Event::Lapse | Event::LapseExhausted if ends_in_timeout(job_state) => self.time_out(row, job_state),
             Event::LapseExhausted => {
-                self.note(row, EventKind::LeaseLost, |entry| lost(entry, standing))?;
-                let message = format!("lease lost {} times", standing.lost_leases + 1);
-                self.end_with(row, standing, event, "lease-lost", message)
+                self.note(row, EventKind::LeaseLost, |entry| lost(entry, job_state))?;
+                let message = format!("lease lost {} times", job_state.lost_leases + 1);
+                self.end_with(row, job_state, event, "lease-lost", message)
             }
             Event::LapseCancelled => {
-                self.note(row, EventKind::LeaseLost, |entry| lost(entry, standing))?;
+                self.note(row, EventKind::LeaseLost, |entry| lost(entry, job_state))?;
                 self.note(row, EventKind::Cancelled, |_| {})?;
                 let message = "cancelled; the lease expired".to_owned();
-                self.end_with(row, standing, event, "cancelled", message)
+                self.end_with(row, job_state, event, "cancelled", message)
             }
-            Event::Due if standing.state == crate::State::Waiting => {
+            Event::Due if job_state.state == crate::State::Waiting => {
                 self.note(row, EventKind::WaitTimedOut, |_| {})?;
-                self.end_wait(row, standing, None)?;
-                self.advance(row, standing, event, &Facts::at(self.now))
+                self.end_wait(row, job_state, None)?;
+                self.advance(row, job_state, event, &Facts::at(self.now))
             }
             other => {
                 if other == Event::Lapse {
-                    self.note(row, EventKind::LeaseLost, |entry| lost(entry, standing))?;
+                    self.note(row, EventKind::LeaseLost, |entry| lost(entry, job_state))?;
                 }
-                self.advance(row, standing, other, &Facts::at(self.now))
+                self.advance(row, job_state, other, &Facts::at(self.now))
             }
         }
     }

@@ -92,7 +92,7 @@ impl<R: Rows> Rules<'_, R> {
         let definition = definition.as_ref();
         let (policy, family) = (self.policy()?, self.rows.queue().namespace.family());
         let jobdef = new.name.as_ref().and_then(|name| policy.jobdefs.get(name));
-        let standing = JobState {
+        let job_state = JobState {
             state: State::Ready,
             place: row,
             priority: new.priority.or(definition.and_then(|of| of.priority)).unwrap_or(DEFAULT_PRIORITY),
@@ -148,7 +148,12 @@ impl<R: Rows> Rules<'_, R> {
             lease: new.lease,
             traceparent: new.traceparent.clone(),
         };
-        Ok(Job { row, identity: identity.with_attributes(new.attributes.clone()), standing, detail: Detail::default() })
+        Ok(Job {
+            row,
+            identity: identity.with_attributes(new.attributes.clone()),
+            standing: job_state,
+            detail: Detail::default(),
+        })
     }
 
     /// Adds a job whose deduplication key, if any, is free.
@@ -156,27 +161,27 @@ impl<R: Rows> Rules<'_, R> {
         let new = &*self.resolved(new, &lanes.references)?;
         let row = self.rows.next_number()?;
         let id = JobId::of_row(self.rows.queue().namespace.name(), self.now, row, self.random);
-        let Job { identity, mut standing, .. } = self.draft(new, dedup, id.clone(), row)?;
+        let Job { identity, standing: mut job_state, .. } = self.draft(new, dedup, id.clone(), row)?;
         if let Some(name) = &identity.lane {
-            join(self.joined_lane(name, lanes)?, &mut standing);
+            join(self.joined_lane(name, lanes)?, &mut job_state);
         }
-        if standing.state == State::Ready && standing.has_detail {
-            standing.state = State::Waiting;
-        } else if standing.state == State::Ready && is_ahead(new.run_at, self.now) {
-            standing.state = State::Scheduled;
+        if job_state.state == State::Ready && job_state.has_detail {
+            job_state.state = State::Waiting;
+        } else if job_state.state == State::Ready && is_ahead(new.run_at, self.now) {
+            job_state.state = State::Scheduled;
         }
-        let state = standing.state;
+        let state = job_state.state;
         if let Some(dedup) = dedup {
             let record = KeyRecord { id: id.clone(), state, digest: digest(&new.payload), expires_at: None };
             self.rows.save_key(&dedup.key, &record)?;
         }
-        if standing.may_be_claimed() {
+        if job_state.may_be_claimed() {
             self.rows.wake();
         }
-        if let Some(pointer) = self.policy()?.fair_by.as_ref().filter(|_| standing.is_candidate()) {
-            lanes.turn_keys.insert(row, super::turns::turn_key(pointer, standing.priority, &new.payload));
+        if let Some(pointer) = self.policy()?.fair_by.as_ref().filter(|_| job_state.is_candidate()) {
+            lanes.turn_keys.insert(row, super::turns::turn_key(pointer, job_state.priority, &new.payload));
         }
-        self.rows.insert(Job { row, identity, standing, detail: Detail::default() })?;
+        self.rows.insert(Job { row, identity, standing: job_state, detail: Detail::default() })?;
         self.take_uploads(&new.attributes.attachments, (&id, row))?;
         if !new.attributes.after.is_empty() {
             self.rows
@@ -210,9 +215,9 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Puts a job at the end of a lane.
-    pub(super) fn join_lane(&mut self, name: &Label, standing: &mut JobState) -> Result<()> {
+    pub(super) fn join_lane(&mut self, name: &Label, job_state: &mut JobState) -> Result<()> {
         let mut lane = self.lane_to_join(name)?;
-        join(&mut lane, standing);
+        join(&mut lane, job_state);
         self.rows.save_lane(&lane)
     }
 
@@ -261,12 +266,12 @@ pub(super) struct Lanes {
 }
 
 /// Adds a job to a lane: as the head if the lane is empty, otherwise blocked.
-fn join(lane: &mut Lane, standing: &mut JobState) {
-    standing.lane = Some(lane.number);
+fn join(lane: &mut Lane, job_state: &mut JobState) {
+    job_state.lane = Some(lane.number);
     if lane.live > 0 {
-        standing.state = State::Blocked;
+        job_state.state = State::Blocked;
     } else {
-        standing.lane_paused = lane.paused;
+        job_state.lane_paused = lane.paused;
     }
     lane.live += 1;
 }

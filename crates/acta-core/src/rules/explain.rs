@@ -17,10 +17,10 @@ use crate::transition::Event;
 impl<R: Rows> Rules<'_, R> {
     /// Explains what the job is waiting for, since and until when, and how to unblock it.
     pub fn diagnose(&mut self, id: &JobId) -> Result<Diagnosis> {
-        let (row, standing) = self.find(id)?;
+        let (row, job_state) = self.find(id)?;
         let mut explanation = Diagnosis {
             id: id.clone(),
-            state: standing.state,
+            state: job_state.state,
             reason: CauseCode::Ended,
             since: None,
             until: None,
@@ -28,38 +28,38 @@ impl<R: Rows> Rules<'_, R> {
             advice: String::new(),
             causes: Vec::new(),
         };
-        match standing.state {
-            State::Blocked => self.explain_blocked(&standing, &mut explanation)?,
+        match job_state.state {
+            State::Blocked => self.explain_blocked(&job_state, &mut explanation)?,
             State::Ready | State::Scheduled | State::Waiting => {
-                self.explain_unclaimed(row, &standing, &mut explanation)?;
+                self.explain_unclaimed(row, &job_state, &mut explanation)?;
             }
             State::Claimed | State::Running => {
                 let max_lost = self.policy()?.lost_lease_limit();
-                self.explain_held(&standing, max_lost, &mut explanation);
+                self.explain_held(&job_state, max_lost, &mut explanation);
             }
             State::Succeeded => {
-                explanation.since = standing.finished_at;
+                explanation.since = job_state.finished_at;
                 explanation.advice = "it succeeded; no action is needed".into();
             }
-            State::Failed if standing.holds_lane() => {
-                explanation.since = standing.finished_at;
+            State::Failed if job_state.holds_lane() => {
+                explanation.since = job_state.finished_at;
                 explanation.advice = format!("it holds up its lane; {}", self.ways_out(row)?);
             }
             State::Failed | State::Cancelled => {
-                explanation.since = standing.finished_at;
+                explanation.since = job_state.finished_at;
                 explanation.advice = format!("`jobs show {id}` shows the outcome; `jobs restart {id}` runs it again");
             }
         }
-        if !standing.state.is_final() && !standing.state.is_held() {
-            self.add_causes(row, &standing, &mut explanation)?;
+        if !job_state.state.is_final() && !job_state.state.is_held() {
+            self.add_causes(row, &job_state, &mut explanation)?;
         }
         Ok(explanation)
     }
 
-    fn explain_blocked(&mut self, standing: &JobState, explanation: &mut Diagnosis) -> Result<()> {
+    fn explain_blocked(&mut self, job_state: &JobState, explanation: &mut Diagnosis) -> Result<()> {
         explanation.reason = CauseCode::BehindHead;
         explanation.advice = "it runs after the earlier jobs in its lane have finished".into();
-        let Some(number) = standing.lane else { return Ok(()) };
+        let Some(number) = job_state.lane else { return Ok(()) };
         let lane = self.rows.lane_numbered(number)?;
         if let Some((row, head)) = self.front_of(&lane)? {
             let blocker = self.blocker(row, &head)?;
@@ -90,43 +90,43 @@ impl<R: Rows> Rules<'_, R> {
         ))
     }
 
-    fn explain_unclaimed(&mut self, row: u64, standing: &JobState, explanation: &mut Diagnosis) -> Result<()> {
+    fn explain_unclaimed(&mut self, row: u64, job_state: &JobState, explanation: &mut Diagnosis) -> Result<()> {
         let id = explanation.id.clone();
-        if standing.is_expired(self.now) {
+        if job_state.is_expired(self.now) {
             explanation.reason = CauseCode::Expired;
-            explanation.since = standing.expires_at;
+            explanation.since = job_state.expires_at;
             explanation.advice = "it was not claimed in time; the next claim marks it as failed".into();
-        } else if standing.paused {
+        } else if job_state.paused {
             explanation.reason = CauseCode::Paused;
             explanation.advice = format!("it is paused; `jobs resume {id}` resumes it");
-        } else if standing.lane_paused {
+        } else if job_state.lane_paused {
             explanation.reason = CauseCode::LanePaused;
             let lane = self.rows.outline(row)?.lane.unwrap_or_else(|| Label::trusted("?"));
             (explanation.since, explanation.advice) = self.resume_lane(&lane)?;
         } else if self.rows.queue().paused {
             explanation.reason = CauseCode::QueuePaused;
             (explanation.since, explanation.advice) = self.resume_queue()?;
-        } else if let Some(cause) = self.awaiting_cause(row, standing)? {
-            (explanation.reason, explanation.until) = (cause.code, standing.wait_until);
+        } else if let Some(cause) = self.awaiting_cause(row, job_state)? {
+            (explanation.reason, explanation.until) = (cause.code, job_state.wait_until);
             explanation.advice = format!("{}; `jobs graph {id}` shows its workflow", cause.message);
-        } else if standing.state == State::Waiting && standing.wait_until.is_none_or(|at| at > self.now) {
+        } else if job_state.state == State::Waiting && job_state.wait_until.is_none_or(|at| at > self.now) {
             let signal = self.rows.detail(row)?.wait;
             explanation.reason = CauseCode::WaitingForSignal;
-            explanation.until = standing.wait_until;
+            explanation.until = job_state.wait_until;
             explanation.advice = match signal.map(|signal| self.describe_wait(row, &signal)).transpose()? {
                 Some((what, signal)) => {
                     format!("it is waiting for {what}; `jobs signal {id} --name {signal}` sends it")
                 }
                 None => format!("it is waiting for a signal; `jobs cancel {id}` cancels it"),
             };
-        } else if standing.state == State::Scheduled && standing.run_at.is_some_and(|at| at > self.now) {
+        } else if job_state.state == State::Scheduled && job_state.run_at.is_some_and(|at| at > self.now) {
             explanation.reason = CauseCode::Deferred;
-            explanation.until = standing.run_at;
+            explanation.until = job_state.run_at;
             explanation.advice = "it can be claimed from its scheduled time".into();
         } else {
             self.explain_candidate(row, explanation)?;
         }
-        if let Some(at) = standing.run_at.filter(|&at| at > self.now && explanation.reason != CauseCode::Deferred) {
+        if let Some(at) = job_state.run_at.filter(|&at| at > self.now && explanation.reason != CauseCode::Deferred) {
             explanation.advice = format!("{}; it is scheduled for {at}", explanation.advice);
         }
         Ok(())
@@ -174,25 +174,25 @@ impl<R: Rows> Rules<'_, R> {
         Ok(())
     }
 
-    fn explain_held(&mut self, standing: &JobState, max_lost: u32, explanation: &mut Diagnosis) {
-        explanation.since = standing.claimed_at;
-        explanation.until = standing.lease_expires_at;
-        let robot = standing.claimed_by.as_ref().map_or("a robot", |robot| robot.as_str());
-        if standing.is_lapsed(self.now) {
+    fn explain_held(&mut self, job_state: &JobState, max_lost: u32, explanation: &mut Diagnosis) {
+        explanation.since = job_state.claimed_at;
+        explanation.until = job_state.lease_expires_at;
+        let robot = job_state.claimed_by.as_ref().map_or("a robot", |robot| robot.as_str());
+        if job_state.is_lapsed(self.now) {
             explanation.reason = CauseCode::LeaseLapsed;
             let queue_paused = self.rows.queue().paused;
-            let then = match judge(standing, self.now, queue_paused, max_lost) {
+            let then = match judge(job_state, self.now, queue_paused, max_lost) {
                 Some(Event::LapseCancelled) => "the next claim marks the job as cancelled",
-                Some(_) if ends_in_timeout(standing) => "the next claim fails the attempt, which has timed out",
+                Some(_) if ends_in_timeout(job_state) => "the next claim fails the attempt, which has timed out",
                 Some(Event::LapseExhausted) => {
                     "the next claim marks the job as failed, because it lost too many leases"
                 }
-                Some(_) if standing.paused => "the next claim requeues the job as paused",
+                Some(_) if job_state.paused => "the next claim requeues the job as paused",
                 Some(_) => "the next claim takes the job over",
                 None => "the job is not reclaimed until its queue and lane are resumed",
             };
             explanation.advice = format!("the lease of {robot:?} has expired; {then}");
-        } else if standing.cancel_requested {
+        } else if job_state.cancel_requested {
             explanation.reason = CauseCode::Held;
             explanation.advice = format!(
                 "{robot:?} was asked to stop; this takes effect at its next heartbeat or when its lease expires"
@@ -201,19 +201,19 @@ impl<R: Rows> Rules<'_, R> {
             explanation.reason = CauseCode::Held;
             explanation.advice =
                 format!("{robot:?} is working on it; `jobs cancel {}` asks it to stop", explanation.id);
-            explanation.advice.extend(standing.timeout_at().map(|at| format!("; it times out at {at}")));
+            explanation.advice.extend(job_state.timeout_at().map(|at| format!("; it times out at {at}")));
         }
     }
 
-    pub(super) fn blocker(&mut self, row: u64, standing: &JobState) -> Result<Blocker> {
-        let is_held = standing.state.is_held();
+    pub(super) fn blocker(&mut self, row: u64, job_state: &JobState) -> Result<Blocker> {
+        let is_held = job_state.state.is_held();
         Ok(Blocker {
             id: self.rows.outline(row)?.id,
-            state: standing.state,
-            holder: standing.claimed_by.clone().filter(|_| is_held),
-            since: standing.claimed_at.filter(|_| is_held),
-            until: standing.due_at(),
-            paused: standing.paused || standing.lane_paused,
+            state: job_state.state,
+            holder: job_state.claimed_by.clone().filter(|_| is_held),
+            since: job_state.claimed_at.filter(|_| is_held),
+            until: job_state.due_at(),
+            paused: job_state.paused || job_state.lane_paused,
         })
     }
 }

@@ -46,30 +46,30 @@ impl Refusal {
         }
     }
 
-    pub(super) fn of(self, id: &JobId, standing: &JobState, claimant: &Claimant) -> Error {
-        self.error(id, standing.state, standing.fence, standing.claimed_by.as_ref(), claimant)
+    pub(super) fn of(self, id: &JobId, job_state: &JobState, claimant: &Claimant) -> Error {
+        self.error(id, job_state.state, job_state.fence, job_state.claimed_by.as_ref(), claimant)
     }
 }
 
 /// Checks that `claimant` may act on the job.
 ///
 /// An expired lease remains valid until the job is reclaimed, because expiry alone changes no row.
-pub(super) fn claim_status(id: &JobId, standing: &JobState, claimant: &Claimant) -> Result<Ownership> {
+pub(super) fn claim_status(id: &JobId, job_state: &JobState, claimant: &Claimant) -> Result<Ownership> {
     if claimant.fence.is_none() && claimant.robot.is_none() {
-        return Err(Refusal::NamesNothing.of(id, standing, claimant));
+        return Err(Refusal::NamesNothing.of(id, job_state, claimant));
     }
-    if standing.fence == 0 {
-        return Err(Refusal::NeverClaimed.of(id, standing, claimant));
+    if job_state.fence == 0 {
+        return Err(Refusal::NeverClaimed.of(id, job_state, claimant));
     }
-    let fence_fits = claimant.fence.is_none_or(|fence| fence == standing.fence);
-    let robot_fits = claimant.robot.is_none() || claimant.robot == standing.claimed_by;
+    let fence_fits = claimant.fence.is_none_or(|fence| fence == job_state.fence);
+    let robot_fits = claimant.robot.is_none() || claimant.robot == job_state.claimed_by;
     if !fence_fits || !robot_fits {
-        return Err(Refusal::LeaseLost.of(id, standing, claimant));
+        return Err(Refusal::LeaseLost.of(id, job_state, claimant));
     }
-    match (standing.state.is_held(), standing.settled) {
+    match (job_state.state.is_held(), job_state.settled) {
         (true, _) => Ok(Ownership::Holds),
         (false, Some(_)) => Ok(Ownership::HasSettled),
-        (false, None) => Err(Refusal::LeaseLost.of(id, standing, claimant)),
+        (false, None) => Err(Refusal::LeaseLost.of(id, job_state, claimant)),
     }
 }
 

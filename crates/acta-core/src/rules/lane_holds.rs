@@ -8,8 +8,8 @@ use crate::{Error, JobState, Label, Result};
 
 impl<R: Rows> Rules<'_, R> {
     /// Makes a head that has just failed keep its place.
-    pub(super) fn begin_hold(&mut self, row: u64, standing: &mut JobState, lane: LaneNumber) -> Result<()> {
-        standing.prune_at = None;
+    pub(super) fn begin_hold(&mut self, row: u64, job_state: &mut JobState, lane: LaneNumber) -> Result<()> {
+        job_state.prune_at = None;
         let name = self.rows.lane_numbered(lane)?.name;
         self.rows.save_lane_holder(&name, Some(row))
     }
@@ -28,12 +28,12 @@ impl<R: Rows> Rules<'_, R> {
     pub(super) fn release_lane(
         &mut self,
         row: u64,
-        standing: &mut JobState,
+        job_state: &mut JobState,
         (actor, reason): (Option<Label>, Option<String>),
     ) -> Result<()> {
         let lane = self.end_hold(row)?;
-        standing.prune_at = Some(self.kept_until(self.now, standing.state, standing.retention)?);
-        self.rows.save(row, standing)?;
+        job_state.prune_at = Some(self.kept_until(self.now, job_state.state, job_state.retention)?);
+        self.rows.save(row, job_state)?;
         self.note(row, EventKind::Resumed, |entry| {
             (entry.lane, entry.actor, entry.reason) = (Some(lane.name), actor, reason);
         })?;

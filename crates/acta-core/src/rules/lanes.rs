@@ -17,7 +17,7 @@ impl<R: Rows> Rules<'_, R> {
         let mut views = Vec::with_capacity(lanes.len());
         for lane in lanes {
             let head = match self.front_of(&lane)? {
-                Some((row, standing)) => Some(self.blocker(row, &standing)?),
+                Some((row, job_state)) => Some(self.blocker(row, &job_state)?),
                 None => None,
             };
             let pause = if lane.paused { self.pause(Some(&lane.name))? } else { None };

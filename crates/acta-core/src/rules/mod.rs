@@ -124,10 +124,10 @@ impl<'a, R: Rows> Rules<'a, R> {
 
     /// Loads a job.
     pub fn job(&mut self, id: &JobId) -> Result<Job> {
-        let (row, standing) = self.find(id)?;
+        let (row, job_state) = self.find(id)?;
         let identity = self.rows.identity(row)?;
-        let detail = if standing.has_detail { self.rows.detail(row)? } else { Detail::default() };
-        Ok(Job { row, identity, standing, detail })
+        let detail = if job_state.has_detail { self.rows.detail(row)? } else { Detail::default() };
+        Ok(Job { row, identity, standing: job_state, detail })
     }
 
     /// The job that owns a deduplication key, unless it has been pruned.
@@ -153,46 +153,47 @@ impl<'a, R: Rows> Rules<'a, R> {
     }
 
     /// Applies the event's transition and saves the row. If a lane head finishes, promotes the next job.
-    fn advance(&mut self, row: u64, standing: &mut JobState, event: Event, facts: &Facts<'_>) -> Result<()> {
-        let Some(step) = transition(standing.state, event) else {
+    fn advance(&mut self, row: u64, job_state: &mut JobState, event: Event, facts: &Facts<'_>) -> Result<()> {
+        let Some(step) = transition(job_state.state, event) else {
             let id = self.rows.outline(row)?.id;
             let why = format!("{event:?} is not possible in this state");
-            return Err(Error::Refused { id, state: standing.state, why });
+            return Err(Error::Refused { id, state: job_state.state, why });
         };
-        let (before, was_candidate, due_at) = (standing.tally(), standing.is_candidate(), standing.due_at());
+        let (before, was_candidate, due_at) = (job_state.tally(), job_state.is_candidate(), job_state.due_at());
         if before.0 == State::Ready && step.to != State::Ready && event != Event::Claim {
-            standing.wait_until = None;
+            job_state.wait_until = None;
         }
-        standing.apply(step, facts);
-        if standing.state == State::Ready && (before.0 != State::Ready || (standing.is_candidate() && !was_candidate)) {
-            self.note_ready(standing, due_at)?;
+        job_state.apply(step, facts);
+        if job_state.state == State::Ready && (before.0 != State::Ready || (job_state.is_candidate() && !was_candidate))
+        {
+            self.note_ready(job_state, due_at)?;
         }
         let mut ended_lane = None;
         if step.effects.contains(&Effect::Finish) {
-            ended_lane = self.finish(row, standing)?;
-            let has_failed_attempt = before.0.is_held() && standing.state == State::Failed;
+            ended_lane = self.finish(row, job_state)?;
+            let has_failed_attempt = before.0.is_held() && job_state.state == State::Failed;
             if has_failed_attempt
                 && self.policy()?.holds_lanes()
                 && let Some(lane) = ended_lane.take()
             {
-                self.begin_hold(row, standing, lane)?;
+                self.begin_hold(row, job_state, lane)?;
             }
         }
-        if !standing.state.is_head() {
-            standing.lane_paused = false;
+        if !job_state.state.is_head() {
+            job_state.lane_paused = false;
         }
-        self.rows.save(row, standing)?;
-        if (before.0.is_final() || standing.state.is_final())
+        self.rows.save(row, job_state)?;
+        if (before.0.is_final() || job_state.state.is_final())
             && let Some(links) = self.rows.links()
         {
             links.announce(row)?;
         }
-        let frees_slot = before.0.is_held() && !standing.state.is_held() && !self.policy()?.limits.is_empty();
-        if standing.may_be_claimed() || frees_slot {
+        let frees_slot = before.0.is_held() && !job_state.state.is_held() && !self.policy()?.limits.is_empty();
+        if job_state.may_be_claimed() || frees_slot {
             self.rows.wake();
         }
-        self.count(Some(before), Some(standing.tally()));
-        let measures = Measures::of_event(before.0, event, standing, self.now);
+        self.count(Some(before), Some(job_state.tally()));
+        let measures = Measures::of_event(before.0, event, job_state, self.now);
         if measures != Measures::default() {
             self.rows.measure(minute_of(self.now), measures);
         }
@@ -209,8 +210,8 @@ impl<'a, R: Rows> Rules<'a, R> {
     }
 
     /// Records that a job has become claimable: now, or at `due_at` if that has passed.
-    fn note_ready(&mut self, standing: &mut JobState, due_at: Option<Timestamp>) -> Result<()> {
-        standing.wait_until = self.keeps_traces()?.then(|| due_at.map_or(self.now, |at| at.min(self.now)));
+    fn note_ready(&mut self, job_state: &mut JobState, due_at: Option<Timestamp>) -> Result<()> {
+        job_state.wait_until = self.keeps_traces()?.then(|| due_at.map_or(self.now, |at| at.min(self.now)));
         Ok(())
     }
 
@@ -224,12 +225,12 @@ impl<'a, R: Rows> Rules<'a, R> {
     }
 
     /// Starts a finished job's retention, frees a while-live key and removes the job from its lane.
-    fn finish(&mut self, row: u64, standing: &mut JobState) -> Result<Option<LaneNumber>> {
-        standing.prune_at = Some(self.kept_until(self.now, standing.state, standing.retention)?);
-        if standing.key_hold == KeyHold::WhileLive {
+    fn finish(&mut self, row: u64, job_state: &mut JobState) -> Result<Option<LaneNumber>> {
+        job_state.prune_at = Some(self.kept_until(self.now, job_state.state, job_state.retention)?);
+        if job_state.key_hold == KeyHold::WhileLive {
             self.release_key(row)?;
         }
-        Ok(standing.lane.take())
+        Ok(job_state.lane.take())
     }
 
     /// Frees the key of the job in `row`. That of a debounced job is remembered, so that its payloads stay in order.
@@ -268,24 +269,31 @@ impl<'a, R: Rows> Rules<'a, R> {
     }
 
     /// Changes a job's detail. The caller must save `standing` afterwards.
-    fn change_detail(&mut self, row: u64, standing: &mut JobState, change: impl FnOnce(&mut Detail)) -> Result<()> {
-        let before = if standing.has_detail { self.rows.detail(row)? } else { Detail::default() };
+    fn change_detail(&mut self, row: u64, job_state: &mut JobState, change: impl FnOnce(&mut Detail)) -> Result<()> {
+        let before = if job_state.has_detail { self.rows.detail(row)? } else { Detail::default() };
         let mut after = before.clone();
         change(&mut after);
         if after != before {
             self.rows.save_detail(row, &after)?;
         }
-        standing.has_detail = after != Detail::default();
+        job_state.has_detail = after != Detail::default();
         Ok(())
     }
 
     /// Fails a job for a reason that the ledger detected itself.
-    fn end_with(&mut self, row: u64, standing: &mut JobState, event: Event, code: &str, message: String) -> Result<()> {
+    fn end_with(
+        &mut self,
+        row: u64,
+        job_state: &mut JobState,
+        event: Event,
+        code: &str,
+        message: String,
+    ) -> Result<()> {
         let exception = Exception { kind: FailureKind::System, message, code: Some(code.into()), details: None };
-        self.change_detail(row, standing, |detail| (detail.exception, detail.wait) = (Some(exception), None))?;
-        standing.business = false;
+        self.change_detail(row, job_state, |detail| (detail.exception, detail.wait) = (Some(exception), None))?;
+        job_state.business = false;
         let facts = Facts::at(self.now);
-        self.advance(row, standing, event, &facts)
+        self.advance(row, job_state, event, &facts)
     }
 
     fn note(&mut self, row: u64, event: EventKind, fill: impl FnOnce(&mut Entry)) -> Result<()> {

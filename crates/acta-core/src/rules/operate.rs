@@ -56,64 +56,64 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     pub(super) fn act(&mut self, id: &JobId, operation: &Operation) -> Result<Operated> {
-        let (row, mut standing) = self.find(id)?;
-        let before = standing.clone();
+        let (row, mut job_state) = self.find(id)?;
+        let before = job_state.clone();
         match &operation.action {
-            Action::Cancel { .. } if standing.state == State::Cancelled => {
-                let changed = self.confirm_cancellation(row, &mut standing, operation)?;
+            Action::Cancel { .. } if job_state.state == State::Cancelled => {
+                let changed = self.confirm_cancellation(row, &mut job_state, operation)?;
                 return Ok(Operated { state: State::Cancelled, changed, cancel_requested: false });
             }
-            Action::Cancel { force } => self.cancel(id, row, &mut standing, *force, operation)?,
-            Action::Skip if standing.holds_lane() => {
-                self.release_lane(row, &mut standing, (operation.actor.clone(), operation.reason.clone()))?;
+            Action::Cancel { force } => self.cancel(id, row, &mut job_state, *force, operation)?,
+            Action::Skip if job_state.holds_lane() => {
+                self.release_lane(row, &mut job_state, (operation.actor.clone(), operation.reason.clone()))?;
             }
             Action::Skip => {
-                let is_head = standing.lane.is_some() && standing.state.is_head();
+                let is_head = job_state.lane.is_some() && job_state.state.is_head();
                 if !is_head {
-                    return Err(refused(id, &standing, "it is not the head of a lane"));
+                    return Err(refused(id, &job_state, "it is not the head of a lane"));
                 }
-                self.cancel(id, row, &mut standing, false, operation)?;
+                self.cancel(id, row, &mut job_state, false, operation)?;
             }
-            Action::Pause if standing.paused => {}
-            Action::Pause => self.mark(id, row, &mut standing, Event::Pause, EventKind::Paused, operation)?,
-            Action::Resume if !standing.paused && !standing.state.is_final() => {
+            Action::Pause if job_state.paused => {}
+            Action::Pause => self.mark(id, row, &mut job_state, Event::Pause, EventKind::Paused, operation)?,
+            Action::Resume if !job_state.paused && !job_state.state.is_final() => {
                 // This repairs a stranded waiter, and links that are missing.
-                if let Some(links) = self.rows.links().filter(|_| standing.has_detail || standing.fence > 0) {
+                if let Some(links) = self.rows.links().filter(|_| job_state.has_detail || job_state.fence > 0) {
                     links.index(row..=row, None)?;
                 }
             }
-            Action::Resume => self.mark(id, row, &mut standing, Event::Resume, EventKind::Resumed, operation)?,
+            Action::Resume => self.mark(id, row, &mut job_state, Event::Resume, EventKind::Resumed, operation)?,
             Action::Reprioritise(priority) => {
                 check_priority(self.rows.queue().namespace.family(), *priority)?;
                 let facts = Facts { priority: *priority, ..Facts::at(self.now) };
-                self.try_advance(id, row, &mut standing, Event::Reprioritise, &facts)?;
+                self.try_advance(id, row, &mut job_state, Event::Reprioritise, &facts)?;
                 self.note(row, EventKind::Reprioritised, |entry| sign(entry, operation))?;
             }
             Action::Postpone(until) => {
                 let run_at = Some(*until).filter(|&at| at > self.now);
-                if !self.reschedule(row, &mut standing, run_at)? {
-                    return Err(impossible(id, &standing));
+                if !self.reschedule(row, &mut job_state, run_at)? {
+                    return Err(impossible(id, &job_state));
                 }
-                self.end_sleep(row, &standing)?;
+                self.end_sleep(row, &job_state)?;
                 self.note(row, EventKind::Postponed, |entry| {
                     sign(entry, operation);
                     entry.run_at = run_at;
                 })?;
             }
             Action::Restart => {
-                self.restart(id, row, &mut standing, &Restart::default())?;
+                self.restart(id, row, &mut job_state, &Restart::default())?;
                 self.note(row, EventKind::Restarted, |entry| sign(entry, operation))?;
             }
             Action::Signal { name, .. } if waits::is_reserved(name.as_str()) => {
                 return Err(Error::invalid("signal", name.as_str(), "is reserved for the ledger"));
             }
             Action::Signal { name, payload } => {
-                let waits_for = if standing.state == State::Waiting { self.rows.detail(row)?.wait } else { None };
+                let waits_for = if job_state.state == State::Waiting { self.rows.detail(row)?.wait } else { None };
                 if waits_for.is_some_and(|awaited| awaited == *name || waits::takes_any(awaited.as_str())) {
-                    self.end_wait(row, &mut standing, Some((name, payload)))?;
-                    self.advance(row, &mut standing, Event::SignalAwaited, &Facts::at(self.now))?;
+                    self.end_wait(row, &mut job_state, Some((name, payload)))?;
+                    self.advance(row, &mut job_state, Event::SignalAwaited, &Facts::at(self.now))?;
                 } else {
-                    self.try_advance(id, row, &mut standing, Event::SignalKept, &Facts::at(self.now))?;
+                    self.try_advance(id, row, &mut job_state, Event::SignalKept, &Facts::at(self.now))?;
                     self.rows.push_signal(row, name, payload)?;
                 }
                 self.note(row, EventKind::Signalled, |entry| {
@@ -121,14 +121,14 @@ impl<R: Rows> Rules<'_, R> {
                     entry.reason.get_or_insert_with(|| name.to_string());
                 })?;
                 return Ok(Operated {
-                    state: standing.state,
+                    state: job_state.state,
                     changed: true,
-                    cancel_requested: standing.cancel_requested,
+                    cancel_requested: job_state.cancel_requested,
                 });
             }
         }
-        let changed = standing != before;
-        Ok(Operated { state: standing.state, changed, cancel_requested: standing.cancel_requested })
+        let changed = job_state != before;
+        Ok(Operated { state: job_state.state, changed, cancel_requested: job_state.cancel_requested })
     }
 
     /// Cancels an unclaimed job immediately. For a claimed job, asks its holder to stop, unless `force` is set.
@@ -136,37 +136,37 @@ impl<R: Rows> Rules<'_, R> {
         &mut self,
         id: &JobId,
         row: u64,
-        standing: &mut JobState,
+        job_state: &mut JobState,
         force: bool,
         operation: &Operation,
     ) -> Result<()> {
-        let event = match standing.state {
+        let event = match job_state.state {
             State::Blocked | State::Ready | State::Scheduled | State::Waiting => Event::Cancel,
             State::Claimed | State::Running if force => Event::ForceCancel,
-            State::Claimed | State::Running if standing.is_lapsed(self.now) => Event::Cancel,
-            State::Claimed | State::Running if standing.cancel_requested => return Ok(()),
+            State::Claimed | State::Running if job_state.is_lapsed(self.now) => Event::Cancel,
+            State::Claimed | State::Running if job_state.cancel_requested => return Ok(()),
             State::Claimed | State::Running => Event::RequestCancel,
             State::Cancelled => return Ok(()),
             State::Succeeded | State::Failed => {
-                return Err(refused(id, standing, "a finished job cannot be cancelled"));
+                return Err(refused(id, job_state, "a finished job cannot be cancelled"));
             }
         };
         if event == Event::RequestCancel {
-            return self.mark(id, row, standing, event, EventKind::CancelRequested, operation);
+            return self.mark(id, row, job_state, event, EventKind::CancelRequested, operation);
         }
-        self.change_detail(row, standing, |detail| {
+        self.change_detail(row, job_state, |detail| {
             (detail.exception, detail.wait) = (Some(cancellation(operation)), None);
         })?;
-        self.mark(id, row, standing, event, EventKind::Cancelled, operation)
+        self.mark(id, row, job_state, event, EventKind::Cancelled, operation)
     }
 
     /// Makes a cancellation for a failed dependency the operator's own, so that no alert or retry takes the job up again.
     /// Returns whether it was one.
-    fn confirm_cancellation(&mut self, row: u64, standing: &mut JobState, operation: &Operation) -> Result<bool> {
+    fn confirm_cancellation(&mut self, row: u64, job_state: &mut JobState, operation: &Operation) -> Result<bool> {
         if !self.rows.detail(row)?.is_cancelled_by_dependency() {
             return Ok(false);
         }
-        self.change_detail(row, standing, |detail| detail.exception = Some(cancellation(operation)))?;
+        self.change_detail(row, job_state, |detail| detail.exception = Some(cancellation(operation)))?;
         self.note(row, EventKind::Cancelled, |entry| sign(entry, operation)).map(|()| true)
     }
 
@@ -174,13 +174,13 @@ impl<R: Rows> Rules<'_, R> {
         &mut self,
         id: &JobId,
         row: u64,
-        standing: &mut JobState,
+        job_state: &mut JobState,
         event: Event,
         event_kind: EventKind,
         operation: &Operation,
     ) -> Result<()> {
-        let fence = Some(standing.fence).filter(|_| standing.state.is_held());
-        self.try_advance(id, row, standing, event, &Facts::at(self.now))?;
+        let fence = Some(job_state.fence).filter(|_| job_state.state.is_held());
+        self.try_advance(id, row, job_state, event, &Facts::at(self.now))?;
         self.note(row, event_kind, |entry| {
             sign(entry, operation);
             entry.fence = fence;
@@ -191,14 +191,14 @@ impl<R: Rows> Rules<'_, R> {
         &mut self,
         id: &JobId,
         row: u64,
-        standing: &mut JobState,
+        job_state: &mut JobState,
         event: Event,
         facts: &Facts<'_>,
     ) -> Result<()> {
-        if crate::transition::transition(standing.state, event).is_none() {
-            return Err(impossible(id, standing));
+        if crate::transition::transition(job_state.state, event).is_none() {
+            return Err(impossible(id, job_state));
         }
-        self.advance(row, standing, event, facts)
+        self.advance(row, job_state, event, facts)
     }
 }
 
@@ -207,14 +207,14 @@ fn cancellation(operation: &Operation) -> Exception {
     Exception { kind: FailureKind::System, message, code: Some("cancelled".into()), details: None }
 }
 
-fn impossible(id: &JobId, standing: &JobState) -> Error {
-    let why = match standing.state {
+fn impossible(id: &JobId, job_state: &JobState) -> Error {
+    let why = match job_state.state {
         State::Claimed | State::Running => "a robot has claimed it; cancel it, or wait",
         State::Waiting => "it is waiting for a signal or its children; end the wait, or cancel it",
         State::Succeeded | State::Failed | State::Cancelled => "it has already finished",
         State::Blocked | State::Ready | State::Scheduled => "the action is not allowed in this state",
     };
-    refused(id, standing, why)
+    refused(id, job_state, why)
 }
 
 /// Validates the reason given for an operator action.
@@ -229,8 +229,8 @@ pub(super) fn check_reason(reason: Option<&str>) -> Result<()> {
     }
 }
 
-pub(super) fn refused(id: &JobId, standing: &JobState, why: &str) -> Error {
-    Error::Refused { id: id.clone(), state: standing.state, why: why.into() }
+pub(super) fn refused(id: &JobId, job_state: &JobState, why: &str) -> Error {
+    Error::Refused { id: id.clone(), state: job_state.state, why: why.into() }
 }
 
 fn sign(entry: &mut Entry, operation: &Operation) {

@@ -29,10 +29,10 @@ impl<R: Rows> Rules<'_, R> {
     pub fn apply_retention(&mut self, ids: &[JobId]) -> Result<()> {
         self.rows.prefetch(&mut ids.iter())?;
         for id in ids {
-            if let Some((row, standing)) = self.rows.find(id)?.filter(|(_, standing)| standing.prune_at.is_some()) {
+            if let Some((row, job_state)) = self.rows.find(id)?.filter(|(_, job_state)| job_state.prune_at.is_some()) {
                 let identity = self.rows.outline(row)?;
-                let prune_at = self.current_end(&standing, &identity)?;
-                self.rows.save(row, &JobState { prune_at, ..standing })?;
+                let prune_at = self.current_end(&job_state, &identity)?;
+                self.rows.save(row, &JobState { prune_at, ..job_state })?;
             }
         }
         Ok(())
@@ -45,10 +45,10 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// The end of a finished job's retention, by the current settings of its definition and its queue.
-    fn current_end(&mut self, standing: &JobState, identity: &Identity) -> Result<Option<Timestamp>> {
+    fn current_end(&mut self, job_state: &JobState, identity: &Identity) -> Result<Option<Timestamp>> {
         let definition = identity.name.as_ref().map(|name| self.rows.definition(name)).transpose()?.flatten();
         let own = definition.and_then(|definition| definition.retention);
-        standing.finished_at.map(|at| self.kept_until(at, standing.state, own)).transpose()
+        job_state.finished_at.map(|at| self.kept_until(at, job_state.state, own)).transpose()
     }
 
     /// Up to `limit` jobs to delete. A job whose retention was raised after it finished gets its new date instead, so
@@ -59,16 +59,16 @@ impl<R: Rows> Rules<'_, R> {
             let due = self.rows.prunable(self.now, limit)?;
             let is_last = due.len() < limit;
             let needed = self.needed_until(&due)?;
-            for (row, standing) in due {
+            for (row, job_state) in due {
                 let identity = self.rows.outline(row)?;
-                let mut prune_at = self.current_end(&standing, &identity)?.max(needed.get(&row).copied());
-                if self.guides_next_successor(&standing, &identity)? {
-                    prune_at = prune_at.max(standing.finished_at.map(|ended| self.recheck_at(ended)));
+                let mut prune_at = self.current_end(&job_state, &identity)?.max(needed.get(&row).copied());
+                if self.guides_next_successor(&job_state, &identity)? {
+                    prune_at = prune_at.max(job_state.finished_at.map(|ended| self.recheck_at(ended)));
                 }
                 if prune_at > Some(self.now) {
-                    self.rows.save(row, &JobState { prune_at, ..standing })?;
+                    self.rows.save(row, &JobState { prune_at, ..job_state })?;
                 } else {
-                    ended.push((row, standing, identity));
+                    ended.push((row, job_state, identity));
                 }
             }
             if is_last || !ended.is_empty() {
@@ -79,9 +79,9 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Whether the next debounced job needs this one to find the lane of its unfinished predecessor.
-    fn guides_next_successor(&mut self, standing: &JobState, identity: &Identity) -> Result<bool> {
+    fn guides_next_successor(&mut self, job_state: &JobState, identity: &Identity) -> Result<bool> {
         let Some(key) = &identity.dedup_key else { return Ok(false) };
-        Ok(self.has_left_predecessor(identity, standing)?
+        Ok(self.has_left_predecessor(identity, job_state)?
             && self.rows.key(key)?.is_some_and(|record| record.id == identity.id))
     }
 
@@ -116,8 +116,8 @@ impl<R: Rows> Rules<'_, R> {
     pub(crate) fn delete(&mut self, ended: &[Finished], limit: usize) -> Result<(usize, usize)> {
         let freed = self.leave_tombstones(ended)?;
         self.rows.delete_many(&ended.iter().map(|(row, ..)| *row).collect::<Vec<_>>())?;
-        for (_, standing, _) in ended {
-            self.count(Some(standing.tally()), None);
+        for (_, job_state, _) in ended {
+            self.count(Some(job_state.tally()), None);
         }
         let keys = freed + self.rows.remove_expired_keys(self.now, limit)?;
         self.rows.remove_minutes(first_minute(self.now, MINUTES_KEPT), limit)?;
@@ -130,14 +130,14 @@ impl<R: Rows> Rules<'_, R> {
         let (keys, owners): (Vec<_>, Vec<_>) =
             ended.iter().filter_map(|(_, state, job)| Some((job.dedup_key.as_ref()?, (state, &job.id)))).unzip();
         let (policy, records, mut freed) = (self.policy()?, self.rows.keys(&keys)?, 0);
-        for ((key, (standing, id)), record) in keys.into_iter().zip(owners).zip(records) {
+        for ((key, (job_state, id)), record) in keys.into_iter().zip(owners).zip(records) {
             let Some(record) = record.filter(|record| record.id == *id) else { continue };
-            let end = standing.finished_at.unwrap_or(self.now).plus_ms(policy.retention_of_key(key).as_millis());
+            let end = job_state.finished_at.unwrap_or(self.now).plus_ms(policy.retention_of_key(key).as_millis());
             if end <= self.now {
                 self.rows.remove_key(key)?;
                 freed += 1;
             } else {
-                self.rows.save_key(key, &KeyRecord { state: standing.state, expires_at: Some(end), ..record })?;
+                self.rows.save_key(key, &KeyRecord { state: job_state.state, expires_at: Some(end), ..record })?;
             }
         }
         Ok(freed)

@@ -36,15 +36,15 @@ impl<R: Rows> Rules<'_, R> {
         let mut answers = Vec::with_capacity(beats.beats.len());
         for (id, claimant) in &beats.beats {
             match self.held(id, claimant) {
-                Ok((row, mut standing)) => {
+                Ok((row, mut job_state)) => {
                     let identity = self.rows.outline(row)?;
                     let lease = self.lease_of(beats.lease, &identity)?;
                     let until = self.now.plus_ms(lease.as_millis());
                     let facts = Facts { lease_expires_at: Some(until), ..Facts::at(self.now) };
-                    self.advance(row, &mut standing, Event::Touch, &facts)?;
+                    self.advance(row, &mut job_state, Event::Touch, &facts)?;
                     answers.push(Ok(Beat {
-                        lease_expires_at: standing.lease_expires_at.unwrap_or(until),
-                        cancel_requested: standing.cancel_requested,
+                        lease_expires_at: job_state.lease_expires_at.unwrap_or(until),
+                        cancel_requested: job_state.cancel_requested,
                     }));
                 }
                 Err(error) if !error.is_job_specific() => return Err(error),
@@ -63,22 +63,22 @@ impl<R: Rows> Rules<'_, R> {
     /// Records the start, progress or a step result of a claimed job.
     pub fn report(&mut self, report: &Report) -> Result<()> {
         report.news.check()?;
-        let (row, mut standing) = self.held(&report.id, &report.claimant)?;
+        let (row, mut job_state) = self.held(&report.id, &report.claimant)?;
         let now = self.now;
         match &report.news {
             JobUpdate::Started => {
                 // A repeated start report has no effect.
-                if standing.state == crate::State::Running {
+                if job_state.state == crate::State::Running {
                     return Ok(());
                 }
-                self.change_detail(row, &mut standing, |detail| detail.started_at = Some(now))?;
-                self.advance(row, &mut standing, Event::Start, &Facts::at(now))
+                self.change_detail(row, &mut job_state, |detail| detail.started_at = Some(now))?;
+                self.advance(row, &mut job_state, Event::Start, &Facts::at(now))
             }
             JobUpdate::Progress(text) => {
-                self.change_detail(row, &mut standing, |detail| {
+                self.change_detail(row, &mut job_state, |detail| {
                     detail.progress = Some(text.replace('\0', "\u{fffd}"));
                 })?;
-                self.advance(row, &mut standing, Event::Touch, &Facts::at(now))
+                self.advance(row, &mut job_state, Event::Touch, &Facts::at(now))
             }
             JobUpdate::Step { name, value } => {
                 let names = self.rows.step_names(row)?;
@@ -98,10 +98,10 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Loads the job if the claimant holds it and has not settled it.
     pub(super) fn held(&mut self, id: &JobId, claimant: &Claimant) -> Result<(u64, JobState)> {
-        let (row, standing) = self.find(id)?;
-        match claim_status(id, &standing, claimant)? {
-            Ownership::Holds => Ok((row, standing)),
-            Ownership::HasSettled => Err(Refusal::LeaseLost.of(id, &standing, claimant)),
+        let (row, job_state) = self.find(id)?;
+        match claim_status(id, &job_state, claimant)? {
+            Ownership::Holds => Ok((row, job_state)),
+            Ownership::HasSettled => Err(Refusal::LeaseLost.of(id, &job_state, claimant)),
         }
     }
 }

@@ -58,45 +58,47 @@ impl<R: Rows> Rules<'_, R> {
     fn settle_one(&mut self, settlement: &Settlement) -> Result<SettleAnswer> {
         let Settlement { id, claimant, outcome } = settlement;
         outcome.check()?;
-        let (row, mut standing) = self.find(id)?;
+        let (row, mut job_state) = self.find(id)?;
         let mark = outcome.mark();
-        if let Some(answer) = self.earlier_answer(row, &standing, settlement)? {
+        if let Some(answer) = self.earlier_answer(row, &job_state, settlement)? {
             return Ok(answer);
         }
-        if let Ownership::HasSettled = claim_status(id, &standing, claimant)? {
-            return match standing.settled {
+        if let Ownership::HasSettled = claim_status(id, &job_state, claimant)? {
+            return match job_state.settled {
                 Some(settled) if settled.mark == mark => {
                     Ok(SettleAnswer { state: settled.state, run_at: settled.run_at })
                 }
-                Some(settled) if settled.mark == *TIMED_OUT_MARK => Err(Refusal::LeaseLost.of(id, &standing, claimant)),
-                _ => Err(Refusal::OtherOutcome.of(id, &standing, claimant)),
+                Some(settled) if settled.mark == *TIMED_OUT_MARK => {
+                    Err(Refusal::LeaseLost.of(id, &job_state, claimant))
+                }
+                _ => Err(Refusal::OtherOutcome.of(id, &job_state, claimant)),
             };
         }
-        self.end_claim(row, &mut standing, outcome, mark, None)
+        self.end_claim(row, &mut job_state, outcome, mark, None)
     }
 
     /// `delay_ms` replaces the back-off.
     pub(super) fn end_claim(
         &mut self,
         row: u64,
-        standing: &mut JobState,
+        job_state: &mut JobState,
         outcome: &Outcome,
         mark: i64,
         delay_ms: Option<i64>,
     ) -> Result<SettleAnswer> {
         let mut facts = Facts::at(self.now);
-        let event = self.judge(row, standing, outcome, delay_ms, &mut facts)?;
-        let event = self.trip((row, standing), outcome, event, &mut facts)?;
-        self.write_outcome(row, standing, outcome, event, facts.run_at)?;
+        let event = self.judge(row, job_state, outcome, delay_ms, &mut facts)?;
+        let event = self.trip((row, job_state), outcome, event, &mut facts)?;
+        self.write_outcome(row, job_state, outcome, event, facts.run_at)?;
         let run_at = match event {
             Event::RetryLater | Event::SnoozeLater => facts.run_at,
             Event::Wait => facts.wait_until,
             _ => None,
         };
         // Compute the next state first, because it is part of the row that the transition saves.
-        let to = crate::transition::transition(standing.state, event).map_or(standing.state, |step| step.to);
-        standing.settled = Some(Settled { mark, state: to, run_at });
-        self.advance(row, standing, event, &facts)?;
+        let to = crate::transition::transition(job_state.state, event).map_or(job_state.state, |step| step.to);
+        job_state.settled = Some(Settled { mark, state: to, run_at });
+        self.advance(row, job_state, event, &facts)?;
         Ok(SettleAnswer { state: to, run_at })
     }
 
@@ -104,7 +106,7 @@ impl<R: Rows> Rules<'_, R> {
     fn judge(
         &mut self,
         row: u64,
-        standing: &JobState,
+        job_state: &JobState,
         outcome: &Outcome,
         delay_ms: Option<i64>,
         facts: &mut Facts<'_>,
@@ -113,14 +115,14 @@ impl<R: Rows> Rules<'_, R> {
         Ok(match outcome {
             Outcome::Succeeded(_) => Event::Succeed,
             Outcome::Cancelled => Event::Withdraw,
-            _ if standing.cancel_requested => Event::Withdraw,
+            _ if job_state.cancel_requested => Event::Withdraw,
             Outcome::Failed(failure) => {
                 let family = self.rows.queue().namespace.family();
                 let is_final = failure.kind == FailureKind::Business && family.business_is_final();
-                if is_final || !standing.retryable || standing.attempts >= standing.max_attempts {
+                if is_final || !job_state.retryable || job_state.attempts >= job_state.max_attempts {
                     return Ok(Event::Fail);
                 }
-                let delay = delay_ms.map_or_else(|| self.delay_ms(row, standing, failure.retry_after), Ok)?;
+                let delay = delay_ms.map_or_else(|| self.delay_ms(row, job_state, failure.retry_after), Ok)?;
                 facts.run_at = (delay > 0).then(|| self.now.plus_ms(delay));
                 if facts.run_at.is_some() { Event::RetryLater } else { Event::RetryNow }
             }
@@ -143,32 +145,32 @@ impl<R: Rows> Rules<'_, R> {
         })
     }
 
-    fn delay_ms(&mut self, row: u64, standing: &JobState, retry_after: Option<Span>) -> Result<i64> {
+    fn delay_ms(&mut self, row: u64, job_state: &JobState, retry_after: Option<Span>) -> Result<i64> {
         if let Some(asked) = retry_after {
             return Ok(asked_delay_ms(asked, self.random));
         }
         let backoff = self.rows.outline(row)?.backoff.unwrap_or_default();
-        Ok(backoff.delay_ms(standing.attempts, self.random))
+        Ok(backoff.delay_ms(job_state.attempts, self.random))
     }
 
     /// Writes the outcome to the job's detail and history.
     fn write_outcome(
         &mut self,
         row: u64,
-        standing: &mut JobState,
+        job_state: &mut JobState,
         outcome: &Outcome,
         event: Event,
         run_at: Option<Timestamp>,
     ) -> Result<()> {
-        let fence = standing.fence;
-        let actor = standing.claimed_by.clone();
+        let fence = job_state.fence;
+        let actor = job_state.claimed_by.clone();
         let mut event_kind = None;
         let mut exception = None;
         match (event, outcome) {
             (Event::Succeed, Outcome::Succeeded(output)) => {
-                standing.business = false;
-                if output.is_some() || standing.has_detail {
-                    self.change_detail(row, standing, |detail| {
+                job_state.business = false;
+                if output.is_some() || job_state.has_detail {
+                    self.change_detail(row, job_state, |detail| {
                         detail.output.clone_from(output);
                         detail.exception = None;
                     })?;
@@ -186,13 +188,13 @@ impl<R: Rows> Rules<'_, R> {
                 });
             }
             (_, Outcome::Failed(failure)) => {
-                standing.business = event == Event::Fail && failure.kind == FailureKind::Business;
+                job_state.business = event == Event::Fail && failure.kind == FailureKind::Business;
                 event_kind = Some(if event == Event::Fail { EventKind::Failed } else { EventKind::Retried });
                 exception = Some(failure.exception());
             }
             (Event::Wait, Outcome::Wait { signal: Some(signal), .. }) => {
                 event_kind = Some(EventKind::Waited);
-                self.change_detail(row, standing, |detail| detail.wait = Some(signal.clone()))?;
+                self.change_detail(row, job_state, |detail| detail.wait = Some(signal.clone()))?;
                 if waits::is_for_children(signal.as_str()) {
                     self.links()?.notify(row)?;
                 }
@@ -202,7 +204,7 @@ impl<R: Rows> Rules<'_, R> {
             (_, _) => {}
         }
         if let Some(exception) = &exception {
-            self.change_detail(row, standing, |detail| detail.exception = Some(exception.clone()))?;
+            self.change_detail(row, job_state, |detail| detail.exception = Some(exception.clone()))?;
         }
         let Some(event_kind) = event_kind else { return Ok(()) };
         let exception = exception.as_ref().and_then(in_history);

@@ -354,12 +354,12 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     pub fn job(&mut self, id: &JobId) -> Result<Found> {
         let loaded = self.locate(id)?;
         let namespace = loaded.queue().namespace.clone();
-        let job = self.look(loaded, |rules| rules.job(id))?;
+        let job = self.query(loaded, |rules| rules.job(id))?;
         Ok(Found { namespace, job })
     }
 
     /// Runs an operation that changes nothing.
-    fn look<T>(
+    fn query<T>(
         &mut self,
         mut loaded: MemoryQueue,
         verb: impl FnOnce(&mut Rules<'_, MemoryQueue>) -> Result<T>,
@@ -373,7 +373,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     pub fn key_holder(&mut self, namespace: &Namespace, key: &Label) -> Result<Option<JobId>> {
         match self.find(namespace)? {
             None => Ok(None),
-            Some(loaded) => self.look(loaded, |rules| rules.key_holder(key)),
+            Some(loaded) => self.query(loaded, |rules| rules.key_holder(key)),
         }
     }
 
@@ -437,7 +437,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     /// [`crate::Store::steps`].
     pub fn steps(&mut self, id: &JobId) -> Result<Vec<(String, Json)>> {
         let loaded = self.locate(id)?;
-        self.look(loaded, |rules| rules.steps(id))
+        self.query(loaded, |rules| rules.steps(id))
     }
 
     /// [`crate::Store::explain`].
@@ -448,13 +448,13 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     fn diagnose(&mut self, id: &JobId) -> Result<crate::explain::Diagnosis> {
         let mut loaded = self.locate(id)?;
         self.introduce(&mut loaded, false)?;
-        self.look(loaded, |rules| rules.diagnose(id))
+        self.query(loaded, |rules| rules.diagnose(id))
     }
 
     /// [`crate::Store::lanes`].
     pub fn lanes(&mut self, filter: &LaneFilter) -> Result<Vec<LaneView>> {
         let loaded = self.load(&filter.namespace)?;
-        self.look(loaded, |rules| rules.lanes(filter))
+        self.query(loaded, |rules| rules.lanes(filter))
     }
 
     /// [`crate::Store::queues`].
@@ -467,7 +467,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
                     if filter.activity.is_some() {
                         loaded.lend_vitals(self.keeper.vitals(&namespace)?);
                     }
-                    self.look(loaded, |rules| rules.overview(filter, &mut overview))?;
+                    self.query(loaded, |rules| rules.overview(filter, &mut overview))?;
                 }
                 Err(error) if overview.unreadable.contains(&error) => {}
                 Err(error) => overview.unreadable.push(error),

@@ -242,7 +242,7 @@ impl<S: Shared> Store for S {
     async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
         self.run(Access::Look, move |store| {
             let queue = store.load(&namespace)?;
-            store.look(queue, |rules| rules.key_records(&keys))
+            store.query(queue, |rules| rules.key_records(&keys))
         })
         .await
     }

@@ -184,7 +184,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
                 clippy::redundant_closure_for_method_calls,
                 reason = "the method is not general enough in its lifetimes"
             )]
-            notified.extend(self.look(loaded, |rules| rules.is_notified())?.then_some(namespace));
+            notified.extend(self.query(loaded, |rules| rules.is_notified())?.then_some(namespace));
         }
         Ok(notified)
     }

@@ -118,9 +118,9 @@ impl JobQuery {
 
     /// Whether a job meets all conditions.
     pub fn matches(&self, namespace: &Namespace, job: &Job) -> bool {
-        let (filter, Job { row, identity, standing, .. }) = (&self.filter, job);
+        let (filter, Job { row, identity, standing: job_state, .. }) = (&self.filter, job);
         self.covers(namespace)
-            && filter.takes_status(namespace, standing.state, standing.business)
+            && filter.takes_status(namespace, job_state.state, job_state.business)
             && (filter.lane.is_none() || filter.lane == identity.lane)
             && (filter.key.is_none() || filter.key == identity.key)
             && (self.name.is_none() || self.name == identity.name)

@@ -153,8 +153,8 @@ impl Worker {
         if self.phase != Phase::Working || self.free_slots() == 0 {
             return None;
         }
-        let look_at_ms = if self.may_have_work { 0 } else { self.poll_at_ms };
-        Some(look_at_ms.max(self.outage.next_ms()).max(self.refusal.next_ms()))
+        let claim_at_ms = if self.may_have_work { 0 } else { self.poll_at_ms };
+        Some(claim_at_ms.max(self.outage.next_ms()).max(self.refusal.next_ms()))
     }
 }
 

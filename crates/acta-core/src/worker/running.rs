@@ -22,9 +22,9 @@ pub(super) struct RunningJob {
 
 impl RunningJob {
     pub(super) fn of(job: &Job, since_ms: u64) -> Self {
-        let standing = &job.standing;
+        let job_state = &job.standing;
         // Use two of the store's timestamps, because the local clock may differ.
-        let lease_ms = match (standing.claimed_at, standing.lease_expires_at) {
+        let lease_ms = match (job_state.claimed_at, job_state.lease_expires_at) {
             (Some(from), Some(until)) => u64::try_from(until.since_ms(from)).unwrap_or_default(),
             _ => 0,
         };

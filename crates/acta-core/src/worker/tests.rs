@@ -25,7 +25,7 @@ pub(super) fn job(name: &str, fence: u64) -> Job {
         lease: None,
         traceparent: None,
     };
-    let standing = JobState {
+    let job_state = JobState {
         state: State::Claimed,
         place: 1,
         priority: 50,
@@ -52,7 +52,7 @@ pub(super) fn job(name: &str, fence: u64) -> Job {
         key_hold: KeyHold::None,
         has_detail: false,
     };
-    Job { row: 1, identity, standing, detail: Detail::default() }
+    Job { row: 1, identity, standing: job_state, detail: Detail::default() }
 }
 
 pub(super) fn unavailable() -> Error {

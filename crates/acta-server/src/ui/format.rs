@@ -53,21 +53,21 @@ impl JobExt for Job {
     }
 
     fn activity(&self, now: Timestamp) -> String {
-        let Self { standing, detail, .. } = self;
-        let holder = standing.claimed_by.as_ref().map_or("", Label::as_str);
-        match (standing.state, standing.run_at.filter(|at| *at > now), &detail.wait) {
-            _ if standing.is_lapsed(now) => format!("lease of {holder} expired"),
+        let Self { standing: job_state, detail, .. } = self;
+        let holder = job_state.claimed_by.as_ref().map_or("", Label::as_str);
+        match (job_state.state, job_state.run_at.filter(|at| *at > now), &detail.wait) {
+            _ if job_state.is_lapsed(now) => format!("lease of {holder} expired"),
             (State::Running, ..) => format!("on {holder}"),
             (State::Claimed, ..) => format!("by {holder}"),
-            _ if standing.paused => "until the job is resumed".into(),
-            _ if standing.lane_paused => "until the lane is resumed".into(),
+            _ if job_state.paused => "until the job is resumed".into(),
+            _ if job_state.lane_paused => "until the lane is resumed".into(),
             (State::Waiting, ..) if detail.awaits_dependencies() => "for its dependencies".into(),
             (State::Waiting, ..) if detail.awaits_children() => "for its children".into(),
             (State::Waiting, _, Some(signal)) if takes_any(signal.as_str()) => "for a signal".into(),
             (State::Waiting, _, Some(signal)) => format!("for the signal “{signal}”"),
             (_, Some(at), _) if detail.exception.is_some() => format!("retries {}", at.relative(now)),
             (_, Some(at), _) => format!("starts {}", at.relative(now)),
-            _ if standing.holds_lane() => "holds the lane".into(),
+            _ if job_state.holds_lane() => "holds the lane".into(),
             (state, ..) if state.is_final() => "just finished".into(),
             _ => "not claimed yet".into(),
         }

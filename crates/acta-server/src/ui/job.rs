@@ -112,11 +112,11 @@ impl JobPage {
 
     /// What a copy inherits besides the fields of the form.
     fn inherited(&self) -> Value {
-        let Job { identity, standing, .. } = &self.job;
+        let Job { identity, standing: job_state, .. } = &self.job;
         json!({
-            "maxAttempts": standing.max_attempts,
-            "retryable": standing.retryable,
-            "priority": self.namespace.family().has_priority().then_some(standing.priority),
+            "maxAttempts": job_state.max_attempts,
+            "retryable": job_state.retryable,
+            "priority": self.namespace.family().has_priority().then_some(job_state.priority),
             "lease": identity.lease,
             "backoff": identity.backoff,
             "timeout": identity.attributes().timeout,

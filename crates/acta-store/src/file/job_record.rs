@@ -75,7 +75,7 @@ pub(super) fn read(
     let failed_for_business =
         detail.exception.as_ref().is_some_and(|exception| exception.kind == FailureKind::Business);
     let attempts = fields.read(text, "attempts")?.unwrap_or_default();
-    let standing = JobState {
+    let job_state = JobState {
         state,
         place: 0,
         priority: priority(family, text, fields)?,
@@ -102,7 +102,7 @@ pub(super) fn read(
         key_hold: KeyHold::None,
         has_detail: detail != Detail::default(),
     };
-    let mut job = Job { row: 0, identity, standing, detail };
+    let mut job = Job { row: 0, identity, standing: job_state, detail };
     job.standing.key_hold = aside.key_hold.map_or_else(|| key_hold(&job.identity), Into::into);
     let mut before = job.standing.clone();
     reconcile(queue, &mut job, now);
@@ -189,51 +189,51 @@ fn priority(family: Family, text: &str, fields: &mut Fields<'_>) -> Result<u8, P
 
 /// Makes the other fields consistent with the state, which may have been edited manually.
 fn reconcile(queue: &Queue, job: &mut Job, now: Timestamp) {
-    let Job { identity, standing, detail, .. } = job;
+    let Job { identity, standing: job_state, detail, .. } = job;
     // Each attempt was a claim, and each of these fields implies at least one claim.
-    let was_claimed = standing.claimed_by.is_some()
-        || standing.claimed_at.is_some()
-        || standing.lost_leases > 0
-        || standing.state.is_held()
-        || ((standing.state == State::Waiting || detail.wait.is_some()) && !detail.awaits_dependencies())
-        || standing.settled.is_some();
-    standing.fence = standing.fence.max(u64::from(standing.attempts)).max(u64::from(was_claimed));
-    if standing.state.is_held() {
+    let was_claimed = job_state.claimed_by.is_some()
+        || job_state.claimed_at.is_some()
+        || job_state.lost_leases > 0
+        || job_state.state.is_held()
+        || ((job_state.state == State::Waiting || detail.wait.is_some()) && !detail.awaits_dependencies())
+        || job_state.settled.is_some();
+    job_state.fence = job_state.fence.max(u64::from(job_state.attempts)).max(u64::from(was_claimed));
+    if job_state.state.is_held() {
         let lease = identity.lease.or(queue.settings.lease);
         let lease = lease.unwrap_or_else(|| Span::from_millis(queue.namespace.family().lease_ms()));
-        let since = standing.claimed_at.unwrap_or(identity.created_at);
-        standing.claimed_at = Some(since);
-        standing.lease_expires_at = standing.lease_expires_at.or(Some(since.plus_ms(lease.as_millis())));
+        let since = job_state.claimed_at.unwrap_or(identity.created_at);
+        job_state.claimed_at = Some(since);
+        job_state.lease_expires_at = job_state.lease_expires_at.or(Some(since.plus_ms(lease.as_millis())));
     } else {
-        standing.lease_expires_at = None;
-        standing.cancel_requested = false;
+        job_state.lease_expires_at = None;
+        job_state.cancel_requested = false;
     }
-    if standing.state != State::Waiting && !standing.state.is_held() {
-        standing.wait_until = None;
+    if job_state.state != State::Waiting && !job_state.state.is_held() {
+        job_state.wait_until = None;
     }
-    if standing.state.is_final() && detail.awaits_dependencies() {
+    if job_state.state.is_final() && detail.awaits_dependencies() {
         detail.wait = None;
-        standing.has_detail = *detail != Detail::default();
+        job_state.has_detail = *detail != Detail::default();
     }
-    match standing.state {
-        State::Ready | State::Scheduled if detail.awaits_dependencies() => standing.state = State::Waiting,
-        State::Scheduled if standing.run_at.is_none() => standing.state = State::Ready,
-        State::Ready if standing.run_at.is_some_and(|at| at > now) => standing.state = State::Scheduled,
+    match job_state.state {
+        State::Ready | State::Scheduled if detail.awaits_dependencies() => job_state.state = State::Waiting,
+        State::Scheduled if job_state.run_at.is_none() => job_state.state = State::Ready,
+        State::Ready if job_state.run_at.is_some_and(|at| at > now) => job_state.state = State::Scheduled,
         _ => {}
     }
-    if standing.state.is_final() {
-        standing.finished_at = standing.finished_at.or(Some(now));
-        standing.prune_at = standing.prune_at.or_else(|| prune_at(queue, standing));
-        standing.paused = false;
+    if job_state.state.is_final() {
+        job_state.finished_at = job_state.finished_at.or(Some(now));
+        job_state.prune_at = job_state.prune_at.or_else(|| prune_at(queue, job_state));
+        job_state.paused = false;
     } else {
-        standing.finished_at = None;
-        standing.prune_at = None;
+        job_state.finished_at = None;
+        job_state.prune_at = None;
     }
 }
 
 /// The default prune time of a finished job.
-fn prune_at(queue: &Queue, standing: &JobState) -> Option<Timestamp> {
-    standing.finished_at.map(|at| standing.pruned_from(&queue.settings, at))
+fn prune_at(queue: &Queue, job_state: &JobState) -> Option<Timestamp> {
+    job_state.finished_at.map(|at| job_state.pruned_from(&queue.settings, at))
 }
 
 /// The default settle result: a success without output.
@@ -248,20 +248,20 @@ fn key_hold(identity: &Identity) -> KeyHold {
 
 /// Extracts the fields that cannot be derived from the public item.
 pub(super) fn aside(queue: &Queue, job: &Job) -> JobMetadata {
-    let Job { row, identity, standing, detail } = job;
+    let Job { row, identity, standing: job_state, detail } = job;
     JobMetadata {
         row: Some(*row).filter(|_| super::reconcile::row_of(&queue.namespace, &identity.id) != Some(*row)),
-        place: Some(standing.place).filter(|place| place != row),
+        place: Some(job_state.place).filter(|place| place != row),
         backoff: identity.backoff,
         attributes: identity.attributes().clone(),
-        retention: standing.retention,
-        prune_at: standing.prune_at.filter(|_| standing.prune_at != prune_at(queue, standing)),
-        timeout_at: standing.timeout_at(),
-        ready_since: standing.ready_since(),
-        holds_lane: standing.holds_lane(),
-        key_hold: Some(standing.key_hold).filter(|&hold| hold != key_hold(identity)).map(Into::into),
-        settled: standing.settled.filter(|_| standing.settled != settled(standing.state)).map(Into::into),
-        wait: detail.wait.clone().filter(|_| standing.state != State::Waiting),
+        retention: job_state.retention,
+        prune_at: job_state.prune_at.filter(|_| job_state.prune_at != prune_at(queue, job_state)),
+        timeout_at: job_state.timeout_at(),
+        ready_since: job_state.ready_since(),
+        holds_lane: job_state.holds_lane(),
+        key_hold: Some(job_state.key_hold).filter(|&hold| hold != key_hold(identity)).map(Into::into),
+        settled: job_state.settled.filter(|_| job_state.settled != settled(job_state.state)).map(Into::into),
+        wait: detail.wait.clone().filter(|_| job_state.state != State::Waiting),
         ..JobMetadata::default()
     }
 }

@@ -171,7 +171,7 @@ impl Holder {
     }
 
     /// Statistics with the lease filled in and all counts zero.
-    fn standing(self) -> OutboxStats {
+    fn stats(self) -> OutboxStats {
         let now = Timestamp::from_millis(self.now_ms);
         let until = self.until_ms.map(Timestamp::from_millis).filter(|until| *until > now);
         OutboxStats { now, relay: self.relay.zip(until), ..OutboxStats::default() }
@@ -179,17 +179,17 @@ impl Holder {
 }
 
 /// Adds the count and oldest timestamp of one status to the statistics.
-fn add_status(standing: &mut OutboxStats, status: i64, count: i64, oldest_ms: Option<i64>) {
+fn add_status(stats: &mut OutboxStats, status: i64, count: i64, oldest_ms: Option<i64>) {
     let count = count.unsigned_abs();
     let counter = match status {
-        0 => &mut standing.pending,
-        1 => &mut standing.deferred,
-        2 => &mut standing.parked,
-        _ => &mut standing.quarantined,
+        0 => &mut stats.pending,
+        1 => &mut stats.deferred,
+        2 => &mut stats.parked,
+        _ => &mut stats.quarantined,
     };
     *counter = count;
     if status != 3 {
         let oldest = oldest_ms.map(Timestamp::from_millis);
-        standing.oldest = standing.oldest.into_iter().chain(oldest).min();
+        stats.oldest = stats.oldest.into_iter().chain(oldest).min();
     }
 }

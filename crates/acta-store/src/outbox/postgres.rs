@@ -195,7 +195,7 @@ impl Source for PostgresOutbox {
         let has_swept = is_sweep_due && self.sweep().await?;
         let max_rows = i64::try_from(max_rows).unwrap_or(i64::MAX);
         let params = params![max_rows => INT8, in_flight => INT8_ARRAY, skipped => TEXT_ARRAY];
-        let seen = self.all(&self.own.look, params).await?;
+        let seen = self.all(&self.own.poll, params).await?;
         let seen = seen.iter().map(|from| Ok((row(from)?, get(from, 11)?))).collect::<Result<Vec<_>>>()?;
         let Polled { deliverable, behind } = Polled::of(seen);
         let mut has_found = has_swept || !deliverable.is_empty();
@@ -232,11 +232,11 @@ impl Source for PostgresOutbox {
     }
 
     async fn standing(&self) -> Result<OutboxStats> {
-        let mut standing = self.holder().await?.standing();
+        let mut stats = self.holder().await?.stats();
         for row in &self.all(&self.statements.standing, &[]).await? {
-            super::add_status(&mut standing, get::<i16>(row, 0)?.into(), get(row, 1)?, get(row, 2)?);
+            super::add_status(&mut stats, get::<i16>(row, 0)?.into(), get(row, 1)?, get(row, 2)?);
         }
-        Ok(standing)
+        Ok(stats)
     }
 
     async fn quarantined(&self, which: &QuarantineFilter) -> Result<Vec<Quarantined>> {

@@ -240,8 +240,8 @@ fn seen(
 ) -> rusqlite::Result<Polled> {
     let more = i64::try_from(max_rows.saturating_add(in_flight.len())).unwrap_or(i64::MAX);
     let in_flight: HashSet<i64> = in_flight.iter().copied().collect();
-    let mut look = db.prepare_cached(&queries.own.look)?;
-    let mut rows = look.query(params![more, skipped])?;
+    let mut statement = db.prepare_cached(&queries.own.poll)?;
+    let mut rows = statement.query(params![more, skipped])?;
     let mut seen = Vec::new();
     while seen.len() < max_rows
         && let Some(from) = rows.next()?
@@ -360,13 +360,13 @@ impl Source for SqliteOutbox {
 
     async fn standing(&self) -> Result<OutboxStats> {
         self.run(|db, queries, _| {
-            let mut standing = holder(db, &queries.common)?.standing();
-            let mut look = db.prepare_cached(&queries.common.standing)?;
-            let mut rows = look.query([])?;
+            let mut stats = holder(db, &queries.common)?.stats();
+            let mut statement = db.prepare_cached(&queries.common.standing)?;
+            let mut rows = statement.query([])?;
             while let Some(row) = rows.next()? {
-                super::add_status(&mut standing, row.get(0)?, row.get(1)?, row.get(2)?);
+                super::add_status(&mut stats, row.get(0)?, row.get(1)?, row.get(2)?);
             }
-            Ok(standing)
+            Ok(stats)
         })
         .await
     }

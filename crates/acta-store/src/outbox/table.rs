@@ -209,13 +209,13 @@ statements! {
 #[cfg(feature = "postgres")]
 statements! {
     /// PostgreSQL-specific statements.
-    Postgres in "outbox/postgres/": due, look, parked, remove,
+    Postgres in "outbox/postgres/": due, poll, parked, remove,
 }
 
 #[cfg(feature = "sqlite")]
 statements! {
     /// SQLite-specific statements.
-    Sqlite in "outbox/sqlite/": due, look, parked, remove,
+    Sqlite in "outbox/sqlite/": due, poll, parked, remove,
 }
 
 #[cfg(feature = "mysql")]

@@ -38,29 +38,29 @@ pub(super) fn millis(instant: Option<Timestamp>) -> Option<i64> {
 }
 
 impl<'j> Cells<'j> {
-    pub(super) fn of(standing: &'j JobState) -> Self {
+    pub(super) fn of(job_state: &'j JobState) -> Self {
         Self {
-            state: i16::from(standing.state.code()),
-            place: standing.place.cast_signed(),
-            priority: i16::from(standing.priority),
-            lane: standing.lane.map(|lane| lane.0.cast_signed()),
-            flags: codec::flags_of(standing),
-            attempts: count_of(standing.attempts),
-            max_attempts: count_of(standing.max_attempts),
-            fence: standing.fence.cast_signed(),
-            lost_leases: count_of(standing.lost_leases),
-            run_at: millis(standing.run_at),
-            expires_at: millis(standing.expires_at),
-            wait_until: millis(standing.wait_until),
-            lease_expires_at: millis(standing.lease_expires_at),
-            claimed_by: standing.claimed_by.as_ref().map(Label::as_str),
-            claimed_at: millis(standing.claimed_at),
-            finished_at: millis(standing.finished_at),
-            retention_ms: standing.retention.map(Span::as_millis),
-            prune_at: millis(standing.prune_at),
-            settled: standing.settled.map(codec::packed),
-            settled_run_at: millis(standing.settled.and_then(|settled| settled.run_at)),
-            due_at: millis(standing.due_at()),
+            state: i16::from(job_state.state.code()),
+            place: job_state.place.cast_signed(),
+            priority: i16::from(job_state.priority),
+            lane: job_state.lane.map(|lane| lane.0.cast_signed()),
+            flags: codec::flags_of(job_state),
+            attempts: count_of(job_state.attempts),
+            max_attempts: count_of(job_state.max_attempts),
+            fence: job_state.fence.cast_signed(),
+            lost_leases: count_of(job_state.lost_leases),
+            run_at: millis(job_state.run_at),
+            expires_at: millis(job_state.expires_at),
+            wait_until: millis(job_state.wait_until),
+            lease_expires_at: millis(job_state.lease_expires_at),
+            claimed_by: job_state.claimed_by.as_ref().map(Label::as_str),
+            claimed_at: millis(job_state.claimed_at),
+            finished_at: millis(job_state.finished_at),
+            retention_ms: job_state.retention.map(Span::as_millis),
+            prune_at: millis(job_state.prune_at),
+            settled: job_state.settled.map(codec::packed),
+            settled_run_at: millis(job_state.settled.and_then(|settled| settled.run_at)),
+            due_at: millis(job_state.due_at()),
         }
     }
 

@@ -12,11 +12,11 @@ use tokio_postgres::Row;
 use tokio_postgres::types::FromSql;
 
 /// The number of leading columns in `acta.whole` for the row number and the mutable state.
-const STANDING_WIDTH: usize = 21;
+const STATE_WIDTH: usize = 21;
 /// The number of immutable columns that follow.
 const IDENTITY_WIDTH: usize = 11;
 /// The index of the namespace id in `acta.whole`.
-pub(super) const NAMESPACE: usize = STANDING_WIDTH + IDENTITY_WIDTH + 5;
+pub(super) const NAMESPACE: usize = STATE_WIDTH + IDENTITY_WIDTH + 5;
 
 /// The index of `claimed_at` in the result of a claim.
 pub(super) const CLAIMED_AT: usize = 12;
@@ -71,16 +71,16 @@ mod flag {
 }
 
 /// Encodes the `flags` column.
-pub(super) fn flags_of(standing: &JobState) -> i16 {
+pub(super) fn flags_of(job_state: &JobState) -> i16 {
     let bit = |is: bool, bit: i16| if is { bit } else { 0 };
-    bit(standing.paused, flag::PAUSED)
-        | bit(standing.lane_paused, flag::LANE_PAUSED)
-        | bit(standing.cancel_requested, flag::CANCEL_REQUESTED)
-        | bit(!standing.retryable, flag::NOT_RETRYABLE)
-        | bit(standing.business, flag::BUSINESS)
-        | bit(standing.has_detail, flag::HAS_DETAIL)
-        | bit(standing.key_hold == KeyHold::Kept, flag::KEY_KEPT)
-        | bit(standing.key_hold == KeyHold::WhileLive, flag::KEY_WHILE_LIVE)
+    bit(job_state.paused, flag::PAUSED)
+        | bit(job_state.lane_paused, flag::LANE_PAUSED)
+        | bit(job_state.cancel_requested, flag::CANCEL_REQUESTED)
+        | bit(!job_state.retryable, flag::NOT_RETRYABLE)
+        | bit(job_state.business, flag::BUSINESS)
+        | bit(job_state.has_detail, flag::HAS_DETAIL)
+        | bit(job_state.key_hold == KeyHold::Kept, flag::KEY_KEPT)
+        | bit(job_state.key_hold == KeyHold::WhileLive, flag::KEY_WHILE_LIVE)
 }
 
 /// The last outcome as one number.
@@ -89,7 +89,7 @@ pub(super) fn packed(settled: Settled) -> i64 {
 }
 
 /// Decodes the row number and mutable state from the leading columns of `acta.whole`.
-pub(super) fn row_and_standing(row: &Row, from: usize) -> Result<(u64, JobState)> {
+pub(super) fn row_and_state(row: &Row, from: usize) -> Result<(u64, JobState)> {
     let at = |offset: usize| from + offset;
     let settled = match get::<Option<i64>>(row, at(19))? {
         Some(packed) => Some(Settled {
@@ -99,7 +99,7 @@ pub(super) fn row_and_standing(row: &Row, from: usize) -> Result<(u64, JobState)
         }),
         None => None,
     };
-    let standing = JobState {
+    let job_state = JobState {
         place: number(row, at(2))?,
         priority: priority(row, at(3))?,
         lane: lane_number(row, at(4))?,
@@ -119,7 +119,7 @@ pub(super) fn row_and_standing(row: &Row, from: usize) -> Result<(u64, JobState)
         settled,
         ..flagged(state_of(get(row, at(1))?)?, get(row, at(5))?)
     };
-    Ok((number(row, at(0))?, standing))
+    Ok((number(row, at(0))?, job_state))
 }
 
 /// A `JobState` with only its state and flags set.
@@ -201,11 +201,11 @@ pub(super) fn detail(row: &Row, from: usize) -> Result<Detail> {
 
 /// Decodes a job from the `acta.whole` columns starting at `from`.
 pub(super) fn job(row: &Row, from: usize) -> Result<Job> {
-    let (number, standing) = row_and_standing(row, from)?;
-    let identity = identity(row, from + STANDING_WIDTH)?;
+    let (number, job_state) = row_and_state(row, from)?;
+    let identity = identity(row, from + STATE_WIDTH)?;
     let detail =
-        if standing.has_detail { detail(row, from + STANDING_WIDTH + IDENTITY_WIDTH)? } else { Detail::default() };
-    Ok(Job { row: number, identity, standing, detail })
+        if job_state.has_detail { detail(row, from + STATE_WIDTH + IDENTITY_WIDTH)? } else { Detail::default() };
+    Ok(Job { row: number, identity, standing: job_state, detail })
 }
 
 /// Decodes newly claimed jobs. The rows omit the fields that every claim sets.
@@ -300,7 +300,7 @@ pub(super) fn key_record(row: &Row, from: usize) -> Result<KeyRecord> {
 }
 
 fn claimed_one(row: &Row, robot: &Label) -> Result<Job> {
-    let standing = JobState {
+    let job_state = JobState {
         place: number(row, 1)?,
         priority: priority(row, 2)?,
         lane: lane_number(row, 3)?,
@@ -322,5 +322,5 @@ fn claimed_one(row: &Row, robot: &Label) -> Result<Job> {
         Some(encoded) => decode_detail(encoded).map_err(|error| unfit(14 + IDENTITY_WIDTH, error))?,
         None => Detail::default(),
     };
-    Ok(Job { row: number(row, 0)?, identity, standing, detail })
+    Ok(Job { row: number(row, 0)?, identity, standing: job_state, detail })
 }

@@ -41,7 +41,7 @@ pub(super) fn parked(
         rows.ns => INT4, numbers => INT4_ARRAY, keys => TEXT_ARRAY, rooms => INT8_ARRAY, now.as_millis() => INT8,
     ];
     let decode = |job: &Row| {
-        let (row, state) = codec::row_and_standing(job, 0)?;
+        let (row, state) = codec::row_and_state(job, 0)?;
         Ok((row, state, get(job, job.len() - 1)?))
     };
     rows.session.all(statement!("parked"), params)?.iter().map(decode).collect()

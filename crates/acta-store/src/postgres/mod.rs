@@ -205,7 +205,7 @@ impl PostgresStore {
 
     /// The error for a call that fails validation. A missing queue takes precedence.
     async fn refuse<T>(&self, namespace: &Namespace, error: Error) -> Result<T> {
-        match self.look(namespace, |_| Ok(())).await? {
+        match self.query(namespace, |_| Ok(())).await? {
             Some(()) => Err(error),
             None => Err(Error::not_found("queue", &namespace.to_string())),
         }
@@ -304,7 +304,7 @@ impl Store for PostgresStore {
     }
 
     async fn key_holder(&self, namespace: Namespace, key: Label) -> Result<Option<JobId>> {
-        Ok(self.look(&namespace, move |rules| rules.key_holder(&key)).await?.flatten())
+        Ok(self.query(&namespace, move |rules| rules.key_holder(&key)).await?.flatten())
     }
 
     async fn jobs(&self, filter: JobFilter) -> Result<Page> {
@@ -316,7 +316,7 @@ impl Store for PostgresStore {
     }
 
     async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>> {
-        self.look_at(id, |rules, id| rules.steps(id)).await
+        self.query_job(id, |rules, id| rules.steps(id)).await
     }
 
     async fn explain(&self, id: JobId) -> Result<Explanation> {
@@ -325,7 +325,7 @@ impl Store for PostgresStore {
 
     async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>> {
         let namespace = filter.namespace.clone();
-        let found = self.look(&namespace, move |rules| rules.lanes(&filter)).await?;
+        let found = self.query(&namespace, move |rules| rules.lanes(&filter)).await?;
         found.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))
     }
 
@@ -385,7 +385,7 @@ impl Store for PostgresStore {
     }
 
     async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
-        self.look_at(id, |rules, id| rules.diagnose(id)).await
+        self.query_job(id, |rules, id| rules.diagnose(id)).await
     }
 
     async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {
@@ -407,7 +407,7 @@ impl Store for PostgresStore {
     }
 
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
-        Ok(self.look(&namespace, |rules| rules.limit_usage()).await?.unwrap_or_default())
+        Ok(self.query(&namespace, |rules| rules.limit_usage()).await?.unwrap_or_default())
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
@@ -453,7 +453,7 @@ impl Store for PostgresStore {
     }
 
     async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
-        transaction::existing(&namespace, self.look(&namespace, move |rules| rules.key_records(&keys)).await?)
+        transaction::existing(&namespace, self.query(&namespace, move |rules| rules.key_records(&keys)).await?)
     }
 
     async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {

@@ -31,7 +31,7 @@ pub(super) fn locate(session: &Session, id: &JobId) -> Result<(Namespace, i64)> 
 
 impl PostgresStore {
     /// Runs a read-only operation of the rules. Returns `None` if the namespace does not exist.
-    pub(super) async fn look<T: Send + 'static>(
+    pub(super) async fn query<T: Send + 'static>(
         &self,
         namespace: &Namespace,
         operation: impl FnOnce(&mut Rules<'_, PgRows<'_>>) -> Result<T> + Send + 'static,
@@ -41,7 +41,7 @@ impl PostgresStore {
     }
 
     /// Runs a read-only operation in a job's namespace.
-    pub(super) async fn look_at<T: Send + 'static>(
+    pub(super) async fn query_job<T: Send + 'static>(
         &self,
         id: JobId,
         operation: impl FnOnce(&mut Rules<'_, PgRows<'_>>, &JobId) -> Result<T> + Send + 'static,

@@ -65,7 +65,7 @@ impl<'s> PgRows<'s> {
 
     /// Inserts a job in any state.
     pub(super) fn insert_whole(&mut self, job: &Job) -> Result<()> {
-        let Job { row, identity, standing, .. } = job;
+        let Job { row, identity, standing: job_state, .. } = job;
         let backoff = identity.backoff.as_ref().map(written).transpose();
         let backoff = backoff.map_err(|error| self.session.unreadable("a back-off", error))?;
         let name = identity.name.as_ref().map(Name::as_str);
@@ -88,7 +88,7 @@ impl<'s> PgRows<'s> {
                 acta_core::internal::encode_attributes(identity.attributes()) => TEXT,
             ],
         )?;
-        let cells = Cells::of(standing);
+        let cells = Cells::of(job_state);
         let first = params![row.cast_signed() => INT8, self.ns => INT4, name => TEXT];
         self.session.execute(statement!("insert_standing"), &cells.behind(first))?;
         Ok(())
@@ -99,12 +99,12 @@ impl<'s> PgRows<'s> {
         self.session.execute(statement!("index_handled"), params).map(drop)
     }
 
-    fn standings(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<(u64, JobState)>> {
-        self.session.all(sql, params)?.iter().map(|row| codec::row_and_standing(row, 0)).collect()
+    fn states(&self, sql: &str, params: &[Param<'_>]) -> Result<Vec<(u64, JobState)>> {
+        self.session.all(sql, params)?.iter().map(|row| codec::row_and_state(row, 0)).collect()
     }
 
-    fn one_standing(&self, sql: &str, params: &[Param<'_>]) -> Result<Option<(u64, JobState)>> {
-        self.session.first(sql, params)?.map(|row| codec::row_and_standing(&row, 0)).transpose()
+    fn one_state(&self, sql: &str, params: &[Param<'_>]) -> Result<Option<(u64, JobState)>> {
+        self.session.first(sql, params)?.map(|row| codec::row_and_state(&row, 0)).transpose()
     }
 
     pub(super) fn numbers(&self, names: Option<&[Name]>) -> Result<Option<Vec<i32>>> {
@@ -141,11 +141,11 @@ impl<'s> PgRows<'s> {
     fn find_row(&self, id: &JobId) -> Result<Option<(u64, JobState)>> {
         if let Some(row) = id.row() {
             let params = params![row.cast_signed() => INT8, id.as_str() => TEXT, self.ns => INT4];
-            if let Some(found) = self.one_standing(statement!("find"), params)? {
+            if let Some(found) = self.one_state(statement!("find"), params)? {
                 return Ok(Some(found));
             }
         }
-        self.one_standing(statement!("find_foreign"), params![id.as_str() => TEXT, self.ns => INT4])
+        self.one_state(statement!("find_foreign"), params![id.as_str() => TEXT, self.ns => INT4])
     }
 }
 
@@ -223,8 +223,8 @@ impl Rows for PgRows<'_> {
     }
 
     fn standing(&mut self, row: u64) -> Result<JobState> {
-        let found = self.one_standing(statement!("standing"), params![row.cast_signed() => INT8])?;
-        found.map(|(_, standing)| standing).ok_or_else(|| self.missing(row))
+        let found = self.one_state(statement!("standing"), params![row.cast_signed() => INT8])?;
+        found.map(|(_, job_state)| job_state).ok_or_else(|| self.missing(row))
     }
 
     fn detail(&mut self, row: u64) -> Result<Detail> {
@@ -232,8 +232,8 @@ impl Rows for PgRows<'_> {
         found.map_or(Ok(Detail::default()), |row| codec::detail(&row, 0))
     }
 
-    fn save(&mut self, row: u64, standing: &JobState) -> Result<()> {
-        let cells = Cells::of(standing);
+    fn save(&mut self, row: u64, job_state: &JobState) -> Result<()> {
+        let cells = Cells::of(job_state);
         match self.session.execute(statement!("save"), &cells.behind(params![row.cast_signed() => INT8]))? {
             0 => Err(self.missing(row)),
             _ => Ok(()),
@@ -330,7 +330,7 @@ impl Rows for PgRows<'_> {
 
     fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, JobState)>> {
         let params = params![self.ns => INT4, now.as_millis() => INT8, lapses => BOOL, most(limit) => INT8];
-        self.standings(statement!("due"), params)
+        self.states(statement!("due"), params)
     }
 
     fn candidates(
@@ -346,7 +346,7 @@ impl Rows for PgRows<'_> {
     fn upcoming(&mut self, now: Timestamp, names: Option<&[Name]>, limit: usize) -> Result<Vec<(u64, JobState)>> {
         let numbers = self.numbers(names)?;
         let params = params![self.ns => INT4, numbers => INT4_ARRAY, now.as_millis() => INT8, most(limit) => INT8];
-        self.standings(statement!("upcoming"), params)
+        self.states(statement!("upcoming"), params)
     }
 
     fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
@@ -374,12 +374,12 @@ impl Rows for PgRows<'_> {
     }
 
     fn heads(&mut self, limit: usize) -> Result<Vec<(u64, JobState)>> {
-        self.standings(statement!("heads"), params![self.ns => INT4, most(limit) => INT8])
+        self.states(statement!("heads"), params![self.ns => INT4, most(limit) => INT8])
     }
 
     fn prunable(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, JobState)>> {
         let params = params![self.ns => INT4, now.as_millis() => INT8, most(limit) => INT8];
-        self.standings(statement!("prunable"), params)
+        self.states(statement!("prunable"), params)
     }
 
     fn last_hold(&mut self, lane: Option<&Label>) -> Result<Option<Entry>> {
@@ -426,15 +426,15 @@ impl Rows for PgRows<'_> {
     }
 
     fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
-        self.one_standing(statement!("lane_head"), params![number.0.cast_signed() => INT8])
+        self.one_state(statement!("lane_head"), params![number.0.cast_signed() => INT8])
     }
 
     fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>> {
-        self.one_standing(statement!("lane_next"), params![number.0.cast_signed() => INT8])
+        self.one_state(statement!("lane_next"), params![number.0.cast_signed() => INT8])
     }
 
     fn lane_holder(&mut self, lane: &Label) -> Result<Option<(u64, JobState)>> {
-        self.one_standing(statement!("lane_holder"), params![self.ns => INT4, lane.as_str() => TEXT])
+        self.one_state(statement!("lane_holder"), params![self.ns => INT4, lane.as_str() => TEXT])
     }
 
     fn save_lane_holder(&mut self, lane: &Label, row: Option<u64>) -> Result<()> {

@@ -80,20 +80,20 @@ mod flag {
     pub(super) const KEY_WHILE_LIVE: i64 = 128;
 }
 
-fn flags_of(standing: &JobState) -> i64 {
+fn flags_of(job_state: &JobState) -> i64 {
     let bit = |is: bool, bit: i64| if is { bit } else { 0 };
-    bit(standing.paused, flag::PAUSED)
-        | bit(standing.lane_paused, flag::LANE_PAUSED)
-        | bit(standing.cancel_requested, flag::CANCEL_REQUESTED)
-        | bit(!standing.retryable, flag::NOT_RETRYABLE)
-        | bit(standing.business, flag::BUSINESS)
-        | bit(standing.has_detail, flag::HAS_DETAIL)
-        | bit(standing.key_hold == KeyHold::Kept, flag::KEY_KEPT)
-        | bit(standing.key_hold == KeyHold::WhileLive, flag::KEY_WHILE_LIVE)
+    bit(job_state.paused, flag::PAUSED)
+        | bit(job_state.lane_paused, flag::LANE_PAUSED)
+        | bit(job_state.cancel_requested, flag::CANCEL_REQUESTED)
+        | bit(!job_state.retryable, flag::NOT_RETRYABLE)
+        | bit(job_state.business, flag::BUSINESS)
+        | bit(job_state.has_detail, flag::HAS_DETAIL)
+        | bit(job_state.key_hold == KeyHold::Kept, flag::KEY_KEPT)
+        | bit(job_state.key_hold == KeyHold::WhileLive, flag::KEY_WHILE_LIVE)
 }
 
 /// Decodes a job's mutable state, starting at column `from`. Every statement uses the same column order.
-pub(super) fn standing(row: &impl Columns, from: usize) -> Result<JobState> {
+pub(super) fn job_state(row: &impl Columns, from: usize) -> Result<JobState> {
     let at = |offset: usize| from + offset;
     let flags: i64 = row.get(at(4))?;
     let is = |bit: i64| flags & bit != 0;
@@ -165,12 +165,12 @@ pub(super) fn candidate(row: &Row<'_>) -> Result<(u64, JobState, Identity)> {
 
 /// The same for a row of any driver.
 pub(super) fn candidate_in(row: &impl Columns) -> Result<(u64, JobState, Identity)> {
-    Ok((number(row, 0)?, standing(row, 1)?, identity(row, 1 + STATE_WIDTH)?))
+    Ok((number(row, 0)?, job_state(row, 1)?, identity(row, 1 + STATE_WIDTH)?))
 }
 
 /// Decodes a row number and job state.
 pub(super) fn row_and_state(row: &Row<'_>) -> Result<(u64, JobState)> {
-    Ok((number(row, 0)?, standing(row, 1)?))
+    Ok((number(row, 0)?, job_state(row, 1)?))
 }
 
 /// Decodes a job's immutable fields, starting at column `from`.
@@ -273,41 +273,41 @@ pub(super) const COLUMNS: [&str; CELLS] = [
 pub(super) const NEW: [usize; 14] = [0, 1, 2, 3, 5, 8, 9, 15, 19, 20, 21, 22, 23, 24];
 
 /// The values of [`COLUMNS`] for a job's state.
-pub(super) fn state_cells(standing: &JobState) -> [Cell<'_>; CELLS] {
+pub(super) fn state_cells(job_state: &JobState) -> [Cell<'_>; CELLS] {
     let whole = |number: u64| Cell::Integer(number.cast_signed());
     let at = |instant: Option<Timestamp>| instant.map_or(Cell::Null, |at| Cell::Integer(at.as_millis()));
     let only = |is: bool, cell| if is { cell } else { Cell::Null };
-    let state = Cell::Integer(i64::from(standing.state.code()));
-    let lane = standing.lane.map_or(Cell::Null, |lane| whole(lane.0));
+    let state = Cell::Integer(i64::from(job_state.state.code()));
+    let lane = job_state.lane.map_or(Cell::Null, |lane| whole(lane.0));
     let packed = |settled: Settled| Cell::Integer(settled.mark << 4 | i64::from(settled.state.code()));
     [
         state,
-        whole(standing.place),
-        Cell::Integer(i64::from(standing.priority)),
-        Cell::Integer(flags_of(standing)),
-        Cell::Integer(i64::from(standing.attempts)),
-        Cell::Integer(i64::from(standing.max_attempts)),
-        whole(standing.fence),
-        Cell::Integer(i64::from(standing.lost_leases)),
-        at(standing.run_at),
-        at(standing.expires_at),
-        at(standing.wait_until),
-        at(standing.lease_expires_at),
-        standing.claimed_by.as_ref().map_or(Cell::Null, |robot| Cell::Text(robot.as_str())),
-        at(standing.claimed_at),
-        at(standing.finished_at),
-        standing.retention.map_or(Cell::Null, |span| Cell::Integer(span.as_millis())),
-        at(standing.prune_at),
-        standing.settled.map_or(Cell::Null, packed),
-        at(standing.settled.and_then(|settled| settled.run_at)),
-        only(standing.is_candidate(), whole(standing.place)),
+        whole(job_state.place),
+        Cell::Integer(i64::from(job_state.priority)),
+        Cell::Integer(flags_of(job_state)),
+        Cell::Integer(i64::from(job_state.attempts)),
+        Cell::Integer(i64::from(job_state.max_attempts)),
+        whole(job_state.fence),
+        Cell::Integer(i64::from(job_state.lost_leases)),
+        at(job_state.run_at),
+        at(job_state.expires_at),
+        at(job_state.wait_until),
+        at(job_state.lease_expires_at),
+        job_state.claimed_by.as_ref().map_or(Cell::Null, |robot| Cell::Text(robot.as_str())),
+        at(job_state.claimed_at),
+        at(job_state.finished_at),
+        job_state.retention.map_or(Cell::Null, |span| Cell::Integer(span.as_millis())),
+        at(job_state.prune_at),
+        job_state.settled.map_or(Cell::Null, packed),
+        at(job_state.settled.and_then(|settled| settled.run_at)),
+        only(job_state.is_candidate(), whole(job_state.place)),
         // Lease expiry, due time and job expiry have separate indexes, so that each takes one lookup.
-        at(standing.moves_at()),
-        at(standing.expires_by()),
-        only(standing.is_aside(), Cell::Integer(1)),
-        only(standing.state.is_head(), lane),
-        only(standing.state == State::Blocked, lane),
-        only(matches!(standing.state, State::Failed | State::Cancelled), state),
+        at(job_state.moves_at()),
+        at(job_state.expires_by()),
+        only(job_state.is_aside(), Cell::Integer(1)),
+        only(job_state.state.is_head(), lane),
+        only(job_state.state == State::Blocked, lane),
+        only(matches!(job_state.state, State::Failed | State::Cancelled), state),
     ]
 }
 

@@ -269,8 +269,8 @@ impl Db {
     pub(super) fn find_many(&self, ns: i64, jobs: &[i64]) -> Result<Vec<(u64, JobId, JobState)>> {
         let mut finds = self.finds.borrow_mut();
         let read = |row: &Row<'_>| {
-            let (job, standing) = codec::row_and_state(row)?;
-            Ok((job, codec::id(row, 1 + codec::STATE_WIDTH)?, standing))
+            let (job, job_state) = codec::row_and_state(row)?;
+            Ok((job, codec::id(row, 1 + codec::STATE_WIDTH)?, job_state))
         };
         let mut found = Vec::with_capacity(jobs.len());
         for listed in jobs.chunks(MAX_LISTED).map(padded) {

@@ -136,9 +136,9 @@ impl Searchable for Indexes<'_, '_> {
             let found = db.first(statement!("load"), (number, !without_payloads), |row| {
                 Ok((codec::candidate(row)?, row.get(1 + codec::STATE_WIDTH + codec::IDENTITY_WIDTH)?))
             })?;
-            let Some(((row, standing, identity), ns)) = found else { continue };
-            let detail = if standing.has_detail { detail(db, row, !without_payloads)? } else { Detail::default() };
-            let job = Job { row, identity, standing, detail };
+            let Some(((row, job_state, identity), ns)) = found else { continue };
+            let detail = if job_state.has_detail { detail(db, row, !without_payloads)? } else { Detail::default() };
+            let job = Job { row, identity, standing: job_state, detail };
             bytes += page_bytes(&job);
             jobs.push((ns, job));
             if bytes >= MAX_BYTES_PER_CALL {

@@ -46,10 +46,10 @@ pub(super) struct Added {
 
 impl Added {
     pub(super) fn new(job: Job, ns: NamespaceNumber, name: i64) -> Self {
-        let Job { row, identity, standing, .. } = job;
+        let Job { row, identity, standing: job_state, .. } = job;
         let backoff = identity.backoff.as_ref().and_then(|backoff| serde_json::to_string(backoff).ok());
         let attributes = acta_core::internal::encode_attributes(identity.attributes());
-        Self { row, ns, name, identity, backoff, attributes, standing }
+        Self { row, ns, name, identity, backoff, attributes, standing: job_state }
     }
 
     /// The parameters of `insert_job`.
@@ -110,9 +110,9 @@ impl StateCache {
     }
 
     /// Caches a state that was read, without replacing an existing entry.
-    pub(super) fn remember(&mut self, row: u64, id: Option<&JobId>, standing: &JobState) {
+    pub(super) fn remember(&mut self, row: u64, id: Option<&JobId>, job_state: &JobState) {
         let cached =
-            self.cached.entry(row).or_insert_with(|| Cached { id: None, read: standing.clone(), changed: None });
+            self.cached.entry(row).or_insert_with(|| Cached { id: None, read: job_state.clone(), changed: None });
         if cached.id.is_none() {
             cached.id = id.cloned();
         }
@@ -124,12 +124,12 @@ impl StateCache {
     }
 
     /// Buffers a change. Returns false if the job is not cached.
-    pub(super) fn change(&mut self, row: u64, standing: &JobState) -> bool {
+    pub(super) fn change(&mut self, row: u64, job_state: &JobState) -> bool {
         let Some(cached) = self.cached.get_mut(&row) else { return false };
         if cached.changed.is_none() {
             self.dirty.push(row);
         }
-        cached.changed = Some(standing.clone());
+        cached.changed = Some(job_state.clone());
         true
     }
 

@@ -37,9 +37,9 @@ pub(super) fn export(
     contents.lanes = lanes.into_iter().map(|lane| (lane.number, lane)).collect();
     let mut parts = PartWriter::new(contents, sender);
     let mut rows = SqlRows::new(session, ns, queue);
-    db.each(statement!("export_jobs"), [ns], codec::candidate, |(row, standing, identity)| {
-        let detail = if standing.has_detail { rows.detail(row)? } else { Detail::default() };
-        parts.add_job(Job { row, identity, standing, detail })
+    db.each(statement!("export_jobs"), [ns], codec::candidate, |(row, job_state, identity)| {
+        let detail = if job_state.has_detail { rows.detail(row)? } else { Detail::default() };
+        parts.add_job(Job { row, identity, standing: job_state, detail })
     })?;
     db.each(statement!("export_keys"), [ns], key, |key| parts.part(0).map(|part| part.keys.extend([key])))?;
     let is_newer = super::migrate::format(db)?.is_newer();

@@ -234,7 +234,7 @@ fn items_can_be_added_and_removed_manually() {
 
 /// The error gives the line and column, and the file is left unchanged.
 #[test]
-fn c038_c064_malformed_file_affects_only_its_queue() {
+fn malformed_file_affects_only_its_queue() {
     let broken: [(&[u8], &str); 15] = [
         (b"", "line 1, column 1"),
         (b"{\"items\": [\n  {\"id\": \"a\", \"payl", "line 2, column 19"),

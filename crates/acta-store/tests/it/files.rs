@@ -28,7 +28,7 @@ fn ledger(folder: &Path, jobs: usize) -> std::path::PathBuf {
 
 /// A corrupt file must not be treated as empty or overwritten.
 #[test]
-fn c038_corrupt_file_is_rejected_and_left_unchanged() {
+fn corrupt_file_is_rejected_and_left_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let whole = {
         let path = ledger(folder.path(), 20);
@@ -57,7 +57,7 @@ fn c038_corrupt_file_is_rejected_and_left_unchanged() {
 
 /// A corrupt payload is shown as a string, and a corrupt back-off is ignored.
 #[test]
-fn c041_corrupt_row_does_not_block_other_jobs() {
+fn corrupt_row_does_not_block_other_jobs() {
     let folder = tempfile::tempdir().unwrap();
     let path = ledger(folder.path(), 11);
     let broken = Connection::open(&path).unwrap().execute("UPDATE acta_jobs SET payload = '{oops' WHERE job = 1", []);
@@ -80,7 +80,7 @@ fn c041_corrupt_row_does_not_block_other_jobs() {
 }
 
 #[test]
-fn c049_external_lock_delays_writes_but_not_reads() {
+fn external_lock_delays_writes_but_not_reads() {
     let folder = tempfile::tempdir().unwrap();
     let path = ledger(folder.path(), 1);
     let store = &*open(&path);
@@ -106,7 +106,7 @@ fn c049_external_lock_delays_writes_but_not_reads() {
 
 /// Of fifty concurrent enqueues with one key, one creates the job and the rest return its id.
 #[test]
-fn c053_c056_concurrent_duplicates_create_one_job() {
+fn concurrent_duplicates_create_one_job() {
     let folder = tempfile::tempdir().unwrap();
     let path = ledger(folder.path(), 0);
     // Each store has its own writer, so two stores simulate two processes.

@@ -112,11 +112,11 @@ async fn all(source: &dyn Source) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
     for _ in 0..200 {
         let in_hand: Vec<i64> = rows.iter().map(|row| row.id).collect();
-        let look = source.look(1_000, &in_hand, &[]).await.unwrap();
-        if !look.has_found {
+        let polled = source.look(1_000, &in_hand, &[]).await.unwrap();
+        if !polled.has_found {
             return rows;
         }
-        rows.extend(look.rows);
+        rows.extend(polled.rows);
     }
     panic!("polling did not finish");
 }

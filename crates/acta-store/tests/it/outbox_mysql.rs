@@ -51,8 +51,8 @@ async fn poll_does_not_scan_stuck_rows() {
     assert!(used < 6_000, "read {used} rows to deliver 100");
     // Poll the remaining rows, including the last one in the blocked lane.
     let before = rows_read(&shop);
-    let look = source.look(900, &[], &[]).await.unwrap();
-    assert_eq!(look.rows.len(), 100);
+    let polled = source.look(900, &[], &[]).await.unwrap();
+    assert_eq!(polled.rows.len(), 100);
     let used = rows_read(&shop) - before;
     assert!(used < 6_000, "read {used} rows to return 100");
     let parked = sql(&shop.url(), "SELECT count(*) FROM acta_outbox WHERE status = 2").unwrap();
@@ -75,8 +75,8 @@ async fn removing_a_row_unparks_its_successors() {
     let head = source.look(10, &[], &[]).await.unwrap().rows;
     assert_eq!((head.len(), head[0].id, head[0].has_behind), (1, 1, true));
     assert_eq!(source.remove(&head).await.unwrap(), 1);
-    let standing = source.standing().await.unwrap();
-    assert_eq!((standing.pending, standing.parked), (2, 0));
+    let stats = source.standing().await.unwrap();
+    assert_eq!((stats.pending, stats.parked), (2, 0));
 }
 
 /// The relay skips a row that the application has locked instead of waiting for it.

@@ -62,7 +62,7 @@ fn power_failure_loses_unsynced_commits() {
 }
 
 #[test]
-fn c050_full_disk_fails_whole_commit_groups_and_recovers() {
+fn full_disk_fails_whole_commit_groups_and_recovers() {
     // The first limit is reached while writing the WAL, the second during a checkpoint.
     for space in [1_000_000, 5_500_000] {
         fill_disk("fill", Kind::Sqlite(Synchronous::Normal), space);
@@ -70,7 +70,7 @@ fn c050_full_disk_fails_whole_commit_groups_and_recovers() {
 }
 
 #[test]
-fn c050_full_disk_leaves_files_intact_and_recovers() {
+fn full_disk_leaves_files_intact_and_recovers() {
     fill_disk("fill files", Kind::Files, 1_000_000);
 }
 

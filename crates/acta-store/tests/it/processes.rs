@@ -200,12 +200,12 @@ fn eight_processes_claim_each_job_once(kind: &str) {
 }
 
 #[test]
-fn c037_concurrent_processes_claim_each_job_once_on_sqlite() {
+fn concurrent_processes_claim_each_job_once_on_sqlite() {
     eight_processes_claim_each_job_once(SQLITE);
 }
 
 #[test]
-fn c037_concurrent_processes_claim_each_job_once_on_files() {
+fn concurrent_processes_claim_each_job_once_on_files() {
     eight_processes_claim_each_job_once(FILES);
 }
 
@@ -227,13 +227,13 @@ fn concurrent_processes_get_no_lock_errors(kind: &str) {
 }
 
 #[test]
-fn c048_concurrent_processes_get_no_lock_errors_on_sqlite() {
+fn concurrent_processes_get_no_lock_errors_on_sqlite() {
     concurrent_processes_get_no_lock_errors(SQLITE);
 }
 
 #[test]
 #[ignore = "runs in ./test long"]
-fn c048_concurrent_processes_get_no_lock_errors_on_files() {
+fn concurrent_processes_get_no_lock_errors_on_files() {
     concurrent_processes_get_no_lock_errors(FILES);
 }
 
@@ -260,18 +260,18 @@ fn kills_lose_nothing(kind: &str, rounds: usize) {
 }
 
 #[test]
-fn c044_kills_lose_no_acknowledged_write_on_sqlite() {
+fn kills_lose_no_acknowledged_write_on_sqlite() {
     kills_lose_nothing(SQLITE, 10);
 }
 
 #[test]
-fn c044_kills_lose_no_acknowledged_write_on_files() {
+fn kills_lose_no_acknowledged_write_on_files() {
     kills_lose_nothing(FILES, acta_testkit::scaled(1, 10));
 }
 
 /// A killed process releases its locks, and a stalled holder of the turnstile delays a writer only once.
 #[test]
-fn c042_stale_lock_does_not_block_sqlite() {
+fn stale_lock_does_not_block_sqlite() {
     let folder = tempfile::tempdir().unwrap();
     let ledger = folder.path().join("acta.db");
     let mut child = child_as("toil", &ledger);
@@ -291,7 +291,7 @@ fn c042_stale_lock_does_not_block_sqlite() {
 
 /// A killed process releases its lock immediately.
 #[test]
-fn c042_stale_lock_does_not_block_files() {
+fn stale_lock_does_not_block_files() {
     let folder = tempfile::tempdir().unwrap();
     let ledger = folder.path().join(FILES);
     let mut child = child_as("toil", &ledger);

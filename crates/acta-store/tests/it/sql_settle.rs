@@ -125,8 +125,8 @@ fn sql_and_rust_claim_jobs_enqueued_by_each_other() {
         session.run(&format!("SELECT acta.enqueue('{QUEUE}', '{{\"n\":  1}}', lane => 'a', key => 'k')")).await;
         let jobs = claim(&store, "w", 10).await.unwrap();
         assert_eq!(jobs.len(), 1);
-        let (identity, standing) = (&jobs[0].identity, &jobs[0].standing);
-        assert_eq!((identity.payload.as_str(), standing.fence, standing.attempts), (r#"{"n":  1}"#, 1, 1));
+        let (identity, job_state) = (&jobs[0].identity, &jobs[0].standing);
+        assert_eq!((identity.payload.as_str(), job_state.fence, job_state.attempts), (r#"{"n":  1}"#, 1, 1));
         let done = format!("SELECT state FROM acta.complete('{QUEUE}', '{}', 1, '{{\"a\": [ ]}}')", identity.id);
         assert_eq!(session.one(&done).await, "succeeded");
         let found = store.job(identity.id.clone()).await.unwrap().job;

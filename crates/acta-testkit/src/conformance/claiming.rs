@@ -16,7 +16,7 @@ fn hold(path: &str, lane: Option<&str>, paused: bool) -> Hold {
 }
 
 /// A claim leases exactly the jobs it returns, up to the requested count.
-pub async fn c033_claim_leases_only_the_returned_jobs(fixture: Fixture) {
+pub async fn claim_leases_only_the_returned_jobs(fixture: Fixture) {
     fixture.add(Q, (0..50).map(|_| new_job()).collect()).await;
     let mut handed_out = 0;
     for count in [1, 7, 2, 30, 30] {
@@ -42,7 +42,7 @@ pub async fn claim_records_worker_and_time(fixture: Fixture) {
 }
 
 /// A claim filtered by name skips other jobs and reports them as the reason for an empty result.
-pub async fn c147_name_filter_skips_other_definitions(fixture: Fixture) {
+pub async fn name_filter_skips_other_definitions(fixture: Fixture) {
     let of = |text: &str| NewJob { name: Some(name(text)), ..new_job() };
     let jobs = fixture.add(Q, vec![of("b"), new_job(), of("a"), of("c"), of("a")]).await;
     let claim = |names: &[&str], count| Claim {

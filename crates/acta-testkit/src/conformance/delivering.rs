@@ -27,7 +27,7 @@ fn keys(keys: &[&str]) -> Vec<Label> {
 }
 
 /// Repeating a delivery, in the same or a later call, has no effect, even after the job has been pruned.
-pub async fn c109_delivery_is_idempotent(fixture: Fixture) {
+pub async fn delivery_is_idempotent(fixture: Fixture) {
     let Delivered::Now { id, created: true, state: State::Ready } = deliver_one(&fixture, "d").await else { panic!() };
     assert_eq!(deliver_one(&fixture, "d").await, Delivered::Before(id.clone()));
     let claimed = fixture.claim_one(Q, "r").await;
@@ -129,7 +129,7 @@ pub async fn invalid_delivery_fails_the_batch(fixture: Fixture) {
 }
 
 /// Jobs join their lane in delivery order.
-pub async fn c104_deliveries_preserve_order(fixture: Fixture) {
+pub async fn deliveries_preserve_order(fixture: Fixture) {
     let in_lane = |number: u32| NewJob { payload: json(&number.to_string()), lane: Some(label("A")), ..new_job() };
     deliver_jobs(&fixture, vec![("1", in_lane(1)), ("2", in_lane(2))]).await;
     deliver_jobs(&fixture, vec![("2", in_lane(2)), ("3", in_lane(3)), ("4", in_lane(4))]).await;

@@ -8,7 +8,7 @@ use crate::fixture::{Fixture, json, label, namespace, new_job, with_key};
 const Q: &str = "queues/q";
 
 /// Large numbers, duplicate keys, escapes and whitespace are preserved.
-pub async fn c062_c065_payloads_are_preserved_byte_for_byte(fixture: Fixture) {
+pub async fn payloads_are_preserved_byte_for_byte(fixture: Fixture) {
     let deep = format!("{}{}", "[".repeat(Json::MAX_DEPTH), "]".repeat(Json::MAX_DEPTH));
     let large = format!("\"{}\"", "x".repeat(Json::MAX_BYTES - 2));
     for text in [
@@ -37,7 +37,7 @@ pub async fn c062_c065_payloads_are_preserved_byte_for_byte(fixture: Fixture) {
 }
 
 /// Quotes, SQL comments, wildcards and paths have no special meaning in a label.
-pub async fn c067_c083_labels_are_literal(fixture: Fixture) {
+pub async fn labels_are_literal(fixture: Fixture) {
     let hostile = [
         "o'brien",
         "x'); DROP TABLE acta_jobs;--",
@@ -98,7 +98,7 @@ pub async fn traceparent_is_stored_with_the_job(fixture: Fixture) {
 }
 
 /// A name that differs from an existing one only by case is rejected, with the existing spelling as a hint.
-pub async fn c070_names_that_differ_by_case_are_refused(fixture: Fixture) {
+pub async fn names_that_differ_by_case_are_refused(fixture: Fixture) {
     fixture.add_one("queues/Mail", new_job()).await;
     for path in ["queues/mail", "queues/MAIL"] {
         let refusal = fixture.try_add(path, vec![new_job()]).await.unwrap_err();
@@ -122,7 +122,7 @@ pub async fn c070_names_that_differ_by_case_are_refused(fixture: Fixture) {
 }
 
 /// Timestamps round-trip exactly, and a job becomes due at the exact millisecond.
-pub async fn c099_timestamps_have_millisecond_precision(fixture: Fixture) {
+pub async fn timestamps_have_millisecond_precision(fixture: Fixture) {
     for delay in [1, 250, 500, 999, 1_500] {
         let run_at = acta_core::Clock::now(fixture.clock.as_ref()).plus_ms(delay);
         let id = fixture.add_one(Q, NewJob { run_at: Some(run_at), ..new_job() }).await;
@@ -139,7 +139,7 @@ pub async fn c099_timestamps_have_millisecond_precision(fixture: Fixture) {
 }
 
 /// A batch is atomic, and the error contains the index of the invalid job.
-pub async fn c129_invalid_job_fails_the_batch(fixture: Fixture) {
+pub async fn invalid_job_fails_the_batch(fixture: Fixture) {
     let bad = [
         NewJob { priority: Some(1), ..new_job() },
         NewJob { max_attempts: Some(0), ..new_job() },

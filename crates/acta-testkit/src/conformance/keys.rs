@@ -10,7 +10,7 @@ const Q: &str = "transactions/q";
 const DAY: i64 = 86_400;
 
 /// Enqueueing a duplicate returns the existing job's id and state, and whether the payloads differ.
-pub async fn c053_c130_duplicate_returns_the_existing_job(fixture: Fixture) {
+pub async fn duplicate_returns_the_existing_job(fixture: Fixture) {
     let first = fixture.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
     assert!(first.created);
     let same = fixture.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
@@ -27,7 +27,7 @@ pub async fn c053_c130_duplicate_returns_the_existing_job(fixture: Fixture) {
 }
 
 /// Jobs are deduplicated in order, both within the batch and against existing jobs.
-pub async fn c054_batch_deduplicates_like_single_enqueues(fixture: Fixture) {
+pub async fn batch_deduplicates_like_single_enqueues(fixture: Fixture) {
     let before = fixture.add_one(Q, with_key("b")).await;
     let keys = ["a", "b", "a", "c"];
     let mut jobs: Vec<NewJob> = keys.iter().map(|key| with_key(key)).collect();
@@ -52,7 +52,7 @@ pub async fn duplicate_does_not_register_its_name(fixture: Fixture) {
 }
 
 /// A key stays reserved for 90 days after its job finishes, in any final state.
-pub async fn c055_key_expires_with_the_tombstone(fixture: Fixture) {
+pub async fn key_expires_with_the_tombstone(fixture: Fixture) {
     let ends = ["done", "failed", "cancelled", "expired"];
     for key in ends {
         let job =

@@ -19,7 +19,7 @@ fn seconds(seconds: i64) -> Option<Span> {
 }
 
 /// No other job in a lane starts while the head's lease is being renewed.
-pub async fn c009_renewed_lease_keeps_the_lane_blocked(fixture: Fixture) {
+pub async fn renewed_lease_keeps_the_lane_blocked(fixture: Fixture) {
     let jobs = fixture.add(Q, vec![in_lane("L"), in_lane("L")]).await;
     let head = fixture.claim_for(Q, "r", 2).await;
     for _ in 0..10 {
@@ -32,7 +32,7 @@ pub async fn c009_renewed_lease_keeps_the_lane_blocked(fixture: Fixture) {
 }
 
 /// Every call with a stale fencing token fails with a lost lease and changes nothing.
-pub async fn c013_stale_fence_changes_nothing(fixture: Fixture) {
+pub async fn stale_fence_changes_nothing(fixture: Fixture) {
     let id = fixture.add_one(Q, new_job()).await;
     let zombie = fixture.claim_for(Q, "zombie", 2).await;
     fixture.pass(5);
@@ -69,7 +69,7 @@ pub async fn c013_stale_fence_changes_nothing(fixture: Fixture) {
 }
 
 /// An expired lease stays usable, with the same fencing token, until the next claim or recover.
-pub async fn c014_expired_lease_is_valid_until_reclaimed(fixture: Fixture) {
+pub async fn expired_lease_is_valid_until_reclaimed(fixture: Fixture) {
     let id = fixture.add_one(Q, new_job()).await;
     let job = fixture.claim_for(Q, "r", 1).await;
     fixture.pass(60);
@@ -85,7 +85,7 @@ pub async fn c014_expired_lease_is_valid_until_reclaimed(fixture: Fixture) {
 }
 
 /// A delayed or snoozed job has no lease and is claimed once, when it is due.
-pub async fn c022_delayed_job_holds_no_lease(fixture: Fixture) {
+pub async fn delayed_job_holds_no_lease(fixture: Fixture) {
     let delayed = NewJob { run_at: Some(Fixture::at(15)), lease: seconds(2), ..new_job() };
     let id = fixture.add_one(Q, delayed).await;
     for _ in 0..14 {
@@ -105,7 +105,7 @@ pub async fn c022_delayed_job_holds_no_lease(fixture: Fixture) {
 }
 
 /// A job that crashes its workers eventually fails, and other jobs run in the meantime.
-pub async fn c024_c026_poison_job_fails_after_six_lost_leases(fixture: Fixture) {
+pub async fn poison_job_fails_after_six_lost_leases(fixture: Fixture) {
     let killers = fixture.add(Q, (0..3).map(|_| NewJob { max_attempts: Some(1), ..new_job() }).collect()).await;
     let good = fixture.add(Q, (0..10).map(|_| new_job()).collect()).await;
     let mut done = Vec::new();
@@ -129,7 +129,7 @@ pub async fn c024_c026_poison_job_fails_after_six_lost_leases(fixture: Fixture) 
 }
 
 /// A claim alone reclaims an expired lease. An empty claim reports when the lease will expire.
-pub async fn c028_next_claim_reclaims_an_expired_lease(fixture: Fixture) {
+pub async fn next_claim_reclaims_an_expired_lease(fixture: Fixture) {
     let id = fixture.add_one(Q, new_job()).await;
     fixture.claim_for(Q, "gone", 10).await;
     let nothing = fixture.why(Q).await;
@@ -146,7 +146,7 @@ pub async fn c028_next_claim_reclaims_an_expired_lease(fixture: Fixture) {
 }
 
 /// Jobs claimed together expire according to their own lease durations.
-pub async fn c035_lease_duration_is_per_job(fixture: Fixture) {
+pub async fn lease_duration_is_per_job(fixture: Fixture) {
     let with = |lease| NewJob { lease: seconds(lease), ..new_job() };
     let jobs = fixture.add(Q, vec![with(2), with(60)]).await;
     assert_eq!(fixture.claim(Q, "r", 2).await.len(), 2);
@@ -157,7 +157,7 @@ pub async fn c035_lease_duration_is_per_job(fixture: Fixture) {
 }
 
 /// A job with a lost lease is always counted in exactly one state.
-pub async fn c045_lost_leases_keep_counts_consistent(fixture: Fixture) {
+pub async fn lost_leases_keep_counts_consistent(fixture: Fixture) {
     fixture.add(Q, (0..5).map(|_| new_job()).collect()).await;
     let count = async || {
         let queues = fixture.store.queues(QueueFilter::default()).await.unwrap().queues;

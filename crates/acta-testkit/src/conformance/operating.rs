@@ -14,7 +14,7 @@ const Q: &str = "transactions/q";
 const CANCEL: Action = Action::Cancel { force: false };
 
 /// After a cancellation request, a success still counts. Any other outcome cancels the job.
-pub async fn c032_only_success_overrides_a_cancel_request(fixture: Fixture) {
+pub async fn only_success_overrides_a_cancel_request(fixture: Fixture) {
     let outcomes = [
         (Outcome::Succeeded(None), State::Succeeded),
         (Outcome::Failed(Failure::new(FailureKind::System, "boom")), State::Cancelled),
@@ -46,7 +46,7 @@ pub async fn c032_only_success_overrides_a_cancel_request(fixture: Fixture) {
 }
 
 /// A forced cancellation ends a claimed job immediately and invalidates the worker's claim.
-pub async fn c139_claimed_job_can_be_force_cancelled(fixture: Fixture) {
+pub async fn claimed_job_can_be_force_cancelled(fixture: Fixture) {
     let jobs = fixture.add(Q, vec![in_lane("L"), in_lane("L")]).await;
     let job = fixture.claim_for(Q, "gone", 3_600).await;
     let item = fixture.item(&jobs[0]).await;
@@ -345,7 +345,7 @@ pub async fn explain_names_the_blocker(fixture: Fixture) {
 }
 
 /// Succeeded, failed, cancelled and expired jobs are pruned with their history after the retention period.
-pub async fn c141_every_final_state_is_pruned_after_its_retention(fixture: Fixture) {
+pub async fn every_final_state_is_pruned_after_its_retention(fixture: Fixture) {
     let day = 86_400;
     let name = Name::new("name", "short").unwrap();
     let definition = Definition { retention: Some(Span::from_millis(day * 1_000)), ..Definition::new(name.clone()) };

@@ -24,7 +24,7 @@ async fn drain(fixture: &Fixture, path: &str) -> Vec<JobId> {
 }
 
 /// A retried job stays at the head of its lane and blocks only that lane during the back-off.
-pub async fn c001_retried_job_stays_at_the_lane_head(fixture: Fixture) {
+pub async fn retried_job_stays_at_the_lane_head(fixture: Fixture) {
     let lane = fixture.add(Q, vec![in_lane("L"), in_lane("L"), in_lane("L")]).await;
     let first = fixture.claim_one(Q, "r").await;
     assert_eq!(first.identity.id, lane[0]);
@@ -41,7 +41,7 @@ pub async fn c001_retried_job_stays_at_the_lane_head(fixture: Fixture) {
 }
 
 /// At most one job per lane is claimed, and listings match individual lookups.
-pub async fn c003_lane_has_one_active_job(fixture: Fixture) {
+pub async fn lane_has_one_active_job(fixture: Fixture) {
     fixture.add(Q, (0..5).map(|_| in_lane("L")).collect()).await;
     assert_eq!(fixture.claim(Q, "r", 10).await.len(), 1);
     assert_eq!(fixture.claim(Q, "s", 10).await.len(), 0);
@@ -55,7 +55,7 @@ pub async fn c003_lane_has_one_active_job(fixture: Fixture) {
 }
 
 /// Other lanes proceed while one lane's head is claimed, backing off or paused.
-pub async fn c004_blocked_lane_does_not_block_others(fixture: Fixture) {
+pub async fn blocked_lane_does_not_block_others(fixture: Fixture) {
     let a = fixture.add(Q, vec![in_lane("A"), in_lane("A")]).await;
     let b = fixture.add(Q, vec![in_lane("B"), in_lane("B"), in_lane("B")]).await;
     let held = fixture.claim_one(Q, "r").await;
@@ -72,7 +72,7 @@ pub async fn c004_blocked_lane_does_not_block_others(fixture: Fixture) {
 }
 
 /// A head that fails through lost leases unblocks its lane, even on its last attempt.
-pub async fn c006_c007_final_lost_lease_unblocks_the_lane(fixture: Fixture) {
+pub async fn final_lost_lease_unblocks_the_lane(fixture: Fixture) {
     let one = NewJob { max_attempts: Some(1), ..in_lane("L") };
     let jobs = fixture.add(Q, vec![one, in_lane("L")]).await;
     for claim in 1..=6 {
@@ -88,7 +88,7 @@ pub async fn c006_c007_final_lost_lease_unblocks_the_lane(fixture: Fixture) {
 }
 
 /// Among lane heads and jobs without a lane, a higher priority is always claimed first.
-pub async fn c010_priority_orders_heads_and_unlaned_jobs_strictly(fixture: Fixture) {
+pub async fn priority_orders_heads_and_unlaned_jobs_strictly(fixture: Fixture) {
     let priority =
         |priority, lane: Option<&str>| NewJob { priority: Some(priority), lane: lane.map(label), ..new_job() };
     let jobs = vec![
@@ -107,7 +107,7 @@ pub async fn c010_priority_orders_heads_and_unlaned_jobs_strictly(fixture: Fixtu
 }
 
 /// Cancelling a head or a blocked job leaves the rest of the lane in order.
-pub async fn c011_cancellation_preserves_lane_order(fixture: Fixture) {
+pub async fn cancellation_preserves_lane_order(fixture: Fixture) {
     let jobs = fixture.add(Q, (0..4).map(|_| in_lane("L")).collect()).await;
     let cancel = Action::Cancel { force: false };
     let head = fixture.claim_one(Q, "r").await;
@@ -125,7 +125,7 @@ pub async fn c011_cancellation_preserves_lane_order(fixture: Fixture) {
 }
 
 /// The next due time is the earliest one, regardless of enqueue order.
-pub async fn c012_empty_claim_reports_the_earliest_due_time(fixture: Fixture) {
+pub async fn empty_claim_reports_the_earliest_due_time(fixture: Fixture) {
     let at = |seconds| NewJob { run_at: Some(Fixture::at(seconds)), ..new_job() };
     fixture.add(Q, vec![at(3_600)]).await;
     assert_eq!(fixture.why(Q).await.next_at, Some(Fixture::at(3_600)));

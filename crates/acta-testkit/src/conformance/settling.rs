@@ -24,7 +24,7 @@ fn signal(name: &str) -> Name {
 }
 
 /// The second of two conflicting settles is refused, and the job is counted once.
-pub async fn c017_job_finishes_only_once(fixture: Fixture) {
+pub async fn job_finishes_only_once(fixture: Fixture) {
     let id = fixture.add_one(Q, new_job()).await;
     let job = fixture.claim_one(Q, "r").await;
     let wave = vec![
@@ -40,14 +40,14 @@ pub async fn c017_job_finishes_only_once(fixture: Fixture) {
 }
 
 /// Empty settle and enqueue batches succeed without effect.
-pub async fn c060_empty_batches_succeed(fixture: Fixture) {
+pub async fn empty_batches_succeed(fixture: Fixture) {
     assert_eq!(fixture.try_add(Q, Vec::new()).await, Ok(Vec::new()));
     let wave = Wave { namespace: namespace(Q), settlements: Vec::new() };
     assert_eq!(fixture.store.settle(wave).await, Ok(Vec::new()));
 }
 
 /// The item shows the failure exactly as reported.
-pub async fn c134_failures_keep_kind_message_and_code(fixture: Fixture) {
+pub async fn failures_keep_kind_message_and_code(fixture: Fixture) {
     let id = fixture.add_one(Q, new_job()).await;
     let job = fixture.claim_one(Q, "r").await;
     let failure = Failure {
@@ -298,8 +298,8 @@ pub async fn exchange_claims_promoted_jobs_in_order(fixture: Fixture) {
     fixture.act(path, &next[2], Action::Pause).await.unwrap();
     let claimed = settle_and_claim(&fixture, path, &running[2..], 5).await;
     assert_eq!(ids(&claimed), next[3..4]);
-    let standing = &claimed[0].standing;
-    assert_eq!((standing.state, standing.attempts, standing.fence), (State::Claimed, 1, 1));
+    let job_state = &claimed[0].standing;
+    assert_eq!((job_state.state, job_state.attempts, job_state.fence), (State::Claimed, 1, 1));
     assert_eq!((fixture.state(&next[2]).await, fixture.state(&next[4]).await), (State::Ready, State::Blocked));
     let seen = fixture.store.queues(QueueFilter::default()).await.unwrap();
     let counted = |state| seen.queues[0].1.get(&Tally(state, false)).copied().unwrap_or_default();

@@ -80,11 +80,11 @@ impl Context {
                 return self.unless_over(&holder, saved.until).await;
             }
             // Other code asks for more. Only another run can tell whether the duration is computed.
-            let is_first_look = self.kept(&asked_note).await?.is_none();
+            let is_first_check = self.kept(&asked_note).await?.is_none();
             if self.keep(&asked_note, ms).await? != ms {
                 self.keep(&varies_note, true).await?;
                 return self.unless_over(&holder, saved.until).await;
-            } else if is_first_look {
+            } else if is_first_check {
                 return Ok(Some(self.now().plus_ms(SECOND_LOOK_MS)));
             }
         }

@@ -179,8 +179,8 @@ impl Jobs {
     /// The later job that has replaced a debounced one, which therefore cannot be restarted.
     #[doc(hidden)]
     pub async fn successor(&self, ended: &JobView) -> Result<Option<JobId>> {
-        let Job { identity, standing, .. } = &ended.job;
-        let is_restartable = Action::Restart.applies_to(standing.state) && !standing.holds_lane();
+        let Job { identity, standing: job_state, .. } = &ended.job;
+        let is_restartable = Action::Restart.applies_to(job_state.state) && !job_state.holds_lane();
         let Some(key) = identity.dedup_key.as_ref().filter(|_| is_restartable) else { return Ok(None) };
         let owner = self.ledger.store().key_holder(ended.namespace.clone(), key.clone()).await?;
         let Some(owner) = owner.filter(|owner| owner != ended.id()) else { return Ok(None) };

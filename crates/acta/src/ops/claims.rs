@@ -128,15 +128,15 @@ impl Claims {
 
     /// Looks further into an empty claim. [`Claims::details_for`] adds the suspensions.
     pub async fn details(&self, empty: Option<EmptyClaim>) -> Result<EmptyDetails> {
-        self.look_into(None, empty).await
+        self.details_of(None, empty).await
     }
 
     /// Looks further into the empty claim of this request.
     pub async fn details_for(&self, request: &ClaimRequest, empty: Option<EmptyClaim>) -> Result<EmptyDetails> {
-        self.look_into(Some(request.clone()), empty).await
+        self.details_of(Some(request.clone()), empty).await
     }
 
-    pub(super) async fn look_into(
+    pub(super) async fn details_of(
         &self,
         request: Option<ClaimRequest>,
         empty: Option<EmptyClaim>,

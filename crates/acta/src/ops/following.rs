@@ -78,8 +78,8 @@ impl JobView {
     }
 }
 
-fn version_of(Job { standing, detail, .. }: &Job) -> String {
-    let parts = serde_json::json!([standing.state, standing.attempts, detail.progress]);
+fn version_of(Job { standing: job_state, detail, .. }: &Job) -> String {
+    let parts = serde_json::json!([job_state.state, job_state.attempts, detail.progress]);
     crate::internal::sha256(parts.to_string())[..16].into()
 }
 

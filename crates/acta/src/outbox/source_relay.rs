@@ -69,24 +69,24 @@ impl SourceRelay {
         }
         let mut polled_at = Instant::now();
         let left_out = self.failing.left_out(self.begun.elapsed());
-        let look = self.source.look(MAX_TAKEN, &[], &left_out).await?;
+        let polled = self.source.look(MAX_TAKEN, &[], &left_out).await?;
         let unmoved = PollOutcome::Unmoved(u64::try_from(polled_at.elapsed().as_millis()).unwrap_or(u64::MAX));
-        let is_empty = !look.has_found && left_out.is_empty();
+        let is_empty = !polled.has_found && left_out.is_empty();
         self.is_clear |= is_empty;
         if is_empty {
             self.batches.send_replace(None);
         }
-        let mut found = match (look.has_found, look.rows.is_empty()) {
+        let mut found = match (polled.has_found, polled.rows.is_empty()) {
             (false, _) if is_empty => PollOutcome::Nothing,
             (true, true) => PollOutcome::Something,
             _ => unmoved,
         };
         let is_parallel = self.ledger.store().is_parallel();
         let mut rows = ValidatedRows::default();
-        if !look.rows.is_empty() {
+        if !polled.rows.is_empty() {
             let id = self.id().await?;
             match self.hold().await? {
-                Some((held, ..)) => rows = ValidatedRows::of(look.rows, &id, held, is_parallel),
+                Some((held, ..)) => rows = ValidatedRows::of(polled.rows, &id, held, is_parallel),
                 None => found = PollOutcome::Another,
             }
         }
@@ -109,8 +109,8 @@ impl SourceRelay {
             let prefetch = async {
                 let removed = remove(&*source, &arrived).await?;
                 let at = Instant::now();
-                let look = source.look(MAX_TAKEN, &in_flight, &left_out).await?;
-                Ok::<_, Error>((removed, at, ValidatedRows::of(look.rows, &id, held, is_parallel)))
+                let polled = source.look(MAX_TAKEN, &in_flight, &left_out).await?;
+                Ok::<_, Error>((removed, at, ValidatedRows::of(polled.rows, &id, held, is_parallel)))
             };
             let started_at = Instant::now();
             let (outcome, next) = tokio::join!(self.deliver(rows, &id), prefetch);

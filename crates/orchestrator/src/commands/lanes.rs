@@ -89,15 +89,15 @@ async fn show(settings: &Settings, printer: &Printer, args: &LaneArgs) -> Result
     let paused = view.pause.as_ref().map(|pause| format!(", {pause}")).unwrap_or_default();
     printer.complain(&format!("unfinished items: {}{paused}", unfinished(&view)));
     let row = |found: &JobView| {
-        let standing = &found.job.standing;
-        let holder = standing.claimed_by.as_ref().filter(|_| standing.state.is_held());
+        let job_state = &found.job.standing;
+        let holder = job_state.claimed_by.as_ref().filter(|_| job_state.state.is_held());
         vec![
             found.job.identity.id.to_string(),
-            standing.state.to_string(),
-            format!("{}/{}", standing.attempts, standing.max_attempts),
+            job_state.state.to_string(),
+            format!("{}/{}", job_state.attempts, job_state.max_attempts),
             or_none(found.job.identity.key.as_ref()),
             or_none(holder),
-            or_none(standing.due_at().as_ref()),
+            or_none(job_state.due_at().as_ref()),
         ]
     };
     printer.table(

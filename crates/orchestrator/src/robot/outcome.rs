@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn c134_each_exit_maps_to_a_kind_and_message() {
+    fn each_exit_maps_to_a_kind_and_message() {
         assert_eq!(after(0, "", None), Outcome::Succeeded(None));
         assert_eq!(
             after(0, "{\"total\": 1.10}", None),

@@ -25,7 +25,7 @@ fn claim(fixture: &Fixture, code: i32) -> String {
 
 /// A job scheduled far in the future never runs early, and invalid times are rejected.
 #[test]
-fn c074_distant_times_are_accepted_and_invalid_ones_rejected() {
+fn distant_times_are_accepted_and_invalid_ones_rejected() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
         for later in ["2147483647ms", "2147483648ms", "30d", "3650d", "9999-12-30T00:00:00Z"] {
@@ -43,7 +43,7 @@ fn c074_distant_times_are_accepted_and_invalid_ones_rejected() {
 
 /// Loading a batch again adds only the missing items and reports the duplicates.
 #[test]
-fn c131_reloading_a_batch_adds_no_duplicates() {
+fn reloading_a_batch_adds_no_duplicates() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
         let rows = |count: usize| {
@@ -66,7 +66,7 @@ fn c131_reloading_a_batch_adds_no_duplicates() {
 
 /// A unique key allows retries and restarts of its item. Adding another item returns the existing id.
 #[test]
-fn c132_unique_key_does_not_block_retries() {
+fn unique_key_does_not_block_retries() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
         let id = add(&fixture, &["--key", "INV-1", "--unique"]);
@@ -83,7 +83,7 @@ fn c132_unique_key_does_not_block_retries() {
 }
 
 #[test]
-fn c133_finished_item_keeps_its_outcome() {
+fn finished_item_keeps_its_outcome() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
         let id = add(&fixture, &[]);
@@ -101,7 +101,7 @@ fn c133_finished_item_keeps_its_outcome() {
 
 /// A pause applies to existing and new processes, and shows its actor and reason.
 #[test]
-fn c140_pause_applies_to_all_processes_and_names_the_actor() {
+fn pause_applies_to_all_processes_and_names_the_actor() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
         let id = add(&fixture, &["--lane", "north"]);
@@ -130,7 +130,7 @@ fn c140_pause_applies_to_all_processes_and_names_the_actor() {
 }
 
 #[test]
-fn c142_missing_timestamps_are_not_shown_as_the_epoch() {
+fn missing_timestamps_are_not_shown_as_the_epoch() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
         let id = add(&fixture, &[]);

@@ -25,7 +25,7 @@ use shop::{KINDS, Shop};
 /// pruned in the meantime.
 #[cfg(feature = "failpoints")]
 #[test]
-fn c109_crash_between_commit_and_delete_creates_no_duplicates() {
+fn crash_between_commit_and_delete_creates_no_duplicates() {
     let crashes: usize = acta_testkit::scaled(36, 200);
     for kind in KINDS {
         let fixture = Fixture::on("sqlite");
@@ -116,13 +116,13 @@ fn late_commit_is_delivered(kind: &str, sleep: &str, has_begun: &str, set_lock_t
 }
 
 #[test]
-fn c100_c110_late_commit_is_delivered_on_postgres() {
+fn late_commit_is_delivered_on_postgres() {
     let has_begun = "SELECT last_value FROM acta_outbox_id_seq";
     late_commit_is_delivered("postgres", "SELECT pg_sleep(5)", has_begun, "SET lock_timeout = '1s'");
 }
 
 #[test]
-fn c100_c110_late_commit_is_delivered_on_mysql() {
+fn late_commit_is_delivered_on_mysql() {
     let has_begun =
         "SELECT count(*) FROM information_schema.processlist WHERE db = database() AND state = 'User sleep'";
     late_commit_is_delivered("mysql", "DO sleep(5)", has_begun, "SET innodb_lock_wait_timeout = 1");
@@ -130,7 +130,7 @@ fn c100_c110_late_commit_is_delivered_on_mysql() {
 
 /// A row that the application has locked is deleted once the lock is released.
 #[test]
-fn c110_locked_row_does_not_block_others() {
+fn locked_row_does_not_block_others() {
     let fixture = Fixture::on("sqlite");
     let shop = Shop::new(&fixture, "mysql");
     for (number, lane) in [(1, "a"), (2, "a"), (3, "b")] {
@@ -159,7 +159,7 @@ fn c110_locked_row_does_not_block_others() {
 /// A transactional enqueue locks its key until the transaction ends. An outbox row with that key blocks its own queue,
 /// but no other queue, however large the backlog.
 #[test]
-fn c110_locked_ledger_key_blocks_only_its_queue() {
+fn locked_ledger_key_blocks_only_its_queue() {
     let fixture = Fixture::on("postgres");
     let (shop, ledger) = (Shop::new(&fixture, "sqlite"), fixture.database_url().unwrap());
     let in_ledger = |script: &str| sql(&ledger, script).unwrap();
@@ -212,7 +212,7 @@ fn a_quarantined_row_is_requeued_with_a_new_payload() {
 
 /// A malformed row is quarantined with a reason and does not block its lane. An operator can requeue or discard it.
 #[test]
-fn c105_malformed_row_is_quarantined_then_requeued_or_discarded() {
+fn malformed_row_is_quarantined_then_requeued_or_discarded() {
     for kind in KINDS {
         let fixture = Fixture::on("sqlite");
         let shop = Shop::new(&fixture, kind);
@@ -366,7 +366,7 @@ fn cpu_ms(child: &Child) -> u64 {
 
 /// Rows whose queue name differs from an existing one only by case are rejected individually.
 #[test]
-fn c070_miscased_queue_name_does_not_block_other_queues() {
+fn miscased_queue_name_does_not_block_other_queues() {
     let start = |kind| {
         let fixture = Fixture::on("sqlite");
         let shop = Shop::new(&fixture, kind);

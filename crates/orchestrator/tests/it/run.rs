@@ -186,7 +186,7 @@ fn a_failed_attempt_is_retried_after_its_backoff() {
 }
 
 #[test]
-fn c046_ctrl_c_and_term_end_the_whole_process_group_and_cancel_the_job() {
+fn ctrl_c_and_term_end_the_whole_process_group_and_cancel_the_job() {
     for name in ["-INT", "-TERM"] {
         let fixture = Fixture::new();
         fixture.shell("trap '' INT; sleep 300 & echo child $!; wait", "");
@@ -216,7 +216,7 @@ fn ctrl_c_between_attempts_cancels_the_job() {
 }
 
 #[test]
-fn c032_a_cancel_from_elsewhere_reaches_the_robot() {
+fn a_cancel_from_elsewhere_reaches_the_robot() {
     let fixture = Fixture::new();
     fixture.shell("echo started; sleep 300", r#", "lease": "300ms""#);
     let mut child = fixture.start(&["run", "job.json"]);
@@ -232,7 +232,7 @@ fn c032_a_cancel_from_elsewhere_reaches_the_robot() {
 }
 
 #[test]
-fn c018_c023_a_job_longer_than_its_lease_runs_once() {
+fn a_job_longer_than_its_lease_runs_once() {
     let fixture = Fixture::new();
     fixture.shell("echo run >> runs; sleep 1", r#", "lease": "300ms""#);
     let mut child = fixture.start(&["run", "job.json"]);
@@ -277,7 +277,7 @@ fn stop_between_writes(fixture: &Fixture, child: &Child) {
 }
 
 #[test]
-fn c018_a_stopping_job_keeps_its_lease() {
+fn a_stopping_job_keeps_its_lease() {
     let fixture = Fixture::new();
     fixture.shell(
         "trap 'echo cleaning up; sleep 1; echo clean; exit 0' TERM; echo started; sleep 300 & wait",
@@ -369,7 +369,7 @@ fn one_item_is_one_line_of_json() {
 }
 
 #[test]
-fn c013_a_suspended_robot_is_fenced_off() {
+fn a_suspended_robot_is_fenced_off() {
     let fixture = Fixture::new();
     fixture.shell("echo started; sleep 300", r#", "lease": "200ms""#);
     let mut child = fixture.start(&["run", "job.json"]);

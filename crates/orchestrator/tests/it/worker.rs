@@ -383,7 +383,7 @@ fn stop_between_writes(shop: &Shop, worker: &Running) {
 }
 
 #[test]
-fn c013_a_worker_that_lost_its_lease_kills_its_process_and_settles_nothing() {
+fn a_worker_that_lost_its_lease_kills_its_process_and_settles_nothing() {
     let shop = Shop::new();
     let (there, go) = (shop.pipe("there"), shop.pipe("go"));
     let script = r"echo $$ > ../../there; test $ACTA_FENCE = 1 && sleep 300; read line < ../../go";

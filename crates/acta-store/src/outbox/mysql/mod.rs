@@ -165,8 +165,8 @@ impl MysqlOutbox {
         let filled = lanes.iter().chain(lanes.last().into_iter().cycle()).take(length);
         let (mut selects, mut values) = (Vec::new(), Vec::new());
         for (namespace, lane) in filled {
-            let (look, lane_values) = bound(&self.mysql.parked, &[one(*namespace), one(*lane), one(max_rows)]);
-            selects.push(look);
+            let (statement, lane_values) = bound(&self.mysql.parked, &[one(*namespace), one(*lane), one(max_rows)]);
+            selects.push(statement);
             values.extend(lane_values);
         }
         let mut session = self.db.get().await?;
@@ -314,12 +314,12 @@ impl Source for MysqlOutbox {
     }
 
     async fn standing(&self) -> Result<OutboxStats> {
-        let mut standing = self.holder().await?.standing();
+        let mut stats = self.holder().await?.stats();
         let rows = self.all(&self.statements.standing, &[]).await?;
         for (status, count, oldest) in self.read(&rows, |row| Ok((get(row, 0)?, get(row, 1)?, get(row, 2)?)))? {
-            super::add_status(&mut standing, status, count, oldest);
+            super::add_status(&mut stats, status, count, oldest);
         }
-        Ok(standing)
+        Ok(stats)
     }
 
     async fn quarantined(&self, which: &QuarantineFilter) -> Result<Vec<Quarantined>> {

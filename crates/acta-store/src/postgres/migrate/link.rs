@@ -46,9 +46,9 @@ impl Link {
 
     /// Runs `look` inside the open transaction, and then frees its locks and its snapshot. Those would hold up the work on
     /// the other connection.
-    pub(super) async fn peek<T>(&self, look: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(super) async fn peek<T>(&self, query: impl Future<Output = Result<T>>) -> Result<T> {
         self.run("SAVEPOINT peek; SELECT pg_stat_clear_snapshot()").await?;
-        let seen = look.await?;
+        let seen = query.await?;
         self.run("ROLLBACK TO peek; RELEASE peek").await.map(|()| seen)
     }
 }

@@ -107,11 +107,11 @@ impl Snapshot {
         id: &JobId,
     ) -> Result<Self> {
         let (mut snapshot, _) = Self::open(executor, path, queue).await?;
-        let Job { identity, standing, .. } = snapshot.load_job(executor, id).await?;
+        let Job { identity, standing: job_state, .. } = snapshot.load_job(executor, id).await?;
         if let Some(key) = &identity.dedup_key {
             snapshot.load_key(executor, key, false).await?;
         }
-        if let Some(lane) = standing.lane
+        if let Some(lane) = job_state.lane
             && let Some(next) = first(executor, statement!("lane_next"), &[Cell::Integer(lane.0.cast_signed())]).await?
         {
             snapshot.load_row(executor, number(&next, 0)?).await?;
@@ -142,8 +142,8 @@ impl Snapshot {
     /// Loads a job that may get a successor, with the lanes whose names that would have to avoid. For one that has ended
     /// unclaimed, it loads the head of its lane, which may be its predecessor.
     async fn load_replaced(&mut self, executor: &mut impl SqlExecutor, id: &JobId) -> Result<()> {
-        let Job { identity, standing, .. } = self.load_job(executor, id).await?;
-        let lane_left = identity.lane.as_ref().filter(|_| standing.state.is_final() && standing.fence == 0);
+        let Job { identity, standing: job_state, .. } = self.load_job(executor, id).await?;
+        let lane_left = identity.lane.as_ref().filter(|_| job_state.state.is_final() && job_state.fence == 0);
         if let Some(lane) = self.contents.lanes.values().find(|lane| Some(&lane.name) == lane_left)
             && let Some(head) =
                 first(executor, statement!("lane_head"), &[Cell::Integer(lane.number.0.cast_signed())]).await?
@@ -163,10 +163,10 @@ impl Snapshot {
     async fn load_row(&mut self, executor: &mut impl SqlExecutor, row: i64) -> Result<Job> {
         let (params, invalid) = ([Cell::Integer(row), Cell::Integer(1)], |error| unreadable("a job", error));
         let found = one(executor, statement!("load"), &params).await?;
-        let (row, standing, identity) = codec::candidate_in(&Values(&found)).map_err(invalid)?;
+        let (row, job_state, identity) = codec::candidate_in(&Values(&found)).map_err(invalid)?;
         let detail = first(executor, statement!("detail"), &params).await?;
         let detail = detail.map(|found| codec::detail(&Values(&found))).transpose().map_err(invalid)?;
-        let job = Job { row, identity, standing, detail: detail.unwrap_or_default() };
+        let job = Job { row, identity, standing: job_state, detail: detail.unwrap_or_default() };
         self.contents.jobs.insert(row, job.clone());
         Ok(job)
     }

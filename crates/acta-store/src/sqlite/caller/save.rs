@@ -122,9 +122,9 @@ async fn insert(executor: &mut impl SqlExecutor, job: Job, ns: i64, names: &BTre
 }
 
 async fn update(executor: &mut impl SqlExecutor, before: &Job, job: &Job) -> Result<()> {
-    let (row, Job { identity, standing, detail, .. }) = (Cell::Integer(job.row.cast_signed()), job);
+    let (row, Job { identity, standing: job_state, detail, .. }) = (Cell::Integer(job.row.cast_signed()), job);
     if job != before {
-        executor.ask(statement!("replace_standing"), &[&codec::state_cells(standing)[..], &[row]].concat()).await?;
+        executor.ask(statement!("replace_standing"), &[&codec::state_cells(job_state)[..], &[row]].concat()).await?;
     }
     if *identity != before.identity {
         let texts = codec::identity_texts(identity);
@@ -133,7 +133,7 @@ async fn update(executor: &mut impl SqlExecutor, before: &Job, job: &Job) -> Res
     if let Some(lane) = identity.lane.as_ref().filter(|_| before.identity.lane.is_none()) {
         executor.ask(statement!("save_lane_name"), &[row, Cell::Text(lane.as_str())]).await?;
     }
-    if standing.state.is_final() && !before.standing.state.is_final() {
+    if job_state.state.is_final() && !before.standing.state.is_final() {
         let rows = format!("[{}]", job.row);
         executor.ask(statement!("update_links"), &[Cell::Text(&rows)]).await?;
         executor.ask(statement!("notify_linked"), &[Cell::Text(&rows)]).await?;

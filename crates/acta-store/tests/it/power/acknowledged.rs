@@ -52,13 +52,13 @@ impl Acknowledged {
                 lost.push(format!("{id} is missing: {promise:?}"));
                 continue;
             };
-            let (key, standing) = (job.identity.dedup_key.as_ref(), &job.standing);
+            let (key, job_state) = (job.identity.dedup_key.as_ref(), &job.standing);
             let is_kept = (promise.key.is_empty() || key.is_some_and(|key| key.as_str() == promise.key))
-                && standing.fence >= promise.fence
-                && promise.end.is_none_or(|end| standing.state == end)
-                && (standing.paused || !promise.paused);
+                && job_state.fence >= promise.fence
+                && promise.end.is_none_or(|end| job_state.state == end)
+                && (job_state.paused || !promise.paused);
             if !is_kept {
-                lost.push(format!("{id} is {standing:?}, but {promise:?} was acknowledged"));
+                lost.push(format!("{id} is {job_state:?}, but {promise:?} was acknowledged"));
             }
         }
         lost
@@ -77,16 +77,16 @@ impl Acknowledged {
     pub(super) fn surplus(&self, jobs: &[Found]) -> Vec<String> {
         let mut surplus = Vec::new();
         for Found { job, .. } in jobs {
-            let (id, standing) = (&job.identity.id, &job.standing);
+            let (id, job_state) = (&job.identity.id, &job.standing);
             let Some(promise) = self.0.get(id.as_str()) else {
                 surplus.push(format!("{id} is there, but its enqueue was refused: {:?}", job.identity.dedup_key));
                 continue;
             };
-            let is_more = standing.fence > promise.fence
-                || (standing.state.is_final() && promise.end.is_none())
-                || (standing.paused && !promise.paused);
+            let is_more = job_state.fence > promise.fence
+                || (job_state.state.is_final() && promise.end.is_none())
+                || (job_state.paused && !promise.paused);
             if is_more {
-                surplus.push(format!("{id} is {standing:?}, but only {promise:?} was acknowledged"));
+                surplus.push(format!("{id} is {job_state:?}, but only {promise:?} was acknowledged"));
             }
         }
         surplus

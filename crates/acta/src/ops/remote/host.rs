@@ -138,7 +138,7 @@ impl Session<'_> {
                 if let Some(request) = &mut request {
                     request.robot = self.rights.robot(request.robot.clone())?;
                 }
-                let mut details = claims(queue)?.look_into(request, empty).await?;
+                let mut details = claims(queue)?.details_of(request, empty).await?;
                 details.namesakes.retain(|other| self.rights.require_read_own(Scope::Queue(other)).is_ok());
                 answer(Ok(details))
             }

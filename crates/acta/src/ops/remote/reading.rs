@@ -32,7 +32,7 @@ fn concealed(Found { namespace, job }: Found) -> Result<Found> {
     };
     let wait_until = job.standing.ready_since();
     let JobState { state, run_at, paused, lane_paused, .. } = job.standing;
-    let standing = JobState {
+    let job_state = JobState {
         state,
         run_at,
         paused,
@@ -59,7 +59,7 @@ fn concealed(Found { namespace, job }: Found) -> Result<Found> {
         key_hold: KeyHold::None,
         has_detail: false,
     };
-    Ok(Found { namespace, job: Job { row: job.row, identity, standing, detail: Detail::default() } })
+    Ok(Found { namespace, job: Job { row: job.row, identity, standing: job_state, detail: Detail::default() } })
 }
 
 /// Only what a [`JobResult`](crate::ops::JobResult) has.

@@ -135,13 +135,13 @@ impl Queue {
             Err(error) if !error.is_not_found() => return Err(error),
             _ => return skip(None, "the queue has no job with its id; clear the id to add it as new"),
         };
-        let (state, standing) = (Some(job.state()), &job.job.standing);
+        let (state, job_state) = (Some(job.state()), &job.job.standing);
         if row.key.is_some() && row.key != job.job.identity.key {
             let why = "its key is not that of the job with its id; restore the key, or clear the id to match by key";
             return skip(None, why);
         } else if let Some(obstacle) = obstacle(&job) {
             return skip(state, &format!("its job {obstacle}"));
-        } else if finished_at.is_some() && *finished_at != standing.finished_at {
+        } else if finished_at.is_some() && *finished_at != job_state.finished_at {
             return skip(state, "its job has run again since the export; export it again, or clear finishedAt");
         } else if let Some(key) = &row.key
             && let Some(obstacle) = self.with_key(key).await?.iter().filter(|other| is_rival(other)).find_map(obstacle)
@@ -152,8 +152,8 @@ impl Queue {
             Doubt::Refusal(why) => Fate::Skipped(skipped(id, state, why)),
             Doubt::Warnings(warnings) => Fate::Replaces(Target {
                 id: id.clone(),
-                fence: standing.fence,
-                failed_at: standing.finished_at,
+                fence: job_state.fence,
+                failed_at: job_state.finished_at,
                 warnings,
             }),
         })

@@ -211,19 +211,19 @@ impl Fleet {
         loop {
             let page = ledger.store().jobs(filter.clone()).await.unwrap();
             for found in page.jobs {
-                let standing = &found.job.standing;
+                let job_state = &found.job.standing;
                 let payload: Numbered = serde_json::from_str(found.job.identity.payload.as_str()).unwrap();
                 // A job that was claimed once has no history.
-                let history = match standing.fence {
+                let history = match job_state.fence {
                     1 => Vec::new(),
                     _ => ledger.store().history(found.job.identity.id.clone()).await.unwrap(),
                 };
                 let losses = history.iter().filter(|entry| entry.event == EventKind::LeaseLost).count() as u64;
                 final_states.push(FinalState {
                     job: payload.job,
-                    succeeded: standing.state == State::Succeeded,
-                    attempts: standing.attempts,
-                    fence: standing.fence,
+                    succeeded: job_state.state == State::Succeeded,
+                    attempts: job_state.attempts,
+                    fence: job_state.fence,
                     losses,
                     other_entries: history.len() as u64 - losses,
                 });

@@ -197,11 +197,11 @@ impl Run<'_> {
     /// Runs the command under the claim and settles it.
     async fn attempt(&mut self, job: &Job, scratch: Scratch) -> Result<Attempt> {
         let id = &job.identity.id;
-        let standing = &job.standing;
+        let job_state = &job.standing;
         self.printer.complain(&format!(
             "{id}: attempt {} of {}",
-            standing.attempts.saturating_sub(standing.lost_leases),
-            standing.max_attempts
+            job_state.attempts.saturating_sub(job_state.lost_leases),
+            job_state.max_attempts
         ));
         if let Err(error) = self.claims().report(id, self.claimant(job), JobUpdate::Started).await {
             return lost_or(error);

@@ -8,7 +8,7 @@ WHERE until_ms IS NOT NULL AND until_ms <= (extract(epoch FROM statement_timesta
 ORDER BY until_ms
 LIMIT (SELECT $1::bigint)
 
--- name: postgres/look
+-- name: postgres/poll
 -- Written so that stale statistics cannot change the plan. Hiding the limit from the planner forces an index scan
 -- instead of a full sort. The first deferred or parked row of a lane is looked up once per row, using a one-lane range
 -- whose order only one index provides.
