@@ -4,66 +4,50 @@
 //! implements each operation on top of [`Rows`], a small set of indexed reads and writes. [`MemoryQueue`] implements
 //! those in memory, and the SQLite store implements them in SQL. Applications use the [`Store`] trait.
 
-mod attachment;
-mod attributes;
-pub mod audit;
-pub mod changes;
-pub mod clock;
+// Each folder uses only those above it. `tests/layers.rs` checks that.
+mod value;
+
+mod model;
+
+mod interface;
+
+pub mod rules;
+
+pub mod memory;
+
+pub mod snapshot;
+
+mod admin;
+mod loops;
+mod wire;
+
 mod compat;
-pub mod error;
-pub mod explain;
-mod format;
-mod grouping;
-pub mod history;
-pub mod id;
+
 #[doc(hidden)]
 pub mod internal;
-pub mod item;
-pub mod job;
-pub mod json;
-pub mod limit;
-pub mod memory;
-pub mod name;
-#[cfg(feature = "openapi")]
-mod openapi;
-mod pointer;
-pub mod policy;
-mod queue_config;
-pub mod random;
-pub mod relay;
-mod retention;
-pub mod rows;
-pub mod rules;
-mod search;
-pub mod snapshot;
-pub mod state;
-pub mod stats;
-pub mod store;
-pub mod traceparent;
-pub mod transition;
-pub mod trend;
-pub mod worker;
-pub mod workflow;
+mod paths;
 
-pub use attachment::{Attachment, AttachmentId, FileName};
-pub use attributes::{Attributes, Handled, OnDuplicate};
-pub use changes::Changes;
-pub use clock::{Clock, ManualClock, SystemClock, Timestamp};
-pub use error::{Error, Result};
-pub use format::{Format, Process};
-pub use id::JobId;
-pub use item::Item;
-pub use job::{Detail, Identity, Job, JobState};
-pub use json::Json;
+pub use compat::names::root::*;
+pub use interface::changes::{self, Changes};
+pub use interface::store::Store;
 pub use memory::MemoryQueue;
-pub use name::{Family, Label, Name, Namespace};
-pub use policy::{Backoff, Definition, QueueSettings, Span};
-pub use queue_config::{OnLaneFailure, QueueConfig};
-pub use random::{Random, Seeded};
-pub use rows::Rows;
+pub use model::attributes::{Attributes, Handled, OnDuplicate};
+pub use model::item::{self, Item};
+pub use model::job::{Detail, Identity, Job, JobState};
+pub use model::process::Process;
+pub use model::queue_config::{OnLaneFailure, QueueConfig};
+pub use model::{limit, trend};
+pub use paths::policy::{Backoff, Definition, QueueSettings, Span};
+pub use paths::*;
 pub use rules::Rules;
-pub use state::State;
-pub use store::Store;
-pub use traceparent::Traceparent;
-
-pub use crate::compat::names::root::*;
+pub use rules::rows::Rows;
+pub use value::attachment::{Attachment, AttachmentId, FileName};
+pub use value::clock::{self, Clock, ManualClock, SystemClock, Timestamp};
+pub use value::error::{Error, Result};
+pub use value::format::Format;
+pub use value::id::{self, JobId};
+pub use value::json::{self, Json};
+pub use value::name::{Family, Label, Name, Namespace};
+pub use value::random::{self, Random, Seeded};
+pub use value::state::{self, State};
+pub use value::traceparent::{self, Traceparent};

@@ -1,16 +1,16 @@
 //! Invariant checks for any ledger.
 
 use acta_core::store::{Finding, Found, JobFilter, QueueFilter};
-use acta_core::{Error, Store, audit};
+use acta_core::{Error, Store, checks};
 
 /// Audits the whole ledger and describes each violation.
 pub async fn violations(store: &dyn Store) -> Result<Vec<String>, Error> {
     let overview = store.queues(QueueFilter::default()).await?;
     let mut findings: Vec<Finding> = store.examine().await?;
-    let mut whole = audit::UniquenessCheck::default();
+    let mut whole = checks::UniquenessCheck::default();
     for (queue, tallies) in &overview.queues {
         if let Some(contents) = store.export(Some(queue.namespace.clone())).await?.contents {
-            findings.extend(audit::contradictions(&contents, tallies));
+            findings.extend(checks::contradictions(&contents, tallies));
             findings.extend(whole.add(&contents));
         }
     }

@@ -5,9 +5,7 @@ use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::num::NonZeroI64;
 
-use serde::{Deserialize, Serialize};
-
-use crate::{Backoff, Definition, Label, Name, Span};
+use crate::{Definition, Span};
 
 /// The timeout in milliseconds, plus one. It is no part of the name's value, so all slots are equal.
 #[derive(Clone, Copy, Default)]
@@ -48,49 +46,5 @@ impl Definition {
     pub fn with_timeout(mut self, timeout: Option<Span>) -> Self {
         self.name.1 = TimeoutSlot(timeout.and_then(|timeout| NonZeroI64::new(timeout.as_millis() + 1)));
         self
-    }
-}
-
-impl PartialEq for Definition {
-    fn eq(&self, other: &Self) -> bool {
-        Whole::from(self.clone()) == Whole::from(other.clone())
-    }
-}
-
-/// A definition as it is stored.
-#[derive(PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Whole {
-    name: Name,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lane: Option<Label>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    priority: Option<u8>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    max_attempts: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    retryable: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    backoff: Option<Backoff>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lease: Option<Span>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    retention: Option<Span>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    timeout: Option<Span>,
-}
-
-impl From<Definition> for Whole {
-    fn from(definition: Definition) -> Self {
-        let timeout = definition.timeout();
-        let Definition { name, lane, priority, max_attempts, retryable, backoff, lease, retention } = definition;
-        Self { name, lane, priority, max_attempts, retryable, backoff, lease, retention, timeout }
-    }
-}
-
-impl From<Whole> for Definition {
-    fn from(whole: Whole) -> Self {
-        let Whole { name, lane, priority, max_attempts, retryable, backoff, lease, retention, timeout } = whole;
-        Self { name, lane, priority, max_attempts, retryable, backoff, lease, retention }.with_timeout(timeout)
     }
 }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 
+use crate::model::tick_in;
 use crate::relay::Staged;
 use crate::store::{Dedup, Deliver, Deliveries, Enqueued, JobBatch, JobSpec};
 use crate::{
@@ -153,12 +154,6 @@ impl Staged {
     }
 }
 
-/// Releases without attributes recorded a schedule's tick only in the job's deduplication key.
-fn tick_in(key: &Label) -> Option<Timestamp> {
-    let (_, tick) = key.as_str().strip_prefix("schedule:")?.split_once(':')?;
-    tick.split('#').next()?.parse().ok()
-}
-
 /// Programs build and destructure `Identity` and every type around it, so none of them can gain a field. In memory the
 /// attributes are therefore kept in a private slot of the id, which also carries them through wrappers of a store.
 impl Identity {
@@ -172,11 +167,6 @@ impl Identity {
     pub fn with_attributes(mut self, attributes: Attributes) -> Self {
         self.id.attributes = (!attributes.is_empty()).then(|| Arc::new(attributes));
         self
-    }
-
-    /// The time that the job stands for, such as its schedule's tick. It stays the same over retries and restarts.
-    pub fn scheduled_at(&self) -> Option<Timestamp> {
-        self.attributes().scheduled_at.or_else(|| tick_in(self.dedup_key.as_ref()?))
     }
 }
 

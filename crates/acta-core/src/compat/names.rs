@@ -3,18 +3,6 @@
 //! An enum or a trait is a plain re-export, because a type alias could not be used in every place where it was.
 #![allow(deprecated, clippy::wildcard_imports)]
 
-pub(crate) mod audit {
-    use crate::audit::UniquenessCheck;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `UniquenessCheck`")]
-    pub type Whole = UniquenessCheck;
-}
-
-pub(crate) mod history {
-    pub use crate::history::EventKind as Happening;
-}
-
 pub(crate) mod job {
 
     #[doc(hidden)]
@@ -128,6 +116,15 @@ pub(crate) mod relay {
 }
 
 pub(crate) mod root {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `checks`")]
+    pub mod audit {
+        pub use crate::checks::*;
+
+        #[doc(hidden)]
+        #[deprecated(note = "renamed to `UniquenessCheck`")]
+        pub type Whole = UniquenessCheck;
+    }
 
     #[doc(hidden)]
     #[deprecated(note = "renamed to `stats`")]
@@ -192,10 +189,6 @@ pub(crate) mod store {
     pub async fn give_up_copy(from: &dyn Store, to: Option<&dyn Store>, names: (&str, &str)) -> Result<()> {
         abandon_copy(from, to, names).await
     }
-}
-
-pub(crate) mod worker {
-    pub use crate::worker::StopReason as Word;
 }
 
 impl crate::Error {

@@ -1,22 +1,8 @@
 //! The released forms of a queue's settings: two halves of a [`QueueConfig`], which are also stored apart.
 
-use serde::{Deserialize, Serialize};
-
 use crate::internal::{join_config, split_config};
 use crate::store::{Define, QueueFilter};
-use crate::{Namespace, QueueConfig, Result, Span, Store};
-
-/// The lease and the retention of a [`QueueConfig`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct QueueSettings {
-    /// The lease of a claim.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lease: Option<Span>,
-    /// How long finished jobs are kept.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub retention: Option<Span>,
-}
+use crate::{Namespace, QueueConfig, Result, Store};
 
 /// [`Store::config`] for a store that has only the halves.
 pub(crate) async fn config(store: &(impl Store + ?Sized), namespace: Namespace) -> Result<QueueConfig> {

@@ -4,10 +4,10 @@ use std::collections::{HashMap, HashSet};
 use std::ops::RangeInclusive;
 
 use super::{Contents, MemoryQueue};
-use crate::internal::links::{EndedWaiter, Links, MAX_HOPS, Peer};
-use crate::rows::Queue;
-use crate::workflow::{LinkStatus, SPAWN_PREFIX, Spawned};
-use crate::{Job, JobId, Json, Result, State};
+use crate::interface::Spawned;
+use crate::model::{Job, LinkStatus, Queue, SPAWN_PREFIX};
+use crate::rules::links::{EndedWaiter, Links, MAX_HOPS, Peer};
+use crate::value::{JobId, Json, Result, State};
 
 /// What the rules need to know about a job.
 #[derive(Clone, Debug)]
@@ -236,7 +236,7 @@ impl Links for MemoryQueue {
 
     fn step(&mut self, row: u64, name: &str) -> Result<(usize, Option<Json>)> {
         let steps = self.contents.steps.get(&row).map_or(&[][..], Vec::as_slice);
-        let count = steps.iter().filter(|(saved, _)| !saved.starts_with(crate::internal::waits::NOTE_PREFIX)).count();
+        let count = steps.iter().filter(|(saved, _)| !saved.starts_with(crate::model::waits::NOTE_PREFIX)).count();
         Ok((count, steps.iter().find(|(saved, _)| saved == name).map(|(_, value)| value.clone())))
     }
 }

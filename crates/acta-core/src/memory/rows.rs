@@ -3,16 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{MemoryQueue, missing};
-use crate::history::Entry;
-use crate::job::{LaneNumber, Tally};
-use crate::limit::Throttle;
-use crate::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
-use crate::stats::{Flow, Minute, Registered};
-use crate::store::{Record, RecordKind};
-use crate::trend::Measures;
-use crate::{
-    Definition, Detail, Error, Identity, Job, JobId, JobState, Json, Label, Name, QueueConfig, Result, State, Timestamp,
+use crate::interface::{Record, RecordKind};
+use crate::model::{
+    Definition, Detail, Entry, Flow, Identity, Job, JobState, KeyRecord, Lane, LaneNumber, Measures, Minute, Queue,
+    QueueConfig, Registered, Tallies, Tally, Throttle,
 };
+use crate::rules::Rows;
+use crate::value::{Error, JobId, Json, Label, Name, Result, State, Timestamp};
 
 fn is_named(job: &Job, names: Option<&[Name]>) -> bool {
     let own = job.identity.name.as_ref().map_or("", Name::as_str);
@@ -24,7 +21,7 @@ fn row_and_standing(job: &Job) -> (u64, JobState) {
 }
 
 impl Rows for MemoryQueue {
-    fn links(&mut self) -> Option<&mut dyn crate::internal::links::Links> {
+    fn links(&mut self) -> Option<&mut dyn crate::rules::links::Links> {
         Some(self)
     }
 
@@ -130,7 +127,7 @@ impl Rows for MemoryQueue {
         Ok(())
     }
 
-    fn format(&mut self) -> Result<crate::Format> {
+    fn format(&mut self) -> Result<crate::value::Format> {
         Ok(self.common.format)
     }
 
@@ -143,9 +140,9 @@ impl Rows for MemoryQueue {
         Ok(())
     }
 
-    fn save_handled(&mut self, row: u64, mark: Option<&crate::Handled>) -> Result<()> {
+    fn save_handled(&mut self, row: u64, mark: Option<&crate::model::Handled>) -> Result<()> {
         let identity = &mut self.at_mut(row)?.identity;
-        let attributes = crate::Attributes { handled: mark.cloned(), ..identity.attributes().clone() };
+        let attributes = crate::model::Attributes { handled: mark.cloned(), ..identity.attributes().clone() };
         *identity = identity.clone().with_attributes(attributes);
         Ok(())
     }

@@ -1,13 +1,12 @@
 //! What an operator does about a failure: restart the job, correct it, or mark it as handled.
 
-use super::Rules;
 use super::operate::{check_reason, refused};
-use crate::history::EventKind;
-use crate::job::{Exception, Facts, FailureKind};
-use crate::rows::{KeyRecord, Rows};
-use crate::store::{Amendment, Amendments, Operated, Restart};
-use crate::transition::Event;
-use crate::{Detail, Handled, Identity, Job, JobId, JobState, Json, Label, Result, State};
+use super::{Rows, Rules};
+use crate::interface::{Amendment, Amendments, Operated, Restart};
+use crate::model::{
+    Detail, Event, EventKind, Exception, Facts, FailureKind, Handled, Identity, Job, JobState, KeyRecord,
+};
+use crate::value::{JobId, Json, Label, Result, State};
 
 /// Stands in for the exception of a job that a manual edit has failed.
 fn unexplained() -> Exception {
@@ -95,7 +94,7 @@ impl<R: Rows> Rules<'_, R> {
             };
             return Err(refused(&identity.id, job, &why));
         }
-        let digest = super::enqueue::digest(&identity.payload);
+        let digest = crate::value::digest(&identity.payload);
         let record = KeyRecord { id: identity.id.clone(), state: State::Ready, digest, expires_at: None };
         self.rows.save_key(key, &record)
     }

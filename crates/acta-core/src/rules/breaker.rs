@@ -1,12 +1,10 @@
 //! The breaker's side of a settlement: it counts the outcome, and spares the jobs that fail during a suspension.
 
-use super::Rules;
 use super::gate::name_of;
-use crate::internal::gate::{Aside, Attempt, Cost, MEMORY_MS};
-use crate::job::{Facts, FailureKind};
-use crate::store::Outcome;
-use crate::transition::Event;
-use crate::{JobState, Result, Rows, Timestamp};
+use super::{Rows, Rules};
+use crate::interface::Outcome;
+use crate::model::{Aside, Attempt, Cost, Event, Facts, FailureKind, JobState, MEMORY_MS};
+use crate::value::{Result, Timestamp};
 
 impl<R: Rows> Rules<'_, R> {
     /// Returns the event that ends the claim in place of `event`.

@@ -1,19 +1,14 @@
 //! Claiming jobs.
 
-use super::Rules;
 use super::limits::{Slot, rank};
 use super::turns::Turns;
-use crate::error::{Error, Result};
-use crate::id::JobId;
-use crate::job::Tally;
-use crate::job::{Detail, Facts, Identity, Job, JobState};
-use crate::policy::{MAX_BYTES_PER_CALL, MAX_DUE, MAX_PER_CALL, Span, check_lease};
-use crate::rows::Rows;
-use crate::state::State;
-use crate::stats::minute_of;
-use crate::store::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
-use crate::transition::Event;
-use crate::trend::Measures;
+use super::{Rows, Rules};
+use crate::interface::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
+use crate::model::{
+    Detail, Event, Facts, Identity, Job, JobState, MAX_BYTES_PER_CALL, MAX_DUE, MAX_PER_CALL, Measures, Span, Tally,
+    check_lease, minute_of,
+};
+use crate::value::{Error, JobId, Result, State};
 
 const MAX_TRACED: usize = 100;
 /// How many expired jobs a claim may have to read past. If there are more, it ends them first.
@@ -103,7 +98,7 @@ impl<R: Rows> Rules<'_, R> {
         let mut turns = Turns::default();
         let (mut candidates, mut slots) = self.choose(claim, &mut turns)?;
         if self.is_cut_short {
-            return Ok(ClaimOutcome::Nothing(claim.why.then(|| crate::internal::cut_short(self.now))));
+            return Ok(ClaimOutcome::Nothing(claim.why.then(|| crate::interface::cut_short(self.now))));
         }
         let (count, gate) = self.passing(&claim.robot, &candidates)?;
         candidates.truncate(count);

@@ -1,11 +1,10 @@
 //! Enqueues that replace the job with their deduplication key.
 
-use super::Rules;
-use super::enqueue::{Lanes, digest};
-use crate::internal::successor_lanes;
-use crate::rows::{KeyRecord, Rows};
-use crate::store::{Dedup, Enqueued, JobSpec};
-use crate::{Identity, Job, JobState, Label, Result, Timestamp};
+use super::enqueue::Lanes;
+use super::{Rows, Rules};
+use crate::interface::Enqueued;
+use crate::model::{Dedup, Identity, Job, JobSpec, JobState, KeyRecord, successor_lanes};
+use crate::value::{Label, Result, Timestamp, digest};
 
 /// Whether `new` takes the place of the job that has its key. Otherwise it follows that job. One that a parent awaits, or
 /// that has dependencies or files, is tied to its sender and so stays as it is.

@@ -3,17 +3,11 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
-use super::Rules;
 use super::enqueue::Lanes;
-use crate::clock::Timestamp;
-use crate::error::Result;
-use crate::id::JobId;
-use crate::internal::{check_deliveries, delivery_record, is_request_key};
-use crate::name::Label;
-use crate::policy::TOMBSTONE;
-use crate::rows::{KeyRecord, Rows};
-use crate::state::State;
-use crate::store::{Dedup, Delivered, Deliveries, Enqueued, JobSpec};
+use super::{Rows, Rules};
+use crate::interface::{Delivered, Deliveries, Enqueued, check_deliveries};
+use crate::model::{Dedup, JobSpec, KeyRecord, QueueConfig, TOMBSTONE, is_request_key, request_retention};
+use crate::value::{JobId, Label, Result, State, Timestamp};
 
 /// The placeholder job id of a closed delivery, recorded with the cancelled state.
 const CLOSED: &str = "closed";
@@ -142,4 +136,13 @@ impl<R: Rows> Rules<'_, R> {
             None => Ok(()),
         }
     }
+}
+
+/// The record that makes a repeat of this delivery add nothing.
+pub fn delivery_record(config: &QueueConfig, key: &Label, answer: &Delivered, now: Timestamp) -> Option<KeyRecord> {
+    let mut record = answer.record(now)?;
+    if is_request_key(key) {
+        record.expires_at = Some(now.plus_ms(request_retention(config).as_millis()));
+    }
+    Some(record)
 }

@@ -7,13 +7,14 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::operate::refused;
-use super::{Lineage, Rules};
-use crate::internal::links::{Links, UNKNOWN_DEPENDENCY};
-use crate::job::{Facts, LaneNumber};
-use crate::store::{Enqueued, JobSpec};
-use crate::transition::Event;
-use crate::workflow::{DEPENDENCIES_SIGNAL, LANE_PREFIX, MAX_DEPENDENCIES, MAX_EDGES};
-use crate::{Error, Format, Identity, JobId, JobState, Name, Result, Rows, State, Timestamp};
+use super::{Lineage, Rows, Rules};
+use crate::interface::Enqueued;
+use crate::model::{
+    DEPENDENCIES_SIGNAL, Event, Facts, Identity, JobSpec, JobState, LANE_PREFIX, LaneNumber, MAX_DEPENDENCIES,
+    MAX_EDGES,
+};
+use crate::rules::links::{Links, UNKNOWN_DEPENDENCY};
+use crate::value::{Error, Format, JobId, Name, Result, State, Timestamp};
 
 const PRUNED_FAILURE: &str = "has ended without success and was pruned; give its item a new key to run it again";
 
@@ -35,7 +36,7 @@ impl<R: Rows> Rules<'_, R> {
             return Ok(());
         }
         self.rows.format()?.require("a workflow", Format::WORKFLOWS)?;
-        super::check_size(
+        crate::value::check_size(
             "number of dependencies",
             jobs.iter().map(|(_, job)| job.attributes.after.len()).sum(),
             MAX_EDGES,
@@ -154,7 +155,7 @@ impl<R: Rows> Rules<'_, R> {
             return self.rows.save(row, job).map(|()| true);
         }
         let event = if run_at > Some(self.now) { Event::PostponeLater } else { Event::PostponeNow };
-        if crate::transition::transition(job.state, event).is_none() {
+        if crate::model::transition(job.state, event).is_none() {
             return Ok(false);
         }
         self.advance(row, job, event, &Facts { run_at, ..Facts::at(self.now) }).map(|()| true)

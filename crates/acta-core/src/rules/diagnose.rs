@@ -1,13 +1,12 @@
 //! Everything that keeps an unclaimed job from starting.
 
-use super::Rules;
 use super::due::judge;
 use super::limits::{Load, rank};
-use crate::explain::{Cause, CauseCode, Diagnosis};
-use crate::limit::{LimitUsage, MAX_NAMED};
-use crate::policy::{APART_AFTER, MAX_DUE};
-use crate::transition::Event;
-use crate::{Identity, JobState, Result, Rows, State};
+use super::{Rows, Rules};
+use crate::model::{
+    APART_AFTER, Cause, CauseCode, Diagnosis, Event, Identity, JobState, LimitUsage, MAX_DUE, MAX_NAMED,
+};
+use crate::value::{Result, State};
 
 /// How many held-back jobs an explanation looks past. Until a job is parked, its partition is read from its payload.
 const MAX_PASSED: usize = 32;

@@ -1,14 +1,9 @@
 //! Time-driven transitions, shared by claim and recover: schedules, lease expiry and job expiry.
 
-use super::Rules;
 use super::timeouts::ends_in_timeout;
-use crate::clock::Timestamp;
-use crate::error::Result;
-use crate::history::EventKind;
-use crate::job::{Facts, JobState};
-use crate::policy::MAX_DUE;
-use crate::rows::Rows;
-use crate::transition::Event;
+use super::{Rows, Rules};
+use crate::model::{Event, EventKind, Facts, JobState, MAX_DUE};
+use crate::value::{Result, Timestamp};
 
 /// The transition that is due for a job at `now`, if any.
 pub(super) fn judge(job_state: &JobState, now: Timestamp, queue_paused: bool, max_lost: u32) -> Option<Event> {
@@ -28,15 +23,15 @@ pub(super) fn judge(job_state: &JobState, now: Timestamp, queue_paused: bool, ma
         };
     }
     let is_due = match job_state.state {
-        crate::State::Scheduled => has_come(job_state.run_at),
-        crate::State::Waiting => has_come(job_state.wait_until),
-        crate::State::Blocked
-        | crate::State::Ready
-        | crate::State::Claimed
-        | crate::State::Running
-        | crate::State::Succeeded
-        | crate::State::Failed
-        | crate::State::Cancelled => false,
+        crate::value::State::Scheduled => has_come(job_state.run_at),
+        crate::value::State::Waiting => has_come(job_state.wait_until),
+        crate::value::State::Blocked
+        | crate::value::State::Ready
+        | crate::value::State::Claimed
+        | crate::value::State::Running
+        | crate::value::State::Succeeded
+        | crate::value::State::Failed
+        | crate::value::State::Cancelled => false,
     };
     is_due.then_some(Event::Due)
 }
@@ -64,7 +59,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     fn bring_in(&mut self, row: u64, job_state: &mut JobState, event: Event) -> Result<()> {
-        let lost = |entry: &mut crate::history::Entry, job_state: &JobState| {
+        let lost = |entry: &mut crate::model::Entry, job_state: &JobState| {
             entry.fence = Some(job_state.fence);
             entry.actor.clone_from(&job_state.claimed_by);
         };
@@ -86,7 +81,7 @@ impl<R: Rows> Rules<'_, R> {
                 let message = "cancelled; the lease expired".to_owned();
                 self.end_with(row, job_state, event, "cancelled", message)
             }
-            Event::Due if job_state.state == crate::State::Waiting => {
+            Event::Due if job_state.state == crate::value::State::Waiting => {
                 self.note(row, EventKind::WaitTimedOut, |_| {})?;
                 self.end_wait(row, job_state, None)?;
                 self.advance(row, job_state, event, &Facts::at(self.now))

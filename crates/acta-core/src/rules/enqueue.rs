@@ -4,22 +4,14 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use sha2::{Digest, Sha256};
-
 use super::dependencies::References;
-use super::{Lineage, Rules};
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
-use crate::id::JobId;
-use crate::job::Tally;
-use crate::job::{Detail, Identity, Job, JobState, KeyHold};
-use crate::json::Json;
-use crate::name::{Family, Label, Name};
-use crate::policy::{DEFAULT_PRIORITY, Definition, MAX_ENQUEUED, check_budget, check_lease, check_priority};
-use crate::rows::{KeyRecord, Lane, Rows};
-use crate::state::State;
-use crate::store::{Dedup, Enqueued, JobBatch, JobSpec};
-use crate::workflow::DEPENDENCIES_SIGNAL;
+use super::{Lineage, Rows, Rules};
+use crate::interface::{Enqueued, JobBatch};
+use crate::model::{
+    DEFAULT_PRIORITY, DEPENDENCIES_SIGNAL, Dedup, Definition, Detail, Identity, Job, JobSpec, JobState, KeyHold,
+    KeyRecord, Lane, MAX_ENQUEUED, Tally, check_budget, check_lease, check_priority,
+};
+use crate::value::{Error, Family, JobId, Json, Label, Name, Result, State, Timestamp, digest};
 
 impl<R: Rows> Rules<'_, R> {
     /// Adds jobs, atomically.
@@ -192,7 +184,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(Enqueued { id, created: true, state, payload_differs: false })
     }
 
-    fn take_uploads(&mut self, uploads: &[crate::AttachmentId], job: super::files::Owner<'_>) -> Result<()> {
+    fn take_uploads(&mut self, uploads: &[crate::value::AttachmentId], job: super::files::Owner<'_>) -> Result<()> {
         if uploads.is_empty() {
             return Ok(());
         }
@@ -277,7 +269,7 @@ fn join(lane: &mut Lane, job_state: &mut JobState) {
 }
 
 pub(crate) fn check_batch_size(jobs: usize) -> Result<()> {
-    super::check_size("number of jobs", jobs, MAX_ENQUEUED)
+    crate::value::check_size("number of jobs", jobs, MAX_ENQUEUED)
 }
 
 impl JobBatch {
@@ -312,16 +304,4 @@ fn check_case(job: &JobSpec, names: &mut BTreeMap<String, Name>) -> Result<()> {
 
 fn is_ahead(instant: Option<Timestamp>, now: Timestamp) -> bool {
     instant.is_some_and(|at| at > now)
-}
-
-/// Eight bytes of the SHA-256 of a text: equal for equal texts on every store and release.
-pub fn digest(json: &Json) -> i64 {
-    digest_text(json.as_str())
-}
-
-pub(crate) fn digest_text(text: &str) -> i64 {
-    let hash = Sha256::digest(text.as_bytes());
-    let mut first = [0_u8; 8];
-    first.copy_from_slice(&hash[..8]);
-    i64::from_be_bytes(first)
 }

@@ -1,18 +1,11 @@
 //! Explains a job's state from the same data that a claim uses.
 
-use super::Rules;
 use super::due::judge;
 use super::timeouts::ends_in_timeout;
 use super::turns::tenant_of;
-use crate::clock::Timestamp;
-use crate::error::Result;
-use crate::explain::{Blocker, CauseCode, Diagnosis};
-use crate::id::JobId;
-use crate::job::{JobState, Tally};
-use crate::name::{Label, shell_quote};
-use crate::rows::Rows;
-use crate::state::State;
-use crate::transition::Event;
+use super::{Rows, Rules};
+use crate::model::{Blocker, CauseCode, Diagnosis, Event, JobState, Tally};
+use crate::value::{JobId, Label, Result, State, Timestamp, shell_quote};
 
 impl<R: Rows> Rules<'_, R> {
     /// Explains what the job is waiting for, since and until when, and how to unblock it.

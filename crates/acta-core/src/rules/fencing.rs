@@ -1,11 +1,8 @@
 //! Fencing: the ownership check before every write that ends or extends a claim.
 
-use crate::error::{Error, Result};
-use crate::id::JobId;
-use crate::job::JobState;
-use crate::name::Label;
-use crate::state::State;
-use crate::store::Claimant;
+use crate::interface::Claimant;
+use crate::model::JobState;
+use crate::value::{Error, JobId, Label, Result, State};
 
 /// A claimant's relation to a job.
 pub(super) enum Ownership {

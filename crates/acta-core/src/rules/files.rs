@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::fencing::claim_status;
-use crate::store::{Claimant, FileStep, FileWrite, Found, Openness};
-use crate::{Attachment, AttachmentId, Error, FileName, Format, JobId, Namespace, Result, Timestamp};
+use crate::interface::{Claimant, FileStep, FileWrite, Found, Openness};
+use crate::value::{Attachment, AttachmentId, Error, FileName, Format, JobId, Namespace, Result, Timestamp};
 
 /// How long an upload waits for a job. A repeated request with an idempotency key is recognised for as long.
 pub const UPLOAD_MS: i64 = 86_400_000;

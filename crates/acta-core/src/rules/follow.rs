@@ -3,14 +3,12 @@
 //! A job that ends changes no other job. It leaves notices, and each notified job's own queue then decides from the current
 //! states. A notice that is repeated or comes late therefore does no harm.
 
-use super::Rules;
-use crate::explain::{Cause, CauseCode};
-use crate::history::EventKind;
-use crate::job::Facts;
-use crate::policy::MAX_DUE;
-use crate::transition::Event;
-use crate::workflow::{DEPENDENCY_FAILED, LinkStatus, PARENT_CANCELLED};
-use crate::{Identity, JobId, JobState, Result, Rows, State};
+use super::{Rows, Rules};
+use crate::model::{
+    Cause, CauseCode, DEPENDENCY_FAILED, Event, EventKind, Facts, Identity, JobState, LinkStatus, MAX_DUE,
+    PARENT_CANCELLED,
+};
+use crate::value::{JobId, Result, State};
 
 /// How many hops a cancellation takes in one transaction.
 const MAX_ROUNDS: usize = 100;

@@ -5,13 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use super::Rules;
 use super::claim::Candidate;
-use crate::internal::gate::{Apart, Aside, Gate};
-use crate::internal::if_supported;
-use crate::policy::APART_AFTER;
-use crate::store::{Claim, EmptyClaim, EmptyReason, Record, RecordKind};
-use crate::{Identity, JobState, Label, Name, Result, Rows, State, Timestamp};
+use super::{Rows, Rules};
+use crate::interface::{Claim, EmptyClaim, EmptyReason, Record, RecordKind};
+use crate::model::{APART_AFTER, Apart, Aside, Gate, Identity, JobState};
+use crate::value::{Label, Name, Result, State, Timestamp, if_supported};
 
 /// How long a robot finishes its other jobs before it takes a suspect. Long jobs must not hold up the queue.
 const QUIET_MS: i64 = 30_000;

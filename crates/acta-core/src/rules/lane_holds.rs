@@ -1,10 +1,8 @@
 //! Lanes that a failed job holds up. That job still counts as the lane's head, and has no date for pruning.
 
-use super::Rules;
-use crate::history::EventKind;
-use crate::job::LaneNumber;
-use crate::rows::{Lane, Rows};
-use crate::{Error, JobState, Label, Result};
+use super::{Rows, Rules};
+use crate::model::{EventKind, JobState, Lane, LaneNumber};
+use crate::value::{Error, Label, Result};
 
 impl<R: Rows> Rules<'_, R> {
     /// Makes a head that has just failed keep its place.

@@ -1,11 +1,9 @@
 //! Listing lanes.
 
-use super::Rules;
-use crate::error::Result;
-use crate::explain::{LaneView, Pause};
-use crate::name::Label;
-use crate::rows::Rows;
-use crate::store::LaneFilter;
+use super::{Rows, Rules};
+use crate::interface::LaneFilter;
+use crate::model::{LaneView, Pause};
+use crate::value::{Label, Result};
 
 impl<R: Rows> Rules<'_, R> {
     /// The lanes that have live members or are paused, by name.

@@ -9,12 +9,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use super::Rules;
 use super::claim::{Candidate, within_budget};
-use crate::internal::MAX_PARKED;
-use crate::limit::{LimitUsage, Throttle};
-use crate::policy::MAX_BYTES_PER_CALL;
-use crate::{Identity, JobId, JobState, Name, QueueConfig, Result, Rows, Timestamp};
+use super::{Rows, Rules};
+use crate::interface::MAX_PARKED;
+use crate::model::{Identity, JobState, LimitUsage, MAX_BYTES_PER_CALL, QueueConfig, Throttle};
+use crate::value::{JobId, Name, Result, Timestamp};
 
 /// A job's row and its limit key.
 pub(super) type Slot = (u64, Option<String>);

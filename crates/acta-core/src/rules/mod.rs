@@ -6,8 +6,8 @@
 mod amend;
 mod breaker;
 mod claim;
-mod debounce;
-mod deliver;
+pub(crate) mod debounce;
+pub(crate) mod deliver;
 mod dependencies;
 mod diagnose;
 mod due;
@@ -21,55 +21,34 @@ mod gate;
 mod lane_holds;
 mod lanes;
 mod limits;
+pub(crate) mod links;
 mod operate;
 mod overview;
 mod pause;
 mod prune;
 mod repeats;
 mod report;
+pub(crate) mod rows;
 mod settle;
 mod signals;
 mod spawn;
-mod timeouts;
-mod turns;
+pub(crate) mod timeouts;
+pub(crate) mod turns;
 
-#[doc(hidden)]
-pub use debounce::is_replaced_by;
+pub use crate::value::digest::digest;
 pub(crate) use enqueue::check_batch_size;
-pub use enqueue::digest;
 pub use fencing::Refusal;
+pub(crate) use rows::Rows;
 pub(crate) use spawn::Lineage;
-#[doc(hidden)]
-pub use timeouts::timed_out;
-#[doc(hidden)]
-pub use turns::TURN_PREFIX;
 
 use std::sync::Arc;
 
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
-use crate::history::{Entry, EventKind};
-use crate::id::JobId;
-use crate::internal::gate::Gate;
-use crate::internal::links::Links;
-use crate::job::{Detail, Exception, Facts, FailureKind, Job, JobState, KeyHold};
-use crate::job::{LaneNumber, Tally};
-use crate::json::Json;
-use crate::name::Label;
-use crate::random::Random;
-use crate::rows::{KeyRecord, Lane, Rows};
-use crate::stats::{Flow, minute_of};
-use crate::transition::{Effect, Event, transition};
-use crate::trend::Measures;
-use crate::{Format, QueueConfig, State};
-
-/// Rejects a size above its limit.
-pub(crate) fn check_size(what: &'static str, size: usize, most: usize) -> Result<()> {
-    if size <= most {
-        return Ok(());
-    }
-    Err(Error::invalid(what, &size.to_string(), format!("is more than the {most} allowed")))
-}
+use crate::model::{
+    Detail, Effect, Entry, Event, EventKind, Exception, Facts, FailureKind, Flow, Gate, Job, JobState, KeyHold,
+    KeyRecord, Lane, LaneNumber, Measures, QueueConfig, Tally, minute_of, transition,
+};
+use crate::rules::links::Links;
+use crate::value::{Error, Format, JobId, Json, Label, Random, Result, State, Timestamp};
 
 /// The operations on one namespace's rows at a fixed time.
 pub struct Rules<'a, R: Rows> {

@@ -1,16 +1,11 @@
 //! Operator actions on jobs.
 
-use super::Rules;
-use crate::error::{Error, Result};
-use crate::history::{Entry, EventKind};
-use crate::id::JobId;
-use crate::internal::waits;
-use crate::job::{Exception, Facts, FailureKind, JobState};
-use crate::policy::{MAX_PER_CALL, check_priority};
-use crate::rows::Rows;
-use crate::state::State;
-use crate::store::{Action, Operated, Operation, Restart};
-use crate::transition::{Event, transition};
+use super::{Rows, Rules};
+use crate::interface::{Action, Operated, Operation, Restart};
+use crate::model::{
+    Entry, Event, EventKind, Exception, Facts, FailureKind, JobState, MAX_PER_CALL, check_priority, transition, waits,
+};
+use crate::value::{Error, JobId, Result, State};
 
 impl Action {
     /// Whether the action applies to a job in this state. It may still be rejected for other reasons.
@@ -43,7 +38,7 @@ impl<R: Rows> Rules<'_, R> {
         id_of: fn(&T) -> &JobId,
         act: impl Fn(&mut Self, &T) -> Result<Operated>,
     ) -> Result<Vec<Result<Operated>>> {
-        super::check_size("number of jobs", requests.len(), MAX_PER_CALL)?;
+        crate::value::check_size("number of jobs", requests.len(), MAX_PER_CALL)?;
         self.rows.prefetch(&mut requests.iter().map(id_of))?;
         let mut answers = Vec::with_capacity(requests.len());
         for request in requests {
@@ -195,7 +190,7 @@ impl<R: Rows> Rules<'_, R> {
         event: Event,
         facts: &Facts<'_>,
     ) -> Result<()> {
-        if crate::transition::transition(job_state.state, event).is_none() {
+        if crate::model::transition(job_state.state, event).is_none() {
             return Err(impossible(id, job_state));
         }
         self.advance(row, job_state, event, facts)

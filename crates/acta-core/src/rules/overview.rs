@@ -1,12 +1,9 @@
 //! Namespace statistics: job counts, workers and throughput.
 
-use super::Rules;
-use crate::error::Result;
-use crate::explain::Pause;
-use crate::policy::MAX_WORKERS;
-use crate::rows::Rows;
-use crate::stats::{Activity, WorkerView, first_minute};
-use crate::store::{Overview, QueueFilter};
+use super::{Rows, Rules};
+use crate::interface::{Overview, QueueFilter};
+use crate::model::{Activity, MAX_WORKERS, Pause, WorkerView, first_minute};
+use crate::value::Result;
 
 impl<R: Rows> Rules<'_, R> {
     /// Adds the namespace to an overview.
@@ -30,7 +27,7 @@ impl<R: Rows> Rules<'_, R> {
         let minutes = if minutes == 0 { Vec::new() } else { self.rows.minutes(first_minute(at, minutes))? };
         let mut workers = self.rows.workers(MAX_WORKERS)?;
         workers.sort_by(|one, other| (one.started_at, &one.card.id).cmp(&(other.started_at, &other.card.id)));
-        let view = |worker: crate::stats::Registered| WorkerView { lost: worker.is_lost(at), worker };
+        let view = |worker: crate::model::Registered| WorkerView { lost: worker.is_lost(at), worker };
         Ok(Activity { at, workers: workers.into_iter().map(view).collect(), minutes })
     }
 }

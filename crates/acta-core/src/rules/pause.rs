@@ -1,10 +1,9 @@
 //! Pausing a whole namespace or one lane.
 
-use super::Rules;
-use crate::error::{Error, Result};
-use crate::history::{Entry, EventKind};
-use crate::rows::{Lane, Rows};
-use crate::store::Hold;
+use super::{Rows, Rules};
+use crate::interface::Hold;
+use crate::model::{Entry, EventKind, Lane};
+use crate::value::{Error, Result};
 
 impl Hold {
     /// Validates the request without reading the ledger.

@@ -2,13 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::Rules;
-use crate::error::Result;
-use crate::internal::links::EndedWaiter;
-use crate::policy::{MINUTES_KEPT, RETENTION, WORKER_KEPT};
-use crate::rows::{KeyRecord, Rows};
-use crate::stats::first_minute;
-use crate::{Identity, JobId, JobState, Span, State, Timestamp};
+use super::{Rows, Rules};
+use crate::model::{Identity, JobState, KeyRecord, MINUTES_KEPT, RETENTION, Span, WORKER_KEPT, first_minute};
+use crate::rules::links::EndedWaiter;
+use crate::value::{JobId, Result, State, Timestamp};
 
 /// How many batches one call reads while it finds only jobs whose retention was raised.
 const MAX_ROUNDS: usize = 10;

@@ -1,10 +1,10 @@
 //! Settlements that are repeated after the job was claimed again, as when an answer was lost.
 
-use super::Rules;
 use super::settle::in_history;
-use crate::history::{Entry, EventKind};
-use crate::store::{Outcome, SettleAnswer, Settlement};
-use crate::{JobState, Result, Rows, State};
+use super::{Rows, Rules};
+use crate::interface::{Outcome, SettleAnswer, Settlement};
+use crate::model::{Entry, EventKind, JobState};
+use crate::value::{Result, State};
 
 impl<R: Rows> Rules<'_, R> {
     /// The answer to the settlement of an earlier claim, if the history shows that the claim ended in this way.

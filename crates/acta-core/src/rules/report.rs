@@ -1,16 +1,11 @@
 //! Heartbeats and progress reports for claimed jobs.
 
-use super::Rules;
 use super::fencing::{Ownership, Refusal, claim_status};
-use crate::error::{Error, Result};
-use crate::id::JobId;
-use crate::internal::waits::{LOG_PREFIX, MAX_NOTES, NOTE_PREFIX};
-use crate::job::{Facts, JobState};
-use crate::policy::{MAX_PER_CALL, check_lease};
-use crate::rows::Rows;
-use crate::stats::{Presence, Registered, WorkerInfo};
-use crate::store::{Beat, Claimant, Heartbeats, JobUpdate, Report};
-use crate::transition::Event;
+use super::{Rows, Rules};
+use crate::interface::{Beat, Claimant, Heartbeats, JobUpdate, Report};
+use crate::model::waits::{LOG_PREFIX, MAX_NOTES, NOTE_PREFIX};
+use crate::model::{Event, Facts, JobState, MAX_PER_CALL, Presence, Registered, WorkerInfo, check_lease};
+use crate::value::{Error, JobId, Result};
 
 /// The longest progress text, in bytes.
 const MAX_PROGRESS: usize = 4 * 1024;
@@ -19,7 +14,7 @@ impl Heartbeats {
     /// Validates the request without reading the ledger.
     pub fn check(&self) -> Result<()> {
         check_lease(self.lease)?;
-        super::check_size("number of heartbeats", self.beats.len(), MAX_PER_CALL)
+        crate::value::check_size("number of heartbeats", self.beats.len(), MAX_PER_CALL)
     }
 }
 
@@ -68,7 +63,7 @@ impl<R: Rows> Rules<'_, R> {
         match &report.news {
             JobUpdate::Started => {
                 // A repeated start report has no effect.
-                if job_state.state == crate::State::Running {
+                if job_state.state == crate::value::State::Running {
                     return Ok(());
                 }
                 self.change_detail(row, &mut job_state, |detail| detail.started_at = Some(now))?;
@@ -87,9 +82,9 @@ impl<R: Rows> Rules<'_, R> {
                 }
                 let notes = names.iter().filter(|saved| saved.starts_with(NOTE_PREFIX)).count();
                 if name.starts_with(NOTE_PREFIX) {
-                    super::check_size("number of steps for waits", notes + 1, MAX_NOTES)?;
+                    crate::value::check_size("number of steps for waits", notes + 1, MAX_NOTES)?;
                 } else {
-                    super::check_size("number of steps", names.len() - notes + 1, MAX_PER_CALL)?;
+                    crate::value::check_size("number of steps", names.len() - notes + 1, MAX_PER_CALL)?;
                 }
                 self.rows.save_step(row, name, value)
             }
@@ -118,7 +113,7 @@ impl JobUpdate {
                 }
             }
             Self::Step { name, .. } => {
-                let is_reserved = name.starts_with(LOG_PREFIX) || name.starts_with(crate::workflow::SPAWN_PREFIX);
+                let is_reserved = name.starts_with(LOG_PREFIX) || name.starts_with(crate::model::SPAWN_PREFIX);
                 if name.is_empty() || name.len() > 200 || name.contains('\0') || is_reserved {
                     let why = "must be 1 to 200 bytes and must not start with \"wait:\" or \"acta.spawn:\", which are reserved";
                     return Err(Error::invalid("step", name, why));

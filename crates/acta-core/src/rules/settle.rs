@@ -1,20 +1,14 @@
 //! Settling claimed jobs.
 
-use super::Rules;
-use super::enqueue::digest_text;
 use super::fencing::{Ownership, Refusal, claim_status};
 use super::timeouts::TIMED_OUT_MARK;
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
-use crate::history::EventKind;
-use crate::internal::waits;
-use crate::job::{Exception, Facts, FailureKind, JobState, Settled};
-use crate::json::Json;
-use crate::policy::{MAX_PER_CALL, Span, asked_delay_ms};
-use crate::rows::Rows;
-use crate::store::{Claim, ClaimAnswer, Failure, Outcome, SettleAnswer, Settlement, Wave};
-use crate::transition::Event;
-use crate::workflow::DEPENDENCIES_SIGNAL;
+use super::{Rows, Rules};
+use crate::interface::{Claim, ClaimAnswer, Failure, Outcome, SettleAnswer, Settlement, Wave};
+use crate::model::{
+    DEPENDENCIES_SIGNAL, Event, EventKind, Exception, Facts, FailureKind, JobState, MAX_PER_CALL, Settled, Span,
+    asked_delay_ms, waits,
+};
+use crate::value::{Error, Json, Result, Timestamp, digest_text};
 
 /// The maximum length of a failure message, in bytes. Longer ones are truncated, because rejecting them would lose the
 /// failure.
@@ -96,7 +90,7 @@ impl<R: Rows> Rules<'_, R> {
             _ => None,
         };
         // Compute the next state first, because it is part of the row that the transition saves.
-        let to = crate::transition::transition(job_state.state, event).map_or(job_state.state, |step| step.to);
+        let to = crate::model::transition(job_state.state, event).map_or(job_state.state, |step| step.to);
         job_state.settled = Some(Settled { mark, state: to, run_at });
         self.advance(row, job_state, event, &facts)?;
         Ok(SettleAnswer { state: to, run_at })
@@ -223,7 +217,7 @@ pub(super) fn in_history(exception: &Exception) -> Option<Json> {
 }
 
 fn check_wave(settlements: &[Settlement]) -> Result<()> {
-    super::check_size("number of settlements", settlements.len(), MAX_PER_CALL)
+    crate::value::check_size("number of settlements", settlements.len(), MAX_PER_CALL)
 }
 
 impl Wave {

@@ -1,13 +1,12 @@
 //! Signals, and the ends of waits and sleeps.
 
-use super::Rules;
-use super::enqueue::digest_text;
 use super::operate::refused;
-use crate::internal::waits::{self, LOG_PREFIX, NOTE_PREFIX, SLEEP_PREFIX};
-use crate::internal::{delivery_record, request_key, sha256};
-use crate::rows::{KeyRecord, Rows};
-use crate::store::{Action, Amendments, Delivered, Operated, Operation};
-use crate::{JobId, JobState, Json, Label, Name, Result};
+use super::{Rows, Rules};
+use crate::interface::{Action, Amendments, Delivered, Operated, Operation};
+use crate::model::waits::{LOG_PREFIX, NOTE_PREFIX, SLEEP_PREFIX};
+use crate::model::{JobState, KeyRecord, request_key, waits};
+use crate::rules::deliver::delivery_record;
+use crate::value::{JobId, Json, Label, Name, Result, digest_text, sha256};
 
 impl<R: Rows> Rules<'_, R> {
     /// Logs the oldest stored signal that a wait for `awaited` takes, and returns whether there was one.

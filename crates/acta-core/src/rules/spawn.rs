@@ -3,11 +3,10 @@
 
 use std::borrow::Cow;
 
-use super::Rules;
-use crate::policy::MAX_PER_CALL;
-use crate::store::JobSpec;
-use crate::workflow::{LANE_PREFIX, MAX_CHILDREN, MAX_DEPTH, Spawn, Spawned};
-use crate::{Error, Format, JobId, Json, Label, Result, Rows};
+use super::{Rows, Rules};
+use crate::interface::{JobUpdate, Spawn, Spawned};
+use crate::model::{JobSpec, LANE_PREFIX, MAX_CHILDREN, MAX_DEPTH, MAX_PER_CALL, MAX_SPAWNED};
+use crate::value::{Error, Format, JobId, Json, Label, Result};
 
 /// What new children inherit.
 #[derive(Clone, Debug)]
@@ -35,7 +34,7 @@ impl<R: Rows> Rules<'_, R> {
         if let Some(saved) = saved {
             return Spawned::from_step(&saved).map(Err);
         }
-        super::check_size("number of steps", steps + 1, MAX_PER_CALL)?;
+        crate::value::check_size("number of steps", steps + 1, MAX_PER_CALL)?;
         let depth = (!spawn.detached).then_some(self.rows.outline(row)?.attributes().depth.unwrap_or(0) + 1);
         let earlier = self.links()?.child_count(row)?;
         if depth > Some(MAX_DEPTH) {
@@ -83,5 +82,18 @@ impl<R: Rows> Rules<'_, R> {
             self.rows.save_step(row, step, &Json::trusted(serde_json::to_string(spawned).unwrap_or_default()))?;
         }
         self.links()?.index(row..=row, Some(step))
+    }
+}
+
+impl Spawn {
+    /// Validates the request without reading the ledger.
+    pub fn check(&self) -> Result<()> {
+        JobUpdate::Step { name: self.step.clone(), value: Json::null() }.check()?;
+        let count = self.children.jobs.len();
+        if count > MAX_SPAWNED {
+            let why = format!("is more than the {MAX_SPAWNED} allowed; spawn them in several steps");
+            return Err(Error::invalid("number of children", &count.to_string(), why));
+        }
+        Ok(())
     }
 }

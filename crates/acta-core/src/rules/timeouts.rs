@@ -2,10 +2,10 @@
 
 use std::sync::LazyLock;
 
-use super::Rules;
-use crate::job::FailureKind;
-use crate::store::{Failure, Outcome};
-use crate::{Identity, JobState, Result, Rows, Timestamp};
+use super::{Rows, Rules};
+use crate::interface::{Failure, Outcome};
+use crate::model::{FailureKind, Identity, JobState};
+use crate::value::{Result, Timestamp};
 
 /// The outcome of an attempt that has passed its deadline. The worker and the ledger write the same one, so whichever
 /// comes second is a repeat.

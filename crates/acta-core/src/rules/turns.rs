@@ -5,14 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
-use super::Rules;
 use super::claim::{Candidate, within_budget};
-use super::enqueue::digest_text;
 use super::limits::{Load, Slot};
-use crate::internal::MAX_PARKED;
-use crate::policy::{MAX_BYTES_PER_CALL, MAX_PRIORITY};
-use crate::store::{Claim, Record, RecordKind};
-use crate::{JobState, Json, Name, Result, Rows, Timestamp};
+use super::{Rows, Rules};
+use crate::interface::{Claim, MAX_PARKED, Record, RecordKind};
+use crate::model::{JobState, MAX_BYTES_PER_CALL, MAX_PRIORITY};
+use crate::value::{Json, Name, Result, Timestamp, digest_text};
 
 /// What a turn key starts with, and no limit key does.
 pub const TURN_PREFIX: char = '~';
@@ -25,7 +23,7 @@ fn level_of(rank: u8) -> String {
 }
 
 pub(super) fn tenant_of(pointer: &str, payload: &Json) -> String {
-    crate::pointer::scalar_at(payload.as_str(), pointer).unwrap_or_default()
+    crate::value::pointer::scalar_at(payload.as_str(), pointer).unwrap_or_default()
 }
 
 pub(super) fn turn_key(pointer: &str, priority: u8, payload: &Json) -> String {

@@ -1,9 +1,10 @@
 //! Queue settings, deletion, the format, logs and records for stores that load whole queues.
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::internal::{join_config, log, split_config};
-use crate::store::Record;
-use crate::{JobId, Json, MemoryQueue, Namespace, QueueConfig, Result};
+use crate::interface::Record;
+use crate::memory::MemoryQueue;
+use crate::model::{QueueConfig, join_config, log, split_config};
+use crate::value::{JobId, Json, Namespace, Result};
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
     pub(super) fn config(&mut self, namespace: &Namespace) -> Result<QueueConfig> {
@@ -42,9 +43,9 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         self.save(loaded, &before, is_new).map(|()| true)
     }
 
-    pub(super) fn limit_usage(&mut self, namespace: &Namespace) -> Result<Vec<crate::limit::LimitUsage>> {
+    pub(super) fn limit_usage(&mut self, namespace: &Namespace) -> Result<Vec<crate::model::LimitUsage>> {
         let Some(mut loaded) = self.find(namespace)? else { return Ok(Vec::new()) };
-        let usage = crate::Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()).limit_usage();
+        let usage = crate::rules::Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()).limit_usage();
         self.keeper.put_back(loaded.into_contents());
         usage
     }

@@ -4,10 +4,11 @@
 //! about to be deleted. A purge later removes the file if the job does not exist, and otherwise only the mark.
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::memory::Common;
-use crate::rules::files::{self, FileContext, FileRows, StoredFile};
-use crate::store::FileWrite;
-use crate::{Attachment, AttachmentId, Error, JobId, MemoryQueue, Namespace, Result};
+use crate::interface::{Common, FileWrite};
+use crate::memory::MemoryQueue;
+use crate::rules::files;
+use crate::rules::files::{FileContext, FileRows, StoredFile};
+use crate::value::{Attachment, AttachmentId, Error, JobId, Namespace, Result};
 
 /// How many files one purge looks at.
 const MAX_PURGED: usize = 100;

@@ -6,17 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::memory_files::MemoryFiles;
 use super::{Access, FileKeeper, Shared, SnapshotBackend, SnapshotStore};
-use crate::JobId;
-use crate::changes::Changes;
-use crate::clock::Clock;
-use crate::error::{Error, Result};
-use crate::internal::log;
-use crate::memory::{Common, Contents};
-use crate::name::Namespace;
-use crate::random::Random;
-use crate::stats::Vitals;
-use crate::store::Finding;
-use crate::trend::MeasuresByMinute;
+use crate::interface::{Changes, Common, Contents, Finding};
+use crate::model::{MeasuresByMinute, Vitals, log};
+use crate::value::{Clock, Error, JobId, Namespace, Random, Result};
 
 /// An in-memory store built on the reference model. Its data is lost when the process exits.
 #[derive(Debug)]

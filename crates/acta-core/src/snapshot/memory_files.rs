@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Doubtful, FileKeeper};
 use crate::rules::files::{FileRows, Owner, StoredFile};
-use crate::{AttachmentId, JobId, Result};
+use crate::value::{AttachmentId, JobId, Result};
 
 #[derive(Debug, Default)]
 pub(super) struct MemoryFiles {

@@ -13,27 +13,17 @@ mod workflows;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::changes::Changes;
-use crate::clock::Clock;
-use crate::error::{Error, Result};
-use crate::explain::{Explanation, LaneView};
-use crate::history::Entry;
-use crate::id::JobId;
-use crate::internal::page_bytes;
-use crate::json::Json;
-use crate::memory::{Common, Contents, MemoryQueue};
-use crate::name::{Label, Namespace};
-use crate::policy::MAX_BYTES_PER_CALL;
-use crate::policy::QueueSettings;
-use crate::random::Random;
-use crate::rows::{Queue, Rows};
-use crate::rules::Rules;
-use crate::stats::Vitals;
-use crate::store::{
-    Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, Finding, Found, Heartbeats, Hold,
-    JobFilter, JobQuery, LaneFilter, Operated, Operation, Overview, Page, QueueFilter, Report, SettleAnswer, Wave,
+use crate::compat::explain::Explanation;
+use crate::compat::jobs::Enqueue;
+use crate::interface::{
+    Beat, Changes, Claim, ClaimAnswer, Common, Contents, Define, Deliver, Delivered, Enqueued, Finding, Found,
+    Heartbeats, Hold, JobFilter, JobQuery, LaneFilter, Operated, Operation, Overview, Page, QueueFilter, Report,
+    SettleAnswer, Wave, page_bytes,
 };
-use crate::trend::MeasuresByMinute;
+use crate::memory::MemoryQueue;
+use crate::model::{Entry, LaneView, MAX_BYTES_PER_CALL, MeasuresByMinute, Queue, QueueSettings, Vitals};
+use crate::rules::{Rows, Rules};
+use crate::value::{Clock, Error, JobId, Json, Label, Namespace, Random, Result};
 
 #[doc(hidden)]
 pub use files::{Doubtful, FileKeeper};
@@ -274,7 +264,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// [`crate::Store::exchange`].
     pub fn exchange(&mut self, wave: &Wave, claim: &Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        crate::internal::receipt::check_same_queue(wave, claim)?;
+        crate::interface::receipt::check_same_queue(wave, claim)?;
         match self.find(&wave.namespace)? {
             None => Ok((wave.no_such_queue(), ClaimAnswer::no_such_queue(claim))),
             Some(mut loaded) => {
@@ -300,7 +290,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     /// [`crate::Store::operate`].
     pub fn operate(&mut self, operation: &Operation) -> Result<Vec<Result<Operated>>> {
-        self.on_linked(&operation.namespace, (false, operation.action == crate::store::Action::Restart), |rules| {
+        self.on_linked(&operation.namespace, (false, operation.action == crate::interface::Action::Restart), |rules| {
             rules.operate(operation)
         })
     }
@@ -445,7 +435,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         self.diagnose(id).map(Into::into)
     }
 
-    fn diagnose(&mut self, id: &JobId) -> Result<crate::explain::Diagnosis> {
+    fn diagnose(&mut self, id: &JobId) -> Result<crate::model::Diagnosis> {
         let mut loaded = self.locate(id)?;
         self.introduce(&mut loaded, false)?;
         self.query(loaded, |rules| rules.diagnose(id))
@@ -481,8 +471,8 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
 /// Whether a job of the wave starts to wait for its children.
 fn awaits_children(wave: &Wave) -> bool {
-    let is_for_children = |signal: &crate::Name| crate::internal::waits::is_for_children(signal.as_str());
+    let is_for_children = |signal: &crate::value::Name| crate::model::waits::is_for_children(signal.as_str());
     wave.settlements.iter().any(|settlement| {
-        matches!(&settlement.outcome, crate::store::Outcome::Wait { signal: Some(signal), .. } if is_for_children(signal))
+        matches!(&settlement.outcome, crate::interface::Outcome::Wait { signal: Some(signal), .. } if is_for_children(signal))
     })
 }

@@ -1,9 +1,11 @@
 //! Claims with an idempotency key, for stores that load whole queues.
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::internal::receipt::{self, Receipt};
-use crate::store::{Claim, ClaimAnswer, Record, RecordKind, SettleAnswer, Wave};
-use crate::{JobId, MemoryQueue, Result, Rows as _, Rules, Timestamp};
+use crate::interface::receipt::Receipt;
+use crate::interface::{Claim, ClaimAnswer, Record, RecordKind, SettleAnswer, Wave, receipt};
+use crate::memory::MemoryQueue;
+use crate::rules::{Rows as _, Rules};
+use crate::value::{JobId, Result, Timestamp};
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
     pub(super) fn exchange_once(

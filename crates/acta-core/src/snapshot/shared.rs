@@ -6,22 +6,16 @@ use std::path::PathBuf;
 use async_trait::async_trait;
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::error::Result;
-use crate::explain::{Diagnosis, Explanation, LaneView};
-use crate::history::Entry;
-use crate::id::JobId;
-use crate::json::Json;
-use crate::limit::LimitUsage;
-use crate::name::{Label, Namespace};
-use crate::rows::KeyRecord;
-use crate::store::{
-    Amendments, Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found,
-    Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page,
-    QueueFilter, Record, Report, SettleAnswer, Store, Wave,
+use crate::compat::explain::Explanation;
+use crate::compat::jobs::Enqueue;
+use crate::compat::settings;
+use crate::interface::{
+    Amendments, Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueued, ExportChunk, Finding, Found,
+    Heartbeats, Hold, JobBatch, JobFilter, JobQuery, LaneFilter, LinkPage, LinkQuery, Mark, Operated, Operation,
+    Overview, Page, QueueFilter, Record, Report, SettleAnswer, Spawn, Spawned, Store, Wave,
 };
-use crate::trend::Trend;
-use crate::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
-use crate::{Format, QueueConfig, internal};
+use crate::model::{ChildCounts, Diagnosis, Entry, JobSpec, KeyRecord, LaneView, LimitUsage, QueueConfig, Trend};
+use crate::value::{Format, JobId, Json, Label, Namespace, Result};
 
 /// The access that an operation needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,7 +193,7 @@ impl<S: Shared> Store for S {
     }
 
     async fn swap_policy(&self, namespace: Namespace, expected: QueueConfig, policy: QueueConfig) -> Result<bool> {
-        internal::swap_policy(self, namespace, expected, policy).await
+        settings::swap_policy(self, namespace, expected, policy).await
     }
 
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
@@ -282,19 +276,19 @@ impl<S: Shared> Store for S {
         self.run(Access::Look, move |store| store.trends(only, minutes)).await
     }
 
-    async fn write_file(&self, write: crate::store::FileWrite) -> Result<crate::Attachment> {
+    async fn write_file(&self, write: crate::interface::FileWrite) -> Result<crate::value::Attachment> {
         self.run(Access::Change, move |store| store.write_file(&write)).await
     }
 
-    async fn attachments(&self, id: JobId) -> Result<Vec<crate::Attachment>> {
+    async fn attachments(&self, id: JobId) -> Result<Vec<crate::value::Attachment>> {
         self.run(Access::Look, move |store| store.attachments(&id)).await
     }
 
-    async fn attachment_chunk(&self, id: JobId, file: crate::AttachmentId, nth: u32) -> Result<Vec<u8>> {
+    async fn attachment_chunk(&self, id: JobId, file: crate::value::AttachmentId, nth: u32) -> Result<Vec<u8>> {
         self.run(Access::Look, move |store| store.attachment_chunk(&id, &file, nth)).await
     }
 
-    async fn upload_chunk(&self, file: crate::AttachmentId, nth: u32) -> Result<Vec<u8>> {
+    async fn upload_chunk(&self, file: crate::value::AttachmentId, nth: u32) -> Result<Vec<u8>> {
         self.run(Access::Look, move |store| store.upload_chunk(&file, nth)).await
     }
 

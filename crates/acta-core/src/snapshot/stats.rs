@@ -1,11 +1,9 @@
 //! Statistics for stores that load whole queues.
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::policy::MINUTES_KEPT;
-use crate::stats::{Vitals, first_minute};
-use crate::store::QueueFilter;
-use crate::trend::{MeasuresByMinute, Trend};
-use crate::{Namespace, Result};
+use crate::interface::QueueFilter;
+use crate::model::{MINUTES_KEPT, MeasuresByMinute, Trend, Vitals, first_minute};
+use crate::value::{Namespace, Result};
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
     /// Stores the result of [`crate::MemoryQueue::changed_vitals`], and adds measures.

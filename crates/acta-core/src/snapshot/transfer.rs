@@ -3,10 +3,8 @@
 use std::path::Path;
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::error::Result;
-use crate::memory::Common;
-use crate::name::Namespace;
-use crate::store::{CopyPreconditions, ExportChunk, Finding, Mark};
+use crate::interface::{Common, CopyPreconditions, ExportChunk, Finding, Mark};
+use crate::value::{Namespace, Result};
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
     /// [`crate::Store::export`].

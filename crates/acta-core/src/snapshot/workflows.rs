@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::internal::links::MAX_LISTED_DEPENDENTS;
-use crate::memory::{Contents, Edges};
-use crate::store::{Found, Record};
-use crate::workflow::{ChildCounts, LinkPage, LinkQuery, LinkStatus, Relation, SPAWN_PREFIX, Spawn, Spawned};
-use crate::{Error, JobId, Json, MemoryQueue, Namespace, Result, Rules, State, Timestamp};
+use crate::interface::{Contents, Found, LinkPage, LinkQuery, Record, Relation, Spawn, Spawned};
+use crate::memory::{Edges, MemoryQueue};
+use crate::model::{ChildCounts, LinkStatus, SPAWN_PREFIX};
+use crate::rules::Rules;
+use crate::rules::links::MAX_LISTED_DEPENDENTS;
+use crate::value::{Error, JobId, Json, Namespace, Result, State, Timestamp};
 
 /// The kind of the record that lets the next write finish a spawn which a crash has interrupted. Its key is the parent's id, a
 /// space and the step.
@@ -193,7 +194,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 /// All jobs and their links.
 struct Graph<'q> {
     edges: Edges,
-    jobs: HashMap<&'q JobId, (&'q Namespace, &'q crate::Job)>,
+    jobs: HashMap<&'q JobId, (&'q Namespace, &'q crate::model::Job)>,
 }
 
 impl<'q> Graph<'q> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use acta_core::store::{Action, Outcome, copy};
 use acta_core::workflow::{LinkStatus, Relation};
-use acta_core::{Clock, JobId, State, Store, SystemClock, audit};
+use acta_core::{Clock, JobId, State, Store, SystemClock, checks};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::block_on;
 use acta_testkit::fixture::{Fixture, Provider};
@@ -209,7 +209,7 @@ fn a_workflow_goes_on_in_a_backup() {
 async fn find_and_repair_stranded(fixture: &Fixture, lose_notices: impl Fn()) {
     let (parent, children) = fixture.family("children", vec![plain()]).await;
     let [waiter] = fixture.link("later", [after(&children)]).await;
-    let findings = async || audit::check_queues(&*fixture.store, SystemClock.now(), &|_| {}).await.unwrap();
+    let findings = async || checks::check_queues(&*fixture.store, SystemClock.now(), &|_| {}).await.unwrap();
     fixture.run("children", &children[0], Outcome::Succeeded(None)).await;
     assert_eq!(findings().await, [], "a notice that has yet to be acted on is no fault");
     lose_notices();
@@ -251,7 +251,7 @@ fn a_stranded_waiter_is_found_and_repaired_on_postgres() {
 
 /// Makes `waiter` depend on `awaited` in the file of the queue `q`, and returns the jobs that are then found deadlocked.
 fn deadlocked_by_edit(fixture: &Fixture, root: &Path, waiter: &JobId, awaited: &JobId) -> Vec<String> {
-    let check = || block_on(audit::check_queues(&*fixture.store, fixture.clock.now(), &|_| {})).unwrap();
+    let check = || block_on(checks::check_queues(&*fixture.store, fixture.clock.now(), &|_| {})).unwrap();
     assert_eq!(check(), []);
     let mut files =
         std::fs::read_dir(root).unwrap().flat_map(|entry| std::fs::read_dir(entry.unwrap().path())).flatten();

@@ -227,7 +227,7 @@ pub async fn a_failed_dependency_holds_the_lane_of_its_waiter(fixture: Fixture) 
     let diagnosis = fixture.store.diagnose(waiter.clone()).await.unwrap();
     assert_eq!(diagnosis.reason, CauseCode::WaitingForDependencies);
     assert!(diagnosis.advice.contains(&format!("{dependency} failed")), "{}", diagnosis.advice);
-    let findings = acta_core::audit::check_queues(fixture.store.as_ref(), Fixture::at(0), &|_| ()).await;
+    let findings = acta_core::checks::check_queues(fixture.store.as_ref(), Fixture::at(0), &|_| ()).await;
     assert_eq!(findings, Ok(Vec::new()));
     fixture.act("other", &dependency, Action::Restart).await.unwrap();
     for (path, id) in [("other", &dependency), ("q", &waiter), ("q", &behind)] {

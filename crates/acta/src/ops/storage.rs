@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use acta_core::store::{self, Finding, Openness, QueueFilter};
-use acta_core::{Error, Format, Process, Result, audit};
+use acta_core::{Error, Format, Process, Result, checks};
 
 use crate::Ledger;
 use crate::internal::admission::PROCESSES;
@@ -82,7 +82,7 @@ impl Storage {
             let fix = "free some disk space, or end the process that holds the ledger's lock";
             findings.push(Finding::new(name, format!("writes fail: {error}"), fix));
         }
-        match audit::check_queues(store, self.0.clock().now(), progress).await {
+        match checks::check_queues(store, self.0.clock().now(), progress).await {
             Ok(found) => findings.extend(found),
             Err(error) => findings.push(Finding::new("queues", error.to_string(), "fix the first finding")),
         }

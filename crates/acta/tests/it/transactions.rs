@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use acta::{Context, Job, JobError, JobId, Ledger, State, Worker};
 use acta_core::store::{Enqueue, NewJob, QueueFilter};
-use acta_core::{Name, audit};
+use acta_core::{Name, checks};
 use controls::{
     a_chain_is_added_and_completed_in_transactions, a_job_follows_the_predecessor_of_a_cancelled_successor,
     job_succeeds_with_the_commit, lost_job_cannot_be_completed, the_last_payload_survives_a_race_with_claims,
@@ -118,7 +118,7 @@ async fn jobs(ledger: &Ledger) -> u64 {
     let mut jobs = 0;
     for (queue, tallies) in ledger.store().queues(QueueFilter::default()).await.unwrap().queues {
         let contents = ledger.store().export(Some(queue.namespace)).await.unwrap().contents.unwrap();
-        assert_eq!(audit::contradictions(&contents, &tallies), []);
+        assert_eq!(checks::contradictions(&contents, &tallies), []);
         jobs += tallies.values().sum::<u64>();
     }
     jobs

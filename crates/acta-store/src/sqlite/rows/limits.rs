@@ -30,7 +30,7 @@ fn key_or_derived(
         return Ok((!key.is_empty()).then_some(key));
     }
     let job = if internal::has_partitions(config) { rows.identity(row)? } else { rows.outline(row)? };
-    Ok(internal::limit_key(config, &job))
+    Ok(config.limit_key(&job))
 }
 
 pub(super) fn slots(rows: &mut SqlRows<'_, '_>, config: &QueueConfig) -> Result<Vec<(JobId, Option<String>)>> {

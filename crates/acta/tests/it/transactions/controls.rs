@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use acta::store::Action;
 use acta::{Context, JobError, Ledger, Note, OnDuplicate, Prepared, State, Worker};
-use acta_core::audit;
+use acta_core::checks;
 use tokio::sync::{mpsc, oneshot};
 
 use super::shop::{Shop, TestDb};
@@ -104,7 +104,7 @@ pub(super) async fn a_chain_is_added_and_completed_in_transactions<S: Shop>(db: 
     })
     .await;
     assert_eq!(
-        (notes, audit::check_queues(&**ledger.store(), ledger.clock().now(), &|_| {}).await.unwrap()),
+        (notes, checks::check_queues(&**ledger.store(), ledger.clock().now(), &|_| {}).await.unwrap()),
         (vec![], vec![])
     );
 }

@@ -1,4 +1,4 @@
--- Dependencies and children (acta-core: internal::links).
+-- Dependencies and children (acta-core: rules::links).
 
 -- name: peer
 SELECT attributes FROM acta._peer($2, $1)

@@ -1,4 +1,4 @@
--- Dependencies and children (acta-core: internal::links).
+-- Dependencies and children (acta-core: rules::links).
 
 -- name: has_links
 SELECT EXISTS (SELECT 1 FROM acta_links) OR EXISTS (SELECT 1 FROM acta_notices)

@@ -1,0 +1,89 @@
+//! Operator actions on failures: correcting a job, resuming it, and marking it as handled. Also repeatable signals.
+
+use crate::value::{JobId, Json, Label, Name, Namespace, State, Timestamp};
+
+/// How to restart a job. The default changes nothing, and starts from the beginning.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Restart {
+    /// A new payload. The old one goes into the job's history.
+    pub payload: Option<Json>,
+    /// Refuse unless the job still has this fence, which shows that it has not run since it was read.
+    pub fence: Option<u64>,
+    /// Keep the saved steps, waits and signals, so that the job resumes at the step that failed.
+    pub keep_steps: bool,
+    /// The job is not claimed before this time.
+    pub run_at: Option<Timestamp>,
+}
+
+impl Restart {
+    /// A restart with a new payload.
+    pub fn with_payload(payload: Json) -> Self {
+        Self { payload: Some(payload), ..Self::default() }
+    }
+
+    /// Sets [`Restart::fence`].
+    #[must_use]
+    pub fn at_fence(self, fence: Option<u64>) -> Self {
+        Self { fence, ..self }
+    }
+
+    /// Sets [`Restart::keep_steps`].
+    #[must_use]
+    pub fn keeping_steps(self, keep_steps: bool) -> Self {
+        Self { keep_steps, ..self }
+    }
+}
+
+/// What an operator does about a job, beyond an [`Action`](super::Action).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Amendment {
+    /// Restarts a failed or cancelled job.
+    Restart(Restart),
+    /// Sends a signal, unless one was sent to the job under the same key.
+    SignalOnce {
+        /// The signal's name.
+        name: Name,
+        /// Its data.
+        payload: Json,
+        /// The idempotency key. It is remembered as long as that of an add.
+        key: Label,
+    },
+    /// Marks a failed job as dealt with. It cannot be restarted until it is reopened.
+    Handle,
+    /// Removes that mark.
+    Reopen,
+}
+
+impl Amendment {
+    /// Whether it applies to a job in this state. It may still be rejected for other reasons.
+    pub fn applies_to(&self, state: State) -> bool {
+        match self {
+            Self::Restart(_) => super::Action::Restart.applies_to(state),
+            Self::SignalOnce { .. } => !state.is_final(),
+            Self::Handle | Self::Reopen => state == State::Failed,
+        }
+    }
+}
+
+/// Amendments to jobs of one queue.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Amendments {
+    /// The queue.
+    pub namespace: Namespace,
+    /// Each job with its amendment.
+    pub jobs: Vec<(JobId, Amendment)>,
+    /// The actor to record.
+    pub actor: Option<Label>,
+    /// The reason for a correction, or the note on a handled failure.
+    pub reason: Option<String>,
+}
+
+impl Amendments {
+    /// Amendments without an actor or a reason.
+    pub fn new(namespace: Namespace, jobs: Vec<(JobId, Amendment)>) -> Self {
+        Self { namespace, jobs, actor: None, reason: None }
+    }
+}

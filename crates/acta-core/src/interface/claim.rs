@@ -1,0 +1,149 @@
+//! Claiming jobs.
+
+use serde::Serialize;
+
+use crate::model::{Job, Span};
+use crate::value::{JobId, Label, Name, Namespace, State, Timestamp};
+
+/// A request to claim jobs.
+#[derive(Clone, Debug)]
+pub struct Claim {
+    /// The namespace.
+    pub namespace: Namespace,
+    /// The claimant's name.
+    pub robot: Label,
+    /// The maximum number of jobs, 1 to 10,000. Fewer are claimed once their payloads reach 16 MiB.
+    pub count: usize,
+    /// The lease duration, overriding the defaults.
+    pub lease: Option<Span>,
+    /// Only jobs of these definitions.
+    pub names: Option<Vec<Name>>,
+    /// Claim only if this job is next in order.
+    pub expect: Option<JobId>,
+    /// Whether to compute the reason when no job is claimable.
+    pub why: bool,
+    /// Whether to return a [`Trace`].
+    pub trace: bool,
+}
+
+impl Claim {
+    /// A claim for one job of any name, with the default lease.
+    pub fn one(namespace: Namespace, robot: Label) -> Self {
+        Self { namespace, robot, count: 1, lease: None, names: None, expect: None, why: false, trace: false }
+    }
+}
+
+/// The result of a claim.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ClaimAnswer {
+    /// The claimed jobs, or the reason there are none.
+    pub outcome: ClaimOutcome,
+    /// The jobs considered, if a trace was requested.
+    pub trace: Option<Trace>,
+}
+
+/// The claimed jobs, or the reason there are none.
+#[derive(Clone, Debug, PartialEq)]
+pub enum ClaimOutcome {
+    /// The claimed jobs, each with its new fence.
+    Claimed(Vec<Job>),
+    /// No job is claimable. Includes the reason if it was requested.
+    Nothing(Option<EmptyClaim>),
+    /// The first candidate is not the expected job. Nothing was claimed.
+    Mismatch {
+        /// The expected job.
+        expected: JobId,
+        /// The first candidate, if there is one.
+        found: Option<JobId>,
+    },
+}
+
+/// The explanation of an empty claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct EmptyClaim {
+    /// The first reason that applies.
+    pub why: EmptyReason,
+    /// The time of the claim, by the ledger's clock.
+    #[serde(skip)]
+    pub at: Timestamp,
+    /// The earliest time at which that may change by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_at: Option<Timestamp>,
+}
+
+/// The reasons for an empty claim, in order of precedence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum EmptyReason {
+    /// The namespace does not exist.
+    NoSuchQueue,
+    /// The namespace is paused.
+    QueuePaused,
+    /// No live job.
+    Empty,
+    /// All eligible jobs belong to other definitions.
+    OtherNames,
+    /// Eligible jobs are already claimed. `next_at` is a lease expiry, unless a job is due earlier.
+    Leased,
+    /// Jobs are scheduled for later.
+    Deferred,
+    /// Jobs are paused or waiting for a signal, or the robot is paused. With a `next_at`, the breaker has suspended the
+    /// robot or the jobs, or the robot runs a job apart from others.
+    Held,
+}
+
+/// The jobs that a claim considered.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Trace {
+    /// Due jobs and their new states.
+    pub brought_in: Vec<(JobId, State)>,
+    /// The jobs taken, in order.
+    pub taken: Vec<JobId>,
+    /// Heads and unlaned jobs left out (at most 100), and why.
+    pub left_out: Vec<(JobId, LeftOut)>,
+    /// How many jobs are behind a head, outside the scan.
+    pub blocked: u64,
+}
+
+/// Why a claim skipped a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LeftOut {
+    /// Claimable, but behind the claimed jobs.
+    LaterInOrder,
+    /// Of a definition that the claim does not run.
+    OtherName,
+    /// Its job, lane or namespace is paused.
+    Paused,
+    /// Held under a lease.
+    Leased,
+    /// Scheduled for later.
+    Deferred,
+    /// It waits for a signal.
+    Waiting,
+}
+
+impl ClaimAnswer {
+    /// The result for a queue that does not exist.
+    pub fn no_such_queue(claim: &Claim) -> Self {
+        let outcome = match &claim.expect {
+            Some(expected) => ClaimOutcome::Mismatch { expected: expected.clone(), found: None },
+            None => ClaimOutcome::Nothing(claim.why.then_some(EmptyClaim {
+                why: EmptyReason::NoSuchQueue,
+                at: Timestamp::MIN,
+                next_at: None,
+            })),
+        };
+        Self { outcome, trace: None }
+    }
+}
+
+/// How many held-back jobs one transaction parks or unparks before it lets other writers pass.
+pub const MAX_PARKED: usize = 2_000;
+
+/// The reason of a claim that was cut short at `now`: try again at once.
+pub fn cut_short(now: Timestamp) -> EmptyClaim {
+    EmptyClaim { why: EmptyReason::Deferred, at: now, next_at: Some(now) }
+}

@@ -1,0 +1,80 @@
+//! The state of a ledger that belongs to no single queue.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::interface::{Openness, Record};
+use crate::model::{Definition, QueueConfig};
+use crate::value::{Error, Format, Name, Namespace, Result, Timestamp};
+
+/// The data that all queues of a ledger share.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Common {
+    /// The last number that was used as a row number or a position.
+    pub last_number: u64,
+    /// Every definition's name that was used, by its lower-case form.
+    names: BTreeMap<String, Name>,
+    pub(crate) definitions: BTreeMap<Name, Definition>,
+    /// Whether the ledger takes writes.
+    pub openness: Openness,
+    /// Which releases may use the ledger.
+    pub format: Format,
+    /// The policies of the queues that have one.
+    pub policies: BTreeMap<Namespace, QueueConfig>,
+    /// The state of rate limits, by queue and limit key.
+    pub throttles: BTreeMap<Namespace, BTreeMap<String, crate::model::Throttle>>,
+    /// By kind and key. Shared, because every operation clones this struct.
+    records: Arc<BTreeMap<(String, String), Record>>,
+}
+
+impl Common {
+    /// All records, by kind and key.
+    pub fn records(&self) -> impl Iterator<Item = &Record> {
+        self.records.values()
+    }
+
+    pub(crate) fn record(&self, kind: &str, key: &str) -> Option<&Record> {
+        self.records.get(&(kind.into(), key.into()))
+    }
+
+    /// Adds or replaces a record.
+    pub fn put_record(&mut self, record: Record) {
+        Arc::make_mut(&mut self.records).insert((record.kind.clone(), record.key.clone()), record);
+    }
+
+    pub(crate) fn remove_expired_records(&mut self, now: Timestamp) {
+        Arc::make_mut(&mut self.records).retain(|_, record| record.expires_at > now);
+    }
+
+    /// Registers a job definition.
+    pub fn define(&mut self, definition: Definition) -> Result<()> {
+        self.check_name(&definition.name)?;
+        self.add_name(&definition.name);
+        self.definitions.insert(definition.name.clone(), definition);
+        Ok(())
+    }
+
+    /// Every definition's name that was used.
+    pub fn names(&self) -> impl Iterator<Item = &Name> {
+        self.names.values()
+    }
+
+    /// The definitions that were registered.
+    pub fn definitions(&self) -> impl Iterator<Item = &Definition> {
+        self.definitions.values()
+    }
+
+    /// Records that a name is in use.
+    pub fn add_name(&mut self, name: &Name) {
+        self.names.insert(name.as_str().to_ascii_lowercase(), name.clone());
+    }
+
+    pub(crate) fn check_name(&self, name: &Name) -> Result<()> {
+        match self.names.get(&name.as_str().to_ascii_lowercase()) {
+            Some(existing) if existing != name => {
+                Err(Error::CaseDiffers { what: "name", given: name.to_string(), existing: existing.to_string() })
+            }
+            _ => Ok(()),
+        }
+    }
+}

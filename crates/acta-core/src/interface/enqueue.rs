@@ -1,0 +1,34 @@
+//! Adding jobs.
+
+use crate::model::JobSpec;
+use crate::value::{JobId, Namespace, State};
+
+/// Jobs to add to one queue, all or none.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct JobBatch {
+    /// The queue.
+    pub namespace: Namespace,
+    /// The jobs, at most 250,000.
+    pub jobs: Vec<JobSpec>,
+}
+
+impl JobBatch {
+    /// A batch of these jobs.
+    pub fn new(namespace: Namespace, jobs: Vec<JobSpec>) -> Self {
+        Self { namespace, jobs }
+    }
+}
+
+/// The result of enqueuing a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Enqueued {
+    /// Its id, or the id of the job that holds its key.
+    pub id: JobId,
+    /// Whether it was added.
+    pub created: bool,
+    /// The state of that job.
+    pub state: State,
+    /// Whether the existing job with this key has a different payload.
+    pub payload_differs: bool,
+}

@@ -1,0 +1,42 @@
+//! The [`Store`] trait, with the requests and answers of its calls.
+
+pub(crate) mod amend;
+pub mod changes;
+pub(crate) mod claim;
+pub(crate) mod common;
+pub(crate) mod contents;
+pub(crate) mod deliver;
+pub(crate) mod enqueue;
+pub(crate) mod failures;
+pub(crate) mod files;
+pub(crate) mod list;
+pub(crate) mod operate;
+pub(crate) mod parts;
+pub(crate) mod query;
+pub mod receipt;
+pub(crate) mod record;
+pub(crate) mod report;
+pub(crate) mod scan;
+pub(crate) mod settle;
+pub(crate) mod store;
+pub(crate) mod transfer;
+pub(crate) mod workflow;
+
+pub(crate) use amend::*;
+pub(crate) use changes::*;
+pub(crate) use claim::*;
+pub(crate) use common::*;
+pub(crate) use contents::*;
+pub(crate) use deliver::*;
+pub(crate) use enqueue::*;
+pub(crate) use failures::*;
+pub(crate) use files::*;
+pub(crate) use list::*;
+pub(crate) use operate::*;
+pub(crate) use query::*;
+pub(crate) use record::*;
+pub(crate) use report::*;
+pub(crate) use settle::*;
+pub(crate) use store::*;
+pub(crate) use transfer::*;
+pub(crate) use workflow::*;

@@ -1,0 +1,46 @@
+//! Receipts: records of what a claim with an idempotency key has taken. See [`Store::exchange_once`].
+
+use crate::interface::{Claim, ClaimAnswer, ClaimOutcome, Record, RecordKind, SettleAnswer, Store, Wave};
+use crate::value::{Error, JobId, Result};
+
+/// The kind of the records.
+pub const KIND: &str = RecordKind::Receipt.name();
+
+/// The value of a record: each job with its fence, in claim order.
+pub type Receipt = Vec<(JobId, u64)>;
+
+/// The answer to a claim that already has a receipt.
+pub const REPEATED: ClaimAnswer = ClaimAnswer { outcome: ClaimOutcome::Nothing(None), trace: None };
+
+/// The receipt of a claim that took jobs. It lasts as long as their leases.
+pub fn of(key: &str, answer: &ClaimAnswer) -> Result<Option<Record>> {
+    let ClaimOutcome::Claimed(jobs) = &answer.outcome else { return Ok(None) };
+    let receipt: Receipt = jobs.iter().map(|job| (job.identity.id.clone(), job.standing.fence)).collect();
+    let record = Record::new(KIND, key, &receipt)?;
+    Ok(jobs.iter().filter_map(|job| job.standing.lease_expires_at).max().map(|end| record.expiring(end)))
+}
+
+/// Refuses a wave and a claim for different queues.
+pub fn check_same_queue(wave: &Wave, claim: &Claim) -> Result<()> {
+    if wave.namespace == claim.namespace {
+        return Ok(());
+    }
+    Err(Error::invalid("namespace", &wave.namespace.to_string(), "is not the namespace of the claim"))
+}
+
+/// For a store that cannot claim and write the receipt in one commit.
+pub(crate) async fn exchange_then_record(
+    store: &(impl Store + ?Sized),
+    wave: Wave,
+    claim: Claim,
+    key: String,
+) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+    if !store.records(KIND.into(), Some(key.clone())).await?.is_empty() {
+        return Ok((store.settle(wave).await?, REPEATED));
+    }
+    let (settled, answer) = store.exchange(wave, claim).await?;
+    if let Some(record) = of(&key, &answer)? {
+        store.swap_record(None, record).await?;
+    }
+    Ok((settled, answer))
+}

@@ -1,0 +1,147 @@
+//! Small shared documents that are kept in the ledger: schedules, tokens and drains.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use crate::value::{Error, Json, Result, Timestamp};
+
+/// The collections of records that Acta keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RecordKind {
+    /// The alerts that a webhook knows of, by its name.
+    Alerts,
+    /// Operator actions, by time.
+    Audit,
+    /// Drains, by id.
+    Drain,
+    /// Marks a queue whose drain is starting.
+    DrainStart,
+    /// How files are read into a queue, by queue.
+    Mapping,
+    /// The processes that use the ledger, by a random id.
+    Process,
+    /// What a claim with an idempotency key has taken.
+    Receipt,
+    /// The digests of requests with an idempotency key, and what is known of recent uploads.
+    Request,
+    /// Schedules, by name.
+    Schedule,
+    /// Marks a schedule that running schedulers must not register again, or that was withdrawn while paused.
+    ScheduleRemoved,
+    /// Access tokens, by name.
+    Token,
+    /// Marks a ledger that has had tokens, and the names that were revoked.
+    TokensRequired,
+    /// The tenant whose turn it is, by queue, job names and priority.
+    Turn,
+    /// The job names that a worker runs, by queue and worker.
+    Worker,
+    /// The robots and job names that get no jobs for now, by queue.
+    Gate,
+    /// How many handlers of a worker have not stopped, by queue and worker.
+    Stuck,
+}
+
+impl RecordKind {
+    /// The value of [`Record::kind`].
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Alerts => "alerts",
+            Self::Audit => "audit",
+            Self::Drain => "drain",
+            Self::DrainStart => "drain-start",
+            Self::Gate => "gate",
+            Self::Mapping => "mapping",
+            Self::Process => "process",
+            Self::Receipt => "claim",
+            Self::Request => "request",
+            Self::Schedule => "schedule",
+            Self::ScheduleRemoved => "schedule-removed",
+            Self::Stuck => "stuck",
+            Self::Token => "token",
+            Self::TokensRequired => "tokens-required",
+            Self::Turn => "turn",
+            Self::Worker => "worker",
+        }
+    }
+}
+
+/// A page of the records of one kind, in the byte order of their keys.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RecordQuery {
+    /// The collection.
+    pub kind: RecordKind,
+    /// Only keys that start with this.
+    pub prefix: String,
+    /// The last key of the previous page.
+    pub after: Option<String>,
+    /// Start from the highest key.
+    pub descending: bool,
+    /// The maximum number of records.
+    pub limit: usize,
+}
+
+impl RecordQuery {
+    /// The first `limit` records of a kind.
+    pub fn new(kind: RecordKind, limit: usize) -> Self {
+        Self { kind, prefix: String::new(), after: None, descending: false, limit }
+    }
+
+    /// The keys that the page may have. Keys hold neither NUL nor the highest character.
+    pub fn keys(&self) -> Range<String> {
+        let (low, high) = (self.prefix.clone(), format!("{}{}", self.prefix, char::MAX));
+        match &self.after {
+            None => low..high,
+            Some(after) if self.descending => low..high.min(after.clone()),
+            Some(after) => low.max(format!("{after}\u{1}"))..high,
+        }
+    }
+
+    /// The page, from all records of the kind in key order.
+    pub(crate) fn select(&self, mut records: Vec<Record>) -> Vec<Record> {
+        let keys = self.keys();
+        records.retain(|record| keys.contains(&record.key));
+        if self.descending {
+            records.reverse();
+        }
+        records.truncate(self.limit);
+        records
+    }
+}
+
+/// A JSON document under a kind and a key. Peers change it with [`Store::swap_record`](crate::Store::swap_record).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Record {
+    /// The collection.
+    pub kind: String,
+    /// Unique within the kind.
+    pub key: String,
+    /// The document.
+    pub value: Json,
+    /// From this time on the record does not exist. [`Timestamp::MIN`] deletes it.
+    pub expires_at: Timestamp,
+}
+
+impl Record {
+    /// A record that does not expire.
+    pub fn new(kind: &str, key: &str, value: &impl Serialize) -> Result<Self> {
+        let text = serde_json::to_string(value).map_err(|error| Error::invalid("record", key, error.to_string()))?;
+        Ok(Self { kind: kind.into(), key: key.into(), value: Json::trusted(text), expires_at: Timestamp::MAX })
+    }
+
+    /// Sets the expiry.
+    pub fn expiring(self, expires_at: Timestamp) -> Self {
+        Self { expires_at, ..self }
+    }
+
+    /// Deserializes the document.
+    pub fn decode<T: serde::de::DeserializeOwned>(&self) -> Result<T> {
+        serde_json::from_str(self.value.as_str())
+            .map_err(|error| Error::Unreadable { place: format!("{} {}", self.kind, self.key), why: error.to_string() })
+    }
+}

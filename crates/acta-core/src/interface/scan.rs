@@ -1,0 +1,112 @@
+//! The conditions of a search that no index answers.
+
+use super::{JobQuery, OpenFailure};
+use crate::model::grouping::Signature;
+use crate::model::search::Search;
+use crate::model::{Job, grouping};
+use crate::value::{Result, State, Timestamp};
+
+/// A job can appear to end this long before its creation, because the clocks of two machines differ.
+const SKEW_MS: i64 = 3_600_000;
+
+/// Conditions that are checked job by job.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Scan {
+    text: Option<Search>,
+    finished_since: Option<Timestamp>,
+    finished_until: Option<Timestamp>,
+    code: Option<String>,
+    group: Option<String>,
+    is_handled: Option<bool>,
+    is_cancelled: Option<bool>,
+}
+
+impl Scan {
+    /// Whether every job meets them.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Whether a job meets them.
+    pub fn matches(&self, job: &Job) -> bool {
+        let (state, finished_at) = (job.standing.state, job.standing.finished_at);
+        let code = job.detail.exception.as_ref().and_then(|exception| exception.code.as_ref());
+        let is_in = |group: &str| {
+            OpenFailure::exception_of(job).is_some_and(|exception| Signature::of(state, exception).is_in(group))
+        };
+        self.finished_since.is_none_or(|since| finished_at.is_some_and(|at| at >= since))
+            && self.finished_until.is_none_or(|until| finished_at.is_some_and(|at| at < until))
+            && self.is_handled.is_none_or(|wanted| wanted == job.handled().is_some())
+            && self.is_cancelled.is_none_or(|wanted| wanted == (state == State::Cancelled))
+            && self.code.as_ref().is_none_or(|wanted| code == Some(wanted))
+            && self.group.as_deref().is_none_or(is_in)
+            && self.text.as_ref().is_none_or(|search| search.matches(job))
+    }
+
+    pub(super) fn check(&self) -> Result<()> {
+        self.text.iter().try_for_each(Search::check)?;
+        self.group.as_deref().map_or(Ok(()), grouping::check_id)
+    }
+}
+
+/// # Conditions that need a scan
+impl JobQuery {
+    /// Only those with this text in their key, payload, output or error, in any letter case. `field=value` also finds the
+    /// payloads in which a member of that name, or of that path such as `customer.name`, has that value.
+    pub fn search(mut self, text: &str) -> Self {
+        self.scan.text = Search::new(text);
+        self
+    }
+
+    /// Only those that finished at or after this time.
+    pub fn finished_since(mut self, time: Timestamp) -> Self {
+        self.scan.finished_since = Some(time);
+        self
+    }
+
+    /// Only those that finished before this time.
+    pub fn finished_until(mut self, time: Timestamp) -> Self {
+        self.scan.finished_until = Some(time);
+        self
+    }
+
+    /// Only those whose latest exception has this code.
+    pub fn code(mut self, code: &str) -> Self {
+        (self.scan.code, self.needs_exception) = (Some(code.into()), true);
+        self
+    }
+
+    /// Only those in the failure group, or the variant of a group, that has this id.
+    pub fn group(mut self, id: &str) -> Self {
+        (self.scan.group, self.needs_exception) = (Some(id.into()), true);
+        self
+    }
+
+    /// Only the failures that are marked as handled, or only other jobs.
+    pub fn handled(mut self, is_handled: bool) -> Self {
+        self.scan.is_handled = Some(is_handled);
+        self.needs_exception |= is_handled;
+        self
+    }
+
+    /// Only cancelled jobs, or only others.
+    pub fn cancelled(mut self, is_cancelled: bool) -> Self {
+        self.scan.is_cancelled = Some(is_cancelled);
+        self
+    }
+
+    /// Whether the store must read payloads and outputs.
+    pub fn needs_payloads(&self) -> bool {
+        !self.without_payloads || self.scan.text.is_some()
+    }
+
+    /// Splits it into a query for the candidates and the conditions to check on them.
+    #[doc(hidden)]
+    pub fn split(mut self) -> (Self, Scan) {
+        self.without_payloads = !self.needs_payloads();
+        let created_until = self.scan.finished_until.map(|until| until.plus_ms(SKEW_MS));
+        self.until = self.until.into_iter().chain(created_until).min();
+        let scan = std::mem::take(&mut self.scan);
+        (self, scan)
+    }
+}

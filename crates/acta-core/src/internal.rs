@@ -1,0 +1,33 @@
+//! What only the other Acta crates need. It is not offered to applications, and may change in any release.
+
+pub use crate::compat::settings::swap_policy;
+pub use crate::interface::claim::{MAX_PARKED, cut_short};
+pub use crate::interface::deliver::check_deliveries;
+pub use crate::interface::list::page_bytes;
+pub use crate::interface::receipt;
+pub use crate::interface::scan::Scan;
+pub use crate::model::attributes::{
+    encode_attributes, follower, initial_attributes, set_follower, with_stored_attributes,
+};
+pub use crate::model::definition::feature_of_definition;
+pub use crate::model::grouping::Signature;
+pub use crate::model::history::is_known_event;
+pub use crate::model::queue_config::{feature_of_config, has_partitions, join_config, split_config};
+pub use crate::model::retention::{SCHEDULE_PREFIX, STALE_STATS_MS, is_request_key, request_key, request_retention};
+pub use crate::model::{bounded, gate, log, successor_lanes, unknown, waits};
+pub use crate::rules::debounce::is_replaced_by;
+pub use crate::rules::deliver::delivery_record;
+pub use crate::rules::timeouts::timed_out;
+pub use crate::rules::turns::TURN_PREFIX;
+pub use crate::value::digest::{hex, sha256};
+pub use crate::value::error::{check_size, if_supported};
+pub use crate::value::format::{FOLLOWERS, Feature, PAUSED_ROBOTS, STORED_SCHEDULES};
+pub use crate::value::pointer::has_value_at;
+
+pub mod links {
+    pub use crate::rules::links::*;
+}
+
+pub mod wire {
+    pub use crate::wire::*;
+}

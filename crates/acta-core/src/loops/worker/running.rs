@@ -1,0 +1,96 @@
+//! The jobs whose handlers run.
+
+use super::{Action, Note, StopReason, Ticket, Worker};
+use crate::interface::Outcome;
+use crate::model::{FailureKind, Job};
+use crate::value::Error;
+
+/// A job whose handler runs.
+#[derive(Debug)]
+pub(super) struct RunningJob {
+    /// How long its lease is.
+    pub(super) lease_ms: u64,
+    /// The start of the call that granted or extended the lease. The lease began no earlier.
+    pub(super) since_ms: u64,
+    /// The handler has been notified of a cancellation.
+    is_cancelled: bool,
+    /// The lease was lost.
+    pub(super) is_lost: bool,
+    /// The handler was told to stop.
+    is_stopped: bool,
+}
+
+impl RunningJob {
+    pub(super) fn of(job: &Job, since_ms: u64) -> Self {
+        let job_state = &job.standing;
+        // Use two of the store's timestamps, because the local clock may differ.
+        let lease_ms = match (job_state.claimed_at, job_state.lease_expires_at) {
+            (Some(from), Some(until)) => u64::try_from(until.since_ms(from)).unwrap_or_default(),
+            _ => 0,
+        };
+        Self { lease_ms, since_ms, is_cancelled: false, is_lost: false, is_stopped: false }
+    }
+
+    /// When its lease should be extended: after a third of it, or after `beat_ms` if that is less.
+    pub(super) fn beat_due_ms(&self, beat_ms: u64) -> u64 {
+        self.since_ms.saturating_add((self.lease_ms / 3).min(beat_ms).max(1))
+    }
+
+    pub(super) fn expires_at_ms(&self) -> u64 {
+        self.since_ms.saturating_add(self.lease_ms)
+    }
+}
+
+impl Worker {
+    /// Runs a job that was claimed by a call begun at `since_ms`.
+    pub(super) fn start(&mut self, job: Job, since_ms: u64) {
+        let held = RunningJob::of(&job, since_ms);
+        self.beats_for(&held);
+        self.held.insert(Ticket::of(&job), held);
+        self.actions.push(Action::Start(Box::new(job)));
+    }
+
+    /// Notifies a handler, once, that cancellation was requested.
+    pub(super) fn cancel(&mut self, ticket: &Ticket) {
+        if let Some(held) = self.held.get_mut(ticket)
+            && !std::mem::replace(&mut held.is_cancelled, true)
+        {
+            self.actions.push(Action::Tell(ticket.clone(), StopReason::Cancel));
+        }
+    }
+
+    /// Notifies a handler that its lease was lost. Its result will be dropped.
+    pub(super) fn lose(&mut self, ticket: &Ticket, error: Error) {
+        if let Some(held) = self.held.get_mut(ticket)
+            && !std::mem::replace(&mut held.is_lost, true)
+        {
+            self.actions.push(Action::Tell(ticket.clone(), StopReason::Lost));
+            self.note(Note::Lost(ticket.clone(), error));
+        }
+    }
+
+    /// Tells all handlers to stop because the grace period is over.
+    pub(super) fn stop_handlers(&mut self) {
+        for (ticket, held) in &mut self.held {
+            if !std::mem::replace(&mut held.is_stopped, true) {
+                self.actions.push(Action::Tell(ticket.clone(), StopReason::Stop));
+            }
+        }
+    }
+
+    /// A handler has returned: its slot is free, its outcome waits for the next exchange.
+    pub(super) fn take_returned(&mut self, ticket: &Ticket, outcome: Outcome) {
+        let Some(held) = self.held.remove(ticket) else { return };
+        if held.is_lost {
+            return;
+        }
+        // A handler that gave up because of the shutdown releases its job without using an attempt.
+        let has_given_up = match &outcome {
+            Outcome::Failed(failure) => failure.kind == FailureKind::System,
+            Outcome::Cancelled => !held.is_cancelled,
+            Outcome::Succeeded(_) | Outcome::Wait { .. } | Outcome::Snooze(_) | Outcome::Release => false,
+        };
+        let outcome = if held.is_stopped && has_given_up { Outcome::Release } else { outcome };
+        self.queue_result(ticket.clone(), outcome, held.expires_at_ms());
+    }
+}

@@ -1,0 +1,194 @@
+//! The optional attributes of a job.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::{Identity, Job, MAX_EDGES, Span, bounded, check_timeout};
+use crate::value::{Attachment, AttachmentId, Error, Format, JobId, Label, Name, Result, State, Timestamp};
+
+/// Optional values that are set at enqueue. Every provider stores them as one JSON object, so a new one needs no new
+/// column.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct Attributes {
+    /// The time that the job stands for, such as the tick of its schedule. It does not delay the job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scheduled_at: Option<Timestamp>,
+    /// How long an attempt may take, from its claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<Span>,
+    /// What happens if the job's deduplication key is taken.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(inline))]
+    pub on_duplicate: Option<OnDuplicate>,
+    /// With `replace`: how long after it was first added the replaced job is due at the latest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_delay: Option<Span>,
+    /// The jobs that must finish first: their ids, or the `ref` of earlier items of the same call.
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "bounded::list::<MAX_EDGES, _, _>")]
+    pub after: Vec<JobId>,
+    /// With `after`: run even if one of them has not succeeded. Otherwise the job is then cancelled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(required = false))]
+    pub always: bool,
+    /// The name by which later items of the same call list this one in `after`.
+    #[serde(rename = "ref", skip_serializing_if = "Option::is_none")]
+    pub reference: Option<Name>,
+    /// The finished uploads that are the job's input files. The job takes them as it is added.
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounded::list::<{ Attachment::MAX_COUNT }, _, _>"
+    )]
+    pub attachments: Vec<AttachmentId>,
+    /// See [`Identity::parent`](crate::Identity::parent).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub(crate) parent: Option<JobId>,
+    /// The number of ancestors that await the job. A detached one has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub(crate) depth: Option<u32>,
+    /// The token that has added the job, if that is its only way to read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub(crate) follower: Option<Name>,
+    /// The only one that changes later. See [`Job::handled`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub(crate) handled: Option<Handled>,
+}
+
+/// What an enqueue does if the deduplication key is taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub enum OnDuplicate {
+    /// Nothing is added. This is the default.
+    Skip,
+    /// A job that has not started gets the new payload and options. Otherwise a new job runs after it.
+    Replace,
+}
+
+/// An operator's statement that a failure needs no further action.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct Handled {
+    /// When the failure was marked.
+    pub at: Timestamp,
+    /// Who marked it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub actor: Option<Label>,
+    /// What was done about it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
+}
+
+impl Job {
+    /// The mark on a failure that was dealt with. One from an earlier failure, as a manual edit can leave it, is void.
+    pub fn handled(&self) -> Option<&Handled> {
+        let is_current =
+            |mark: &&Handled| self.standing.state == State::Failed && self.standing.finished_at <= Some(mark.at);
+        self.identity.attributes().handled.as_ref().filter(is_current)
+    }
+}
+
+impl Attributes {
+    /// The names in JSON of those that an outbox row can have.
+    pub(crate) const NAMES: &[&str] = &["scheduledAt", "timeout", "onDuplicate", "maxDelay", "after", "always"];
+
+    /// Whether the job replaces the one that has its deduplication key.
+    pub fn replaces(&self) -> bool {
+        self.on_duplicate == Some(OnDuplicate::Replace)
+    }
+
+    pub(crate) fn check(&self, has_dedup_key: bool) -> Result<()> {
+        if self.replaces() && !has_dedup_key {
+            return Err(Error::invalid(
+                "onDuplicate",
+                "replace",
+                "requires a deduplication key; set dedupKey, or a key and unique",
+            ));
+        }
+        if self.attachments.len() > Attachment::MAX_COUNT {
+            let why = format!("is more than the {} allowed", Attachment::MAX_COUNT);
+            return Err(Error::invalid("number of attachments", &self.attachments.len().to_string(), why));
+        }
+        if self.replaces() && !self.attachments.is_empty() {
+            return Err(Error::invalid(
+                "onDuplicate",
+                "replace",
+                "cannot replace files; leave it or the attachments out",
+            ));
+        }
+        match self.max_delay.filter(|_| !self.replaces()) {
+            Some(delay) => Err(Error::invalid("maxDelay", &delay.to_string(), "requires onDuplicate: replace")),
+            None => check_timeout(self.timeout),
+        }
+    }
+
+    pub(crate) fn require(&self, format: Format) -> Result<()> {
+        if !self.attachments.is_empty() {
+            return format.require("an attachment", Format::ATTACHMENTS);
+        }
+        let feature = if self.replaces() { "onDuplicate" } else { "timeout" };
+        if self.replaces() || self.timeout.is_some() { format.require(feature, Format::CONTROLS) } else { Ok(()) }
+    }
+
+    /// Whether they relate the job to others.
+    pub(crate) fn are_linked(&self) -> bool {
+        !self.after.is_empty() || self.always || self.reference.is_some() || self.parent.is_some()
+    }
+
+    /// Whether none is set.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// The token that has added a job in order to follow it.
+pub fn follower(job: &Identity) -> Option<&Name> {
+    job.attributes().follower.as_ref()
+}
+
+/// Sets the [`follower`] of a new job.
+pub fn set_follower(attributes: &mut Attributes, token: Name) {
+    attributes.follower = Some(token);
+}
+
+/// The stored form of attributes, or `None` if none is set.
+pub fn encode_attributes(attributes: &Attributes) -> Option<String> {
+    (!attributes.is_empty()).then(|| serde_json::json!(attributes).to_string())
+}
+
+/// Gives a job its stored attributes. Unreadable ones are ignored, so that they cannot block claims.
+pub fn with_stored_attributes(job: Identity, stored: Option<&str>) -> Identity {
+    job.with_attributes(stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default())
+}
+
+/// The attributes that a job was enqueued with.
+pub fn initial_attributes(job: &Identity) -> Attributes {
+    Attributes {
+        scheduled_at: job.scheduled_at(),
+        handled: None,
+        parent: None,
+        depth: None,
+        follower: None,
+        ..job.attributes().clone()
+    }
+}
+
+/// Releases without attributes recorded a schedule's tick only in the job's deduplication key.
+pub(crate) fn tick_in(key: &Label) -> Option<Timestamp> {
+    let (_, tick) = key.as_str().strip_prefix("schedule:")?.split_once(':')?;
+    tick.split('#').next()?.parse().ok()
+}
+
+impl Identity {
+    /// The time that the job stands for, such as its schedule's tick. It stays the same over retries and restarts.
+    pub fn scheduled_at(&self) -> Option<Timestamp> {
+        self.attributes().scheduled_at.or_else(|| tick_in(self.dedup_key.as_ref()?))
+    }
+}

@@ -1,0 +1,325 @@
+//! The storage interface of the rules: indexed reads and writes within one namespace.
+
+use std::collections::BTreeMap;
+
+use super::links::Links;
+use crate::interface::{Record, RecordKind};
+use crate::model::{
+    Definition, Detail, Entry, Flow, Identity, Job, JobState, KeyRecord, Lane, LaneNumber, Measures, Minute, Queue,
+    QueueConfig, Registered, Tallies, Tally, Throttle,
+};
+use crate::value::{JobId, Json, Label, Name, Result, Timestamp};
+
+/// The rows of one namespace, inside one atomic operation.
+///
+/// Implementations only read and write; [`crate::Rules`] makes the decisions. Every query must be indexed, so that its
+/// cost does not grow with the number of blocked, finished or future jobs.
+pub trait Rows {
+    /// The namespace.
+    fn queue(&self) -> &Queue;
+    /// The policy of the queue.
+    fn policy(&mut self) -> Result<QueueConfig> {
+        Ok(QueueConfig::default())
+    }
+    /// Which releases may use the ledger.
+    fn format(&mut self) -> Result<crate::value::Format> {
+        Ok(crate::value::Format::default())
+    }
+    /// Pauses or resumes the namespace.
+    fn set_queue_paused(&mut self, paused: bool) -> Result<()>;
+    /// A job definition that the ledger knows.
+    fn definition(&mut self, name: &Name) -> Result<Option<Definition>>;
+    /// Allocates a row number or queue position, unique in the ledger.
+    fn next_number(&mut self) -> Result<u64>;
+
+    /// Inserts a new job that has never been claimed.
+    fn insert(&mut self, job: Job) -> Result<()>;
+    /// The job with this id.
+    fn find(&mut self, id: &JobId) -> Result<Option<(u64, JobState)>>;
+    /// Announces upcoming [`Rows::find`] calls, so that the store can load the jobs in one query.
+    fn prefetch(&mut self, ids: &mut dyn Iterator<Item = &JobId>) -> Result<()> {
+        let _ = ids;
+        Ok(())
+    }
+    /// The immutable fields of the job in `row`.
+    fn identity(&mut self, row: u64) -> Result<Identity>;
+    /// Like [`Rows::identity`], but the payload may be null instead.
+    fn outline(&mut self, row: u64) -> Result<Identity> {
+        self.identity(row)
+    }
+    /// The mutable state of the job in `row`.
+    fn standing(&mut self, row: u64) -> Result<JobState>;
+    /// The rarely set fields of the job in `row`.
+    fn detail(&mut self, row: u64) -> Result<Detail>;
+    /// Saves the mutable state of the job in `row`.
+    fn save(&mut self, row: u64, job_state: &JobState) -> Result<()>;
+    /// Saves the rarely set fields of the job in `row`.
+    fn save_detail(&mut self, row: u64, detail: &Detail) -> Result<()>;
+    /// Puts the job in `row`, which had no lane, into this one.
+    fn save_lane_name(&mut self, row: u64, lane: &Label) -> Result<()> {
+        let _ = (row, lane);
+        Err(crate::value::Error::unsupported("debouncing"))
+    }
+    /// Replaces the payload of the job in `row`, which is not claimed, and unparks it.
+    fn save_payload(&mut self, row: u64, payload: &Json) -> Result<()> {
+        let _ = (row, payload);
+        Err(crate::value::Error::unsupported("corrections"))
+    }
+    /// Like [`Rows::save_payload`], with the business key, back-off, lease, trace context and attributes too.
+    fn save_identity(&mut self, row: u64, identity: &Identity) -> Result<()> {
+        self.save_payload(row, &identity.payload)
+    }
+    /// Sets or removes the mark of the failed job in `row`, which has a detail.
+    fn save_handled(&mut self, row: u64, mark: Option<&crate::model::Handled>) -> Result<()> {
+        let _ = (row, mark);
+        Err(crate::value::Error::unsupported("handled failures"))
+    }
+    /// Deletes the job in `row` and all its data except its deduplication key.
+    fn delete(&mut self, row: u64) -> Result<()>;
+    /// [`Rows::delete`] for several jobs.
+    fn delete_many(&mut self, rows: &[u64]) -> Result<()> {
+        rows.iter().try_for_each(|row| self.delete(*row))
+    }
+
+    /// Requests that waiting workers be notified after the commit, because a job became claimable or was scheduled.
+    fn wake(&mut self) {}
+
+    /// Moves one job between counters. `None` means that the job is being created or deleted.
+    fn count(&mut self, from: Option<Tally>, to: Option<Tally>);
+    /// The counts, those of this operation included.
+    fn tallies(&mut self) -> Result<Tallies>;
+    /// Adds to a minute's throughput.
+    fn flow(&mut self, minute: Timestamp, flow: Flow);
+    /// Adds to a minute's measures.
+    fn measure(&mut self, minute: Timestamp, measures: Measures) {
+        let _ = (minute, measures);
+    }
+    /// The non-empty throughput buckets starting at `from`, oldest first.
+    fn minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>>;
+    /// Removes throughput buckets older than `before`, oldest first.
+    fn remove_minutes(&mut self, before: Timestamp, limit: usize) -> Result<()>;
+
+    /// The worker with this id.
+    fn worker(&mut self, id: &Label) -> Result<Option<Registered>>;
+    /// Workers, most recently seen first, then by id.
+    fn workers(&mut self, limit: usize) -> Result<Vec<Registered>>;
+    /// Saves a worker.
+    fn save_worker(&mut self, worker: &Registered) -> Result<()>;
+    /// Removes a worker.
+    fn remove_worker(&mut self, id: &Label) -> Result<()>;
+    /// Removes workers that were last seen before `before`.
+    fn remove_workers(&mut self, before: Timestamp, limit: usize) -> Result<()>;
+
+    /// Live jobs whose [`JobState::due_at`] is not after `now`, by that time, then position. Where `lapses` is false,
+    /// jobs with an expired lease whose cancel was not requested are left out; they always are while their lane is
+    /// paused.
+    fn due(&mut self, now: Timestamp, lapses: bool, limit: usize) -> Result<Vec<(u64, JobState)>>;
+    /// Unexpired jobs that are claimable at `now`, in claim order. `names` restricts the result to those definitions.
+    fn candidates(
+        &mut self,
+        now: Timestamp,
+        names: Option<&[Name]>,
+        limit: usize,
+    ) -> Result<Vec<(u64, JobState, Identity)>>;
+    /// Like [`Rows::candidates`], without the immutable fields.
+    fn upcoming(&mut self, now: Timestamp, names: Option<&[Name]>, limit: usize) -> Result<Vec<(u64, JobState)>> {
+        Ok(self.candidates(now, names, limit)?.into_iter().map(|(row, state, _)| (row, state)).collect())
+    }
+    /// Whether the store repeats a claim that [was cut short](crate::Rules::is_cut_short). If so, it must park jobs,
+    /// and [`Rows::candidates`] may stop once the payloads reach [the budget](crate::policy::MAX_BYTES_PER_CALL).
+    fn claims_in_rounds(&self) -> bool {
+        false
+    }
+    /// Whether a robot holds a job whose lease lasts beyond `now`.
+    fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
+        let _ = (robot, now);
+        Ok(false)
+    }
+    /// All job names that the ledger knows. Needed only for the breaker, which also passes the empty name wherever
+    /// `names` must include the jobs that have none.
+    fn names(&mut self) -> Result<Vec<Name>> {
+        Err(crate::value::Error::unsupported("the breaker"))
+    }
+    /// Whether any head or unlaned live job has one of these names.
+    fn any_head_named(&mut self, names: &[Name]) -> Result<bool>;
+    /// The earliest lease expiry that makes a job claimable or completes a cancellation. Excludes paused jobs and
+    /// lanes.
+    fn first_lapse(&mut self, names: Option<&[Name]>) -> Result<Option<Timestamp>>;
+    /// The earliest `runAt` or deadline of a scheduled or waiting job that is not suspended.
+    fn first_due(&mut self, names: Option<&[Name]>) -> Result<Option<Timestamp>>;
+    /// Some live jobs that are not blocked, by position; for explanations only.
+    fn heads(&mut self, limit: usize) -> Result<Vec<(u64, JobState)>>;
+    /// Finished jobs whose [`JobState::prune_at`] is not after `now`, oldest first.
+    fn prunable(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, JobState)>>;
+
+    /// The latest pause or resume of a lane or the namespace in the history.
+    fn last_hold(&mut self, lane: Option<&Label>) -> Result<Option<Entry>>;
+    /// Lanes in name order, starting after `after`.
+    fn lanes(&mut self, after: Option<&Label>, limit: usize) -> Result<Vec<Lane>>;
+    /// The lane of this name.
+    fn lane(&mut self, name: &Label) -> Result<Option<Lane>>;
+    /// The lane of this number.
+    fn lane_numbered(&mut self, number: LaneNumber) -> Result<Lane>;
+    /// Creates an empty lane.
+    fn add_lane(&mut self, name: &Label) -> Result<Lane>;
+    /// Saves a lane's count and pause.
+    fn save_lane(&mut self, lane: &Lane) -> Result<()>;
+    /// Removes a lane.
+    fn remove_lane(&mut self, number: LaneNumber) -> Result<()>;
+    /// Its only live member that is not blocked.
+    fn lane_head(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>>;
+    /// Its first blocked member, by position.
+    fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>>;
+    /// The failed job that [holds](JobState::holds_lane) a lane.
+    fn lane_holder(&mut self, lane: &Label) -> Result<Option<(u64, JobState)>> {
+        let _ = lane;
+        Ok(None)
+    }
+    /// Records the row of that job.
+    fn save_lane_holder(&mut self, lane: &Label, row: Option<u64>) -> Result<()> {
+        let _ = (lane, row);
+        Err(crate::value::Error::unsupported("held lanes"))
+    }
+
+    /// The owner of a deduplication key.
+    fn key(&mut self, key: &Label) -> Result<Option<KeyRecord>>;
+    /// The owner of each key.
+    fn keys(&mut self, keys: &[&Label]) -> Result<Vec<Option<KeyRecord>>> {
+        keys.iter().map(|key| self.key(key)).collect()
+    }
+    /// Sets the owner of a key.
+    fn save_key(&mut self, key: &Label, record: &KeyRecord) -> Result<()>;
+    /// Frees the key.
+    fn remove_key(&mut self, key: &Label) -> Result<()>;
+    /// Removes expired tombstones and returns their number.
+    fn remove_expired_keys(&mut self, now: Timestamp, limit: usize) -> Result<usize>;
+
+    /// Appends to the history.
+    fn record(&mut self, entry: &Entry) -> Result<()>;
+    /// The history of one claim of the job in `row`, oldest first. Without it, a repeated settlement is recognised only
+    /// until the next claim.
+    fn history_of_claim(&mut self, row: u64, fence: u64) -> Result<Vec<Entry>> {
+        let _ = (row, fence);
+        Ok(Vec::new())
+    }
+    /// Saves a signal for the job in `row`.
+    fn push_signal(&mut self, row: u64, name: &Name, payload: &Json) -> Result<()>;
+    /// The name of the oldest saved signal.
+    fn first_signal(&mut self, _row: u64) -> Result<Option<Name>> {
+        Err(crate::value::Error::unsupported("first_signal"))
+    }
+    /// Takes the oldest saved signal of that name.
+    fn pop_signal(&mut self, row: u64, name: &Name) -> Result<Option<Json>>;
+    /// The results of the job's steps, by name.
+    fn steps(&mut self, row: u64) -> Result<Vec<(String, Json)>>;
+    /// The names of the job's steps.
+    fn step_names(&mut self, row: u64) -> Result<Vec<String>> {
+        Ok(self.steps(row)?.into_iter().map(|(name, _)| name).collect())
+    }
+    /// Saves a step's result.
+    fn save_step(&mut self, row: u64, name: &str, value: &Json) -> Result<()>;
+    /// Removes the job's steps and signals, and so its links to its children.
+    fn forget(&mut self, row: u64) -> Result<()>;
+
+    /// The claimed and running jobs. Needed only for limits, like the methods below.
+    fn holders(&mut self) -> Result<Vec<Identity>> {
+        Err(crate::value::Error::unsupported("limits"))
+    }
+    /// The claimed and running jobs with their limit keys.
+    fn slots(&mut self, config: &QueueConfig) -> Result<Vec<(JobId, Option<String>)>> {
+        Ok(self.holders()?.into_iter().map(|job| (job.id.clone(), config.limit_key(&job))).collect())
+    }
+    /// Offers the limit keys of jobs that were just claimed, so that [`Rows::slots`] need not read their payloads.
+    fn save_slots(&mut self, slots: &[(u64, Option<String>)]) -> Result<()> {
+        let _ = slots;
+        Ok(())
+    }
+    /// The `<limit>:<partition>` of the job in `row`, unless it is only under the overall limit or under none.
+    fn limit_key(&mut self, row: u64, config: &QueueConfig) -> Result<Option<String>> {
+        Ok(config.limit_key(&self.identity(row)?))
+    }
+    /// The throttles that last beyond `now_us`, by limit key.
+    fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
+        let _ = now_us;
+        Err(crate::value::Error::unsupported("limits"))
+    }
+    /// Saves throttles and drops those that have run out.
+    fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
+        let _ = (throttles, now_us);
+        Err(crate::value::Error::unsupported("limits"))
+    }
+    /// Moves jobs from [`Rows::candidates`] to [`Rows::parked`], under their limit keys. Optional: returns whether it did.
+    fn park(&mut self, jobs: &[(u64, String)]) -> Result<bool> {
+        let _ = jobs;
+        Ok(false)
+    }
+    /// At least the first `room(key)` parked candidates of each limit key.
+    fn parked(
+        &mut self,
+        now: Timestamp,
+        names: Option<&[Name]>,
+        room: &dyn Fn(&str) -> usize,
+    ) -> Result<Vec<(u64, JobState, Identity)>> {
+        let _ = (now, names, room);
+        Ok(Vec::new())
+    }
+    /// Like [`Rows::parked`], with the limit key instead of the immutable fields.
+    fn parked_keys(
+        &mut self,
+        now: Timestamp,
+        names: Option<&[Name]>,
+        config: &QueueConfig,
+        room: &dyn Fn(&str) -> usize,
+    ) -> Result<Vec<(u64, JobState, Option<String>)>> {
+        let parked = self.parked(now, names, room)?;
+        Ok(parked.into_iter().map(|(row, state, job)| (row, state, config.limit_key(&job))).collect())
+    }
+    /// Returns some of the jobs that were parked under earlier limits to [`Rows::candidates`], and says whether more
+    /// remain.
+    fn unpark(&mut self) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// A number for each of these job names, or for each name that has parked jobs. Needed only for turns, like the
+    /// methods below, and the first three only if the store [claims in rounds](Rows::claims_in_rounds).
+    fn parked_lines(&mut self, names: Option<&[Name]>) -> Result<Vec<i64>> {
+        let _ = names;
+        Err(crate::value::Error::unsupported("turns"))
+    }
+    /// The first key from `from` on under which jobs with this number are parked.
+    fn next_parked_key(&mut self, line: i64, from: &str) -> Result<Option<String>> {
+        let _ = (line, from);
+        Err(crate::value::Error::unsupported("turns"))
+    }
+    /// The first of the unexpired jobs under `key` that has the priority, and a later position.
+    fn next_parked(
+        &mut self,
+        now: Timestamp,
+        line: i64,
+        key: &str,
+        after: (u8, u64),
+    ) -> Result<Option<(u64, JobState)>> {
+        let _ = (now, line, key, after);
+        Err(crate::value::Error::unsupported("turns"))
+    }
+    /// One of the ledger's records, unless it has expired.
+    fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {
+        let _ = (kind, key, now);
+        Err(crate::value::Error::unsupported("turns"))
+    }
+    /// The index of dependencies and children, if the store supports them.
+    #[doc(hidden)]
+    fn links(&mut self) -> Option<&mut dyn Links> {
+        None
+    }
+    /// The storage of files, if new jobs take their uploads in the same transaction.
+    #[doc(hidden)]
+    fn files(&mut self) -> Option<&mut dyn super::files::FileRows> {
+        None
+    }
+    /// Adds or replaces a record.
+    fn save_shared(&mut self, record: Record) -> Result<()> {
+        let _ = record;
+        Err(crate::value::Error::unsupported("turns"))
+    }
+}

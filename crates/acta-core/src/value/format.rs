@@ -1,0 +1,168 @@
+//! Which releases may use a ledger.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::value::{Error, Result};
+
+/// The format of a ledger's data, and the oldest format whose releases may still use it.
+///
+/// Formats are numbered alike on every provider: 1 is release 0.1.0 and 2 is 0.1.1. The number rises with every change of
+/// what is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Format {
+    /// The format that the ledger has been migrated to.
+    pub version: u32,
+    /// The oldest format that the ledger admits. Features of later formats are off.
+    pub oldest: u32,
+}
+
+/// That of a new ledger, which has every feature on.
+impl Default for Format {
+    fn default() -> Self {
+        Self::of(Self::CURRENT, Self::CURRENT)
+    }
+}
+
+impl Format {
+    /// The format of this release.
+    pub const CURRENT: u32 = 9;
+    /// This release's format, and the oldest one that can work beside it. A migration stops admitting older ones.
+    #[doc(hidden)]
+    pub const RELEASE: Self = Self::of(Self::CURRENT, 8);
+    /// The first format with timeouts, debouncing, held lanes and turns.
+    pub(crate) const CONTROLS: u32 = 5;
+    /// The first format with dependencies and children.
+    pub(crate) const WORKFLOWS: u32 = 6;
+    /// The first format with schedules that the ledger keeps.
+    pub(crate) const STORED_SCHEDULES: u32 = 6;
+    /// The first format with attachments.
+    pub(crate) const ATTACHMENTS: u32 = 7;
+    /// The first format that records when a job became claimable, and which job last held a released key.
+    pub(crate) const TRACES: u32 = 9;
+    /// The first format with the breaker and paused robots.
+    pub(crate) const GATES: u32 = 9;
+    /// The first format with waits for any signal, and with tokens that follow their jobs.
+    pub(crate) const WAITS: u32 = 9;
+    /// Stands for the ledgers of 0.1, which record no format.
+    #[doc(hidden)]
+    pub const UNRECORDED: Self = Self::of(2, 1);
+
+    /// A format as a store has recorded it.
+    pub const fn of(version: u32, oldest: u32) -> Self {
+        Self { version, oldest }
+    }
+
+    fn raised_to(self, other: Self) -> Self {
+        Self::of(self.version.max(other.version), self.oldest.max(other.oldest))
+    }
+
+    /// Whether the releases of this format can go on working while `release` migrates the ledger.
+    #[doc(hidden)]
+    pub fn can_run_beside(self, release: Self) -> bool {
+        self.version >= release.oldest
+    }
+
+    /// The format after a migration by `release`. If that takes a stop, nothing is left to finalize.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn migrated_by(self, release: Self) -> Self {
+        self.raised_to(if self.can_run_beside(release) { release } else { Self::of(release.version, release.version) })
+    }
+
+    /// The format after this release has finalized the ledger.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn finalized(self) -> Self {
+        self.raised_to(Self::default())
+    }
+
+    /// Whether a later release has migrated the ledger, which may then hold data that this one does not know.
+    pub fn is_newer(self) -> bool {
+        self.version > Self::CURRENT
+    }
+
+    /// Fails unless this release may use the ledger. `place` names the ledger in the error.
+    pub fn check_admitted(self, place: impl fmt::Display) -> Result<()> {
+        if self.oldest <= Self::CURRENT { Ok(()) } else { Err(Error::not_admitted(place.to_string(), self.oldest)) }
+    }
+
+    /// Refuses to use a feature of format `since` while the ledger admits releases that would mishandle it.
+    pub fn require(self, feature: &str, since: u32) -> Result<()> {
+        if self.oldest >= since {
+            return Ok(());
+        }
+        Err(Error::conflict(format!(
+            "{feature} cannot be used while the ledger admits format {}; replace the older processes, then run \
+             `orchestrator migrate --finalize`",
+            self.oldest
+        )))
+    }
+
+    /// Refuses an `operation` that would leave out a later release's data.
+    pub(crate) fn check_known(self, operation: &str, place: impl fmt::Display) -> Result<()> {
+        if !self.is_newer() {
+            return Ok(());
+        }
+        Err(Error::conflict(format!(
+            "{place} has format {}, and {operation} by this release (format {}) could lose data; use the newer release",
+            self.version,
+            Self::CURRENT
+        )))
+    }
+}
+
+impl fmt::Display for Format {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "format {}, which admits releases of format {} and later", self.version, self.oldest)
+    }
+}
+
+/// A feature, and the oldest format whose releases handle it.
+pub type Feature = (&'static str, u32);
+
+/// Schedules that any scheduler fires.
+pub const STORED_SCHEDULES: Feature = ("a stored schedule", Format::STORED_SCHEDULES);
+
+/// Robots that an operator pauses.
+pub const PAUSED_ROBOTS: Feature = ("pausing a robot", Format::GATES);
+
+/// Tokens that read only the jobs which they have added.
+pub const FOLLOWERS: Feature = ("the right to follow", Format::WAITS);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: u32 = Format::CURRENT;
+
+    #[test]
+    fn a_release_is_admitted_until_the_oldest_format_passes_it() {
+        for format in [Format::UNRECORDED, Format::default(), Format::of(NOW + 2, NOW)] {
+            assert_eq!(format.check_admitted("here"), Ok(()));
+        }
+        let error = Format::of(NOW + 1, NOW + 1).check_admitted("here").unwrap_err();
+        assert!(error.is_not_admitted() && error.is_permanent() && !error.is_job_specific(), "{error}");
+    }
+
+    #[test]
+    fn a_migration_keeps_the_previous_release_admitted_and_lowers_nothing() {
+        let release = Format::of(6, 5);
+        for (before, after) in
+            [((5, 4), (6, 5)), ((5, 5), (6, 5)), ((6, 6), (6, 6)), ((7, 6), (7, 6)), ((4, 4), (6, 6))]
+        {
+            assert_eq!(Format::of(before.0, before.1).migrated_by(release), Format::of(after.0, after.1));
+        }
+    }
+
+    #[test]
+    fn a_feature_is_on_in_a_new_or_finalized_ledger() {
+        let upgraded = Format::of(NOW, NOW - 1);
+        assert!(upgraded.require("a feature", NOW).unwrap_err().to_string().contains("migrate --finalize"));
+        assert_eq!(upgraded.require("an older feature", NOW - 1), Ok(()));
+        assert_eq!(upgraded.finalized().require("a feature", NOW), Ok(()));
+        assert_eq!(Format::default().require("a feature", NOW), Ok(()));
+    }
+}
