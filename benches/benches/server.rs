@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use acta::{Job as _, Json, Ledger, Namespace};
-use acta_core::store::{Enqueue, NewJob};
+use acta_core::store::{JobBatch, JobSpec};
 use acta_testkit::postgres::{Database, Server, sql};
 use acta_testkit::work::{Meter as _, PostgresMeter};
 use anyhow::{Context as _, Result, ensure};
@@ -328,8 +328,8 @@ impl Bench {
 }
 
 async fn add(ledger: &Ledger, queue: &str, payload: &str) -> Result<()> {
-    let (namespace, jobs) = (Namespace::job_queue(queue)?, vec![NewJob::new(Json::new(payload)?)]);
-    Ok(ledger.store().enqueue(Enqueue { namespace, jobs }).await.map(drop)?)
+    let (namespace, jobs) = (Namespace::job_queue(queue)?, vec![JobSpec::new(Json::new(payload)?)]);
+    Ok(ledger.store().add(JobBatch::new(namespace, jobs)).await.map(drop)?)
 }
 
 async fn measure(server: Option<&Server>, parts: &[String]) -> Result<Vec<(String, String)>> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use acta::ops::SummaryOptions;
 use acta::{Context, Job as _, Ledger, Worker};
-use acta_core::store::{Enqueue, NewJob};
+use acta_core::store::{JobBatch, JobSpec};
 use acta_core::{Json, Namespace, State};
 use anyhow::{Context as _, Result, bail};
 use serde_json::json;
@@ -47,7 +47,7 @@ async fn prepare(ledger: &Ledger, history: usize, retention: &str) -> Result<()>
     workload::drain(ledger, history, 0).await?;
     for number in 0..OTHER_QUEUES {
         let namespace = Namespace::job_queue(&format!("other-{number}"))?;
-        ledger.store().enqueue(Enqueue { namespace, jobs: vec![NewJob::new(Json::null())] }).await?;
+        ledger.store().add(JobBatch::new(namespace, vec![JobSpec::new(Json::null())])).await?;
     }
     retain(ledger, retention).await
 }

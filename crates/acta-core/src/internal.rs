@@ -1,11 +1,13 @@
 //! What only the other Acta crates need. It is not offered to applications, and may change in any release.
 
-pub use crate::compat::settings::swap_policy;
 pub use crate::interface::claim::{MAX_PARKED, cut_short};
 pub use crate::interface::deliver::check_deliveries;
 pub use crate::interface::list::page_bytes;
 pub use crate::interface::receipt;
 pub use crate::interface::scan::Scan;
+pub use crate::loops::relay::batch::{Deliverable, batches, cut};
+pub use crate::loops::relay::row::Delivery;
+pub use crate::loops::relay::validation::Polled;
 pub use crate::model::attributes::{
     encode_attributes, follower, initial_attributes, set_follower, with_stored_attributes,
 };

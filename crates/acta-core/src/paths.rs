@@ -44,6 +44,7 @@ pub mod policy {
 /// The outbox relay's decisions: validation of rows, handling of rejections, and poll timing.
 pub mod relay {
     pub use crate::compat::names::relay::*;
+    pub use crate::compat::relay::*;
     pub use crate::loops::relay::*;
 }
 
@@ -62,10 +63,10 @@ pub mod stats {
 /// The interface that every store implements.
 pub mod store {
     pub use crate::admin::copy::*;
-    pub use crate::compat::jobs::{Enqueue, NewJob};
+    pub use crate::compat::jobs::{Deliver, Deliveries, Enqueue, NewJob};
     pub use crate::compat::names::store::*;
     pub use crate::interface::claim::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
-    pub use crate::interface::deliver::{Deliver, Delivered, Deliveries};
+    pub use crate::interface::deliver::Delivered;
     pub use crate::interface::list::{Found, LaneFilter, Overview, Page, QueueFilter};
     pub use crate::interface::{
         amend::*, enqueue::*, failures::*, files::*, operate::*, parts::*, query::*, record::*, report::*, settle::*,

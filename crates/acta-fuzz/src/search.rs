@@ -3,7 +3,7 @@
 use acta_core::internal::{Signature, has_value_at};
 use acta_core::job::FailureKind;
 use acta_core::snapshot::MemoryStore;
-use acta_core::store::{Enqueue, Failure, JobQuery, NewJob};
+use acta_core::store::{Failure, JobBatch, JobQuery, JobSpec};
 use acta_core::{Job, Json, ManualClock, Seeded, State, Store, Timestamp};
 use acta_ops::filter::{Filter, payload_cell};
 use serde_json::{Value, json};
@@ -15,8 +15,8 @@ const NOW_MS: i64 = 1_791_018_720_000;
 thread_local! {
     static JOB: Job = tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
         let store = MemoryStore::new(std::sync::Arc::new(ManualClock::new(Timestamp::from_millis(NOW_MS))), Box::new(Seeded::new(1)));
-        let jobs = vec![NewJob::new(Json::null())];
-        let added = store.enqueue(Enqueue { namespace: "q".parse().unwrap(), jobs }).await.unwrap();
+        let jobs = vec![JobSpec::new(Json::null())];
+        let added = store.add(JobBatch::new("q".parse().unwrap(), jobs)).await.unwrap();
         store.job(added[0].id.clone()).await.unwrap().job
     });
 }

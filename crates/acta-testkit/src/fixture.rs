@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use acta_core::stats::Activity;
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Dedup, EmptyClaim, Enqueue, Enqueued, Found, Heartbeats, JobFilter,
-    JobUpdate, NewJob, Operated, Operation, Outcome, QueueFilter, Report, SettleAnswer, Settlement, Wave,
+    Action, Claim, ClaimOutcome, Claimant, Dedup, EmptyClaim, Enqueued, Found, Heartbeats, JobBatch, JobFilter,
+    JobSpec, JobUpdate, Operated, Operation, Outcome, QueueFilter, Report, SettleAnswer, Settlement, Wave,
 };
 use acta_core::{Item, Job, JobId, Json, Label, ManualClock, Namespace, Result, Seeded, Span, State, Store, Timestamp};
 
@@ -61,19 +61,31 @@ pub fn namespace(path: &str) -> Namespace {
     path.parse().unwrap_or_else(|error| panic!("{error}"))
 }
 
+/// A [`JobSpec`] in the syntax of a struct update, which a `#[non_exhaustive]` type does not allow outside its crate.
+#[macro_export]
+macro_rules! spec {
+    (@value $field:ident) => { $field };
+    (@value $field:ident $value:expr) => { $value };
+    ($($field:ident $(: $value:expr)?,)* ..$base:expr $(,)?) => {{
+        let mut job: acta_core::store::JobSpec = $base;
+        $(job.$field = $crate::spec!(@value $field $($value)?);)*
+        job
+    }};
+}
+
 /// A job with an empty object as payload.
-pub fn new_job() -> NewJob {
-    NewJob::new(json("{}"))
+pub fn new_job() -> JobSpec {
+    JobSpec::new(json("{}"))
 }
 
 /// A job in a lane.
-pub fn in_lane(lane: &str) -> NewJob {
-    NewJob { lane: Some(label(lane)), ..new_job() }
+pub fn in_lane(lane: &str) -> JobSpec {
+    spec! { lane: Some(label(lane)), ..new_job() }
 }
 
 /// A job with a deduplication key.
-pub fn with_key(key: &str) -> NewJob {
-    NewJob { dedup: Some(Dedup { key: label(key), while_live: false }), ..new_job() }
+pub fn with_key(key: &str) -> JobSpec {
+    spec! { dedup: Some(Dedup { key: label(key), while_live: false }), ..new_job() }
 }
 
 impl Fixture {
@@ -115,7 +127,7 @@ impl Fixture {
     }
 
     /// Adds jobs; fails the test if they are refused.
-    pub async fn add(&self, path: &str, jobs: Vec<NewJob>) -> Vec<JobId> {
+    pub async fn add(&self, path: &str, jobs: Vec<JobSpec>) -> Vec<JobId> {
         self.try_add(path, jobs)
             .await
             .unwrap_or_else(|error| panic!("{error}"))
@@ -125,13 +137,13 @@ impl Fixture {
     }
 
     /// Adds one job.
-    pub async fn add_one(&self, path: &str, job: NewJob) -> JobId {
+    pub async fn add_one(&self, path: &str, job: JobSpec) -> JobId {
         self.add(path, vec![job]).await.remove(0)
     }
 
     /// Adds jobs.
-    pub async fn try_add(&self, path: &str, jobs: Vec<NewJob>) -> Result<Vec<Enqueued>> {
-        self.store.enqueue(Enqueue { namespace: namespace(path), jobs }).await
+    pub async fn try_add(&self, path: &str, jobs: Vec<JobSpec>) -> Result<Vec<Enqueued>> {
+        self.store.add(JobBatch::new(namespace(path), jobs)).await
     }
 
     /// Claims up to `count` jobs as `robot`.
@@ -239,7 +251,7 @@ impl Fixture {
     /// All jobs of a namespace, newest first.
     pub async fn all(&self, path: &str) -> Vec<Found> {
         let filter = JobFilter { namespace: Some(namespace(path)), limit: 1_000, ..JobFilter::default() };
-        self.store.jobs(filter).await.unwrap_or_else(|error| panic!("{error}")).jobs
+        self.store.search(filter.into()).await.unwrap_or_else(|error| panic!("{error}")).jobs
     }
 }
 

@@ -23,7 +23,7 @@ pub async fn all_jobs(store: &dyn Store) -> Result<Vec<Found>, Error> {
     let mut jobs = Vec::new();
     let mut after_row = None;
     loop {
-        let page = store.jobs(JobFilter { after_row, limit: 1_000, ..JobFilter::default() }).await?;
+        let page = store.search(JobFilter { after_row, limit: 1_000, ..JobFilter::default() }.into()).await?;
         jobs.extend(page.jobs);
         match page.next {
             Some(next) => after_row = Some(next),

@@ -10,9 +10,8 @@ use acta_core::internal::gate::Gate;
 use acta_core::job::FailureKind;
 use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{
-    Action, Claim, ClaimAnswer, ClaimOutcome, Claimant, Dedup, Define, Deliver, Deliveries, Enqueue, Failure,
-    Heartbeats, Hold, JobUpdate, LaneFilter, NewJob, Operation, Outcome, QueueFilter, RecordKind, Report, Settlement,
-    Wave,
+    Action, Claim, ClaimAnswer, ClaimOutcome, Claimant, Dedup, Define, Failure, Heartbeats, Hold, JobBatch, JobSpec,
+    JobUpdate, LaneFilter, Operation, Outcome, QueueFilter, RecordKind, Report, Settlement, Wave,
 };
 use acta_core::{Backoff, Definition, Item, JobId, Name, QueueSettings, Span, Store, Timestamp};
 use proptest::prelude::*;
@@ -20,6 +19,7 @@ use proptest::test_runner::{Config, TestCaseError, TestRunner};
 
 use crate::fixture::{Fixture, Provider, block_on, json, label, namespace, reference};
 use crate::invariants::{all_jobs, violations};
+use crate::spec;
 pub use generators::{ClaimShape, ClaimantShape, JobShape, OutcomeShape, Step, steps};
 use generators::{NAMES, PATHS, Pick, backlog_steps, breaker_steps, control_steps, workflow_steps};
 pub use workflows::LinkedShape;
@@ -138,24 +138,25 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
     match step {
         Step::Enqueue(path, jobs) => {
             let jobs = jobs.iter().map(|shape| new_job(shape, *path, now(fixture))).collect();
-            format!("{:?}", store.enqueue(Enqueue { namespace: namespace(PATHS[*path]), jobs }).await)
+            format!("{:?}", store.add(JobBatch::new(namespace(PATHS[*path]), jobs)).await)
         }
         Step::Deliver(path, what, shapes) => {
             let key = |number: u8| label(&format!("delivery {number}"));
             let job = |shape| new_job(shape, *path, now(fixture));
-            let deliveries = if *what == 0 {
-                Deliveries::Close(shapes.iter().map(|(number, _)| key(*number)).collect())
+            let answers = if *what == 0 {
+                let keys = shapes.iter().map(|(number, _)| key(*number)).collect();
+                store.close_deliveries(namespace(PATHS[*path]), keys)
             } else {
-                Deliveries::Arrive(shapes.iter().map(|(number, shape)| (key(*number), job(shape))).collect())
+                let jobs = shapes.iter().map(|(number, shape)| (key(*number), job(shape))).collect();
+                store.add_once(namespace(PATHS[*path]), jobs)
             };
-            format!("{:?}", store.deliver(Deliver { namespace: namespace(PATHS[*path]), deliveries }).await)
+            format!("{:?}", answers.await)
         }
         Step::Policy(path, bits) => {
             let queue = namespace(PATHS[*path]);
-            format!(
-                "{:?}",
-                store.swap_policy(queue.clone(), store.policy(queue).await.unwrap_or_default(), policy(*bits)).await
-            )
+            let (before, mut after) = (store.config(queue.clone()).await.unwrap_or_default(), policy(*bits));
+            (after.lease, after.retention) = (before.lease, before.retention);
+            format!("{:?}", store.swap_config(queue, before, after).await)
         }
         Step::Controls(path, bits) => controls::configure(store, *path, *bits).await,
         Step::Add(path, jobs) => controls::add(fixture, *path, jobs).await,
@@ -311,9 +312,9 @@ fn presence(number: u8, running: u8) -> Presence {
     Presence::Here(WorkerInfo { id, robot: said(), host: said(), pid, version: said(), concurrency: 4, running })
 }
 
-fn new_job(shape: &JobShape, path: usize, now: Timestamp) -> NewJob {
+fn new_job(shape: &JobShape, path: usize, now: Timestamp) -> JobSpec {
     let is_plain = path == 2;
-    NewJob {
+    spec! {
         name: shape.name.map(name),
         lane: shape.lane.map(|lane| label(&format!("lane {lane}"))),
         // Only plain namespaces accept a priority, so rarely set one elsewhere.
@@ -326,7 +327,7 @@ fn new_job(shape: &JobShape, path: usize, now: Timestamp) -> NewJob {
         max_attempts: shape.max_attempts.map(u32::from),
         retryable: shape.retryable,
         backoff: shape.at_once.then_some(Backoff::None),
-        ..NewJob::new(json(&format!("{{\"n\": {}, \"tenant\": {}}}", shape.payload, shape.payload % 3)))
+        ..JobSpec::new(json(&format!("{{\"n\": {}, \"tenant\": {}}}", shape.payload, shape.payload % 3)))
     }
 }
 
@@ -451,7 +452,7 @@ async fn ledger(store: &dyn Store) -> String {
         }
         let _ = writeln!(text, "  {:?}", store.history(id.clone()).await);
         let _ = writeln!(text, "  {:?}", store.steps(id.clone()).await);
-        let _ = writeln!(text, "  {:?}", store.explain(id.clone()).await);
+        let _ = writeln!(text, "  {:?}", store.diagnose(id.clone()).await);
         if has_links {
             let _ = writeln!(text, "  {:?} {}", found.job.identity.attributes(), workflows::describe(store, id).await);
         }
@@ -481,7 +482,7 @@ fn difference(one: &str, other: &str) -> String {
     }
 }
 
-fn policy(bits: u8) -> acta_core::QueuePolicy {
+fn policy(bits: u8) -> acta_core::QueueConfig {
     let overall = [
         None,
         None,

@@ -1,28 +1,17 @@
 //! A wrapper that adds spans and metrics to any store.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
-use acta_core::QueueConfig;
-use acta_core::explain::{Diagnosis, Explanation, LaneView};
-use acta_core::history::Entry;
 use acta_core::job::FailureKind;
-use acta_core::limit::LimitUsage;
-use acta_core::memory::Common;
-use acta_core::rows::KeyRecord;
-use acta_core::store::{
-    Amendments, Beat, Claim, ClaimAnswer, ClaimOutcome, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk,
-    FailurePage, Finding, Found, Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated,
-    Operation, Outcome, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report,
-    SettleAnswer, Wave,
+#[allow(clippy::wildcard_imports, reason = "the generated methods use the types of every call")]
+use acta_core::{
+    explain::*, history::Entry, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*, workflow::*, *,
 };
-use acta_core::trend::Trend;
-use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
-use acta_core::{Error, JobId, Json, Label, Namespace, Result, Store, Timestamp};
-use async_trait::async_trait;
 use tracing::Instrument as _;
 
 /// A store whose calls are counted, timed and traced.
@@ -141,8 +130,9 @@ fn outcome_label(outcome: &Outcome) -> &'static str {
     }
 }
 
-fn outcome_labels(wave: &Wave) -> Vec<&'static str> {
-    wave.settlements.iter().map(|settlement| outcome_label(&settlement.outcome)).collect()
+/// A wave's queue, and the label of each settlement.
+fn outcomes(wave: &Wave) -> (Namespace, Vec<&'static str>) {
+    (wave.namespace.clone(), wave.settlements.iter().map(|settlement| outcome_label(&settlement.outcome)).collect())
 }
 
 fn count_settled(namespace: &Namespace, labels: &[&'static str], answers: &[Result<SettleAnswer>]) {
@@ -163,315 +153,74 @@ fn count_claimed(namespace: &Namespace, answer: &ClaimAnswer) {
     }
 }
 
-#[async_trait]
+async fn claimed(queue: Namespace, claim: impl Future<Output = Result<ClaimAnswer>> + Send) -> Result<ClaimAnswer> {
+    call("claim", Some(&queue), claim).await.inspect(|answer| count_claimed(&queue, answer))
+}
+
+async fn settled(
+    (queue, labels): (Namespace, Vec<&'static str>),
+    settle: impl Future<Output = Result<Vec<Result<SettleAnswer>>>> + Send,
+) -> Result<Vec<Result<SettleAnswer>>> {
+    call("settle", Some(&queue), settle).await.inspect(|answers| count_settled(&queue, &labels, answers))
+}
+
+async fn exchanged(
+    (queue, labels): (Namespace, Vec<&'static str>),
+    exchange: impl Future<Output = Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)>> + Send,
+) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+    let (answers, answer) = call(if labels.is_empty() { "claim" } else { "exchange" }, Some(&queue), exchange).await?;
+    count_settled(&queue, &labels, &answers);
+    count_claimed(&queue, &answer);
+    Ok((answers, answer))
+}
+
+/// The `verb` label of a method. The forms of one call share theirs.
+fn verb(method: &'static str) -> &'static str {
+    match method {
+        "outline" => "job",
+        "diagnose" => "explain",
+        "oldest_ready" => "search",
+        "config" | "policies" => "policy",
+        "swap_config" => "swap_policy",
+        "record_page" => "records",
+        "close_deliveries" => "deliver",
+        "export_parts" => "export",
+        "import_parts" => "import",
+        method => method,
+    }
+}
+
+/// The queue that an argument names.
+fn queue_in(argument: &dyn Any) -> Option<&Namespace> {
+    macro_rules! of_requests {
+        ($($request:ty),+) => { None$(.or_else(|| argument.downcast_ref().map(|request: &$request| &request.namespace)))+ };
+    }
+    let optional = argument.downcast_ref().and_then(Option::as_ref);
+    argument.downcast_ref().or(optional).or_else(|| of_requests!(Heartbeats, Report, Operation, Hold, LaneFilter))
+}
+
+/// The body of each method. Those that move jobs also count them.
+macro_rules! observe {
+    ($this:ident.add($batch:ident)) => { added(&$batch.namespace.clone(), $this.store.add($batch)).await };
+    ($this:ident.enqueue($batch:ident)) => { $this.add($batch.into()).await };
+    ($this:ident.add_once($queue:ident, $jobs:ident)) => { delivered(&$queue.clone(), $this.store.add_once($queue, $jobs)).await };
+    ($this:ident.deliver($call:ident)) => { delivered(&$call.namespace.clone(), $this.store.deliver($call)).await };
+    ($this:ident.claim($claim:ident)) => { claimed($claim.namespace.clone(), $this.store.claim($claim)).await };
+    ($this:ident.settle($wave:ident)) => { settled(outcomes(&$wave), $this.store.settle($wave)).await };
+    ($this:ident.exchange($wave:ident, $claim:ident)) => { exchanged(outcomes(&$wave), $this.store.exchange($wave, $claim)).await };
+    ($this:ident.exchange_once($wave:ident, $claim:ident, $key:ident)) => {
+        exchanged(outcomes(&$wave), $this.store.exchange_once($wave, $claim, $key)).await
+    };
+    ($this:ident.changed($queue:ident, $seen:ident)) => { $this.store.changed($queue, $seen).await };
+    ($this:ident.$method:ident($($argument:ident),*)) => {{
+        let queue = None::<&Namespace>$(.or_else(|| queue_in(&$argument)))*.cloned();
+        call(verb(stringify!($method)), queue.as_ref(), $this.store.$method($($argument),*)).await
+    }};
+}
+
+#[allow(deprecated)]
 impl Store for Observed {
-    async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>> {
-        let namespace = enqueue.namespace.clone();
-        added(&namespace, self.store.enqueue(enqueue)).await
-    }
-
-    async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>> {
-        let namespace = deliver.namespace.clone();
-        delivered(&namespace, self.store.deliver(deliver)).await
-    }
-
-    async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
-        let namespace = claim.namespace.clone();
-        let answer = call("claim", Some(&namespace), self.store.claim(claim)).await?;
-        count_claimed(&namespace, &answer);
-        Ok(answer)
-    }
-
-    async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
-        let (namespace, labels) = (wave.namespace.clone(), outcome_labels(&wave));
-        let answers = call("settle", Some(&namespace), self.store.settle(wave)).await?;
-        count_settled(&namespace, &labels, &answers);
-        Ok(answers)
-    }
-
-    async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        let (namespace, labels) = (wave.namespace.clone(), outcome_labels(&wave));
-        let verb = if labels.is_empty() { "claim" } else { "exchange" };
-        let (answers, answer) = call(verb, Some(&namespace), self.store.exchange(wave, claim)).await?;
-        count_settled(&namespace, &labels, &answers);
-        count_claimed(&namespace, &answer);
-        Ok((answers, answer))
-    }
-
-    async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
-        let namespace = beats.namespace.clone();
-        call("heartbeat", Some(&namespace), self.store.heartbeat(beats)).await
-    }
-
-    async fn report(&self, report: Report) -> Result<()> {
-        let namespace = report.namespace.clone();
-        call("report", Some(&namespace), self.store.report(report)).await
-    }
-
-    async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
-        let namespace = operation.namespace.clone();
-        call("operate", Some(&namespace), self.store.operate(operation)).await
-    }
-
-    async fn hold(&self, hold: Hold) -> Result<()> {
-        let namespace = hold.namespace.clone();
-        call("hold", Some(&namespace), self.store.hold(hold)).await
-    }
-
-    async fn recover(&self, namespace: Namespace) -> Result<usize> {
-        call("recover", Some(&namespace.clone()), self.store.recover(namespace)).await
-    }
-
-    async fn prune(&self, namespace: Namespace, limit: usize) -> Result<(usize, usize)> {
-        call("prune", Some(&namespace.clone()), self.store.prune(namespace, limit)).await
-    }
-
-    async fn define(&self, define: Define) -> Result<()> {
-        call("define", None, self.store.define(define)).await
-    }
-
-    async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64> {
-        self.store.changed(namespace, seen).await
-    }
-
-    async fn job(&self, id: JobId) -> Result<Found> {
-        call("job", None, self.store.job(id)).await
-    }
-
-    async fn key_holder(&self, namespace: Namespace, key: Label) -> Result<Option<JobId>> {
-        call("key_holder", Some(&namespace.clone()), self.store.key_holder(namespace, key)).await
-    }
-
-    async fn jobs(&self, filter: JobFilter) -> Result<Page> {
-        call("jobs", None, self.store.jobs(filter)).await
-    }
-
-    async fn history(&self, id: JobId) -> Result<Vec<Entry>> {
-        call("history", None, self.store.history(id)).await
-    }
-
-    async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>> {
-        call("steps", None, self.store.steps(id)).await
-    }
-
-    async fn explain(&self, id: JobId) -> Result<Explanation> {
-        call("explain", None, self.store.explain(id)).await
-    }
-
-    async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>> {
-        let namespace = filter.namespace.clone();
-        call("lanes", Some(&namespace), self.store.lanes(filter)).await
-    }
-
-    async fn queues(&self, filter: QueueFilter) -> Result<Overview> {
-        call("queues", None, self.store.queues(filter)).await
-    }
-
-    async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk> {
-        call("export", namespace.clone().as_ref(), self.store.export(namespace)).await
-    }
-
-    async fn import(&self, parcel: ExportChunk) -> Result<()> {
-        call("import", None, self.store.import(parcel)).await
-    }
-
-    async fn export_parts(&self, namespace: Namespace, parts: PartSender) -> Result<()> {
-        call("export", None, self.store.export_parts(namespace, parts)).await
-    }
-
-    async fn import_parts(&self, common: Common, parts: PartReceiver) -> Result<()> {
-        call("import", None, self.store.import_parts(common, parts)).await
-    }
-
-    async fn mark(&self, mark: Mark) -> Result<()> {
-        call("mark", None, self.store.mark(mark)).await
-    }
-
-    async fn backup(&self, path: PathBuf) -> Result<()> {
-        call("backup", None, self.store.backup(path)).await
-    }
-
-    async fn examine(&self) -> Result<Vec<Finding>> {
-        call("examine", None, self.store.examine()).await
-    }
-
-    async fn search(&self, query: JobQuery) -> Result<Page> {
-        call("search", None, self.store.search(query)).await
-    }
-
-    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
-        added(&batch.namespace.clone(), self.store.add(batch)).await
-    }
-
-    async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
-        delivered(&namespace.clone(), self.store.add_once(namespace, jobs)).await
-    }
-
-    async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
-        call("explain", None, self.store.diagnose(id)).await
-    }
-
-    async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {
-        call("policy", None, self.store.config(namespace)).await
-    }
-
-    async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
-        call("swap_policy", None, self.store.swap_config(namespace, expected, config)).await
-    }
-
-    async fn policy(&self, namespace: Namespace) -> Result<QueueConfig> {
-        call("policy", None, self.store.policy(namespace)).await
-    }
-
-    async fn swap_policy(&self, namespace: Namespace, expected: QueueConfig, policy: QueueConfig) -> Result<bool> {
-        call("swap_policy", None, self.store.swap_policy(namespace, expected, policy)).await
-    }
-
-    async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
-        call("limit_usage", None, self.store.limit_usage(namespace)).await
-    }
-
-    async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
-        call("delete_queue", None, self.store.delete_queue(namespace, force)).await
-    }
-
-    async fn append_log(&self, id: JobId, text: String) -> Result<()> {
-        call("append_log", None, self.store.append_log(id, text)).await
-    }
-
-    async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
-        call("read_log", None, self.store.read_log(id, offset)).await
-    }
-
-    async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
-        call("logged_jobs", None, self.store.logged_jobs(namespace)).await
-    }
-
-    async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
-        call("records", None, self.store.records(kind, key)).await
-    }
-
-    async fn record_page(&self, query: RecordQuery) -> Result<Vec<Record>> {
-        call("records", None, self.store.record_page(query)).await
-    }
-
-    async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
-        call("swap_record", None, self.store.swap_record(expected, record)).await
-    }
-
-    async fn exchange_once(
-        &self,
-        wave: Wave,
-        claim: Claim,
-        key: String,
-    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        let (namespace, labels) = (wave.namespace.clone(), outcome_labels(&wave));
-        let verb = if labels.is_empty() { "claim" } else { "exchange" };
-        let (answers, answer) = call(verb, Some(&namespace), self.store.exchange_once(wave, claim, key)).await?;
-        count_settled(&namespace, &labels, &answers);
-        count_claimed(&namespace, &answer);
-        Ok((answers, answer))
-    }
-
-    async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
-        call("key_records", None, self.store.key_records(namespace, keys)).await
-    }
-
-    async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
-        call("apply_retention", None, self.store.apply_retention(namespace, ids)).await
-    }
-
-    async fn outline(&self, id: JobId) -> Result<Found> {
-        call("job", None, self.store.outline(id)).await
-    }
-
-    async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
-        call("policy", None, self.store.policies(queues)).await
-    }
-
-    async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
-        call("search", None, self.store.oldest_ready(queues, limit)).await
-    }
-
-    async fn due_queues(&self) -> Result<Vec<Result<Namespace>>> {
-        call("due_queues", None, self.store.due_queues()).await
-    }
-
-    async fn write_file(&self, write: acta_core::store::FileWrite) -> Result<acta_core::Attachment> {
-        call("write_file", None, self.store.write_file(write)).await
-    }
-
-    async fn attachments(&self, id: JobId) -> Result<Vec<acta_core::Attachment>> {
-        call("attachments", None, self.store.attachments(id)).await
-    }
-
-    async fn attachment_chunk(&self, id: JobId, file: acta_core::AttachmentId, nth: u32) -> Result<Vec<u8>> {
-        call("attachment_chunk", None, self.store.attachment_chunk(id, file, nth)).await
-    }
-
-    async fn upload_chunk(&self, file: acta_core::AttachmentId, nth: u32) -> Result<Vec<u8>> {
-        call("upload_chunk", None, self.store.upload_chunk(file, nth)).await
-    }
-
-    async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
-        call("jobs_with_attachments", None, self.store.jobs_with_attachments(namespace)).await
-    }
-
-    async fn purge(&self) -> Result<bool> {
-        call("purge", None, self.store.purge()).await
-    }
-
-    async fn check_writable(&self) -> Result<()> {
-        call("check_writable", None, self.store.check_writable()).await
-    }
-
-    async fn database_time(&self) -> Result<Option<Timestamp>> {
-        call("database_time", None, self.store.database_time()).await
-    }
-
-    async fn format(&self) -> Result<acta_core::Format> {
-        call("format", None, self.store.format()).await
-    }
-
-    async fn finalize(&self) -> Result<()> {
-        call("finalize", None, self.store.finalize()).await
-    }
-
-    async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
-        call("amend", None, self.store.amend(amendments)).await
-    }
-
-    async fn failures(&self, queues: Vec<Namespace>, after: Option<u64>) -> Result<FailurePage> {
-        call("failures", None, self.store.failures(queues, after)).await
-    }
-
-    async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
-        call("handled_counts", None, self.store.handled_counts(queues)).await
-    }
-
-    async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
-        call("trends", None, self.store.trends(only, minutes)).await
-    }
-
-    async fn spawn(&self, spawn: Spawn) -> Result<Spawned> {
-        call("spawn", None, self.store.spawn(spawn)).await
-    }
-
-    async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
-        call("links", None, self.store.links(query)).await
-    }
-
-    async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
-        call("child_counts", None, self.store.child_counts(id, first)).await
-    }
-
-    async fn cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
-        call("cancelled_dependents", None, self.store.cancelled_dependents()).await
-    }
-
-    async fn notified_queues(&self) -> Result<Vec<Namespace>> {
-        call("notified_queues", None, self.store.notified_queues()).await
-    }
+    forward_store!(observe);
 
     fn is_parallel(&self) -> bool {
         self.store.is_parallel()

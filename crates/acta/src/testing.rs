@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use acta_core::internal::if_supported;
 use acta_core::snapshot::MemoryStore;
-use acta_core::store::{Claim, ClaimOutcome, Claimant, JobFilter, Outcome, Settlement, Wave};
+use acta_core::store::{Claim, ClaimOutcome, Claimant, JobQuery, Outcome, Settlement, Wave};
 use acta_core::worker::Ticket;
 use acta_core::{Clock, Item, JobId, Label, ManualClock, Result, Seeded, Span, State, Store, Timestamp};
 
@@ -166,16 +166,16 @@ impl TestLedger {
     /// If a job named `J::NAME` has a payload that does not deserialise to `J`.
     pub async fn enqueued<J: Job>(&self) -> Result<Vec<J>> {
         let (namespace, name) = (namespace_of::<J>()?, name_of::<J>()?);
-        let mut filter = JobFilter { namespace: Some(namespace), limit: 1_000, ..JobFilter::default() };
+        let mut query = JobQuery::new().queue(&namespace).limit(1_000);
         let mut found = Vec::new();
         loop {
-            let page = match self.ledger.store().jobs(filter.clone()).await {
+            let page = match self.ledger.store().search(query.clone()).await {
                 // The queue does not exist until the first enqueue.
                 Err(error) if error.is_not_found() => return Ok(Vec::new()),
                 page => page?,
             };
             found.extend(page.jobs.into_iter().map(|found| found.job));
-            filter.after_row = page.next;
+            query = query.after(page.next);
             if page.next.is_none() {
                 break;
             }

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::explain::{Blocker, Cause, CauseCode, Diagnosis};
+use crate::snapshot::{SnapshotBackend, SnapshotStore};
 use crate::{JobId, Result, Rows, Rules, State, Timestamp};
 
 /// A [`Diagnosis`] without its causes.
@@ -97,6 +98,13 @@ conversions!(Next BehindOthers BehindHead QueuePaused LanePaused Paused
 
 impl<R: Rows> Rules<'_, R> {
     /// See [`Rules::diagnose`].
+    pub fn explain(&mut self, id: &JobId) -> Result<Explanation> {
+        self.diagnose(id).map(Into::into)
+    }
+}
+
+impl<K: SnapshotBackend> SnapshotStore<K> {
+    /// The earlier form of [`crate::Store::diagnose`].
     pub fn explain(&mut self, id: &JobId) -> Result<Explanation> {
         self.diagnose(id).map(Into::into)
     }

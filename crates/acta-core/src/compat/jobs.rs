@@ -1,14 +1,14 @@
 //! The released forms of a job, which cannot gain a field.
 
 use std::borrow::Cow;
-use std::sync::{Arc, LazyLock};
 
+use crate::internal::check_deliveries;
 use crate::model::tick_in;
-use crate::relay::Staged;
-use crate::store::{Dedup, Deliver, Deliveries, Enqueued, JobBatch, JobSpec};
+use crate::snapshot::{SnapshotBackend, SnapshotStore};
+use crate::store::{Dedup, Delivered, Enqueued, JobBatch, JobFilter, JobSpec, Page};
 use crate::{
-    Attributes, Backoff, Definition, Error, Family, Identity, Json, Label, Name, Namespace, QueueConfig, Result, Rows,
-    Rules, Span, Timestamp, Traceparent,
+    Attributes, Backoff, Definition, Error, Family, Json, Label, Name, Namespace, QueueConfig, Result, Rows, Rules,
+    Span, Timestamp, Traceparent,
 };
 
 /// A [`JobBatch`] of [`NewJob`]s.
@@ -102,7 +102,7 @@ impl NewJob {
     }
 
     /// The job for a store that knows only this form. It refuses to drop an attribute that could not be read back.
-    fn whole(job: JobSpec, method: &str) -> Result<Self> {
+    pub(super) fn whole(job: JobSpec, method: &str) -> Result<Self> {
         let mut lost = job.attributes.clone();
         lost.scheduled_at.take_if(|at| job.dedup.as_ref().and_then(|dedup| tick_in(&dedup.key)) == Some(*at));
         if lost.is_empty() {
@@ -117,23 +117,20 @@ impl Enqueue {
     pub fn check(&self) -> Result<()> {
         crate::rules::check_batch_size(self.jobs.len())
     }
-
-    pub(crate) fn of(JobBatch { namespace, jobs }: JobBatch) -> Result<Self> {
-        Ok(Self { namespace, jobs: jobs.into_iter().map(|job| NewJob::whole(job, "add")).collect::<Result<_>>()? })
-    }
-}
-
-impl Deliver {
-    pub(crate) fn of(namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Self> {
-        let jobs = jobs.into_iter().map(|(key, job)| Ok((key, NewJob::whole(job, "add_once")?)));
-        Ok(Self { namespace, deliveries: Deliveries::Arrive(jobs.collect::<Result<_>>()?) })
-    }
 }
 
 impl<R: Rows> Rules<'_, R> {
     /// See [`Rules::add`].
     pub fn enqueue(&mut self, jobs: &[NewJob]) -> Result<Vec<Enqueued>> {
         self.add(&jobs.iter().cloned().map(Into::into).collect::<Vec<_>>())
+    }
+
+    /// See [`Rules::add_once`] and [`Rules::close_deliveries`].
+    pub fn deliver(&mut self, deliveries: &Deliveries) -> Result<Vec<Delivered>> {
+        match deliveries {
+            Deliveries::Arrive(jobs) => self.add_once(&arrivals(jobs.clone())),
+            Deliveries::Close(keys) => self.close_deliveries(keys),
+        }
     }
 }
 
@@ -147,34 +144,52 @@ impl QueueConfig {
     }
 }
 
-impl Staged {
-    /// See [`Staged::new`].
-    pub fn of(namespace: &Namespace, job: &NewJob) -> Result<Self> {
-        Self::new(namespace, &job.clone().into())
+/// The arguments of [`Store::add_once`](crate::Store::add_once) or [`Store::close_deliveries`](crate::Store::close_deliveries).
+#[derive(Clone, Debug)]
+pub struct Deliver {
+    /// The namespace.
+    pub namespace: Namespace,
+    /// The deliveries to accept or close.
+    pub deliveries: Deliveries,
+}
+
+/// An atomic batch of deliveries. Each gets one result, in order.
+#[derive(Clone, Debug)]
+pub enum Deliveries {
+    /// Adds these jobs, skipping deliveries that were already accepted or closed.
+    Arrive(Vec<(Label, NewJob)>),
+    /// Blocks future deliveries with these keys, and reports those already accepted.
+    Close(Vec<Label>),
+}
+
+impl Deliveries {
+    /// Rejects a batch that exceeds the size limit.
+    pub fn check(&self) -> Result<()> {
+        let size = match self {
+            Self::Arrive(arrivals) => arrivals.len(),
+            Self::Close(keys) => keys.len(),
+        };
+        check_deliveries(size)
     }
 }
 
-/// Programs build and destructure `Identity` and every type around it, so none of them can gain a field. In memory the
-/// attributes are therefore kept in a private slot of the id, which also carries them through wrappers of a store.
-impl Identity {
-    /// The job's optional attributes.
-    pub fn attributes(&self) -> &Attributes {
-        static NONE: LazyLock<Attributes> = LazyLock::new(Attributes::default);
-        self.id.attributes.as_deref().unwrap_or(&NONE)
-    }
-
-    /// Sets the attributes.
-    pub fn with_attributes(mut self, attributes: Attributes) -> Self {
-        self.id.attributes = (!attributes.is_empty()).then(|| Arc::new(attributes));
-        self
-    }
+pub(super) fn arrivals(jobs: Vec<(Label, NewJob)>) -> Vec<(Label, JobSpec)> {
+    jobs.into_iter().map(|(key, job)| (key, job.into())).collect()
 }
 
-impl PartialEq for Identity {
-    fn eq(&self, other: &Self) -> bool {
-        let Self { id, name, lane, key, dedup_key, payload, created_at, backoff, lease, traceparent } = other;
-        (&self.id, &self.name, &self.lane, &self.key, &self.dedup_key) == (id, name, lane, key, dedup_key)
-            && (&self.payload, &self.created_at, &self.backoff) == (payload, created_at, backoff)
-            && (&self.lease, &self.traceparent, self.attributes()) == (lease, traceparent, other.attributes())
+impl<K: SnapshotBackend> SnapshotStore<K> {
+    /// The earlier form of [`crate::Store::add`].
+    pub fn enqueue(&mut self, enqueue: &Enqueue) -> Result<Vec<Enqueued>> {
+        self.on_new(&enqueue.namespace, |rules| rules.enqueue(&enqueue.jobs))
+    }
+
+    /// The earlier form of [`crate::Store::add_once`].
+    pub fn deliver(&mut self, deliver: &Deliver) -> Result<Vec<Delivered>> {
+        self.on_new(&deliver.namespace, |rules| rules.deliver(&deliver.deliveries))
+    }
+
+    /// The earlier form of [`crate::Store::search`].
+    pub fn jobs(&mut self, filter: &JobFilter) -> Result<Page> {
+        self.search(&filter.clone().into())
     }
 }

@@ -3,11 +3,23 @@
 //! An enum or a trait is a plain re-export, because a type alias could not be used in every place where it was.
 #![allow(deprecated, clippy::wildcard_imports)]
 
-pub(crate) mod job {
+macro_rules! renamed {
+    (type $old:ident = $new:ident) => {
+        #[doc(hidden)]
+        #[deprecated = concat!("renamed to `", stringify!($new), "`")]
+        pub type $old = $new;
+    };
+    (const $old:ident: $type:ty = $new:path) => {
+        #[doc(hidden)]
+        #[deprecated = concat!("renamed to `", stringify!($new), "`")]
+        pub const $old: $type = $new;
+    };
+}
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `JobState`")]
-    pub type Standing = crate::JobState;
+pub(crate) mod job {
+    use crate::JobState;
+
+    renamed!(type Standing = JobState);
 }
 
 pub(crate) mod name {
@@ -23,54 +35,23 @@ pub(crate) mod name {
 pub(crate) mod policy {
     use crate::policy::*;
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_LOST_LEASES`")]
-    pub const MOST_LOST_LEASES: u32 = MAX_LOST_LEASES;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_DUE`")]
-    pub const MOST_DUE: usize = MAX_DUE;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_PER_CALL`")]
-    pub const MOST_PER_CALL: usize = MAX_PER_CALL;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_ENQUEUED`")]
-    pub const MOST_ENQUEUED: usize = MAX_ENQUEUED;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_PRIORITY`")]
-    pub const MOST_PRIORITY: u8 = MAX_PRIORITY;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_WORKERS`")]
-    pub const MOST_WORKERS: usize = MAX_WORKERS;
+    renamed!(const MOST_LOST_LEASES: u32 = MAX_LOST_LEASES);
+    renamed!(const MOST_DUE: usize = MAX_DUE);
+    renamed!(const MOST_PER_CALL: usize = MAX_PER_CALL);
+    renamed!(const MOST_ENQUEUED: usize = MAX_ENQUEUED);
+    renamed!(const MOST_PRIORITY: u8 = MAX_PRIORITY);
+    renamed!(const MOST_WORKERS: usize = MAX_WORKERS);
 }
 
 pub(crate) mod relay {
     use crate::relay::*;
     use crate::{Label, Result, Span};
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `QueueBackoff`")]
-    pub type Failing = QueueBackoff;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_LEASE`")]
-    pub const MOST_HOLD: Span = MAX_LEASE;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_TAKEN`")]
-    pub const MOST_TAKEN: usize = MAX_TAKEN;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_REFUSALS`")]
-    pub const MOST_REFUSALS: u32 = MAX_REFUSALS;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `DEDUP_WINDOW`")]
-    pub const KNOWN_FOR: Span = DEDUP_WINDOW;
+    renamed!(type Failing = QueueBackoff);
+    renamed!(const MOST_HOLD: Span = MAX_LEASE);
+    renamed!(const MOST_TAKEN: usize = MAX_TAKEN);
+    renamed!(const MOST_REFUSALS: u32 = MAX_REFUSALS);
+    renamed!(const KNOWN_FOR: Span = DEDUP_WINDOW);
 
     #[doc(hidden)]
     #[deprecated(note = "renamed to `check_relay_lease`")]
@@ -80,9 +61,8 @@ pub(crate) mod relay {
 
     pub use crate::relay::PollOutcome as Found;
     pub use crate::relay::RejectionAction as Next;
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `ValidatedRow`")]
-    pub type Arrival = ValidatedRow;
+
+    renamed!(type Arrival = ValidatedRow);
 
     #[doc(hidden)]
     #[deprecated(note = "renamed to `is_delivery_key`")]
@@ -90,40 +70,23 @@ pub(crate) mod relay {
         is_delivery_key(key)
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `PollResult`")]
-    pub type Look = PollResult;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `RelayLease`")]
-    pub type Held = RelayLease;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `OutboxStats`")]
-    pub type Standing = OutboxStats;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `DiscardAudit`")]
-    pub type Why = DiscardAudit;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `QuarantineFilter`")]
-    pub type Which = QuarantineFilter;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `ValidatedRows`")]
-    pub type Judged = ValidatedRows;
+    renamed!(type Look = PollResult);
+    renamed!(type Held = RelayLease);
+    renamed!(type Standing = OutboxStats);
+    renamed!(type Why = DiscardAudit);
+    renamed!(type Which = QuarantineFilter);
+    renamed!(type Judged = ValidatedRows);
 }
 
 pub(crate) mod root {
+    use crate::MemoryQueue;
+
     #[doc(hidden)]
     #[deprecated(note = "renamed to `checks`")]
     pub mod audit {
         pub use crate::checks::*;
 
-        #[doc(hidden)]
-        #[deprecated(note = "renamed to `UniquenessCheck`")]
-        pub type Whole = UniquenessCheck;
+        renamed!(type Whole = UniquenessCheck);
     }
 
     #[doc(hidden)]
@@ -145,38 +108,29 @@ pub(crate) mod root {
         pub use crate::snapshot::{SnapshotBackend as Keeper, SnapshotStore as Shelf, *};
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MemoryQueue`")]
-    pub type Book = crate::MemoryQueue;
+    renamed!(type Book = MemoryQueue);
 
     pub use super::job::Standing;
     pub use crate::QueueConfig as QueuePolicy;
 }
 
 pub(crate) mod stats {
+    use crate::stats::WorkerInfo;
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `WorkerInfo`")]
-    pub type Card = crate::stats::WorkerInfo;
+    renamed!(type Card = WorkerInfo);
 }
 
 pub(crate) mod store {
     use crate::store::*;
     use crate::{Result, Timestamp};
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `EmptyClaim`")]
-    pub type Nothing = EmptyClaim;
+    renamed!(type Nothing = EmptyClaim);
 
     pub use crate::store::EmptyReason as Why;
     pub use crate::store::JobUpdate as News;
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `ExportChunk`")]
-    pub type Parcel = ExportChunk;
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `CopyPreconditions`")]
-    pub type Evidence = CopyPreconditions;
+    renamed!(type Parcel = ExportChunk);
+    renamed!(type Evidence = CopyPreconditions);
 
     #[doc(hidden)]
     #[deprecated(note = "renamed to `check_copy_source`")]
@@ -216,13 +170,8 @@ impl crate::store::JobFilter {
 }
 
 impl crate::Json {
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_BYTES`")]
-    pub const MOST_BYTES: usize = Self::MAX_BYTES;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_DEPTH`")]
-    pub const MOST_DEPTH: usize = Self::MAX_DEPTH;
+    renamed!(const MOST_BYTES: usize = Self::MAX_BYTES);
+    renamed!(const MOST_DEPTH: usize = Self::MAX_DEPTH);
 }
 
 impl crate::relay::Pace {

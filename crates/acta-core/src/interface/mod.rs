@@ -9,6 +9,7 @@ pub(crate) mod deliver;
 pub(crate) mod enqueue;
 pub(crate) mod failures;
 pub(crate) mod files;
+mod forward;
 pub(crate) mod list;
 pub(crate) mod operate;
 pub(crate) mod parts;

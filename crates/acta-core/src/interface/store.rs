@@ -1,360 +1,429 @@
 //! The interface that every store implements.
 
+#![allow(unused_variables, reason = "a default that refuses the call still names its arguments")]
+
 use std::path::PathBuf;
 
 use async_trait::async_trait;
 
+use super::forward::forwardable;
 use super::parts::{PartReceiver, PartSender};
 use super::*;
-use crate::compat::explain::Explanation;
-use crate::compat::jobs::Enqueue;
-use crate::compat::settings;
-use crate::model::{ChildCounts, Diagnosis, Entry, JobSpec, KeyRecord, LaneView, LimitUsage, QueueConfig, Trend};
-use crate::value::{Attachment, AttachmentId, Error, Format, JobId, Json, Label, Namespace, Result, State, Timestamp};
+use crate::compat::store::{self as released, Deliver, Enqueue, Explanation};
+use crate::model::{
+    ChildCounts, Diagnosis, Entry, JobSpec, KeyRecord, LaneView, LimitUsage, Queue, QueueConfig, Trend,
+};
+use crate::value::{
+    Attachment, AttachmentId, Error, Format, JobId, Json, Label, Namespace, Result, State, Timestamp, digest,
+};
 
-/// A durable ledger. Each operation is atomic, and durable once it returns successfully.
-///
-/// A wrapper should forward every method. A default either does the work through other methods or fails as unsupported.
-#[async_trait]
-pub trait Store: Send + Sync {
-    /// [`Store::add`] for jobs without attributes.
-    async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>>;
-    /// Accepts outbox deliveries, each at most once, or closes them. Returns one result each, in order.
-    async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>>;
-    /// Claims up to `count` jobs, and no more once their payloads reach 16 MiB.
-    async fn claim(&self, claim: Claim) -> Result<ClaimAnswer>;
-    /// Settles a batch, checking each settlement's fence separately. Returns one result each, in order.
-    async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>>;
-    /// Settles a wave and claims, in one commit. The results do not wait for a claim that meets thousands of held-back
-    /// or expired jobs: it comes back empty, as deferred until now.
-    async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)>;
-    /// Extends leases, and registers or deregisters the worker. Returns one result per lease, in order.
-    async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>>;
-    /// Records the start, progress or a step result of a claimed job.
-    async fn report(&self, report: Report) -> Result<()>;
-    /// Applies an operator action to each job. Returns one result per job, in order.
-    async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>>;
-    /// Pauses or resumes a namespace or a lane.
-    async fn hold(&self, hold: Hold) -> Result<()>;
-    /// Processes due jobs, expired leases and the ends of related jobs, without claiming. Returns the number of jobs changed.
-    async fn recover(&self, namespace: Namespace) -> Result<usize>;
-    /// Deletes up to `limit` finished jobs past their retention and up to `limit` expired tombstones, and returns the
-    /// numbers of jobs and of freed keys. Also prunes throughput buckets and workers older than a day.
-    async fn prune(&self, namespace: Namespace, limit: usize) -> Result<(usize, usize)>;
-    /// Registers a job definition or a queue's job defaults.
-    async fn define(&self, define: Define) -> Result<()>;
-    /// Waits until a job in the namespace may have become claimable.
+forwardable!(
+    /// A durable ledger. Each operation is atomic, and durable once it returns successfully.
     ///
-    /// With `None`, returns the current change token immediately. With a token, returns once the current one differs.
-    /// Tokens are unordered and specific to one store. The call may return spuriously, does not report jobs that become
-    /// due with time, and may return late if the store cannot detect changes, so callers must also poll.
-    async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64>;
+    /// A wrapper should forward every method. A default either does the work through other methods or fails as unsupported.
+    #[async_trait]
+    pub trait Store: Send + Sync {
+        /// Whether concurrent calls run in parallel rather than one at a time.
+        fn is_parallel(&self) -> bool;
 
-    /// Loads a job.
-    async fn job(&self, id: JobId) -> Result<Found>;
-    /// The job that owns a deduplication key, unless it has been pruned.
-    async fn key_holder(&self, namespace: Namespace, key: Label) -> Result<Option<JobId>>;
-    /// [`Store::search`] with fewer conditions.
-    async fn jobs(&self, filter: JobFilter) -> Result<Page>;
-    /// A job's history, oldest first.
-    async fn history(&self, id: JobId) -> Result<Vec<Entry>>;
-    /// The saved results of a job's steps and waits.
-    async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>>;
-    /// [`Store::diagnose`] without the causes.
-    async fn explain(&self, id: JobId) -> Result<Explanation>;
-    /// The lanes of a namespace that have live members or are paused, by name.
-    async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>>;
-    /// Namespaces with their job counts and activity.
-    async fn queues(&self, filter: QueueFilter) -> Result<Overview>;
+        // Adding jobs.
 
-    /// Exports a namespace, or only the ledger-wide data if none is given.
-    async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk>;
-    /// Imports one part of a copy atomically. A part that already exists is left unchanged.
-    async fn import(&self, parcel: ExportChunk) -> Result<()>;
-    /// Moves the ledger to another phase of a copy.
-    async fn mark(&self, mark: Mark) -> Result<()>;
-    /// Writes a snapshot of the ledger to `path`, which must not exist. The ledger can stay in use.
-    async fn backup(&self, path: PathBuf) -> Result<()>;
-    /// Checks the underlying storage for problems.
-    async fn examine(&self) -> Result<Vec<Finding>>;
+        /// Adds jobs atomically, creating the queue if needed. Returns one result per job, in order.
+        async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
+            released::add(self, batch).await
+        }
 
-    /// Streams one snapshot of a queue. The default sends it as a single part.
-    async fn export_parts(&self, namespace: Namespace, parts: PartSender) -> Result<()> {
-        let contents = self.export(Some(namespace)).await?.contents.ok_or_else(parts::interrupted)?;
-        parts.send(Some(contents)).await?;
-        parts.send(None).await
-    }
+        /// Like [`Store::add`], and skips each job whose delivery key was already accepted or closed.
+        ///
+        /// The delivery key is also the deduplication key of a job that has none. It stays taken as long as a tombstone.
+        async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
+            released::add_once(self, namespace, jobs).await
+        }
 
-    /// Like [`Store::import`], from a stream. The default collects it in memory.
-    async fn import_parts(&self, common: crate::interface::Common, parts: PartReceiver) -> Result<()> {
-        self.import(ExportChunk { common, contents: Some(parts.collect().await?) }).await
-    }
-    /// Whether concurrent calls run in parallel rather than one at a time.
-    fn is_parallel(&self) -> bool;
+        /// Keeps the deliveries with these keys from being accepted, unless they already were. Returns one result each.
+        async fn close_deliveries(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Delivered>> {
+            released::close_deliveries(self, namespace, keys).await
+        }
 
-    /// Adds jobs atomically, creating the queue if needed. Returns one result per job, in order. The default refuses
-    /// attributes.
-    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
-        self.enqueue(Enqueue::of(batch)?).await
-    }
+        /// Adds children of a claimed job and saves their ids as its step, atomically.
+        async fn spawn(&self, spawn: Spawn) -> Result<Spawned> {
+            Err(Error::unsupported("spawn"))
+        }
 
-    /// Like [`Store::add`], and skips each job whose delivery key was already accepted or closed. See [`Deliver`].
-    async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
-        self.deliver(Deliver::of(namespace, jobs)?).await
-    }
+        /// Uploads a file or attaches it to a job, and returns it as it is afterwards.
+        async fn write_file(&self, write: FileWrite) -> Result<Attachment> {
+            Err(Error::unsupported("attachments"))
+        }
 
-    /// A page of the matching jobs. The default refuses conditions that a [`JobFilter`] lacks.
-    async fn search(&self, query: JobQuery) -> Result<Page> {
-        self.jobs(JobFilter::of(query)?).await
-    }
+        // Working.
 
-    /// Explains a job's state and what will change it. The default gives only the main cause.
-    async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
-        self.explain(id).await.map(Into::into)
-    }
+        /// Claims up to `count` jobs, and no more once their payloads reach 16 MiB.
+        async fn claim(&self, claim: Claim) -> Result<ClaimAnswer>;
 
-    /// The settings of a queue; the defaults if the queue does not exist.
-    async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {
-        settings::config(self, namespace).await
-    }
+        /// Settles a batch, checking each settlement's fence separately. Returns one result each, in order.
+        async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>>;
 
-    /// Replaces the settings of a queue if they still equal `expected`, and returns whether it did. Creates the queue.
-    /// The default writes the lease and the retention separately, and may overwrite a concurrent change of those.
-    async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
-        settings::swap_config(self, namespace, expected, config).await
-    }
+        /// Settles a wave and claims, in one commit. The results do not wait for a claim that meets thousands of held-back
+        /// or expired jobs: it comes back empty, as deferred until now.
+        async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)>;
 
-    /// [`Store::config`] without the lease and the retention.
-    async fn policy(&self, namespace: Namespace) -> Result<QueueConfig> {
-        let _ = namespace;
-        Err(Error::unsupported("policy"))
-    }
+        /// Like [`Store::exchange`], and records the claimed jobs under `key` in the same commit. While that record exists,
+        /// a repeat settles but claims nothing. The default needs a second commit for the record.
+        async fn exchange_once(
+            &self,
+            wave: Wave,
+            claim: Claim,
+            key: String,
+        ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+            receipt::exchange_then_record(self, wave, claim, key).await
+        }
 
-    /// [`Store::swap_config`] without the lease and the retention.
-    async fn swap_policy(&self, namespace: Namespace, expected: QueueConfig, policy: QueueConfig) -> Result<bool> {
-        let _ = (namespace, expected, policy);
-        Err(Error::unsupported("swap_policy"))
-    }
+        /// Extends leases, and registers or deregisters the worker. Returns one result per lease, in order.
+        async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>>;
 
-    /// The partitions of a queue's limits that have running jobs or recent starts.
-    async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
-        let _ = namespace;
-        Err(Error::unsupported("limit_usage"))
-    }
+        /// Records the start, progress or a step result of a claimed job.
+        async fn report(&self, report: Report) -> Result<()>;
 
-    /// Deletes a queue with its jobs, keys and logs. Unfinished jobs, and jobs of other queues that need its jobs, prevent
-    /// that unless `force` is set. The queue is gone at once, but its storage may be left to [`Store::purge`].
-    async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
-        let _ = (namespace, force);
-        Err(Error::unsupported("delete_queue"))
-    }
+        /// Appends to a job's log, up to 16 MiB. The log is pruned with the job.
+        async fn append_log(&self, id: JobId, text: String) -> Result<()> {
+            Err(Error::unsupported("append_log"))
+        }
 
-    /// Appends to a job's log, up to 16 MiB. The log is pruned with the job.
-    async fn append_log(&self, id: JobId, text: String) -> Result<()> {
-        let _ = (id, text);
-        Err(Error::unsupported("append_log"))
-    }
+        /// Waits until a job in the namespace may have become claimable.
+        ///
+        /// With `None`, returns the current change token immediately. With a token, returns once the current one differs.
+        /// Tokens are unordered and specific to one store. The call may return spuriously, does not report jobs that become
+        /// due with time, and may return late if the store cannot detect changes, so callers must also poll.
+        async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64>;
 
-    /// A job's log from a byte offset on.
-    async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
-        let _ = (id, offset);
-        Err(Error::unsupported("read_log"))
-    }
+        // Operating.
 
-    /// The jobs of a queue that have a log.
-    async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
-        let _ = namespace;
-        Err(Error::unsupported("logged_jobs"))
-    }
+        /// Applies an operator action to each job. Returns one result per job, in order.
+        async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
+            Err(Error::unsupported("operate"))
+        }
 
-    /// The records of a kind in key order, or only the one with `key`.
-    async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
-        let _ = (kind, key);
-        Err(Error::unsupported("records"))
-    }
+        /// Corrects jobs, or marks them as handled or open. Returns one result per job, in order.
+        async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
+            Err(Error::unsupported("amend"))
+        }
 
-    /// A page of records. The default reads all of the kind.
-    async fn record_page(&self, query: RecordQuery) -> Result<Vec<Record>> {
-        Ok(query.select(self.records(query.kind.name().into(), None).await?))
-    }
+        /// Pauses or resumes a namespace or a lane.
+        async fn hold(&self, hold: Hold) -> Result<()> {
+            Err(Error::unsupported("hold"))
+        }
 
-    /// Writes a record if its current value is `expected` (`None`: absent), and returns whether it did.
-    async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
-        let _ = (expected, record);
-        Err(Error::unsupported("swap_record"))
-    }
+        /// Registers a job definition or a queue's job defaults.
+        async fn define(&self, define: Define) -> Result<()> {
+            Err(Error::unsupported("define"))
+        }
 
-    /// Like [`Store::exchange`], and records the claimed jobs under `key` in the same commit. While that record exists,
-    /// a repeat settles but claims nothing. The default needs a second commit for the record.
-    async fn exchange_once(
-        &self,
-        wave: Wave,
-        claim: Claim,
-        key: String,
-    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        receipt::exchange_then_record(self, wave, claim, key).await
-    }
+        /// Replaces the settings of a queue if they still equal `expected`, and returns whether it did. Creates the queue.
+        async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
+            released::swap_config(self, namespace, expected, config).await
+        }
 
-    /// The owner of each deduplication key, pruned or not. The default finds only owners that still exist.
-    async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
-        let mut records = vec![None; keys.len()];
-        for (key, record) in keys.into_iter().zip(&mut records) {
-            if let Some(id) = self.key_holder(namespace.clone(), key).await? {
-                let job = self.job(id.clone()).await?.job;
-                let digest = crate::value::digest(&job.identity.payload);
-                *record = Some(KeyRecord { id, state: job.standing.state, digest, expires_at: None });
+        /// Gives finished jobs the current retention, even if it is shorter than theirs. Other ids are ignored.
+        async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
+            Err(Error::unsupported("apply_retention"))
+        }
+
+        /// Deletes a queue with its jobs, keys and logs. Unfinished jobs, and jobs of other queues that need its jobs, prevent
+        /// that unless `force` is set. The queue is gone at once, but its storage may be left to [`Store::purge`].
+        async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
+            Err(Error::unsupported("delete_queue"))
+        }
+
+        // Reading a job.
+
+        /// Loads a job.
+        async fn job(&self, id: JobId) -> Result<Found>;
+
+        /// Like [`Store::job`], but the payload may be null and the output missing.
+        async fn outline(&self, id: JobId) -> Result<Found> {
+            self.job(id).await
+        }
+
+        /// A job's history, oldest first.
+        async fn history(&self, id: JobId) -> Result<Vec<Entry>>;
+
+        /// The saved results of a job's steps and waits.
+        async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>>;
+
+        /// Explains a job's state and what will change it.
+        async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
+            released::diagnose(self, id).await
+        }
+
+        /// A job's log from a byte offset on.
+        async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
+            Err(Error::unsupported("read_log"))
+        }
+
+        /// A page of a job's dependencies, children or dependents.
+        async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
+            Err(Error::unsupported("links"))
+        }
+
+        /// Counts a job's children, or only the `first` ones.
+        async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
+            Err(Error::unsupported("child_counts"))
+        }
+
+        /// A job's files: its inputs, then the results of each claim, by name.
+        async fn attachments(&self, id: JobId) -> Result<Vec<Attachment>> {
+            Err(Error::unsupported("attachments"))
+        }
+
+        /// A chunk of one of a job's files.
+        async fn attachment_chunk(&self, id: JobId, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+            Err(Error::unsupported("attachment_chunk"))
+        }
+
+        /// A chunk of an upload, whether or not it is finished.
+        async fn upload_chunk(&self, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+            Err(Error::unsupported("upload_chunk"))
+        }
+
+        // Reading queues.
+
+        /// A page of the matching jobs.
+        async fn search(&self, query: JobQuery) -> Result<Page> {
+            released::search(self, query).await
+        }
+
+        /// The job that owns a deduplication key, unless it has been pruned.
+        async fn key_holder(&self, namespace: Namespace, key: Label) -> Result<Option<JobId>>;
+
+        /// The owner of each deduplication key, pruned or not. The default finds only owners that still exist.
+        async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
+            let mut records = vec![None; keys.len()];
+            for (key, record) in keys.into_iter().zip(&mut records) {
+                if let Some(id) = self.key_holder(namespace.clone(), key).await? {
+                    let job = self.job(id.clone()).await?.job;
+                    let digest = digest(&job.identity.payload);
+                    *record = Some(KeyRecord { id, state: job.standing.state, digest, expires_at: None });
+                }
             }
+            Ok(records)
         }
-        Ok(records)
-    }
 
-    /// Gives finished jobs the current retention, even if it is shorter than theirs. Other ids are ignored.
-    async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()> {
-        let _ = (namespace, ids);
-        Err(Error::unsupported("apply_retention"))
-    }
-
-    /// Like [`Store::job`], but the payload may be null and the output missing.
-    async fn outline(&self, id: JobId) -> Result<Found> {
-        self.job(id).await
-    }
-
-    /// [`Store::policy`] for each of these queues, in order.
-    async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
-        let mut policies = Vec::with_capacity(queues.len());
-        for queue in queues {
-            policies.push(self.policy(queue).await?);
+        /// A page of the open failures in these queues. `after` is the `next` of the previous page.
+        async fn failures(&self, queues: Vec<Namespace>, after: Option<u64>) -> Result<FailurePage> {
+            failures::by_search(self, &queues, after).await
         }
-        Ok(policies)
-    }
 
-    /// Up to `limit` of the oldest ready jobs of each of these queues, as from [`Store::outline`].
-    async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
-        let mut jobs = Vec::new();
-        for queue in &queues {
-            let query = JobQuery::new().queue(queue).state(State::Ready).oldest_first().limit(limit);
-            match self.search(query.without_payloads()).await {
-                Err(error) if error.is_not_found() => {}
-                page => jobs.extend(page?.jobs),
+        /// Up to `limit` of the oldest ready jobs of each of these queues, as from [`Store::outline`].
+        async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
+            let mut jobs = Vec::new();
+            for queue in &queues {
+                let query = JobQuery::new().queue(queue).state(State::Ready).oldest_first().limit(limit);
+                match self.search(query.without_payloads()).await {
+                    Err(error) if error.is_not_found() => {}
+                    page => jobs.extend(page?.jobs),
+                }
             }
+            Ok(jobs)
         }
-        Ok(jobs)
-    }
 
-    /// The queues in which [`Store::recover`] or [`Store::prune`] may have work, and an error for each that cannot be
-    /// read. The store also does its ledger-wide maintenance here. The default lists all queues.
-    async fn due_queues(&self) -> Result<Vec<Result<Namespace>>> {
-        let Overview { queues, unreadable, .. } = self.queues(QueueFilter::default()).await?;
-        Ok(unreadable.into_iter().map(Err).chain(queues.into_iter().map(|(queue, _)| Ok(queue.namespace))).collect())
-    }
+        /// The lanes of a namespace that have live members or are paused, by name.
+        async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>>;
 
-    /// Frees some of the storage of deleted queues, and of files that no job has. Returns whether more may remain.
-    async fn purge(&self) -> Result<bool> {
-        Ok(false)
-    }
+        /// Namespaces with their job counts and activity.
+        async fn queues(&self, filter: QueueFilter) -> Result<Overview>;
 
-    /// Makes a write that leaves nothing behind. It fails if the storage is full, read-only or closed.
-    async fn check_writable(&self) -> Result<()> {
-        self.swap_record(None, Record::new("probe", "", &())?.expiring(Timestamp::MIN)).await.map(drop)
-    }
+        /// The settings of a queue; the defaults if the queue does not exist.
+        async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {
+            released::config(self, namespace).await
+        }
 
-    /// The time by the database's clock, if the store follows that instead of this machine's.
-    async fn database_time(&self) -> Result<Option<Timestamp>> {
-        Ok(None)
-    }
+        /// [`Store::config`] for each of these queues, in order, without the lease and the retention.
+        async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
+            released::policies(self, queues).await
+        }
 
-    /// The ledger's format. It can be read even if this release is no longer admitted.
-    async fn format(&self) -> Result<Format> {
-        Err(Error::unsupported("format"))
-    }
+        /// The partitions of a queue's limits that have running jobs or recent starts.
+        async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
+            Err(Error::unsupported("limit_usage"))
+        }
 
-    /// Stops admitting releases older than this one. From its return on, they can only finish the jobs that they hold.
-    async fn finalize(&self) -> Result<()> {
-        Err(Error::unsupported("finalize"))
-    }
+        /// The number of failures that are marked as handled in each of these queues, in order.
+        async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
+            failures::count_handled(self, &queues).await
+        }
 
-    /// Corrects jobs, or marks them as handled or open. Returns one result per job, in order.
-    async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
-        let _ = amendments;
-        Err(Error::unsupported("amend"))
-    }
+        /// The last `minutes` of one queue or of all, up to one day. The default has no [`Measures`](crate::trend::Measures).
+        async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
+            let Overview { queues, activity, .. } =
+                self.queues(QueueFilter { namespace: only, activity: Some(minutes) }).await?;
+            let trend = |(queue, jobs): (Queue, _)| {
+                let activity = activity.get(&queue.namespace)?;
+                Some(Trend::new(queue.namespace, activity.at, &jobs, &activity.minutes, [].into()))
+            };
+            Ok(queues.into_iter().filter_map(trend).collect())
+        }
 
-    /// A page of the open failures in these queues. `after` is the `next` of the previous page.
-    async fn failures(&self, queues: Vec<Namespace>, after: Option<u64>) -> Result<FailurePage> {
-        failures::by_search(self, &queues, after).await
-    }
+        // Records.
 
-    /// The number of failures that are marked as handled in each of these queues, in order.
-    async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
-        failures::count_handled(self, &queues).await
-    }
+        /// The records of a kind in key order, or only the one with `key`.
+        async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
+            Err(Error::unsupported("records"))
+        }
 
-    /// Adds children of a claimed job and saves their ids as its step, atomically.
-    async fn spawn(&self, spawn: Spawn) -> Result<Spawned> {
-        let _ = spawn;
-        Err(Error::unsupported("spawn"))
-    }
+        /// A page of records. The default reads all of the kind.
+        async fn record_page(&self, query: RecordQuery) -> Result<Vec<Record>> {
+            Ok(query.select(self.records(query.kind.name().into(), None).await?))
+        }
 
-    /// A page of a job's dependencies, children or dependents.
-    async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
-        let _ = query;
-        Err(Error::unsupported("links"))
-    }
+        /// Writes a record if its current value is `expected` (`None`: absent), and returns whether it did.
+        async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
+            Err(Error::unsupported("swap_record"))
+        }
 
-    /// Counts a job's children, or only the `first` ones.
-    async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
-        let _ = (id, first);
-        Err(Error::unsupported("child_counts"))
-    }
+        // Maintenance.
 
-    /// The queues in which [`Store::recover`] has jobs to look at because a related job has changed.
-    async fn notified_queues(&self) -> Result<Vec<Namespace>> {
-        Err(Error::unsupported("notified_queues"))
-    }
+        /// Processes due jobs, expired leases and the ends of related jobs, without claiming. Returns the number of jobs changed.
+        async fn recover(&self, namespace: Namespace) -> Result<usize> {
+            Err(Error::unsupported("recover"))
+        }
 
-    /// The oldest 1,000 jobs that were cancelled for a failed dependency which has been restarted since.
-    async fn cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
-        Err(Error::unsupported("cancelled_dependents"))
-    }
+        /// Deletes up to `limit` finished jobs past their retention and up to `limit` expired tombstones, and returns the
+        /// numbers of jobs and of freed keys. Also prunes throughput buckets and workers older than a day.
+        async fn prune(&self, namespace: Namespace, limit: usize) -> Result<(usize, usize)> {
+            Err(Error::unsupported("prune"))
+        }
 
-    /// Uploads a file or attaches it to a job, and returns it as it is afterwards.
-    async fn write_file(&self, write: FileWrite) -> Result<Attachment> {
-        let _ = write;
-        Err(Error::unsupported("attachments"))
-    }
+        /// Frees some of the storage of deleted queues, and of files that no job has. Returns whether more may remain.
+        async fn purge(&self) -> Result<bool> {
+            Ok(false)
+        }
 
-    /// A job's files: its inputs, then the results of each claim, by name.
-    async fn attachments(&self, id: JobId) -> Result<Vec<Attachment>> {
-        let _ = id;
-        Err(Error::unsupported("attachments"))
-    }
+        /// The queues in which [`Store::recover`] or [`Store::prune`] may have work, and an error for each that cannot be
+        /// read. The store also does its ledger-wide maintenance here. The default lists all queues.
+        async fn due_queues(&self) -> Result<Vec<Result<Namespace>>> {
+            let Overview { queues, unreadable, .. } = self.queues(QueueFilter::default()).await?;
+            Ok(unreadable
+                .into_iter()
+                .map(Err)
+                .chain(queues.into_iter().map(|(queue, _)| Ok(queue.namespace)))
+                .collect())
+        }
 
-    /// A chunk of one of a job's files.
-    async fn attachment_chunk(&self, id: JobId, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
-        let _ = (id, file, nth);
-        Err(Error::unsupported("attachment_chunk"))
-    }
+        /// The queues in which [`Store::recover`] has jobs to look at because a related job has changed.
+        async fn notified_queues(&self) -> Result<Vec<Namespace>> {
+            Err(Error::unsupported("notified_queues"))
+        }
 
-    /// A chunk of an upload, whether or not it is finished.
-    async fn upload_chunk(&self, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
-        let _ = (file, nth);
-        Err(Error::unsupported("upload_chunk"))
-    }
+        /// The oldest 1,000 jobs that were cancelled for a failed dependency which has been restarted since.
+        async fn cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
+            Err(Error::unsupported("cancelled_dependents"))
+        }
 
-    /// The jobs of a queue that have files.
-    async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
-        let _ = namespace;
-        Err(Error::unsupported("jobs_with_attachments"))
-    }
+        // The whole ledger.
 
-    /// The last `minutes` of one queue or of all, up to one day. The default has no [`Measures`](crate::trend::Measures).
-    async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
-        let Overview { queues, activity, .. } =
-            self.queues(QueueFilter { namespace: only, activity: Some(minutes) }).await?;
-        let trend = |(queue, jobs): (crate::model::Queue, _)| {
-            let activity = activity.get(&queue.namespace)?;
-            Some(Trend::new(queue.namespace, activity.at, &jobs, &activity.minutes, [].into()))
-        };
-        Ok(queues.into_iter().filter_map(trend).collect())
+        /// The ledger's format. It can be read even if this release is no longer admitted.
+        async fn format(&self) -> Result<Format> {
+            Err(Error::unsupported("format"))
+        }
+
+        /// Stops admitting releases older than this one. From its return on, they can only finish the jobs that they hold.
+        async fn finalize(&self) -> Result<()> {
+            Err(Error::unsupported("finalize"))
+        }
+
+        /// The time by the database's clock, if the store follows that instead of this machine's.
+        async fn database_time(&self) -> Result<Option<Timestamp>> {
+            Ok(None)
+        }
+
+        /// Makes a write that leaves nothing behind. It fails if the storage is full, read-only or closed.
+        async fn check_writable(&self) -> Result<()> {
+            self.swap_record(None, Record::new("probe", "", &())?.expiring(Timestamp::MIN)).await.map(drop)
+        }
+
+        /// Checks the underlying storage for problems.
+        async fn examine(&self) -> Result<Vec<Finding>> {
+            Err(Error::unsupported("examine"))
+        }
+
+        /// Writes a snapshot of the ledger to `path`, which must not exist. The ledger can stay in use.
+        async fn backup(&self, path: PathBuf) -> Result<()> {
+            Err(Error::unsupported("backup"))
+        }
+
+        /// Exports a namespace, or only the ledger-wide data if none is given.
+        async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk> {
+            Err(Error::unsupported("export"))
+        }
+
+        /// Streams one snapshot of a queue. The default sends it as a single part.
+        async fn export_parts(&self, namespace: Namespace, parts: PartSender) -> Result<()> {
+            let contents = self.export(Some(namespace)).await?.contents.ok_or_else(parts::interrupted)?;
+            parts.send(Some(contents)).await?;
+            parts.send(None).await
+        }
+
+        /// Imports one part of a copy atomically. A part that already exists is left unchanged.
+        async fn import(&self, chunk: ExportChunk) -> Result<()> {
+            Err(Error::unsupported("import"))
+        }
+
+        /// Like [`Store::import`], from a stream. The default collects it in memory.
+        async fn import_parts(&self, common: Common, parts: PartReceiver) -> Result<()> {
+            self.import(ExportChunk { common, contents: Some(parts.collect().await?) }).await
+        }
+
+        /// Moves the ledger to another phase of a copy.
+        async fn mark(&self, mark: Mark) -> Result<()> {
+            Err(Error::unsupported("mark"))
+        }
+
+        /// The jobs of a queue that have a log.
+        async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
+            Err(Error::unsupported("logged_jobs"))
+        }
+
+        /// The jobs of a queue that have files.
+        async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
+            Err(Error::unsupported("jobs_with_attachments"))
+        }
+
+        // The earlier forms of calls. A store implements either form, and the default of the other converts.
+
+        #[doc(hidden)]
+        #[deprecated = "use `add`"]
+        async fn enqueue(&self, batch: Enqueue) -> Result<Vec<Enqueued>> {
+            released::enqueue(self, batch).await
+        }
+
+        #[doc(hidden)]
+        #[deprecated = "use `add_once` and `close_deliveries`"]
+        async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>> {
+            released::deliver(self, deliver).await
+        }
+
+        #[doc(hidden)]
+        #[deprecated = "use `search`"]
+        async fn jobs(&self, filter: JobFilter) -> Result<Page> {
+            released::jobs(self, filter).await
+        }
+
+        #[doc(hidden)]
+        #[deprecated = "use `diagnose`"]
+        async fn explain(&self, id: JobId) -> Result<Explanation> {
+            released::explain(self, id).await
+        }
+
+        #[doc(hidden)]
+        #[deprecated = "use `policies`"]
+        async fn policy(&self, namespace: Namespace) -> Result<QueueConfig> {
+            released::policy(self, namespace).await
+        }
+
+        #[doc(hidden)]
+        #[deprecated = "use `swap_config`"]
+        async fn swap_policy(&self, namespace: Namespace, expected: QueueConfig, policy: QueueConfig) -> Result<bool> {
+            released::swap_policy(self, namespace, expected, policy).await
+        }
     }
-}
+);

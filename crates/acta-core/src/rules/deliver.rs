@@ -5,23 +5,12 @@ use std::collections::hash_map::Entry;
 
 use super::enqueue::Lanes;
 use super::{Rows, Rules};
-use crate::interface::{Delivered, Deliveries, Enqueued, check_deliveries};
+use crate::interface::{Delivered, Enqueued, check_deliveries};
 use crate::model::{Dedup, JobSpec, KeyRecord, QueueConfig, TOMBSTONE, is_request_key, request_retention};
 use crate::value::{JobId, Label, Result, State, Timestamp};
 
 /// The placeholder job id of a closed delivery, recorded with the cancelled state.
 const CLOSED: &str = "closed";
-
-impl Deliveries {
-    /// Rejects a batch that exceeds the size limit.
-    pub fn check(&self) -> Result<()> {
-        let size = match self {
-            Self::Arrive(arrivals) => arrivals.len(),
-            Self::Close(keys) => keys.len(),
-        };
-        check_deliveries(size)
-    }
-}
 
 impl Delivered {
     /// The result recorded under a delivery key, or `None` if the delivery can still be accepted.
@@ -62,15 +51,10 @@ impl Delivered {
 }
 
 impl<R: Rows> Rules<'_, R> {
-    /// Accepts or closes deliveries.
-    pub fn deliver(&mut self, deliveries: &Deliveries) -> Result<Vec<Delivered>> {
-        deliveries.check()?;
-        match deliveries {
-            Deliveries::Arrive(jobs) => {
-                self.add_once(&jobs.iter().map(|(key, job)| (key.clone(), job.clone().into())).collect::<Vec<_>>())
-            }
-            Deliveries::Close(keys) => keys.iter().map(|key| self.close(key)).collect(),
-        }
+    /// Keeps deliveries from being accepted, unless they already were.
+    pub fn close_deliveries(&mut self, keys: &[Label]) -> Result<Vec<Delivered>> {
+        check_deliveries(keys.len())?;
+        keys.iter().map(|key| self.close(key)).collect()
     }
 
     /// Adds each job, unless the delivery with its key was already accepted or closed.

@@ -1,5 +1,7 @@
 //! The storage interface of the rules: indexed reads and writes within one namespace.
 
+#![allow(unused_variables, reason = "a default that refuses the call still names its arguments")]
+
 use std::collections::BTreeMap;
 
 use super::links::Links;
@@ -38,7 +40,6 @@ pub trait Rows {
     fn find(&mut self, id: &JobId) -> Result<Option<(u64, JobState)>>;
     /// Announces upcoming [`Rows::find`] calls, so that the store can load the jobs in one query.
     fn prefetch(&mut self, ids: &mut dyn Iterator<Item = &JobId>) -> Result<()> {
-        let _ = ids;
         Ok(())
     }
     /// The immutable fields of the job in `row`.
@@ -57,12 +58,10 @@ pub trait Rows {
     fn save_detail(&mut self, row: u64, detail: &Detail) -> Result<()>;
     /// Puts the job in `row`, which had no lane, into this one.
     fn save_lane_name(&mut self, row: u64, lane: &Label) -> Result<()> {
-        let _ = (row, lane);
         Err(crate::value::Error::unsupported("debouncing"))
     }
     /// Replaces the payload of the job in `row`, which is not claimed, and unparks it.
     fn save_payload(&mut self, row: u64, payload: &Json) -> Result<()> {
-        let _ = (row, payload);
         Err(crate::value::Error::unsupported("corrections"))
     }
     /// Like [`Rows::save_payload`], with the business key, back-off, lease, trace context and attributes too.
@@ -71,7 +70,6 @@ pub trait Rows {
     }
     /// Sets or removes the mark of the failed job in `row`, which has a detail.
     fn save_handled(&mut self, row: u64, mark: Option<&crate::model::Handled>) -> Result<()> {
-        let _ = (row, mark);
         Err(crate::value::Error::unsupported("handled failures"))
     }
     /// Deletes the job in `row` and all its data except its deduplication key.
@@ -91,9 +89,7 @@ pub trait Rows {
     /// Adds to a minute's throughput.
     fn flow(&mut self, minute: Timestamp, flow: Flow);
     /// Adds to a minute's measures.
-    fn measure(&mut self, minute: Timestamp, measures: Measures) {
-        let _ = (minute, measures);
-    }
+    fn measure(&mut self, minute: Timestamp, measures: Measures) {}
     /// The non-empty throughput buckets starting at `from`, oldest first.
     fn minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>>;
     /// Removes throughput buckets older than `before`, oldest first.
@@ -132,7 +128,6 @@ pub trait Rows {
     }
     /// Whether a robot holds a job whose lease lasts beyond `now`.
     fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
-        let _ = (robot, now);
         Ok(false)
     }
     /// All job names that the ledger knows. Needed only for the breaker, which also passes the empty name wherever
@@ -172,12 +167,10 @@ pub trait Rows {
     fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>>;
     /// The failed job that [holds](JobState::holds_lane) a lane.
     fn lane_holder(&mut self, lane: &Label) -> Result<Option<(u64, JobState)>> {
-        let _ = lane;
         Ok(None)
     }
     /// Records the row of that job.
     fn save_lane_holder(&mut self, lane: &Label, row: Option<u64>) -> Result<()> {
-        let _ = (lane, row);
         Err(crate::value::Error::unsupported("held lanes"))
     }
 
@@ -199,13 +192,12 @@ pub trait Rows {
     /// The history of one claim of the job in `row`, oldest first. Without it, a repeated settlement is recognised only
     /// until the next claim.
     fn history_of_claim(&mut self, row: u64, fence: u64) -> Result<Vec<Entry>> {
-        let _ = (row, fence);
         Ok(Vec::new())
     }
     /// Saves a signal for the job in `row`.
     fn push_signal(&mut self, row: u64, name: &Name, payload: &Json) -> Result<()>;
     /// The name of the oldest saved signal.
-    fn first_signal(&mut self, _row: u64) -> Result<Option<Name>> {
+    fn first_signal(&mut self, row: u64) -> Result<Option<Name>> {
         Err(crate::value::Error::unsupported("first_signal"))
     }
     /// Takes the oldest saved signal of that name.
@@ -231,7 +223,6 @@ pub trait Rows {
     }
     /// Offers the limit keys of jobs that were just claimed, so that [`Rows::slots`] need not read their payloads.
     fn save_slots(&mut self, slots: &[(u64, Option<String>)]) -> Result<()> {
-        let _ = slots;
         Ok(())
     }
     /// The `<limit>:<partition>` of the job in `row`, unless it is only under the overall limit or under none.
@@ -240,17 +231,14 @@ pub trait Rows {
     }
     /// The throttles that last beyond `now_us`, by limit key.
     fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
-        let _ = now_us;
         Err(crate::value::Error::unsupported("limits"))
     }
     /// Saves throttles and drops those that have run out.
     fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
-        let _ = (throttles, now_us);
         Err(crate::value::Error::unsupported("limits"))
     }
     /// Moves jobs from [`Rows::candidates`] to [`Rows::parked`], under their limit keys. Optional: returns whether it did.
     fn park(&mut self, jobs: &[(u64, String)]) -> Result<bool> {
-        let _ = jobs;
         Ok(false)
     }
     /// At least the first `room(key)` parked candidates of each limit key.
@@ -260,7 +248,6 @@ pub trait Rows {
         names: Option<&[Name]>,
         room: &dyn Fn(&str) -> usize,
     ) -> Result<Vec<(u64, JobState, Identity)>> {
-        let _ = (now, names, room);
         Ok(Vec::new())
     }
     /// Like [`Rows::parked`], with the limit key instead of the immutable fields.
@@ -283,12 +270,10 @@ pub trait Rows {
     /// A number for each of these job names, or for each name that has parked jobs. Needed only for turns, like the
     /// methods below, and the first three only if the store [claims in rounds](Rows::claims_in_rounds).
     fn parked_lines(&mut self, names: Option<&[Name]>) -> Result<Vec<i64>> {
-        let _ = names;
         Err(crate::value::Error::unsupported("turns"))
     }
     /// The first key from `from` on under which jobs with this number are parked.
     fn next_parked_key(&mut self, line: i64, from: &str) -> Result<Option<String>> {
-        let _ = (line, from);
         Err(crate::value::Error::unsupported("turns"))
     }
     /// The first of the unexpired jobs under `key` that has the priority, and a later position.
@@ -299,12 +284,10 @@ pub trait Rows {
         key: &str,
         after: (u8, u64),
     ) -> Result<Option<(u64, JobState)>> {
-        let _ = (now, line, key, after);
         Err(crate::value::Error::unsupported("turns"))
     }
     /// One of the ledger's records, unless it has expired.
     fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {
-        let _ = (kind, key, now);
         Err(crate::value::Error::unsupported("turns"))
     }
     /// The index of dependencies and children, if the store supports them.
@@ -319,7 +302,6 @@ pub trait Rows {
     }
     /// Adds or replaces a record.
     fn save_shared(&mut self, record: Record) -> Result<()> {
-        let _ = record;
         Err(crate::value::Error::unsupported("turns"))
     }
 }

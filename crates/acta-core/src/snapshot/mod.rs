@@ -13,12 +13,9 @@ mod workflows;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::compat::explain::Explanation;
-use crate::compat::jobs::Enqueue;
 use crate::interface::{
-    Beat, Changes, Claim, ClaimAnswer, Common, Contents, Define, Deliver, Delivered, Enqueued, Finding, Found,
-    Heartbeats, Hold, JobFilter, JobQuery, LaneFilter, Operated, Operation, Overview, Page, QueueFilter, Report,
-    SettleAnswer, Wave, page_bytes,
+    Beat, Changes, Claim, ClaimAnswer, Common, Contents, Define, Finding, Found, Heartbeats, Hold, JobQuery,
+    LaneFilter, Operated, Operation, Overview, Page, QueueFilter, Report, SettleAnswer, Wave, page_bytes,
 };
 use crate::memory::MemoryQueue;
 use crate::model::{Entry, LaneView, MAX_BYTES_PER_CALL, MeasuresByMinute, Queue, QueueSettings, Vitals};
@@ -227,23 +224,13 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     }
 
     /// Like `on`, and creates the namespace if needed.
-    fn on_new<T>(
+    pub(crate) fn on_new<T>(
         &mut self,
         namespace: &Namespace,
         operation: impl FnOnce(&mut Rules<'_, MemoryQueue>) -> Result<T>,
     ) -> Result<T> {
         let (loaded, is_new) = self.find_or_new(namespace)?;
         self.run(loaded, is_new, operation)
-    }
-
-    /// [`crate::Store::enqueue`].
-    pub fn enqueue(&mut self, enqueue: &Enqueue) -> Result<Vec<Enqueued>> {
-        self.on_new(&enqueue.namespace, |rules| rules.enqueue(&enqueue.jobs))
-    }
-
-    /// [`crate::Store::deliver`].
-    pub fn deliver(&mut self, deliver: &Deliver) -> Result<Vec<Delivered>> {
-        self.on_new(&deliver.namespace, |rules| rules.deliver(&deliver.deliveries))
     }
 
     /// [`crate::Store::claim`].
@@ -367,12 +354,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         }
     }
 
-    /// [`crate::Store::jobs`].
-    pub fn jobs(&mut self, filter: &JobFilter) -> Result<Page> {
-        self.search(&filter.clone().into())
-    }
-
-    fn search(&mut self, query: &JobQuery) -> Result<Page> {
+    pub(crate) fn search(&mut self, query: &JobQuery) -> Result<Page> {
         let filter = &query.filter;
         query.check()?;
         let mut page = Page { jobs: Vec::new(), next: None, unreadable: Vec::new() };
@@ -430,12 +412,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         self.query(loaded, |rules| rules.steps(id))
     }
 
-    /// [`crate::Store::explain`].
-    pub fn explain(&mut self, id: &JobId) -> Result<Explanation> {
-        self.diagnose(id).map(Into::into)
-    }
-
-    fn diagnose(&mut self, id: &JobId) -> Result<crate::model::Diagnosis> {
+    pub(crate) fn diagnose(&mut self, id: &JobId) -> Result<crate::model::Diagnosis> {
         let mut loaded = self.locate(id)?;
         self.introduce(&mut loaded, false)?;
         self.query(loaded, |rules| rules.diagnose(id))

@@ -6,13 +6,10 @@ use std::path::PathBuf;
 use async_trait::async_trait;
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::compat::explain::Explanation;
-use crate::compat::jobs::Enqueue;
-use crate::compat::settings;
 use crate::interface::{
-    Amendments, Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueued, ExportChunk, Finding, Found,
-    Heartbeats, Hold, JobBatch, JobFilter, JobQuery, LaneFilter, LinkPage, LinkQuery, Mark, Operated, Operation,
-    Overview, Page, QueueFilter, Record, Report, SettleAnswer, Spawn, Spawned, Store, Wave,
+    Amendments, Beat, Claim, ClaimAnswer, Define, Delivered, Enqueued, ExportChunk, Finding, Found, Heartbeats, Hold,
+    JobBatch, JobQuery, LaneFilter, LinkPage, LinkQuery, Mark, Operated, Operation, Overview, Page, QueueFilter,
+    Record, Report, SettleAnswer, Spawn, Spawned, Store, Wave,
 };
 use crate::model::{ChildCounts, Diagnosis, Entry, JobSpec, KeyRecord, LaneView, LimitUsage, QueueConfig, Trend};
 use crate::value::{Format, JobId, Json, Label, Namespace, Result};
@@ -55,16 +52,15 @@ async fn change<S: Shared, T: Send + 'static>(
     shared.run(Access::Change, checked).await
 }
 
+async fn read<S: Shared, T: Send + 'static>(
+    shared: &S,
+    query: impl FnOnce(&mut SnapshotStore<S::Keeper>) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    shared.run(Access::Look, query).await
+}
+
 #[async_trait]
 impl<S: Shared> Store for S {
-    async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>> {
-        self.add(enqueue.into()).await
-    }
-
-    async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>> {
-        change(self, move |store| store.deliver(&deliver)).await
-    }
-
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
         change(self, move |store| store.claim(&claim)).await
     }
@@ -109,43 +105,35 @@ impl<S: Shared> Store for S {
     }
 
     async fn job(&self, id: JobId) -> Result<Found> {
-        self.run(Access::Look, move |store| store.job(&id)).await
+        read(self, move |store| store.job(&id)).await
     }
 
     async fn key_holder(&self, namespace: Namespace, key: Label) -> Result<Option<JobId>> {
-        self.run(Access::Look, move |store| store.key_holder(&namespace, &key)).await
-    }
-
-    async fn jobs(&self, filter: JobFilter) -> Result<Page> {
-        self.run(Access::Look, move |store| store.jobs(&filter)).await
+        read(self, move |store| store.key_holder(&namespace, &key)).await
     }
 
     async fn history(&self, id: JobId) -> Result<Vec<Entry>> {
-        self.run(Access::Look, move |store| store.history(&id)).await
+        read(self, move |store| store.history(&id)).await
     }
 
     async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>> {
-        self.run(Access::Look, move |store| store.steps(&id)).await
-    }
-
-    async fn explain(&self, id: JobId) -> Result<Explanation> {
-        self.run(Access::Look, move |store| store.explain(&id)).await
+        read(self, move |store| store.steps(&id)).await
     }
 
     async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>> {
-        self.run(Access::Look, move |store| store.lanes(&filter)).await
+        read(self, move |store| store.lanes(&filter)).await
     }
 
     async fn queues(&self, filter: QueueFilter) -> Result<Overview> {
-        self.run(Access::Look, move |store| store.queues(&filter)).await
+        read(self, move |store| store.queues(&filter)).await
     }
 
     async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk> {
-        self.run(Access::Look, move |store| store.export(namespace.as_ref())).await
+        read(self, move |store| store.export(namespace.as_ref())).await
     }
 
-    async fn import(&self, parcel: ExportChunk) -> Result<()> {
-        change(self, move |store| store.import(parcel)).await
+    async fn import(&self, chunk: ExportChunk) -> Result<()> {
+        change(self, move |store| store.import(chunk)).await
     }
 
     async fn mark(&self, mark: Mark) -> Result<()> {
@@ -157,11 +145,11 @@ impl<S: Shared> Store for S {
     }
 
     async fn examine(&self) -> Result<Vec<Finding>> {
-        self.run(Access::Look, SnapshotStore::examine).await
+        read(self, SnapshotStore::examine).await
     }
 
     async fn search(&self, query: JobQuery) -> Result<Page> {
-        self.run(Access::Look, move |store| store.search(&query)).await
+        read(self, move |store| store.search(&query)).await
     }
 
     async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
@@ -175,29 +163,29 @@ impl<S: Shared> Store for S {
         change(self, move |store| store.on_linked(&namespace, (true, has_links), |rules| rules.add_once(&jobs))).await
     }
 
+    async fn close_deliveries(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Delivered>> {
+        change(self, move |store| store.on_new(&namespace, |rules| rules.close_deliveries(&keys))).await
+    }
+
+    async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
+        let policies = read(self, |store| Ok(store.keeper.common()?.policies)).await?;
+        Ok(queues.iter().map(|queue| policies.get(queue).cloned().unwrap_or_default()).collect())
+    }
+
     async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
-        self.run(Access::Look, move |store| store.diagnose(&id)).await
+        read(self, move |store| store.diagnose(&id)).await
     }
 
     async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {
-        self.run(Access::Look, move |store| store.config(&namespace)).await
+        read(self, move |store| store.config(&namespace)).await
     }
 
     async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
         change(self, move |store| store.swap_config(&namespace, &expected, config)).await
     }
 
-    async fn policy(&self, namespace: Namespace) -> Result<QueueConfig> {
-        self.run(Access::Look, move |store| Ok(store.keeper.common()?.policies.remove(&namespace).unwrap_or_default()))
-            .await
-    }
-
-    async fn swap_policy(&self, namespace: Namespace, expected: QueueConfig, policy: QueueConfig) -> Result<bool> {
-        settings::swap_policy(self, namespace, expected, policy).await
-    }
-
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {
-        self.run(Access::Look, move |store| store.limit_usage(&namespace)).await
+        read(self, move |store| store.limit_usage(&namespace)).await
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
@@ -209,15 +197,15 @@ impl<S: Shared> Store for S {
     }
 
     async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
-        self.run(Access::Look, move |store| store.read_log(&id, offset)).await
+        read(self, move |store| store.read_log(&id, offset)).await
     }
 
     async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
-        self.run(Access::Look, move |store| store.logged_jobs(&namespace)).await
+        read(self, move |store| store.logged_jobs(&namespace)).await
     }
 
     async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
-        self.run(Access::Look, move |store| store.records(&kind, key.as_deref())).await
+        read(self, move |store| store.records(&kind, key.as_deref())).await
     }
 
     async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
@@ -234,7 +222,7 @@ impl<S: Shared> Store for S {
     }
 
     async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
-        self.run(Access::Look, move |store| {
+        read(self, move |store| {
             let queue = store.load(&namespace)?;
             store.query(queue, |rules| rules.key_records(&keys))
         })
@@ -254,7 +242,7 @@ impl<S: Shared> Store for S {
     }
 
     async fn format(&self) -> Result<Format> {
-        self.run(Access::Look, |store| Ok(store.keeper.common()?.format)).await
+        read(self, |store| Ok(store.keeper.common()?.format)).await
     }
 
     async fn finalize(&self) -> Result<()> {
@@ -269,11 +257,11 @@ impl<S: Shared> Store for S {
     }
 
     async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
-        self.run(Access::Look, move |store| queues.iter().map(|queue| store.handled_count(queue)).collect()).await
+        read(self, move |store| queues.iter().map(|queue| store.handled_count(queue)).collect()).await
     }
 
     async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
-        self.run(Access::Look, move |store| store.trends(only, minutes)).await
+        read(self, move |store| store.trends(only, minutes)).await
     }
 
     async fn write_file(&self, write: crate::interface::FileWrite) -> Result<crate::value::Attachment> {
@@ -281,23 +269,23 @@ impl<S: Shared> Store for S {
     }
 
     async fn attachments(&self, id: JobId) -> Result<Vec<crate::value::Attachment>> {
-        self.run(Access::Look, move |store| store.attachments(&id)).await
+        read(self, move |store| store.attachments(&id)).await
     }
 
     async fn attachment_chunk(&self, id: JobId, file: crate::value::AttachmentId, nth: u32) -> Result<Vec<u8>> {
-        self.run(Access::Look, move |store| store.attachment_chunk(&id, &file, nth)).await
+        read(self, move |store| store.attachment_chunk(&id, &file, nth)).await
     }
 
     async fn upload_chunk(&self, file: crate::value::AttachmentId, nth: u32) -> Result<Vec<u8>> {
-        self.run(Access::Look, move |store| store.upload_chunk(&file, nth)).await
+        read(self, move |store| store.upload_chunk(&file, nth)).await
     }
 
     async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
-        self.run(Access::Look, move |store| store.jobs_with_attachments(&namespace)).await
+        read(self, move |store| store.jobs_with_attachments(&namespace)).await
     }
 
     async fn purge(&self) -> Result<bool> {
-        let has_any = !self.run(Access::Look, SnapshotStore::decidable_files).await?.is_empty();
+        let has_any = !read(self, SnapshotStore::decidable_files).await?.is_empty();
         Ok(has_any && change(self, SnapshotStore::purge_files).await?)
     }
 
@@ -306,19 +294,19 @@ impl<S: Shared> Store for S {
     }
 
     async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
-        self.run(Access::Look, move |store| store.links(&query)).await
+        read(self, move |store| store.links(&query)).await
     }
 
     async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
-        self.run(Access::Look, move |store| store.child_counts(&id, first)).await
+        read(self, move |store| store.child_counts(&id, first)).await
     }
 
     async fn cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
-        self.run(Access::Look, SnapshotStore::cancelled_dependents).await
+        read(self, SnapshotStore::cancelled_dependents).await
     }
 
     async fn notified_queues(&self) -> Result<Vec<Namespace>> {
-        self.run(Access::Look, SnapshotStore::notified_queues).await
+        read(self, SnapshotStore::notified_queues).await
     }
 
     fn is_parallel(&self) -> bool {

@@ -1,12 +1,11 @@
 //! Public ids.
 
-use std::cmp::Ordering;
 use std::fmt;
-use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::compat::slots::AttributeSlot;
 use crate::value::{Error, Name, Random, Timestamp, textual};
 
 /// The public, opaque id of a job: `<queue>-item-<time36>-<rest>`, or an external id with the same character set.
@@ -14,37 +13,10 @@ use crate::value::{Error, Name, Random, Timestamp, textual};
 /// `<time36>` is the enqueue time on the caller's clock. `<rest>` is four random digits followed by the row number.
 /// Both are lower-case base 36. The row number lets a ledger find the job without an id index; it then compares the
 /// full id. The time and the random digits keep the ids of different ledgers distinct.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct JobId {
     text: Arc<str>,
-    /// See [`crate::Identity::attributes`]. They are no part of the id's value.
-    pub(crate) attributes: Option<Arc<crate::model::Attributes>>,
-}
-
-impl PartialEq for JobId {
-    fn eq(&self, other: &Self) -> bool {
-        self.text == other.text
-    }
-}
-
-impl Eq for JobId {}
-
-impl PartialOrd for JobId {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for JobId {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.text.cmp(&other.text)
-    }
-}
-
-impl Hash for JobId {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.text.hash(state);
-    }
+    pub(crate) slot: AttributeSlot,
 }
 
 impl fmt::Debug for JobId {
@@ -66,7 +38,7 @@ impl JobId {
 
     /// Wraps a previously validated or generated id without checking it.
     pub fn trusted(text: impl Into<Arc<str>>) -> Self {
-        Self { text: text.into(), attributes: None }
+        Self { text: text.into(), slot: AttributeSlot::EMPTY }
     }
 
     /// Generates the id of the job in `row`, enqueued into `queue` at `now`.

@@ -6,18 +6,21 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::compat::definition::TimeoutSlot;
+use crate::compat::slots::TimeoutSlot;
 use crate::value::{Error, State};
 
 /// The name of a queue, a plain namespace, a job definition or a signal: `[A-Za-z0-9][A-Za-z0-9._-]{0,99}`.
 ///
 /// A store rejects a name that differs from an existing one only by case.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Name(Arc<str>, pub(crate) TimeoutSlot);
+pub struct Name {
+    text: Arc<str>,
+    pub(crate) slot: TimeoutSlot,
+}
 
 impl fmt::Debug for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Name").field(&self.0).finish()
+        f.debug_tuple("Name").field(&self.text).finish()
     }
 }
 
@@ -36,12 +39,12 @@ impl Name {
 
     /// Wraps previously validated text without checking it.
     pub fn trusted(text: impl Into<Arc<str>>) -> Self {
-        Self(text.into(), TimeoutSlot::default())
+        Self { text: text.into(), slot: TimeoutSlot::EMPTY }
     }
 
     /// The name's text.
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.text
     }
 }
 

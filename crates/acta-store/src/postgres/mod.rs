@@ -55,21 +55,20 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, PoisonError};
 
-use acta_core::explain::{Diagnosis, Explanation, LaneView};
+use acta_core::explain::{Diagnosis, LaneView};
 use acta_core::history::Entry;
 use acta_core::limit::LimitUsage;
 use acta_core::memory::Common;
 use acta_core::random::Random;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
-    Amendments, Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Deliveries, Enqueue, Enqueued, ExportChunk,
-    FailurePage, FileWrite, Finding, Found, Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark,
-    Operated, Operation, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report,
-    SettleAnswer, Wave,
+    Amendments, Beat, Claim, ClaimAnswer, Define, Delivered, Enqueued, ExportChunk, FailurePage, FileWrite, Finding,
+    Found, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page,
+    PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
 };
 use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
-use acta_core::{Attachment, AttachmentId, QueueConfig, internal};
+use acta_core::{Attachment, AttachmentId, QueueConfig};
 use acta_core::{Clock, Error, Format, JobId, Json, Label, Namespace, Result, Seeded, Store, SystemClock, Timestamp};
 use async_trait::async_trait;
 use tokio::sync::Mutex;
@@ -215,21 +214,6 @@ impl PostgresStore {
 #[expect(clippy::redundant_closure_for_method_calls, reason = "a bare method is not general enough in its lifetimes")]
 #[async_trait]
 impl Store for PostgresStore {
-    async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>> {
-        self.add(enqueue.into()).await
-    }
-
-    async fn deliver(&self, Deliver { namespace, deliveries }: Deliver) -> Result<Vec<Delivered>> {
-        match deliveries {
-            Deliveries::Arrive(jobs) => {
-                self.add_once(namespace, jobs.into_iter().map(|(key, job)| (key, job.into())).collect()).await
-            }
-            Deliveries::Close(closed) => {
-                self.deliver_all(deliver::Request { namespace, jobs: Vec::new(), closed }).await
-            }
-        }
-    }
-
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
         Ok(self.exchange_jobs(None, claim, None).await?.1)
     }
@@ -307,20 +291,12 @@ impl Store for PostgresStore {
         Ok(self.query(&namespace, move |rules| rules.key_holder(&key)).await?.flatten())
     }
 
-    async fn jobs(&self, filter: JobFilter) -> Result<Page> {
-        self.search(filter.into()).await
-    }
-
     async fn history(&self, id: JobId) -> Result<Vec<Entry>> {
         self.history_of(id).await
     }
 
     async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>> {
         self.query_job(id, |rules, id| rules.steps(id)).await
-    }
-
-    async fn explain(&self, id: JobId) -> Result<Explanation> {
-        self.diagnose(id).await.map(Into::into)
     }
 
     async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>> {
@@ -337,9 +313,9 @@ impl Store for PostgresStore {
         self.read(move |session| transfer::export(session, namespace.as_ref(), None)).await
     }
 
-    async fn import(&self, parcel: ExportChunk) -> Result<()> {
+    async fn import(&self, chunk: ExportChunk) -> Result<()> {
         self.transaction(transaction::BEGIN_WRITE, move |session| {
-            transfer::import(session, &parcel.common, parcel.contents.into_iter().map(Ok))
+            transfer::import(session, &chunk.common, chunk.contents.into_iter().map(Ok))
         })
         .await
     }
@@ -384,6 +360,10 @@ impl Store for PostgresStore {
         self.deliver_all(deliver::Request { namespace, jobs, closed: Vec::new() }).await
     }
 
+    async fn close_deliveries(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Delivered>> {
+        self.deliver_all(deliver::Request { namespace, jobs: Vec::new(), closed: keys }).await
+    }
+
     async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
         self.query_job(id, |rules, id| rules.diagnose(id)).await
     }
@@ -396,14 +376,6 @@ impl Store for PostgresStore {
         config.check()?;
         let attempts = admin::Attempts::default();
         self.write(move |session| admin::swap_config(session, &attempts, &namespace, &expected, &config)).await
-    }
-
-    async fn policy(&self, namespace: Namespace) -> Result<QueueConfig> {
-        self.read(move |session| session.policy(&namespace)).await
-    }
-
-    async fn swap_policy(&self, namespace: Namespace, expected: QueueConfig, policy: QueueConfig) -> Result<bool> {
-        internal::swap_policy(self, namespace, expected, policy).await
     }
 
     async fn limit_usage(&self, namespace: Namespace) -> Result<Vec<LimitUsage>> {

@@ -162,7 +162,7 @@ impl Drop for SendPermit {
 mod tests {
     use std::sync::Arc;
 
-    use acta_core::store::{Enqueue, NewJob};
+    use acta_core::store::{JobBatch, JobSpec};
     use acta_core::{JobId, Json, Store as _};
     use acta_testkit::postgres::{Database, Server, Stop};
 
@@ -171,8 +171,8 @@ mod tests {
     use crate::postgres::Options;
 
     async fn add(store: &PostgresStore) -> JobId {
-        let jobs = vec![NewJob::new(Json::new("1").unwrap())];
-        store.enqueue(Enqueue { namespace: "q".parse().unwrap(), jobs }).await.unwrap().remove(0).id
+        let jobs = vec![JobSpec::new(Json::new("1").unwrap())];
+        store.add(JobBatch::new("q".parse().unwrap(), jobs)).await.unwrap().remove(0).id
     }
 
     #[tokio::test(flavor = "multi_thread")]

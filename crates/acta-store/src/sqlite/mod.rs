@@ -33,17 +33,16 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use acta_core::QueueConfig;
-use acta_core::explain::{Diagnosis, Explanation, LaneView};
+use acta_core::explain::{Diagnosis, LaneView};
 use acta_core::history::Entry;
-use acta_core::internal;
 use acta_core::limit::LimitUsage;
 use acta_core::memory::Common;
 use acta_core::random::Random;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
-    Amendments, Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, FailurePage,
-    FileWrite, Finding, Found, Heartbeats, Hold, JobBatch, JobFilter, JobQuery, JobSpec, LaneFilter, Mark, Operated,
-    Operation, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
+    Amendments, Beat, Claim, ClaimAnswer, Define, Delivered, Enqueued, ExportChunk, FailurePage, FileWrite, Finding,
+    Found, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page,
+    PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, SettleAnswer, Wave,
 };
 use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
@@ -236,14 +235,6 @@ fn existing<T>(
 
 #[async_trait]
 impl Store for SqliteStore {
-    async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>> {
-        self.add(enqueue.into()).await
-    }
-
-    async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>> {
-        self.create_and_change(deliver.namespace, move |rules| rules.deliver(&deliver.deliveries)).await
-    }
-
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
         Ok(self.exchange_jobs(None, claim, None).await?.1)
     }
@@ -305,10 +296,6 @@ impl Store for SqliteStore {
         self.reader.run(move |session| Ok(session.rules(&namespace, |rules| rules.key_holder(&key))?.flatten())).await
     }
 
-    async fn jobs(&self, filter: JobFilter) -> Result<Page> {
-        self.search(filter.into()).await
-    }
-
     async fn history(&self, id: JobId) -> Result<Vec<Entry>> {
         self.reader
             .run(move |session| {
@@ -327,10 +314,6 @@ impl Store for SqliteStore {
             .await
     }
 
-    async fn explain(&self, id: JobId) -> Result<Explanation> {
-        self.diagnose(id).await.map(Into::into)
-    }
-
     async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>> {
         self.reader.run(move |session| existing(session, &filter.namespace, |rules| rules.lanes(&filter))).await
     }
@@ -343,9 +326,9 @@ impl Store for SqliteStore {
         self.reader.run(move |session| transfer::export(session, namespace.as_ref(), None)).await
     }
 
-    async fn import(&self, parcel: ExportChunk) -> Result<()> {
+    async fn import(&self, chunk: ExportChunk) -> Result<()> {
         self.writer
-            .run(move |session| transfer::import(session, &parcel.common, parcel.contents.into_iter().map(Ok)))
+            .run(move |session| transfer::import(session, &chunk.common, chunk.contents.into_iter().map(Ok)))
             .await
     }
 
@@ -385,6 +368,10 @@ impl Store for SqliteStore {
         self.create_and_change(namespace, move |rules| rules.add_once(&jobs)).await
     }
 
+    async fn close_deliveries(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Delivered>> {
+        self.create_and_change(namespace, move |rules| rules.close_deliveries(&keys)).await
+    }
+
     async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
         self.reader
             .run(move |session| {
@@ -402,14 +389,6 @@ impl Store for SqliteStore {
     async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
         config.check()?;
         self.write(move |session| admin::swap_config(session, &namespace, &expected, config)).await
-    }
-
-    async fn policy(&self, namespace: Namespace) -> Result<QueueConfig> {
-        self.reader.run(move |session| session.policy(&namespace)).await
-    }
-
-    async fn swap_policy(&self, namespace: Namespace, expected: QueueConfig, policy: QueueConfig) -> Result<bool> {
-        internal::swap_policy(self, namespace, expected, policy).await
     }
 
     #[expect(

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueue, Enqueued, Heartbeats, NewJob};
-use acta_core::{QueuePolicy, Result, Span, Store};
+use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueued, Heartbeats, JobBatch, JobSpec};
+use acta_core::{QueueConfig, Result, Span, Store};
 use acta_store::{FileStore, PostgresStore, SqliteStore, file, postgres, sqlite};
 use acta_testkit::fixture::{label, namespace, new_job, with_key};
 use acta_testkit::postgres::Database;
@@ -41,9 +41,9 @@ impl Fixture {
         fixture
     }
 
-    fn add(&self, queue: &str, job: NewJob) -> JoinHandle<Result<Vec<Enqueued>>> {
+    fn add(&self, queue: &str, job: JobSpec) -> JoinHandle<Result<Vec<Enqueued>>> {
         let (store, namespace) = (Arc::clone(&self.store), namespace(queue));
-        tokio::spawn(async move { store.enqueue(Enqueue { namespace, jobs: vec![job] }).await })
+        tokio::spawn(async move { store.add(JobBatch::new(namespace, vec![job])).await })
     }
 
     /// Claims a job and returns its heartbeat.
@@ -120,7 +120,7 @@ async fn a_limit_change_that_waits_lets_heartbeats_through() {
     fixture.application.run("BEGIN; SELECT acta.claim('a', 'sql')").await;
     let policy = serde_json::from_str(r#"{"limits": [{"name": "all", "concurrency": 1}]}"#).unwrap();
     let store = Arc::clone(&fixture.store);
-    let change = tokio::spawn(async move { store.swap_policy(namespace("a"), QueuePolicy::default(), policy).await });
+    let change = tokio::spawn(async move { store.swap_config(namespace("a"), QueueConfig::default(), policy).await });
     fixture.until_waiting("= 1").await;
     assert!(fixture.store.heartbeat(beats).await.unwrap()[0].is_ok());
     fixture.application.run("COMMIT").await;
@@ -129,7 +129,7 @@ async fn a_limit_change_that_waits_lets_heartbeats_through() {
 
 /// Queues two writes behind a lock, which is freed when the first has given up.
 async fn queued_writes_give_up_together(store: &dyn Store, lock: impl Sized) {
-    let add = || store.enqueue(Enqueue { namespace: namespace("q"), jobs: vec![new_job()] });
+    let add = || store.add(JobBatch::new(namespace("q"), vec![new_job()]));
     let (first, second) = tokio::join!(async { add().await.inspect_err(|_| drop(lock)) }, add());
     assert!(first.unwrap_err().is_unavailable() && second.unwrap_err().is_unavailable());
     add().await.unwrap();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::common::child::{add, claim, label, numbered, queue, settle};
 use acta_core::relay::delivery_key;
 use acta_core::store::{
-    Action, Dedup, Deliver, Delivered, Deliveries, Enqueue, Hold, JobFilter, NewJob, Operation, Outcome, QueueFilter,
+    Action, Dedup, Delivered, Hold, JobBatch, JobFilter, JobQuery, JobSpec, Operation, Outcome, QueueFilter,
     Settlement, Wave,
 };
 use acta_core::{Error, Item, JobId, Json, ManualClock, Namespace, Seeded, State, Store, Timestamp};
@@ -15,6 +15,7 @@ use acta_store::file::Options;
 use acta_testkit::block_on;
 use acta_testkit::fixture::START;
 use acta_testkit::invariants::violations;
+use acta_testkit::spec;
 
 /// A file ledger with a manual clock, and access to the test queue's file.
 struct Ledger {
@@ -54,7 +55,7 @@ impl Ledger {
         std::fs::write(path, text).unwrap();
     }
 
-    fn add(&self, jobs: Vec<NewJob>) -> Vec<JobId> {
+    fn add(&self, jobs: Vec<JobSpec>) -> Vec<JobId> {
         block_on(add(&self.store, jobs)).unwrap()
     }
 
@@ -79,14 +80,14 @@ fn json(text: &str) -> Json {
 #[test]
 fn a_file_reads_like_the_contract_says() {
     let ledger = Ledger::new();
-    let run = NewJob::new(json(r#"{ "jobId": "job-q-m2x9-3a11" }"#));
-    let keyed = NewJob {
+    let run = JobSpec::new(json(r#"{ "jobId": "job-q-m2x9-3a11" }"#));
+    let keyed = spec! {
         key: Some(label("INV-1042")),
         lane: Some(label("north")),
         dedup: Some(Dedup { key: label("d1"), while_live: true }),
         ..numbered(2)
     };
-    let second = NewJob { lane: Some(label("north")), ..numbered(3) };
+    let second = spec! { lane: Some(label("north")), ..numbered(3) };
     ledger.add(vec![run, keyed, second]);
     ledger.clock.advance_ms(1_000);
     let jobs = ledger.claim(2);
@@ -99,7 +100,7 @@ fn a_file_reads_like_the_contract_says() {
 #[test]
 fn items_round_trip_unchanged() {
     let ledger = Ledger::new();
-    ledger.add(vec![NewJob { lane: Some(label("a")), ..numbered(1) }, numbered(2)]);
+    ledger.add(vec![spec! { lane: Some(label("a")), ..numbered(1) }, numbered(2)]);
     let jobs = ledger.claim(2);
     block_on(settle(&ledger.store, &jobs[0], Outcome::Release)).unwrap();
     let text = ledger.text();
@@ -180,7 +181,7 @@ fn edited_payloads_and_unknown_fields_are_preserved() {
 fn editing_the_status_changes_the_state() {
     let ledger = Ledger::new();
     let ids = ledger
-        .add(vec![NewJob { lane: Some(label("a")), ..numbered(1) }, NewJob { lane: Some(label("a")), ..numbered(2) }]);
+        .add(vec![spec! { lane: Some(label("a")), ..numbered(1) }, spec! { lane: Some(label("a")), ..numbered(2) }]);
     let job = ledger.claim(1).remove(0);
     block_on(settle(&ledger.store, &job, Outcome::Cancelled)).unwrap();
     assert_eq!(ledger.claim(5).len(), 1, "the second job should be claimable");
@@ -206,8 +207,8 @@ fn items_can_be_added_and_removed_manually() {
     let seen: Vec<(&str, u32, u32)> =
         jobs.iter().map(|job| (job.identity.id.as_str(), job.standing.attempts, job.standing.max_attempts)).collect();
     assert_eq!(seen, [("first", 1, 3), ("q-item-m2x9-4f1c", 2, 3)]);
-    let duplicate = NewJob { dedup: Some(Dedup { key: label("k"), while_live: false }), ..numbered(1) };
-    let enqueued = block_on(ledger.store.enqueue(Enqueue { namespace: queue(), jobs: vec![duplicate] })).unwrap();
+    let duplicate = spec! { dedup: Some(Dedup { key: label("k"), while_live: false }), ..numbered(1) };
+    let enqueued = block_on(ledger.store.add(JobBatch::new(queue(), vec![duplicate]))).unwrap();
     assert_eq!((enqueued[0].id.as_str(), enqueued[0].created), ("q-item-m2x9-4f1c", false));
     let later = JobId::new("later").unwrap();
     assert!(ledger.item(&later).contains("\"state\":\"scheduled\""));
@@ -221,8 +222,8 @@ fn items_can_be_added_and_removed_manually() {
         let end = start + text[start..].find("\n    },").unwrap() + 7;
         format!("{}{}", &text[..start], text[end..].trim_start())
     });
-    let duplicate = NewJob { dedup: Some(Dedup { key: label("k"), while_live: false }), ..numbered(1) };
-    let enqueued = block_on(ledger.store.enqueue(Enqueue { namespace: queue(), jobs: vec![duplicate] })).unwrap();
+    let duplicate = spec! { dedup: Some(Dedup { key: label("k"), while_live: false }), ..numbered(1) };
+    let enqueued = block_on(ledger.store.add(JobBatch::new(queue(), vec![duplicate]))).unwrap();
     assert!(enqueued[0].created, "removing the item should release its key");
     let first = JobId::new("first").unwrap();
     assert!(block_on(ledger.store.job(first)).unwrap_err().is_not_found());
@@ -277,7 +278,7 @@ fn malformed_file_affects_only_its_queue() {
         assert!(block_on(add(&ledger.store, vec![numbered(2)])).is_err());
         assert_eq!(std::fs::read(ledger.path()).unwrap(), bytes, "{what}");
 
-        let page = block_on(ledger.store.jobs(JobFilter { limit: 10, ..JobFilter::default() })).unwrap();
+        let page = block_on(ledger.store.search(JobQuery::new().limit(10))).unwrap();
         assert_eq!(page.jobs.len(), 1, "the other queue is listed");
         assert_eq!(page.unreadable, [error], "the malformed queue is reported");
         let overview = block_on(ledger.store.queues(QueueFilter::default())).unwrap();
@@ -324,8 +325,9 @@ fn batch_reads_and_writes_the_file_once() {
     };
     let claims = |store: &FileStore| assert_eq!(block_on(claim(store, "r", 500)).unwrap().len(), 500);
     assert_eq!(counted(&claims), (1, 1));
-    let jobs =
-        block_on(ledger.store.jobs(JobFilter { status: Some("claimed".into()), limit: 500, ..JobFilter::default() }));
+    let jobs = block_on(
+        ledger.store.search(JobFilter { status: Some("claimed".into()), limit: 500, ..JobFilter::default() }.into()),
+    );
     let done = |id: JobId| Settlement {
         id,
         claimant: acta_core::store::Claimant::fence(1),
@@ -368,7 +370,7 @@ fn invalid_directory_is_rejected() {
 #[test]
 fn reordered_lane_runs_in_the_new_order() {
     let ledger = Ledger::new();
-    let in_lane = |number| NewJob { lane: Some(label("a")), ..numbered(number) };
+    let in_lane = |number| spec! { lane: Some(label("a")), ..numbered(number) };
     let ids = ledger.add((0..3).map(in_lane).collect());
     let cancel = Operation {
         namespace: queue(),
@@ -427,10 +429,10 @@ fn manual_claim_expires() {
 #[test]
 fn manual_completion_releases_a_while_live_key() {
     let ledger = Ledger::new();
-    let keyed = || NewJob { dedup: Some(Dedup { key: label("k"), while_live: true }), ..numbered(1) };
+    let keyed = || spec! { dedup: Some(Dedup { key: label("k"), while_live: true }), ..numbered(1) };
     ledger.add(vec![keyed()]);
     ledger.edit(|text| text.replace("\"pending\"", "\"successful\""));
-    let enqueued = block_on(ledger.store.enqueue(Enqueue { namespace: queue(), jobs: vec![keyed()] })).unwrap();
+    let enqueued = block_on(ledger.store.add(JobBatch::new(queue(), vec![keyed()]))).unwrap();
     assert!(enqueued[0].created);
     ledger.assert_consistent();
 }
@@ -440,8 +442,8 @@ fn manual_completion_releases_a_while_live_key() {
 fn manually_removed_delivery_is_still_deduplicated() {
     let ledger = Ledger::new();
     let deliver = || {
-        let deliveries = Deliveries::Arrive(vec![(delivery_key("shop", "m").unwrap(), numbered(1))]);
-        block_on(ledger.store.deliver(Deliver { namespace: queue(), deliveries })).unwrap().remove(0)
+        let deliveries = vec![(delivery_key("shop", "m").unwrap(), numbered(1))];
+        block_on(ledger.store.add_once(queue(), deliveries)).unwrap().remove(0)
     };
     let Delivered::Now { id, .. } = deliver() else { panic!() };
     ledger.edit(|text| {

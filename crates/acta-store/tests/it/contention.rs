@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Define, Enqueue, Failure, Heartbeats, Hold, JobFilter, NewJob, Operation,
+    Action, Claim, ClaimOutcome, Claimant, Define, Failure, Heartbeats, Hold, JobBatch, JobFilter, JobSpec, Operation,
     Outcome, Settlement, Wave,
 };
 use acta_core::{Error, JobId, Label, Namespace, QueueSettings, Span, Store};
@@ -14,6 +14,7 @@ use acta_store::{PostgresStore, postgres};
 use acta_testkit::fixture::{json, label};
 use acta_testkit::invariants::violations;
 use acta_testkit::postgres::{Database, Server, sql};
+use acta_testkit::spec;
 use tokio::task::JoinSet;
 
 const QUEUE: &str = "busy";
@@ -43,7 +44,7 @@ impl Client {
 
     async fn some_ids(&self, seed: u64) -> Vec<JobId> {
         let filter = JobFilter { namespace: Some(queue()), limit: 40, ..JobFilter::default() };
-        let page = self.store.jobs(filter).await.unwrap();
+        let page = self.store.search(filter.into()).await.unwrap();
         let wanted = |index: &usize| (*index as u64).is_multiple_of(seed % 5 + 2);
         page.jobs
             .into_iter()
@@ -54,16 +55,16 @@ impl Client {
     }
 }
 
-fn in_lane(lane: &str) -> NewJob {
-    NewJob { lane: Some(label(lane)), ..NewJob::new(json("{}")) }
+fn in_lane(lane: &str) -> JobSpec {
+    spec! { lane: Some(label(lane)), ..JobSpec::new(json("{}")) }
 }
 
 /// Each call enqueues into these lanes, in this order.
 async fn enqueue(client: Client, lanes: Vec<&'static str>) -> Result<(), Error> {
     while client.goes_on() {
-        let mut jobs: Vec<NewJob> = lanes.iter().map(|lane| in_lane(lane)).collect();
-        jobs.push(NewJob::new(json("{}")));
-        client.store.enqueue(Enqueue { namespace: queue(), jobs }).await?;
+        let mut jobs: Vec<JobSpec> = lanes.iter().map(|lane| in_lane(lane)).collect();
+        jobs.push(JobSpec::new(json("{}")));
+        client.store.add(JobBatch::new(queue(), jobs)).await?;
         tokio::task::yield_now().await;
     }
     Ok(())
@@ -207,7 +208,7 @@ async fn drain(store: &PostgresStore) {
         let mut live: Vec<JobId> = Vec::new();
         let mut filter = filter;
         loop {
-            let page = store.jobs(filter.clone()).await.unwrap();
+            let page = store.search(filter.clone().into()).await.unwrap();
             let is_live = |found: &acta_core::store::Found| !found.job.standing.state.is_final();
             live.extend(page.jobs.into_iter().filter(is_live).map(|found| found.job.identity.id));
             match page.next {

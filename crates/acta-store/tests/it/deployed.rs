@@ -94,9 +94,7 @@ fn a_capital_i_works_in_a_turkish_database() {
     let database = Database::speaking(Server::shared_url(), "LOCALE_PROVIDER icu ICU_LOCALE 'tr-TR'");
     block_on(async {
         let store = open(&database.url()).await;
-        let add = |queue: &str| {
-            store.enqueue(acta_core::store::Enqueue { namespace: queue.parse().unwrap(), jobs: vec![numbered(1)] })
-        };
+        let add = |queue: &str| store.add(acta_core::store::JobBatch::new(queue.parse().unwrap(), vec![numbered(1)]));
         add("queues/Invoices").await.unwrap();
         add("queues/Invoices").await.unwrap();
         assert!(store.export(Some("queues/Invoices".parse().unwrap())).await.is_ok());

@@ -6,12 +6,13 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use crate::common::child::{add, claim, label, numbered, open, queue, settle};
-use acta_core::store::{Dedup, NewJob, Outcome};
+use acta_core::store::{Dedup, Outcome};
 use acta_core::{Error, Item, State};
 use acta_store::SqliteStore;
 use acta_store::sqlite::Options;
 use acta_testkit::block_on;
 use acta_testkit::invariants::violations;
+use acta_testkit::spec;
 use rusqlite::Connection;
 
 fn try_open(path: &Path) -> Result<SqliteStore, Error> {
@@ -118,9 +119,9 @@ fn concurrent_duplicates_create_one_job() {
             let mut tasks = Vec::new();
             for task in 0..50 {
                 let (store, key) = (Arc::clone(&stores[task % 2]), key.clone());
-                let job = NewJob { dedup: Some(Dedup { key, while_live: false }), ..numbered(task) };
-                let enqueue = acta_core::store::Enqueue { namespace: queue(), jobs: vec![job] };
-                tasks.push(tokio::spawn(async move { store.enqueue(enqueue).await }));
+                let job = spec! { dedup: Some(Dedup { key, while_live: false }), ..numbered(task) };
+                let enqueue = acta_core::store::JobBatch::new(queue(), vec![job]);
+                tasks.push(tokio::spawn(async move { store.add(enqueue).await }));
             }
             let mut added = Vec::new();
             for task in tasks {

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use crate::common::session::{Session, ledger};
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueue, Hold, JobBatch, NewJob, Outcome, Settlement, Wave};
+use acta_core::store::{Claim, ClaimOutcome, Claimant, Hold, JobBatch, JobSpec, Outcome, Settlement, Wave};
 use acta_core::{Error, Name, OnDuplicate, Store};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::fixture::{in_lane, json, label, namespace, new_job};
 use acta_testkit::postgres::{Database, Server, sql};
+use acta_testkit::spec;
 use acta_testkit::workflows::{Options as _, plain};
 
 fn open(database: &Database) -> Arc<PostgresStore> {
@@ -27,12 +28,12 @@ async fn a_job_is_claimable_after_a_concurrent_definition() {
     let (store, session, other) =
         (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
     // The watermark for the default priority already exists.
-    store.enqueue(Enqueue { namespace: namespace("q"), jobs: vec![new_job()] }).await.unwrap();
+    store.add(JobBatch::new(namespace("q"), vec![new_job()])).await.unwrap();
     session.run("BEGIN; INSERT INTO acta.names (name, is_defined, priority) VALUES ('urgent', true, 70)").await;
     let adding = Arc::clone(&store);
     let added = tokio::spawn(async move {
-        let urgent = NewJob { name: Some(Name::new("name", "urgent").unwrap()), ..NewJob::new(json("1")) };
-        adding.enqueue(Enqueue { namespace: namespace("q"), jobs: vec![urgent] }).await
+        let urgent = spec! { name: Some(Name::new("name", "urgent").unwrap()), ..JobSpec::new(json("1")) };
+        adding.add(JobBatch::new(namespace("q"), vec![urgent])).await
     });
     until_blocked(&other).await;
     session.run("COMMIT").await;
@@ -48,7 +49,7 @@ async fn a_blocked_claim_sees_a_concurrent_queue_pause() {
     let (store, session, other) =
         (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
     let jobs = vec![in_lane("a"), in_lane("a"), new_job()];
-    store.enqueue(Enqueue { namespace: namespace("q"), jobs }).await.unwrap();
+    store.add(JobBatch::new(namespace("q"), jobs)).await.unwrap();
     let claim = |count| Claim { count, ..Claim::one(namespace("q"), label("r")) };
     let ClaimOutcome::Claimed(head) = store.claim(claim(1)).await.unwrap().outcome else { panic!() };
     session.run("BEGIN; SELECT 1 FROM acta.lanes FOR UPDATE").await;
@@ -78,7 +79,7 @@ async fn a_claim_takes_nothing_from_a_queue_that_was_paused_while_it_waited() {
         let (store, session, other) =
             (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
         let jobs = vec![in_lane("a"), new_job()];
-        store.enqueue(Enqueue { namespace: namespace("q"), jobs }).await.unwrap();
+        store.add(JobBatch::new(namespace("q"), jobs)).await.unwrap();
         if obstacle == "lane" {
             session.run("SELECT acta.enqueue('q', '1', lane => 'a')").await;
             session.run("BEGIN; SELECT 1 FROM acta.lanes FOR UPDATE").await;
@@ -110,7 +111,7 @@ async fn a_batch_locks_jobs_in_the_global_order() {
     let database = ledger();
     let (store, session, other) =
         (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
-    store.enqueue(Enqueue { namespace: namespace("q"), jobs: vec![new_job(), new_job()] }).await.unwrap();
+    store.add(JobBatch::new(namespace("q"), vec![new_job(), new_job()])).await.unwrap();
     let claim = Claim { count: 2, ..Claim::one(namespace("q"), label("r")) };
     let ClaimOutcome::Claimed(jobs) = store.claim(claim).await.unwrap().outcome else { panic!() };
     let settle = |job: &acta_core::Job| Settlement {
@@ -136,11 +137,11 @@ async fn lanes_are_locked_in_byte_order_whatever_the_collation() {
     let (store, session, other) =
         (open(&database), Session::open(&database.url()).await, Session::open(&database.url()).await);
     store.create_or_accept().await.unwrap();
-    let both = || Enqueue { namespace: namespace("q"), jobs: vec![in_lane("a"), in_lane("B")] };
-    store.enqueue(both()).await.unwrap();
+    let both = || JobBatch::new(namespace("q"), vec![in_lane("a"), in_lane("B")]);
+    store.add(both()).await.unwrap();
     session.run("BEGIN; SELECT 1 FROM acta.lanes WHERE name = 'B' FOR UPDATE").await;
     let second = both();
-    let added = tokio::spawn(async move { store.enqueue(second).await });
+    let added = tokio::spawn(async move { store.add(second).await });
     until_blocked(&other).await;
     session.run("SELECT 1 FROM acta.lanes WHERE name = 'a' FOR UPDATE NOWAIT; COMMIT").await;
     added.await.unwrap().unwrap();
@@ -218,7 +219,7 @@ async fn pruning_skips_a_locked_job() {
         outcome: Outcome::Succeeded(None),
     };
     for _ in 0..3 {
-        store.enqueue(Enqueue { namespace: namespace("q"), jobs: vec![new_job(); 120] }).await.unwrap();
+        store.add(JobBatch::new(namespace("q"), vec![new_job(); 120])).await.unwrap();
         let claim = Claim { count: 120, ..Claim::one(namespace("q"), label("r")) };
         let ClaimOutcome::Claimed(jobs) = store.claim(claim).await.unwrap().outcome else { panic!() };
         store.settle(Wave { namespace: namespace("q"), settlements: jobs.iter().map(settle).collect() }).await.unwrap();

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use acta_core::job::FailureKind;
 use acta_core::limit::{Limit, Quota};
-use acta_core::store::{Action, Dedup, Define, Failure, Hold, NewJob, Operation, Outcome, QueueFilter, Record};
+use acta_core::store::{Action, Dedup, Define, Failure, Hold, Operation, Outcome, QueueFilter, Record};
 use acta_core::{Definition, JobId, ManualClock, Name, QueueConfig, Span, Store, SystemClock, Timestamp};
 use acta_testkit::block_on;
 use acta_testkit::postgres::sql;
+use acta_testkit::spec;
 use serde_json::{Value, json};
 
 use crate::common::child::{add, claim, label, numbered, open, open_at, queue, settle};
@@ -59,7 +60,7 @@ fn define(store: &dyn Store, max_attempts: u32) {
 fn a_queue_file_keeps_unknown_data_at_every_level_for_as_long_as_its_job() {
     let (folder, clock) = (tempfile::tempdir().unwrap(), Arc::new(ManualClock::new(Timestamp::from_millis(1_000))));
     let (store, path) = (open_at(folder.path(), Arc::clone(&clock) as _), folder.path().join("transactions/q.json"));
-    let keyed = NewJob { dedup: Some(Dedup { key: label("k"), while_live: false }), ..numbered(2) };
+    let keyed = spec! { dedup: Some(Dedup { key: label("k"), while_live: false }), ..numbered(2) };
     let ids = block_on(async {
         let ids = add(&*store, vec![numbered(1), keyed]).await.unwrap();
         let job = claim(&*store, "robot", 1).await.unwrap().remove(0);

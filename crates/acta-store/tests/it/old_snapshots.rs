@@ -3,10 +3,11 @@
 use std::cell::RefCell;
 
 use acta_core::job::FailureKind;
-use acta_core::store::{Action, Claim, Claimant, Failure, Hold, LaneFilter, NewJob, Outcome, Settlement, Wave};
+use acta_core::store::{Action, Claim, Claimant, Failure, Hold, JobSpec, LaneFilter, Outcome, Settlement, Wave};
 use acta_core::{Backoff, Job, Name, State};
 use acta_testkit::fixture::{ids, in_lane, label, namespace, new_job, with_key};
 use acta_testkit::postgres::sql;
+use acta_testkit::spec;
 use acta_testkit::work::{Rig, compare, is_flat};
 use acta_testkit::{Fixture, block_on};
 
@@ -15,8 +16,8 @@ use crate::work::rig_and_url;
 
 const LANES: usize = 100;
 
-fn task(lane: usize, key: usize) -> NewJob {
-    NewJob {
+fn task(lane: usize, key: usize) -> JobSpec {
+    spec! {
         name: Some(Name::trusted("task")),
         lane: Some(label(&lane.to_string())),
         backoff: Some(Backoff::None),
@@ -46,7 +47,7 @@ async fn drain(fixture: &Fixture) {
 
 /// Lets time pass, and runs maintenance after a change to the queue.
 async fn maintain_after(fixture: &Fixture, seconds: i64) {
-    fixture.add_one("q", NewJob { run_at: Some(Fixture::at(86_400)), ..new_job() }).await;
+    fixture.add_one("q", spec! { run_at: Some(Fixture::at(86_400)), ..new_job() }).await;
     fixture.pass(seconds);
     fixture.store.recover(namespace("q")).await.unwrap();
 }

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use acta_core::relay::{Reason, Requeue, Row, Source};
-use acta_core::store::{Dedup, Deliver, Delivered, Deliveries, NewJob};
+use acta_core::store::{Dedup, Delivered, JobSpec};
 use acta_core::{Json, Label, Span, Store};
 use acta_store::PostgresStore;
 use acta_store::outbox::{Dialect, TableName, open};
 use acta_store::postgres::Options;
 use acta_testkit::postgres::{Database, Server, sql};
+use acta_testkit::spec;
 use rusqlite::Connection;
 
 const LEASE: Span = Span::of(Duration::from_secs(30));
@@ -172,16 +173,14 @@ async fn key_lookups_use_the_index_without_statistics() {
     let database = Database::new(Server::shared_url(), None);
     let store = PostgresStore::new(&database.url().parse().unwrap(), Options::default()).unwrap();
     let key = |text: String| Label::new("key", &text).unwrap();
-    let deliver = |deliveries| Deliver { namespace: "plain".parse().unwrap(), deliveries };
     store.migrate().await.unwrap();
     sql(&database.url(), "ALTER TABLE acta.keys SET (autovacuum_enabled = false)").unwrap();
     for call in 0..20 {
         let arrival = |nth: u32| {
             let dedup = Some(Dedup { key: key(format!("job {call} {nth}")), while_live: false });
-            (key(format!("delivery {call} {nth}")), NewJob { dedup, ..NewJob::new(Json::new("1").unwrap()) })
+            (key(format!("delivery {call} {nth}")), spec! { dedup, ..JobSpec::new(Json::new("1").unwrap()) })
         };
-        let deliveries = Deliveries::Arrive((0..500).map(arrival).collect());
-        let answers = store.deliver(deliver(deliveries)).await.unwrap();
+        let answers = store.add_once("plain".parse().unwrap(), (0..500).map(arrival).collect()).await.unwrap();
         assert!(answers.iter().all(|answer| matches!(answer, Delivered::Now { created: true, .. })));
     }
     drop(store);

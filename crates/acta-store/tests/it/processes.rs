@@ -9,10 +9,11 @@ use std::time::Duration;
 use crate::common::child::{
     acknowledge, acknowledgements, add, claim, label, numbered, open, open_at, queue, role, settle, spawn,
 };
-use acta_core::store::{Action, Dedup, NewJob, Operation, Outcome};
+use acta_core::store::{Action, Dedup, Operation, Outcome};
 use acta_core::{Clock, JobId, ManualClock, Random, Seeded, Span, State, Store, SystemClock};
 use acta_testkit::block_on;
 use acta_testkit::invariants::{all_jobs, violations};
+use acta_testkit::spec;
 
 /// The entry point of child processes. Does nothing in a normal test run.
 #[test]
@@ -75,7 +76,7 @@ async fn work_forever(store: Arc<dyn Store>) {
 async fn work_once(store: &dyn Store, random: &mut Seeded) {
     let number = random.next_u64();
     let lane = (!number.is_multiple_of(3)).then(|| label(&format!("lane {}", number % 7)));
-    let job = |lane| NewJob { lane, ..numbered(usize::try_from(number % 256).unwrap_or_default()) };
+    let job = |lane| spec! { lane, ..numbered(usize::try_from(number % 256).unwrap_or_default()) };
     for id in add(store, vec![job(lane.clone()), job(lane)]).await.unwrap() {
         acknowledge(&format!("added {id}"));
     }
@@ -106,9 +107,9 @@ async fn everything(ledger: &Path) {
     store.define(Define::Job(definition)).await.unwrap();
     store.define(Define::Queue(queue(), acta_core::QueueSettings::default())).await.unwrap();
     let jobs = vec![
-        NewJob { lane: Some(label("L")), dedup: Some(keyed("a", false)), ..numbered(0) },
-        NewJob { lane: Some(label("L")), dedup: Some(keyed("b", true)), ..numbered(1) },
-        NewJob { name: Some(name), dedup: Some(keyed("c", false)), ..numbered(2) },
+        spec! { lane: Some(label("L")), dedup: Some(keyed("a", false)), ..numbered(0) },
+        spec! { lane: Some(label("L")), dedup: Some(keyed("b", true)), ..numbered(1) },
+        spec! { name: Some(name), dedup: Some(keyed("c", false)), ..numbered(2) },
         numbered(3),
     ];
     let ids = add(store, jobs).await.unwrap();
@@ -185,7 +186,7 @@ fn eight_processes_claim_each_job_once(kind: &str) {
     let ledger = folder.path().join(kind);
     let store = &*open(&ledger);
     // On a slow machine, the long form outlasts the usual lease.
-    let job = |number| NewJob { lease: Some(Span::from_millis(86_400_000)), ..numbered(number) };
+    let job = |number| spec! { lease: Some(Span::from_millis(86_400_000)), ..numbered(number) };
     block_on(add(store, (0..8 * claims_per_process()).map(job).collect())).unwrap();
     let mut children: Vec<Child> = (0..8).map(|_| child_as("claim", &ledger)).collect();
     let mut claimed = Vec::new();

@@ -10,7 +10,7 @@ use crate::common::child::{add, claim, label, numbered, open_at, queue, settle};
 use acta_core::job::FailureKind;
 use acta_core::stats::{Activity, Presence, WorkerInfo};
 use acta_core::store::{
-    Action, Claimant, Dedup, Define, Enqueue, Failure, Heartbeats, Hold, JobUpdate, Mark, NewJob, Operation, Outcome,
+    Action, Claimant, Dedup, Define, Failure, Heartbeats, Hold, JobBatch, JobUpdate, Mark, Operation, Outcome,
     QueueFilter, Report, Settlement, Wave, copy,
 };
 use acta_core::{
@@ -19,6 +19,7 @@ use acta_core::{
 use acta_testkit::block_on;
 use acta_testkit::fixture::START;
 use acta_testkit::invariants::{all_jobs, violations};
+use acta_testkit::spec;
 
 /// A directory of ledgers that share one manual clock.
 struct Fixture {
@@ -81,24 +82,24 @@ async fn populate(store: &dyn Store, clock: &ManualClock) -> Vec<JobId> {
     store.define(Define::Queue(queue(), settings)).await.unwrap();
     let keyed = |key: &str, while_live| Some(Dedup { key: label(key), while_live });
     let jobs = vec![
-        NewJob { lane: Some(label("north")), key: Some(label("INV-1")), dedup: keyed("a", false), ..numbered(0) },
-        NewJob {
+        spec! { lane: Some(label("north")), key: Some(label("INV-1")), dedup: keyed("a", false), ..numbered(0) },
+        spec! {
             lane: Some(label("north")),
             dedup: keyed("b", true),
             lease: Some(Span::from_millis(9_000)),
             ..numbered(1)
         },
-        NewJob { name: Some(name), dedup: keyed("c", false), ..numbered(2) },
-        NewJob { payload: json("{ \"z\" :\t1e400 ,\n \"a\":[ ] }"), backoff: Some(Backoff::None), ..numbered(3) },
-        NewJob { run_at: Some(Timestamp::from_millis(START + 999_000)), max_attempts: Some(9), ..numbered(4) },
-        NewJob { expires_at: Some(Timestamp::from_millis(START + 99_000)), retryable: Some(false), ..numbered(5) },
+        spec! { name: Some(name), dedup: keyed("c", false), ..numbered(2) },
+        spec! { payload: json("{ \"z\" :\t1e400 ,\n \"a\":[ ] }"), backoff: Some(Backoff::None), ..numbered(3) },
+        spec! { run_at: Some(Timestamp::from_millis(START + 999_000)), max_attempts: Some(9), ..numbered(4) },
+        spec! { expires_at: Some(Timestamp::from_millis(START + 99_000)), retryable: Some(false), ..numbered(5) },
         numbered(6),
         numbered(7),
     ];
     let ids = add(store, jobs).await.unwrap();
     let plain = Namespace::plain("plain").unwrap();
-    let urgent = NewJob { priority: Some(99), ..numbered(1) };
-    store.enqueue(Enqueue { namespace: plain, jobs: vec![numbered(1), urgent] }).await.unwrap();
+    let urgent = spec! { priority: Some(99), ..numbered(1) };
+    store.add(JobBatch::new(plain, vec![numbered(1), urgent])).await.unwrap();
     let empty = Namespace::job_queue("empty").unwrap();
     store.define(Define::Queue(empty, QueueSettings::default())).await.unwrap();
     clock.advance_ms(1_000);
@@ -248,9 +249,8 @@ fn copy_preserves_order_fences_and_keys() {
             let order: Vec<&JobId> = claimed.iter().map(|job| &job.identity.id).collect();
             assert_eq!(order, [&ids[1], &ids[3], &added[0]], "{from} to {to}");
             assert_eq!(claimed[1].standing.fence, 2, "fencing tokens should be copied");
-            let duplicate = NewJob { dedup: Some(Dedup { key: label("c"), while_live: false }), ..numbered(2) };
-            let enqueued =
-                store.enqueue(Enqueue { namespace: queue(), jobs: vec![duplicate] }).await.unwrap().remove(0);
+            let duplicate = spec! { dedup: Some(Dedup { key: label("c"), while_live: false }), ..numbered(2) };
+            let enqueued = store.add(JobBatch::new(queue(), vec![duplicate])).await.unwrap().remove(0);
             assert!(!enqueued.created && enqueued.id == ids[2], "keys should be copied");
             assert_eq!(violations(&*store).await.unwrap(), Vec::<String>::new());
         });
@@ -406,7 +406,7 @@ fn inconsistent_ledger_is_not_copied() {
         let fixture = Fixture::new();
         let source = fixture.open("a");
         let first = Namespace::job_queue("q").unwrap();
-        block_on(source.enqueue(Enqueue { namespace: first, jobs: vec![numbered(1)] })).unwrap();
+        block_on(source.add(JobBatch::new(first, vec![numbered(1)]))).unwrap();
         let text = if path == "queues/r.json" { text.replace("q-item", "r-item") } else { text.to_owned() };
         std::fs::write(fixture.path("a").join(path), text).unwrap();
         let error = fixture.copy("a", "b.db").unwrap_err();

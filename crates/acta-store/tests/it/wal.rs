@@ -1,7 +1,7 @@
 //! SQLite's write-ahead log under steady writes.
 
 use acta_core::Store;
-use acta_core::store::{Enqueue, NewJob};
+use acta_core::store::{JobBatch, JobSpec};
 use acta_store::{SqliteStore, sqlite};
 use acta_testkit::fixture::{json, namespace};
 
@@ -12,10 +12,10 @@ fn the_log_stays_small_while_two_writers_never_pause() {
     let log = folder.path().join("acta.db-wal");
     let write = || {
         let store = SqliteStore::open(folder.path().join("acta.db"), sqlite::Options::default()).unwrap();
-        let job = NewJob::new(json(&format!("\"{}\"", "x".repeat(250_000))));
+        let job = JobSpec::new(json(&format!("\"{}\"", "x".repeat(250_000))));
         let add = |_| {
-            let enqueue = Enqueue { namespace: namespace("q"), jobs: vec![job.clone()] };
-            acta_testkit::block_on(store.enqueue(enqueue)).unwrap();
+            let enqueue = JobBatch::new(namespace("q"), vec![job.clone()]);
+            acta_testkit::block_on(store.add(enqueue)).unwrap();
             log.metadata().unwrap().len()
         };
         (0..600).map(add).max().unwrap()

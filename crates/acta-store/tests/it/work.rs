@@ -3,11 +3,12 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use acta_core::store::{Action, NewJob};
+use acta_core::store::Action;
 use acta_core::{JobId, State};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::fixture::{label, namespace, new_job};
 use acta_testkit::postgres::sql;
+use acta_testkit::spec;
 use acta_testkit::work::{PostgresMeter, Rig, SMALL, compare, is_flat};
 use acta_testkit::{Fixture, block_on};
 
@@ -57,7 +58,7 @@ fn pending_jobs_join_their_lanes_in_rounds() {
         assert_eq!(rig.fixture.state(&other[1]).await, State::Ready);
 
         let last = add("d", size).pop().unwrap();
-        let job = NewJob { lane: Some(label("d")), ..new_job() };
+        let job = spec! { lane: Some(label("d")), ..new_job() };
         let behind = rig.measure("an enqueue", async |fixture| fixture.add_one("q", job).await).await;
         while rig.fixture.store.job(behind.clone()).await.unwrap().job.standing.lane.is_none() {
             rig.fixture.store.recover(namespace("q")).await.unwrap();

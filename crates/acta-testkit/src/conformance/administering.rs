@@ -1,27 +1,27 @@
 //! Queue policies, deletion, logs, records and search.
 
 use acta_core::job::FailureKind;
-use acta_core::store::{Deliver, Deliveries, Failure, JobFilter, JobQuery, NewJob, Outcome, Record};
-use acta_core::{Backoff, Name, QueuePolicy, State, Timestamp};
+use acta_core::store::{Failure, JobFilter, JobQuery, Outcome, Record};
+use acta_core::{Backoff, Name, QueueConfig, State, Timestamp};
 
 use crate::fixture::{Fixture, in_lane, json, label, namespace, new_job, with_key};
+use crate::spec;
 
 /// A policy fills in what jobs leave open, for enqueues and deliveries.
 pub async fn a_policy_applies_to_every_new_job(fixture: Fixture) {
     let policy = r#"{"maxAttempts": 7, "backoff": "none", "uniqueKeys": true, "jobName": "book", "maxLostLeases": 0}"#;
-    let policy: QueuePolicy = serde_json::from_str(policy).unwrap();
+    let policy: QueueConfig = serde_json::from_str(policy).unwrap();
     for is_first in [true, false] {
         assert_eq!(
-            fixture.store.swap_policy(namespace("q"), QueuePolicy::default(), policy.clone()).await,
+            fixture.store.swap_config(namespace("q"), QueueConfig::default(), policy.clone()).await,
             Ok(is_first)
         );
     }
-    assert_eq!(fixture.store.policy(namespace("q")).await, Ok(policy));
-    let keyed = NewJob { key: Some(label("k")), max_attempts: Some(2), ..new_job() };
+    assert_eq!(fixture.store.policies(vec![namespace("q")]).await, Ok(vec![policy]));
+    let keyed = spec! { key: Some(label("k")), max_attempts: Some(2), ..new_job() };
     let plain = fixture.add_one("q", new_job()).await;
     let ids = fixture.add("q", vec![keyed.clone(), keyed.clone()]).await;
-    let deliveries = Deliveries::Arrive(vec![(label("delivery"), keyed)]);
-    fixture.store.deliver(Deliver { namespace: namespace("q"), deliveries }).await.unwrap();
+    fixture.store.add_once(namespace("q"), vec![(label("delivery"), keyed)]).await.unwrap();
     assert_eq!((&ids[0], fixture.all("q").await.len(), fixture.item(&ids[0]).await.max_attempts), (&ids[1], 2, 2));
     let job = fixture.claim_for("q", "r", 1).await;
     assert_eq!(
@@ -86,7 +86,7 @@ pub async fn every_combination_of_filters_pages_through_its_matches(fixture: Fix
         fixture
             .add_one(
                 path,
-                NewJob {
+                spec! {
                     name,
                     key: (number % 5 < 3).then(|| label("k")),
                     lane: (number % 7 < 4).then(|| label("a")),
@@ -100,7 +100,7 @@ pub async fn every_combination_of_filters_pages_through_its_matches(fixture: Fix
         }
         fixture.pass(1);
     }
-    let all = fixture.store.jobs(JobFilter { limit: 99, ..JobFilter::default() }).await.unwrap().jobs;
+    let all = fixture.store.search(JobQuery::new().limit(99)).await.unwrap().jobs;
     assert_eq!(all.len(), 24);
     for bits in 0..192_usize {
         let has = |bit: usize| bits >> bit & 1 == 1;

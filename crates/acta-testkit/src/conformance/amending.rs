@@ -2,16 +2,17 @@
 
 use acta_core::history::EventKind;
 use acta_core::job::FailureKind;
-use acta_core::store::{Action, Amendment, Amendments, Dedup, Failure, JobQuery, NewJob, Operated, Outcome, Restart};
+use acta_core::store::{Action, Amendment, Amendments, Dedup, Failure, JobQuery, JobSpec, Operated, Outcome, Restart};
 use acta_core::{Error, Job, JobId, Json, Result, State};
 
 use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job};
+use crate::spec;
 
 fn failure(kind: FailureKind, message: &str) -> Outcome {
     Outcome::Failed(Failure { code: Some("erp".into()), ..Failure::new(kind, message) })
 }
 
-async fn reject(fixture: &Fixture, job: NewJob) -> Job {
+async fn reject(fixture: &Fixture, job: JobSpec) -> Job {
     fixture.add_one("q", job).await;
     let job = fixture.claim_one("q", "r").await;
     fixture.settle("q", &job, failure(FailureKind::Business, "Vendor unknown")).await.unwrap();
@@ -28,8 +29,8 @@ fn correct(payload: &str) -> Amendment {
     Amendment::Restart(Restart::with_payload(json(payload)))
 }
 
-fn unique(payload: &str, while_live: bool) -> NewJob {
-    NewJob { payload: json(payload), dedup: Some(Dedup { key: label("k"), while_live }), ..in_lane("a") }
+fn unique(payload: &str, while_live: bool) -> JobSpec {
+    spec! { payload: json(payload), dedup: Some(Dedup { key: label("k"), while_live }), ..in_lane("a") }
 }
 
 /// The job keeps its id and key, and joins the end of its lane. The history has each earlier payload, of any size.
@@ -64,7 +65,7 @@ pub async fn a_refused_correction_changes_nothing(fixture: Fixture) {
     let failed = reject(&fixture, unique("1", true)).await;
     let stale = Amendment::Restart(Restart::with_payload(json("2")).at_fence(Some(failed.standing.fence - 1)));
     assert!(matches!(amend(&fixture, &failed.identity.id, stale).await, Err(Error::Refused { .. })));
-    fixture.add("q", vec![NewJob::new(json("1")), unique("1", true)]).await;
+    fixture.add("q", vec![JobSpec::new(json("1")), unique("1", true)]).await;
     let others = fixture.claim("q", "r", 2).await;
     fixture.done("q", &others[0]).await;
     let before = fixture.all("q").await;
@@ -77,7 +78,7 @@ pub async fn a_refused_correction_changes_nothing(fixture: Fixture) {
 /// No store keeps the partition of the old payload.
 pub async fn a_corrected_job_is_limited_by_its_new_payload(fixture: Fixture) {
     fixture.configure("q", r#"{"limits": [{"name": "l", "by": "/t", "concurrency": 1}]}"#).await;
-    let of = |tenant: &str| NewJob::new(json(&format!(r#"{{"t":"{tenant}"}}"#)));
+    let of = |tenant: &str| JobSpec::new(json(&format!(r#"{{"t":"{tenant}"}}"#)));
     let id = reject(&fixture, of("a")).await.identity.id;
     fixture.add_one("q", of("b")).await;
     let running = fixture.claim_one("q", "r").await;
@@ -130,9 +131,9 @@ pub async fn a_handled_failure_is_not_open_and_cannot_be_restarted(fixture: Fixt
 /// A text is found in the key, payload, output and error, however JSON spells it.
 pub async fn a_search_finds_any_part_in_any_case(fixture: Fixture) {
     let payload = r#"{"Customer": {"name": "M\u00fcller Stra\u00dfe"}, "lines": [{"sku": 42}], "note": "say \"hi\""}"#;
-    let failed = reject(&fixture, NewJob { key: Some(label("INV-7")), ..NewJob::new(json(payload)) }).await.identity.id;
+    let failed = reject(&fixture, spec! { key: Some(label("INV-7")), ..JobSpec::new(json(payload)) }).await.identity.id;
     fixture.pass(60);
-    let done = fixture.add_one("q", NewJob::new(json(r#"{"sku": 421, "url": "x?a=b"}"#))).await;
+    let done = fixture.add_one("q", JobSpec::new(json(r#"{"sku": 421, "url": "x?a=b"}"#))).await;
     fixture.settle("q", &fixture.claim_one("q", "r").await, Outcome::Succeeded(Some(json(r#""ΟΔΟΣ""#)))).await.unwrap();
     let find = async |query: JobQuery| {
         let jobs = fixture.store.search(query.without_payloads()).await.unwrap().jobs;

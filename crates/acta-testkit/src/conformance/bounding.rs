@@ -1,9 +1,10 @@
 //! Calls whose size is bounded however large the ledger is.
 
-use acta_core::store::{Action, Claim, ClaimAnswer, JobQuery, NewJob, Outcome};
+use acta_core::store::{Action, Claim, ClaimAnswer, JobQuery, JobSpec, Outcome};
 use acta_core::{Json, Name, Result};
 
 use crate::fixture::{Fixture, ids, json, label, namespace, new_job, with_key};
+use crate::spec;
 
 /// Sixteen of these stay just under the budget.
 fn large() -> Json {
@@ -12,7 +13,7 @@ fn large() -> Json {
 
 /// A claim ends with the job that takes it to 16 MiB. The rest stay first in line, and use none of a rate.
 pub async fn a_claim_stops_at_its_byte_budget(fixture: Fixture) {
-    let all = fixture.add("q", vec![NewJob::new(large()); 19]).await;
+    let all = fixture.add("q", vec![JobSpec::new(large()); 19]).await;
     let first = fixture.claim("q", "r", 100).await;
     assert_eq!(ids(&first), all[..17]);
     assert_eq!(ids(&fixture.claim("q", "r", 100).await), all[17..]);
@@ -25,7 +26,7 @@ pub async fn a_claim_stops_at_its_byte_budget(fixture: Fixture) {
 
 /// Payloads and outputs count, unless the query leaves them out. A short page says where to go on.
 pub async fn a_page_stops_at_its_byte_budget(fixture: Fixture) {
-    let all = fixture.add("q", vec![NewJob::new(large()); 17]).await;
+    let all = fixture.add("q", vec![JobSpec::new(large()); 17]).await;
     fixture.settle("q", &fixture.claim_one("q", "r").await, Outcome::Succeeded(Some(large()))).await.unwrap();
     let query = JobQuery::new().oldest_first();
     let first = fixture.store.search(query.clone()).await.unwrap();
@@ -43,7 +44,7 @@ pub async fn a_page_stops_at_its_byte_budget(fixture: Fixture) {
 
 /// A queue that does not exist has no jobs and the default policy.
 pub async fn the_oldest_ready_jobs_of_several_queues_are_read_at_once(fixture: Fixture) {
-    let named = |name: &str| NewJob { name: Some(Name::trusted(name)), ..new_job() };
+    let named = |name: &str| spec! { name: Some(Name::trusted(name)), ..new_job() };
     let one = fixture.add("one", vec![new_job(), named("b"), named("a"), named("b"), new_job()]).await;
     let two = fixture.add("two", vec![new_job()]).await;
     fixture.add_one("three", new_job()).await;
@@ -59,8 +60,8 @@ pub async fn the_oldest_ready_jobs_of_several_queues_are_read_at_once(fixture: F
 
 /// Whatever time alone changes, and whatever is to be pruned, makes its queue due.
 pub async fn every_queue_with_work_is_due(fixture: Fixture) {
-    fixture.add_one("delay", NewJob { run_at: Some(Fixture::at(10)), ..new_job() }).await;
-    fixture.add_one("expiry", NewJob { expires_at: Some(Fixture::at(10)), ..new_job() }).await;
+    fixture.add_one("delay", spec! { run_at: Some(Fixture::at(10)), ..new_job() }).await;
+    fixture.add_one("expiry", spec! { expires_at: Some(Fixture::at(10)), ..new_job() }).await;
     fixture.add_one("lease", new_job()).await;
     fixture.claim_for("lease", "r", 10).await;
     for (queue, settings) in

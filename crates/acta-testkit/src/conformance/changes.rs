@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta_core::job::FailureKind;
-use acta_core::store::{Action, Failure, Hold, NewJob, Outcome};
+use acta_core::store::{Action, Failure, Hold, Outcome};
 use acta_core::{Name, Namespace, Store};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::fixture::{Fixture, in_lane, json, namespace, new_job};
+use crate::spec;
 
 const Q: &str = "transactions/q";
 /// A notification that takes longer than this counts as lost.
@@ -48,7 +49,7 @@ pub async fn enqueue_wakes_watchers(fixture: Fixture) {
     fixture.add_one(Q, new_job()).await;
     waiter.assert_woken("the first job of a namespace").await;
     let waiter = Waiter::begin(&fixture.store, namespace(Q)).await;
-    fixture.add_one(Q, NewJob { run_at: Some(Fixture::at(60)), ..new_job() }).await;
+    fixture.add_one(Q, spec! { run_at: Some(Fixture::at(60)), ..new_job() }).await;
     waiter.assert_woken("a job that is for later").await;
 }
 

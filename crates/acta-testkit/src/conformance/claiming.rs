@@ -1,9 +1,10 @@
 //! Which jobs a claim returns, and the reasons for an empty claim.
 
-use acta_core::store::{Action, Claim, ClaimOutcome, EmptyReason, Hold, LeftOut, NewJob, Outcome};
+use acta_core::store::{Action, Claim, ClaimOutcome, EmptyReason, Hold, LeftOut, Outcome};
 use acta_core::{Name, Namespace, State};
 
 use crate::fixture::{Fixture, ids, in_lane, label, namespace, new_job};
+use crate::spec;
 
 const Q: &str = "transactions/q";
 
@@ -43,7 +44,7 @@ pub async fn claim_records_worker_and_time(fixture: Fixture) {
 
 /// A claim filtered by name skips other jobs and reports them as the reason for an empty result.
 pub async fn name_filter_skips_other_definitions(fixture: Fixture) {
-    let of = |text: &str| NewJob { name: Some(name(text)), ..new_job() };
+    let of = |text: &str| spec! { name: Some(name(text)), ..new_job() };
     let jobs = fixture.add(Q, vec![of("b"), new_job(), of("a"), of("c"), of("a")]).await;
     let claim = |names: &[&str], count| Claim {
         count,
@@ -94,7 +95,7 @@ pub async fn empty_claim_reports_a_reason(fixture: Fixture) {
     assert_eq!(why(&fixture).await, (EmptyReason::QueuePaused, None));
     fixture.store.hold(hold(Q, None, false)).await.unwrap();
     let job = fixture.claim_for(Q, "r", 100).await;
-    let later = fixture.add_one(Q, NewJob { run_at: Some(Fixture::at(50)), ..new_job() }).await;
+    let later = fixture.add_one(Q, spec! { run_at: Some(Fixture::at(50)), ..new_job() }).await;
     assert_eq!(why(&fixture).await, (EmptyReason::Leased, Some(Fixture::at(50))), "expected the earliest due time");
     fixture.done(Q, &job).await;
     assert_eq!(why(&fixture).await, (EmptyReason::Deferred, Some(Fixture::at(50))));
@@ -169,7 +170,7 @@ pub async fn paused_queue_or_lane_recovers_only_cancellations(fixture: Fixture) 
 
     let path = "transactions/whole";
     let jobs =
-        fixture.add(path, vec![new_job(), new_job(), NewJob { run_at: Some(Fixture::at(60)), ..new_job() }]).await;
+        fixture.add(path, vec![new_job(), new_job(), spec! { run_at: Some(Fixture::at(60)), ..new_job() }]).await;
     fixture.claim_for(path, "gone", 1).await;
     fixture.claim_for(path, "gone", 1).await;
     fixture.act(path, &jobs[0], Action::Cancel { force: false }).await.unwrap();
@@ -184,8 +185,8 @@ pub async fn paused_queue_or_lane_recovers_only_cancellations(fixture: Fixture) 
 
 /// A claim trace lists the promoted, claimed and skipped jobs, with reasons.
 pub async fn claim_trace_lists_considered_jobs(fixture: Fixture) {
-    let due = NewJob { run_at: Some(Fixture::at(5)), ..new_job() };
-    let later = NewJob { run_at: Some(Fixture::at(500)), ..new_job() };
+    let due = spec! { run_at: Some(Fixture::at(5)), ..new_job() };
+    let later = spec! { run_at: Some(Fixture::at(500)), ..new_job() };
     let jobs = fixture.add(Q, vec![in_lane("L"), in_lane("L"), due, later, new_job(), new_job(), new_job()]).await;
     let head = fixture.claim_for(Q, "r", 100).await;
     fixture.act(Q, &jobs[4], Action::Pause).await.unwrap();

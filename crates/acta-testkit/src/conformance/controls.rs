@@ -5,13 +5,14 @@ use acta_core::history::EventKind;
 use acta_core::internal::timed_out;
 use acta_core::job::FailureKind;
 use acta_core::store::{
-    Action, Amendment, Dedup, Define, Enqueued, Failure, Hold, JobBatch, JobSpec, JobUpdate, NewJob, Outcome, Restart,
+    Action, Amendment, Dedup, Define, Enqueued, Failure, Hold, JobBatch, JobSpec, JobUpdate, Outcome, Restart,
 };
 use acta_core::{Definition, Error, Job, JobId, Name, OnDuplicate, Result, Span, State};
 
 use super::amending::amend;
 use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job};
 use crate::invariants::violations;
+use crate::spec;
 
 fn seconds(count: i64) -> Span {
     Span::from_millis(count * 1_000)
@@ -71,7 +72,7 @@ pub async fn a_timeout_bounds_the_lease_and_fails_the_attempt(fixture: Fixture) 
 pub async fn a_timeout_comes_from_the_job_its_definition_or_its_queue(fixture: Fixture) {
     fixture.configure("q", r#"{"timeout": "30s"}"#).await;
     fixture.store.define(Define::Job(Definition::new(name("n")).with_timeout(Some(seconds(20))))).await.unwrap();
-    let mut jobs = [Some(name("n")), Some(name("n")), None].map(|name| JobSpec::from(NewJob { name, ..new_job() }));
+    let mut jobs = [Some(name("n")), Some(name("n")), None].map(|name| spec! { name, ..new_job() });
     jobs[0].attributes.timeout = Some(seconds(0));
     assert!(add(&fixture, jobs.to_vec()).await.unwrap_err().is_invalid());
     jobs[0].attributes.timeout = Some(seconds(10));
@@ -247,10 +248,12 @@ pub async fn skipping_or_handling_a_failed_job_releases_its_lane(fixture: Fixtur
 }
 
 /// `count` jobs of a tenant, with keys such as `a0`.
-fn of_tenant(tenant: &str, count: usize) -> Vec<NewJob> {
-    let job = |number| NewJob {
-        key: Some(label(&format!("{tenant}{number}"))),
-        ..NewJob::new(json(&format!(r#"{{"t": "{tenant}"}}"#)))
+fn of_tenant(tenant: &str, count: usize) -> Vec<JobSpec> {
+    let job = |number| {
+        spec! {
+            key: Some(label(&format!("{tenant}{number}"))),
+            ..JobSpec::new(json(&format!(r#"{{"t": "{tenant}"}}"#)))
+        }
     };
     (0..count).map(job).collect()
 }
@@ -279,8 +282,8 @@ pub async fn tenants_take_turns_by_their_weights(fixture: Fixture) {
 /// A tenant that cannot start a job gives up its turn.
 pub async fn turns_respect_priorities_lanes_limits_and_pauses(fixture: Fixture) {
     fixture.configure("q", r#"{"fairBy": "/t", "limits": [{"name": "l", "by": "/t", "concurrency": 3}]}"#).await;
-    let laned = |tenant| of_tenant(tenant, 3).into_iter().map(move |job| NewJob { lane: Some(label(tenant)), ..job });
-    let urgent = of_tenant("z", 2).into_iter().map(|job| NewJob { priority: Some(90), ..job });
+    let laned = |tenant| of_tenant(tenant, 3).into_iter().map(move |job| spec! { lane: Some(label(tenant)), ..job });
+    let urgent = of_tenant("z", 2).into_iter().map(|job| spec! { priority: Some(90), ..job });
     fixture.add("q", of_tenant("a", 9).into_iter().chain(laned("b")).chain(laned("c")).chain(urgent).collect()).await;
     pause(&fixture, "c", true).await;
     assert_eq!(keys(&fixture.claim("q", "r", 2).await), "z0 z1");

@@ -1,21 +1,22 @@
 //! Deliveries from an outbox.
 
 use acta_core::State;
-use acta_core::store::{Action, Deliver, Delivered, Deliveries, NewJob};
+use acta_core::store::{Action, Delivered, JobSpec};
 use acta_core::{Error, Label, Name};
 
 use crate::fixture::{Fixture, json, label, namespace, new_job, with_key};
+use crate::spec;
 
 const Q: &str = "transactions/q";
 const DAY: i64 = 86_400;
 
-async fn try_deliver(fixture: &Fixture, deliveries: Deliveries) -> Result<Vec<Delivered>, Error> {
-    fixture.store.deliver(Deliver { namespace: namespace(Q), deliveries }).await
+async fn try_deliver(fixture: &Fixture, arrivals: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>, Error> {
+    fixture.store.add_once(namespace(Q), arrivals).await
 }
 
-async fn deliver_jobs(fixture: &Fixture, arrivals: Vec<(&str, NewJob)>) -> Vec<Delivered> {
+async fn deliver_jobs(fixture: &Fixture, arrivals: Vec<(&str, JobSpec)>) -> Vec<Delivered> {
     let arrivals = arrivals.into_iter().map(|(key, job)| (label(key), job)).collect();
-    try_deliver(fixture, Deliveries::Arrive(arrivals)).await.unwrap()
+    try_deliver(fixture, arrivals).await.unwrap()
 }
 
 async fn deliver_one(fixture: &Fixture, key: &str) -> Delivered {
@@ -95,7 +96,7 @@ pub async fn delivered_job_keeps_its_dedup_key(fixture: Fixture) {
 /// A closed delivery is refused until its tombstone expires. A completed delivery cannot be closed.
 pub async fn closed_delivery_creates_no_job(fixture: Fixture) {
     let Delivered::Now { id, .. } = deliver_one(&fixture, "there").await else { panic!() };
-    let closed = try_deliver(&fixture, Deliveries::Close(keys(&["there", "d", "d"]))).await.unwrap();
+    let closed = fixture.store.close_deliveries(namespace(Q), keys(&["there", "d", "d"])).await.unwrap();
     assert_eq!(closed, [Delivered::Before(id.clone()), Delivered::Closed, Delivered::Closed]);
     assert_eq!(deliver_one(&fixture, "d").await, Delivered::Closed);
     let mixed = deliver_jobs(&fixture, vec![("d", new_job()), ("e", new_job())]).await;
@@ -104,7 +105,7 @@ pub async fn closed_delivery_creates_no_job(fixture: Fixture) {
     assert_eq!(fixture.all(Q).await.len(), 2);
     fixture.pass(90 * DAY - 1);
     fixture.store.prune(namespace(Q), 10).await.unwrap();
-    let again = try_deliver(&fixture, Deliveries::Close(keys(&["there", "d"]))).await.unwrap();
+    let again = fixture.store.close_deliveries(namespace(Q), keys(&["there", "d"])).await.unwrap();
     assert_eq!(again, [Delivered::Before(id), Delivered::Closed]);
     assert_eq!(deliver_one(&fixture, "d").await, Delivered::Closed);
     fixture.pass(1);
@@ -114,23 +115,23 @@ pub async fn closed_delivery_creates_no_job(fixture: Fixture) {
 /// An invalid delivery fails the whole batch, and the error contains its index.
 pub async fn invalid_delivery_fails_the_batch(fixture: Fixture) {
     deliver_one(&fixture, "before").await;
-    let bad = NewJob { priority: Some(3), ..new_job() };
+    let bad = spec! { priority: Some(3), ..new_job() };
     let arrivals = vec![("before", new_job()), ("a", new_job()), ("b", bad), ("c", new_job())];
     let arrivals = arrivals.into_iter().map(|(key, job)| (label(key), job)).collect();
-    let error = try_deliver(&fixture, Deliveries::Arrive(arrivals)).await.unwrap_err();
+    let error = try_deliver(&fixture, arrivals).await.unwrap_err();
     assert!(matches!(error, Error::At { index: 2, .. }), "{error:?}");
     assert_eq!(fixture.all(Q).await.len(), 1);
     assert!(matches!(deliver_one(&fixture, "a").await, Delivered::Now { created: true, .. }));
-    let differs = NewJob { name: Some(Name::new("name", "Mail").unwrap()), ..new_job() };
+    let differs = spec! { name: Some(Name::new("name", "Mail").unwrap()), ..new_job() };
     fixture.add_one(Q, differs).await;
-    let differs = NewJob { name: Some(Name::new("name", "mail").unwrap()), ..new_job() };
-    let error = try_deliver(&fixture, Deliveries::Arrive(vec![(label("x"), new_job()), (label("y"), differs)])).await;
+    let differs = spec! { name: Some(Name::new("name", "mail").unwrap()), ..new_job() };
+    let error = try_deliver(&fixture, vec![(label("x"), new_job()), (label("y"), differs)]).await;
     assert!(matches!(error.unwrap_err(), Error::At { index: 1, .. }));
 }
 
 /// Jobs join their lane in delivery order.
 pub async fn deliveries_preserve_order(fixture: Fixture) {
-    let in_lane = |number: u32| NewJob { payload: json(&number.to_string()), lane: Some(label("A")), ..new_job() };
+    let in_lane = |number: u32| spec! { payload: json(&number.to_string()), lane: Some(label("A")), ..new_job() };
     deliver_jobs(&fixture, vec![("1", in_lane(1)), ("2", in_lane(2))]).await;
     deliver_jobs(&fixture, vec![("2", in_lane(2)), ("3", in_lane(3)), ("4", in_lane(4))]).await;
     for number in 1..=4 {

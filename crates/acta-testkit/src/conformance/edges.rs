@@ -4,7 +4,7 @@ use acta_core::State::{Cancelled, Ready, Waiting};
 use acta_core::job::FailureKind;
 use acta_core::policy::MAX_PER_CALL;
 use acta_core::store::{
-    Action, Amendment, Claim, Claimant, Failure, Heartbeats, Hold, JobUpdate, LeftOut, NewJob, Outcome, SettleAnswer,
+    Action, Amendment, Claim, Claimant, Failure, Heartbeats, Hold, JobUpdate, LeftOut, Outcome, SettleAnswer,
     Settlement, Wave,
 };
 use acta_core::workflow::{DEPENDENCIES_SIGNAL, MAX_DEPENDENCIES};
@@ -12,13 +12,14 @@ use acta_core::{Error, JobId, Name, OnDuplicate};
 
 use super::amending::amend;
 use crate::fixture::{Fixture, in_lane, json, label, namespace, new_job};
+use crate::spec;
 use crate::workflows::{Options as _, after, plain};
 
 /// The job is ready at once, and does not wait for a claim to make it so.
 pub async fn a_time_that_is_now_is_no_delay(fixture: Fixture) {
     let now = Fixture::at(0);
-    let id = fixture.add_one("q", NewJob { run_at: Some(now), ..in_lane("l") }).await;
-    let next = fixture.add_one("q", NewJob { run_at: Some(Fixture::at(5)), ..in_lane("l") }).await;
+    let id = fixture.add_one("q", spec! { run_at: Some(now), ..in_lane("l") }).await;
+    let next = fixture.add_one("q", spec! { run_at: Some(Fixture::at(5)), ..in_lane("l") }).await;
     assert_eq!(fixture.state(&id).await, Ready);
     assert_eq!(fixture.act("q", &id, Action::Postpone(now)).await.unwrap().state, Ready);
     assert_eq!(fixture.found(&id).await.job.standing.run_at, None);
@@ -40,7 +41,7 @@ pub async fn a_time_that_is_now_is_no_delay(fixture: Fixture) {
 
 /// A delay that ends is no wait that has timed out.
 pub async fn a_wait_reports_its_deadline_and_only_it_times_out(fixture: Fixture) {
-    let id = fixture.add_one("q", NewJob { run_at: Some(Fixture::at(1)), ..new_job() }).await;
+    let id = fixture.add_one("q", spec! { run_at: Some(Fixture::at(1)), ..new_job() }).await;
     fixture.pass(1);
     let job = fixture.claim_one("q", "r").await;
     assert_eq!(fixture.store.history(id).await.unwrap(), []);
@@ -112,7 +113,7 @@ pub async fn texts_and_calls_are_accepted_up_to_their_limits(fixture: Fixture) {
 
 /// Even if neither name is known yet.
 pub async fn names_in_one_batch_may_not_differ_by_case(fixture: Fixture) {
-    let named = |name| NewJob { name: Some(Name::trusted(name)), ..new_job() };
+    let named = |name| spec! { name: Some(Name::trusted(name)), ..new_job() };
     let error = fixture.try_add("q", vec![named("mail"), named("Mail")]).await.unwrap_err();
     assert!(matches!(&error, Error::At { index: 1, .. }) && error.is_invalid(), "{error}");
     fixture.add("q", vec![named("Mail"), named("Mail")]).await;
@@ -130,7 +131,7 @@ pub async fn a_lost_lease_names_the_stale_fence(fixture: Fixture) {
 
 /// It lists a hundred jobs beside those that were taken.
 pub async fn a_trace_tells_other_names_from_pauses_and_is_bounded(fixture: Fixture) {
-    let own = NewJob { name: Some(Name::trusted("own")), ..new_job() };
+    let own = spec! { name: Some(Name::trusted("own")), ..new_job() };
     fixture.add("q", [vec![own; 3], vec![in_lane("l")], vec![new_job(); 150]].concat()).await;
     let pause = |lane| Hold { namespace: namespace("q"), lane, paused: true, actor: None, reason: None };
     let reasons = async || {

@@ -1,9 +1,10 @@
 //! Input is stored verbatim, or rejected with the location of the error.
 
-use acta_core::store::{Define, JobFilter, NewJob, QueueFilter};
+use acta_core::store::{Define, JobFilter, JobSpec, QueueFilter};
 use acta_core::{Backoff, Definition, Item, Json, Label, Name, Namespace, Span, State};
 
 use crate::fixture::{Fixture, json, label, namespace, new_job, with_key};
+use crate::spec;
 
 const Q: &str = "queues/q";
 
@@ -24,7 +25,7 @@ pub async fn payloads_are_preserved_byte_for_byte(fixture: Fixture) {
         &deep,
         &large,
     ] {
-        let id = fixture.add_one(Q, NewJob::new(json(text))).await;
+        let id = fixture.add_one(Q, JobSpec::new(json(text))).await;
         let job = fixture.claim_one(Q, "r").await;
         assert_eq!(job.identity.payload.as_str(), text);
         assert_eq!(fixture.found(&id).await.job.identity.payload.as_str(), text);
@@ -60,7 +61,7 @@ pub async fn labels_are_literal(fixture: Fixture) {
         "E\u{301}",
     ];
     for text in hostile {
-        let job = NewJob { lane: Some(label(text)), key: Some(label(text)), ..with_key(text) };
+        let job = spec! { lane: Some(label(text)), key: Some(label(text)), ..with_key(text) };
         let id = fixture.add_one(Q, job).await;
         let item = fixture.item(&id).await;
         let expected = Some(label(text));
@@ -69,7 +70,7 @@ pub async fn labels_are_literal(fixture: Fixture) {
             JobFilter { lane: expected.clone(), ..JobFilter::default() },
             JobFilter { key: expected.clone(), ..JobFilter::default() },
         ] {
-            let page = fixture.store.jobs(JobFilter { limit: 100, ..filter }).await.unwrap();
+            let page = fixture.store.search(JobFilter { limit: 100, ..filter }.into()).await.unwrap();
             assert_eq!(page.jobs.iter().map(|found| &found.job.identity.id).collect::<Vec<_>>(), [&id], "{text}");
         }
         assert_eq!(fixture.store.key_holder(namespace(Q), label(text)).await, Ok(Some(id.clone())));
@@ -83,10 +84,10 @@ pub async fn labels_are_literal(fixture: Fixture) {
 /// A claim returns the trace context given at enqueue.
 pub async fn traceparent_is_stored_with_the_job(fixture: Fixture) {
     let parent = acta_core::Traceparent::new("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01").unwrap();
-    let traced = NewJob { traceparent: Some(parent.clone()), ..new_job() };
+    let traced = spec! { traceparent: Some(parent.clone()), ..new_job() };
     let ids = [
         fixture.add_one(Q, traced.clone()).await,
-        fixture.add_one(Q, NewJob { lane: Some(label("A")), ..traced }).await,
+        fixture.add_one(Q, spec! { lane: Some(label("A")), ..traced }).await,
     ];
     let plain = fixture.add_one(Q, new_job()).await;
     for id in ids {
@@ -107,10 +108,10 @@ pub async fn names_that_differ_by_case_are_refused(fixture: Fixture) {
         let claim = acta_core::store::Claim::one(namespace(path), label("r"));
         assert!(fixture.store.claim(claim).await.unwrap_err().is_invalid());
         let filter = JobFilter { namespace: Some(namespace(path)), ..JobFilter::default() };
-        assert!(fixture.store.jobs(filter).await.unwrap_err().is_invalid());
+        assert!(fixture.store.search(filter.into()).await.unwrap_err().is_invalid());
     }
     assert!(fixture.try_add("transactions/mail", vec![new_job()]).await.is_ok(), "queue kinds have separate names");
-    let named = |name: &str| NewJob { name: Some(Name::new("name", name).unwrap()), ..new_job() };
+    let named = |name: &str| spec! { name: Some(Name::new("name", name).unwrap()), ..new_job() };
     fixture.add_one("plain", named("Report")).await;
     assert!(fixture.try_add("plain", vec![named("report")]).await.unwrap_err().is_invalid());
     let definition = Definition::new(Name::new("name", "REPORT").unwrap());
@@ -125,7 +126,7 @@ pub async fn names_that_differ_by_case_are_refused(fixture: Fixture) {
 pub async fn timestamps_have_millisecond_precision(fixture: Fixture) {
     for delay in [1, 250, 500, 999, 1_500] {
         let run_at = acta_core::Clock::now(fixture.clock.as_ref()).plus_ms(delay);
-        let id = fixture.add_one(Q, NewJob { run_at: Some(run_at), ..new_job() }).await;
+        let id = fixture.add_one(Q, spec! { run_at: Some(run_at), ..new_job() }).await;
         assert_eq!(fixture.item(&id).await.run_at, Some(run_at));
         fixture.clock.advance_ms(delay - 1);
         assert!(fixture.claim(Q, "r", 1).await.is_empty(), "{delay}");
@@ -133,7 +134,7 @@ pub async fn timestamps_have_millisecond_precision(fixture: Fixture) {
         assert_eq!(fixture.claim_one(Q, "r").await.identity.id, id);
     }
     let far = acta_core::Timestamp::MAX;
-    let id = fixture.add_one(Q, NewJob { run_at: Some(far), ..new_job() }).await;
+    let id = fixture.add_one(Q, spec! { run_at: Some(far), ..new_job() }).await;
     assert_eq!(fixture.item(&id).await.run_at, Some(far));
     assert_eq!(fixture.state(&id).await, State::Scheduled);
 }
@@ -141,15 +142,15 @@ pub async fn timestamps_have_millisecond_precision(fixture: Fixture) {
 /// A batch is atomic, and the error contains the index of the invalid job.
 pub async fn invalid_job_fails_the_batch(fixture: Fixture) {
     let bad = [
-        NewJob { priority: Some(1), ..new_job() },
-        NewJob { max_attempts: Some(0), ..new_job() },
-        NewJob { lease: Some(Span::from_millis(0)), ..new_job() },
+        spec! { priority: Some(1), ..new_job() },
+        spec! { max_attempts: Some(0), ..new_job() },
+        spec! { lease: Some(Span::from_millis(0)), ..new_job() },
     ];
     for job in bad {
         let refusal = fixture.try_add(Q, vec![new_job(), with_key("k"), job]).await.unwrap_err();
         assert!(refusal.is_invalid() && refusal.to_string().contains("element 2"), "{refusal}");
     }
-    let named = |name: &str| NewJob { name: Some(Name::new("name", name).unwrap()), ..new_job() };
+    let named = |name: &str| spec! { name: Some(Name::new("name", name).unwrap()), ..new_job() };
     let refusal = fixture.try_add(Q, vec![named("Foo"), named("foo")]).await.unwrap_err();
     assert!(refusal.is_invalid() && refusal.to_string().contains("element 1"), "{refusal}");
     assert!(fixture.store.queues(QueueFilter::default()).await.unwrap().queues.is_empty(), "no queue should exist");
@@ -162,21 +163,21 @@ pub async fn fifo_queues_reject_priorities(fixture: Fixture) {
     let definition = Definition { priority: Some(90), ..Definition::new(name.clone()) };
     fixture.store.define(Define::Job(definition)).await.unwrap();
     for path in [Q, "transactions/q"] {
-        let direct = NewJob { priority: Some(50), ..new_job() };
+        let direct = spec! { priority: Some(50), ..new_job() };
         assert!(fixture.try_add(path, vec![direct]).await.unwrap_err().is_invalid());
-        let by_definition = NewJob { name: Some(name.clone()), ..new_job() };
+        let by_definition = spec! { name: Some(name.clone()), ..new_job() };
         assert!(fixture.try_add(path, vec![by_definition]).await.unwrap_err().is_invalid());
     }
-    let plain = fixture.add_one("plain", NewJob { name: Some(name), ..new_job() }).await;
+    let plain = fixture.add_one("plain", spec! { name: Some(name), ..new_job() }).await;
     assert_eq!(fixture.item(&plain).await.priority, Some(90));
-    let beyond = NewJob { priority: Some(101), ..new_job() };
+    let beyond = spec! { priority: Some(101), ..new_job() };
     assert!(fixture.try_add("plain", vec![beyond]).await.unwrap_err().is_invalid());
 }
 
 /// The queue contract's fields come first, in the specified order and format.
 pub async fn item_lists_contract_fields_first(fixture: Fixture) {
     let payload = r#"{ "jobId": "job-process-invoices-m2x9-3a11" }"#;
-    let id = fixture.add_one("queues/process-invoices", NewJob::new(json(payload))).await;
+    let id = fixture.add_one("queues/process-invoices", JobSpec::new(json(payload))).await;
     let job = fixture.claim_one("queues/process-invoices", "robot-01").await;
     let item = Item::new(&namespace("queues/process-invoices"), &job);
     let expected = format!(
@@ -205,8 +206,8 @@ pub async fn definition_supplies_defaults(fixture: Fixture) {
         ..Definition::new(name.clone())
     };
     fixture.store.define(Define::Job(definition)).await.unwrap();
-    let named = NewJob { name: Some(name), ..new_job() };
-    let own = NewJob {
+    let named = spec! { name: Some(name), ..new_job() };
+    let own = spec! {
         lane: Some(label("M")),
         priority: Some(10),
         max_attempts: Some(1),

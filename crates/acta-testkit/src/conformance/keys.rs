@@ -1,10 +1,11 @@
 //! Deduplication keys.
 
 use acta_core::job::FailureKind;
-use acta_core::store::{Action, Dedup, Failure, NewJob, Outcome};
+use acta_core::store::{Action, Dedup, Failure, JobSpec, Outcome};
 use acta_core::{Name, State};
 
 use crate::fixture::{Fixture, json, label, namespace, new_job, with_key};
+use crate::spec;
 
 const Q: &str = "transactions/q";
 const DAY: i64 = 86_400;
@@ -15,7 +16,7 @@ pub async fn duplicate_returns_the_existing_job(fixture: Fixture) {
     assert!(first.created);
     let same = fixture.try_add(Q, vec![with_key("k")]).await.unwrap().remove(0);
     assert_eq!((same.id.clone(), same.created, same.payload_differs), (first.id.clone(), false, false));
-    let other = NewJob { payload: json("{ }"), ..with_key("k") };
+    let other = spec! { payload: json("{ }"), ..with_key("k") };
     let other = fixture.try_add(Q, vec![other]).await.unwrap().remove(0);
     assert_eq!((other.id, other.created, other.payload_differs), (first.id.clone(), false, true));
     fixture.claim_one(Q, "r").await;
@@ -30,7 +31,7 @@ pub async fn duplicate_returns_the_existing_job(fixture: Fixture) {
 pub async fn batch_deduplicates_like_single_enqueues(fixture: Fixture) {
     let before = fixture.add_one(Q, with_key("b")).await;
     let keys = ["a", "b", "a", "c"];
-    let mut jobs: Vec<NewJob> = keys.iter().map(|key| with_key(key)).collect();
+    let mut jobs: Vec<JobSpec> = keys.iter().map(|key| with_key(key)).collect();
     jobs.push(new_job());
     let added = fixture.try_add(Q, jobs).await.unwrap();
     let created: Vec<bool> = added.iter().map(|added| added.created).collect();
@@ -43,11 +44,10 @@ pub async fn batch_deduplicates_like_single_enqueues(fixture: Fixture) {
 pub async fn duplicate_does_not_register_its_name(fixture: Fixture) {
     let named = |name: &str| Some(Name::new("name", name).unwrap());
     fixture.add_one(Q, with_key("k")).await;
-    let jobs =
-        vec![NewJob { name: named("report"), ..with_key("k") }, NewJob { name: named("other"), ..with_key("k") }];
+    let jobs = vec![spec! { name: named("report"), ..with_key("k") }, spec! { name: named("other"), ..with_key("k") }];
     assert!(fixture.try_add(Q, jobs).await.unwrap().iter().all(|added| !added.created));
-    fixture.add_one(Q, NewJob { name: named("Report"), ..new_job() }).await;
-    let refused = fixture.try_add(Q, vec![NewJob { name: named("report"), ..with_key("k") }]).await.unwrap_err();
+    fixture.add_one(Q, spec! { name: named("Report"), ..new_job() }).await;
+    let refused = fixture.try_add(Q, vec![spec! { name: named("report"), ..with_key("k") }]).await.unwrap_err();
     assert_eq!(refused.hint().as_deref(), Some("write \"Report\""));
 }
 
@@ -55,8 +55,11 @@ pub async fn duplicate_does_not_register_its_name(fixture: Fixture) {
 pub async fn key_expires_with_the_tombstone(fixture: Fixture) {
     let ends = ["done", "failed", "cancelled", "expired"];
     for key in ends {
-        let job =
-            if key == "expired" { NewJob { expires_at: Some(Fixture::at(1)), ..with_key(key) } } else { with_key(key) };
+        let job = if key == "expired" {
+            spec! { expires_at: Some(Fixture::at(1)), ..with_key(key) }
+        } else {
+            with_key(key)
+        };
         let path = format!("transactions/{key}");
         let id = fixture.add_one(&path, job).await;
         match key {
@@ -108,7 +111,7 @@ pub async fn key_expires_with_the_tombstone(fixture: Fixture) {
 
 /// With `while_live`, the key is released when the job finishes.
 pub async fn while_live_key_is_released_on_finish(fixture: Fixture) {
-    let while_live = || NewJob { dedup: Some(Dedup { key: label("k"), while_live: true }), ..new_job() };
+    let while_live = || spec! { dedup: Some(Dedup { key: label("k"), while_live: true }), ..new_job() };
     let first = fixture.try_add(Q, vec![while_live()]).await.unwrap().remove(0);
     assert!(!fixture.try_add(Q, vec![while_live()]).await.unwrap()[0].created);
     let job = fixture.claim_one(Q, "r").await;

@@ -1,15 +1,16 @@
 //! Leases, heartbeats, lost leases and job expiry.
 
-use acta_core::explain::Reason;
+use acta_core::explain::CauseCode;
 use acta_core::history::EventKind;
 use acta_core::job::FailureKind;
 use acta_core::store::{
-    Action, Claim, Claimant, Define, EmptyReason, Failure, JobUpdate, NewJob, Outcome, QueueFilter,
+    Action, Claim, Claimant, Define, EmptyReason, Failure, JobSpec, JobUpdate, Outcome, QueueFilter,
 };
 use acta_core::{Definition, Name, QueueSettings, Span, State};
 
 use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job};
 use crate::invariants::violations;
+use crate::spec;
 
 const Q: &str = "transactions/q";
 
@@ -86,7 +87,7 @@ pub async fn expired_lease_is_valid_until_reclaimed(fixture: Fixture) {
 
 /// A delayed or snoozed job has no lease and is claimed once, when it is due.
 pub async fn delayed_job_holds_no_lease(fixture: Fixture) {
-    let delayed = NewJob { run_at: Some(Fixture::at(15)), lease: seconds(2), ..new_job() };
+    let delayed = spec! { run_at: Some(Fixture::at(15)), lease: seconds(2), ..new_job() };
     let id = fixture.add_one(Q, delayed).await;
     for _ in 0..14 {
         fixture.pass(1);
@@ -106,7 +107,7 @@ pub async fn delayed_job_holds_no_lease(fixture: Fixture) {
 
 /// A job that crashes its workers eventually fails, and other jobs run in the meantime.
 pub async fn poison_job_fails_after_six_lost_leases(fixture: Fixture) {
-    let killers = fixture.add(Q, (0..3).map(|_| NewJob { max_attempts: Some(1), ..new_job() }).collect()).await;
+    let killers = fixture.add(Q, (0..3).map(|_| spec! { max_attempts: Some(1), ..new_job() }).collect()).await;
     let good = fixture.add(Q, (0..10).map(|_| new_job()).collect()).await;
     let mut done = Vec::new();
     for _ in 0..20 {
@@ -147,7 +148,7 @@ pub async fn next_claim_reclaims_an_expired_lease(fixture: Fixture) {
 
 /// Jobs claimed together expire according to their own lease durations.
 pub async fn lease_duration_is_per_job(fixture: Fixture) {
-    let with = |lease| NewJob { lease: seconds(lease), ..new_job() };
+    let with = |lease| spec! { lease: seconds(lease), ..new_job() };
     let jobs = fixture.add(Q, vec![with(2), with(60)]).await;
     assert_eq!(fixture.claim(Q, "r", 2).await.len(), 2);
     fixture.pass(3);
@@ -175,7 +176,7 @@ pub async fn lost_leases_keep_counts_consistent(fixture: Fixture) {
 /// The lease duration comes from the claim, job, definition, queue or queue kind, in that order.
 pub async fn lease_duration_follows_precedence(fixture: Fixture) {
     let name = Name::new("name", "report").unwrap();
-    let lease_of = async |fixture: &Fixture, job: NewJob, asked: Option<Span>| {
+    let lease_of = async |fixture: &Fixture, job: JobSpec, asked: Option<Span>| {
         let id = fixture.add_one("plain", job).await;
         let claim = Claim { lease: asked, ..Claim::one(namespace("plain"), label("r")) };
         let job = fixture.claim_with(claim).await.remove(0);
@@ -183,7 +184,7 @@ pub async fn lease_duration_follows_precedence(fixture: Fixture) {
         fixture.done("plain", &job).await;
         job.standing.lease_expires_at.unwrap().since_ms(Fixture::at(0)) / 1_000
     };
-    let named = NewJob { name: Some(name.clone()), ..new_job() };
+    let named = spec! { name: Some(name.clone()), ..new_job() };
     assert_eq!(lease_of(&fixture, named.clone(), None).await, 180, "default for the queue kind");
     let settings = QueueSettings { lease: seconds(40), ..QueueSettings::default() };
     fixture.store.define(Define::Queue(namespace("plain"), settings)).await.unwrap();
@@ -191,7 +192,7 @@ pub async fn lease_duration_follows_precedence(fixture: Fixture) {
     let definition = Definition { lease: seconds(30), ..Definition::new(name) };
     fixture.store.define(Define::Job(definition)).await.unwrap();
     assert_eq!(lease_of(&fixture, named.clone(), None).await, 30, "definition setting");
-    let own = NewJob { lease: seconds(20), ..named };
+    let own = spec! { lease: seconds(20), ..named };
     assert_eq!(lease_of(&fixture, own.clone(), None).await, 20, "job setting");
     assert_eq!(lease_of(&fixture, own, seconds(10)).await, 10, "claim setting");
     for (path, expected) in [("queues/q", 600), ("transactions/q", 300)] {
@@ -216,7 +217,7 @@ pub async fn heartbeat_extends_lease_and_reports_cancellation(fixture: Fixture) 
 pub async fn recover_requeues_without_claiming(fixture: Fixture) {
     let lapsed = fixture.add_one(Q, new_job()).await;
     let job = fixture.claim_for(Q, "r", 1).await;
-    let due = fixture.add_one(Q, NewJob { run_at: Some(Fixture::at(2)), ..new_job() }).await;
+    let due = fixture.add_one(Q, spec! { run_at: Some(Fixture::at(2)), ..new_job() }).await;
     fixture.pass(2);
     assert_eq!(fixture.store.recover(namespace(Q)).await, Ok(2));
     assert_eq!(fixture.store.recover(namespace(Q)).await, Ok(0));
@@ -244,9 +245,8 @@ pub async fn settle_resets_lost_leases(fixture: Fixture) {
 
 /// An expired job that was never claimed fails from any unfinished state and unblocks its lane.
 pub async fn expiry_fails_unclaimed_jobs(fixture: Fixture) {
-    let expiring =
-        |lane: Option<&str>| NewJob { expires_at: Some(Fixture::at(10)), lane: lane.map(label), ..new_job() };
-    let late = NewJob { run_at: Some(Fixture::at(60)), ..expiring(None) };
+    let expiring = |lane: Option<&str>| spec! { expires_at: Some(Fixture::at(10)), lane: lane.map(label), ..new_job() };
+    let late = spec! { run_at: Some(Fixture::at(60)), ..expiring(None) };
     let jobs = vec![expiring(None), expiring(None), expiring(Some("L")), expiring(Some("L")), in_lane("L"), late];
     let jobs = fixture.add(Q, jobs).await;
     let claimed = fixture.claim_for(Q, "r", 100).await;
@@ -267,20 +267,20 @@ pub async fn expiry_fails_unclaimed_jobs(fixture: Fixture) {
 
 /// An expired job is not claimed, even if the per-call limit prevents the claim from failing it.
 pub async fn expired_job_is_never_claimed(fixture: Fixture) {
-    let expiring = NewJob { expires_at: Some(Fixture::at(1)), ..new_job() };
+    let expiring = spec! { expires_at: Some(Fixture::at(1)), ..new_job() };
     let mut jobs = vec![expiring; 1_005];
     jobs.push(new_job());
     let jobs = fixture.add(Q, jobs).await;
     fixture.pass(10);
-    assert_eq!(fixture.store.explain(jobs[0].clone()).await.unwrap().reason, Reason::Expired);
+    assert_eq!(fixture.store.diagnose(jobs[0].clone()).await.unwrap().reason, CauseCode::Expired);
     assert_eq!(ids(&fixture.claim(Q, "r", 10).await), jobs[1_005..]);
     assert_eq!(fixture.store.recover(namespace(Q)).await, Ok(5));
 }
 
 /// One call promotes at most 1,000 due jobs, ordered by due time and then position.
 pub async fn promotion_is_limited_to_a_thousand_due_jobs(fixture: Fixture) {
-    let due = |seconds| NewJob { run_at: Some(Fixture::at(seconds)), ..new_job() };
-    let mut jobs: Vec<NewJob> = (0..1_005).map(|_| due(20)).collect();
+    let due = |seconds| spec! { run_at: Some(Fixture::at(seconds)), ..new_job() };
+    let mut jobs: Vec<JobSpec> = (0..1_005).map(|_| due(20)).collect();
     jobs.push(due(10));
     let jobs = fixture.add(Q, jobs).await;
     fixture.pass(30);

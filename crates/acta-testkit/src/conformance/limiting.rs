@@ -1,18 +1,19 @@
 //! Concurrency and rate limits.
 
-use acta_core::store::{Claim, ClaimOutcome, EmptyReason, NewJob};
+use acta_core::store::{Claim, ClaimOutcome, EmptyReason, JobSpec};
 use acta_core::{JobId, Name, Timestamp};
 
 use crate::fixture::{Fixture, START, ids, json, label, namespace, new_job};
+use crate::spec;
 
 const ONE_PER_TENANT: &str = r#"{"limits": [{"name": "each", "by": "/t", "concurrency": 1}]}"#;
 
-fn of_tenant(tenant: u8) -> NewJob {
-    NewJob::new(json(&format!(r#"{{"t": {tenant}}}"#)))
+fn of_tenant(tenant: u8) -> JobSpec {
+    JobSpec::new(json(&format!(r#"{{"t": {tenant}}}"#)))
 }
 
-fn named(name: &str) -> NewJob {
-    NewJob { name: Some(Name::trusted(name)), ..new_job() }
+fn named(name: &str) -> JobSpec {
+    spec! { name: Some(Name::trusted(name)), ..new_job() }
 }
 
 async fn claim_all(fixture: &Fixture) -> Vec<JobId> {
@@ -78,7 +79,7 @@ pub async fn an_overall_limit_and_that_of_a_name_both_hold(fixture: Fixture) {
 /// Running and held-back jobs move to their new partitions.
 pub async fn a_new_pointer_applies_to_the_jobs_that_are_there(fixture: Fixture) {
     fixture.configure("q", ONE_PER_TENANT).await;
-    let job = |region: u8| NewJob::new(json(&format!(r#"{{"t": 1, "region": {region}}}"#)));
+    let job = |region: u8| JobSpec::new(json(&format!(r#"{{"t": 1, "region": {region}}}"#)));
     let all = fixture.add("q", vec![job(1), job(1), job(2)]).await;
     assert_eq!(claim_all(&fixture).await, all[..1]);
     fixture.configure("q", &ONE_PER_TENANT.replace("/t", "/region")).await;
@@ -103,7 +104,7 @@ pub async fn a_parked_job_keeps_its_place_around_a_large_backlog(fixture: Fixtur
     let early = fixture.add("q", vec![of_tenant(1), of_tenant(2), of_tenant(3), of_tenant(1), of_tenant(2)]).await;
     let held = fixture.claim("q", "r", 100).await;
     assert_eq!(ids(&held), early[..3]);
-    let urgent = |job| NewJob { priority: Some(90), ..job };
+    let urgent = |job| spec! { priority: Some(90), ..job };
     fixture.add("q", vec![urgent(of_tenant(3)); 2_500]).await;
     let hidden = fixture.add_one("q", urgent(of_tenant(4))).await;
     fixture.done("q", &held[0]).await;
@@ -123,7 +124,7 @@ pub async fn a_parked_job_keeps_its_place_around_a_large_backlog(fixture: Fixtur
 
 /// A tenant behind more jobs than one transaction parks still gets the next turn.
 pub async fn turns_reach_a_tenant_behind_a_large_backlog(fixture: Fixture) {
-    let large = NewJob::new(json(&format!(r#"{{"t": 1, "filling": "{}"}}"#, "x".repeat(1_000_000))));
+    let large = JobSpec::new(json(&format!(r#"{{"t": 1, "filling": "{}"}}"#, "x".repeat(1_000_000))));
     for (queue, backlog) in [("many", vec![of_tenant(1); 4_500]), ("large", vec![large; 18])] {
         let first = fixture.add(queue, backlog).await.remove(0);
         let last = fixture.add_one(queue, of_tenant(2)).await;
@@ -135,7 +136,7 @@ pub async fn turns_reach_a_tenant_behind_a_large_backlog(fixture: Fixture) {
 /// Each priority has its own turn, and that is remembered over midnight.
 pub async fn the_turn_is_kept_for_a_day(fixture: Fixture) {
     fixture.configure("q", r#"{"fairBy": "/t"}"#).await;
-    let job = |(priority, tenant)| NewJob { priority: Some(priority), ..of_tenant(tenant) };
+    let job = |(priority, tenant)| spec! { priority: Some(priority), ..of_tenant(tenant) };
     let all = fixture.add("q", [(60, 1), (61, 2), (61, 2), (61, 3), (0, 0)].map(job).into()).await;
     for index in [1, 3, 2, 0, 4] {
         let job = fixture.claim_one("q", "r").await;

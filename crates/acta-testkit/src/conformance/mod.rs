@@ -1,4 +1,4 @@
-//! The conformance suite, with one function per rule. A `cNNN_` prefix identifies a known real-world failure case.
+//! The conformance suite, with one function per rule.
 
 pub mod administering;
 pub mod amending;

@@ -1,14 +1,14 @@
 //! Operator actions: cancel, pause, restart, postpone, prune and list.
 
-use acta_core::explain::Reason;
+use acta_core::explain::CauseCode;
 use acta_core::job::FailureKind;
 use acta_core::store::{
-    Action, Claimant, Define, Failure, Hold, JobFilter, LaneFilter, NewJob, Operation, Outcome, QueueFilter,
-    Settlement, Wave,
+    Action, Claimant, Define, Failure, Hold, JobFilter, LaneFilter, Operation, Outcome, QueueFilter, Settlement, Wave,
 };
 use acta_core::{Definition, Job, Name, QueueSettings, Span, State};
 
 use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job, with_key};
+use crate::spec;
 
 const Q: &str = "transactions/q";
 const CANCEL: Action = Action::Cancel { force: false };
@@ -61,7 +61,7 @@ pub async fn claimed_job_can_be_force_cancelled(fixture: Fixture) {
 
 /// Blocked, ready, scheduled and waiting jobs are cancelled immediately. Finished jobs are unchanged.
 pub async fn unclaimed_jobs_are_cancelled_immediately(fixture: Fixture) {
-    let later = NewJob { run_at: Some(Fixture::at(60)), ..new_job() };
+    let later = spec! { run_at: Some(Fixture::at(60)), ..new_job() };
     let jobs = fixture.add(Q, vec![new_job(), in_lane("L"), in_lane("L"), later]).await;
     let waiting = fixture.claim_one(Q, "r").await;
     let signal = Name::new("signal", "go").unwrap();
@@ -83,7 +83,7 @@ pub async fn unclaimed_jobs_are_cancelled_immediately(fixture: Fixture) {
 
 /// A paused job is not claimable. Pausing a claimed job takes effect when it is requeued.
 pub async fn paused_job_keeps_state_and_position(fixture: Fixture) {
-    let jobs = fixture.add(Q, vec![new_job(), new_job(), NewJob { run_at: Some(Fixture::at(5)), ..new_job() }]).await;
+    let jobs = fixture.add(Q, vec![new_job(), new_job(), spec! { run_at: Some(Fixture::at(5)), ..new_job() }]).await;
     for id in &jobs {
         let operated = fixture.act(Q, id, Action::Pause).await.unwrap();
         assert!(operated.changed && !fixture.act(Q, id, Action::Pause).await.unwrap().changed);
@@ -107,7 +107,7 @@ pub async fn paused_job_keeps_state_and_position(fixture: Fixture) {
 
 /// Only failed and cancelled jobs can restart. They keep their id, fencing token and keys, and get a new position.
 pub async fn restart_resets_the_job_and_queues_it_last(fixture: Fixture) {
-    let first = NewJob { run_at: Some(Fixture::at(1)), expires_at: Some(Fixture::at(100)), ..in_lane("L") };
+    let first = spec! { run_at: Some(Fixture::at(1)), expires_at: Some(Fixture::at(100)), ..in_lane("L") };
     let jobs = fixture.add(Q, vec![first, in_lane("L"), new_job()]).await;
     assert!(fixture.act(Q, &jobs[0], Action::Restart).await.unwrap_err().is_refused(), "unfinished");
     fixture.pass(1);
@@ -191,10 +191,10 @@ pub async fn pause_reports_time_actor_and_reason(fixture: Fixture) {
     let lane = fixture.store.lanes(LaneFilter::all(namespace(Q))).await.unwrap().remove(0);
     let pause = lane.pause.unwrap();
     assert_eq!((pause.since, pause.actor), (Fixture::at(1), Some(label("bob"))));
-    let result = fixture.store.explain(id.clone()).await.unwrap();
+    let result = fixture.store.diagnose(id.clone()).await.unwrap();
     assert!(result.since == Some(Fixture::at(1)) && result.advice.contains("by bob (bob's reason)"), "{result:?}");
     fixture.store.hold(hold(Some("a"), false, "bob")).await.unwrap();
-    let result = fixture.store.explain(id).await.unwrap();
+    let result = fixture.store.diagnose(id).await.unwrap();
     assert!(result.since == Some(Fixture::at(0)) && result.advice.contains("by ann (ann's reason)"), "{result:?}");
     fixture.store.hold(hold(None, false, "ann")).await.unwrap();
     assert!(fixture.store.queues(QueueFilter::default()).await.unwrap().pauses.is_empty());
@@ -235,11 +235,11 @@ pub async fn definitions_and_reasons_are_bounded(fixture: Fixture) {
 
 /// Explain treats due jobs as claimable, and reports that a pause prevents a reclaim.
 pub async fn explain_agrees_with_the_next_claim(fixture: Fixture) {
-    let due = NewJob { run_at: Some(Fixture::at(5)), ..new_job() };
+    let due = spec! { run_at: Some(Fixture::at(5)), ..new_job() };
     let jobs = fixture.add(Q, vec![due, new_job(), in_lane("L")]).await;
     fixture.pass(5);
-    let explain = async |id: &acta_core::JobId| fixture.store.explain(id.clone()).await.unwrap();
-    assert_eq!(explain(&jobs[0]).await.reason, Reason::Next);
+    let explain = async |id: &acta_core::JobId| fixture.store.diagnose(id.clone()).await.unwrap();
+    assert_eq!(explain(&jobs[0]).await.reason, CauseCode::Next);
     assert_eq!(explain(&jobs[1]).await.blocker.map(|blocker| blocker.id), Some(jobs[0].clone()));
     assert_eq!(ids(&fixture.claim(Q, "r", 2).await), jobs[..2]);
     fixture.claim_for(Q, "r", 1).await;
@@ -294,30 +294,30 @@ pub async fn skip_requires_a_lane_head(fixture: Fixture) {
 
 /// Explain gives the reason for each state, and the blocking job's id, worker and lease times.
 pub async fn explain_names_the_blocker(fixture: Fixture) {
-    let explain = async |id: &acta_core::JobId| fixture.store.explain(id.clone()).await.unwrap();
+    let explain = async |id: &acta_core::JobId| fixture.store.diagnose(id.clone()).await.unwrap();
     let jobs = fixture.add(Q, vec![in_lane("L"), in_lane("L"), new_job(), new_job()]).await;
     let head = fixture.claim_for(Q, "robot-1", 60).await;
     let behind_head = explain(&jobs[1]).await;
-    assert_eq!(behind_head.reason, Reason::BehindHead);
+    assert_eq!(behind_head.reason, CauseCode::BehindHead);
     let blocker = behind_head.blocker.unwrap();
     assert_eq!((blocker.id, blocker.holder), (jobs[0].clone(), Some(label("robot-1"))));
     assert_eq!((blocker.since, blocker.until), (Some(Fixture::at(0)), Some(Fixture::at(60))));
     let in_work = explain(&jobs[0]).await;
     assert_eq!(
         (in_work.reason, in_work.since, in_work.until),
-        (Reason::Held, Some(Fixture::at(0)), Some(Fixture::at(60)))
+        (CauseCode::Held, Some(Fixture::at(0)), Some(Fixture::at(60)))
     );
-    assert_eq!(explain(&jobs[2]).await.reason, Reason::Next);
+    assert_eq!(explain(&jobs[2]).await.reason, CauseCode::Next);
     let behind = explain(&jobs[3]).await;
     assert_eq!(
         (behind.reason, behind.blocker.map(|blocker| blocker.id)),
-        (Reason::BehindOthers, Some(jobs[2].clone()))
+        (CauseCode::BehindOthers, Some(jobs[2].clone()))
     );
     fixture.act(Q, &jobs[3], Action::Postpone(Fixture::at(30))).await.unwrap();
     let deferred = explain(&jobs[3]).await;
-    assert_eq!((deferred.reason, deferred.until), (Reason::Deferred, Some(Fixture::at(30))));
+    assert_eq!((deferred.reason, deferred.until), (CauseCode::Deferred, Some(Fixture::at(30))));
     fixture.act(Q, &jobs[2], Action::Pause).await.unwrap();
-    assert_eq!(explain(&jobs[2]).await.reason, Reason::Paused);
+    assert_eq!(explain(&jobs[2]).await.reason, CauseCode::Paused);
     fixture.act(Q, &jobs[2], Action::Resume).await.unwrap();
     let hold = |lane: Option<&str>, paused| Hold {
         namespace: namespace(Q),
@@ -327,21 +327,21 @@ pub async fn explain_names_the_blocker(fixture: Fixture) {
         reason: None,
     };
     fixture.store.hold(hold(None, true)).await.unwrap();
-    assert_eq!(explain(&jobs[2]).await.reason, Reason::QueuePaused);
+    assert_eq!(explain(&jobs[2]).await.reason, CauseCode::QueuePaused);
     fixture.store.hold(hold(None, false)).await.unwrap();
     fixture.done(Q, &head).await;
     fixture.store.hold(hold(Some("L"), true)).await.unwrap();
-    assert_eq!(explain(&jobs[1]).await.reason, Reason::LanePaused);
+    assert_eq!(explain(&jobs[1]).await.reason, CauseCode::LanePaused);
     fixture.store.hold(hold(Some("L"), false)).await.unwrap();
     let head = fixture.claim_for(Q, "robot-2", 1).await;
     fixture.pass(2);
-    assert_eq!(explain(&jobs[1]).await.reason, Reason::LeaseLapsed);
+    assert_eq!(explain(&jobs[1]).await.reason, CauseCode::LeaseLapsed);
     let signal = Name::new("signal", "go").unwrap();
     fixture.settle(Q, &head, Outcome::Wait { until: None, signal: Some(signal) }).await.unwrap();
     let waiting = explain(&jobs[1]).await;
-    assert_eq!(waiting.reason, Reason::WaitingForSignal);
+    assert_eq!(waiting.reason, CauseCode::WaitingForSignal);
     assert!(waiting.advice.contains("go"));
-    assert_eq!(explain(&jobs[0]).await.reason, Reason::Ended);
+    assert_eq!(explain(&jobs[0]).await.reason, CauseCode::Ended);
 }
 
 /// Succeeded, failed, cancelled and expired jobs are pruned with their history after the retention period.
@@ -354,8 +354,8 @@ pub async fn every_final_state_is_pruned_after_its_retention(fixture: Fixture) {
         new_job(),
         new_job(),
         new_job(),
-        NewJob { expires_at: Some(Fixture::at(1)), ..new_job() },
-        NewJob { name: Some(name), ..new_job() },
+        spec! { expires_at: Some(Fixture::at(1)), ..new_job() },
+        spec! { name: Some(name), ..new_job() },
         new_job(),
     ];
     let jobs = fixture.add(Q, jobs).await;
@@ -393,7 +393,7 @@ pub async fn batch_settled_jobs_keep_individual_retention(fixture: Fixture) {
     let prune = async |most| fixture.store.prune(namespace(Q), most).await.unwrap().0;
     for _ in 0..2 {
         fixture.add(Q, (0..119).map(|_| new_job()).collect()).await;
-        fixture.add(Q, vec![NewJob { name: Some(name.clone()), ..new_job() }]).await;
+        fixture.add(Q, vec![spec! { name: Some(name.clone()), ..new_job() }]).await;
         let settle = |job: &Job| Settlement {
             id: job.identity.id.clone(),
             claimant: Claimant::fence(job.standing.fence),
@@ -420,13 +420,13 @@ pub async fn pagination_returns_each_job_once(fixture: Fixture) {
     let jobs = fixture.add(Q, (0..7).map(|_| new_job()).collect()).await;
     fixture.add("queues/q", vec![new_job()]).await;
     fixture.pass(10);
-    let marked = NewJob { key: Some(label("INV-1042")), ..in_lane("L") };
+    let marked = spec! { key: Some(label("INV-1042")), ..in_lane("L") };
     let marked = fixture.add(Q, vec![marked.clone(), marked]).await;
     let filter = JobFilter { namespace: Some(namespace(Q)), limit: 4, ..JobFilter::default() };
     let mut seen = Vec::new();
     let mut after_row = None;
     loop {
-        let page = fixture.store.jobs(JobFilter { after_row, ..filter.clone() }).await.unwrap();
+        let page = fixture.store.search(JobFilter { after_row, ..filter.clone() }.into()).await.unwrap();
         seen.extend(page.jobs.into_iter().map(|found| found.job.identity.id));
         after_row = page.next;
         if after_row.is_none() {
@@ -436,7 +436,7 @@ pub async fn pagination_returns_each_job_once(fixture: Fixture) {
     let newest_first: Vec<_> = jobs.iter().chain(&marked).rev().cloned().collect();
     assert_eq!(seen, newest_first);
     let found = async |filter: JobFilter| {
-        let page = fixture.store.jobs(JobFilter { limit: 100, ..filter }).await.unwrap();
+        let page = fixture.store.search(JobFilter { limit: 100, ..filter }.into()).await.unwrap();
         page.jobs.into_iter().map(|found| found.job.identity.id).collect::<Vec<_>>()
     };
     let by_key = JobFilter { key: Some(label("INV-1042")), ..JobFilter::default() };
@@ -451,5 +451,5 @@ pub async fn pagination_returns_each_job_once(fixture: Fixture) {
     let pending = JobFilter { status: Some("pending".into()), ..JobFilter::default() };
     assert_eq!(found(pending).await.len(), 8);
     let wrong = JobFilter { status: Some("broken".into()), ..JobFilter::default() };
-    assert!(fixture.store.jobs(wrong).await.unwrap_err().is_invalid());
+    assert!(fixture.store.search(wrong.into()).await.unwrap_err().is_invalid());
 }

@@ -1,10 +1,11 @@
 //! Claim order: positions, lanes and priorities.
 
 use acta_core::job::FailureKind;
-use acta_core::store::{Action, Claim, EmptyReason, Failure, LaneFilter, NewJob, Outcome};
+use acta_core::store::{Action, Claim, EmptyReason, Failure, LaneFilter, Outcome};
 use acta_core::{Backoff, JobId, Span, State};
 
 use crate::fixture::{Fixture, ids, in_lane, label, namespace, new_job};
+use crate::spec;
 
 const Q: &str = "transactions/q";
 
@@ -73,7 +74,7 @@ pub async fn blocked_lane_does_not_block_others(fixture: Fixture) {
 
 /// A head that fails through lost leases unblocks its lane, even on its last attempt.
 pub async fn final_lost_lease_unblocks_the_lane(fixture: Fixture) {
-    let one = NewJob { max_attempts: Some(1), ..in_lane("L") };
+    let one = spec! { max_attempts: Some(1), ..in_lane("L") };
     let jobs = fixture.add(Q, vec![one, in_lane("L")]).await;
     for claim in 1..=6 {
         let job = fixture.claim_for(Q, "r", 1).await;
@@ -90,7 +91,7 @@ pub async fn final_lost_lease_unblocks_the_lane(fixture: Fixture) {
 /// Among lane heads and jobs without a lane, a higher priority is always claimed first.
 pub async fn priority_orders_heads_and_unlaned_jobs_strictly(fixture: Fixture) {
     let priority =
-        |priority, lane: Option<&str>| NewJob { priority: Some(priority), lane: lane.map(label), ..new_job() };
+        |priority, lane: Option<&str>| spec! { priority: Some(priority), lane: lane.map(label), ..new_job() };
     let jobs = vec![
         priority(10, None),
         priority(50, Some("A")),
@@ -126,7 +127,7 @@ pub async fn cancellation_preserves_lane_order(fixture: Fixture) {
 
 /// The next due time is the earliest one, regardless of enqueue order.
 pub async fn empty_claim_reports_the_earliest_due_time(fixture: Fixture) {
-    let at = |seconds| NewJob { run_at: Some(Fixture::at(seconds)), ..new_job() };
+    let at = |seconds| spec! { run_at: Some(Fixture::at(seconds)), ..new_job() };
     fixture.add(Q, vec![at(3_600)]).await;
     assert_eq!(fixture.why(Q).await.next_at, Some(Fixture::at(3_600)));
     let soon = fixture.add_one(Q, at(2)).await;
@@ -154,7 +155,7 @@ pub async fn requeued_job_keeps_its_position(fixture: Fixture) {
 
 /// A lane is FIFO regardless of priority.
 pub async fn priority_does_not_reorder_a_lane(fixture: Fixture) {
-    let with = |priority| NewJob { priority: Some(priority), ..in_lane("L") };
+    let with = |priority| spec! { priority: Some(priority), ..in_lane("L") };
     let jobs = fixture.add("plain", vec![with(50), with(10), with(100), with(0)]).await;
     assert_eq!(drain(&fixture, "plain").await, jobs);
 }
@@ -201,7 +202,7 @@ pub async fn claim_takes_one_job_per_lane(fixture: Fixture) {
 
 /// A new head stays scheduled until it is due, and stays paused if it was paused.
 pub async fn promotion_preserves_delay_and_pause(fixture: Fixture) {
-    let delayed = NewJob { run_at: Some(Fixture::at(60)), ..in_lane("L") };
+    let delayed = spec! { run_at: Some(Fixture::at(60)), ..in_lane("L") };
     let jobs = fixture.add(Q, vec![in_lane("L"), delayed, in_lane("L")]).await;
     fixture.act(Q, &jobs[2], Action::Pause).await.unwrap();
     let head = fixture.claim_one(Q, "r").await;
@@ -219,7 +220,7 @@ pub async fn promotion_preserves_delay_and_pause(fixture: Fixture) {
 
 /// Lanes with the same name in different namespaces are independent.
 pub async fn lanes_are_scoped_to_a_namespace(fixture: Fixture) {
-    let fast = NewJob { backoff: Some(Backoff::None), lease: Some(Span::from_millis(1_000)), ..in_lane("L") };
+    let fast = spec! { backoff: Some(Backoff::None), lease: Some(Span::from_millis(1_000)), ..in_lane("L") };
     let one = fixture.add_one(Q, fast.clone()).await;
     let other = fixture.add_one("queues/q", fast).await;
     let claim = |path: &str| Claim { count: 5, ..Claim::one(namespace(path), label("r")) };

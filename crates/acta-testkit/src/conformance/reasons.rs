@@ -1,13 +1,14 @@
 //! The reason of an empty claim is true. Drains and scripts stop when it is `held`.
 
-use acta_core::QueuePolicy;
-use acta_core::store::{Action, EmptyReason, Hold, NewJob};
+use acta_core::QueueConfig;
+use acta_core::store::{Action, EmptyReason, Hold};
 
 use crate::fixture::{Fixture, in_lane, label, namespace, new_job};
+use crate::spec;
 
 async fn limit(fixture: &Fixture, quota: &str) {
     let policy = serde_json::from_str(&format!(r#"{{"limits": [{{"name": "all", {quota}}}]}}"#)).unwrap();
-    assert_eq!(fixture.store.swap_policy(namespace("q"), QueuePolicy::default(), policy).await, Ok(true));
+    assert_eq!(fixture.store.swap_config(namespace("q"), QueueConfig::default(), policy).await, Ok(true));
 }
 
 /// The job that waits for the slot is not paused.
@@ -32,7 +33,7 @@ pub async fn a_rate_is_no_reason_when_every_job_is_paused(fixture: Fixture) {
 
 /// One claim ends only so many expired jobs. The next one continues.
 pub async fn jobs_behind_expired_ones_are_not_reported_as_held(fixture: Fixture) {
-    fixture.add("q", vec![NewJob { expires_at: Some(Fixture::at(1)), ..in_lane("a") }; 1_001]).await;
+    fixture.add("q", vec![spec! { expires_at: Some(Fixture::at(1)), ..in_lane("a") }; 1_001]).await;
     let last = fixture.add_one("q", in_lane("a")).await;
     fixture.pass(2);
     let empty = fixture.why("q").await;

@@ -1,10 +1,11 @@
 //! Changes of retention.
 
 use acta_core::internal::{request_key, sha256};
-use acta_core::store::{Action, Define, Delivered, JobSpec, NewJob};
+use acta_core::store::{Action, Define, Delivered, JobSpec};
 use acta_core::{Definition, JobId, Name, QueueSettings, Span, State};
 
 use crate::fixture::{Fixture, json, namespace, new_job, with_key};
+use crate::spec;
 
 /// Sets the retention of the queue `q`, or of a definition.
 async fn retain(fixture: &Fixture, name: Option<&Name>, seconds: i64) {
@@ -17,7 +18,7 @@ async fn retain(fixture: &Fixture, name: Option<&Name>, seconds: i64) {
 }
 
 async fn finish(fixture: &Fixture, name: Option<&Name>) -> JobId {
-    let id = fixture.add_one("q", NewJob { name: name.cloned(), ..new_job() }).await;
+    let id = fixture.add_one("q", spec! { name: name.cloned(), ..new_job() }).await;
     fixture.done("q", &fixture.claim_one("q", "r").await).await;
     id
 }

@@ -3,11 +3,12 @@
 use acta_core::history::EventKind;
 use acta_core::job::{FailureKind, Tally};
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Failure, JobUpdate, NewJob, Outcome, QueueFilter, Settlement, Wave,
+    Action, Claim, ClaimOutcome, Claimant, Failure, JobUpdate, Outcome, QueueFilter, Settlement, Wave,
 };
 use acta_core::{Backoff, Job, Name, Span, State};
 
 use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job, reference};
+use crate::spec;
 
 const Q: &str = "transactions/q";
 
@@ -137,7 +138,7 @@ pub async fn a_failure_is_retried_after_the_back_off_while_attempts_remain(fixtu
     let item = fixture.item(&id).await;
     assert_eq!((item.status, item.attempts, item.claimed_by), ("system-exception", 3, Some(label("r"))));
 
-    let at_once = NewJob { backoff: Some(Backoff::None), ..new_job() };
+    let at_once = spec! { backoff: Some(Backoff::None), ..new_job() };
     fixture.add_one(Q, at_once).await;
     let job = fixture.claim_one(Q, "r").await;
     assert_eq!(fixture.settle(Q, &job, fail(FailureKind::System)).await.unwrap().state, State::Ready);
@@ -147,7 +148,7 @@ pub async fn a_failure_is_retried_after_the_back_off_while_attempts_remain(fixtu
     let result = fixture.settle(Q, &job, Outcome::Failed(failure)).await.unwrap();
     assert!((60_000..=66_000).contains(&result.run_at.unwrap().since_ms(now)));
 
-    fixture.add_one(Q, NewJob { retryable: Some(false), ..new_job() }).await;
+    fixture.add_one(Q, spec! { retryable: Some(false), ..new_job() }).await;
     let job = fixture.claim_one(Q, "r").await;
     assert_eq!(fixture.settle(Q, &job, fail(FailureKind::System)).await.unwrap().state, State::Failed);
 }
@@ -159,7 +160,7 @@ pub async fn business_failure_is_final_except_in_job_queues(fixture: Fixture) {
         ("plain", State::Failed, "failed"),
         ("queues/q", State::Scheduled, "queued"),
     ] {
-        let id = fixture.add_one(path, NewJob { max_attempts: Some(5), ..new_job() }).await;
+        let id = fixture.add_one(path, spec! { max_attempts: Some(5), ..new_job() }).await;
         let job = fixture.claim_one(path, "r").await;
         assert_eq!(fixture.settle(path, &job, fail(FailureKind::Business)).await.unwrap().state, state, "{path}");
         assert_eq!(fixture.item(&id).await.status, status, "{path}");
@@ -279,10 +280,10 @@ async fn settle_and_claim(fixture: &Fixture, path: &str, done: &[Job], count: us
 /// Jobs unblocked by an exchange follow the usual claim rules for priority, count and pauses.
 pub async fn exchange_claims_promoted_jobs_in_order(fixture: Fixture) {
     let path = "plain";
-    let of = |lane: &str, priority| NewJob { priority: Some(priority), ..in_lane(lane) };
+    let of = |lane: &str, priority| spec! { priority: Some(priority), ..in_lane(lane) };
     let heads = fixture.add(path, vec![of("A", 50), of("B", 50), of("C", 50), of("D", 50)]).await;
     let next = fixture.add(path, vec![of("A", 10), of("B", 60), in_lane("C"), in_lane("D"), in_lane("D")]).await;
-    let alone = fixture.add_one(path, NewJob { priority: Some(90), run_at: Some(Fixture::at(1)), ..new_job() }).await;
+    let alone = fixture.add_one(path, spec! { priority: Some(90), run_at: Some(Fixture::at(1)), ..new_job() }).await;
     let running = fixture.claim(path, "r", 10).await;
     assert_eq!(ids(&running), heads);
     fixture.pass(1);
@@ -381,7 +382,7 @@ pub async fn a_success_at_the_first_attempt_leaves_no_history(fixture: Fixture) 
 
 /// The history records failures, lost leases and operator actions, with fencing token, actor and reason.
 pub async fn history_records_failures_and_lost_leases(fixture: Fixture) {
-    let id = fixture.add_one(Q, NewJob { backoff: Some(Backoff::None), ..new_job() }).await;
+    let id = fixture.add_one(Q, spec! { backoff: Some(Backoff::None), ..new_job() }).await;
     let job = fixture.claim_one(Q, "one").await;
     fixture.settle(Q, &job, fail(FailureKind::System)).await.unwrap();
     fixture.claim_for(Q, "two", 1).await;
@@ -409,7 +410,7 @@ pub async fn history_records_failures_and_lost_leases(fixture: Fixture) {
 pub async fn a_refused_exchange_draws_no_random_value(fixture: Fixture) {
     let name = |text| Name::new("name", text).unwrap();
     let start = async |fixture: &Fixture| {
-        fixture.add_one(Q, NewJob { name: Some(name("report")), max_attempts: Some(2), ..new_job() }).await;
+        fixture.add_one(Q, spec! { name: Some(name("report")), max_attempts: Some(2), ..new_job() }).await;
         fixture.claim_one(Q, "r").await
     };
     let untouched = Fixture::open(reference);

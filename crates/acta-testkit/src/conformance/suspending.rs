@@ -3,11 +3,12 @@
 use acta_core::explain::{CauseCode, Suspension};
 use acta_core::internal::gate::Gate;
 use acta_core::job::FailureKind;
-use acta_core::store::{Claim, EmptyReason, Failure, NewJob, Outcome, RecordKind};
+use acta_core::store::{Claim, EmptyReason, Failure, JobSpec, Outcome, RecordKind};
 use acta_core::{Job, JobId, Name, Span, State};
 
 use crate::fixture::{Fixture, ids, in_lane, label, namespace, new_job};
 use crate::invariants::violations;
+use crate::spec;
 
 const BREAKER: &str = r#"{"breaker": 5, "maxAttempts": 1}"#;
 
@@ -15,8 +16,8 @@ fn failure(kind: FailureKind) -> Outcome {
     Outcome::Failed(Failure::new(kind, "the \"ERP\" is\0away"))
 }
 
-fn named(name: &str) -> NewJob {
-    NewJob { name: Some(Name::trusted(name)), ..new_job() }
+fn named(name: &str) -> JobSpec {
+    spec! { name: Some(Name::trusted(name)), ..new_job() }
 }
 
 /// Claims a job, if the robot gets one, and lets it succeed if `works` says so.
@@ -251,7 +252,7 @@ pub async fn only_system_failures_of_different_jobs_count(fixture: Fixture) {
     }
     assert_eq!((ends(&fixture).await, subjects(&fixture).await), ([0, 5], Vec::new()));
 
-    fixture.add("q", vec![NewJob { retryable: Some(false), ..new_job() }, new_job(), new_job()]).await;
+    fixture.add("q", vec![spec! { retryable: Some(false), ..new_job() }, new_job(), new_job()]).await;
     assert_eq!(work_off(&fixture, "r", |_| false).await, 1);
     assert_eq!(ends(&fixture).await, [0, 6], "a job that is not retryable never runs twice");
     fixture.pass(299);

@@ -2,10 +2,11 @@
 
 use acta_core::job::FailureKind;
 use acta_core::stats::{Flow, Minute, Presence, WorkerInfo, WorkerView};
-use acta_core::store::{Action, Claim, Claimant, Failure, Heartbeats, NewJob, Outcome, Overview, QueueFilter};
+use acta_core::store::{Action, Claim, Claimant, Failure, Heartbeats, JobSpec, Outcome, Overview, QueueFilter};
 use acta_core::{Backoff, State};
 
 use crate::fixture::{Fixture, label, namespace, new_job, with_key};
+use crate::spec;
 
 const Q: &str = "queues/q";
 
@@ -133,8 +134,8 @@ fn failure(kind: FailureKind) -> Outcome {
 /// Enqueues, claims, successes, failures and cancellations are counted in the minute in which they occur.
 pub async fn throughput_is_counted_per_minute(fixture: Fixture) {
     const T: &str = "transactions/t";
-    let at_once = || NewJob { backoff: Some(Backoff::None), ..new_job() };
-    let expiring = NewJob { expires_at: Some(Fixture::at(100)), ..new_job() };
+    let at_once = || spec! { backoff: Some(Backoff::None), ..new_job() };
+    let expiring = spec! { expires_at: Some(Fixture::at(100)), ..new_job() };
     let added = fixture.add(T, vec![at_once(), at_once(), with_key("k"), expiring]).await;
     fixture.add(T, vec![with_key("k")]).await;
     assert_eq!(minutes(&fixture, T).await, [(0, flow([4, 0, 0, 0, 0]))], "duplicates are not counted");
@@ -173,7 +174,7 @@ pub async fn throughput_is_counted_per_minute(fixture: Fixture) {
 
 /// Settles, promotions and claims in one commit do not cancel out in the counters.
 pub async fn exchange_counts_settles_and_claims(fixture: Fixture) {
-    let jobs: Vec<NewJob> = (0..6).map(|number| crate::fixture::in_lane(&format!("lane {}", number % 2))).collect();
+    let jobs: Vec<JobSpec> = (0..6).map(|number| crate::fixture::in_lane(&format!("lane {}", number % 2))).collect();
     fixture.add(Q, jobs).await;
     let claimed = fixture.claim(Q, "r", 10).await;
     assert_eq!(claimed.len(), 2);

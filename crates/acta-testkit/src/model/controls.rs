@@ -1,6 +1,6 @@
 //! The model's steps for timeouts, debouncing, amendments, held lanes, turns and the breaker.
 
-use acta_core::store::{Amendment, Amendments, JobBatch, JobSpec, Restart};
+use acta_core::store::{Amendment, Amendments, JobBatch, Restart};
 use acta_core::{OnDuplicate, OnLaneFailure, Store};
 
 use super::generators::{JobShape, PATHS, Pick};
@@ -23,7 +23,7 @@ pub(super) async fn add(fixture: &Fixture, path: usize, shapes: &[(JobShape, u8)
     let job = |(shape, bits): &(JobShape, u8)| {
         let replaces = bits % 2 == 0;
         let key = shape.key.or(replaces.then_some((bits >> 7, false)));
-        let mut job = JobSpec::from(new_job(&JobShape { key, ..shape.clone() }, path, now(fixture)));
+        let mut job = new_job(&JobShape { key, ..shape.clone() }, path, now(fixture));
         job.attributes.on_duplicate = replaces.then_some(OnDuplicate::Replace);
         job.attributes.max_delay = (bits % 4 == 0).then(|| seconds(bits % 20));
         job.attributes.timeout = (bits % 3 == 0).then(|| seconds(1 + bits % 7));

@@ -26,7 +26,7 @@ fn jobs(fixture: &Fixture, path: usize, shapes: &[LinkedShape], existing: &[JobI
         let after: Vec<_> = picks.iter().filter_map(dependency).collect();
         // A reference to a duplicate can be refused after numbers were drawn, which PostgreSQL does not take back.
         let shape = JobShape { key: shape.key.filter(|_| index + 1 == shapes.len()), ..shape.clone() };
-        let job = JobSpec::from(new_job(&shape, path, now(fixture))).named(&format!("item{index}"));
+        let job = new_job(&shape, path, now(fixture)).named(&format!("item{index}"));
         job.with(|job| (job.attributes.always, job.attributes.after) = (*always && !after.is_empty(), after))
     };
     shapes.iter().enumerate().map(job).collect()

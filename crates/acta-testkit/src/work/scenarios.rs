@@ -3,18 +3,19 @@
 use std::fmt::Write as _;
 
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, EmptyReason, JobQuery, JobUpdate, LaneFilter, NewJob, Outcome, QueueFilter,
+    Action, Claim, ClaimOutcome, Claimant, EmptyReason, JobQuery, JobSpec, JobUpdate, LaneFilter, Outcome, QueueFilter,
     Settlement, Wave,
 };
 use acta_core::{Job, Name, Random as _, Seeded, State};
 
 use super::Rig;
 use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job, with_key};
+use crate::spec;
 
 const ONE_PER_TENANT: &str = r#"{"limits": [{"name": "each", "by": "/tenant", "concurrency": 1}]}"#;
 
-fn of_tenant(tenant: usize) -> NewJob {
-    NewJob::new(json(&format!(r#"{{"tenant": {tenant}}}"#)))
+fn of_tenant(tenant: usize) -> JobSpec {
+    JobSpec::new(json(&format!(r#"{{"tenant": {tenant}}}"#)))
 }
 
 fn successes(jobs: &[Job]) -> Wave {
@@ -67,7 +68,7 @@ pub async fn held_back_jobs_are_parked_and_unparked_in_rounds(rig: &mut Rig, siz
 
 /// Expired jobs stand before one that can be claimed.
 pub async fn expired_jobs_are_ended_in_rounds(rig: &mut Rig, size: usize) {
-    rig.fixture.add("q", vec![NewJob { expires_at: Some(Fixture::at(1)), ..new_job() }; size]).await;
+    rig.fixture.add("q", vec![spec! { expires_at: Some(Fixture::at(1)), ..new_job() }; size]).await;
     let fresh = rig.fixture.add_one("q", new_job()).await;
     rig.fixture.pass(1);
     assert_eq!(ids(&rig.measure("a claim", async |fixture| fixture.claim("q", "r", 1).await).await), [fresh]);
@@ -75,8 +76,7 @@ pub async fn expired_jobs_are_ended_in_rounds(rig: &mut Rig, size: usize) {
 
 /// A deleted queue is gone at once, and its name is free, while its data is still being purged.
 pub async fn a_queue_is_deleted_in_rounds(rig: &mut Rig, size: usize) {
-    let in_own_lane =
-        |number: usize| NewJob { lane: Some(label(&number.to_string())), ..with_key(&number.to_string()) };
+    let in_own_lane = |number: usize| spec! { lane: Some(label(&number.to_string())), ..with_key(&number.to_string()) };
     let old = rig.fixture.add("q", (0..size).map(in_own_lane).collect()).await;
     rig.measure("the deletion", async |fixture| fixture.store.delete_queue(namespace("q"), true).await.unwrap()).await;
     let new = rig.fixture.add_one("q", in_own_lane(0)).await;
@@ -96,10 +96,10 @@ pub async fn a_queue_is_deleted_in_rounds(rig: &mut Rig, size: usize) {
 pub async fn nothing_reads_the_history_or_the_backlog(rig: &mut Rig, size: usize) {
     let (fixture, queue) = (&rig.fixture, || namespace("q"));
     add_history(fixture, size).await;
-    let named = |name: &str, job| NewJob { name: Some(Name::trusted(name)), ..job };
+    let named = |name: &str, job| spec! { name: Some(Name::trusted(name)), ..job };
     fixture.add("q", vec![named("other", in_lane("long")); size]).await;
     fixture.add("q", vec![named("other", new_job()); size]).await;
-    fixture.add("q", vec![named("other", NewJob { run_at: Some(Fixture::at(400 * 86_400)), ..new_job() }); size]).await;
+    fixture.add("q", vec![named("other", spec! { run_at: Some(Fixture::at(400 * 86_400)), ..new_job() }); size]).await;
     let by_name = || Claim { names: Some(vec![Name::trusted("own")]), count: 10, ..Claim::one(queue(), label("r")) };
     fixture.store.recover(queue()).await.unwrap();
     rig.tidy().await;
@@ -132,7 +132,7 @@ pub async fn counts_and_explanations_read_no_payloads(rig: &mut Rig, size: usize
     let payload = |tenant: usize| json(&format!(r#"{{"tenant": {tenant}, "filling": "{filling}"}}"#));
     let fixture = &rig.fixture;
     fixture.configure("q", ONE_PER_TENANT).await;
-    let job = |number: usize| NewJob { payload: payload(number % 4), ..in_lane(&number.to_string()) };
+    let job = |number: usize| spec! { payload: payload(number % 4), ..in_lane(&number.to_string()) };
     let all = fixture.add("q", (0..16).map(job).collect()).await;
     for done in fixture.claim("q", "r", 4).await {
         fixture.settle("q", &done, Outcome::Succeeded(Some(payload(0)))).await.unwrap();

@@ -57,7 +57,7 @@ async fn why(ledger: &Ledger, found: &Found, names: Option<&[Name]>) -> Result<S
             Some(until) => format!("{} (until {until})", cause.message),
             None => cause.message,
         },
-        None if ledger.store().policy(found.namespace.clone()).await?.limits.is_empty() => {
+        None if ledger.queue_at(&found.namespace).config().await?.limits.is_empty() => {
             "it could not be claimed a moment ago; run again".into()
         }
         None => "the queue's limits may admit it by now; run again".into(),

@@ -139,7 +139,7 @@ impl Queue {
     pub(super) async fn add_new(&self, AddRequest { mut jobs, key_and_digest, .. }: AddRequest) -> Result<AddOutcome> {
         let (store, trace) = (self.ledger.store(), self.ledger.traceparent());
         jobs.iter_mut().filter(|job| job.traceparent.is_none()).for_each(|job| job.traceparent.clone_from(&trace));
-        let config = store.policy(self.namespace.clone()).await?;
+        let config = store.policies(vec![self.namespace.clone()]).await?.pop().unwrap_or_default();
         let keys: Vec<_> = jobs.iter().map(|job| Some(config.complete(job).dedup.as_ref()?.key.clone())).collect();
         let replacing: Vec<_> = jobs.iter().map(|job| job.attributes.replaces()).collect();
         let mut items: Vec<Added> = match key_and_digest {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use acta_core::relay::{Row, delivery_key};
-use acta_core::store::{Deliver, Delivered, Deliveries};
+use acta_core::store::Delivered;
 use acta_core::{Label, Namespace, Result, Store};
 
 /// The deliveries to close in one queue, with their rows.
@@ -38,8 +38,7 @@ impl<T> Closing<T> {
 
     pub(super) async fn close(self, ledger: &dyn Store) -> Result<Closed<T>> {
         let (keys, rows): (Vec<Label>, Vec<T>) = self.of.into_iter().unzip();
-        let deliver = Deliver { namespace: self.namespace, deliveries: Deliveries::Close(keys) };
-        let results = match ledger.deliver(deliver).await {
+        let results = match ledger.close_deliveries(self.namespace, keys).await {
             // The ledger rejects this queue name, so it cannot have accepted these rows.
             Err(error) if error.is_job_specific() => vec![Delivered::Closed; rows.len()],
             results => results?,

@@ -2,7 +2,8 @@
 
 use std::future::Future;
 
-use acta_core::relay::{Batch, Cut, Reason, RejectionAction, Row, Source, ValidatedRow, ValidatedRows, after_refusal};
+use acta_core::internal::{Deliverable, Delivery, Polled, cut};
+use acta_core::relay::{Cut, Reason, RejectionAction, Row, Source, after_refusal};
 use acta_core::store::Delivered;
 use acta_core::{Error, Random, Result, Seeded, Span, Store};
 use acta_store::failpoint::failpoint;
@@ -71,9 +72,9 @@ impl RoundResult {
 
 impl Round<'_> {
     /// Delivers valid rows and quarantines invalid ones. Rows affected by a transient error stay unchanged.
-    pub(super) async fn run(mut self, rows: ValidatedRows, random: &mut Seeded) -> RoundResult {
-        let ValidatedRows { batches, bad, .. } = rows;
-        let mut queues = batches.iter().filter_map(|batch| batch.rows.first()).map(|(_, arrival)| &arrival.namespace);
+    pub(super) async fn run(mut self, rows: Polled, random: &mut Seeded) -> RoundResult {
+        let Polled { batches, bad, .. } = rows;
+        let mut queues = batches.iter().filter_map(|batch| batch.first()).map(|(_, delivery)| &delivery.namespace);
         let first = queues.next();
         if queues.any(|queue| Some(queue) != first) {
             // Halve the timeout, to limit how long an unresponsive queue delays the others.
@@ -96,9 +97,9 @@ impl Round<'_> {
         outcome
     }
 
-    async fn deliver(self, batch: Batch, random: Seeded) -> RoundResult {
+    async fn deliver(self, batch: Deliverable, random: Seeded) -> RoundResult {
         let mut outcome = RoundResult::empty();
-        let queues = queues(&batch.rows);
+        let queues = queues(&batch);
         let done = self.deliver_all(batch, random, &mut outcome).await;
         let Queues { served, failing } = &mut outcome.queues;
         if done.is_ok() { served } else { failing }.extend(queues);
@@ -106,18 +107,18 @@ impl Round<'_> {
         outcome
     }
 
-    async fn deliver_all(self, mut batch: Batch, mut random: Seeded, outcome: &mut RoundResult) -> Result<()> {
-        while let Some((_, ValidatedRow { namespace, .. })) = batch.rows.first() {
-            let arrivals = batch.rows.iter().map(|(row, valid)| (valid.key.clone(), row.job(valid))).collect();
+    async fn deliver_all(self, mut batch: Deliverable, mut random: Seeded, outcome: &mut RoundResult) -> Result<()> {
+        while let Some((_, Delivery { namespace, .. })) = batch.first() {
+            let arrivals = batch.iter().map(|(_, delivery)| (delivery.key.clone(), delivery.job.clone())).collect();
             match self.with_deadline(self.ledger.add_once(namespace.clone(), arrivals)).await {
                 Ok(results) => return self.settle(batch, results, outcome).await,
                 Err(Error::At { index, source }) if source.is_job_specific() => {
-                    let Some(cut) = batch.cut(index) else { return Err(*source) };
+                    let Some(cut) = cut(&mut batch, index) else { return Err(*source) };
                     self.refused(cut, &source, &mut random, outcome).await?;
                 }
                 // The rejection applies to the queue, and therefore to every row.
                 Err(error) if error.is_job_specific() => {
-                    while let Some(cut) = batch.cut(0) {
+                    while let Some(cut) = cut(&mut batch, 0) {
                         self.refused(cut, &error, &mut random, outcome).await?;
                     }
                 }
@@ -146,9 +147,9 @@ impl Round<'_> {
         }
     }
 
-    async fn settle(&self, batch: Batch, results: Vec<Delivered>, outcome: &mut RoundResult) -> Result<()> {
+    async fn settle(&self, batch: Deliverable, results: Vec<Delivered>, outcome: &mut RoundResult) -> Result<()> {
         let (mut closed, before) = (Vec::new(), outcome.to_remove.len() as u64);
-        for ((row, _), result) in batch.rows.into_iter().zip(results) {
+        for ((row, _), result) in batch.into_iter().zip(results) {
             match result {
                 Delivered::Now { .. } | Delivered::Before(_) => outcome.to_remove.push(row),
                 Delivered::Closed => closed.push(row),
@@ -198,8 +199,8 @@ impl Round<'_> {
 }
 
 /// Every `namespace` text that names the queue of a batch. Leaving out only some would let later rows pass.
-fn queues(rows: &[(Row, ValidatedRow)]) -> Vec<String> {
-    rows.first().map(|(_, valid)| valid.namespace.spellings()).unwrap_or_default()
+fn queues(rows: &Deliverable) -> Vec<String> {
+    rows.first().map(|(_, delivery)| delivery.namespace.spellings()).unwrap_or_default()
 }
 
 /// The first error of a round.

@@ -7,7 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::relay::{MAX_TAKEN, PATIENCE, PollOutcome, QueueBackoff, RelayLease, Row, Source, ValidatedRows};
+use acta_core::internal::Polled;
+use acta_core::relay::{MAX_TAKEN, PATIENCE, PollOutcome, QueueBackoff, RelayLease, Row, Source};
 use acta_core::{Error, Random, Result, Seeded, Span};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -82,11 +83,11 @@ impl SourceRelay {
             _ => unmoved,
         };
         let is_parallel = self.ledger.store().is_parallel();
-        let mut rows = ValidatedRows::default();
+        let mut rows = Polled::default();
         if !polled.rows.is_empty() {
             let id = self.id().await?;
             match self.hold().await? {
-                Some((held, ..)) => rows = ValidatedRows::of(polled.rows, &id, held, is_parallel),
+                Some((held, ..)) => rows = Polled::of(polled.rows, &id, held, is_parallel),
                 None => found = PollOutcome::Another,
             }
         }
@@ -110,7 +111,7 @@ impl SourceRelay {
                 let removed = remove(&*source, &arrived).await?;
                 let at = Instant::now();
                 let polled = source.look(MAX_TAKEN, &in_flight, &left_out).await?;
-                Ok::<_, Error>((removed, at, ValidatedRows::of(polled.rows, &id, held, is_parallel)))
+                Ok::<_, Error>((removed, at, Polled::of(polled.rows, &id, held, is_parallel)))
             };
             let started_at = Instant::now();
             let (outcome, next) = tokio::join!(self.deliver(rows, &id), prefetch);
@@ -120,7 +121,7 @@ impl SourceRelay {
             removed += before;
             // Drop the prefetched rows if they may follow an undelivered row, or if locks prevented all deletions.
             let is_stuck = before == 0 && !arrived.is_empty();
-            rows = if outcome.is_complete && !is_stuck { next } else { ValidatedRows::default() };
+            rows = if outcome.is_complete && !is_stuck { next } else { Polled::default() };
             polled_at = at;
         }
         removed += remove(&*self.source, &to_remove).await?;
@@ -157,7 +158,7 @@ impl SourceRelay {
         Ok(self.id.clone().unwrap_or_default())
     }
 
-    async fn deliver(&mut self, rows: ValidatedRows, id: &str) -> RoundResult {
+    async fn deliver(&mut self, rows: Polled, id: &str) -> RoundResult {
         let round =
             Round { source: &*self.source, ledger: &**self.ledger.store(), id, until: Instant::now() + PATIENCE };
         round.run(rows, &mut self.random).await

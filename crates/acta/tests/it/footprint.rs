@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use acta::{Context, Job, JobError, Ledger, Worker};
-use acta_core::store::{JobFilter, QueueFilter};
+use acta_core::store::{JobQuery, QueueFilter};
 use acta_testkit::postgres::{Database, Server, sql};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
@@ -186,8 +186,8 @@ fn memory_stays_flat_under_load_on_sqlite() {
 fn progress(url: &str) -> (u64, u64) {
     runtime().block_on(async {
         let ledger = Ledger::open(url).await.unwrap();
-        let filter = JobFilter { limit: 1, ..JobFilter::default() };
-        let newest = ledger.store().jobs(filter).await.unwrap().jobs[0].job.row;
+        let filter = JobQuery::new().limit(1);
+        let newest = ledger.store().search(filter).await.unwrap().jobs[0].job.row;
         let (_, tallies) = &ledger.store().queues(QueueFilter::default()).await.unwrap().queues[0];
         let waiting = tallies.iter().filter(|(tally, _)| !tally.0.is_final()).map(|(_, count)| count).sum();
         (newest, waiting)

@@ -77,7 +77,7 @@ async fn started(ledger: &Ledger, expression: &str) -> Scheduler {
 
 /// The numbers of jobs and of skipped ticks.
 async fn counts(ledger: &Ledger) -> (usize, u64) {
-    let jobs = ledger.store().jobs(acta::store::JobFilter { limit: 1_000, ..Default::default() }).await.unwrap().jobs;
+    let jobs = ledger.store().search(acta::store::JobQuery::new().limit(1_000)).await.unwrap().jobs;
     (jobs.len(), ledger.schedules().await.unwrap()[0].skipped)
 }
 

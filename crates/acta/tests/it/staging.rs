@@ -47,7 +47,7 @@ async fn relayed(source: &str, folder: &Path) -> Vec<Item> {
     Relay::new(&ledger).source(Arc::clone(&source)).until_idle(true).run(std::future::pending()).await.unwrap();
     let job_state = source.standing().await.unwrap();
     assert_eq!((job_state.pending, job_state.parked, job_state.quarantined), (0, 0, 0));
-    let page = ledger.store().jobs(JobFilter { limit: 100, ..JobFilter::default() }).await.unwrap();
+    let page = ledger.store().search(JobFilter { limit: 100, ..JobFilter::default() }.into()).await.unwrap();
     page.jobs.iter().rev().map(|found| Item::new(&found.namespace, &found.job)).collect()
 }
 
@@ -206,7 +206,9 @@ async fn waker_triggers_an_immediate_poll() {
         transaction.commit().unwrap();
         waker.wake();
         let arrives = async {
-            while ledger.store().jobs(filter.clone()).await.unwrap().jobs.len() < usize::try_from(order).unwrap() {
+            while ledger.store().search(filter.clone().into()).await.unwrap().jobs.len()
+                < usize::try_from(order).unwrap()
+            {
                 tokio::time::sleep(std::time::Duration::from_millis(2)).await;
             }
         };

@@ -10,8 +10,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use acta::{Context, Job, JobError, JobId, Ledger, State, Worker};
-use acta_core::store::{Enqueue, NewJob, QueueFilter};
+use acta_core::store::{JobBatch, JobSpec, QueueFilter};
 use acta_core::{Name, checks};
+use acta_testkit::spec;
 use controls::{
     a_chain_is_added_and_completed_in_transactions, a_job_follows_the_predecessor_of_a_cancelled_successor,
     job_succeeds_with_the_commit, lost_job_cannot_be_completed, the_last_payload_survives_a_race_with_claims,
@@ -257,9 +258,9 @@ async fn first_enqueue_registers_the_definition<S: Shop>(db: TestDb) {
         began.elapsed()
     );
     // A job enqueued by name gets the type's settings.
-    let job = NewJob { name: Some(Name::new("name", "ship").unwrap()), ..NewJob::new(acta::Json::null()) };
-    let enqueue = Enqueue { namespace: "orders".parse().unwrap(), jobs: vec![job] };
-    let added = ledger.store().enqueue(enqueue).await.unwrap().remove(0);
+    let job = spec! { name: Some(Name::new("name", "ship").unwrap()), ..JobSpec::new(acta::Json::null()) };
+    let enqueue = JobBatch::new("orders".parse().unwrap(), vec![job]);
+    let added = ledger.store().add(enqueue).await.unwrap().remove(0);
     assert_eq!(ledger.job(&added.id).await.unwrap().job.standing.max_attempts, 3);
 }
 

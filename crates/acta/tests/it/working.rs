@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use crate::common::{Bench, Order, Running, with_timeout};
 use acta::{Context, Definition, Failure, JobError, Note, Outcome, State, Worker};
 use acta_core::job::FailureKind;
-use acta_core::store::{Enqueue, NewJob};
+use acta_core::store::{JobBatch, JobSpec};
 use acta_core::{Json, Name};
+use acta_testkit::spec;
 use serde_json::json;
 use tokio::sync::{Semaphore, mpsc};
 
@@ -37,9 +38,9 @@ async fn raw_handler_sets_outcomes_and_worker_stops_when_idle(bench: Bench) {
     let namespace: acta_core::Namespace = "orders".parse().unwrap();
     let definition = Definition { max_attempts: Some(2), ..Definition::new(Name::new("name", "raw").unwrap()) };
     let job =
-        |payload: &str| NewJob { name: Some(definition.name.clone()), ..NewJob::new(Json::new(payload).unwrap()) };
+        |payload: &str| spec! { name: Some(definition.name.clone()), ..JobSpec::new(Json::new(payload).unwrap()) };
     let jobs = vec![job("{ \"a\": 1.0 }"), job("2")];
-    let added = bench.ledger.store().enqueue(Enqueue { namespace, jobs }).await.unwrap();
+    let added = bench.ledger.store().add(JobBatch::new(namespace, jobs)).await.unwrap();
     let (sender, mut noted) = mpsc::unbounded_channel();
     let worker = bench.worker().until_idle().on_note(move |note| {
         if let Note::Settled(ticket, _, answer) = note {
@@ -256,9 +257,9 @@ async fn panic_fails_the_job_but_not_the_worker(bench: Bench) {
 async fn undecodable_payload_fails_once_with_field_and_type(bench: Bench) {
     let name = Some(Name::new("name", "order").unwrap());
     let payload = Json::new(r#"{"number": "seven"}"#).unwrap();
-    let jobs = vec![NewJob { name, max_attempts: Some(5), ..NewJob::new(payload) }];
-    let enqueue = Enqueue { namespace: "orders".parse().unwrap(), jobs };
-    let id = bench.ledger.store().enqueue(enqueue).await.unwrap().remove(0).id;
+    let jobs = vec![spec! { name, max_attempts: Some(5), ..JobSpec::new(payload) }];
+    let enqueue = JobBatch::new("orders".parse().unwrap(), jobs);
+    let id = bench.ledger.store().add(enqueue).await.unwrap().remove(0).id;
     let worker = bench.worker().handle(|_: Order, _: Context| async { Ok(()) });
     let running = Running::start(worker);
     with_timeout(bench.outage.until_called("exchange", 1)).await;
@@ -276,9 +277,9 @@ async fn undecodable_payload_fails_once_with_field_and_type(bench: Bench) {
 
 async fn jobs_without_a_handler_are_not_claimed(bench: Bench) {
     let payload = Json::new("{}").unwrap();
-    let jobs = vec![NewJob { name: Some(Name::new("name", "other").unwrap()), ..NewJob::new(payload.clone()) }];
-    let enqueue = Enqueue { namespace: "orders".parse().unwrap(), jobs };
-    let id = bench.ledger.store().enqueue(enqueue).await.unwrap().remove(0).id;
+    let jobs = vec![spec! { name: Some(Name::new("name", "other").unwrap()), ..JobSpec::new(payload.clone()) }];
+    let enqueue = JobBatch::new("orders".parse().unwrap(), jobs);
+    let id = bench.ledger.store().add(enqueue).await.unwrap().remove(0).id;
     let running = Running::start(bench.worker().handle(|_: Order, _: Context| async { Ok(()) }));
     with_timeout(bench.outage.until_called("claim", 3)).await;
     running.end().await;
@@ -351,9 +352,9 @@ async fn job_enqueued_by_name_uses_the_type_definition(bench: Bench) {
     with_timeout(bench.outage.until_called("define", 1)).await;
     running.end().await;
     let name = Some(Name::new("name", "order").unwrap());
-    let jobs = vec![NewJob { name, ..NewJob::new(Json::new(r#"{"number": 1}"#).unwrap()) }];
-    let enqueue = Enqueue { namespace: "orders".parse().unwrap(), jobs };
-    let id = bench.ledger.store().enqueue(enqueue).await.unwrap().remove(0).id;
+    let jobs = vec![spec! { name, ..JobSpec::new(Json::new(r#"{"number": 1}"#).unwrap()) }];
+    let enqueue = JobBatch::new("orders".parse().unwrap(), jobs);
+    let id = bench.ledger.store().add(enqueue).await.unwrap().remove(0).id;
     assert_eq!(bench.item(&id).await.max_attempts, 3);
 }
 

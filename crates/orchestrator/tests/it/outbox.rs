@@ -14,7 +14,7 @@ use std::process::Child;
 use std::time::{Duration, Instant};
 
 use crate::common::Fixture;
-use acta_core::store::JobFilter;
+
 use acta_testkit::block_on;
 use acta_testkit::postgres::{Database, Server, sql};
 use checker::{arrived, faults};
@@ -53,10 +53,10 @@ fn crash_between_commit_and_delete_creates_no_duplicates() {
 /// Cancels and prunes all jobs, and returns their orders.
 #[cfg(feature = "failpoints")]
 fn cancel_and_prune(fixture: &Fixture) -> Vec<(usize, String)> {
-    use acta_core::store::{Action, Operation};
+    use acta_core::store::{Action, JobQuery, Operation};
     let done = arrived(fixture);
     let store = fixture.store();
-    let page = block_on(store.jobs(JobFilter { limit: 1_000, ..JobFilter::default() })).unwrap();
+    let page = block_on(store.search(JobQuery::new().limit(1_000))).unwrap();
     let ids = page.jobs.iter().map(|found| found.job.identity.id.clone()).collect();
     let namespace: acta_core::Namespace = "transactions/orders".parse().unwrap();
     let settings = acta_core::QueueSettings { retention: Some(acta_core::Span::from_millis(0)), ..Default::default() };
@@ -352,7 +352,7 @@ fn relay_waits_out_a_ledger_outage() {
     until("all rows are delivered", || shop.left() == 0);
     let store = block_on(url.parse::<acta_store::Address>().unwrap().open(std::sync::Arc::new(acta_core::SystemClock)))
         .unwrap();
-    let page = block_on(store.jobs(JobFilter { limit: 100, ..JobFilter::default() })).unwrap();
+    let page = block_on(store.search(acta_core::store::JobQuery::new().limit(100))).unwrap();
     assert_eq!(page.jobs.len(), 49);
 }
 

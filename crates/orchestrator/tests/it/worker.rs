@@ -8,9 +8,10 @@ use std::process::{Child, ChildStderr, Command, ExitStatus};
 
 use crate::common::Fixture;
 use acta_core::history::Entry;
-use acta_core::store::{Dedup, Enqueue, NewJob};
+use acta_core::store::{Dedup, JobBatch, JobSpec};
 use acta_core::{Job, JobId, Json, Label, Name, Namespace, State};
 use acta_testkit::block_on;
+use acta_testkit::spec;
 
 /// A running worker and its output.
 struct Running {
@@ -88,17 +89,17 @@ impl Shop {
     }
 
     fn put_in(&self, name: &str, payload: &str, lane: Option<&str>) -> JobId {
-        let job = NewJob {
+        let job = spec! {
             name: Some(Name::new("name", name).unwrap()),
             lane: lane.map(|lane| Label::new("lane", lane).unwrap()),
-            ..NewJob::new(Json::new(payload).unwrap())
+            ..JobSpec::new(Json::new(payload).unwrap())
         };
         self.enqueue(job)
     }
 
-    fn enqueue(&self, job: NewJob) -> JobId {
-        let enqueue = Enqueue { namespace: Self::namespace(), jobs: vec![job] };
-        block_on(self.fixture.store().enqueue(enqueue)).unwrap().remove(0).id
+    fn enqueue(&self, job: JobSpec) -> JobId {
+        let enqueue = JobBatch::new(Self::namespace(), vec![job]);
+        block_on(self.fixture.store().add(enqueue)).unwrap().remove(0).id
     }
 
     /// Starts a worker on `work`.
@@ -255,7 +256,7 @@ fn a_process_gets_the_same_input_as_under_run() {
     let dedup = Dedup { key: Label::new("job id", run_id).unwrap(), while_live: false };
     let payload = Json::new(format!(r#"{{"jobId":"{run_id}","input":{{ "a": 1.0 }}}}"#)).unwrap();
     let name = Some(Name::new("name", "show").unwrap());
-    let run = shop.enqueue(NewJob { name, dedup: Some(dedup), ..NewJob::new(payload) });
+    let run = shop.enqueue(spec! { name, dedup: Some(dedup), ..JobSpec::new(payload) });
     let other = shop.put("show", r#"{"jobId": "x", "input": 1}"#);
     let mut worker = shop.fixture.command(&["worker", "--queue", "work", "--robots", "1", "--once", "--robot", "r7"]);
     let ended = worker.env("SECRET", "s").output().unwrap();

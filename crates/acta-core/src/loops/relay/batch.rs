@@ -3,17 +3,14 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use super::{Row, ValidatedRow};
+use super::row::{Delivery, Row};
+use crate::value::Namespace;
 
 /// Smaller batches are not split, because the extra call would cost more than the parallelism saves.
 const MIN_SPLIT_ROWS: usize = 100;
 
-/// Rows to deliver to one namespace, in order.
-#[derive(Clone, Debug)]
-pub struct Batch {
-    /// Each row with the job parsed from it.
-    pub rows: Vec<(Row, ValidatedRow)>,
-}
+/// Rows to deliver to one queue, in order.
+pub type Deliverable = Vec<(Row, Delivery)>;
 
 /// The rows removed from a batch after a rejection.
 #[derive(Clone, Debug)]
@@ -24,47 +21,32 @@ pub struct Cut {
     pub behind: Vec<i64>,
 }
 
-impl Batch {
-    /// Groups rows by namespace into batches that can be delivered concurrently.
-    ///
-    /// If the ledger `is_parallel`, a large batch is split in two by lane, provided that every row has a lane and none
-    /// has a deduplication key. Rows without a lane must keep their staging order, and the first row with a given key
-    /// must win.
-    pub fn of(rows: Vec<(Row, ValidatedRow)>, is_parallel: bool) -> Vec<Self> {
-        let mut batches: BTreeMap<String, Vec<(Row, ValidatedRow)>> = BTreeMap::new();
-        for (row, arrival) in rows {
-            batches.entry(arrival.namespace.to_string()).or_default().push((row, arrival));
-        }
-        let parts = batches.into_values().flat_map(|rows| {
-            let is_ordered = |(row, _): &(Row, ValidatedRow)| row.lane.is_none() || row.dedup_key.is_some();
-            if !is_parallel || rows.len() < MIN_SPLIT_ROWS || rows.iter().any(is_ordered) {
-                return [rows, Vec::new()];
-            }
-            let (one, other) = rows.into_iter().partition(|(row, _)| is_even(row.lane.as_deref()));
-            [one, other]
-        });
-        parts.filter(|rows| !rows.is_empty()).map(|rows| Self { rows }).collect()
+/// Groups rows by `queue` into batches that can be delivered concurrently.
+///
+/// If the ledger `is_parallel`, a large batch is split in two by lane, provided that every row has a lane and none has a
+/// deduplication key. Rows without a lane must keep their staging order, and the first row with a given key must win.
+pub fn batches<T>(rows: Vec<(Row, T)>, queue: fn(&T) -> &Namespace, is_parallel: bool) -> Vec<Vec<(Row, T)>> {
+    let mut batches: BTreeMap<String, Vec<_>> = BTreeMap::new();
+    for (row, delivery) in rows {
+        batches.entry(queue(&delivery).to_string()).or_default().push((row, delivery));
     }
+    let parts = batches.into_values().flat_map(|rows| {
+        let is_ordered = |(row, _): &(Row, T)| row.lane.is_none() || row.dedup_key.is_some();
+        if !is_parallel || rows.len() < MIN_SPLIT_ROWS || rows.iter().any(is_ordered) {
+            return [rows, Vec::new()];
+        }
+        let (one, other) = rows.into_iter().partition(|(row, _)| is_even(row.lane.as_deref()));
+        [one, other]
+    });
+    parts.filter(|rows| !rows.is_empty()).collect()
+}
 
-    /// Removes the rejected row at `index` and the later rows of its lane. The rest can be retried immediately.
-    pub fn cut(&mut self, index: usize) -> Option<Cut> {
-        if index >= self.rows.len() {
-            return None;
-        }
-        let (refused, _) = self.rows.remove(index);
-        let mut behind = Vec::new();
-        if let Some(lane) = refused.lane_key() {
-            let later = self.rows.split_off(index);
-            for (row, arrival) in later {
-                if row.lane_key() == Some(lane) {
-                    behind.push(row.id);
-                } else {
-                    self.rows.push((row, arrival));
-                }
-            }
-        }
-        Some(Cut { refused, behind })
-    }
+/// Removes the rejected row at `index` and the later rows of its lane. The rest can be retried immediately.
+pub fn cut<T>(batch: &mut Vec<(Row, T)>, index: usize) -> Option<Cut> {
+    let (refused, _) = (index < batch.len()).then(|| batch.remove(index))?;
+    let lane = refused.lane_key();
+    let behind = batch.extract_if(index.., |(row, _)| lane.is_some() && row.lane_key() == lane);
+    Some(Cut { behind: behind.map(|(row, _)| row.id).collect(), refused })
 }
 
 /// Assigns a lane to one half of a split batch.
@@ -87,18 +69,22 @@ mod tests {
         RelayLease { since: Timestamp::from_millis(0), now: Timestamp::from_millis(0) }
     }
 
-    fn row(id: i64, lane: Option<u8>) -> (Row, ValidatedRow) {
+    fn row(id: i64, lane: Option<u8>) -> (Row, Delivery) {
         let row = Row::staged(id, lane.map(|lane| lane.to_string()).as_deref(), "1");
-        let arrival = row.judge("s", first_lease()).unwrap();
+        let arrival = row.delivery("s", first_lease()).unwrap();
         (row, arrival)
+    }
+
+    fn grouped(rows: Deliverable, is_parallel: bool) -> Vec<Deliverable> {
+        batches(rows, |delivery| &delivery.namespace, is_parallel)
     }
 
     #[test]
     fn large_batch_with_lanes_is_split_in_two() {
         let rows = |count: i64| (0..count).zip((0..20).cycle()).map(|(id, lane)| row(id, Some(lane))).collect();
-        assert_eq!(Batch::of(rows(99), true).len(), 1);
-        let [one, other] = &Batch::of(rows(1_000), true)[..] else { panic!("expected two batches") };
-        assert!(one.rows.len().min(other.rows.len()) > 200, "{} and {}", one.rows.len(), other.rows.len());
+        assert_eq!(grouped(rows(99), true).len(), 1);
+        let [one, other] = &grouped(rows(1_000), true)[..] else { panic!("expected two batches") };
+        assert!(one.len().min(other.len()) > 200, "{} and {}", one.len(), other.len());
     }
 
     proptest! {
@@ -109,19 +95,19 @@ mod tests {
             all_in_lanes in any::<bool>(),
             is_parallel in any::<bool>(),
         ) {
-            let rows: Vec<(Row, ValidatedRow)> = rows.iter().zip(0_i64..).map(|((queue, lane, key), id)| {
+            let rows: Vec<(Row, Delivery)> = rows.iter().zip(0_i64..).map(|((queue, lane, key), id)| {
                 let (mut row, _) = row(id, lane.or(all_in_lanes.then_some(0)));
                 row.namespace = format!("queue{queue}");
                 row.dedup_key = key.map(|key| key.to_string());
-                let arrival = row.judge("s", first_lease()).unwrap();
+                let arrival = row.delivery("s", first_lease()).unwrap();
                 (row, arrival)
             }).collect();
-            let batches = Batch::of(rows.clone(), is_parallel);
+            let batches = grouped(rows.clone(), is_parallel);
             let mut seen = std::collections::BTreeMap::new();
             for (nth, batch) in batches.iter().enumerate() {
-                prop_assert!(batch.rows.is_sorted_by_key(|(row, _)| row.id) && !batch.rows.is_empty());
-                for (row, arrival) in &batch.rows {
-                    prop_assert_eq!(&arrival.namespace, &batch.rows[0].1.namespace);
+                prop_assert!(batch.is_sorted_by_key(|(row, _)| row.id) && !batch.is_empty());
+                for (row, arrival) in batch {
+                    prop_assert_eq!(&arrival.namespace, &batch[0].1.namespace);
                     prop_assert!(seen.insert(row.id, nth).is_none());
                 }
             }
@@ -140,13 +126,13 @@ mod tests {
 
         #[test]
         fn cut_removes_only_the_rest_of_the_lane(lanes in proptest::collection::vec(prop::option::of(0..3_u8), 1..20), at in any::<prop::sample::Index>()) {
-            let rows: Vec<(Row, ValidatedRow)> = lanes.iter().zip(0_i64..).map(|(lane, id)| row(id, *lane)).collect();
+            let rows: Vec<(Row, Delivery)> = lanes.iter().zip(0_i64..).map(|(lane, id)| row(id, *lane)).collect();
             let at = at.index(rows.len());
             let refused = rows[at].0.clone();
-            let mut batch = Batch { rows };
-            let cut = batch.cut(at).unwrap();
+            let mut batch = rows;
+            let cut = cut(&mut batch, at).unwrap();
             prop_assert_eq!(&cut.refused, &refused);
-            let left: Vec<i64> = batch.rows.iter().map(|(row, _)| row.id).collect();
+            let left: Vec<i64> = batch.iter().map(|(row, _)| row.id).collect();
             prop_assert!(left.is_sorted());
             prop_assert_eq!(left.len() + cut.behind.len() + 1, lanes.len());
             for (lane, id) in lanes.iter().zip(0_i64..) {

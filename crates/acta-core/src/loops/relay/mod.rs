@@ -3,12 +3,12 @@
 //! A [`Source`] stores the rows and applies these decisions. This module does no I/O and reads no clock.
 
 mod backoff;
-mod batch;
+pub(crate) mod batch;
 mod pacing;
-mod row;
+pub(crate) mod row;
 mod source;
 mod staged;
-mod validation;
+pub(crate) mod validation;
 
 use std::time::Duration;
 
@@ -16,14 +16,13 @@ use crate::model::Span;
 use crate::value::{Error, Result};
 
 pub use backoff::QueueBackoff;
-pub use batch::{Batch, Cut};
+pub use batch::Cut;
 pub use pacing::{IDLE, Pace, PollOutcome, RejectionAction, after_refusal};
-pub use row::{Row, ValidatedRow, delivery_key, new_message};
+pub use row::{Row, delivery_key, new_message};
 pub use source::{
     DiscardAudit, Discarded, OutboxStats, PollResult, QuarantineFilter, Quarantined, RelayLease, Requeue, Source,
 };
 pub use staged::Staged;
-pub use validation::ValidatedRows;
 
 pub use crate::model::retention::is_delivery_key;
 

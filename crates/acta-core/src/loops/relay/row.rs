@@ -2,7 +2,6 @@
 
 use super::staged::Options;
 use super::{DEDUP_WINDOW, Reason, RelayLease};
-use crate::compat::jobs::NewJob;
 use crate::model::{Attributes, DELIVERY_PREFIX, Dedup, JobSpec};
 use crate::value::{Error, Json, Label, Name, Namespace, Random, Timestamp};
 
@@ -35,15 +34,15 @@ pub struct Row {
     pub has_behind: bool,
 }
 
-/// A validated row, ready for delivery to the ledger.
+/// A valid row, ready for delivery to the ledger.
 #[derive(Clone, Debug)]
-pub struct ValidatedRow {
+pub struct Delivery {
     /// The target namespace.
     pub namespace: Namespace,
     /// The idempotency key of the delivery.
     pub key: Label,
     /// The job.
-    pub job: NewJob,
+    pub job: JobSpec,
 }
 
 /// Builds a delivery's idempotency key from the outbox id and the message id. Neither id is ever reused, so keys stay
@@ -84,22 +83,17 @@ impl Row {
     }
 
     /// Converts the row to a job, or returns the reason to quarantine it.
-    pub fn judge(&self, source: &str, held: RelayLease) -> Result<ValidatedRow, Reason> {
+    #[doc(hidden)]
+    pub fn delivery(&self, source: &str, held: RelayLease) -> Result<Delivery, Reason> {
         // The earliest time at which the row could have been delivered.
         let since = held.since.max(self.requeued_at.unwrap_or(self.staged_at));
         if held.now.since_ms(since) > DEDUP_WINDOW.as_millis() {
             return Err(Reason::OutcomeUnknown);
         }
-        self.arrival(source).map_err(|error| Reason::Malformed(error.to_string()))
+        self.parse(source).map_err(|error| Reason::Malformed(error.to_string()))
     }
 
-    /// The job of a row that was judged `valid`, with the attributes that a [`ValidatedRow`] cannot hold.
-    pub fn job(&self, valid: &ValidatedRow) -> JobSpec {
-        let attributes = self.parse_options().map(|(_, attributes)| attributes).unwrap_or_default();
-        JobSpec { attributes, ..valid.job.clone().into() }
-    }
-
-    fn parse_options(&self) -> Result<(Options, Attributes), Error> {
+    pub(crate) fn parse_options(&self) -> Result<(Options, Attributes), Error> {
         match &self.options {
             None => Ok((Options::default(), Attributes::default())),
             // Serde would accept an array as positional fields.
@@ -114,11 +108,11 @@ impl Row {
         }
     }
 
-    fn arrival(&self, source: &str) -> Result<ValidatedRow, Error> {
-        let (options, _) = self.parse_options()?;
+    fn parse(&self, source: &str) -> Result<Delivery, Error> {
+        let (options, attributes) = self.parse_options()?;
         let text = |what, text: &Option<String>| text.as_deref().map(|text| Label::new(what, text)).transpose();
         let while_live = options.while_live.unwrap_or(false);
-        let job = NewJob {
+        let job = JobSpec {
             name: self.name.as_deref().map(|name| Name::new("name", name)).transpose()?,
             lane: text("lane", &self.lane)?,
             priority: options.priority,
@@ -131,11 +125,12 @@ impl Row {
             retryable: options.retryable,
             backoff: options.backoff,
             traceparent: options.traceparent,
-            payload: Json::new(&self.payload)?,
+            ..JobSpec::new(Json::new(&self.payload)?)
         };
         let namespace: Namespace = self.namespace.parse()?;
+        // The ledger checks the attributes, because the queue's settings may supply a key that they need.
         job.check(namespace.family(), None)?;
-        Ok(ValidatedRow { namespace, key: delivery_key(source, &self.message)?, job })
+        Ok(Delivery { namespace, key: delivery_key(source, &self.message)?, job: JobSpec { attributes, ..job } })
     }
 }
 
@@ -160,14 +155,14 @@ mod tests {
     }
 
     fn error_of(row: &Row) -> String {
-        row.judge("shop", held(0, 0)).unwrap_err().to_string()
+        row.delivery("shop", held(0, 0)).unwrap_err().to_string()
     }
 
     #[test]
     fn row_converts_to_a_job() {
         let options = r#"{"maxAttempts": 4, "lease": "2m", "key": "INV-1", "whileLive": true, "backoff": "none"}"#;
         let row = Row { options: Some(options.into()), dedup_key: Some("once".into()), ..row() };
-        let ValidatedRow { namespace, key, job } = row.judge("shop", held(0, 0)).unwrap();
+        let Delivery { namespace, key, job } = row.delivery("shop", held(0, 0)).unwrap();
         assert_eq!((namespace.to_string(), key.as_str()), ("transactions/mail".into(), "outbox:shop:6f1c"));
         assert_eq!(job.payload.as_str(), "{\"to\": 1.0}");
         assert_eq!((job.max_attempts, job.lease), (Some(4), Some(Span::from_millis(120_000))));
@@ -178,7 +173,7 @@ mod tests {
     #[test]
     fn staged_job_round_trips() {
         let label = |text: &str| Label::new("label", text).ok();
-        let job = NewJob {
+        let job = JobSpec {
             name: Name::new("name", "send").ok(),
             lane: label("a \"quoted\" lane"),
             priority: Some(7),
@@ -191,17 +186,17 @@ mod tests {
             retryable: Some(false),
             backoff: Some(Backoff::None),
             traceparent: Traceparent::new("00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01").ok(),
-            ..NewJob::new(Json::new("{\"n\":  1.0}").unwrap())
+            ..JobSpec::new(Json::new("{\"n\":  1.0}").unwrap())
         };
         let namespace: Namespace = "mail".parse().unwrap();
-        for job in [job, NewJob::new(Json::null())] {
-            let Staged { namespace, name, payload, lane, dedup_key, options } = Staged::of(&namespace, &job).unwrap();
+        for job in [job, JobSpec::new(Json::null())] {
+            let Staged { namespace, name, payload, lane, dedup_key, options } = Staged::new(&namespace, &job).unwrap();
             let row = Row { namespace, name, payload, lane, dedup_key, options, ..row() };
-            let arrival = row.judge("shop", held(0, 0)).unwrap();
+            let arrival = row.delivery("shop", held(0, 0)).unwrap();
             assert_eq!(format!("{:?}", arrival.job), format!("{job:?}"));
         }
-        let job = NewJob { priority: Some(7), ..NewJob::new(Json::null()) };
-        assert!(Staged::of(&"queues/mail".parse().unwrap(), &job).is_err(), "staging should reject the job");
+        let job = JobSpec { priority: Some(7), ..JobSpec::new(Json::null()) };
+        assert!(Staged::new(&"queues/mail".parse().unwrap(), &job).is_err(), "staging should reject the job");
     }
 
     #[test]
@@ -209,10 +204,10 @@ mod tests {
         let mut job = JobSpec { max_attempts: Some(2), ..JobSpec::new(Json::null()) };
         job.attributes.scheduled_at = Some(Timestamp::from_millis(1_000));
         let row = Row { options: Staged::new(&"mail".parse().unwrap(), &job).unwrap().options, ..row() };
-        let delivered = row.job(&row.judge("shop", held(0, 0)).unwrap());
+        let delivered = row.delivery("shop", held(0, 0)).unwrap().job;
         assert_eq!((delivered.attributes, delivered.max_attempts), (job.attributes, Some(2)));
         let unset = Row { options: Some(r#"{"scheduledAt": null, "maxAttempts": 2}"#.into()), ..row.clone() };
-        assert_eq!(unset.judge("shop", held(0, 0)).unwrap().job.max_attempts, Some(2));
+        assert_eq!(unset.delivery("shop", held(0, 0)).unwrap().job.max_attempts, Some(2));
         for options in [r#"{"scheduledAt": "soon"}"#, r#"{"scheduledAt": "2030-01-01T00:00:00Z", "color": 1}"#] {
             assert!(error_of(&Row { options: Some(options.into()), ..row.clone() }).starts_with("malformed: options"));
         }
@@ -249,10 +244,10 @@ mod tests {
     fn row_older_than_the_dedup_window_is_quarantined() {
         assert!(DEDUP_WINDOW < TOMBSTONE, "tombstones must outlast the deduplication window");
         let late = DEDUP_WINDOW.as_millis();
-        assert!(row().judge("shop", held(0, late)).is_ok());
-        assert_eq!(row().judge("shop", held(0, late + 1)).unwrap_err(), Reason::OutcomeUnknown);
-        assert!(row().judge("shop", held(1, late + 1)).is_ok(), "the window starts at the first possible delivery");
+        assert!(row().delivery("shop", held(0, late)).is_ok());
+        assert_eq!(row().delivery("shop", held(0, late + 1)).unwrap_err(), Reason::OutcomeUnknown);
+        assert!(row().delivery("shop", held(1, late + 1)).is_ok(), "the window starts at the first possible delivery");
         let requeued = Row { requeued_at: Some(Timestamp::from_millis(1)), ..row() };
-        assert!(requeued.judge("shop", held(0, late + 1)).is_ok(), "a requeue restarts the window");
+        assert!(requeued.delivery("shop", held(0, late + 1)).is_ok(), "a requeue restarts the window");
     }
 }

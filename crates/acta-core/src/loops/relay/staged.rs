@@ -9,7 +9,7 @@ use crate::value::{Error, Label, Namespace, Result, Timestamp, Traceparent};
 /// The `options` column. Uses the same keys as the ledger's `enqueue_many`.
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub(super) struct Options {
+pub(crate) struct Options {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) priority: Option<u8>,
     #[serde(skip_serializing_if = "Option::is_none")]

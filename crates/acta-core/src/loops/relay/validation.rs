@@ -2,20 +2,21 @@
 
 use std::collections::HashSet;
 
-use super::{Batch, Reason, RelayLease, Row};
+use super::batch::{Deliverable, batches};
+use super::{Reason, RelayLease, Row};
 
 /// Polled rows, split into deliverable and undeliverable.
 #[derive(Debug, Default)]
-pub struct ValidatedRows {
+pub struct Polled {
     /// The deliverable rows.
-    pub batches: Vec<Batch>,
+    pub batches: Vec<Deliverable>,
     /// The rows to quarantine.
     pub bad: Vec<(Row, Reason)>,
     /// The ids of all polled rows.
     pub ids: Vec<i64>,
 }
 
-impl ValidatedRows {
+impl Polled {
     /// Validates and batches the rows of outbox `id`, in order. Rows that follow an undeliverable row in its lane are
     /// left for a later poll, after that row has been quarantined.
     pub fn of(rows: Vec<Row>, id: &str, held: RelayLease, is_parallel: bool) -> Self {
@@ -27,15 +28,15 @@ impl ValidatedRows {
             if !stopped.is_empty() && row.lane_key().map(owned).is_some_and(|lane| stopped.contains(&lane)) {
                 continue;
             }
-            match row.judge(id, held) {
-                Ok(arrival) => good.push((row, arrival)),
+            match row.delivery(id, held) {
+                Ok(delivery) => good.push((row, delivery)),
                 Err(reason) => {
                     stopped.extend(row.lane_key().map(owned));
                     bad.push((row, reason));
                 }
             }
         }
-        Self { batches: Batch::of(good, is_parallel), bad, ids }
+        Self { batches: batches(good, |delivery| &delivery.namespace, is_parallel), bad, ids }
     }
 }
 
@@ -58,8 +59,8 @@ mod tests {
             row(7, a, "oops"),
         ];
         let held = RelayLease { since: Timestamp::from_millis(0), now: Timestamp::from_millis(0) };
-        let ValidatedRows { batches, bad, ids } = ValidatedRows::of(rows, "shop", held, false);
-        let good: Vec<i64> = batches.iter().flat_map(|batch| &batch.rows).map(|(row, _)| row.id).collect();
+        let Polled { batches, bad, ids } = Polled::of(rows, "shop", held, false);
+        let good: Vec<i64> = batches.iter().flatten().map(|(row, _)| row.id).collect();
         assert_eq!(good, [1, 4, 6]);
         assert_eq!(bad.iter().map(|(row, _)| row.id).collect::<Vec<_>>(), [2, 5]);
         assert_eq!(ids, [1, 2, 3, 4, 5, 6, 7]);

@@ -2,6 +2,7 @@
 
 use acta::Ledger;
 use acta::outbox;
+use acta_core::internal::Delivery;
 use acta_core::relay::RelayLease;
 use acta_core::{Error, Result};
 
@@ -55,9 +56,9 @@ impl Shop {
             let refused =
                 |why: String| Error::conflict(format!("the ledger refuses {name}: {why}; Deliver retries it"));
             let lease = RelayLease { since: row.staged_at, now: row.staged_at };
-            let valid = row.judge(&source, lease).map_err(|reason| refused(reason.to_string()))?;
-            let delivery = vec![(valid.key.clone(), row.job(&valid))];
-            ledger.store().add_once(valid.namespace, delivery).await.map_err(|error| refused(error.to_string()))?;
+            let Delivery { namespace, key, job } =
+                row.delivery(&source, lease).map_err(|reason| refused(reason.to_string()))?;
+            ledger.store().add_once(namespace, vec![(key, job)]).await.map_err(|error| refused(error.to_string()))?;
             *is_in_ledger = true;
             names.push(name.as_str());
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use acta::Ledger;
 use acta_core::snapshot::MemoryStore;
-use acta_core::store::{Action, Define, Enqueue, JobFilter, NewJob, Operation};
+use acta_core::store::{Action, Define, JobBatch, JobQuery, JobSpec, Operation};
 use acta_core::{
     Backoff, Clock, Definition, Error, Job, JobId, Json, Label, ManualClock, Name, Namespace, QueueSettings, Result,
     Seeded, Span, State, Store, Timestamp,
@@ -123,14 +123,12 @@ impl Sandbox {
 
     async fn enqueue(&mut self, group: &Group, priority: u8) -> Result<()> {
         let name = self.next_name(group)?;
-        let job = NewJob {
-            name: Some(Name::trusted(group.job)),
-            key: Some(Label::trusted(name.as_str())),
-            lane: group.explicit_lane().map(Label::trusted),
-            priority: Some(priority),
-            ..NewJob::new(Json::new(serde_json::json!({ "tenant": group.letter }).to_string())?)
-        };
-        for added in self.store().enqueue(Enqueue { namespace: self.queue.clone(), jobs: vec![job] }).await? {
+        let mut job = JobSpec::new(Json::new(serde_json::json!({ "tenant": group.letter }).to_string())?);
+        job.name = Some(Name::trusted(group.job));
+        job.key = Some(Label::trusted(name.as_str()));
+        job.lane = group.explicit_lane().map(Label::trusted);
+        job.priority = Some(priority);
+        for added in self.store().add(JobBatch::new(self.queue.clone(), vec![job])).await? {
             self.log(format!("{name} is enqueued as {}.", added.state));
         }
         Ok(())
@@ -148,7 +146,7 @@ impl Sandbox {
 
     /// Reloads the jobs, and logs those that have become the head of their lane.
     pub(super) async fn refresh(&mut self) -> Result<()> {
-        let page = self.store().jobs(JobFilter { limit: MAX_JOBS, ..JobFilter::default() }).await?;
+        let page = self.store().search(JobQuery::new().limit(MAX_JOBS)).await?;
         let jobs: Vec<Job> = page.jobs.into_iter().rev().map(|found| found.job).collect();
         for (before, after) in std::mem::take(&mut self.jobs).iter().zip(&jobs) {
             if before.standing.state == State::Blocked && after.standing.state.is_head() {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Enqueue, NewJob, Outcome, Settlement, Wave};
+use acta_core::store::{Claim, ClaimOutcome, Claimant, JobBatch, JobSpec, Outcome, Settlement, Wave};
 use acta_core::{Clock, Job, JobId, Json, Label, Namespace, Result, State, Store, SystemClock};
 use acta_store::{FileStore, SqliteStore, file, sqlite};
 
@@ -66,14 +66,14 @@ pub(crate) fn acknowledgements(child: &mut Child) -> impl Iterator<Item = String
     lines.filter_map(|line| line.strip_prefix("ack ").map(ToOwned::to_owned))
 }
 
-pub(crate) async fn add(store: &dyn Store, jobs: Vec<NewJob>) -> Result<Vec<JobId>> {
-    let added = store.enqueue(Enqueue { namespace: queue(), jobs }).await?;
+pub(crate) async fn add(store: &dyn Store, jobs: Vec<JobSpec>) -> Result<Vec<JobId>> {
+    let added = store.add(JobBatch::new(queue(), jobs)).await?;
     Ok(added.into_iter().map(|added| added.id).collect())
 }
 
 /// A job with a number in its payload.
-pub(crate) fn numbered(number: usize) -> NewJob {
-    NewJob::new(Json::new(number.to_string()).unwrap())
+pub(crate) fn numbered(number: usize) -> JobSpec {
+    JobSpec::new(Json::new(number.to_string()).unwrap())
 }
 
 /// Claims up to `count` jobs.

@@ -4,15 +4,16 @@ use std::sync::{Arc, OnceLock};
 
 use acta_core::job::FailureKind;
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Dedup, Enqueue, Failure, Heartbeats, Hold, JobBatch, JobUpdate, NewJob,
-    Operation, Outcome, Report, Settlement, Wave,
+    Action, Claim, ClaimOutcome, Claimant, Dedup, Failure, Heartbeats, Hold, JobBatch, JobSpec, JobUpdate, Operation,
+    Outcome, Report, Settlement, Wave,
 };
 use acta_core::workflow::{LinkQuery, Relation, Spawn, wait_for_children};
 use acta_core::{
-    Clock, Job, Json, Label, ManualClock, Name, Namespace, QueuePolicy, Seeded, Span, Store, SystemClock, Timestamp,
+    Clock, Job, Json, Label, ManualClock, Name, Namespace, QueueConfig, Seeded, Span, Store, SystemClock, Timestamp,
 };
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::postgres::{Database, Server, sql};
+use acta_testkit::spec;
 use acta_testkit::workflows;
 use tokio_postgres::NoTls;
 
@@ -39,25 +40,25 @@ fn queue() -> Namespace {
     "mail".parse().unwrap()
 }
 
-fn jobs(count: usize, of: impl Fn(usize) -> NewJob) -> Vec<NewJob> {
+fn jobs(count: usize, of: impl Fn(usize) -> JobSpec) -> Vec<JobSpec> {
     (0..count).map(of).collect()
 }
 
-fn plain(_: usize) -> NewJob {
-    NewJob::new(Json::new("{}").unwrap())
+fn plain(_: usize) -> JobSpec {
+    JobSpec::new(Json::new("{}").unwrap())
 }
 
-fn named(number: usize) -> NewJob {
-    NewJob { name: Some(Name::new("name", "send").unwrap()), ..plain(number) }
+fn named(number: usize) -> JobSpec {
+    spec! { name: Some(Name::new("name", "send").unwrap()), ..plain(number) }
 }
 
-fn in_lane(number: usize) -> NewJob {
-    NewJob { lane: Some(Label::new("lane", &format!("lane {number}")).unwrap()), ..plain(number) }
+fn in_lane(number: usize) -> JobSpec {
+    spec! { lane: Some(Label::new("lane", &format!("lane {number}")).unwrap()), ..plain(number) }
 }
 
-fn with_key(number: usize) -> NewJob {
+fn with_key(number: usize) -> JobSpec {
     let key = Label::new("key", &format!("key {number}")).unwrap();
-    NewJob { dedup: Some(Dedup { key, while_live: number.is_multiple_of(2) }), ..plain(number) }
+    spec! { dedup: Some(Dedup { key, while_live: number.is_multiple_of(2) }), ..plain(number) }
 }
 
 fn failure(kind: FailureKind) -> Outcome {
@@ -130,15 +131,15 @@ impl Stage {
         self.settle(failed, |number| failure(kind(number))).await;
         self.settle(waiting, |_| signal()).await;
         self.add(jobs(6_000, |number| in_lane(number % LANES))).await;
-        self.add(jobs(2_000, |number| NewJob { run_at: Some(self.later(86_400 * 365)), ..named(number) })).await;
+        self.add(jobs(2_000, |number| spec! { run_at: Some(self.later(86_400 * 365)), ..named(number) })).await;
         self.claim(1_000).await;
         self.add(jobs(3_000, plain)).await;
         self.store.recover(queue()).await.unwrap();
         sql(&self.url(), FOREIGN).unwrap();
     }
 
-    async fn add(&self, jobs: Vec<NewJob>) {
-        self.store.enqueue(Enqueue { namespace: queue(), jobs }).await.unwrap();
+    async fn add(&self, jobs: Vec<JobSpec>) {
+        self.store.add(JobBatch::new(queue(), jobs)).await.unwrap();
     }
 
     fn asks(count: usize) -> Claim {
@@ -168,8 +169,8 @@ impl Stage {
     }
 
     /// Adds jobs at the front of the queue and claims the given number.
-    async fn fresh(&self, count: usize, claimed: usize, of: impl Fn(usize) -> NewJob) -> Vec<Job> {
-        self.add(jobs(count, |number| NewJob { priority: Some(100), ..of(number) })).await;
+    async fn fresh(&self, count: usize, claimed: usize, of: impl Fn(usize) -> JobSpec) -> Vec<Job> {
+        self.add(jobs(count, |number| spec! { priority: Some(100), ..of(number) })).await;
         self.claim(claimed).await
     }
 
@@ -193,13 +194,13 @@ impl Stage {
 
         self.add(jobs(100, named)).await;
         record_plans("enqueue");
-        self.add(jobs(100, |number| NewJob { priority: Some(90), ..in_lane(number) })).await;
+        self.add(jobs(100, |number| spec! { priority: Some(90), ..in_lane(number) })).await;
         record_plans("enqueue, in lanes");
         self.add(jobs(100, |number| with_key(number + 1_950))).await;
         record_plans("enqueue, with keys");
-        self.add(jobs(50, |number| NewJob { run_at: Some(self.later(60)), ..named(number) })).await;
+        self.add(jobs(50, |number| spec! { run_at: Some(self.later(60)), ..named(number) })).await;
         record_plans("enqueue, scheduled");
-        self.add(jobs(50, |number| NewJob { expires_at: Some(self.later(60)), ..plain(number) })).await;
+        self.add(jobs(50, |number| spec! { expires_at: Some(self.later(60)), ..plain(number) })).await;
         record_plans("enqueue, expiring");
 
         self.claim(100).await;
@@ -242,7 +243,7 @@ impl Stage {
         self.store.apply_retention(queue(), acta_testkit::fixture::ids(&plain_ones)).await.unwrap();
         record_plans("apply the retention");
         let limits = r#"{"limits": [{"name": "tenants", "by": "/tenant", "rate": "5/1s", "concurrency": 5000}]}"#;
-        self.store.swap_policy(queue(), QueuePolicy::default(), serde_json::from_str(limits).unwrap()).await.unwrap();
+        self.store.swap_config(queue(), QueueConfig::default(), serde_json::from_str(limits).unwrap()).await.unwrap();
         capture::take();
         self.claim(1).await;
         self.store.claim(Claim { why: true, ..Self::asks(1) }).await.unwrap();
@@ -285,7 +286,7 @@ impl Stage {
         store.spawn(Spawn::new(flows.clone(), id.clone(), Claimant::fence(1), "all", children)).await.unwrap();
         settle(&parent, wait_for_children()).await;
         settle(&claim(10).await, Outcome::Succeeded(None)).await;
-        store.explain(id.clone()).await.unwrap();
+        store.diagnose(id.clone()).await.unwrap();
         store.child_counts(id.clone(), None).await.unwrap();
         for relation in [Relation::Children, Relation::Dependencies, Relation::Dependents] {
             store.links(LinkQuery::new(id.clone(), relation)).await.unwrap();
@@ -321,7 +322,7 @@ impl Stage {
         store.job(id()).await.unwrap();
         store.history(id()).await.unwrap();
         store.steps(id()).await.unwrap();
-        store.explain(id()).await.unwrap();
+        store.diagnose(id()).await.unwrap();
         store.key_records(queue(), vec![Label::trusted("key 7")]).await.unwrap();
         store.check_writable().await.unwrap();
         for descending in [false, true] {

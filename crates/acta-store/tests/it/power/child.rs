@@ -10,13 +10,14 @@ use std::sync::Arc;
 
 use acta_core::job::FailureKind;
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Enqueue, Failure, NewJob, Operation, Outcome, Settlement, Wave,
+    Action, Claim, ClaimOutcome, Claimant, Failure, JobBatch, JobSpec, Operation, Outcome, Settlement, Wave,
 };
 use acta_core::{Error, Job, JobId, Label, ManualClock, Result, Seeded, State, Store, Timestamp};
 use acta_store::sqlite::Synchronous;
 use acta_store::{FileStore, SqliteStore, file, sqlite};
 use acta_testkit::block_on;
 use acta_testkit::fixture::{Fixture, START, json, label, namespace, with_key};
+use acta_testkit::spec;
 use tokio::task::JoinSet;
 
 /// Printed once every caller has hit the full disk, before the child waits for space.
@@ -61,16 +62,16 @@ struct Caller {
 }
 
 /// A job with the given deduplication key.
-fn job(key: &str) -> NewJob {
+fn job(key: &str) -> JobSpec {
     job_of(key, 1_000)
 }
 
-fn job_of(key: &str, size: usize) -> NewJob {
+fn job_of(key: &str, size: usize) -> JobSpec {
     let filling = "x".repeat(size);
-    NewJob { payload: json(&format!(r#"{{"key": "{key}", "filling": "{filling}"}}"#)), ..with_key(key) }
+    spec! { payload: json(&format!(r#"{{"key": "{key}", "filling": "{filling}"}}"#)), ..with_key(key) }
 }
 
-fn oversized_batch() -> Vec<NewJob> {
+fn oversized_batch() -> Vec<JobSpec> {
     (0..80).map(|number| job_of(&format!("too-much-{number}"), 100_000)).collect()
 }
 
@@ -81,13 +82,13 @@ impl Caller {
     }
 
     /// Enqueues a job whose key must be new.
-    async fn enqueue(&self, job: NewJob) -> Result<JobId> {
+    async fn enqueue(&self, job: JobSpec) -> Result<JobId> {
         Ok(self.enqueue_all(vec![job]).await?.remove(0))
     }
 
-    async fn enqueue_all(&self, jobs: Vec<NewJob>) -> Result<Vec<JobId>> {
+    async fn enqueue_all(&self, jobs: Vec<JobSpec>) -> Result<Vec<JobId>> {
         let keys: Vec<Label> = jobs.iter().flat_map(|job| &job.dedup).map(|dedup| dedup.key.clone()).collect();
-        let added = self.store.enqueue(Enqueue { namespace: namespace("queues/q"), jobs }).await?;
+        let added = self.store.add(JobBatch::new(namespace("queues/q"), jobs)).await?;
         for (added, key) in added.iter().zip(keys) {
             assert!(added.created, "{key} already exists");
             self.note("enqueued", &added.id, key);
@@ -128,7 +129,7 @@ impl Caller {
         for round in 0..ROUNDS {
             let key = format!("{}-{round}", self.number);
             let lane = (round % 3 > 0).then(|| label(&format!("lane-{}", round % 4)));
-            self.enqueue(NewJob { lane: lane.clone(), ..job(&key) }).await?;
+            self.enqueue(spec! { lane: lane.clone(), ..job(&key) }).await?;
             if let Some(job) = self.claim().await? {
                 let failed = || Outcome::Failed(Failure::new(FailureKind::Business, "no such invoice"));
                 let outcome = if round % 4 == 3 { failed() } else { Outcome::Succeeded(Some(json("[1]"))) };
@@ -140,7 +141,7 @@ impl Caller {
                 // block.
                 let is_paused = round % 2 == 0;
                 let (run_at, lane) = (Some(Fixture::at(86_400)), lane.filter(|_| !is_paused));
-                let id = self.enqueue(NewJob { run_at, lane, ..job(&later) }).await?;
+                let id = self.enqueue(spec! { run_at, lane, ..job(&later) }).await?;
                 let action = if is_paused { Action::Pause } else { Action::Cancel { force: false } };
                 self.operate(id, action).await?;
             }
@@ -174,7 +175,7 @@ impl Caller {
     async fn add_and_end_one(&self, round: usize, refused: &mut Refused) -> Result<()> {
         let key = format!("{}-{round}", self.number);
         let lane = (round % 2 == 1).then(|| label("lane"));
-        if let Err(error) = self.enqueue(NewJob { lane, ..job(&key) }).await {
+        if let Err(error) = self.enqueue(spec! { lane, ..job(&key) }).await {
             refused.keys.push(key);
             return Err(error);
         }
@@ -189,8 +190,8 @@ impl Caller {
     /// Enqueues more than fits on the disk or in SQLite's cache. The error then occurs mid-statement and also rolls
     /// back other callers' work in the same commit group.
     async fn enqueue_oversized(&self) {
-        let enqueue = Enqueue { namespace: namespace("queues/q"), jobs: oversized_batch() };
-        let error = self.store.enqueue(enqueue).await.expect_err("there is no room for that");
+        let enqueue = JobBatch::new(namespace("queues/q"), oversized_batch());
+        let error = self.store.add(enqueue).await.expect_err("there is no room for that");
         self.check_refusal(&error);
     }
 

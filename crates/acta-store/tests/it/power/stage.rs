@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use acta_core::Result;
-use acta_core::store::{Enqueue, Found};
+use acta_core::store::{Found, JobBatch};
 use acta_testkit::fixture::{in_lane, namespace};
 use acta_testkit::{block_on, invariants};
 use tempfile::TempDir;
@@ -124,7 +124,7 @@ pub(super) fn open_again(kind: Kind, files: &Files) -> Result<(Vec<Found>, Vec<S
     let store = &*child::open(kind, folder.path())?;
     let jobs = block_on(invariants::all_jobs(store))?;
     // The ledger must also accept writes.
-    let enqueue = Enqueue { namespace: namespace("queues/q"), jobs: vec![in_lane("lane-1")] };
-    block_on(store.enqueue(enqueue))?;
+    let enqueue = JobBatch::new(namespace("queues/q"), vec![in_lane("lane-1")]);
+    block_on(store.add(enqueue))?;
     Ok((jobs, block_on(invariants::violations(store))?))
 }

@@ -1,14 +1,12 @@
 //! The store calls that a client sends to its server. The operations that need the others are sent whole.
 
-use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use acta_core::explain::{Explanation, LaneView};
+use acta_core::explain::LaneView;
 use acta_core::history::Entry;
 use acta_core::limit::LimitUsage;
 use acta_core::store::{
-    Beat, Claim, ClaimAnswer, Claimant, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, FailurePage,
-    FileStep, FileWrite, Finding, Found, Heartbeats, Hold, JobFilter, JobQuery, LaneFilter, Mark, Operated, Operation,
+    Beat, Claim, ClaimAnswer, Claimant, FailurePage, FileStep, FileWrite, Found, Heartbeats, JobQuery, LaneFilter,
     Overview, Page, QueueFilter, Report, SettleAnswer, Settlement, Wave,
 };
 use acta_core::trend::Trend;
@@ -229,61 +227,5 @@ impl Store for Remote {
 
     fn is_parallel(&self) -> bool {
         false
-    }
-
-    async fn enqueue(&self, _: Enqueue) -> Result<Vec<Enqueued>> {
-        Err(local_only("enqueue"))
-    }
-
-    async fn deliver(&self, _: Deliver) -> Result<Vec<Delivered>> {
-        Err(local_only("deliver"))
-    }
-
-    async fn operate(&self, _: Operation) -> Result<Vec<Result<Operated>>> {
-        Err(local_only("operate"))
-    }
-
-    async fn hold(&self, _: Hold) -> Result<()> {
-        Err(local_only("hold"))
-    }
-
-    async fn define(&self, _: Define) -> Result<()> {
-        Err(local_only("define"))
-    }
-
-    async fn recover(&self, _: Namespace) -> Result<usize> {
-        Err(local_only("recover"))
-    }
-
-    async fn prune(&self, _: Namespace, _: usize) -> Result<(usize, usize)> {
-        Err(local_only("prune"))
-    }
-
-    async fn jobs(&self, _: JobFilter) -> Result<Page> {
-        Err(local_only("jobs"))
-    }
-
-    async fn explain(&self, _: JobId) -> Result<Explanation> {
-        Err(local_only("explain"))
-    }
-
-    async fn export(&self, _: Option<Namespace>) -> Result<ExportChunk> {
-        Err(local_only("export"))
-    }
-
-    async fn import(&self, _: ExportChunk) -> Result<()> {
-        Err(local_only("import"))
-    }
-
-    async fn mark(&self, _: Mark) -> Result<()> {
-        Err(local_only("mark"))
-    }
-
-    async fn backup(&self, _: PathBuf) -> Result<()> {
-        Err(local_only("backup"))
-    }
-
-    async fn examine(&self) -> Result<Vec<Finding>> {
-        Err(local_only("examine"))
     }
 }

@@ -5,11 +5,11 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use acta_core::explain::{Explanation, LaneView};
+use acta_core::explain::{Diagnosis, LaneView};
 use acta_core::history::Entry;
 use acta_core::store::{
-    Amendments, Beat, Claim, ClaimAnswer, Define, Deliver, Delivered, Enqueue, Enqueued, ExportChunk, Finding, Found,
-    Heartbeats, Hold, JobBatch, JobFilter, LaneFilter, Mark, Operated, Operation, Overview, Page, QueueFilter, Report,
+    Amendments, Beat, Claim, ClaimAnswer, Define, Delivered, Enqueued, ExportChunk, Finding, Found, Heartbeats, Hold,
+    JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Overview, Page, QueueFilter, Report,
     SettleAnswer, Wave,
 };
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
@@ -80,10 +80,6 @@ impl Outage {
 
 #[async_trait]
 impl Store for Outage {
-    async fn enqueue(&self, enqueue: Enqueue) -> Result<Vec<Enqueued>> {
-        self.call("enqueue", self.store.enqueue(enqueue)).await
-    }
-
     async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
         self.call("enqueue", self.store.add(batch)).await
     }
@@ -112,8 +108,8 @@ impl Store for Outage {
         self.store.format().await
     }
 
-    async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>> {
-        self.call("deliver", self.store.deliver(deliver)).await
+    async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
+        self.call("deliver", self.store.add_once(namespace, jobs)).await
     }
 
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
@@ -169,8 +165,8 @@ impl Store for Outage {
         self.call("key_holder", self.store.key_holder(namespace, key)).await
     }
 
-    async fn jobs(&self, filter: JobFilter) -> Result<Page> {
-        self.call("jobs", self.store.jobs(filter)).await
+    async fn search(&self, query: JobQuery) -> Result<Page> {
+        self.call("jobs", self.store.search(query)).await
     }
 
     async fn history(&self, id: JobId) -> Result<Vec<Entry>> {
@@ -181,8 +177,8 @@ impl Store for Outage {
         self.call("steps", self.store.steps(id)).await
     }
 
-    async fn explain(&self, id: JobId) -> Result<Explanation> {
-        self.call("explain", self.store.explain(id)).await
+    async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
+        self.call("explain", self.store.diagnose(id)).await
     }
 
     async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>> {

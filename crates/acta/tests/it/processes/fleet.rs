@@ -209,7 +209,7 @@ impl Fleet {
         let mut filter = JobFilter { namespace: Some(namespace), limit: 1_000, ..JobFilter::default() };
         let mut final_states = Vec::new();
         loop {
-            let page = ledger.store().jobs(filter.clone()).await.unwrap();
+            let page = ledger.store().search(filter.clone().into()).await.unwrap();
             for found in page.jobs {
                 let job_state = &found.job.standing;
                 let payload: Numbered = serde_json::from_str(found.job.identity.payload.as_str()).unwrap();

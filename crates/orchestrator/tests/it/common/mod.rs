@@ -5,7 +5,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use acta_core::store::{Enqueue, Found, JobFilter, NewJob};
+use acta_core::store::{Found, JobBatch, JobQuery, JobSpec};
 use acta_core::{JobId, Json, Namespace, Store, SystemClock};
 use acta_store::Address;
 use acta_testkit::block_on;
@@ -151,8 +151,8 @@ impl Fixture {
 
     /// All jobs, oldest first.
     pub(crate) fn jobs(&self) -> Vec<Found> {
-        let filter = JobFilter { limit: 1_000, ..JobFilter::default() };
-        let mut jobs = block_on(self.store().jobs(filter)).unwrap().jobs;
+        let filter = JobQuery::new().limit(1_000);
+        let mut jobs = block_on(self.store().search(filter)).unwrap().jobs;
         jobs.reverse();
         jobs
     }
@@ -160,8 +160,8 @@ impl Fixture {
     /// Enqueues a job directly through the store.
     pub(crate) fn put(&self, queue: &str, payload: &str) -> JobId {
         let namespace = Namespace::job_queue(queue).unwrap();
-        let jobs = vec![NewJob::new(Json::new(payload).unwrap())];
-        block_on(self.store().enqueue(Enqueue { namespace, jobs })).unwrap().remove(0).id
+        let jobs = vec![JobSpec::new(Json::new(payload).unwrap())];
+        block_on(self.store().add(JobBatch::new(namespace, jobs))).unwrap().remove(0).id
     }
 }
 

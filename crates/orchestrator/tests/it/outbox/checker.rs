@@ -13,7 +13,7 @@ pub(crate) fn arrived(fixture: &Fixture) -> Vec<(usize, String)> {
     let mut filter = JobFilter { limit: 1_000, ..JobFilter::default() };
     let mut jobs = Vec::new();
     loop {
-        let page = block_on(store.jobs(filter.clone())).unwrap();
+        let page = block_on(store.search(filter.clone().into())).unwrap();
         jobs.extend(page.jobs);
         match page.next {
             Some(next) => filter.after_row = Some(next),
