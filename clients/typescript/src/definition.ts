@@ -1,13 +1,8 @@
 import { refuseUnknown, ValidationError } from "./errors.js";
-import { checkOptions, type JobOptions, RUN_OPTIONS } from "./items.js";
+import { checkOptions, DEFAULTS, type JobDefaults } from "./items.js";
 import type { JobRef } from "./job.js";
 import { checkId, checkName, qualify } from "./names.js";
 import type { Schema } from "./schema.js";
-
-const DEFAULTS = [...RUN_OPTIONS, "unique", "whileLive", "onDuplicate", "maxDelay", "runAt", "expiresAt"] as const;
-
-/** The options that all jobs of a definition can share. */
-export type JobDefaults = Pick<JobOptions, (typeof DEFAULTS)[number]>;
 
 export interface JobSpecification<Input, Payload> {
   name: string;

@@ -3,7 +3,7 @@ export type { Attachments, SaveOptions } from "./attachments/attachments.js";
 export type { NewAttachment } from "./attachments/source.js";
 export type { CallOptions } from "./bounds.js";
 export { type ActionOptions, Client, type ClientOptions, type LinkOptions } from "./client.js";
-export { defineJob, type JobDefaults, type JobDefinition, type JobSpecification } from "./definition.js";
+export { defineJob, type JobDefinition, type JobSpecification } from "./definition.js";
 export type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 export {
   ActaError,
@@ -23,7 +23,7 @@ export {
   UnavailableError,
   ValidationError,
 } from "./errors.js";
-export type { Item, JobOptions, NamedItem, RunOptions } from "./items.js";
+export type { Item, JobDefaults, JobOptions, NamedItem, RunOptions } from "./items.js";
 export type { ChildCounts, Failure, Graph, Job, JobRef, JobState, LinkedJob, LinkStatus, Retried } from "./job.js";
 export type { Stored } from "./json.js";
 export type { Logger } from "./logger.js";

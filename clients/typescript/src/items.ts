@@ -130,6 +130,19 @@ export const RUN_OPTIONS = [
   "attemptTimeout",
 ] as const;
 
+export const DEFAULTS = [
+  ...RUN_OPTIONS,
+  "unique",
+  "whileLive",
+  "onDuplicate",
+  "maxDelay",
+  "runAt",
+  "expiresAt",
+] as const;
+
+/** The options that all jobs of a definition can share. */
+export type JobDefaults = Pick<JobOptions, (typeof DEFAULTS)[number]>;
+
 /** Checks each option that is set, alone, and gives it its name and form on the wire. */
 export function checkOptions(
   queue: string,

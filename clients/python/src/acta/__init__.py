@@ -20,7 +20,8 @@ from ._errors import (
 )
 from ._isolation import Isolation
 from ._item import Item, current_item
-from ._job import Added, Failure, ItemOptions, Job, NewItem, Staged
+from ._job import Added, Failure, Job, Staged
+from ._options import ItemOptions, NewItem
 from ._queue import Queue
 from ._remainder import Remainder
 from ._schedule import Schedule, ScheduleOptions

@@ -12,7 +12,8 @@ from ._attachment import Attachment, FilePath, Writable
 from ._client import BaseClient
 from ._downloads import Downloads
 from ._following import Follower
-from ._job import Added, ItemOptions, Job, NewItem, Staged
+from ._job import Added, Job, Staged
+from ._options import ItemOptions, NewItem
 from ._queue import BaseQueue
 from ._schedule import Schedule, ScheduleOptions
 from ._wire import FOREVER, Duration

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, overload
 from . import _children, _steps, _waits
 from ._attachment import Attachment, Content, FilePath, Writable
 from ._history import AWAITED_PREFIX, Within
-from ._job import NewItem
+from ._options import NewItem
 from ._wire import FOREVER, Duration
 from ._workflow import ChildCounts, JobResult, LinkStatus, Spawned
 

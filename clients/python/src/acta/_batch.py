@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 from typing import Any
 
-from ._job import Added, Job, NewItem, Staged
+from ._job import Added, Job, Staged
+from ._options import NewItem, item_fields
 from ._source import list_files
-from ._wire import fields
 
 
 def encode_items(items: Iterable[NewItem]) -> list[dict[str, Any]]:
@@ -15,7 +15,7 @@ def encode_items(items: Iterable[NewItem]) -> list[dict[str, Any]]:
             raise TypeError(f"items[{index}] must be a dict such as {{'payload': ...}}")
         if unknown := item.keys() - NewItem.__optional_keys__:
             raise TypeError(f"items[{index}] has the unknown option {min(unknown)!r}; data belongs in 'payload'")
-        encoded = fields(item)
+        encoded = item_fields(item)
         if "after" in encoded:
             encoded["after"] = _dependency_names(index, encoded["after"])
         if files := list_files(encoded.pop("attachments", None)):

@@ -10,7 +10,7 @@ from . import _steps
 from ._batch import encode_items
 from ._errors import LeaseLost
 from ._history import SPAWN_PREFIX
-from ._job import NewItem
+from ._options import NewItem
 from ._request import LONG_PATIENCE, Listing
 from ._tracing import trace_headers
 from ._uploads import upload_inputs

@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing
 from typing import Any, cast
 
-from ._job import NewItem, Staged
+from ._job import Staged
+from ._options import NewItem
 from ._staging import Dialect, Staging, Statement
 
 _DIALECTS: dict[str, Dialect] = {

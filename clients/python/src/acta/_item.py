@@ -31,8 +31,9 @@ from ._errors import (
 )
 from ._history import AWAITED_PREFIX, History, Within, current_branch
 from ._http import logger
-from ._job import Job, NewItem
+from ._job import Job
 from ._json import UNENCODABLE
+from ._options import NewItem
 from ._outcome import RELEASE, TIMED_OUT, UNSAVABLE_CODES, Outcome, Suspend, failure, from_exception, success, ungroup
 from ._pending import PendingWaits
 from ._request import Operation

@@ -1,12 +1,10 @@
 """The data that requests and responses carry."""
 
-from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal
 
-from ._attachment import Files
-from ._wire import Duration, parse_time
+from ._wire import parse_time
 
 # The server omits `state` where the status implies it.
 _STATE_OF_STATUS = {
@@ -16,39 +14,6 @@ _STATE_OF_STATUS = {
     "business-exception": "failed",
 }
 _JOB_QUEUE_STATUSES = ("queued", "completed", "failed")
-
-
-class ItemOptions(TypedDict, total=False):
-    """Settings of a new item. What is left out comes from its job definition, then from its queue."""
-
-    name: str | None
-    key: str | None
-    unique: bool
-    dedup_key: str | None
-    while_live: bool
-    lane: str | None
-    priority: int
-    run_at: datetime | Duration | None
-    expires_at: datetime | Duration | None
-    scheduled_at: datetime | None
-    lease: Duration
-    timeout: Duration | None
-    on_duplicate: Literal["skip", "replace"]
-    max_delay: Duration | None
-    max_attempts: int
-    retryable: bool
-    backoff: Literal["none"] | Duration | Mapping[Literal["initial", "max"], Duration | str]
-    traceparent: str | None
-    after: "str | Added | Staged | Job | Iterable[str | Added | Staged | Job] | None"
-    always: bool
-    ref: str | None
-    attachments: Files | None
-
-
-class NewItem(ItemOptions, total=False):
-    """A payload with its settings."""
-
-    payload: Any
 
 
 @dataclass(frozen=True)

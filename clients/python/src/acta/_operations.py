@@ -5,7 +5,8 @@ from collections.abc import Iterable
 from typing import Any
 
 from ._batch import encode_items
-from ._job import Added, Job, NewItem
+from ._job import Added, Job
+from ._options import NewItem
 from ._request import MAX_PATIENCE, PATIENCE, Listing, Operation, Request
 from ._tracing import trace_headers
 from ._uploads import upload_inputs

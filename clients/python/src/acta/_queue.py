@@ -12,7 +12,8 @@ from ._errors import ActaError
 from ._http import Http
 from ._intake import Intake
 from ._item import Item
-from ._job import Added, ItemOptions, Job, NewItem, Staged
+from ._job import Added, Job, Staged
+from ._options import ItemOptions, NewItem
 from ._outcome import RELEASE
 from ._process import PerProcess
 from ._remainder import Remainder

@@ -7,7 +7,7 @@ from collections import Counter
 from typing import Any
 
 from ._errors import ActaError
-from ._job import NewItem
+from ._options import NewItem
 from ._queue import Queue
 from ._robocorp_files import AddedFiles, Spool
 

@@ -5,7 +5,7 @@ from datetime import datetime
 from typing import Any, Literal, TypedDict
 
 from ._batch import encode_items
-from ._job import NewItem
+from ._options import NewItem
 from ._request import Operation, Request
 from ._wire import parse_time, segment
 

@@ -10,8 +10,9 @@ from typing import Any, Literal, cast
 from . import _outbox
 from ._batch import encode_items
 from ._errors import ActaError
-from ._job import NewItem, Staged
+from ._job import Staged
 from ._json import encode
+from ._options import NewItem
 from ._tracing import trace_headers
 from ._wire import timestamp
 

@@ -17,7 +17,8 @@ from ._batch import encode_items
 from ._following import Follower
 from ._handlers import Handler
 from ._item import Item
-from ._job import Added, ItemOptions, NewItem, Staged
+from ._job import Added, Staged
+from ._options import ItemOptions, NewItem
 from ._queue import BaseQueue
 from ._signature import Signature
 from ._source import list_files

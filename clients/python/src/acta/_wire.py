@@ -2,7 +2,7 @@
 
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from datetime import datetime, timedelta, timezone
 from functools import lru_cache
 from typing import Any
@@ -83,7 +83,7 @@ def format_ms(epoch_ms: int) -> str:
     return timestamp("the time", _EPOCH + epoch_ms * _MILLISECOND)
 
 
-def fields(options: Mapping[str, Any]) -> dict[str, Any]:
+def fields(options: Mapping[str, Any], durations: Container[str] = ("lease", "retry_after", "wait")) -> dict[str, Any]:
     """Turn keyword arguments into request fields, leaving out those that are None."""
     result = {}
     for name, value in options.items():
@@ -91,7 +91,7 @@ def fields(options: Mapping[str, Any]) -> dict[str, Any]:
             continue
         if name == "scheduled_at" and not isinstance(value, datetime):
             raise ValueError(f"scheduled_at must be a datetime, not {value!r}; to delay an item, use run_at")
-        if name in ("lease", "retry_after", "wait", "timeout", "max_delay"):
+        if name in durations:
             value = duration(name, value)
         elif name in ("run_at", "expires_at", "scheduled_at", "since", "until"):
             value = timestamp(name, value)

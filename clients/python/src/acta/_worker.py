@@ -17,8 +17,8 @@ from ._http import logger
 from ._in_process import InProcess
 from ._intake import Intake
 from ._isolation import Isolated, Isolation, check_isolation
-from ._job import ItemOptions
 from ._loops import loops
+from ._options import ItemOptions
 from ._pool import Pool, Runner
 from ._probe import Probe, parse_address
 from ._process import PerProcess

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use acta_core::OnDuplicate;
+use acta_ops::items::NewItem;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Subcommand, ValueEnum};
 
@@ -280,4 +281,30 @@ pub(crate) struct AttachArgs {
     /// Files of up to 100 MiB each
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
+}
+
+impl AddArgs {
+    /// The item that the flags describe. For a file, it has the defaults.
+    pub(crate) fn item(&self) -> acta_core::Result<NewItem> {
+        Ok(NewItem {
+            payload: self.payload.as_deref().map(acta_core::Json::new).transpose()?,
+            lane: self.lane.clone(),
+            key: self.key.clone(),
+            unique: self.unique.then_some(true),
+            max_attempts: self.max_attempts,
+            retryable: self.retryable,
+            run_at: self.run_at.clone(),
+            expires_at: self.expires_at.clone(),
+            lease: self.lease.clone(),
+            priority: self.priority,
+            name: self.name.clone(),
+            scheduled_at: self.scheduled_at.clone(),
+            timeout: self.timeout.clone(),
+            on_duplicate: self.on_duplicate,
+            max_delay: self.max_delay.clone(),
+            after: Some(self.after.clone()),
+            always: self.always.then_some(true),
+            ..NewItem::default()
+        })
+    }
 }

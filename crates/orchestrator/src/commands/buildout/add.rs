@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use acta::ops::{AddRequest, Added, ImportMapping, JobSpec};
-use acta_core::{Error, Json, Namespace};
+use acta_core::{Error, Namespace};
 use acta_ops::import::{self, Format, Imported, Options, Syntax};
 use acta_ops::items::{NewItem, Preview};
 use anyhow::{Context, Result};
@@ -21,7 +21,7 @@ use crate::settings::Settings;
 
 pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddArgs) -> Result<Exit> {
     let namespace = args.queue.the_namespace()?;
-    let (flags, files) = (flags(args)?, LocalFile::all(&args.attach)?);
+    let (flags, files) = (args.item()?, LocalFile::all(&args.attach)?);
     if args.unique && args.key.is_none() && args.from.is_none() {
         return Err(CliError::new(Exit::Usage, "--unique requires --key").into());
     }
@@ -99,29 +99,6 @@ async fn print_outcome(settings: &Settings, printer: &Printer, queue: &Namespace
 fn print_skip(printer: &Printer, count: usize, index: usize, reason: &str) {
     let more = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
     printer.complain(&format!("skipped item {}{more}: {reason}", index + 1));
-}
-
-fn flags(args: &AddArgs) -> Result<NewItem> {
-    Ok(NewItem {
-        payload: args.payload.as_deref().map(Json::new).transpose()?,
-        lane: args.lane.clone(),
-        key: args.key.clone(),
-        unique: args.unique.then_some(true),
-        max_attempts: args.max_attempts,
-        retryable: args.retryable,
-        run_at: args.run_at.clone(),
-        expires_at: args.expires_at.clone(),
-        lease: args.lease.clone(),
-        priority: args.priority,
-        name: args.name.clone(),
-        scheduled_at: args.scheduled_at.clone(),
-        timeout: args.timeout.clone(),
-        on_duplicate: args.on_duplicate,
-        max_delay: args.max_delay.clone(),
-        after: Some(args.after.clone()),
-        always: args.always.then_some(true),
-        ..NewItem::default()
-    })
 }
 
 /// Adds the file name and item number to a batch error.

@@ -1,0 +1,103 @@
+"""The options of a new item: their types, their encoding, and their checks where no server makes them."""
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime
+from typing import Any, Literal, TypedDict
+
+from ._attachment import Files
+from ._job import Added, Job, Staged
+from ._wire import NAME_RULE, Duration, fields, is_name
+
+
+class ItemOptions(TypedDict, total=False):
+    """Settings of a new item. What is left out comes from its job definition, then from its queue."""
+
+    name: str | None
+    key: str | None
+    unique: bool
+    dedup_key: str | None
+    while_live: bool
+    lane: str | None
+    priority: int
+    run_at: datetime | Duration | None
+    expires_at: datetime | Duration | None
+    scheduled_at: datetime | None
+    lease: Duration
+    timeout: Duration | None
+    on_duplicate: Literal["skip", "replace"]
+    max_delay: Duration | None
+    max_attempts: int
+    retryable: bool
+    backoff: Literal["none"] | Duration | Mapping[Literal["initial", "max"], Duration | str]
+    traceparent: str | None
+    after: str | Added | Staged | Job | Iterable[str | Added | Staged | Job] | None
+    always: bool
+    ref: str | None
+    attachments: Files | None
+
+
+class NewItem(ItemOptions, total=False):
+    """A payload with its settings."""
+
+    payload: Any
+
+
+_DURATIONS = {name for name, kind in ItemOptions.__annotations__.items() if kind in (Duration, Duration | None)}
+
+
+def item_fields(item: Mapping[str, Any]) -> dict[str, Any]:
+    return fields(item, _DURATIONS)
+
+
+def _matches(pattern: str) -> Callable[[Any], bool]:
+    return lambda value: isinstance(value, str) and bool(re.fullmatch(pattern, value))
+
+
+def _is_label(value: Any) -> bool:
+    return _matches(r"[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+")(value) and len(value.encode()) <= 512
+
+
+def _is_backoff(value: Any) -> bool:
+    is_span = _matches(r"([0-9]+(ms|s|m|h|d) ?)+")
+    is_range = isinstance(value, dict) and value.keys() == {"initial", "max"} and all(map(is_span, value.values()))
+    return is_range or value == "none"
+
+
+_NAME = (is_name, NAME_RULE)
+_LABEL = (_is_label, "1 to 512 bytes of text without control characters")
+_FLAG = (lambda value: isinstance(value, bool), "True or False")
+_POSITIVE = (lambda value: value != "0ms", "greater than zero")
+_RULES: dict[str, tuple[Callable[[Any], bool], str]] = {
+    "name": _NAME,
+    "lane": _LABEL,
+    "key": _LABEL,
+    "dedupKey": _LABEL,
+    "whileLive": _FLAG,
+    "retryable": _FLAG,
+    "always": _FLAG,
+    "lease": _POSITIVE,
+    "timeout": _POSITIVE,
+    "priority": (lambda value: type(value) is int and 0 <= value <= 100, "an integer from 0 to 100"),
+    "maxAttempts": (lambda value: type(value) is int and 1 <= value < 2**31, "an integer of at least 1"),
+    "backoff": (_is_backoff, '"none", a duration, or like {"initial": 1, "max": 300}'),
+    "onDuplicate": (lambda value: value in ("skip", "replace"), '"skip" or "replace"'),
+    "traceparent": (_matches(r"[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}"), "a W3C trace context"),
+    "after": (lambda ids: all(map(_matches(r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,199}"), ids)), "job ids"),
+    "ref": (lambda _: False, "left out, because rows of an outbox are delivered separately"),
+}
+
+
+def check_options(place: str, queue: str, job: dict[str, Any]) -> None:
+    """Refuse the fields of an item that the ledger would refuse."""
+    for name, value in job.items():
+        if name in _RULES and not _RULES[name][0](value):
+            raise ValueError(f"{place}.{name} must be {_RULES[name][1]}, not {str(value)[:80]!r}")
+    if "priority" in job and not queue.startswith("plain/"):
+        raise ValueError(f"{place} has a priority, which only plain queues have")
+    if job.get("onDuplicate") == "replace" and not job.keys() & {"dedupKey", "key"}:
+        raise ValueError(f"{place} replaces duplicates, so it needs a dedup_key")
+    if "maxDelay" in job and job.get("onDuplicate") != "replace":
+        raise ValueError(f'{place} has a max_delay, so it needs on_duplicate="replace"')
+    if job.get("always") and not job.get("after"):
+        raise ValueError(f"{place} has `always`, so it needs `after`")
