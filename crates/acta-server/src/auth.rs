@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
+use acta::internal::Session;
 use acta::internal::grants::{Right, Scope};
 use acta::internal::rights::Rights;
 use acta::internal::tokens::{self, StoredToken, Token};
@@ -209,6 +210,11 @@ impl Caller {
     /// The ledger, with the caller as the author of its actions.
     pub(crate) fn acting(&self, app: &App, reason: Option<&str>) -> Result<Ledger, Problem> {
         Ok(app.ledger.acting_as(self.name(), reason)?)
+    }
+
+    /// The operations that check the caller's rights themselves.
+    pub(crate) fn session(&self, app: &App, reason: Option<&str>) -> Result<Session<'_>, Problem> {
+        Ok(Session::new(self.acting(app, reason)?, self.rights()))
     }
 
     pub(crate) fn robot(&self, robot: Label) -> Result<Label, Problem> {

@@ -144,8 +144,7 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
             let key = |number: u8| label(&format!("delivery {number}"));
             let job = |shape| new_job(shape, *path, now(fixture));
             let answers = if *what == 0 {
-                let keys = shapes.iter().map(|(number, _)| key(*number)).collect();
-                store.close_deliveries(namespace(PATHS[*path]), keys)
+                store.close_deliveries(namespace(PATHS[*path]), shapes.iter().map(|(nth, _)| key(*nth)).collect())
             } else {
                 let jobs = shapes.iter().map(|(number, shape)| (key(*number), job(shape))).collect();
                 store.add_once(namespace(PATHS[*path]), jobs)

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use acta_core::internal::{Feature, feature_of_definition};
-use acta_core::store::{Define, Enqueued, Found, JobBatch, JobSpec, Operated};
+use acta_core::internal::Feature;
+use acta_core::store::{Enqueued, Found, JobBatch, JobSpec, Operated};
 use acta_core::{
     Clock, Definition, Error, JobId, Json, Label, Name, Namespace, Result, Store, SystemClock, Traceparent,
 };
@@ -16,7 +16,7 @@ use crate::context::QueueHandle;
 use crate::internal::admission::Admission;
 use crate::job::{Job, definition_of, namespace_of};
 use crate::job_set::JobSet;
-use crate::ops::remote::{Call, Remote};
+use crate::ops::remote::{Performer, Remote};
 use crate::ops::{Author, Followers, JobAction};
 use crate::prepare::{Prepared, new_jobs};
 use crate::trace_context::Traces;
@@ -106,9 +106,13 @@ impl Ledger {
         Self { inner: Arc::new(inner), author: Arc::default() }
     }
 
-    /// The server that performs the operations which audit or keep records, if the ledger is behind one.
-    pub(crate) fn remote(&self) -> Option<&Remote> {
-        self.inner.remote.as_deref()
+    /// The operations that run here, or on the server if the ledger is behind one.
+    pub(crate) fn perform(&self) -> Performer<'_> {
+        Performer { ledger: self, remote: self.inner.remote.as_deref() }
+    }
+
+    pub(crate) fn is_remote(&self) -> bool {
+        self.inner.remote.is_some()
     }
 
     /// Sets a function that returns the current `traceparent` header value, as written by OpenTelemetry's propagator.
@@ -214,11 +218,7 @@ impl Ledger {
 
     /// Registers the defaults for jobs of one name that have no Rust type.
     pub async fn register(&self, definition: Definition) -> Result<()> {
-        if let Some(remote) = self.remote() {
-            return remote.call(Call::Register { definition, queue: None }).await;
-        }
-        self.require(feature_of_definition(&definition)).await?;
-        self.inner.store.define(Define::Job(definition)).await
+        self.perform().register(definition, None).await
     }
 
     /// Refuses a feature while the ledger admits releases that would mishandle it.

@@ -168,7 +168,7 @@ impl WorkerLoop {
         let (mut is_shutting_down, mut fault) = (false, None);
         let background = &mut self.background;
         // A server maintains its own ledger, and a remote worker has registered what its token allows.
-        if self.ledger.remote().is_none() {
+        if !self.ledger.is_remote() {
             let definitions = self.handlers.definitions().cloned().collect();
             background.spawn(maintenance::register(self.ledger.clone(), definitions));
             background.spawn(maintenance::maintain(self.queue.clone(), maintenance::Pace::new(self.random.next_u64())));

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 
 use super::forward::forwardable;
 use super::parts::{PartReceiver, PartSender};
+#[allow(clippy::wildcard_imports, reason = "the calls use every type of this folder")]
 use super::*;
 use crate::compat::store::{self as released, Deliver, Enqueue, Explanation};
 use crate::model::{

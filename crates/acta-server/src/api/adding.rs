@@ -138,14 +138,12 @@ async fn add(
     let (queue, intent) =
         (caller.acting(&app, None)?.queue_at(&namespace), Intent::take(&mut params, &caller, &namespace)?);
     let (mut imported, mapping) = read(&app, &queue, intent, params, &upload, trace.into_defaults()).await?;
-    caller.rights().check_dependencies(&app.ledger, &namespace, &imported.jobs).await?;
-    caller.rights().sign(&namespace, &mut imported.jobs);
     let mut request = imported.request(intent.replace_failed);
     if let Some(key) = key {
         let digest = sha256(sha256(&upload.bytes) + uri.query().unwrap_or_default());
         request = request.idempotent(&format!("{} {key}", caller.name()), &digest);
     }
-    let mut outcome = queue.add(request).await?;
+    let mut outcome = caller.session(&app, None)?.add(&namespace, request).await?;
     if intent.remember && caller.rights().may_remember_mapping(&queue).await {
         outcome.warnings.extend(imported.remember(&queue, &mapping).await);
     } else if intent.remember
@@ -167,10 +165,9 @@ async fn preview(
 ) -> Reply<PreviewedItems> {
     let (queue, intent) = (app.ledger.queue_at(&namespace), Intent::take(&mut params, &caller, &namespace)?);
     let (mut imported, _) = read(&app, &queue, intent, params, &upload, NewItem::default()).await?;
-    caller.rights().check_dependencies(&app.ledger, &namespace, &imported.jobs).await?;
     let (count, items) =
         (imported.jobs.len(), imported.jobs.iter().take(PREVIEWED).cloned().map(Preview::from).collect());
-    let mut outcome = queue.preview(&imported.request(intent.replace_failed)).await?;
+    let mut outcome = caller.session(&app, None)?.preview(&namespace, &imported.request(intent.replace_failed)).await?;
     let Imported { columns, notes, mut warnings, .. } = imported;
     warnings.append(&mut outcome.warnings);
     Ok(Json(PreviewedItems { count, outcome, items, columns, notes, warnings }))

@@ -1,6 +1,6 @@
 //! Spawning children, reading related jobs, and retrying a workflow.
 
-use acta::internal::grants::{Right, Scope};
+use acta::internal::grants::Right;
 use acta::ops::{ChildCounts, Graph, JobResult, JobView, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
 use acta_core::store::JobBatch;
 use acta_core::workflow::MAX_SPAWNED;
@@ -89,19 +89,14 @@ async fn spawn(
     Body(body): Body<SpawnRequest>,
 ) -> Reply<Spawned> {
     let queue = body.queue.map_or_else(|| Ok(found.namespace.clone()), |queue| queue.parse())?;
-    caller.require(Right::Add, Scope::Queue(&queue))?;
     let defaults = trace.into_defaults();
     let job = |(index, item): (_, NewItem)| item.or(&defaults).into_job(app.now()).map_err(|error| error.at(index));
     let jobs: Vec<_> = body.items.into_iter().enumerate().map(job).collect::<Result<_, _>>()?;
-    // The ledger lets awaited children depend only on each other.
-    if body.detached {
-        caller.rights().check_dependencies(&app.ledger, &queue, &jobs).await?;
-    }
-    let claimant = claimant(&caller.robot(body.robot)?, body.fence);
+    let claimant = claimant(&body.robot, body.fence);
     let mut spawn =
         Spawn::new(found.namespace.clone(), found.id().clone(), claimant, &body.step, JobBatch::new(queue, jobs));
     spawn.detached = body.detached;
-    Ok(Json(app.ledger.queue_at(&found.namespace).claims().spawn(spawn).await?))
+    Ok(Json(caller.session(&app, None)?.spawn(spawn).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -169,10 +164,9 @@ struct Retried {
 }
 
 async fn retry(State(app): AppState, caller: Caller, Job(found): Job, Body(body): Body<WithReason>) -> Reply<Retried> {
-    let jobs = caller.acting(&app, body.reason.as_deref())?.jobs();
     // In a task of its own, so that it goes on if the client disconnects.
     let retrying =
-        async move { jobs.retry_within(found.id(), |queue| caller.may(Right::Operate, Scope::Queue(queue))).await };
+        async move { Ok::<_, Problem>(caller.session(&app, body.reason.as_deref())?.retry(found.id().clone()).await?) };
     let done = tokio::spawn(retrying).await.map_err(Problem::internal)??;
     let refusals = done.refusals.into_iter().map(|(id, error)| ItemResult::of(&id, Err(error))).collect();
     Ok(Json(Retried { changed: done.changed, refused: done.refused, refusals }))

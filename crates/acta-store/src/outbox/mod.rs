@@ -179,17 +179,17 @@ impl Holder {
 }
 
 /// Adds the count and oldest timestamp of one status to the statistics.
-fn add_status(stats: &mut OutboxStats, status: i64, count: i64, oldest_ms: Option<i64>) {
+fn add_status(totals: &mut OutboxStats, status: i64, count: i64, oldest_ms: Option<i64>) {
     let count = count.unsigned_abs();
     let counter = match status {
-        0 => &mut stats.pending,
-        1 => &mut stats.deferred,
-        2 => &mut stats.parked,
-        _ => &mut stats.quarantined,
+        0 => &mut totals.pending,
+        1 => &mut totals.deferred,
+        2 => &mut totals.parked,
+        _ => &mut totals.quarantined,
     };
     *counter = count;
     if status != 3 {
         let oldest = oldest_ms.map(Timestamp::from_millis);
-        stats.oldest = stats.oldest.into_iter().chain(oldest).min();
+        totals.oldest = totals.oldest.into_iter().chain(oldest).min();
     }
 }

@@ -1,43 +1,18 @@
 //! What a worker or a drain leaves unfinished when it finds nothing to claim, and why.
 
 use crate::Ledger;
+use crate::internal::grants::Right;
 use acta_core::explain::CauseCode;
 use acta_core::store::{Found, JobQuery};
 use acta_core::{Name, Namespace, Result, State};
 
-use crate::ops::SummaryOptions;
-use crate::ops::remote::Call;
+use crate::ops::{Session, SummaryOptions};
 
 /// One line for each state that has unfinished jobs: their number, and why the oldest was not claimed.
 ///
 /// `names` are the job names that were claimed; `None` stands for all.
 pub async fn describe(ledger: &Ledger, queue: &Namespace, names: Option<&[Name]>) -> Result<Vec<String>> {
-    if let Some(remote) = ledger.remote() {
-        return remote.call(Call::Leftovers { queue: queue.clone(), names: names.map(<[Name]>::to_vec) }).await;
-    }
-    let summary = match ledger.queue_at(queue).summary(SummaryOptions::counts()).await {
-        Err(error) if error.is_not_found() => return Ok(Vec::new()),
-        summary => summary?,
-    };
-    let mut lines = Vec::new();
-    for state in State::ALL.into_iter().filter(|state| !state.is_final()) {
-        if let Some(count) = summary.states.get(state.word())
-            && let Some(found) = ledger
-                .jobs()
-                .list(JobQuery::new().queue(queue).state(state).oldest_first().without_payloads().limit(1))
-                .await?
-                .jobs
-                .pop()
-        {
-            let first = if *count > 1 { "the oldest is " } else { "" };
-            lines.push(format!(
-                "{count} {state} ({first}{}): {}",
-                found.job.identity.id,
-                why(ledger, &found, names).await?
-            ));
-        }
-    }
-    Ok(lines)
+    ledger.perform().leftovers(queue.clone(), names.map(<[Name]>::to_vec)).await
 }
 
 async fn why(ledger: &Ledger, found: &Found, names: Option<&[Name]>) -> Result<String> {
@@ -62,4 +37,33 @@ async fn why(ledger: &Ledger, found: &Found, names: Option<&[Name]>) -> Result<S
         }
         None => "the queue's limits may admit it by now; run again".into(),
     })
+}
+
+impl Session<'_> {
+    pub(crate) async fn leftovers(&self, queue: Namespace, names: Option<Vec<Name>>) -> Result<Vec<String>> {
+        let ledger = &self.ledger;
+        let summary = match self.queue(Right::Read, &queue)?.summary(SummaryOptions::counts()).await {
+            Err(error) if error.is_not_found() => return Ok(Vec::new()),
+            summary => summary?,
+        };
+        let mut lines = Vec::new();
+        for state in State::ALL.into_iter().filter(|state| !state.is_final()) {
+            if let Some(count) = summary.states.get(state.word())
+                && let Some(found) = ledger
+                    .jobs()
+                    .list(JobQuery::new().queue(&queue).state(state).oldest_first().without_payloads().limit(1))
+                    .await?
+                    .jobs
+                    .pop()
+            {
+                let first = if *count > 1 { "the oldest is " } else { "" };
+                lines.push(format!(
+                    "{count} {state} ({first}{}): {}",
+                    found.job.identity.id,
+                    why(ledger, &found, names.as_deref()).await?
+                ));
+            }
+        }
+        Ok(lines)
+    }
 }

@@ -13,6 +13,7 @@ pub mod text;
 pub mod tokens;
 
 pub use crate::ops::remote::api as remote;
+pub use crate::ops::session::Session;
 pub use acta_core::internal::sha256;
 use acta_core::{Error, Result};
 

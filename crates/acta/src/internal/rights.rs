@@ -77,7 +77,7 @@ impl<'t> Rights<'t> {
     }
 
     /// Records on new jobs that this token has added them, if it needs that to follow them.
-    pub fn sign(self, queue: &Namespace, jobs: &mut [JobSpec]) {
+    pub(crate) fn sign(self, queue: &Namespace, jobs: &mut [JobSpec]) {
         if let Some(token) = self.0.filter(|_| self.may(Right::Follow, Scope::Queue(queue)) && !self.sees(queue)) {
             for job in jobs {
                 set_follower(&mut job.attributes, token.name.clone());
@@ -132,7 +132,7 @@ impl<'t> Rights<'t> {
     }
 
     /// A job can read its dependencies' outputs. A token that could run the job must therefore be allowed to read them too.
-    pub async fn check_dependencies(self, ledger: &Ledger, queue: &Namespace, jobs: &[JobSpec]) -> Result<()> {
+    pub(crate) async fn check_dependencies(self, ledger: &Ledger, queue: &Namespace, jobs: &[JobSpec]) -> Result<()> {
         if self.may(Right::Read, Scope::AllQueues) {
             return Ok(());
         }

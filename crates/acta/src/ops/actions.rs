@@ -4,8 +4,8 @@ use acta_core::store::{Action, Amendment, Amendments, JobQuery, Operated, Operat
 use acta_core::{Error, Job, JobId, Json, Label, Name, Namespace, Result, State};
 use acta_store::internal::health::Recurring;
 
-use super::remote::Call;
-use super::{Author, BATCH, JobView, Jobs};
+use super::{Author, BATCH, JobView, Jobs, Session};
+use crate::internal::grants::{Right, Scope};
 use crate::internal::text::CountExt;
 
 /// Releases of earlier formats would restart a handled job.
@@ -171,7 +171,12 @@ impl Jobs {
     /// Applies any action to a job, and records who did it.
     pub async fn apply(&self, id: &JobId, action: impl Into<JobAction>) -> Result<Operated> {
         let (found, action) = (self.outline(id).await?, action.into());
-        let result = self.operate(&found.namespace, vec![found.id().clone()], &action).await?.pop();
+        let result = self
+            .ledger
+            .perform()
+            .operate(found.namespace.clone(), vec![found.id().clone()], action.clone())
+            .await?
+            .pop();
         self.pass_on(&action).await;
         result.unwrap_or_else(|| Err(Error::not_found("job", id.as_str())))
     }
@@ -259,41 +264,13 @@ impl Jobs {
         let batches: Vec<_> = queues.flat_map(|queue| queue.chunks(BATCH)).collect();
         for batch in batches {
             let ids = batch.iter().map(|target| target.id.clone()).collect();
-            for (target, result) in batch.iter().zip(self.operate(&batch[0].namespace, ids, &action).await?) {
+            let results = self.ledger.perform().operate(batch[0].namespace.clone(), ids, action.clone()).await?;
+            for (target, result) in batch.iter().zip(results) {
                 report(&target.id, result)?;
             }
         }
         self.pass_on(&action).await;
         Ok(())
-    }
-
-    pub(super) async fn operate(
-        &self,
-        queue: &Namespace,
-        ids: Vec<JobId>,
-        action: &JobAction,
-    ) -> Result<Vec<Result<Operated>>> {
-        if let Some(remote) = self.ledger.remote() {
-            return remote.act(&self.ledger, Call::Operate { queue: queue.clone(), ids, action: action.clone() }).await;
-        }
-        let amendment = match action {
-            JobAction::Amend(amendment) => amendment,
-            JobAction::Operate(action) => {
-                let Author { actor, reason } = self.ledger.author().clone();
-                let operation = Operation { namespace: queue.clone(), ids, action: action.clone(), actor, reason };
-                return self.ledger.store().operate(operation).await;
-            }
-        };
-        if *amendment == Amendment::Handle {
-            self.ledger.store().format().await?.require("marking a failure as handled", HANDLED_SINCE)?;
-        }
-        let results = self.amend(queue, ids.iter().map(|id| (id.clone(), amendment.clone())).collect()).await?;
-        match amendment {
-            Amendment::Handle => self.audit_changed("mark as handled", queue, &ids, &results).await,
-            Amendment::Reopen => self.audit_changed("reopen", queue, &ids, &results).await,
-            _ => {}
-        }
-        Ok(results)
     }
 
     pub(super) async fn amend(
@@ -316,5 +293,39 @@ impl Jobs {
             let count = (ids.len() as u64).of("job");
             self.ledger.audit(format!("{verb} {count} of {queue}: {listed}{more}")).await;
         }
+    }
+}
+
+impl Session<'_> {
+    pub(crate) async fn operate(
+        &self,
+        queue: Namespace,
+        ids: Vec<JobId>,
+        action: JobAction,
+    ) -> Result<Vec<Result<Operated>>> {
+        let is_signal = matches!(
+            action,
+            JobAction::Operate(Action::Signal { .. }) | JobAction::Amend(Amendment::SignalOnce { .. })
+        );
+        self.rights.require(if is_signal { Right::Signal } else { Right::Operate }, Scope::Queue(&queue))?;
+        let amendment = match action {
+            JobAction::Amend(amendment) => amendment,
+            JobAction::Operate(action) => {
+                let Author { actor, reason } = self.ledger.author().clone();
+                let operation = Operation { namespace: queue, ids, action, actor, reason };
+                return self.ledger.store().operate(operation).await;
+            }
+        };
+        if amendment == Amendment::Handle {
+            self.ledger.store().format().await?.require("marking a failure as handled", HANDLED_SINCE)?;
+        }
+        let jobs = self.ledger.jobs();
+        let results = jobs.amend(&queue, ids.iter().map(|id| (id.clone(), amendment.clone())).collect()).await?;
+        match amendment {
+            Amendment::Handle => jobs.audit_changed("mark as handled", &queue, &ids, &results).await,
+            Amendment::Reopen => jobs.audit_changed("reopen", &queue, &ids, &results).await,
+            _ => {}
+        }
+        Ok(results)
     }
 }

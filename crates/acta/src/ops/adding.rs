@@ -2,13 +2,13 @@
 
 use acta_core::internal::request_key;
 use acta_core::store::{Delivered, Enqueued, JobBatch, JobQuery, JobSpec, RecordKind};
-use acta_core::{Error, JobId, Label, QueueConfig, Result, State, Timestamp, rules};
+use acta_core::{Error, JobId, Label, Namespace, QueueConfig, Result, State, Timestamp, rules};
 use serde::Serialize;
 
-use super::remote::{Call, Remote};
-use super::{Exported, Queue};
+use super::{Exported, Queue, Session};
+use crate::internal::grants::Right;
 use crate::internal::records::Records;
-use crate::internal::{random_hex, sha256};
+use crate::internal::sha256;
 
 const REQUESTS: Records<String> = Records::of(RecordKind::Request);
 /// How long another body under the same key is refused. Repeats are recognised at least as long.
@@ -105,35 +105,7 @@ pub struct AddOutcome {
 impl Queue {
     /// Adds jobs, and creates the queue if needed.
     pub async fn add(&self, request: AddRequest) -> Result<AddOutcome> {
-        if let Some(remote) = self.ledger.remote() {
-            return self.add_through(remote, request).await;
-        }
-        if request.origins.is_some() {
-            Box::pin(self.replace_failed(request)).await
-        } else {
-            self.add_new(request).await
-        }
-    }
-
-    async fn add_through(
-        &self,
-        remote: &Remote,
-        AddRequest { jobs, key_and_digest, origins }: AddRequest,
-    ) -> Result<AddOutcome> {
-        let (queue, has_keys) =
-            (self.namespace.clone(), jobs.iter().any(|job| job.key.is_some() || job.dedup.is_some()));
-        let is_new = key_and_digest.is_none() && origins.is_none();
-        let key = key_and_digest.map_or_else(|| random_hex::<16>().map(|key| (key, String::new())), Ok)?;
-        let mut outcome: AddOutcome = remote.act(&self.ledger, Call::Add { queue, jobs, origins, key }).await?;
-        // Under a new key, only this call's own earlier try can have added them.
-        if is_new && outcome.items.iter().any(|item| item.state.is_none()) {
-            for item in &mut outcome.items {
-                item.created |= item.state.is_none() && !item.payload_differs;
-            }
-            let doubt = "an answer was lost, so an item with a unique key may count as added although it existed";
-            outcome.warnings.extend(has_keys.then(|| doubt.into()));
-        }
-        Ok(outcome)
+        self.ledger.perform().add(self.namespace.clone(), request).await
     }
 
     pub(super) async fn add_new(&self, AddRequest { mut jobs, key_and_digest, .. }: AddRequest) -> Result<AddOutcome> {
@@ -247,5 +219,24 @@ fn added(delivered: Delivered) -> Result<Added> {
         Delivered::Now { id, created, state } => Ok(Added { created, ..Added::existing(id, Some(state)) }),
         Delivered::Before(id) => Ok(Added::existing(id, None)),
         Delivered::Closed => Err(Error::conflict("this Idempotency-Key is closed; use a new key")),
+    }
+}
+
+impl Session<'_> {
+    /// The queue, if the caller may add these jobs to it.
+    pub(super) async fn admit(&self, namespace: &Namespace, request: &AddRequest) -> Result<Queue> {
+        let queue = self.queue(if request.origins.is_some() { Right::Operate } else { Right::Add }, namespace)?;
+        self.rights.check_dependencies(&self.ledger, namespace, &request.jobs).await.map(|()| queue)
+    }
+
+    /// [`Queue::add`] for the caller.
+    pub async fn add(&self, namespace: &Namespace, mut request: AddRequest) -> Result<AddOutcome> {
+        let queue = self.admit(namespace, &request).await?;
+        self.rights.sign(namespace, &mut request.jobs);
+        if request.origins.is_some() {
+            Box::pin(queue.replace_failed(request)).await
+        } else {
+            queue.add_new(request).await
+        }
     }
 }

@@ -6,7 +6,6 @@ use acta_core::{Attachment, AttachmentId, Error, FileName, JobId, Result};
 use sha2::{Digest, Sha256};
 
 use super::claims::timed_out_holder;
-use super::remote::{Call, UploadStep};
 use super::{Claims, Jobs, Queue};
 use crate::Ledger;
 use crate::internal::random_hex;
@@ -131,13 +130,8 @@ impl Upload {
 impl Claims {
     /// Begins the upload of a result. A claim that could not attach it is refused before anything is sent.
     pub async fn upload(&self, job: &JobId, claimant: &Claimant, name: FileName) -> Result<Upload> {
-        let Some(remote) = self.0.ledger.remote() else {
-            self.check_claim(job, claimant).await?;
-            return self.0.upload(name).await;
-        };
-        let (queue, file) = (self.0.namespace.clone(), AttachmentId::new(&random_hex::<16>()?)?);
-        let (step, claim) = (UploadStep::Begin(name.clone()), Some((job.clone(), claimant.clone())));
-        let begun: Attachment = remote.call(Call::WriteFile { queue, file, step, claim }).await?;
+        let claim = (job.clone(), claimant.clone());
+        let begun = self.0.ledger.perform().upload(self.0.namespace.clone(), name.clone(), claim).await?;
         Ok(self.0.begun(begun.id, name))
     }
 
@@ -155,7 +149,7 @@ impl Claims {
         let attached = self.0.write_file(upload, FileStep::Attach(id.clone(), claimant.clone())).await;
         if let Some(fence) = claimant.fence
             && attached.as_ref().is_err_and(Error::is_lease_lost)
-            && self.0.ledger.remote().is_none()
+            && !self.0.ledger.is_remote()
             && timed_out_holder(&self.0.ledger, id, &claimant).await?.is_some()
         {
             return self.0.write_file(upload, FileStep::AttachLate(id.clone(), fence)).await;

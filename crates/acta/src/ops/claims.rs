@@ -13,9 +13,9 @@ use acta_core::workflow::{Spawn, Spawned};
 use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span};
 use acta_store::internal::health::Recurring;
 
-use super::Queue;
-use super::remote::Call;
+use super::{Queue, Session};
 use crate::Ledger;
+use crate::internal::grants::{Right, Scope};
 
 /// How many limits and suspensions the details of an empty claim name.
 const MAX_LIMITS: usize = 5;
@@ -126,41 +126,14 @@ impl Claims {
         Ok((settled, answer.outcome))
     }
 
-    /// Looks further into an empty claim. [`Claims::details_for`] adds the suspensions.
+    /// Details of an empty claim. [`Claims::details_for`] adds the suspensions.
     pub async fn details(&self, empty: Option<EmptyClaim>) -> Result<EmptyDetails> {
-        self.details_of(None, empty).await
+        self.0.ledger.perform().claim_details(self.0.namespace.clone(), empty, None).await
     }
 
-    /// Looks further into the empty claim of this request.
+    /// Details of the empty claim of this request.
     pub async fn details_for(&self, request: &ClaimRequest, empty: Option<EmptyClaim>) -> Result<EmptyDetails> {
-        self.details_of(Some(request.clone()), empty).await
-    }
-
-    pub(super) async fn details_of(
-        &self,
-        request: Option<ClaimRequest>,
-        empty: Option<EmptyClaim>,
-    ) -> Result<EmptyDetails> {
-        if let Some(remote) = self.0.ledger.remote() {
-            return remote.call(Call::ClaimDetails { queue: self.0.namespace.clone(), empty, request }).await;
-        }
-        let mut details = EmptyDetails::default();
-        if let Some(request) = request.filter(|_| empty.is_some_and(|empty| empty.why == EmptyReason::Held)) {
-            let all = self.0.suspensions().await?.into_iter();
-            details.suspensions = all
-                .filter(|suspension| suspension.binds(&request.robot, request.names.as_deref()))
-                .take(MAX_LIMITS)
-                .collect();
-        }
-        match empty.map(|empty| empty.why) {
-            Some(EmptyReason::NoSuchQueue) => details.namesakes = self.0.namesakes().await?,
-            Some(EmptyReason::Leased | EmptyReason::Deferred | EmptyReason::Held) => {
-                let usage = self.0.limits().usage().await?;
-                details.limits = usage.into_iter().filter(LimitUsage::is_blocking).take(MAX_LIMITS).collect();
-            }
-            _ => {}
-        }
-        Ok(details)
+        self.0.ledger.perform().claim_details(self.0.namespace.clone(), empty, Some(request.clone())).await
     }
 
     /// Waits until a job may have become claimable. With `None` it returns at once, with the value to pass next time.
@@ -221,20 +194,8 @@ impl Claims {
 
     /// Appends to a job's log under its latest claim, which may already have settled, or under one that has timed out.
     pub async fn append_log(&self, id: &JobId, claimant: &Claimant, text: String) -> Result<()> {
-        if let Some(remote) = self.0.ledger.remote() {
-            return remote.call(Call::AppendLog { id: id.clone(), text, fence: claimant.fence }).await;
-        }
-        let found = self.0.ledger.jobs().outline(id).await?;
-        let job = &found.job.standing;
-        if found.namespace != self.0.namespace {
-            return Err(Error::not_found("job", id.as_str()));
-        }
-        let is_latest =
-            claimant.fence == Some(job.fence) && (claimant.robot.is_none() || claimant.robot == job.claimed_by);
-        if !is_latest && timed_out_holder(&self.0.ledger, id, claimant).await?.is_none() {
-            return Err(Refusal::LeaseLost.error(id, job.state, job.fence, job.claimed_by.as_ref(), claimant));
-        }
-        self.0.ledger.jobs().append_log(id, text).await
+        let (Claimant { fence, robot }, queue) = (claimant.clone(), Some(self.0.namespace.clone()));
+        self.0.ledger.perform().append_log(id.clone(), text, fence, robot, queue).await
     }
 
     pub(super) fn wave(&self, settlements: Vec<Settlement>) -> Wave {
@@ -256,4 +217,64 @@ pub(super) async fn timed_out_holder(ledger: &Ledger, id: &JobId, claimant: &Cla
     Ok(ending
         .and_then(|entry| entry.actor)
         .filter(|holder| claimant.robot.as_ref().is_none_or(|robot| robot == holder)))
+}
+
+impl Session<'_> {
+    pub(crate) async fn claim_details(
+        &self,
+        namespace: Namespace,
+        empty: Option<EmptyClaim>,
+        request: Option<ClaimRequest>,
+    ) -> Result<EmptyDetails> {
+        let queue = self.queue(Right::Consume, &namespace)?;
+        let mut details = EmptyDetails::default();
+        if let Some(request) = request.filter(|_| empty.is_some_and(|empty| empty.why == EmptyReason::Held)) {
+            let (robot, all) = (self.rights.robot(request.robot)?, queue.suspensions().await?.into_iter());
+            details.suspensions =
+                all.filter(|suspension| suspension.binds(&robot, request.names.as_deref())).take(MAX_LIMITS).collect();
+        }
+        match empty.map(|empty| empty.why) {
+            Some(EmptyReason::NoSuchQueue) => details.namesakes = queue.namesakes().await?,
+            Some(EmptyReason::Leased | EmptyReason::Deferred | EmptyReason::Held) => {
+                let usage = queue.limits().usage().await?;
+                details.limits = usage.into_iter().filter(LimitUsage::is_blocking).take(MAX_LIMITS).collect();
+            }
+            _ => {}
+        }
+        details.namesakes.retain(|other| self.rights.require_read_own(Scope::Queue(other)).is_ok());
+        Ok(details)
+    }
+
+    /// [`Claims::spawn`] for the caller.
+    pub async fn spawn(&self, mut spawn: Spawn) -> Result<Spawned> {
+        let (queue, children) = (self.queue(Right::Consume, &spawn.namespace)?, &spawn.children);
+        self.rights.require(Right::Add, Scope::Queue(&children.namespace))?;
+        // The ledger lets awaited children depend only on each other.
+        if spawn.detached {
+            self.rights.check_dependencies(&self.ledger, &children.namespace, &children.jobs).await?;
+        }
+        spawn.claimant = self.claimant(&spawn.id, spawn.claimant.clone()).await?;
+        queue.claims().spawn(spawn).await
+    }
+
+    pub(crate) async fn append_log(
+        &self,
+        id: JobId,
+        text: String,
+        fence: Option<u64>,
+        robot: Option<Label>,
+        queue: Option<Namespace>,
+    ) -> Result<()> {
+        let found = self.ledger.jobs().outline(&id).await?;
+        self.rights.require(Right::Consume, Scope::Queue(&found.namespace))?;
+        if queue.is_some_and(|queue| queue != found.namespace) {
+            return Err(Error::not_found("job", id.as_str()));
+        }
+        let (job, claimant) = (&found.job.standing, self.claimant(&id, Claimant { fence, robot }).await?);
+        let is_latest = fence == Some(job.fence) && (claimant.robot.is_none() || claimant.robot == job.claimed_by);
+        if !is_latest && timed_out_holder(&self.ledger, &id, &claimant).await?.is_none() {
+            return Err(Refusal::LeaseLost.error(&id, job.state, job.fence, job.claimed_by.as_ref(), &claimant));
+        }
+        self.ledger.jobs().append_log(&id, text).await
+    }
 }

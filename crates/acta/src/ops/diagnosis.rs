@@ -5,26 +5,13 @@ use std::collections::BTreeSet;
 use acta_core::explain::{Cause, CauseCode, Diagnosis};
 use acta_core::{JobId, Name, Result};
 
-use super::remote::Call;
-use super::{JobView, Jobs};
+use super::{JobView, Jobs, Session};
 use crate::internal::drains;
 
 impl Jobs {
     /// Explains a job's state, with everything that keeps it from starting.
     pub async fn explain(&self, id: &JobId) -> Result<Diagnosis> {
-        if let Some(remote) = self.ledger.remote() {
-            return remote.call(Call::Explain { id: id.clone() }).await;
-        }
-        let mut diagnosis = self.ledger.store().diagnose(id.clone()).await?;
-        let is_waiting = !diagnosis.state.is_final() && !diagnosis.state.is_held();
-        if is_waiting && let Some(cause) = self.unserved(&self.outline(id).await?).await? {
-            if matches!(diagnosis.reason, CauseCode::Next | CauseCode::BehindOthers) {
-                diagnosis.advice.clone_from(&cause.message);
-            }
-            let last = diagnosis.causes.pop_if(|other| other.code == CauseCode::BehindOthers);
-            diagnosis.causes.extend([Some(cause), last].into_iter().flatten());
-        }
-        Ok(diagnosis)
+        self.ledger.perform().explain(id.clone()).await
     }
 
     /// Why no live worker would claim the job.
@@ -51,5 +38,22 @@ impl Jobs {
             ),
             Some(name) => Cause::new(CauseCode::UnknownName, format!("no live worker runs {name}; they run {served}")),
         }))
+    }
+}
+
+impl Session<'_> {
+    pub(crate) async fn explain(&self, id: JobId) -> Result<Diagnosis> {
+        self.require_job(&id).await?;
+        let jobs = self.ledger.jobs();
+        let mut diagnosis = self.ledger.store().diagnose(id.clone()).await?;
+        let is_waiting = !diagnosis.state.is_final() && !diagnosis.state.is_held();
+        if is_waiting && let Some(cause) = jobs.unserved(&jobs.outline(&id).await?).await? {
+            if matches!(diagnosis.reason, CauseCode::Next | CauseCode::BehindOthers) {
+                diagnosis.advice.clone_from(&cause.message);
+            }
+            let last = diagnosis.causes.pop_if(|other| other.code == CauseCode::BehindOthers);
+            diagnosis.causes.extend([Some(cause), last].into_iter().flatten());
+        }
+        Ok(diagnosis)
     }
 }

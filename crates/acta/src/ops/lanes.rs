@@ -86,12 +86,12 @@ impl Lanes {
 
     /// Stops claims in a lane, even before its first job arrives.
     pub async fn pause(&self, lane: &str) -> Result<()> {
-        self.0.set_paused(Some(Label::new("lane", lane)?), true).await
+        self.0.ledger.perform().hold(self.0.namespace.clone(), Some(Label::new("lane", lane)?), true).await
     }
 
     /// Lets a lane's jobs be claimed again.
     pub async fn resume(&self, lane: &str) -> Result<()> {
-        self.0.set_paused(Some(Label::new("lane", lane)?), false).await
+        self.0.ledger.perform().hold(self.0.namespace.clone(), Some(Label::new("lane", lane)?), false).await
     }
 
     /// The job that a lane's other jobs wait for.

@@ -2,11 +2,11 @@
 
 use acta_core::internal::bounded;
 use acta_core::store::RecordKind;
-use acta_core::{Error, Result, Timestamp};
+use acta_core::{Error, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::Queue;
-use super::remote::Call;
+use super::{Queue, Session};
+use crate::internal::grants::{Right, Scope};
 use crate::internal::records::Records;
 
 const MAPPINGS: Records<ImportMapping> = Records::of(RecordKind::Mapping);
@@ -51,18 +51,31 @@ impl ImportMapping {
 impl Queue {
     /// The mapping that was remembered last.
     pub async fn mapping(&self) -> Result<Option<ImportMapping>> {
-        if let Some(remote) = self.ledger.remote() {
-            return remote.call(Call::Mapping { queue: self.namespace.clone() }).await;
-        }
-        Ok(MAPPINGS.get(&self.ledger, &self.namespace.path()).await?.map(|stored| stored.value))
+        self.ledger.perform().mapping(self.namespace.clone()).await
     }
 
     /// Keeps a mapping for later imports. Of two concurrent calls, one takes effect.
     pub async fn remember_mapping(&self, mapping: &ImportMapping) -> Result<()> {
-        if let Some(remote) = self.ledger.remote() {
-            return remote
-                .call(Call::RememberMapping { queue: self.namespace.clone(), mapping: mapping.clone() })
-                .await;
+        self.ledger.perform().remember_mapping(self.namespace.clone(), mapping.clone()).await
+    }
+
+    pub(super) async fn forget_mapping(&self) -> Result<()> {
+        if let Some(stored) = MAPPINGS.get(&self.ledger, &self.namespace.path()).await? {
+            MAPPINGS.remove(&self.ledger, &stored.key, stored.version).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Session<'_> {
+    pub(crate) async fn mapping(&self, queue: Namespace) -> Result<Option<ImportMapping>> {
+        self.rights.require(Right::Add, Scope::Queue(&queue))?;
+        Ok(MAPPINGS.get(&self.ledger, &queue.path()).await?.map(|stored| stored.value))
+    }
+
+    pub(crate) async fn remember_mapping(&self, queue: Namespace, mapping: ImportMapping) -> Result<()> {
+        if !self.rights.may_remember_mapping(&self.ledger.queue_at(&queue)).await {
+            self.rights.require(Right::Operate, Scope::Queue(&queue))?;
         }
         if serde_json::json!(mapping).to_string().len() > MAX_BYTES {
             return Err(Error::invalid(
@@ -71,15 +84,8 @@ impl Queue {
                 format!("has more than {MAX_BYTES} bytes, and is not remembered"),
             ));
         }
-        let key = self.namespace.path();
+        let key = queue.path();
         let read = MAPPINGS.get(&self.ledger, &key).await?.map(|stored| stored.version);
-        MAPPINGS.put(&self.ledger, &key, read, mapping, Timestamp::MAX).await.map(drop)
-    }
-
-    pub(super) async fn forget_mapping(&self) -> Result<()> {
-        if let Some(stored) = MAPPINGS.get(&self.ledger, &self.namespace.path()).await? {
-            MAPPINGS.remove(&self.ledger, &stored.key, stored.version).await?;
-        }
-        Ok(())
+        MAPPINGS.put(&self.ledger, &key, read, &mapping, Timestamp::MAX).await.map(drop)
     }
 }

@@ -3,13 +3,12 @@
 use std::collections::HashSet;
 
 use acta_core::store::{JobQuery, JobSpec};
-use acta_core::{Label, Result};
+use acta_core::{Label, Namespace, Result};
 use serde::Serialize;
 
 use super::adding::keyless_warning;
-use super::remote::Call;
 use super::replacing::{self, Fate};
-use super::{AddRequest, BATCH, Queue};
+use super::{AddRequest, BATCH, Queue, Session};
 
 const LISTED_REASONS: usize = 20;
 /// Each check of a key that is not unique is a query.
@@ -64,50 +63,7 @@ impl AddPreview {
 impl Queue {
     /// Counts the new, replaced and skipped jobs of a request. It changes nothing.
     pub async fn preview(&self, request: &AddRequest) -> Result<AddPreview> {
-        if let Some(remote) = self.ledger.remote() {
-            let AddRequest { jobs, origins, .. } = request.clone();
-            return remote.call(Call::Preview { queue: self.namespace.clone(), jobs, origins }).await;
-        }
-        let (config, exists) = (self.config().await?, self.exists().await?);
-        let (mut preview, mut unique, mut others) = (AddPreview::default(), Vec::new(), Vec::new());
-        self.ledger.check_dependencies(&request.jobs).await?;
-        let fates = self.fates(request).await?;
-        preview.warnings = replacing::warnings(&fates);
-        for (index, (job, fate)) in request.jobs.iter().zip(fates).enumerate() {
-            match (fate, &config.complete(job).dedup) {
-                (Fate::Replaces(..), _) => preview.replaced += 1,
-                (Fate::Skipped(item), _) => preview.skip(index, job, &item.skipped.unwrap_or_default()),
-                (Fate::New, Some(dedup)) => unique.push((index, dedup.key.clone())),
-                (Fate::New, None) => others.push(job),
-            }
-        }
-        let (mut seen, now) = (HashSet::new(), self.ledger.clock().now());
-        for some in unique.chunks(BATCH) {
-            let keys = some.iter().map(|(_, key)| key.clone()).collect();
-            let owners = if exists {
-                self.ledger.store().key_records(self.namespace.clone(), keys).await?
-            } else {
-                vec![None; some.len()]
-            };
-            for ((index, key), owner) in some.iter().zip(owners) {
-                if request.jobs[*index].attributes.replaces() {
-                    let holder = owner.filter(|owner| owner.expires_at.is_none());
-                    preview.replaced += usize::from(
-                        !seen.insert(key) || self.is_replaced(holder, &config.complete(&request.jobs[*index])).await?,
-                    );
-                } else if owner.is_some_and(|owner| owner.expires_at.is_none_or(|end| end > now)) {
-                    preview.skip(*index, &request.jobs[*index], "its key is taken");
-                } else if !seen.insert(key) {
-                    preview.skip(*index, &request.jobs[*index], "an earlier row has its key");
-                }
-            }
-        }
-        preview.new = request.jobs.len() - preview.replaced - preview.skipped;
-        preview.warnings.extend(keyless_warning(&config, others.len()));
-        if exists && request.origins.is_none() {
-            preview.warnings.extend(self.repeated_keys_warning(&others).await?);
-        }
-        Ok(preview)
+        self.ledger.perform().preview(self.namespace.clone(), request).await
     }
 
     /// Whether a key has a job that an enqueue would replace.
@@ -130,5 +86,52 @@ impl Queue {
                 "the queue already has {repeated} of the first {checked} keys, and those items would be added again"
             )
         }))
+    }
+}
+
+impl Session<'_> {
+    /// [`Queue::preview`] for the caller.
+    pub async fn preview(&self, namespace: &Namespace, request: &AddRequest) -> Result<AddPreview> {
+        let queue = self.admit(namespace, request).await?;
+        let (config, exists) = (queue.config().await?, queue.exists().await?);
+        let (mut preview, mut unique, mut others) = (AddPreview::default(), Vec::new(), Vec::new());
+        self.ledger.check_dependencies(&request.jobs).await?;
+        let fates = queue.fates(request).await?;
+        preview.warnings = replacing::warnings(&fates);
+        for (index, (job, fate)) in request.jobs.iter().zip(fates).enumerate() {
+            match (fate, &config.complete(job).dedup) {
+                (Fate::Replaces(..), _) => preview.replaced += 1,
+                (Fate::Skipped(item), _) => preview.skip(index, job, &item.skipped.unwrap_or_default()),
+                (Fate::New, Some(dedup)) => unique.push((index, dedup.key.clone())),
+                (Fate::New, None) => others.push(job),
+            }
+        }
+        let (mut seen, now) = (HashSet::new(), self.ledger.clock().now());
+        for some in unique.chunks(BATCH) {
+            let keys = some.iter().map(|(_, key)| key.clone()).collect();
+            let owners = if exists {
+                self.ledger.store().key_records(namespace.clone(), keys).await?
+            } else {
+                vec![None; some.len()]
+            };
+            for ((index, key), owner) in some.iter().zip(owners) {
+                if request.jobs[*index].attributes.replaces() {
+                    let holder = owner.filter(|owner| owner.expires_at.is_none());
+                    preview.replaced += usize::from(
+                        !seen.insert(key) || queue.is_replaced(holder, &config.complete(&request.jobs[*index])).await?,
+                    );
+                } else if owner.is_some_and(|owner| owner.expires_at.is_none_or(|end| end > now)) {
+                    preview.skip(*index, &request.jobs[*index], "its key is taken");
+                } else if !seen.insert(key) {
+                    preview.skip(*index, &request.jobs[*index], "an earlier row has its key");
+                }
+            }
+        }
+        preview.new = request.jobs.len() - preview.replaced - preview.skipped;
+        preview.warnings.extend(keyless_warning(&config, others.len()));
+        if exists && request.origins.is_none() {
+            preview.warnings.extend(queue.repeated_keys_warning(&others).await?);
+        }
+        Ok(preview)
     }
 }

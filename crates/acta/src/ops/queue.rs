@@ -5,9 +5,9 @@ use acta_core::store::{Hold, QueueFilter};
 use acta_core::{Error, Family, Label, Namespace, Result};
 use acta_store::internal::health::Recurring;
 
-use super::Author;
-use super::remote::Call;
+use super::{Author, Session};
 use crate::Ledger;
+use crate::internal::grants::Right;
 use crate::maintenance::purge_step;
 
 /// The operations on one queue, which need not exist yet. See [`Ledger::queue`].
@@ -38,54 +38,19 @@ impl Queue {
 
     /// Stops claims. Running jobs finish.
     pub async fn pause(&self) -> Result<()> {
-        self.set_paused(None, true).await
+        self.ledger.perform().hold(self.namespace.clone(), None, true).await
     }
 
     /// Lets jobs be claimed again, also those that the breaker has suspended. Paused robots stay paused.
     pub async fn resume(&self) -> Result<()> {
-        self.set_paused(None, false).await
-    }
-
-    pub(super) async fn set_paused(&self, lane: Option<Label>, paused: bool) -> Result<()> {
-        if let Some(remote) = self.ledger.remote() {
-            return remote.act(&self.ledger, Call::Hold { queue: self.namespace.clone(), lane, paused }).await;
-        }
-        let (namespace, Author { actor, reason }) = (self.namespace.clone(), self.ledger.author().clone());
-        let subject = lane.as_ref().map_or_else(|| namespace.to_string(), |lane| format!("lane {lane} of {namespace}"));
-        let resumes_queue = lane.is_none() && !paused;
-        self.ledger.store().hold(Hold { namespace, lane, paused, actor, reason }).await?;
-        if resumes_queue {
-            self.change_gate(|gate| {
-                gate.close_circuits(None);
-                Ok(())
-            })
-            .await?;
-        }
-        self.ledger.audit(format!("{} {subject}", if paused { "pause" } else { "resume" })).await;
-        Ok(())
+        self.ledger.perform().hold(self.namespace.clone(), None, false).await
     }
 
     /// Deletes the queue with its jobs, keys and logs. Unfinished jobs prevent that unless `force` is set.
     ///
     /// The queue is gone at once. Its storage is then freed in batches; if that is interrupted, maintenance finishes it.
     pub async fn delete(&self, force: bool) -> Result<()> {
-        static LEFT: Recurring = Recurring::new("maintenance will free the rest of a deleted queue's storage");
-        if let Some(remote) = self.ledger.remote() {
-            return remote.act(&self.ledger, Call::Delete { queue: self.namespace.clone(), force }).await;
-        }
-        self.ledger.store().delete_queue(self.namespace.clone(), force).await?;
-        self.ledger.audit(format!("delete queue {}", self.namespace)).await;
-        self.forget_mapping()
-            .await
-            .unwrap_or_else(|error| tracing::warn!(%error, "a deleted queue keeps its import mapping"));
-        self.change_gate(|gate| {
-            *gate = Gate::default();
-            Ok(())
-        })
-        .await
-        .unwrap_or_else(|error| tracing::warn!(%error, "a deleted queue keeps its paused robots"));
-        while purge_step(&**self.ledger.store()).await.map_err(|error| LEFT.warn(&error)) == Ok(true) {}
-        Ok(())
+        self.ledger.perform().delete(self.namespace.clone(), force).await
     }
 
     pub(super) async fn exists(&self) -> Result<bool> {
@@ -112,5 +77,45 @@ impl Queue {
     pub async fn suggestion(&self) -> Result<Option<String>> {
         let others: Vec<_> = self.namesakes().await?.iter().map(Namespace::path).collect();
         Ok((!others.is_empty()).then(|| format!("did you mean {}?", others.join(" or "))))
+    }
+}
+
+impl Session<'_> {
+    pub(crate) async fn hold(&self, namespace: Namespace, lane: Option<Label>, paused: bool) -> Result<()> {
+        let queue = self.queue(Right::Operate, &namespace)?;
+        let Author { actor, reason } = self.ledger.author().clone();
+        let subject = lane.as_ref().map_or_else(|| namespace.to_string(), |lane| format!("lane {lane} of {namespace}"));
+        let resumes_queue = lane.is_none() && !paused;
+        self.ledger.store().hold(Hold { namespace, lane, paused, actor, reason }).await?;
+        if resumes_queue {
+            queue
+                .change_gate(|gate| {
+                    gate.close_circuits(None);
+                    Ok(())
+                })
+                .await?;
+        }
+        self.ledger.audit(format!("{} {subject}", if paused { "pause" } else { "resume" })).await;
+        Ok(())
+    }
+
+    pub(crate) async fn delete(&self, namespace: Namespace, force: bool) -> Result<()> {
+        static LEFT: Recurring = Recurring::new("maintenance will free the rest of a deleted queue's storage");
+        let queue = self.queue(Right::Operate, &namespace)?;
+        self.ledger.store().delete_queue(namespace.clone(), force).await?;
+        self.ledger.audit(format!("delete queue {namespace}")).await;
+        queue
+            .forget_mapping()
+            .await
+            .unwrap_or_else(|error| tracing::warn!(%error, "a deleted queue keeps its import mapping"));
+        queue
+            .change_gate(|gate| {
+                *gate = Gate::default();
+                Ok(())
+            })
+            .await
+            .unwrap_or_else(|error| tracing::warn!(%error, "a deleted queue keeps its paused robots"));
+        while purge_step(&**self.ledger.store()).await.map_err(|error| LEFT.warn(&error)) == Ok(true) {}
+        Ok(())
     }
 }

@@ -7,8 +7,8 @@ use acta_core::store::{Action, Amendment, Found, Restart};
 use acta_core::workflow::{DEPENDENCY_FAILED, LinkQuery, PARENT_CANCELLED, Relation};
 use acta_core::{Error, JobId, Namespace, Result, State, Timestamp};
 
-use super::remote::Call;
-use super::{BATCH, BulkOutcome, Jobs, Target};
+use super::{BATCH, BulkOutcome, Jobs, Session, Target};
+use crate::internal::grants::{Right, Scope};
 
 /// A retry keeps the id of each job of the workflow in memory.
 const MAX_JOBS: usize = 2_000_000;
@@ -42,10 +42,7 @@ impl Jobs {
     ///
     /// It is not atomic, but can be repeated.
     pub async fn retry(&self, id: &JobId) -> Result<BulkOutcome> {
-        if let Some(remote) = self.ledger.remote() {
-            return remote.act(&self.ledger, Call::Retry { id: id.clone() }).await;
-        }
-        self.retry_within(id, |_| true).await
+        self.ledger.perform().retry(id.clone()).await
     }
 
     /// Like [`Jobs::retry`]. Jobs in queues that `may_restart` refuses count as refused.
@@ -158,4 +155,13 @@ fn visit(Found { namespace, job }: &Found, leads_on: bool, survey: &mut Survey) 
     let mut relations = Vec::from_iter((!job.identity.attributes().after.is_empty()).then_some(Relation::Dependencies));
     relations.extend([Relation::Children, Relation::Dependents].into_iter().filter(|_| leads_on));
     (parent.is_some() || !relations.is_empty()).then_some(Lead { id, parent, relations })
+}
+
+impl Session<'_> {
+    /// [`Jobs::retry`] in the queues that the caller may operate.
+    pub async fn retry(&self, id: JobId) -> Result<BulkOutcome> {
+        let jobs = self.ledger.jobs();
+        self.rights.require(Right::Operate, Scope::Queue(&jobs.outline(&id).await?.namespace))?;
+        jobs.retry_within(&id, |queue| self.rights.may(Right::Operate, Scope::Queue(queue))).await
+    }
 }

@@ -1,12 +1,13 @@
 //! Changing a queue's settings.
 
+use acta_core::internal::{feature_of_config, feature_of_definition};
 use acta_core::limit::Limit;
-use acta_core::store::JobQuery;
-use acta_core::{Definition, Error, JobState, QueueConfig, Result, State};
+use acta_core::store::{Define, JobQuery};
+use acta_core::{Definition, Error, JobState, Namespace, QueueConfig, Result, State};
 use serde_json::json;
 
-use super::remote::Call;
-use super::{BATCH, Queue};
+use super::{BATCH, Queue, Session};
+use crate::internal::grants::{Right, Scope};
 
 /// Each conflict means that another change succeeded.
 const MAX_CONFLICTS: usize = 100;
@@ -46,9 +47,14 @@ impl Queue {
             let before = self.config().await?;
             let mut after = before.clone();
             change(&mut after)?;
-            let change = ConfigChange { before, after };
-            if self.try_change(&change).await? {
-                return Ok(change);
+            after.check()?;
+            if self
+                .ledger
+                .perform()
+                .configure(self.namespace.clone(), before.clone().into(), after.clone().into())
+                .await?
+            {
+                return Ok(ConfigChange { before, after });
             }
         }
         Err(Error::conflict(format!("other processes keep changing the settings of {}; try again", self.namespace)))
@@ -58,13 +64,10 @@ impl Queue {
     /// this one, and only where the queue has no setting.
     #[doc(hidden)]
     pub async fn register(&self, definition: Definition) -> Result<()> {
-        match self.ledger.remote() {
-            Some(remote) => remote.call(Call::Register { definition, queue: Some(self.namespace.clone()) }).await,
-            None => self.ledger.register(definition).await,
-        }
+        self.ledger.perform().register(definition, Some(self.namespace.clone())).await
     }
 
-    pub(super) async fn register_here(&self, definition: Definition) -> Result<()> {
+    async fn register_here(&self, definition: Definition) -> Result<()> {
         let Definition { name, max_attempts, retryable, backoff, lease, .. } = definition;
         let own = Definition { max_attempts, retryable, backoff, lease, ..Definition::new(name) };
         let keep = |config: &mut QueueConfig| {
@@ -72,39 +75,6 @@ impl Queue {
             Ok(())
         };
         self.configure(keep).await.map(drop)
-    }
-
-    /// Returns false if the settings are no longer those that the change started from.
-    pub(super) async fn try_change(&self, change: &ConfigChange) -> Result<bool> {
-        let ConfigChange { before, after } = change.clone();
-        after.check()?;
-        if let Some(remote) = self.ledger.remote() {
-            return remote
-                .act(
-                    &self.ledger,
-                    Call::Configure { queue: self.namespace.clone(), before: before.into(), after: after.into() },
-                )
-                .await;
-        }
-        self.ledger.require(acta_core::internal::feature_of_config(&after)).await?;
-        // A raise reaches a finished job only when it is due for pruning, so it must be written down before a cut.
-        for state in change.shortened() {
-            let outgoing = before.retention_of(state).as_millis();
-            self.redate(state, |job| {
-                job.retention.is_none() && job.prune_at < job.finished_at.map(|at| at.plus_ms(outgoing))
-            })
-            .await
-            .or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })?;
-        }
-        // Applications repeat their settings at every start, which is not worth an entry.
-        let is_notable = before == after && (self.ledger.author().reason.is_some() || !self.exists().await?);
-        let is_changed = self.ledger.store().swap_config(self.namespace.clone(), before, after).await?;
-        if is_changed {
-            for action in self.actions(change, is_notable) {
-                self.ledger.audit(action).await;
-            }
-        }
-        Ok(is_changed)
     }
 
     /// A change as entries of the audit log.
@@ -137,15 +107,7 @@ impl Queue {
 
     /// Gives the finished jobs the current retention, even if that is shorter than theirs.
     pub async fn apply_retention(&self) -> Result<()> {
-        if let Some(remote) = self.ledger.remote() {
-            return remote.act(&self.ledger, Call::ApplyRetention { queue: self.namespace.clone() }).await;
-        }
-        // First, because an interrupted run has deleted jobs too.
-        self.ledger.audit(format!("apply the retention of {} to its finished jobs", self.namespace)).await;
-        for state in final_states() {
-            self.redate(state, |_| true).await?;
-        }
-        Ok(())
+        self.ledger.perform().apply_retention(self.namespace.clone()).await
     }
 
     /// Gives the jobs that ended in `state` and that `select` accepts the current retention, a page per write.
@@ -176,4 +138,58 @@ pub(super) fn without_limits(mut config: QueueConfig) -> QueueConfig {
     config.jobdefs.clear();
     config.limits.clear();
     config
+}
+
+impl Session<'_> {
+    pub(crate) async fn register(&self, definition: Definition, queue: Option<Namespace>) -> Result<()> {
+        if let Some(queue) = queue.filter(|_| !self.rights.may(Right::Consume, Scope::AllQueues)) {
+            return Box::pin(self.queue(Right::Consume, &queue)?.register_here(definition)).await;
+        }
+        self.rights.require(Right::Consume, Scope::AllQueues)?;
+        self.ledger.require(feature_of_definition(&definition)).await?;
+        self.ledger.store().define(Define::Job(definition)).await
+    }
+
+    /// Returns false if the settings are no longer those that the change started from.
+    pub(crate) async fn configure(
+        &self,
+        namespace: Namespace,
+        before: Box<QueueConfig>,
+        after: Box<QueueConfig>,
+    ) -> Result<bool> {
+        let (queue, change) =
+            (self.queue(Right::Operate, &namespace)?, ConfigChange { before: *before, after: *after });
+        let ConfigChange { before, after } = change.clone();
+        after.check()?;
+        self.ledger.require(feature_of_config(&after)).await?;
+        // A raise reaches a finished job only when it is due for pruning, so it must be written down before a cut.
+        for state in change.shortened() {
+            let outgoing = before.retention_of(state).as_millis();
+            queue
+                .redate(state, |job| {
+                    job.retention.is_none() && job.prune_at < job.finished_at.map(|at| at.plus_ms(outgoing))
+                })
+                .await
+                .or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })?;
+        }
+        // Applications repeat their settings at every start, which is not worth an entry.
+        let is_notable = before == after && (self.ledger.author().reason.is_some() || !queue.exists().await?);
+        let is_changed = self.ledger.store().swap_config(namespace, before, after).await?;
+        if is_changed {
+            for action in queue.actions(&change, is_notable) {
+                self.ledger.audit(action).await;
+            }
+        }
+        Ok(is_changed)
+    }
+
+    pub(crate) async fn apply_retention(&self, namespace: Namespace) -> Result<()> {
+        let queue = self.queue(Right::Operate, &namespace)?;
+        // First, because an interrupted run has deleted jobs too.
+        self.ledger.audit(format!("apply the retention of {namespace} to its finished jobs")).await;
+        for state in final_states() {
+            queue.redate(state, |_| true).await?;
+        }
+        Ok(())
+    }
 }

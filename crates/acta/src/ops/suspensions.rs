@@ -4,10 +4,11 @@ use acta_core::explain::{Pause, Suspension};
 use acta_core::internal::gate::Gate;
 use acta_core::internal::{PAUSED_ROBOTS, check_size, if_supported};
 use acta_core::store::{Hold, RecordKind};
-use acta_core::{Error, Label, Result, Timestamp};
+use acta_core::{Error, Label, Namespace, Result, Timestamp};
 
-use super::remote::Call;
-use super::{Author, BATCH, Queue, SummaryOptions};
+use super::workers::Troubles;
+use super::{Author, BATCH, Queue, Session, SummaryOptions};
+use crate::internal::grants::Right;
 use crate::internal::records::Records;
 
 pub(super) const GATES: Records<Gate> = Records::of(RecordKind::Gate);
@@ -15,48 +16,19 @@ pub(super) const GATES: Records<Gate> = Records::of(RecordKind::Gate);
 impl Queue {
     /// Its paused robots, and the robots and job names that its breaker has suspended.
     pub async fn suspensions(&self) -> Result<Vec<Suspension>> {
-        if self.ledger.remote().is_some() {
-            return Ok(self.summary(SummaryOptions::activity(0)).await?.suspensions);
-        }
-        let Some(gate) = if_supported(GATES.get(&self.ledger, &self.namespace.to_string()).await)? else {
-            return Ok(Vec::new());
-        };
-        Ok(gate.value.suspensions(self.config().await?.breaker.is_some(), self.ledger.clock().now()))
+        let mut troubles = Troubles::read(&self.ledger, Some(&self.namespace)).await?;
+        let Some(gate) = troubles.gates.remove(&self.namespace.to_string()) else { return Ok(Vec::new()) };
+        Ok(gate.suspensions(self.config().await?.breaker.is_some(), self.ledger.clock().now()))
     }
 
     /// Gives one robot no more jobs of this queue. Its running jobs finish.
     pub async fn pause_robot(&self, robot: &str) -> Result<()> {
-        self.set_robot_paused(Label::new("robot", robot)?, true).await
+        self.ledger.perform().hold_robot(self.namespace.clone(), Label::new("robot", robot)?, true).await
     }
 
     /// Ends a robot's pause, and its suspensions by the breaker.
     pub async fn resume_robot(&self, robot: &str) -> Result<()> {
-        self.set_robot_paused(Label::new("robot", robot)?, false).await
-    }
-
-    pub(super) async fn set_robot_paused(&self, robot: Label, paused: bool) -> Result<()> {
-        let namespace = self.namespace.clone();
-        if let Some(remote) = self.ledger.remote() {
-            return remote.act(&self.ledger, Call::HoldRobot { queue: namespace, robot, paused }).await;
-        }
-        let Author { actor, reason } = self.ledger.author().clone();
-        Hold { namespace, lane: None, paused, actor: None, reason: reason.clone() }.check()?;
-        self.ledger.require(paused.then_some(PAUSED_ROBOTS)).await?;
-        self.check_robot(&robot).await?;
-        let pause = Pause { since: self.ledger.clock().now(), actor, reason };
-        self.change_gate(|gate| {
-            if paused {
-                gate.paused.entry(robot.clone()).or_insert_with(|| pause.clone());
-            } else {
-                gate.paused.remove(&robot);
-                gate.close_circuits(Some(&robot));
-            }
-            check_size("number of paused robots", gate.paused.len(), BATCH)
-        })
-        .await?;
-        let verb = if paused { "pause" } else { "resume" };
-        self.ledger.audit(format!("{verb} robot {robot} on {}", self.namespace)).await;
-        Ok(())
+        self.ledger.perform().hold_robot(self.namespace.clone(), Label::new("robot", robot)?, false).await
     }
 
     /// Refuses a name that lacks the token in front of it, because that would match no claim.
@@ -86,5 +58,30 @@ impl Queue {
                 return Ok(());
             }
         }
+    }
+}
+
+impl Session<'_> {
+    pub(crate) async fn hold_robot(&self, namespace: Namespace, robot: Label, paused: bool) -> Result<()> {
+        let queue = self.queue(Right::Operate, &namespace)?;
+        let Author { actor, reason } = self.ledger.author().clone();
+        Hold { namespace, lane: None, paused, actor: None, reason: reason.clone() }.check()?;
+        self.ledger.require(paused.then_some(PAUSED_ROBOTS)).await?;
+        queue.check_robot(&robot).await?;
+        let pause = Pause { since: self.ledger.clock().now(), actor, reason };
+        queue
+            .change_gate(|gate| {
+                if paused {
+                    gate.paused.entry(robot.clone()).or_insert_with(|| pause.clone());
+                } else {
+                    gate.paused.remove(&robot);
+                    gate.close_circuits(Some(&robot));
+                }
+                check_size("number of paused robots", gate.paused.len(), BATCH)
+            })
+            .await?;
+        let verb = if paused { "pause" } else { "resume" };
+        self.ledger.audit(format!("{verb} robot {robot} on {}", queue.namespace)).await;
+        Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Registered workers, the job names that they run, and what keeps them from working.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::Deref;
 
 use acta_core::internal::gate::Gate;
@@ -11,10 +11,10 @@ use acta_core::store::{QueueFilter, RecordKind};
 use acta_core::{Label, Name, Namespace, Result, Timestamp};
 use serde::Serialize;
 
-use super::remote::Call;
 use super::suspensions::GATES;
-use super::{BATCH, Queue};
+use super::{BATCH, Queue, Session};
 use crate::Ledger;
+use crate::internal::grants::{Right, Scope};
 use crate::internal::records::Records;
 
 const NAMES: Records<Vec<Name>> = Records::of(RecordKind::Worker);
@@ -56,74 +56,28 @@ pub(crate) struct Troubles {
 }
 
 impl Troubles {
-    /// Reads those of all queues, or at least those of one.
+    /// Reads those of one queue or of all.
     pub(super) async fn read(ledger: &Ledger, only: Option<&Namespace>) -> Result<Self> {
-        if let Some(remote) = ledger.remote() {
-            return match remote.call(Call::Troubles { only: only.cloned() }).await {
-                // A server of 0.2.0 does not know the call.
-                Err(error) if error.is_invalid() => Ok(Self::default()),
-                troubles => troubles,
-            };
+        match ledger.perform().troubles(only.cloned()).await {
+            // A server of 0.2.0 does not know the call.
+            Err(error) if error.is_invalid() => Ok(Self::default()),
+            troubles => troubles,
         }
-        let prefix = only.map(ToString::to_string).unwrap_or_default();
-        let gates = if_supported(GATES.first(ledger, &prefix, BATCH).await)?;
-        let stuck = if_supported(STUCK.first(ledger, &prefix, BATCH).await)?;
-        Ok(Self {
-            gates: gates.into_iter().map(|record| (record.key, record.value)).collect(),
-            stuck: stuck.into_iter().map(|record| (record.key, record.value)).collect(),
-        })
-    }
-
-    /// Keeps those of some queues.
-    pub(super) fn retain(&mut self, keeps: impl Fn(&Namespace) -> bool) {
-        let is_kept =
-            |key: &str| key.split(' ').next().and_then(|queue| queue.parse().ok()).is_some_and(|of| keeps(&of));
-        self.gates.retain(|key, _| is_kept(key));
-        self.stuck.retain(|key, _| is_kept(key));
     }
 }
 
 /// The job names of workers, by the key of their record.
-pub(super) struct WorkerNames(HashMap<String, Vec<Name>>);
+pub(super) struct WorkerNames(BTreeMap<String, Vec<Name>>);
 
 impl WorkerNames {
-    /// Reads those of one queue or of all. If there are more than a page, it adds only those of the live workers.
+    /// Reads those of one queue or of all, unless `activity` has no worker.
     pub(super) async fn read(
         ledger: &Ledger,
         only: Option<&Namespace>,
         activity: &BTreeMap<Namespace, Activity>,
     ) -> Result<Self> {
-        if activity.values().all(|activity| activity.workers.is_empty()) {
-            return Ok(Self(HashMap::new()));
-        }
-        if let Some(remote) = ledger.remote() {
-            let names: BTreeMap<_, _> = remote.call(Call::WorkerNames { only: only.cloned() }).await?;
-            return Ok(Self(names.into_iter().collect()));
-        }
-        let page = NAMES.first(ledger, &only.map(|queue| key(queue, "")).unwrap_or_default(), BATCH).await?;
-        let mut names: HashMap<_, _> = page.into_iter().map(|record| (record.key, record.value)).collect();
-        if names.len() == BATCH {
-            for (queue, activity) in activity {
-                for view in &activity.workers {
-                    let key = key(queue, view.worker.card.id.as_str());
-                    if !view.lost && !names.contains_key(&key) {
-                        names.extend(NAMES.get(ledger, &key).await?.map(|record| (record.key, record.value)));
-                    }
-                }
-            }
-        }
-        Ok(Self(names))
-    }
-
-    /// Only those of these workers.
-    pub(super) fn of_workers(
-        mut self,
-        activity: &BTreeMap<Namespace, Activity>,
-    ) -> impl Iterator<Item = (String, Vec<Name>)> {
-        let keys = activity
-            .iter()
-            .flat_map(|(queue, activity)| activity.workers.iter().map(|view| key(queue, view.worker.card.id.as_str())));
-        keys.filter_map(move |key| self.0.remove_entry(&key))
+        let has_workers = activity.values().any(|activity| !activity.workers.is_empty());
+        Ok(Self(if has_workers { ledger.perform().worker_names(only.cloned()).await? } else { BTreeMap::new() }))
     }
 
     pub(super) fn attach(&self, queue: &Namespace, workers: Vec<WorkerView>, troubles: &Troubles) -> Vec<WorkerStatus> {
@@ -158,26 +112,72 @@ impl Queue {
 
     /// Stores a worker's names for as long as a silent worker stays listed. It writes only if half of that has passed.
     pub(crate) async fn keep_worker_names(&self, worker: &Label, names: &[Name]) -> Result<()> {
-        if let Some(remote) = self.ledger.remote() {
-            let (queue, worker, names) = (self.namespace.clone(), worker.clone(), names.to_vec());
-            return remote.call(Call::KeepWorkerNames { queue, worker, names, is_gone: false }).await;
-        }
-        let (key, now) = (key(&self.namespace, worker.as_str()), self.ledger.clock().now());
-        let stored = NAMES.get(&self.ledger, &key).await?;
-        let kept_ms = WORKER_KEPT.as_millis();
-        if stored.as_ref().is_none_or(|stored| stored.value != names || stored.expires_at < now.plus_ms(kept_ms / 2)) {
-            let read = stored.map(|stored| stored.version);
-            NAMES.put(&self.ledger, &key, read, &names.to_vec(), now.plus_ms(kept_ms)).await?;
-        }
-        Ok(())
+        self.ledger.perform().keep_worker_names(self.namespace.clone(), worker.clone(), names.to_vec(), false).await
     }
 
     /// Deletes the names of a worker that has stopped.
     pub(crate) async fn forget_worker_names(&self, worker: &Label, names: &[Name]) -> Result<()> {
-        if let Some(remote) = self.ledger.remote() {
-            let (queue, worker, names) = (self.namespace.clone(), worker.clone(), names.to_vec());
-            return remote.call(Call::KeepWorkerNames { queue, worker, names, is_gone: true }).await;
+        self.ledger.perform().keep_worker_names(self.namespace.clone(), worker.clone(), names.to_vec(), true).await
+    }
+}
+
+impl Session<'_> {
+    pub(crate) async fn troubles(&self, only: Option<Namespace>) -> Result<Troubles> {
+        self.require_own(only.as_slice())?;
+        let is_shown = |key: &str| {
+            let queue = key.split(' ').next().and_then(|queue| queue.parse().ok());
+            if only.is_some() { queue == only } else { queue.is_some_and(|queue| self.rights.sees(&queue)) }
+        };
+        let prefix = only.as_ref().map(ToString::to_string).unwrap_or_default();
+        let gates = if_supported(GATES.first(&self.ledger, &prefix, BATCH).await)?.into_iter();
+        let stuck = if_supported(STUCK.first(&self.ledger, &prefix, BATCH).await)?.into_iter();
+        Ok(Troubles {
+            gates: gates.filter(|record| is_shown(&record.key)).map(|record| (record.key, record.value)).collect(),
+            stuck: stuck.filter(|record| is_shown(&record.key)).map(|record| (record.key, record.value)).collect(),
+        })
+    }
+
+    /// One page of the records. Beyond it, only those of live workers are added.
+    pub(crate) async fn worker_names(&self, only: Option<Namespace>) -> Result<BTreeMap<String, Vec<Name>>> {
+        let page =
+            NAMES.first(&self.ledger, &only.as_ref().map(|queue| key(queue, "")).unwrap_or_default(), BATCH).await?;
+        let mut page: BTreeMap<_, _> = page.into_iter().map(|record| (record.key, record.value)).collect();
+        let (is_whole, mut names) = (page.len() < BATCH, BTreeMap::new());
+        if is_whole && self.reads_all() {
+            return Ok(page);
         }
-        NAMES.withdraw(&self.ledger, &key(&self.namespace, worker.as_str()), &names.to_vec()).await.map(drop)
+        for (queue, activity) in self.queues(QueueFilter { namespace: only, activity: Some(0) }).await?.activity {
+            for view in activity.workers {
+                let key = key(&queue, view.worker.card.id.as_str());
+                match page.remove_entry(&key) {
+                    None if !is_whole && !view.lost => {
+                        names.extend(NAMES.get(&self.ledger, &key).await?.map(|record| (record.key, record.value)));
+                    }
+                    listed => names.extend(listed),
+                }
+            }
+        }
+        Ok(names)
+    }
+
+    pub(crate) async fn keep_worker_names(
+        &self,
+        queue: Namespace,
+        worker: Label,
+        names: Vec<Name>,
+        is_gone: bool,
+    ) -> Result<()> {
+        self.rights.require(Right::Consume, Scope::Queue(&queue))?;
+        let (key, now) = (key(&queue, worker.as_str()), self.ledger.clock().now());
+        if is_gone {
+            return NAMES.withdraw(&self.ledger, &key, &names).await.map(drop);
+        }
+        let stored = NAMES.get(&self.ledger, &key).await?;
+        let kept_ms = WORKER_KEPT.as_millis();
+        if stored.as_ref().is_none_or(|stored| stored.value != names || stored.expires_at < now.plus_ms(kept_ms / 2)) {
+            let read = stored.map(|stored| stored.version);
+            NAMES.put(&self.ledger, &key, read, &names, now.plus_ms(kept_ms)).await?;
+        }
+        Ok(())
     }
 }

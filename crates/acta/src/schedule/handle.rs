@@ -6,7 +6,9 @@ use super::ScheduleStatus;
 use super::clock::LedgerClock;
 use super::status::{REMOVED, SCHEDULES};
 use crate::Ledger;
-use crate::ops::remote::{Call, ScheduleChange};
+use crate::internal::grants::{Right, Scope};
+use crate::ops::Session;
+use crate::ops::remote::ScheduleChange;
 
 /// The operations on one schedule, which take effect for all schedulers. See [`Ledger::schedule`].
 #[derive(Clone, Debug)]
@@ -19,10 +21,7 @@ pub struct ScheduleHandle {
 impl Ledger {
     /// The schedules that are stored or that schedulers have registered, by name.
     pub async fn schedules(&self) -> Result<Vec<ScheduleStatus>> {
-        if let Some(remote) = self.remote() {
-            return remote.call(Call::Schedules {}).await;
-        }
-        SCHEDULES.values(self).await
+        self.perform().schedules().await
     }
 
     /// Triggers, pauses or removes the schedule of this name.
@@ -39,10 +38,30 @@ impl ScheduleHandle {
 
     /// Enqueues its job now, even if it is paused or its previous job is unfinished.
     pub async fn trigger(&self) -> Result<ScheduleStatus> {
-        if let Some(remote) = self.ledger.remote() {
-            let change = ScheduleChange::Trigger;
-            return remote.act(&self.ledger, Call::ChangeSchedule { name: self.name.clone(), change }).await;
-        }
+        self.ledger.perform().change_schedule(self.name.clone(), ScheduleChange::Trigger).await
+    }
+
+    /// Stops it from firing. Ticks that are overdue count as skipped.
+    pub async fn pause(&self) -> Result<ScheduleStatus> {
+        self.ledger.perform().change_schedule(self.name.clone(), ScheduleChange::Pause).await
+    }
+
+    /// Lets it fire again, without catching up.
+    pub async fn resume(&self) -> Result<ScheduleStatus> {
+        self.ledger.perform().change_schedule(self.name.clone(), ScheduleChange::Resume).await
+    }
+
+    /// Removes it, and returns its last status. Its jobs stay.
+    ///
+    /// A scheduler that starts later and still declares the schedule registers it again.
+    pub async fn remove(&self) -> Result<ScheduleStatus> {
+        self.ledger.perform().change_schedule(self.name.clone(), ScheduleChange::Remove).await
+    }
+}
+
+/// What they do on the ledger itself.
+impl ScheduleHandle {
+    async fn add_job(&self) -> Result<ScheduleStatus> {
         let id = self.ledger.store().add(self.status().await?.job(None)).await?.pop().map(|job| job.id);
         self.ledger.audit(format!("trigger schedule {}", self.name)).await;
         loop {
@@ -54,21 +73,7 @@ impl ScheduleHandle {
         }
     }
 
-    /// Stops it from firing. Ticks that are overdue count as skipped.
-    pub async fn pause(&self) -> Result<ScheduleStatus> {
-        self.set_paused(true).await
-    }
-
-    /// Lets it fire again, without catching up.
-    pub async fn resume(&self) -> Result<ScheduleStatus> {
-        self.set_paused(false).await
-    }
-
     async fn set_paused(&self, paused: bool) -> Result<ScheduleStatus> {
-        if let Some(remote) = self.ledger.remote() {
-            let change = if paused { ScheduleChange::Pause } else { ScheduleChange::Resume };
-            return remote.act(&self.ledger, Call::ChangeSchedule { name: self.name.clone(), change }).await;
-        }
         loop {
             let (mut status, loaded) = ScheduleStatus::load(&self.ledger, &self.name).await?;
             if status.paused != paused {
@@ -84,14 +89,7 @@ impl ScheduleHandle {
         }
     }
 
-    /// Removes it, and returns its last status. Its jobs stay.
-    ///
-    /// A scheduler that starts later and still declares the schedule registers it again.
-    pub async fn remove(&self) -> Result<ScheduleStatus> {
-        if let Some(remote) = self.ledger.remote() {
-            let change = ScheduleChange::Remove;
-            return remote.act(&self.ledger, Call::ChangeSchedule { name: self.name.clone(), change }).await;
-        }
+    async fn delete(&self) -> Result<ScheduleStatus> {
         loop {
             let (mut status, loaded) = ScheduleStatus::load(&self.ledger, &self.name).await?;
             REMOVED.put(&self.ledger, &self.name, None, &true, Timestamp::MAX).await?;
@@ -101,6 +99,27 @@ impl ScheduleHandle {
                 status.next_at = None;
                 return Ok(status);
             }
+        }
+    }
+}
+
+impl Session<'_> {
+    pub(crate) async fn schedules(&self) -> Result<Vec<ScheduleStatus>> {
+        self.rights.require(Right::Read, Scope::SomeQueue)?;
+        let mut schedules = SCHEDULES.values(&self.ledger).await?;
+        schedules.retain(|status| self.rights.sees(&status.schedule.queue));
+        Ok(schedules)
+    }
+
+    pub(crate) async fn change_schedule(&self, name: String, change: ScheduleChange) -> Result<ScheduleStatus> {
+        self.rights.require(Right::Operate, Scope::SomeQueue)?;
+        let schedule = self.ledger.schedule(&name);
+        self.rights.require(Right::Operate, Scope::Queue(&schedule.status().await?.schedule.queue))?;
+        match change {
+            ScheduleChange::Trigger => schedule.add_job().await,
+            ScheduleChange::Pause => schedule.set_paused(true).await,
+            ScheduleChange::Resume => schedule.set_paused(false).await,
+            ScheduleChange::Remove => schedule.delete().await,
         }
     }
 }

@@ -219,11 +219,11 @@ async fn a_handler_that_ignores_a_wait_neither_goes_on_nor_succeeds() {
         let (sent, now) = (Arc::clone(&of_handler), context.now());
         async move {
             let _ = context.named("trial").sleep(Duration::from_secs(100)).await;
-            let send = async move || {
+            let remind = async move || {
                 sent.lock().unwrap().push(now.since_ms(start) / 1000);
                 Ok(())
             };
-            let _ = context.step("remind", send).await;
+            let _ = context.step("remind", remind).await;
             Ok(())
         }
     });

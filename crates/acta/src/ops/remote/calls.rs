@@ -4,21 +4,18 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use acta_core::internal::wire::{Wire, malformed};
-use acta_core::store::{
-    Claimant, EmptyClaim, Heartbeats, JobQuery, JobSpec, LaneFilter, QueueFilter, Report, Settlement, Wave,
-};
-use acta_core::workflow::{LinkQuery, Spawn};
-use acta_core::{
-    AttachmentId, Definition, FileName, JobId, Label, Name, Namespace, QueueConfig, Result, wire_by_serde, wire_enums,
-    wire_structs,
-};
+#[allow(clippy::wildcard_imports, reason = "the calls use most types of the store's interface")]
+use acta_core::{explain::*, history::Entry, limit::LimitUsage, store::*, trend::Trend, workflow::*, *};
 use serde_json::value::RawValue;
 
+use super::Performer;
+use super::declare::calls;
 use crate::ScheduleStatus;
+use crate::internal::grants::{Right, Scope};
 use crate::ops::workers::Troubles;
 use crate::ops::{
     AddOutcome, AddPreview, Added, Author, BulkOutcome, ClaimRequest, EmptyDetails, Exported, ImportMapping, JobAction,
-    SkippedRow,
+    Session, SkippedRow,
 };
 
 /// How long a server holds a [`Call::Changed`].
@@ -26,75 +23,67 @@ pub(super) const WATCH: Duration = Duration::from_secs(20);
 /// The most lanes in one answer.
 pub(super) const MAX_LANES: usize = 10_000;
 
-macro_rules! calls {
-    ($($name:ident { $($field:ident: $type:ty),* })+) => {
-        #[derive(Debug)]
-        pub(crate) enum Call {
-            $($name { $($field: $type),* }),+
-        }
-
-        wire_enums!(Call { $($name { $($field),* }),+ });
-    };
-}
-
 calls! {
-    // A robot's.
-    Claim { queue: Namespace, settlements: Vec<Settlement>, request: ClaimRequest }
-    ClaimDetails { queue: Namespace, empty: Option<EmptyClaim>, request: Option<ClaimRequest> }
-    Settle { wave: Wave }
-    Heartbeat { beats: Heartbeats }
-    Report { report: Report }
-    Changed { queue: Namespace, seen: BTreeMap<String, u64> }
-    AppendLog { id: JobId, text: String, fence: Option<u64> }
-    Spawn { spawn: Box<Spawn> }
-    KeepWorkerNames { queue: Namespace, worker: Label, names: Vec<Name>, is_gone: bool }
-    Register { definition: Definition, queue: Option<Namespace> }
+    // A ledger performs these itself or sends them whole, because they audit or keep records. Each is a method of `Session`.
+    operations {
+        ClaimDetails: claim_details(queue: Namespace, empty: Option<EmptyClaim>, request: Option<ClaimRequest>) -> EmptyDetails;
+        AppendLog: append_log(id: JobId, text: String, fence: Option<u64>, robot: Option<Label>, queue: Option<Namespace>) -> ();
+        KeepWorkerNames: keep_worker_names(queue: Namespace, worker: Label, names: Vec<Name>, is_gone: bool) -> ();
+        Register: register(definition: Definition, queue: Option<Namespace>) -> ();
+        Mapping: mapping(queue: Namespace) -> Option<ImportMapping>;
+        RememberMapping: remember_mapping(queue: Namespace, mapping: ImportMapping) -> ();
+        Operate: operate(queue: Namespace, ids: Vec<JobId>, action: JobAction) -> Vec<Result<Operated>>;
+        Retry: retry(id: JobId) -> BulkOutcome;
+        Hold: hold(queue: Namespace, lane: Option<Label>, paused: bool) -> ();
+        HoldRobot: hold_robot(queue: Namespace, robot: Label, paused: bool) -> ();
+        Configure: configure(queue: Namespace, before: Box<QueueConfig>, after: Box<QueueConfig>) -> bool;
+        ApplyRetention: apply_retention(queue: Namespace) -> ();
+        Delete: delete(queue: Namespace, force: bool) -> ();
+        ChangeSchedule: change_schedule(name: String, change: ScheduleChange) -> ScheduleStatus;
+        Schedules: schedules() -> Vec<ScheduleStatus>;
+        Explain: explain(id: JobId) -> Diagnosis;
+        Leftovers: leftovers(queue: Namespace, names: Option<Vec<Name>>) -> Vec<String>;
+        WorkerNames: worker_names(only: Option<Namespace>) -> BTreeMap<String, Vec<Name>>;
+        Troubles: troubles(only: Option<Namespace>) -> Troubles;
+    }
 
-    // A producer's.
-    Add { queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>>, key: (String, String) }
-    Preview { queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>> }
-    Mapping { queue: Namespace }
-    RememberMapping { queue: Namespace, mapping: ImportMapping }
-    WriteFile { queue: Namespace, file: AttachmentId, step: UploadStep, claim: Option<(JobId, Claimant)> }
+    // Methods of `Store`. The server passes one with a check to its own store. For the others, `Session` has a method that
+    // leaves out what the caller may not see.
+    reads(session) {
+        History: history(id: JobId) -> Vec<Entry> where session.require_job(&id).await;
+        Steps: steps(id: JobId) -> Vec<(String, Json)> where session.require_job(&id).await;
+        Log: read_log(id: JobId, offset: u64) -> String where session.require_job(&id).await;
+        ChildCounts: child_counts(id: JobId, first: Option<u64>) -> ChildCounts where session.require_job(&id).await;
+        Attachments: attachments(id: JobId) -> Vec<Attachment> where session.require_job(&id).await;
+        Config: config(queue: Namespace) -> QueueConfig where session.rights.require_read_own(Scope::Queue(&queue));
+        Policies: policies(queues: Vec<Namespace>) -> Vec<QueueConfig> where session.require_own(&queues);
+        HandledCounts: handled_counts(queues: Vec<Namespace>) -> Vec<u64> where session.require_own(&queues);
+        LimitUsage: limit_usage(queue: Namespace) -> Vec<LimitUsage> where session.queue(Right::Read, &queue);
+        Job: job(id: JobId) -> Found;
+        Outline: outline(id: JobId) -> Found;
+        Links: links(query: LinkQuery) -> LinkPage;
+        KeyHolder: key_holder(queue: Namespace, key: Label) -> Option<JobId>;
+        Search: search(query: JobQuery) -> Page;
+        Failures: failures(queues: Vec<Namespace>, after: Option<u64>) -> FailurePage;
+        OldestReady: oldest_ready(queues: Vec<Namespace>, limit: usize) -> Vec<Found>;
+        Queues: queues(filter: QueueFilter) -> Overview;
+        Trends: trends(only: Option<Namespace>, minutes: usize) -> Vec<Trend>;
+    }
 
-    // An operator's.
-    Operate { queue: Namespace, ids: Vec<JobId>, action: JobAction }
-    Retry { id: JobId }
-    Hold { queue: Namespace, lane: Option<Label>, paused: bool }
-    HoldRobot { queue: Namespace, robot: Label, paused: bool }
-    Configure { queue: Namespace, before: Box<QueueConfig>, after: Box<QueueConfig> }
-    ApplyRetention { queue: Namespace }
-    Delete { queue: Namespace, force: bool }
-    ChangeSchedule { name: String, change: ScheduleChange }
-
-    // Reads of one job.
-    Job { id: JobId }
-    Outline { id: JobId }
-    History { id: JobId }
-    Steps { id: JobId }
-    Log { id: JobId, offset: u64 }
-    Explain { id: JobId }
-    Links { query: LinkQuery }
-    ChildCounts { id: JobId, first: Option<u64> }
-    Attachments { id: JobId }
-    Chunk { id: JobId, file: AttachmentId, nth: u32 }
-
-    // Reads of queues.
-    KeyHolder { queue: Namespace, key: Label }
-    Search { query: Box<JobQuery> }
-    Failures { queues: Vec<Namespace>, after: Option<u64> }
-    OldestReady { queues: Vec<Namespace>, limit: usize }
-    Leftovers { queue: Namespace, names: Option<Vec<Name>> }
-    Lanes { filter: LaneFilter }
-    Queues { filter: QueueFilter }
-    Config { queue: Namespace }
-    Policies { queues: Vec<Namespace> }
-    HandledCounts { queues: Vec<Namespace> }
-    LimitUsage { queue: Namespace }
-    Trends { only: Option<Namespace>, minutes: usize }
-    WorkerNames { only: Option<Namespace> }
-    Troubles { only: Option<Namespace> }
-    Schedules {}
+    // Each side has code of its own for these: they are split, signed or repeated on the way, or carry a chunk.
+    others {
+        Claim(queue: Namespace, settlements: Vec<Settlement>, request: ClaimRequest) -> (Vec<Result<SettleAnswer>>, ClaimOutcome);
+        Settle(wave: Wave) -> Vec<Result<SettleAnswer>>;
+        Heartbeat(beats: Heartbeats) -> Vec<Result<Beat>>;
+        Report(report: Report) -> ();
+        Spawn(spawn: Box<Spawn>) -> Spawned;
+        Changed(queue: Namespace, seen: BTreeMap<String, u64>) -> (String, u64);
+        Add(queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>>, key: (String, String)) -> AddOutcome;
+        Preview(queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>>) -> AddPreview;
+        WriteFile(queue: Namespace, file: AttachmentId, step: UploadStep, claim: Option<(JobId, Claimant)>) -> Attachment;
+        Chunk(id: JobId, file: AttachmentId, nth: u32) -> ();
+        Lanes(filter: LaneFilter) -> Vec<LaneView>;
+    }
 }
 
 /// A [`FileStep`](acta_core::store::FileStep) that a client may take, without its bytes.
@@ -197,6 +186,10 @@ pub(super) fn frame(value: &impl Wire, chunk: &[u8]) -> Vec<u8> {
     let mut message = text.into_bytes();
     message.extend_from_slice(chunk);
     message
+}
+
+pub(super) fn answer<T: Wire>(result: Result<T>) -> Result<Vec<u8>> {
+    Ok(frame(&Ok(result?), &[]))
 }
 
 pub(super) fn unframe<T: Wire>(message: &[u8]) -> Result<(T, &[u8])> {

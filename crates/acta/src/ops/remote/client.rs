@@ -63,12 +63,12 @@ pub fn connect(
 }
 
 impl Remote {
-    pub(crate) async fn call<T: Wire>(&self, call: Call) -> Result<T> {
+    pub(super) async fn call<T: Wire>(&self, call: Call) -> Result<T> {
         Ok(self.send(Request { call, author: None, chunk: Vec::new() }).await?.0)
     }
 
     /// A call that is recorded with the ledger's actor and reason.
-    pub(crate) async fn act<T: Wire>(&self, ledger: &Ledger, call: Call) -> Result<T> {
+    pub(super) async fn act<T: Wire>(&self, ledger: &Ledger, call: Call) -> Result<T> {
         Ok(self.send(Request { call, author: Some(Author::clone(ledger.author())), chunk: Vec::new() }).await?.0)
     }
 

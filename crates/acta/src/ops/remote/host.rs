@@ -1,18 +1,16 @@
-//! The server's side: checks a call against the caller's rights, and makes it.
+//! The server's side: binds a call to the caller's token, and makes it in a session.
 
 use acta_core::internal::check_size;
-use acta_core::internal::wire::Wire;
 use acta_core::stats::Presence;
-use acta_core::store::{Action, Amendment, Claimant, Heartbeats, JobSpec, Report, Settlement};
+use acta_core::store::{Claimant, Heartbeats, Report, Settlement, Wave};
 use acta_core::{Error, JobId, Label, Namespace, QueueConfig, Result};
 
-use super::calls::{Call, Request, ScheduleChange, WATCH, frame};
+use super::calls::{Call, MAX_LANES, Request, WATCH, answer, frame};
 use crate::Ledger;
 use crate::internal::grants::{Right, Scope};
 use crate::internal::rights::Rights;
 use crate::internal::{random_hex, sha256};
-use crate::ops::claims::timed_out_holder;
-use crate::ops::{AddRequest, BATCH, ConfigChange, Exported, JobAction, Queue, Renewal};
+use crate::ops::{AddRequest, BATCH, Renewal, Session};
 
 /// Answers the calls of remote commands.
 #[derive(Debug)]
@@ -30,10 +28,6 @@ pub fn refusal(error: Error) -> Vec<u8> {
     frame(&Err::<(), _>(error), &[])
 }
 
-pub(super) fn answer<T: Wire>(result: Result<T>) -> Result<Vec<u8>> {
-    Ok(frame(&Ok(result?), &[]))
-}
-
 impl Host {
     /// A host for this ledger.
     pub fn new(ledger: &Ledger) -> Self {
@@ -43,30 +37,39 @@ impl Host {
     /// On an error, send its [`refusal`].
     pub async fn answer(&self, rights: Rights<'_>, Request { call, author, chunk }: Request) -> Result<Vec<u8>> {
         let (user, reason) = author.map(|author| (author.actor, author.reason)).unwrap_or_default();
-        // The user is the client's word, so it is recorded under the token's name.
+        // The client can give any user name, so it is recorded under the token's.
         let user = user.map(|user| rights.robot(user)).transpose()?;
         let actor = user.as_ref().map_or(if rights.0.is_some() { rights.name() } else { "" }, Label::as_str);
-        let session = Session { ledger: self.ledger.acting_as(actor, reason.as_deref())?, rights };
-        match call {
-            Call::Changed { queue, seen } => {
-                let (claims, seen) =
-                    (session.queue(Right::Consume, &queue)?.claims(), seen.get(&self.instance).copied());
-                let token = match tokio::time::timeout(WATCH, claims.changed(seen)).await {
-                    Ok(token) => token?,
-                    Err(_) => seen.unwrap_or_default(),
-                };
-                answer(Ok((self.instance.clone(), token)))
+        let session = Session::new(self.ledger.acting_as(actor, reason.as_deref())?, rights);
+        let claims = |queue| session.queue(Right::Consume, queue).map(|queue| queue.claims());
+        match Box::pin(session.bind(call)).await? {
+            Call::Claim { ref queue, settlements, request } => {
+                answer(claims(queue)?.settle_and_claim(settlements, &request).await)
+            }
+            Call::Settle { wave: Wave { ref namespace, settlements } } => {
+                answer(claims(namespace)?.settle(settlements).await)
+            }
+            Call::Heartbeat { beats: Heartbeats { ref namespace, beats, lease, worker } } => {
+                answer(claims(namespace)?.heartbeat(Renewal { worker, ..Renewal::new(beats, lease) }).await)
+            }
+            Call::Report { report: Report { ref namespace, id, claimant, news } } => {
+                answer(claims(namespace)?.report(&id, claimant, news).await)
+            }
+            Call::Changed { ref queue, seen } => {
+                let seen = seen.get(&self.instance).copied();
+                let token = tokio::time::timeout(WATCH, claims(queue)?.changed(seen)).await;
+                answer(Ok((self.instance.clone(), token.unwrap_or(Ok(seen.unwrap_or_default()))?)))
             }
             Call::WriteFile { queue, file, step, claim } => {
                 answer(Box::pin(session.write_file(&queue, &file, step, claim, chunk)).await)
             }
-            call => Box::pin(session.for_robot(call)).await,
+            call => Box::pin(session.answer_other(call)).await,
         }
     }
 }
 
 /// Keeps the settings that the clients of 0.2.0 do not know, and so leave out.
-fn keep_newer_settings(ConfigChange { before, after }: &mut ConfigChange, current: QueueConfig) {
+fn keep_newer_settings(before: &mut QueueConfig, after: &mut QueueConfig, current: QueueConfig) {
     fn keep<T: Copy>(before: &mut Option<T>, after: &mut Option<T>, current: Option<T>) {
         if before.is_none() && after.is_none() {
             (*before, *after) = (current, current);
@@ -80,209 +83,90 @@ fn keep_newer_settings(ConfigChange { before, after }: &mut ConfigChange, curren
     (before.jobdefs, after.jobdefs) = (current.jobdefs.clone(), current.jobdefs);
 }
 
-/// One call's ledger and rights. Each group of calls passes those that are not its own to the next.
-pub(super) struct Session<'t> {
-    pub(super) ledger: Ledger,
-    pub(super) rights: Rights<'t>,
-}
-
 impl Session<'_> {
-    pub(super) fn queue(&self, right: Right, queue: &Namespace) -> Result<Queue> {
-        self.rights.require(right, Scope::Queue(queue))?;
-        Ok(self.ledger.queue_at(queue))
-    }
-
-    /// Binds a claimant to the token. One that gives only a fence stands for whichever of the token's robots has the job.
-    pub(super) async fn claimant(&self, id: &JobId, Claimant { fence, robot }: Claimant) -> Result<Claimant> {
-        let robot = match robot {
-            Some(robot) => Some(self.rights.robot(robot)?),
-            None if fence.is_none() || self.rights.0.is_none() => None,
-            None => match self.ledger.jobs().outline(id).await {
-                Ok(found) if fence < Some(found.job.standing.fence) => {
-                    let earlier = timed_out_holder(&self.ledger, id, &Claimant { fence, robot: None }).await?;
-                    let latest = found.into_stored().job.standing.claimed_by;
-                    let own = earlier.into_iter().chain(latest).find(|robot| self.rights.owns(robot));
-                    Some(own.map_or_else(|| Label::new("robot", self.rights.name()), Ok)?)
-                }
-                Ok(found) if self.rights.has_claimed(&found) => found.into_stored().job.standing.claimed_by,
-                Err(error) if !error.is_not_found() => return Err(error),
-                _ => Some(Label::new("robot", self.rights.name())?),
-            },
-        };
-        Ok(Claimant { fence, robot })
-    }
-
-    async fn settlements(&self, given: Vec<Settlement>) -> Result<Vec<Settlement>> {
-        let mut bound = Vec::with_capacity(given.len());
-        for Settlement { id, claimant, outcome } in given {
-            bound.push(Settlement { claimant: self.claimant(&id, claimant).await?, id, outcome });
-        }
-        Ok(bound)
-    }
-
     /// A worker's id, such that no token can list or remove the worker of another.
     fn worker(&self, id: &Label) -> Label {
         Label::trusted(&sha256(format!("{} {id}", self.rights.name()))[..16])
     }
 
-    async fn for_robot(&self, call: Call) -> Result<Vec<u8>> {
-        let claims = |queue| self.queue(Right::Consume, queue).map(|queue| queue.claims());
-        match call {
-            Call::Claim { ref queue, settlements, mut request } => {
-                let claims = claims(queue)?;
+    /// Binds the claimants of jobs in `queue`. That may read the jobs, so the right comes first.
+    async fn bind_claimants(&self, queue: &Namespace, claims: Vec<(&JobId, &mut Claimant)>) -> Result<()> {
+        self.rights.require(Right::Consume, Scope::Queue(queue))?;
+        for (id, claimant) in claims {
+            *claimant = self.claimant(id, claimant.clone()).await?;
+        }
+        Ok(())
+    }
+
+    /// Ties the names in a call to the token, bounds its lists, and fills in what the clients of 0.2.0 leave out.
+    async fn bind(&self, mut call: Call) -> Result<Call> {
+        fn claims(settlements: &mut [Settlement]) -> Vec<(&JobId, &mut Claimant)> {
+            settlements.iter_mut().map(|Settlement { id, claimant, .. }| (&*id, claimant)).collect()
+        }
+        match &mut call {
+            Call::Claim { queue, settlements, request } => {
+                self.bind_claimants(queue, claims(settlements)).await?;
                 check_size("number of names", request.names.as_ref().map_or(0, Vec::len), BATCH)?;
-                request.robot = self.rights.robot(request.robot)?;
-                answer(claims.settle_and_claim(self.settlements(settlements).await?, &request).await)
+                request.robot = self.rights.robot(request.robot.clone())?;
             }
-            Call::ClaimDetails { ref queue, empty, mut request } => {
-                if let Some(request) = &mut request {
-                    request.robot = self.rights.robot(request.robot.clone())?;
-                }
-                let mut details = claims(queue)?.details_of(request, empty).await?;
-                details.namesakes.retain(|other| self.rights.require_read_own(Scope::Queue(other)).is_ok());
-                answer(Ok(details))
+            Call::Settle { wave } => self.bind_claimants(&wave.namespace, claims(&mut wave.settlements)).await?,
+            Call::Report { report: Report { namespace, id, claimant, .. } } => {
+                self.bind_claimants(namespace, vec![(id, claimant)]).await?;
             }
-            Call::Settle { wave } => {
-                let claims = self.queue(Right::Consume, &wave.namespace)?.claims();
-                answer(claims.settle(self.settlements(wave.settlements).await?).await)
-            }
-            Call::Heartbeat { beats: Heartbeats { ref namespace, beats, lease, mut worker } } => {
-                let (claims, mut bound) = (claims(namespace)?, Vec::with_capacity(beats.len()));
-                for (id, claimant) in beats {
-                    bound.push((id.clone(), self.claimant(&id, claimant).await?));
-                }
-                match &mut worker {
+            Call::Heartbeat { beats: Heartbeats { namespace, beats, worker, .. } } => {
+                self.bind_claimants(namespace, beats.iter_mut().map(|(id, claimant)| (&*id, claimant)).collect())
+                    .await?;
+                match worker {
                     Some(Presence::Here(here)) => {
                         (here.id, here.robot) = (self.worker(&here.id), self.rights.robot(here.robot.clone())?);
                     }
                     Some(Presence::Gone(id)) => *id = self.worker(id),
                     None => {}
                 }
-                answer(claims.heartbeat(Renewal { worker, ..Renewal::new(bound, lease) }).await)
             }
-            Call::Report { report: Report { ref namespace, id, claimant, news } } => {
-                answer(claims(namespace)?.report(&id, self.claimant(&id, claimant).await?, news).await)
-            }
-            Call::AppendLog { id, text, fence } => {
-                let found = self.ledger.jobs().outline(&id).await?;
-                let claims = self.queue(Right::Consume, &found.namespace)?.claims();
-                // The robots of 0.2.0 send no fence.
-                let claimant = self.claimant(&id, Claimant::fence(fence.unwrap_or(found.job.standing.fence))).await?;
-                answer(claims.append_log(&id, &claimant, text).await)
-            }
-            Call::Spawn { mut spawn } => {
-                let (claims, children) = (self.queue(Right::Consume, &spawn.namespace)?.claims(), &spawn.children);
-                self.rights.require(Right::Add, Scope::Queue(&children.namespace))?;
-                // The ledger lets awaited children depend only on each other.
-                if spawn.detached {
-                    self.rights.check_dependencies(&self.ledger, &children.namespace, &children.jobs).await?;
-                }
-                spawn.claimant = self.claimant(&spawn.id, spawn.claimant.clone()).await?;
-                answer(claims.spawn(*spawn).await)
-            }
-            Call::KeepWorkerNames { queue, worker, names, is_gone } => {
-                let (queue, worker) = (self.queue(Right::Consume, &queue)?, self.worker(&worker));
+            Call::KeepWorkerNames { worker, names, .. } => {
                 check_size("number of names", names.len(), BATCH)?;
-                answer(if is_gone {
-                    queue.forget_worker_names(&worker, &names).await
-                } else {
-                    queue.keep_worker_names(&worker, &names).await
-                })
+                *worker = self.worker(worker);
             }
-            Call::Register { definition, queue: None } => {
-                self.rights.require(Right::Consume, Scope::AllQueues)?;
-                answer(self.ledger.register(definition).await)
+            Call::AppendLog { id, fence: fence @ None, queue: None, .. } => {
+                *fence = Some(self.ledger.jobs().outline(id).await?.job.standing.fence);
             }
-            Call::Register { definition, queue: Some(queue) } => {
-                let queue = self.queue(Right::Consume, &queue)?;
-                answer(if self.rights.may(Right::Consume, Scope::AllQueues) {
-                    queue.register(definition).await
-                } else {
-                    queue.register_here(definition).await
-                })
+            Call::Add { key: (key, _), .. } => *key = format!("{} {key}", self.rights.name()),
+            Call::Operate { ids, .. } => check_size("number of jobs", ids.len(), BATCH)?,
+            Call::Configure { queue, before, after } => {
+                keep_newer_settings(before, after, self.queue(Right::Operate, queue)?.config().await?);
             }
-            call => Box::pin(self.for_producer(call)).await,
+            Call::Lanes { filter } => filter.limit = filter.limit.min(MAX_LANES),
+            _ => {}
         }
+        Ok(call)
     }
 
-    async fn adding(
-        &self,
-        queue: &Namespace,
-        mut jobs: Vec<JobSpec>,
-        origins: Option<Vec<Option<Exported>>>,
-    ) -> Result<(Queue, AddRequest)> {
-        let handle = self.queue(if origins.is_some() { Right::Operate } else { Right::Add }, queue)?;
-        self.rights.check_dependencies(&self.ledger, queue, &jobs).await?;
-        self.rights.sign(queue, &mut jobs);
-        Ok((handle, AddRequest { origins, ..AddRequest::new(jobs) }))
-    }
-
-    async fn for_producer(&self, call: Call) -> Result<Vec<u8>> {
+    /// Answers any call but those of the worker loop.
+    async fn answer_other(&self, call: Call) -> Result<Vec<u8>> {
         match call {
-            Call::Add { queue, jobs, origins, key: (key, digest) } => {
-                let (queue, request) = self.adding(&queue, jobs, origins).await?;
-                answer(queue.add(request.idempotent(&format!("{} {key}", self.rights.name()), &digest)).await)
+            Call::Spawn { spawn } => answer(self.spawn(*spawn).await),
+            Call::Add { queue, jobs, origins, key } => {
+                answer(self.add(&queue, AddRequest { jobs, key_and_digest: Some(key), origins }).await)
             }
             Call::Preview { queue, jobs, origins } => {
-                let (queue, request) = self.adding(&queue, jobs, origins).await?;
-                answer(queue.preview(&request).await)
+                answer(self.preview(&queue, &AddRequest { jobs, key_and_digest: None, origins }).await)
             }
-            Call::Mapping { queue } => answer(self.queue(Right::Add, &queue)?.mapping().await),
-            Call::RememberMapping { queue, mapping } => {
-                let handle = self.ledger.queue_at(&queue);
-                if !self.rights.may_remember_mapping(&handle).await {
-                    self.rights.require(Right::Operate, Scope::Queue(&queue))?;
-                }
-                answer(handle.remember_mapping(&mapping).await)
-            }
-            call => Box::pin(self.for_operator(call)).await,
-        }
-    }
-
-    async fn for_operator(&self, call: Call) -> Result<Vec<u8>> {
-        let jobs = self.ledger.jobs();
-        match call {
             Call::Operate { queue, ids, action } => {
-                let is_signal = matches!(
-                    action,
-                    JobAction::Operate(Action::Signal { .. }) | JobAction::Amend(Amendment::SignalOnce { .. })
-                );
-                self.rights.require(if is_signal { Right::Signal } else { Right::Operate }, Scope::Queue(&queue))?;
-                check_size("number of jobs", ids.len(), BATCH)?;
-                let results = jobs.operate(&queue, ids, &action).await;
-                jobs.pass_on(&action).await;
-                answer(results)
+                let results = self.operate(queue, ids, action.clone()).await?;
+                // A client cannot do this after its last batch.
+                self.ledger.jobs().pass_on(&action).await;
+                answer(Ok(results))
             }
-            Call::Retry { id } => {
-                self.rights.require(Right::Operate, Scope::Queue(&jobs.outline(&id).await?.namespace))?;
-                answer(jobs.retry_within(&id, |queue| self.rights.may(Right::Operate, Scope::Queue(queue))).await)
+            Call::Chunk { id, file, nth } => {
+                self.require_job(&id).await?;
+                Ok(frame(&Ok(()), &self.ledger.store().attachment_chunk(id, file, nth).await?))
             }
-            Call::Hold { queue, lane, paused } => {
-                answer(self.queue(Right::Operate, &queue)?.set_paused(lane, paused).await)
+            Call::Lanes { filter } => {
+                self.rights.require(Right::Read, Scope::Queue(&filter.namespace))?;
+                answer(self.ledger.store().lanes(filter).await)
             }
-            Call::HoldRobot { queue, robot, paused } => {
-                answer(self.queue(Right::Operate, &queue)?.set_robot_paused(robot, paused).await)
-            }
-            Call::Configure { queue, before, after } => {
-                let queue = self.queue(Right::Operate, &queue)?;
-                let mut change = ConfigChange { before: *before, after: *after };
-                keep_newer_settings(&mut change, queue.config().await?);
-                answer(queue.try_change(&change).await)
-            }
-            Call::ApplyRetention { queue } => answer(self.queue(Right::Operate, &queue)?.apply_retention().await),
-            Call::Delete { queue, force } => answer(self.queue(Right::Operate, &queue)?.delete(force).await),
-            Call::ChangeSchedule { name, change } => {
-                self.rights.require(Right::Operate, Scope::SomeQueue)?;
-                let schedule = self.ledger.schedule(&name);
-                self.rights.require(Right::Operate, Scope::Queue(&schedule.status().await?.schedule.queue))?;
-                answer(match change {
-                    ScheduleChange::Trigger => schedule.trigger().await,
-                    ScheduleChange::Pause => schedule.pause().await,
-                    ScheduleChange::Resume => schedule.resume().await,
-                    ScheduleChange::Remove => schedule.remove().await,
-                })
-            }
-            call => Box::pin(self.read_job(call)).await,
+            call => self.answer(call).await,
         }
     }
 }

@@ -1,20 +1,22 @@
 //! A ledger behind a server, for `orchestrator --server`.
 //!
 //! The client runs the same operations and worker loop as on a local ledger. Its store sends reads and a robot's writes to
-//! the server. An operation that audits or keeps records is sent whole, so a client needs no access to either. The server
-//! checks the token's rights for each call, by the same rules as for its HTTP API.
+//! the server. [`Performer`] sends the other operations whole, and the server runs them in a session with the token's rights.
 
 mod calls;
 mod client;
+mod declare;
 mod host;
+mod perform;
 mod reading;
 #[cfg(test)]
 mod released;
 mod store;
 mod uploads;
 
-pub(crate) use calls::{Call, ScheduleChange, UploadStep};
+pub(crate) use calls::ScheduleChange;
 pub(crate) use client::Remote;
+pub(crate) use perform::Performer;
 
 /// What the command line and the server need.
 pub mod api {

@@ -1,19 +1,13 @@
 //! The server's side of reads. A list leaves out what the caller may not see.
 
-use std::collections::BTreeMap;
-
-use acta_core::internal::wire::malformed;
 use acta_core::job::{Detail, KeyHold};
 use acta_core::store::{FailurePage, Found, JobQuery, Overview, Page, QueueFilter};
-use acta_core::workflow::Relation;
-use acta_core::{Error, Identity, Job, JobId, JobState, Json, Namespace, Result};
+use acta_core::trend::Trend;
+use acta_core::workflow::{LinkPage, LinkQuery, Relation};
+use acta_core::{Error, Identity, Job, JobId, JobState, Json, Label, Namespace, Result};
 
-use super::calls::{Call, MAX_LANES, frame};
-use super::host::{Session, answer};
 use crate::internal::grants::{Right, Scope};
-use crate::internal::leftovers;
-use crate::ops::BATCH;
-use crate::ops::workers::{Troubles, WorkerNames};
+use crate::ops::{BATCH, Session};
 
 /// Only the job's id and state, and since when it could be claimed. The refusal of a settle or a signal shows its state too.
 fn concealed(Found { namespace, job }: Found) -> Result<Found> {
@@ -73,154 +67,78 @@ fn as_result(found: Found) -> Result<Found> {
 }
 
 impl Session<'_> {
-    /// A job's outline, if the caller may read the job.
-    async fn readable(&self, id: &JobId) -> Result<Found> {
-        let found = self.ledger.store().outline(id.clone()).await?;
+    /// An error may name a queue that the caller does not see.
+    fn hide_errors(&self, unreadable: &mut Vec<Error>) {
+        unreadable.retain(|_| self.reads_all());
+    }
+
+    pub(super) async fn job(&self, id: JobId) -> Result<Found> {
+        let found = self.ledger.store().job(id).await?;
         self.rights.require_read_job(&found).map(|()| found)
     }
 
-    fn require_own(&self, queues: &[Namespace]) -> Result<()> {
-        queues.iter().try_for_each(|queue| self.rights.require_read_own(Scope::Queue(queue)))
-    }
-
-    /// An error may name a queue that the caller does not see.
-    fn hide_errors(&self, unreadable: &mut Vec<Error>) {
-        unreadable.retain(|_| self.rights.may(Right::Read, Scope::AllQueues));
-    }
-
-    pub(super) async fn read_job(&self, call: Call) -> Result<Vec<u8>> {
-        let (store, jobs) = (self.ledger.store(), self.ledger.jobs());
-        if let Call::History { id }
-        | Call::Steps { id }
-        | Call::Log { id, .. }
-        | Call::Explain { id }
-        | Call::ChildCounts { id, .. }
-        | Call::Attachments { id }
-        | Call::Chunk { id, .. } = &call
-        {
-            self.readable(id).await?;
-        }
-        match call {
-            Call::History { id } => answer(jobs.history(&id).await),
-            Call::Steps { id } => answer(jobs.steps(&id).await),
-            Call::Log { id, offset } => answer(jobs.log(&id, offset).await),
-            Call::Explain { id } => answer(jobs.explain(&id).await),
-            Call::ChildCounts { id, first } => answer(jobs.child_counts(&id, first).await),
-            Call::Attachments { id } => answer(jobs.attachments(&id).await),
-            Call::Chunk { id, file, nth } => Ok(frame(&Ok(()), &store.attachment_chunk(id, file, nth).await?)),
-            Call::Job { id } => {
-                let found = store.job(id).await?;
-                answer(self.rights.require_read_job(&found).map(|()| found))
-            }
-            Call::Outline { id } => {
-                let found = store.outline(id).await?;
-                let may_act =
-                    [Right::Consume, Right::Signal].map(|right| self.rights.may(right, Scope::Queue(&found.namespace)));
-                answer(match self.rights.require_read_job(&found) {
-                    Err(_) if may_act.contains(&true) => concealed(found),
-                    allowed => allowed.map(|()| found),
-                })
-            }
-            Call::Links { query } => {
-                let of = self.readable(&query.id).await?;
-                if query.relation == Relation::Dependents {
-                    self.rights.require(Right::Read, Scope::Queue(&of.namespace))?;
-                }
-                let (relation, mut page) = (query.relation, store.links(query).await?);
-                for link in &mut page.links {
-                    link.found = match link.found.take() {
-                        Some(found) if self.rights.sees(&found.namespace) => Some(found),
-                        Some(found)
-                            if relation != Relation::Dependents && self.rights.sees_related(&of, &found.namespace) =>
-                        {
-                            Some(as_result(found)?)
-                        }
-                        _ => None,
-                    };
-                }
-                answer(Ok(page))
-            }
-            call => Box::pin(self.read_queues(call)).await,
+    pub(super) async fn outline(&self, id: JobId) -> Result<Found> {
+        let found = self.ledger.store().outline(id).await?;
+        let may_act =
+            [Right::Consume, Right::Signal].map(|right| self.rights.may(right, Scope::Queue(&found.namespace)));
+        match self.rights.require_read_job(&found) {
+            Err(_) if may_act.contains(&true) => concealed(found),
+            allowed => allowed.map(|()| found),
         }
     }
 
-    async fn read_queues(&self, call: Call) -> Result<Vec<u8>> {
-        let store = self.ledger.store();
-        match call {
-            Call::KeyHolder { queue, key } => {
-                answer(if self.rights.sees(&queue) { store.key_holder(queue, key).await } else { Ok(None) })
-            }
-            Call::Search { query } => answer(self.search(*query).await),
-            Call::Failures { queues, after } => {
-                queues.iter().try_for_each(|queue| self.rights.require(Right::Read, Scope::Queue(queue)))?;
-                let mut page =
-                    if queues.is_empty() { FailurePage::default() } else { store.failures(queues, after).await? };
-                self.hide_errors(&mut page.unreadable);
-                answer(Ok(page))
-            }
-            Call::OldestReady { queues, limit } => {
-                self.require_own(&queues)?;
-                let mut jobs = Vec::new();
-                // A summary needs only their times.
-                for found in store.oldest_ready(queues, limit.min(BATCH)).await? {
-                    let mut found = concealed(found)?;
-                    found.job.identity.id = JobId::new("concealed")?;
-                    jobs.push(found);
-                }
-                answer(Ok(jobs))
-            }
-            Call::Leftovers { queue, names } => {
-                self.rights.require(Right::Read, Scope::Queue(&queue))?;
-                answer(leftovers::describe(&self.ledger, &queue, names.as_deref()).await)
-            }
-            Call::Lanes { mut filter } => {
-                self.rights.require(Right::Read, Scope::Queue(&filter.namespace))?;
-                filter.limit = filter.limit.min(MAX_LANES);
-                answer(store.lanes(filter).await)
-            }
-            Call::Queues { filter } => answer(self.overview(filter).await),
-            Call::Config { queue } => {
-                self.rights.require_read_own(Scope::Queue(&queue))?;
-                answer(store.config(queue).await)
-            }
-            Call::Policies { queues } => {
-                self.require_own(&queues)?;
-                answer(store.policies(queues).await)
-            }
-            Call::HandledCounts { queues } => {
-                self.require_own(&queues)?;
-                answer(store.handled_counts(queues).await)
-            }
-            Call::LimitUsage { queue } => answer(self.queue(Right::Read, &queue)?.limits().usage().await),
-            Call::Trends { only, minutes } => {
-                self.require_own(only.as_slice())?;
-                let mut trends = store.trends(only.clone(), minutes).await?;
-                trends.retain(|trend| only.is_some() || self.rights.sees(&trend.namespace));
-                answer(Ok(trends))
-            }
-            Call::WorkerNames { only } => {
-                let activity =
-                    self.overview(QueueFilter { namespace: only.clone(), activity: Some(0) }).await?.activity;
-                let names = WorkerNames::read(&self.ledger, only.as_ref(), &activity).await?;
-                answer(Ok(names.of_workers(&activity).collect::<BTreeMap<_, _>>()))
-            }
-            Call::Troubles { only } => {
-                self.require_own(only.as_slice())?;
-                let mut troubles = Troubles::read(&self.ledger, only.as_ref()).await?;
-                troubles.retain(|queue| only.as_ref().map_or_else(|| self.rights.sees(queue), |only| only == queue));
-                answer(Ok(troubles))
-            }
-            Call::Schedules {} => {
-                self.rights.require(Right::Read, Scope::SomeQueue)?;
-                let mut schedules = self.ledger.schedules().await?;
-                schedules.retain(|status| self.rights.sees(&status.schedule.queue));
-                answer(Ok(schedules))
-            }
-            _ => Err(malformed("this server does not answer its call")),
+    pub(super) async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
+        let of = self.readable(&query.id).await?;
+        if query.relation == Relation::Dependents {
+            self.rights.require(Right::Read, Scope::Queue(&of.namespace))?;
         }
+        let (relation, mut page) = (query.relation, self.ledger.store().links(query).await?);
+        for link in &mut page.links {
+            link.found = match link.found.take() {
+                Some(found) if self.rights.sees(&found.namespace) => Some(found),
+                Some(found) if relation != Relation::Dependents && self.rights.sees_related(&of, &found.namespace) => {
+                    Some(as_result(found)?)
+                }
+                _ => None,
+            };
+        }
+        Ok(page)
     }
 
-    async fn search(&self, mut query: JobQuery) -> Result<Page> {
+    pub(super) async fn key_holder(&self, queue: Namespace, key: Label) -> Result<Option<JobId>> {
+        if self.rights.sees(&queue) { self.ledger.store().key_holder(queue, key).await } else { Ok(None) }
+    }
+
+    pub(super) async fn failures(&self, queues: Vec<Namespace>, after: Option<u64>) -> Result<FailurePage> {
+        queues.iter().try_for_each(|queue| self.rights.require(Right::Read, Scope::Queue(queue)))?;
+        if queues.is_empty() {
+            return Ok(FailurePage::default());
+        }
+        let mut page = self.ledger.store().failures(queues, after).await?;
+        self.hide_errors(&mut page.unreadable);
+        Ok(page)
+    }
+
+    /// A summary needs only their times.
+    pub(super) async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
+        self.require_own(&queues)?;
+        let mut jobs = Vec::new();
+        for found in self.ledger.store().oldest_ready(queues, limit.min(BATCH)).await? {
+            let mut found = concealed(found)?;
+            found.job.identity.id = JobId::new("concealed")?;
+            jobs.push(found);
+        }
+        Ok(jobs)
+    }
+
+    pub(super) async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
+        self.require_own(only.as_slice())?;
+        let mut trends = self.ledger.store().trends(only.clone(), minutes).await?;
+        trends.retain(|trend| only.is_some() || self.rights.sees(&trend.namespace));
+        Ok(trends)
+    }
+
+    pub(super) async fn search(&self, mut query: JobQuery) -> Result<Page> {
         query.check()?;
         self.rights.require(Right::Read, query.filter.namespace.as_ref().map_or(Scope::SomeQueue, Scope::Queue))?;
         if let Some(mut allowed) = self.rights.0.and_then(|token| token.queues_with(Right::Read)) {
@@ -236,7 +154,7 @@ impl Session<'_> {
         Ok(page)
     }
 
-    async fn overview(&self, filter: QueueFilter) -> Result<Overview> {
+    pub(crate) async fn queues(&self, filter: QueueFilter) -> Result<Overview> {
         if let Some(queue) = &filter.namespace {
             self.rights.require_read_own(Scope::Queue(queue))?;
             return self.ledger.store().queues(filter).await;

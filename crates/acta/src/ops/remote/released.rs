@@ -1,5 +1,7 @@
 //! Messages that a robot and a server of the previous release have exchanged. Each request is followed by its answer.
 
+use serde_json::Value;
+
 use super::calls::Request;
 
 fn exchanges() -> Vec<(String, String)> {
@@ -7,6 +9,28 @@ fn exchanges() -> Vec<(String, String)> {
     let lines: Vec<_> = std::fs::read_to_string(path).unwrap().lines().map(String::from).collect();
     assert!(lines.len() > 100);
     lines.chunks(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect()
+}
+
+/// Whether `new` says all that `old` says. It may have further fields.
+fn includes(new: &Value, old: &Value) -> bool {
+    match (new, old) {
+        (Value::Object(new), Value::Object(old)) => {
+            old.iter().all(|(name, old)| new.get(name).is_some_and(|new| includes(new, old)))
+        }
+        (Value::Array(new), Value::Array(old)) => {
+            new.len() == old.len() && new.iter().zip(old).all(|(new, old)| includes(new, old))
+        }
+        _ => new == old,
+    }
+}
+
+#[test]
+fn answers_are_read_and_keep_their_fields() {
+    for (request, old) in exchanges() {
+        let new = Request::decode(request.as_bytes()).unwrap().call.rewrite(old.as_bytes()).unwrap();
+        let (new, old) = (serde_json::from_slice(&new).unwrap(), serde_json::from_str(&old).unwrap());
+        assert!(includes(&new, &old), "{request}\nwas answered {old}\nand now is   {new}");
+    }
 }
 
 #[test]

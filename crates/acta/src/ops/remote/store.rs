@@ -13,19 +13,16 @@ use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
 use acta_core::{Attachment, AttachmentId, Error, JobId, Json, Label, Namespace, QueueConfig, Result, Store};
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 
 use super::Remote;
 use super::api::MAX_REQUEST_BYTES;
-use super::calls::{Call, MAX_LANES, Request, UploadStep, frame};
+use super::calls::{Call, MAX_LANES, Request, UploadStep, frame, remote_reads};
 use crate::internal::random_hex;
 use crate::ops::ClaimRequest;
 
 /// How many server processes a worker keeps a change token for.
 const MAX_SERVERS: usize = 32;
-
-fn local_only(what: &str) -> Error {
-    Error::misconfigured("the server", format!("does not offer {what}, which needs the ledger itself"))
-}
 
 fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
     value.lock().unwrap_or_else(PoisonError::into_inner)
@@ -59,6 +56,8 @@ impl Remote {
 
 #[async_trait]
 impl Store for Remote {
+    remote_reads!();
+
     async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
         Ok(self.exchange(Wave { namespace: claim.namespace.clone(), settlements: Vec::new() }, claim).await?.1)
     }
@@ -123,7 +122,7 @@ impl Store for Remote {
                 self.sign(&mut claimant);
                 (UploadStep::Attach(job, claimant), Vec::new())
             }
-            _ => return Err(local_only("import")),
+            _ => return Err(Error::misconfigured("the server", "does not import files")),
         };
         Ok(self
             .send(Request { call: Call::WriteFile { queue, file, step, claim: None }, author: None, chunk })
@@ -150,79 +149,7 @@ impl Store for Remote {
     }
 
     async fn append_log(&self, id: JobId, text: String) -> Result<()> {
-        self.call(Call::AppendLog { id, text, fence: None }).await
-    }
-
-    async fn job(&self, id: JobId) -> Result<Found> {
-        self.call(Call::Job { id }).await
-    }
-
-    async fn outline(&self, id: JobId) -> Result<Found> {
-        self.call(Call::Outline { id }).await
-    }
-
-    async fn history(&self, id: JobId) -> Result<Vec<Entry>> {
-        self.call(Call::History { id }).await
-    }
-
-    async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>> {
-        self.call(Call::Steps { id }).await
-    }
-
-    async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
-        self.call(Call::Log { id, offset }).await
-    }
-
-    async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
-        self.call(Call::Links { query }).await
-    }
-
-    async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
-        self.call(Call::ChildCounts { id, first }).await
-    }
-
-    async fn attachments(&self, id: JobId) -> Result<Vec<Attachment>> {
-        self.call(Call::Attachments { id }).await
-    }
-
-    async fn key_holder(&self, queue: Namespace, key: Label) -> Result<Option<JobId>> {
-        self.call(Call::KeyHolder { queue, key }).await
-    }
-
-    async fn search(&self, query: JobQuery) -> Result<Page> {
-        self.call(Call::Search { query: query.into() }).await
-    }
-
-    async fn failures(&self, queues: Vec<Namespace>, after: Option<u64>) -> Result<FailurePage> {
-        self.call(Call::Failures { queues, after }).await
-    }
-
-    async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
-        self.call(Call::OldestReady { queues, limit }).await
-    }
-
-    async fn queues(&self, filter: QueueFilter) -> Result<Overview> {
-        self.call(Call::Queues { filter }).await
-    }
-
-    async fn config(&self, queue: Namespace) -> Result<QueueConfig> {
-        self.call(Call::Config { queue }).await
-    }
-
-    async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
-        self.call(Call::Policies { queues }).await
-    }
-
-    async fn handled_counts(&self, queues: Vec<Namespace>) -> Result<Vec<u64>> {
-        self.call(Call::HandledCounts { queues }).await
-    }
-
-    async fn limit_usage(&self, queue: Namespace) -> Result<Vec<LimitUsage>> {
-        self.call(Call::LimitUsage { queue }).await
-    }
-
-    async fn trends(&self, only: Option<Namespace>, minutes: usize) -> Result<Vec<Trend>> {
-        self.call(Call::Trends { only, minutes }).await
+        self.call(Call::AppendLog { id, text, fence: None, robot: None, queue: None }).await
     }
 
     fn is_parallel(&self) -> bool {

@@ -1,4 +1,4 @@
-//! The server's side of uploads. It takes a client's word for neither the claim nor the digest.
+//! The server's side of uploads. It checks the claim and the digest that a client gives.
 
 use acta_core::internal::hex;
 use acta_core::store::{Claimant, FileStep, JobQuery};
@@ -6,9 +6,8 @@ use acta_core::{Attachment, AttachmentId, Error, JobId, Namespace, Result, State
 use sha2::{Digest, Sha256};
 
 use super::calls::UploadStep;
-use super::host::Session;
 use crate::internal::grants::{Right, Scope};
-use crate::ops::BATCH;
+use crate::ops::{BATCH, Session};
 
 impl Session<'_> {
     pub(super) async fn write_file(
@@ -25,9 +24,7 @@ impl Session<'_> {
         let is_discard = matches!(step, UploadStep::Discard);
         let step = match step {
             UploadStep::Begin(name) => {
-                if !self.rights.may(Right::Add, scope) {
-                    self.require_claim(namespace, claim).await?;
-                }
+                self.require_claim(namespace, claim).await?;
                 self.rights.count_upload(&queue, file).await?;
                 FileStep::Begin(name)
             }
@@ -50,8 +47,8 @@ impl Session<'_> {
         Ok(written)
     }
 
-    /// The robots of 0.2.0 do not name their claim, so any that their token holds in the queue will do, or has
-    /// held on one of its newest jobs.
+    /// A caller that may not add jobs needs a claim. The robots of 0.2.0 do not name theirs, so it is enough that the token
+    /// holds any job of the queue, or has finished one of its newest.
     async fn require_claim(&self, queue: &Namespace, claim: Option<(JobId, Claimant)>) -> Result<()> {
         if let Some((id, claimant)) = claim {
             let found = self.ledger.jobs().outline(&id).await?;
@@ -63,6 +60,9 @@ impl Session<'_> {
                     .check_claim(&id, &self.claimant(&id, claimant).await?)
                     .await;
             }
+        }
+        if self.rights.may(Right::Add, Scope::Queue(queue)) {
+            return Ok(());
         }
         let newest = JobQuery::new().queue(queue).without_payloads().limit(BATCH);
         for state in [State::Running, State::Claimed, State::Succeeded, State::Failed] {

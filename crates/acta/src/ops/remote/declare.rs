@@ -1,0 +1,70 @@
+//! Generates both sides of a call from its one declaration.
+
+/// Makes the enum `Call`, the operations of `Performer`, the reads of `Remote`, and `Session::answer`.
+macro_rules! calls {
+    (
+        operations { $($operation:ident: $perform:ident($($given:ident: $given_type:ty),*) -> $result:ty;)+ }
+        reads($session:ident) { $($read:ident: $method:ident($($asked:ident: $asked_type:ty),*) -> $found:ty $(where $check:expr)?;)+ }
+        others { $($other:ident($($field:ident: $field_type:ty),*) -> $answer:ty;)+ }
+    ) => {
+        #[derive(Debug)]
+        #[allow(clippy::large_enum_variant, reason = "a call lives only while it is sent")]
+        pub(crate) enum Call {
+            $($operation { $($given: $given_type),* },)+
+            $($read { $($asked: $asked_type),* },)+
+            $($other { $($field: $field_type),* },)+
+        }
+
+        wire_enums!(Call { $($operation { $($given),* },)+ $($read { $($asked),* },)+ $($other { $($field),* },)+ });
+
+        impl Performer<'_> {
+            $(pub(crate) async fn $perform(self, $($given: $given_type),*) -> Result<$result> {
+                match self.remote {
+                    Some(remote) => remote.act(self.ledger, Call::$operation { $($given),* }).await,
+                    None => Box::pin(self.session().$perform($($given),*)).await,
+                }
+            })+
+        }
+
+        macro_rules! remote_reads {
+            () => {$(
+                fn $method<'s: 'f, 'f>(&'s self, $($asked: $asked_type),*) -> BoxFuture<'f, Result<$found>> {
+                    Box::pin(self.call(Call::$read { $($asked),* }))
+                }
+            )+};
+        }
+        pub(super) use remote_reads;
+
+        impl Session<'_> {
+            /// Answers an operation or a read.
+            pub(super) fn answer(&self, call: Call) -> futures_util::future::BoxFuture<'_, Result<Vec<u8>>> {
+                let $session = self;
+                match call {
+                    $(Call::$operation { $($given),* } => Box::pin(async move {
+                        answer::<$result>($session.$perform($($given),*).await)
+                    }),)+
+                    $(Call::$read { $($asked),* } => Box::pin(async move {
+                        answer::<$found>(calls!(@reader $session $($check)?).$method($($asked),*).await)
+                    }),)+
+                    _ => Box::pin(async { Err(malformed("this server does not answer its call")) }),
+                }
+            }
+        }
+
+        #[cfg(test)]
+        impl Call {
+            /// Reads an answer to this call as the declared type, and writes it again.
+            pub(super) fn rewrite(&self, answer: &[u8]) -> Result<Vec<u8>> {
+                Ok(match self {
+                    $(Self::$operation { .. } => frame(&unframe::<Result<$result>>(answer)?.0, &[]),)+
+                    $(Self::$read { .. } => frame(&unframe::<Result<$found>>(answer)?.0, &[]),)+
+                    $(Self::$other { .. } => frame(&unframe::<Result<$answer>>(answer)?.0, &[]),)+
+                })
+            }
+        }
+    };
+    (@reader $session:ident) => { $session };
+    (@reader $session:ident $check:expr) => { $check.map(|_| $session.ledger.store())? };
+}
+
+pub(super) use calls;

@@ -1,0 +1,59 @@
+//! The one place that decides whether an operation runs here or on the ledger's server.
+
+use acta_core::store::Claimant;
+use acta_core::{Attachment, AttachmentId, FileName, JobId, Namespace, Result};
+
+use super::Remote;
+use super::calls::{Call, UploadStep};
+use crate::Ledger;
+use crate::internal::random_hex;
+use crate::internal::rights::Rights;
+use crate::ops::{AddOutcome, AddPreview, AddRequest, Session};
+
+/// See [`Ledger::perform`]. Most of its methods are generated from the table in `calls.rs`.
+#[derive(Clone, Copy)]
+pub(crate) struct Performer<'l> {
+    pub(crate) ledger: &'l Ledger,
+    pub(crate) remote: Option<&'l Remote>,
+}
+
+impl Performer<'_> {
+    /// Whoever has the ledger itself may do everything.
+    pub(super) fn session(self) -> Session<'static> {
+        Session::new(self.ledger.clone(), Rights(None))
+    }
+
+    /// A request to a server always has an idempotency key, so that it can be repeated when its answer is lost.
+    pub(crate) async fn add(self, queue: Namespace, request: AddRequest) -> Result<AddOutcome> {
+        let Some(remote) = self.remote else { return self.session().add(&queue, request).await };
+        let AddRequest { jobs, key_and_digest, origins } = request;
+        let has_keys = jobs.iter().any(|job| job.key.is_some() || job.dedup.is_some());
+        let is_new = key_and_digest.is_none() && origins.is_none();
+        let key = key_and_digest.map_or_else(|| random_hex::<16>().map(|key| (key, String::new())), Ok)?;
+        let mut outcome: AddOutcome = remote.act(self.ledger, Call::Add { queue, jobs, origins, key }).await?;
+        // Under a new key, only this call's own earlier try can have added them.
+        if is_new && outcome.items.iter().any(|item| item.state.is_none()) {
+            for item in &mut outcome.items {
+                item.created |= item.state.is_none() && !item.payload_differs;
+            }
+            let doubt = "an answer was lost, so an item with a unique key may count as added although it existed";
+            outcome.warnings.extend(has_keys.then(|| doubt.into()));
+        }
+        Ok(outcome)
+    }
+
+    pub(crate) async fn preview(self, queue: Namespace, request: &AddRequest) -> Result<AddPreview> {
+        let Some(remote) = self.remote else { return self.session().preview(&queue, request).await };
+        let AddRequest { jobs, origins, .. } = request.clone();
+        remote.call(Call::Preview { queue, jobs, origins }).await
+    }
+
+    /// Begins the upload of a claim's result.
+    pub(crate) async fn upload(self, queue: Namespace, name: FileName, claim: (JobId, Claimant)) -> Result<Attachment> {
+        let (file, step, claim) = (AttachmentId::new(&random_hex::<16>()?)?, UploadStep::Begin(name), Some(claim));
+        match self.remote {
+            Some(remote) => remote.call(Call::WriteFile { queue, file, step, claim }).await,
+            None => Box::pin(self.session().write_file(&queue, &file, step, claim, Vec::new())).await,
+        }
+    }
+}
